@@ -9,6 +9,8 @@ pub mod allowed;
 pub mod any_runtime;
 pub mod bootstrap;
 pub mod broker;
+#[doc(hidden)]
+pub mod certificate_clock;
 mod clock;
 mod clock_anchor;
 pub mod config;

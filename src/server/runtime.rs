@@ -36,6 +36,7 @@ use super::poster::Receivers;
 use super::stop::Stop;
 use super::wake::Wake;
 use super::webhooks::Webhooks;
+use crate::certificate_clock;
 use crate::clock::Clock;
 use crate::clock_anchor::ClockAnchor;
 use crate::disk::backend::Backend;
@@ -599,6 +600,7 @@ impl<A: ChrApplication> Runtime<A> {
         let booted_at = self.clock.booted_at(self.node.followed_time());
         let jump = self.node.held_jump().map(|jump| Duration::from_nanos(jump.as_nanos()));
         self.anchor.set(booted_at);
+        certificate_clock::update(booted_at);
         let was_held = self.status.hold_time(jump.and(Some(booted_at)));
         status_log::log_held_jump(was_held, jump);
         self.metrics.held_jump(jump.unwrap_or_default());

@@ -14,7 +14,7 @@ mod temporary;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use chronon_core::events::TopicConfig;
@@ -298,6 +298,9 @@ pub(super) fn run(
         served.program.custom_name.is_none() || !args.managed.sets_up(),
         "--init, --join and --seeds need the event database, which this program lacks; use its `format` command"
     );
+    if let Some(data_dir) = settings.get("data_dir") {
+        chronon_server::certificate_clock::follow_node(Path::new(&data_dir.text));
+    }
     let upkeep = args.managed.prepare(&mut settings, args.config.as_deref(), args.consensus, output)?;
     anyhow::ensure!(
         upkeep.is_none() || !args.dev,

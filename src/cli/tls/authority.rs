@@ -33,7 +33,7 @@ impl Authority {
     pub(crate) fn create() -> anyhow::Result<(Self, Signed)> {
         // Distinct names let verifiers tell two authorities apart during a rotation.
         let number = getrandom::u64().map_err(|error| anyhow::anyhow!("cannot get random bytes: {error}"))?;
-        let (key, expires) = (KeyPair::generate()?, SystemTime::now() + AUTHORITY_VALIDITY);
+        let (key, expires) = (KeyPair::generate()?, tls::clock::now() + AUTHORITY_VALIDITY);
         let mut params = params(&format!("Chronon authority {number:016x}"), Vec::new(), expires)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -64,6 +64,10 @@ impl Authority {
         Ok(Self { issuer, subject, expires })
     }
 
+    pub(crate) fn expires(&self) -> SystemTime {
+        self.expires
+    }
+
     /// Signs a certificate for a new key. Only a node's is valid for servers.
     pub(crate) fn sign(
         &self,
@@ -71,7 +75,7 @@ impl Authority {
         hosts: &[String],
         validity: Duration,
     ) -> anyhow::Result<Signed> {
-        let (key, expires) = (KeyPair::generate()?, SystemTime::now() + validity);
+        let (key, expires) = (KeyPair::generate()?, tls::clock::now() + validity);
         anyhow::ensure!(
             expires <= self.expires,
             "the authority expires at {}, before this certificate would; give a shorter --valid-for, or move to \
@@ -117,7 +121,7 @@ fn params(common_name: &str, hosts: Vec<String>, expires: SystemTime) -> anyhow:
     let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);
-    (params.not_before, params.not_after) = (time(SystemTime::now() - BACKDATING)?, time(expires)?);
+    (params.not_before, params.not_after) = (time(tls::clock::now() - BACKDATING)?, time(expires)?);
     Ok(params)
 }
 

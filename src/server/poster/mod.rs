@@ -107,11 +107,12 @@ impl Poster {
     fn resolving_with(cluster: ClusterId, receivers: Receivers, lookup: Lookup) -> Self {
         let Receivers { allowed, authorities: mut trusted } = receivers;
         trusted.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
-        let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .expect(tls::USUAL_VERSIONS)
-            .with_root_certificates(trusted)
-            .with_no_client_auth();
+        let tls =
+            ClientConfig::builder_with_details(Arc::new(ring::default_provider()), tls::clock::provider())
+                .with_safe_default_protocol_versions()
+                .expect(tls::USUAL_VERSIONS)
+                .with_root_certificates(trusted)
+                .with_no_client_auth();
         let connector = Connector::new(&allowed, lookup);
         let https = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
         let https = https.wrap_connector(connector.clone());

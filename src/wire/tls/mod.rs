@@ -2,6 +2,8 @@
 //! configuration of clients, and explanations of failures.
 
 mod certificate;
+#[doc(hidden)]
+pub mod clock;
 mod failure;
 mod names;
 mod records;
@@ -22,6 +24,8 @@ use rustls::{ClientConfig, RootCertStore};
 pub use certificate::{Description, Identity, describe, expiry, first_objection, identity};
 pub use failure::{cause_of, explain, is_plain_text};
 pub use records::{decrypt, starts_tls};
+#[doc(hidden)]
+pub use verifier::verify_chain_at;
 pub use verifier::{node_client, node_name, verify_chain};
 
 /// An error in loading TLS certificates or keys.
@@ -81,7 +85,7 @@ pub fn authorities(path: &Path) -> Result<RootCertStore, TlsError> {
 ///
 /// [`TlsError`] naming the file.
 pub fn client(trusted: RootCertStore, shown: Option<(&Path, &Path)>) -> Result<ClientConfig, TlsError> {
-    let builder = ClientConfig::builder_with_provider(provider())
+    let builder = ClientConfig::builder_with_details(provider(), clock::provider())
         .with_safe_default_protocol_versions()
         .expect(USUAL_VERSIONS)
         .with_root_certificates(trusted);

@@ -21,7 +21,7 @@ use rustls::{
 };
 
 use super::certificate::{Identity, identity};
-use super::{USUAL_VERSIONS, provider};
+use super::{USUAL_VERSIONS, clock, provider};
 
 /// The error that a valid certificate belongs to someone other than the node that was dialled.
 #[derive(Debug, thiserror::Error)]
@@ -61,14 +61,26 @@ pub fn node_name(node: NodeId) -> ServerName<'static> {
 /// # Errors
 /// The verifier's objection.
 pub fn verify_chain(chain: &[CertificateDer<'_>], roots: &RootCertStore) -> Result<(), rustls::Error> {
+    verify_chain_at(chain, roots, clock::unix_now())
+}
+
+/// Unstable: like [`verify_chain`], for another time.
+///
+/// # Errors
+/// The verifier's objection.
+pub fn verify_chain_at(
+    chain: &[CertificateDer<'_>],
+    roots: &RootCertStore,
+    time: UnixTime,
+) -> Result<(), rustls::Error> {
     let (own, intermediates) = chain.split_first().ok_or(rustls::Error::NoCertificatesPresented)?;
     let (own, algorithms) = (ParsedCertificate::try_from(own)?, provider().signature_verification_algorithms);
-    verify_server_cert_signed_by_trust_anchor(&own, roots, intermediates, UnixTime::now(), algorithms.all)
+    verify_server_cert_signed_by_trust_anchor(&own, roots, intermediates, time, algorithms.all)
 }
 
 fn builder(roots: RootCertStore) -> ConfigBuilder<ClientConfig, WantsClientCert> {
     let verifier = NodeVerifier { roots, algorithms: provider().signature_verification_algorithms };
-    ClientConfig::builder_with_provider(provider())
+    ClientConfig::builder_with_details(provider(), clock::provider())
         .with_protocol_versions(&[&TLS13])
         .expect(USUAL_VERSIONS)
         .dangerous()

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use rustls::ServerConfig;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 
 use chronon_server::config::TlsFiles;
 use chronon_wire::tls::{
-    HTTP_2, NEEDS_CA_FALSE, TlsError, USUAL_VERSIONS, certificates, expiry, first_objection, private_key,
-    provider, remedy, trusted,
+    HTTP_2, NEEDS_CA_FALSE, TlsError, USUAL_VERSIONS, certificates, clock, expiry, first_objection,
+    private_key, provider, remedy, trusted,
 };
 
 pub(crate) use accepting::{incoming, incoming_with};
@@ -78,7 +78,7 @@ impl ServerTls {
     }
 
     fn of(port: Port, files: &TlsFiles, contents: Contents) -> Result<Self, TlsError> {
-        let builder = ServerConfig::builder_with_provider(provider())
+        let builder = ServerConfig::builder_with_details(provider(), clock::provider())
             .with_safe_default_protocol_versions()
             .expect(USUAL_VERSIONS);
         let builder = match (&files.client_ca, &contents.client_authorities) {
@@ -132,5 +132,6 @@ impl Contents {
 
 /// Returns true for a currently valid certificate with `CA:TRUE`.
 fn is_authority(certificate: &CertificateDer<'_>) -> bool {
-    first_objection(certificate, UnixTime::now()).is_some_and(|error| remedy(&error) == Some(NEEDS_CA_FALSE))
+    first_objection(certificate, clock::unix_now())
+        .is_some_and(|error| remedy(&error) == Some(NEEDS_CA_FALSE))
 }

@@ -4,7 +4,7 @@
 //! as in the middle of a rotation, the previous configuration stays in use.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use rustls::ServerConfig;
 use tokio::sync::watch;
@@ -13,6 +13,7 @@ use tokio::time::sleep;
 
 use super::{Port, ServerTls};
 use chronon_server::metrics::GatewayMetrics;
+use chronon_wire::tls::clock;
 
 /// Starts the reload task, and returns a receiver of the current configuration. The task ends when
 /// that is dropped.
@@ -87,9 +88,7 @@ impl Reloader {
             Port::Kafka => ("Kafka", "kafka_certificate"),
         };
         self.metrics.certificate_file_expires(key, expires);
-        if expires < SystemTime::now()
-            && self.warned.is_none_or(|warned| warned.elapsed() >= WARNING_INTERVAL)
-        {
+        if expires < clock::now() && self.warned.is_none_or(|warned| warned.elapsed() >= WARNING_INTERVAL) {
             self.warned = Some(Instant::now());
             let expired = chronon_text::format_time_seconds(expires);
             let certificate = self.server_tls.files.certificate.display();

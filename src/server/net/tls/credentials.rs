@@ -13,7 +13,7 @@ use chronon_core::types::NodeId;
 use chronon_text::format_time_seconds;
 use chronon_wire::protocol::AuthorityFiles;
 use chronon_wire::tls::{self, Identity, TlsError};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{CertificateError, ClientConfig, ServerConfig};
@@ -204,7 +204,7 @@ impl Shared {
     }
 
     fn expiry_warning(&self) -> Option<String> {
-        let now = SystemTime::now();
+        let now = tls::clock::now();
         let expires = lock(&self.current).expires.filter(|expires| *expires < now + EXPIRY_NOTICE)?;
         Some(format!(
             "the certificate {} {} at {}; renew it with `chronon tls renew`",
@@ -240,17 +240,23 @@ impl Loaded {
         if let Some(node) = node {
             let unfit = |why| NodeTlsError::Unfit { certificate: files.certificate.clone(), why };
             check_holder(&chain[0], node).map_err(unfit)?;
-            let verified = tls::verify_chain(chain, &roots).and_then(|()| {
-                verifier.verify_client_cert(&chain[0], &chain[1..], rustls::pki_types::UnixTime::now())
-            });
-            verified.map_err(|error| unfit(objection_of_peers(&error, files)))?;
+            let verify_at = |time| {
+                tls::verify_chain_at(chain, &roots, time)?;
+                verifier.verify_client_cert(&chain[0], &chain[1..], time)
+            };
+            // If a held jump is right, the node has to start before an operator can accept it.
+            if let Err(error) = verify_at(tls::clock::unix_now())
+                && verify_at(UnixTime::now()).is_err()
+            {
+                return Err(unfit(objection_of_peers(&error, files)));
+            }
         }
         let unusable = |what| TlsError::Unusable {
             certificate: files.certificate.clone(),
             key: files.key.clone(),
             what,
         };
-        let mut server = ServerConfig::builder_with_provider(tls::provider())
+        let mut server = ServerConfig::builder_with_details(tls::provider(), tls::clock::provider())
             .with_protocol_versions(&[&TLS13])
             .expect(tls::USUAL_VERSIONS)
             .with_client_cert_verifier(verifier)
