@@ -1,6 +1,11 @@
 """Long requests that run as jobs."""
 
-from nodes import SharedNodeTest, until
+import json
+import unittest
+from contextlib import closing
+from http.client import HTTPConnection
+
+from nodes import WAIT_SECONDS_MAX, Node, SharedNodeTest, until
 
 ASYNC = {"Prefer": "respond-async"}
 
@@ -19,7 +24,9 @@ class Jobs(SharedNodeTest):
         self.publish("bad")
         wanted = {"wait": "15s", "options": {"max_attempts": 1}}
         [delivery] = self.api.post(f"{group}/claim", wanted)["deliveries"]
-        self.api.post("/v1/settlements", {"settlements": [{"delivery_id": delivery["delivery_id"], "action": "fail"}]})
+        self.api.post(
+            "/v1/settlements", {"settlements": [{"delivery_id": delivery["delivery_id"], "action": "fail"}]}
+        )
         job = self.finish(f"{group}/redrive", {"all": True})
         self.assertEqual(job["state"], "succeeded", job)
         self.assertEqual(job["result"]["redriven"], 1)
@@ -33,3 +40,30 @@ class Jobs(SharedNodeTest):
     def test_an_unknown_job_names_its_node(self):
         self.api.get("/v1/jobs/1-0", 404)
         self.assertIn("only node 2", self.api.get("/v1/jobs/2-0", 503)["detail"])
+
+
+class Shares(unittest.TestCase):
+    def test_one_connection_of_a_tenant_cannot_take_all_jobs(self):
+        node = Node(self.addCleanup)
+        group = "/v1/topics/t/groups/g"
+        node.api.post("/v1/topics/t/batch", {"events": [{}] * 100})
+        wanted = {"count": 100, "wait": "15s", "options": {"max_attempts": 1}}
+        deliveries = node.api.post(f"{group}/claim", wanted)["deliveries"]
+        failures = [{"delivery_id": delivery["delivery_id"], "action": "fail"} for delivery in deliveries]
+        node.api.post("/v1/settlements", {"settlements": failures})
+        admin = node.api.using(node.api.post("/v1/auth/enable", None, 201)["token"])
+        admin.put("/v1/identities/tenant", {"rights": [{"action": "manage", "topics": "t"}]}, 204)
+        token = admin.post("/v1/tokens", {"identity": "tenant"}, 201)["token"]
+        slow_redrive = {"all": True, "rate": 1}
+        headers = ASYNC | {"Authorization": f"Bearer {token}"}
+        connection = self.enterContext(closing(HTTPConnection("127.0.0.1", node.port, WAIT_SECONDS_MAX)))
+
+        def start():
+            connection.request("POST", f"{group}/redrive", json.dumps(slow_redrive), headers)
+            with connection.getresponse() as response:
+                return response.status, response.read()
+
+        answers = [start() for _ in range(257)]
+        self.assertEqual(admin.get(f"/v1/jobs/{json.loads(answers[255][1])['id']}")["state"], "running")
+        self.assertEqual([status for status, _ in answers], [202] * 256 + [429])
+        admin.call("POST", f"{group}/redrive", slow_redrive, 202, ASYNC)

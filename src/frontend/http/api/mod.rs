@@ -35,7 +35,7 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use self::jobs::Jobs;
-use crate::shared::access::{Peer, Port};
+use crate::shared::access::{Holder, Peer, Port};
 use crate::shared::outage::caller_of;
 use crate::shared::transactions::metadata;
 use crate::shared::{Gateway, Serving};
@@ -180,6 +180,7 @@ impl Api {
         // The decoded request lives until the handler answers, and so does its charge.
         let charge = gateway.requests.open();
         let body = body::read(&head.headers, body, route, &charge).await?;
+        let holder = permit.as_ref().map_or(Holder::Anybody, |permit| permit.holder().clone());
         let cx = Context::new(
             (Arc::clone(gateway), Arc::clone(&self.jobs)),
             (credential, caller),
@@ -199,6 +200,7 @@ impl Api {
             };
             let job = self.jobs.start(
                 gateway.status.get().node,
+                holder,
                 route.operation_id,
                 cx.progress().clone(),
                 work,

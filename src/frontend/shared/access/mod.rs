@@ -23,8 +23,7 @@ use jwt::JwtError;
 pub use key_set::KeySet;
 pub(crate) use key_set::read_key_set;
 pub(crate) use rotation::KeyFetcher;
-pub(crate) use shares::Stay;
-use shares::{Holder, Resource, Shares, Slot};
+pub(crate) use shares::{Holder, Resource, Shares, Slot, Stay};
 
 tokio::task_local! {
     /// The credential of the request that the current task is answering.
@@ -55,7 +54,7 @@ pub(crate) struct Port {
 /// An open request's part of its port, returned on drop.
 #[derive(Debug)]
 pub(crate) struct Permit {
-    _connection: Arc<Slot>,
+    connection: Arc<Slot>,
     _call: Option<Slot>,
 }
 
@@ -72,6 +71,12 @@ impl Port {
     ) -> Self {
         let connections = Shares::new(Resource::GrpcConnections, connections_max);
         Self { broker, keys, connections, calls: Some(Shares::new(Resource::GrpcCalls, calls_max)) }
+    }
+}
+
+impl Permit {
+    pub(crate) fn holder(&self) -> &Holder {
+        &self.connection.holder
     }
 }
 
@@ -155,7 +160,7 @@ impl Peer {
                 slot
             }
         };
-        Ok(Some(Permit { _connection: connection, _call: call }))
+        Ok(Some(Permit { connection, _call: call }))
     }
 
     /// Returns the credential of an API token or a JWT. A JWT whose key the node lacks stays unverified.

@@ -1,4 +1,4 @@
-//! Divides a port's connections, or its calls, among those who keep requests open.
+//! Divides a port's connections, its calls or its jobs among those who keep requests open.
 //!
 //! | A request of | Its holder has less than | All holders have less than |
 //! |---|---|---|
@@ -18,7 +18,7 @@ use chronon_core::catalog::access::AccessState;
 
 /// The party whose share a request uses.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub(super) enum Holder {
+pub(crate) enum Holder {
     /// Access control is off, or the node does not know yet.
     Anybody,
     /// The node does not know the credential. It may be new.
@@ -39,16 +39,18 @@ pub(crate) enum Stay {
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Resource {
+pub(crate) enum Resource {
     /// Each takes a connection.
     HttpRequests,
+    /// One connection can start any number of them.
+    HttpJobs,
     GrpcConnections,
     GrpcCalls,
 }
 
 /// The use of one resource.
 #[derive(Debug)]
-pub(super) struct Shares {
+pub(crate) struct Shares {
     resource: Resource,
     capacity: usize,
     usage: Mutex<Usage>,
@@ -62,7 +64,7 @@ struct Usage {
 
 /// One unit of a resource, returned on drop.
 #[derive(Debug)]
-pub(super) struct Slot {
+pub(crate) struct Slot {
     shares: Arc<Shares>,
     pub holder: Holder,
 }
@@ -91,11 +93,11 @@ impl Holder {
 }
 
 impl Shares {
-    pub(super) fn new(resource: Resource, capacity: usize) -> Arc<Self> {
+    pub(crate) fn new(resource: Resource, capacity: usize) -> Arc<Self> {
         Arc::new(Self { resource, capacity, usage: Mutex::default() })
     }
 
-    pub(super) fn take(self: &Arc<Self>, holder: &Holder, stay: Stay) -> Result<Slot, Refused> {
+    pub(crate) fn take(self: &Arc<Self>, holder: &Holder, stay: Stay) -> Result<Slot, Refused> {
         let mut usage = self.usage.lock().unwrap_or_else(PoisonError::into_inner);
         self.check(&usage, holder, stay)?;
         usage.total += 1;
@@ -113,6 +115,7 @@ impl Shares {
         };
         let (units, remedy) = match self.resource {
             Resource::HttpRequests => ("open HTTP requests", SET_QUOTA),
+            Resource::HttpJobs => ("running HTTP jobs", "; wait for one to end"),
             Resource::GrpcConnections => ("busy gRPC connections", SET_QUOTA),
             Resource::GrpcCalls => ("open gRPC calls", ""),
         };
@@ -122,12 +125,12 @@ impl Shares {
             ))
         };
         let share = quarter + headroom;
+        let is_connections = matches!(self.resource, Resource::HttpRequests | Resource::GrpcConnections);
         if usage.by_holder.get(holder).is_some_and(|held| *held >= share) {
             match holder {
                 Holder::Anybody | Holder::Admin => {}
                 // The broker enforces that quota, which replaces the share.
-                Holder::Tenant { has_connection_quota: true, .. } if self.resource != Resource::GrpcCalls => {
-                }
+                Holder::Tenant { has_connection_quota: true, .. } if is_connections => {}
                 Holder::Tenant { name, .. } => {
                     let why = format!(
                         "identity {name} has reached its share of {share} {units} on this node{remedy}"
