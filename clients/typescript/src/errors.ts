@@ -5,7 +5,7 @@ import type { Receipt } from "./models.js";
 /** A call has failed. Match on the subclass or on `code`, because the message may change. */
 export class ChrononError extends Error {
   override name = "ChrononError";
-  /** The server's code, or `connection`, `timeout`, `tls`, `bad_response` or `batch`. */
+  /** The server's code, or `connection`, `timeout`, `tls`, `bad_response`, `batch` or `cancelled`. */
   code: string;
   /** The HTTP status, if a node has answered. */
   status?: number;

@@ -39,7 +39,9 @@ class Jobs(SharedNodeTest):
 
     def test_an_unknown_job_names_its_node(self):
         self.api.get("/v1/jobs/1-0", 404)
-        self.assertIn("only node 2", self.api.get("/v1/jobs/2-0", 503)["detail"])
+        elsewhere = self.api.send("GET", "/v1/jobs/2-0")
+        self.assertEqual((elsewhere.status, elsewhere.headers["connection"]), (503, "close"))
+        self.assertIn("only node 2", elsewhere.json["detail"])
 
 
 class Shares(unittest.TestCase):

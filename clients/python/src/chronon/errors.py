@@ -9,7 +9,7 @@ class ChrononError(Exception):
     """A call has failed. Match on the subclass or on `code`, because the message may change."""
 
     code: str
-    """The server's code, or `connection`, `timeout`, `tls`, `bad_response` or `batch`."""
+    """The server's code, or `connection`, `timeout`, `tls`, `bad_response`, `batch` or `cancelled`."""
     status: int | None = None
     """The HTTP status, if a node has answered."""
     field: str | None = None

@@ -1,10 +1,11 @@
 /** Sends requests to the nodes. */
 
 import { ChrononError } from "../errors.js";
-import { about, type Check, foreignAnswer, rows } from "./answers.js";
+import { about, type Check, foreignAnswer, having, rows } from "./answers.js";
 import { Attempts, type Cluster, type RetryRule } from "./attempts.js";
 import { decode, UNPARSED } from "./decode.js";
 import type { Fields } from "./encode.js";
+import { Job } from "./jobs.js";
 import { parseJson, stringify } from "./json.js";
 import { fromResponse, fromTransport } from "./problems.js";
 import { sleep, Watchdog } from "./timers.js";
@@ -32,6 +33,8 @@ export interface Call extends RetryRule {
   /** Tells the answer to this request from the answer to another. */
   isOwn?: Check;
   timeoutMsMax?: number;
+  /** True to ask the node to run the request as a job, which is then polled. */
+  isJob?: boolean;
   /** Inspects a successful answer. It may change `body` and throw, to have that sent next. */
   review?: (answer: unknown) => void;
 }
@@ -78,7 +81,6 @@ export class Transport implements Cluster {
     for (;;) {
       try {
         const answer = await this.#attempt(attempts.url, call);
-        if (call.isOwn?.(answer) === false) throw foreignAnswer(attempts.url, call.path);
         call.review?.(answer);
         return answer;
       } catch (error) {
@@ -116,6 +118,7 @@ export class Transport implements Cluster {
         throw new TypeError("the token has a blank, a line break or a character outside ASCII");
       headers.authorization = `Bearer ${token}`;
     }
+    if (call.isJob) headers.prefer = "respond-async";
     const query = Object.entries(call.query ?? {})
       .filter(([, value]) => value !== undefined)
       .map(([name, value]) => `${name}=${encodeURIComponent(value as string)}`)
@@ -132,14 +135,28 @@ export class Transport implements Cluster {
   }
 
   async #attempt(url: string, call: Call): Promise<unknown> {
+    const { status, body } = await this.#exchange(url, call);
+    let answer = body;
+    // A node without jobs ignores the preference, and answers when the work is done.
+    if (call.isJob && status === 202) {
+      if (!having("id")(body)) throw foreignAnswer(url, call.path);
+      const job = new Job((body as { id: string }).id, (poll) => this.#attempt(url, poll), this);
+      answer = await job.result(call.signal);
+    }
+    if (call.isOwn?.(answer) === false) throw foreignAnswer(url, call.path);
+    return answer;
+  }
+
+  async #exchange(url: string, call: Call): Promise<{ status: number; body?: unknown }> {
     const watchdog = new Watchdog(call.signal);
     try {
       const response = await this.open(url, call, watchdog);
       const text = await overNetwork(url, response.text());
-      if (response.status === 204) return undefined;
-      const answer = response.ok ? parseJson(text) : undefined;
-      if (answer === undefined) throw fromResponse(url, response, text);
-      return answer;
+      const { status } = response;
+      if (status === 204) return { status };
+      const body = response.ok ? parseJson(text) : undefined;
+      if (body === undefined) throw fromResponse(url, response, text);
+      return { status, body };
     } finally {
       watchdog.dispose();
     }

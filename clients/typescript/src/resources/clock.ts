@@ -20,6 +20,7 @@ export class Clock extends Resource {
       body,
       repeatable: false,
       waitMs: Infinity,
+      isJob: true,
       isOwn: having("time"),
     };
     return (await this.transport.call<{ time: Date }>(call)).time;

@@ -33,6 +33,7 @@ export class DeadLetters extends Resource {
       // A retry would redrive the letters that have died again.
       repeatable: options.dryRun === true,
       waitMs: Infinity,
+      isJob: true,
       isOwn: having("redriven"),
     });
   }

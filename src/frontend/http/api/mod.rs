@@ -133,10 +133,13 @@ impl Api {
         let (head, body) = request.into_parts();
         let mut unread = Some(body).filter(|body| !body.is_end_stream());
         let mut response = self.serve(client, &head, &mut unread).await.unwrap_or_else(Problem::respond);
+        // A balancer of connections would send every further poll on this one to the wrong node too.
+        let is_job_elsewhere =
+            response.status() == StatusCode::SERVICE_UNAVAILABLE && head.uri.path().starts_with("/v1/jobs/");
         let headers = response.headers_mut();
         headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
-        if unread.is_some() {
+        if unread.is_some() || is_job_elsewhere {
             headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         response

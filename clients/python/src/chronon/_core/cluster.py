@@ -11,14 +11,16 @@ import re
 import ssl
 import time
 from collections.abc import Callable, Generator
+from functools import partial
 from typing import Any, TypeAlias, TypeVar
 
 import httpx
 
 from ..errors import AuthenticationError, ChrononError, TlsError
 from . import problems
-from .answers import foreign_answer
+from .answers import foreign_answer, having
 from .exact_json import dumps, loads
+from .jobs import Job
 from .requests import Operation, Request
 from .values import Fields, present, strings
 
@@ -81,6 +83,8 @@ class Cluster:
             if not re.fullmatch(r"[!-~]+", token):
                 raise ValueError("the token has a blank, a line break or a character outside ASCII")
             headers["authorization"] = f"Bearer {token}"
+        if request.is_job:
+            headers["prefer"] = "respond-async"
         seconds = min(self.timeout, request.timeout_max)
         timeout = httpx.Timeout(seconds, read=None if request.wait is None else seconds + request.wait)
         return httpx.Request(
@@ -97,9 +101,7 @@ class Cluster:
         while True:
             outcome = yield self.build(attempts.url, request)
             try:
-                answer = _read(outcome, attempts.url)
-                if not request.is_own(answer):
-                    raise foreign_answer(attempts.url, request.path)
+                answer = yield from self._answer(attempts.url, request, outcome)
                 if request.review is not None:
                     request.review(answer)
                 return answer
@@ -108,6 +110,22 @@ class Cluster:
                     return None
                 pause = attempts.failed(error)
             yield pause
+
+    def _attempt(self, url: str, request: Request) -> Steps[Any]:
+        outcome = yield self.build(url, request)
+        return (yield from self._answer(url, request, outcome))
+
+    def _answer(self, url: str, request: Request, outcome: Outcome) -> Steps[Any]:
+        answer = _read(outcome, url)
+        # A node without jobs ignores the preference, and answers when the work is done.
+        if request.is_job and isinstance(outcome, httpx.Response) and outcome.status_code == 202:
+            if not having("id")(answer):
+                raise foreign_answer(url, request.path)
+            job = Job(answer["id"], partial(self._attempt, url), self.retry_for, self.has_token_function)
+            answer = yield from job.result()
+        if not request.is_own(answer):
+            raise foreign_answer(url, request.path)
+        return answer
 
 
 class Attempts:

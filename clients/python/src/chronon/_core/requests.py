@@ -33,6 +33,8 @@ class Request:
     review: Callable[[Any], None] | None = None
     """Inspects a successful answer. It may change `body` and raise, to have that sent next."""
     is_abandoned: Callable[[], bool] = lambda: False
+    is_job: bool = False
+    """True to ask the node to run the request as a job, which is then polled."""
 
 
 Operation: TypeAlias = Generator[Request, Any, T]

@@ -17,6 +17,6 @@ def advance(by: Span) -> Operation[datetime]:
     """Moves the time of a `--dev` node forward. Returns it once all that falls due has happened."""
     body = {"advance": span("by", by)}
     answer = yield Request(
-        "POST", path("dev", "clock"), body, repeatable=False, wait=None, is_own=having("time")
+        "POST", path("dev", "clock"), body, repeatable=False, wait=None, is_job=True, is_own=having("time")
     )
     return datetime.fromisoformat(answer["time"])

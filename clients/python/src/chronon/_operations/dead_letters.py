@@ -55,7 +55,7 @@ def redrive(
     route = _path(topic, group, "redrive")
     # A retry would redrive the letters that have died again.
     answer = yield Request(
-        "POST", route, present(body), repeatable=dry_run, wait=None, is_own=having("redriven")
+        "POST", route, present(body), repeatable=dry_run, wait=None, is_job=True, is_own=having("redriven")
     )
     return decode(Redrive, answer)
 

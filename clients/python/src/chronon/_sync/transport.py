@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Concatenate, ParamSpec, TypeVar
 
 import httpx
@@ -27,20 +28,27 @@ class Transport:
 
     def run(self, operation: Operation[T]) -> T:
         steps = self.cluster.steps(operation)
-        outcome: Outcome = None
+        resume = partial(steps.send, None)
         while True:
             try:
-                step = steps.send(outcome)
+                step = resume()
             except StopIteration as finished:
                 result: T = finished.value
                 return result
-            if not isinstance(step, httpx.Request):
-                time.sleep(step)
-                continue
             try:
-                outcome = self.http.send(step)
-            except httpx.RequestError as error:
-                outcome = error
+                resume = partial(steps.send, self._perform(step))
+            except (KeyboardInterrupt, SystemExit) as interruption:
+                # The steps stop their job, if they have one, and raise this again.
+                resume = partial(steps.throw, interruption)
+
+    def _perform(self, step: httpx.Request | float) -> Outcome:
+        if not isinstance(step, httpx.Request):
+            time.sleep(step)
+            return None
+        try:
+            return self.http.send(step)
+        except httpx.RequestError as error:
+            return error
 
 
 class Resource:
