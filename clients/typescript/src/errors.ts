@@ -5,7 +5,7 @@ import type { Receipt } from "./models.js";
 /** A call has failed. Match on the subclass or on `code`, because the message may change. */
 export class ChrononError extends Error {
   override name = "ChrononError";
-  /** The server's code, or `connection`, `timeout`, `tls`, `bad_response`, `batch` or `cancelled`. */
+  /** The server's code, or `connection`, `timeout`, `tls`, `bad_response`, `batch`, `cancelled` or `partial`. */
   code: string;
   /** The HTTP status, if a node has answered. */
   status?: number;
@@ -68,6 +68,12 @@ export class RateLimitError extends ChrononError {
 /** No node completed the call in time. See `maybeApplied`. */
 export class UnavailableError extends ChrononError {
   override name = "UnavailableError";
+}
+
+/** An iterator of a client with `allowPartial` has ended, and has left out partitions that are down. */
+export class PartialListError extends UnavailableError {
+  override name = "PartialListError";
+  unavailablePartitions: number[] = [];
 }
 
 /** The client does not trust the certificate of any node. */

@@ -8,6 +8,7 @@ export * from "./errors.js";
 export { ExactNumber } from "./exact-number.js";
 export type * from "./models.js";
 export type * from "./options.js";
+export { isPartial } from "./partial.js";
 export type { Tail, TailOptions } from "./tail.js";
 export type { Transaction } from "./transaction.js";
 export * from "./webhooks.js";

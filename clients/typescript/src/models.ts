@@ -89,6 +89,8 @@ export interface EventDetail<T = unknown> extends Partial<
   attempts: Attempt[];
   partition: number;
   offset: string;
+  /** The partitions that this leaves out. Only a client with `allowPartial` sets it. */
+  unavailablePartitions?: number[];
 }
 
 /** The settings of a topic. Limits apply to each partition. */
@@ -128,6 +130,8 @@ export interface Topic {
   settings: TopicSettings;
   counters: Counters;
   groups: string[];
+  /** The partitions that this leaves out. Only a client with `allowPartial` sets it. */
+  unavailablePartitions?: number[];
 }
 
 /** A consumer group, summed over its partitions. */
@@ -147,6 +151,8 @@ export interface Group {
   resting: number;
   dead: number;
   expired: number;
+  /** The partitions that this leaves out. Only a client with `allowPartial` sets it. */
+  unavailablePartitions?: number[];
 }
 
 /** The worst circuit breaker among the nodes that post to an endpoint. */

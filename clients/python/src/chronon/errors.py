@@ -9,7 +9,8 @@ class ChrononError(Exception):
     """A call has failed. Match on the subclass or on `code`, because the message may change."""
 
     code: str
-    """The server's code, or `connection`, `timeout`, `tls`, `bad_response`, `batch` or `cancelled`."""
+    """The server's code, or `connection`, `timeout`, `tls`, `bad_response`, `batch`, `cancelled`
+    or `partial`."""
     status: int | None = None
     """The HTTP status, if a node has answered."""
     field: str | None = None
@@ -61,6 +62,12 @@ class RateLimitError(ChrononError):
 
 class UnavailableError(ChrononError):
     """No node completed the call in time. See `maybe_applied`."""
+
+
+class PartialListError(UnavailableError):
+    """An iterator of a client with `allow_partial` has ended, and has left out partitions that are down."""
+
+    unavailable_partitions: list[int]
 
 
 class TlsError(ChrononError):

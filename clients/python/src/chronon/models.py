@@ -1,9 +1,9 @@
 """The values that calls take and return. Times are in UTC, and spans are strings such as "30s"."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime
-from typing import Any, Literal
+from typing import Any, Literal, TypeVar
 
 from ._core.values import Span, Time
 
@@ -23,6 +23,17 @@ State = Literal[
     "cancelled",
 ]
 CatchUp = Literal["all", "latest", "skip"]
+_T = TypeVar("_T")
+
+
+class PartialList(list[_T]):
+    """A list that leaves out partitions that are down. Only a client with `allow_partial` returns one."""
+
+    unavailable_partitions: list[int]
+
+    def __init__(self, rows: Iterable[_T] = (), unavailable_partitions: Iterable[int] = ()) -> None:
+        super().__init__(rows)
+        self.unavailable_partitions = list(unavailable_partitions)
 
 
 @dataclass(frozen=True)
@@ -126,6 +137,8 @@ class EventDetail:
     meta: dict[str, str]
     partition: int
     offset: int
+    unavailable_partitions: list[int] = field(default_factory=list)
+    """The partitions that this leaves out. It is empty unless the client has `allow_partial`."""
 
 
 @dataclass(frozen=True)
@@ -171,6 +184,8 @@ class Topic:
     settings: TopicSettings
     counters: Counters
     groups: list[str]
+    unavailable_partitions: list[int] = field(default_factory=list)
+    """The partitions that this leaves out. It is empty unless the client has `allow_partial`."""
 
 
 @dataclass(frozen=True)
@@ -192,6 +207,8 @@ class Group:
     resting: int
     dead: int
     expired: int
+    unavailable_partitions: list[int] = field(default_factory=list)
+    """The partitions that this leaves out. It is empty unless the client has `allow_partial`."""
 
 
 @dataclass(frozen=True)

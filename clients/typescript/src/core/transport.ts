@@ -1,6 +1,6 @@
 /** Sends requests to the nodes. */
 
-import { ChrononError } from "../errors.js";
+import { ChrononError, PartialListError } from "../errors.js";
 import { about, type Check, foreignAnswer, having, rows } from "./answers.js";
 import { Attempts, type Cluster, type RetryRule } from "./attempts.js";
 import { decode, UNPARSED } from "./decode.js";
@@ -19,6 +19,8 @@ export interface ClientOptions {
   timeoutMs?: number;
   /** The time during which a call starts further attempts. The default is 30,000. */
   retryForMs?: number;
+  /** True to let reads leave out the partitions that are down, instead of failing. See `isPartial`. */
+  allowPartial?: boolean;
   /** Replaces the built-in `fetch`, for example to present a client certificate. */
   fetch?: (url: string, init: RequestInit) => Promise<Response>;
 }
@@ -39,7 +41,7 @@ export interface Call extends RetryRule {
   review?: (answer: unknown) => void;
 }
 
-const OPTIONS = ["urls", "token", "timeoutMs", "retryForMs", "fetch"];
+const OPTIONS = ["urls", "token", "timeoutMs", "retryForMs", "allowPartial", "fetch"];
 
 export class Transport implements Cluster {
   readonly urls: readonly string[];
@@ -48,6 +50,7 @@ export class Transport implements Cluster {
   readonly hasTokenFunction: boolean;
   preferred = 0;
   readonly #token: ClientOptions["token"];
+  readonly #allowsPartial: boolean;
   readonly #fetch: ClientOptions["fetch"];
 
   constructor(options: ClientOptions) {
@@ -65,12 +68,23 @@ export class Transport implements Cluster {
     }
     this.#token = options.token ?? process.env.CHRONON_TOKEN;
     this.hasTokenFunction = typeof options.token === "function";
+    this.#allowsPartial = options.allowPartial ?? false;
     this.#fetch = options.fetch;
   }
 
   /** Returns the answer as a model. */
   async call<T>(call: Call): Promise<T> {
     return decode<T>(await this.send(call));
+  }
+
+  /** Returns one field of the answer. A row may be a sum over partitions, so each learns of those that are down. */
+  async list<T extends object>(call: Call, field: string): Promise<T[]> {
+    const { [field]: listed, unavailablePartitions } = await this.call<Fields>(call);
+    const models = listed as T[];
+    if (unavailablePartitions) {
+      for (const result of [models, ...models]) Object.assign(result, { unavailablePartitions });
+    }
+    return models;
   }
 
   /** Returns the answer as the node has written it. */
@@ -94,6 +108,7 @@ export class Transport implements Cluster {
 
   async *pages<T>(topic: string, path: string, field: string, query: Fields = {}): AsyncGenerator<T, void> {
     let page: unknown;
+    const leftOut = new Set<number>();
     do {
       const answer = (await this.send({
         method: "GET",
@@ -103,7 +118,13 @@ export class Transport implements Cluster {
       })) as Fields;
       yield* decode<T[]>(answer[field]);
       page = answer.next_page;
+      for (const id of (answer.unavailable_partitions ?? []) as number[]) leftOut.add(id);
     } while (page);
+    if (leftOut.size > 0) {
+      const unavailablePartitions = [...leftOut].sort((a, b) => a - b);
+      const message = `the list leaves out partitions that are down: ${unavailablePartitions.join(", ")}`;
+      throw Object.assign(new PartialListError(message, "partial"), { unavailablePartitions });
+    }
   }
 
   /** Sends one request, and starts the watchdog. The caller reads the body. */
@@ -118,6 +139,8 @@ export class Transport implements Cluster {
         throw new TypeError("the token has a blank, a line break or a character outside ASCII");
       headers.authorization = `Bearer ${token}`;
     }
+    // The results of changes have no place for the partitions that they leave out.
+    if (this.#allowsPartial && call.method === "GET") headers["chronon-allow-partial"] = "true";
     if (call.isJob) headers.prefer = "respond-async";
     const query = Object.entries(call.query ?? {})
       .filter(([, value]) => value !== undefined)

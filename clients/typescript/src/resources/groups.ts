@@ -14,7 +14,7 @@ export class Groups extends Resource {
   /** Returns the groups of a topic. */
   async list(topic: string): Promise<Group[]> {
     const call = { method: "GET", path: route(topic), isOwn: rows("groups", about({ topic })) };
-    return (await this.transport.call<{ groups: Group[] }>(call)).groups;
+    return this.transport.list(call, "groups");
   }
 
   /** Changes the given options, and keeps the others. */

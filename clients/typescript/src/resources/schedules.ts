@@ -40,7 +40,7 @@ export class Schedules extends Resource {
   /** Returns the schedules of a topic. */
   async list(topic: string): Promise<Schedule[]> {
     const call = { method: "GET", path: route(topic), isOwn: rows("schedules", about({ topic })) };
-    return (await this.transport.call<{ schedules: Schedule[] }>(call)).schedules;
+    return this.transport.list(call, "schedules");
   }
 
   /** Stops the occurrences until `resume`. */

@@ -34,7 +34,7 @@ export class Topics extends Resource {
   /** Returns the topics that the caller may see. */
   async list(): Promise<Topic[]> {
     const call = { method: "GET", path: path("topics"), isOwn: rows("topics", having("name")) };
-    return (await this.transport.call<{ topics: Topic[] }>(call)).topics;
+    return this.transport.list(call, "topics");
   }
 
   /** Stops all deliveries and webhooks. The topic still accepts events. */

@@ -37,8 +37,9 @@ class AsyncChronon(Resource):
         timeout: float = 10,
         retry_for: float = 30,
         trust_env: bool = True,
+        allow_partial: bool = False,
     ) -> None:
-        cluster = Cluster(urls, token, timeout, retry_for)
+        cluster = Cluster(urls, token, timeout, retry_for, allow_partial)
         transport = Transport(cluster, lambda: httpx.AsyncClient(**cluster.http_options(tls, trust_env)))
         super().__init__(transport)
         self.events = AsyncEvents(transport)

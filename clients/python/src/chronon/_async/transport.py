@@ -72,6 +72,7 @@ def paged(listing: Callable[P, Listing[T]]) -> Callable[Concatenate[Resource, P]
         while pages.has_more:
             for row in await self._transport.run(pages.next_page()):
                 yield row
+        pages.require_whole()
 
     describe(call, listing)
     return call

@@ -40,7 +40,14 @@ BACKOFF_SECONDS_MAX = 2.0
 class Cluster:
     """The nodes, and the settings of one client."""
 
-    def __init__(self, urls: Urls | None, token: Token | None, timeout: float, retry_for: float) -> None:
+    def __init__(
+        self,
+        urls: Urls | None,
+        token: Token | None,
+        timeout: float,
+        retry_for: float,
+        allow_partial: bool = False,
+    ) -> None:
         if urls is None:
             urls = os.environ.get("CHRONON_URL") or "http://127.0.0.1:8080"
         self.urls = [_base_url(url) for each in strings(urls) for url in each.split(",")]
@@ -50,6 +57,7 @@ class Cluster:
             raise ValueError(f"{timeout=} must be positive, and {retry_for=} must not be negative")
         self.timeout, self.retry_for = timeout, retry_for
         self.preferred = 0
+        self._allow_partial = allow_partial
         self._token = os.environ.get("CHRONON_TOKEN") if token is None else token
         self.has_token_function = callable(token)
 
@@ -83,6 +91,9 @@ class Cluster:
             if not re.fullmatch(r"[!-~]+", token):
                 raise ValueError("the token has a blank, a line break or a character outside ASCII")
             headers["authorization"] = f"Bearer {token}"
+        # The results of changes have no place for the partitions that they leave out.
+        if self._allow_partial and request.method == "GET":
+            headers["chronon-allow-partial"] = "true"
         if request.is_job:
             headers["prefer"] = "respond-async"
         seconds = min(self.timeout, request.timeout_max)

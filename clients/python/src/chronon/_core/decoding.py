@@ -8,6 +8,7 @@ from functools import cache
 from types import UnionType
 from typing import Any, TypeVar, get_args, get_origin, get_type_hints
 
+from ..models import PartialList
 from .exact_json import loads
 from .values import BINARY, Fields, content_type
 
@@ -24,6 +25,16 @@ def decode(model: type[T], body: Fields, **known: object) -> T:
     return model(**values | known)
 
 
+def decode_list(model: type[T], body: Fields, rows: str) -> list[T]:
+    """Decodes the field `rows`. A row may be a sum over partitions, so each learns of those that are down."""
+    left_out = body.get("unavailable_partitions")
+    if not left_out:
+        return [decode(model, row) for row in body[rows]]
+    return PartialList(
+        (decode(model, row | {"unavailable_partitions": left_out}) for row in body[rows]), left_out
+    )
+
+
 @cache
 def _converters(model: Any) -> list[tuple[str, Callable[[Any], Any]]]:
     hints = get_type_hints(model)
@@ -37,7 +48,7 @@ def _converter(hint: Any) -> Callable[[Any], Any]:
         return lambda value: None if value is None else inner(value)
     if origin is list:
         item = _converter(get_args(hint)[0])
-        return lambda values: [item(value) for value in values]
+        return lambda values: [item(value) for value in values or []]
     if origin is dict:
         return lambda value: value or {}
     if hint is datetime:

@@ -4,7 +4,7 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeAlias, TypeVar
 
-from ..errors import ChrononError
+from ..errors import ChrononError, PartialListError
 from .answers import Check, about, rows
 from .decoding import UNPARSED, decode
 from .values import Fields
@@ -51,6 +51,7 @@ class Listing(Generic[T]):
     rows: str
     query: Fields = field(default_factory=dict)
     has_more: bool = True
+    left_out: set[int] = field(default_factory=set)
 
     def next_page(self) -> Operation[list[T]]:
         body = yield Request(
@@ -58,4 +59,12 @@ class Listing(Generic[T]):
         )
         self.query["page"] = body.get("next_page")
         self.has_more = self.query["page"] is not None
+        self.left_out.update(body.get("unavailable_partitions", []))
         return [decode(self.model, row) for row in body[self.rows]]
+
+    def require_whole(self) -> None:
+        if self.left_out:
+            ids = sorted(self.left_out)
+            error = PartialListError(f"the list leaves out partitions that are down: {ids}", "partial")
+            error.unavailable_partitions = ids
+            raise error

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from .._core.answers import about, rows
-from .._core.decoding import decode
+from .._core.decoding import decode, decode_list
 from .._core.requests import Operation, Request
 from .._core.values import Fields, Span, Time, path, present, span, time
 from ..errors import NotFoundError
@@ -19,7 +19,7 @@ def get(topic: str, name: str) -> Operation[Group]:
 def list_groups(topic: str) -> Operation[list[Group]]:
     """Returns the groups of a topic."""
     answer = yield Request("GET", path("topics", topic, "groups"), is_own=rows("groups", about(topic=topic)))
-    return [decode(Group, row) for row in answer["groups"]]
+    return decode_list(Group, answer, "groups")
 
 
 def update(

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from .._core import values
 from .._core.answers import about, having, rows
-from .._core.decoding import decode
+from .._core.decoding import decode, decode_list
 from .._core.requests import Operation, Request
 from .._core.values import Fields, Span, Time, content, path, present, span, time
 from ..errors import NotFoundError
@@ -73,7 +73,7 @@ def list_schedules(topic: str) -> Operation[list[Schedule]]:
     answer = yield Request(
         "GET", path("topics", topic, "schedules"), is_own=rows("schedules", about(topic=topic))
     )
-    return [decode(Schedule, row) for row in answer["schedules"]]
+    return decode_list(Schedule, answer, "schedules")
 
 
 def pause(topic: str, name: str) -> Operation[Schedule]:

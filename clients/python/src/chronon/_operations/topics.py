@@ -3,7 +3,7 @@
 from typing import TypedDict, Unpack
 
 from .._core.answers import about, having, rows
-from .._core.decoding import decode
+from .._core.decoding import decode, decode_list
 from .._core.requests import Operation, Request
 from .._core.values import Fields, Span, path, present, span
 from ..errors import NotFoundError
@@ -47,7 +47,7 @@ def get(name: str) -> Operation[Topic]:
 def list_topics() -> Operation[list[Topic]]:
     """Returns the topics that the caller may see."""
     answer = yield Request("GET", path("topics"), is_own=rows("topics", having("name")))
-    return [decode(Topic, row) for row in answer["topics"]]
+    return decode_list(Topic, answer, "topics")
 
 
 def pause(name: str) -> Operation[None]:

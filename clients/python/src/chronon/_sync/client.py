@@ -37,6 +37,8 @@ class Chronon(Resource):
         timeout: The seconds to wait for one node.
         retry_for: The seconds during which a call starts further attempts.
         trust_env: False to ignore proxy and certificate variables, such as `HTTPS_PROXY`.
+        allow_partial: True to let reads leave out the partitions that are down, instead of failing.
+            Their results then have `unavailable_partitions`.
     """
 
     def __init__(
@@ -48,8 +50,9 @@ class Chronon(Resource):
         timeout: float = 10,
         retry_for: float = 30,
         trust_env: bool = True,
+        allow_partial: bool = False,
     ) -> None:
-        cluster = Cluster(urls, token, timeout, retry_for)
+        cluster = Cluster(urls, token, timeout, retry_for, allow_partial)
         transport = Transport(cluster, lambda: httpx.Client(**cluster.http_options(tls, trust_env)))
         super().__init__(transport)
         self.events = Events(transport)

@@ -69,6 +69,7 @@ def paged(listing: Callable[P, Listing[T]]) -> Callable[Concatenate[Resource, P]
         pages = listing(*args, **kwargs)
         while pages.has_more:
             yield from self._transport.run(pages.next_page())
+        pages.require_whole()
 
     describe(call, listing)
     return call

@@ -1,0 +1,46 @@
+"""Tests partial answers, through a proxy that pretends that a partition is down."""
+
+import json
+
+import chronon
+import pytest
+from chronon import Chronon
+from servers import problem
+
+DOWN = [1003]
+
+
+@pytest.fixture
+def outage(client, topic, proxy):
+    client.publish(topic, id="a", delay="1h")
+
+    def answer(request):
+        if request.headers["chronon-allow-partial"] != "true":
+            return 503, {}, json.dumps(problem(503, "unavailable", "elsewhere")).encode()
+        status, headers, content = proxy.forward(request)
+        return status, headers, json.dumps(json.loads(content) | {"unavailable_partitions": DOWN}).encode()
+
+    proxy.answer = answer
+    return proxy.url
+
+
+def test_reads_name_the_partitions_that_they_leave_out(outage, topic):
+    with Chronon(outage, allow_partial=True, retry_for=0) as client:
+        topics = client.topics.list()
+        lists = topics, client.groups.list(topic), client.schedules.list(topic)
+        assert all(isinstance(rows, chronon.PartialList) for rows in lists)
+        for result in *lists, topics[0], client.topics.get(topic), client.events.get(topic, "a"):
+            assert result.unavailable_partitions == DOWN
+        events = client.events.list(topic)
+        assert next(events).id == "a"
+        with pytest.raises(chronon.PartialListError) as caught:
+            next(events)
+        assert caught.value.unavailable_partitions == DOWN
+        with pytest.raises(chronon.UnavailableError):
+            client.events.cancel(topic, "a")
+
+
+def test_a_client_takes_only_whole_answers_by_default(client, outage, topic):
+    assert client.topics.get(topic).unavailable_partitions == []
+    with Chronon(outage, retry_for=0) as cut_off, pytest.raises(chronon.UnavailableError):
+        cut_off.topics.get(topic)

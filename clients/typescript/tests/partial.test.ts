@@ -1,0 +1,46 @@
+/** Tests partial answers, against a mock of a node with a partition that is down. */
+
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+
+import { Chronon, isPartial, UnavailableError } from "chronon-client";
+
+import { problem, receiver } from "./servers.js";
+
+const DOWN = [1003];
+const ROW = { topic: "t", name: "t", id: "a" };
+
+async function outage(t: TestContext, allowPartial?: boolean) {
+  const lists = { topics: [ROW], groups: [], schedules: [], events: [ROW] };
+  const { url } = await receiver(t, ({ headers }, response) =>
+    headers["chronon-allow-partial"] === "true"
+      ? response.end(JSON.stringify({ ...ROW, ...lists, unavailable_partitions: DOWN }))
+      : response.writeHead(503).end(JSON.stringify(problem(503, "unavailable", "elsewhere"))),
+  );
+  return new Chronon({ urls: url, retryForMs: 0, allowPartial });
+}
+
+test("reads name the partitions that they leave out", async (t) => {
+  const client = await outage(t, true);
+  const topics = await client.topics.list();
+  const lists = [topics, await client.groups.list("t"), await client.schedules.list("t")];
+  for (const result of [
+    ...lists,
+    topics[0],
+    await client.topics.get("t"),
+    await client.events.get("t", "a"),
+  ]) {
+    assert.ok(isPartial(result));
+    assert.deepEqual(result.unavailablePartitions, DOWN);
+  }
+  const events = client.events.list("t");
+  assert.equal((await events.next()).value?.id, "a");
+  await assert.rejects(events.next(), { code: "partial", unavailablePartitions: DOWN });
+  await assert.rejects(client.events.cancel("t", "a"), UnavailableError);
+});
+
+test("a client takes only whole answers by default", async (t) => {
+  const client = await outage(t);
+  await assert.rejects(client.topics.get("t"), UnavailableError);
+  assert.equal(isPartial([]), false);
+});
