@@ -6,6 +6,7 @@ import shlex
 import shutil
 import socket
 import ssl
+import struct
 import subprocess
 import time
 import unittest
@@ -17,6 +18,11 @@ CHART = Path(__file__).resolve().parents[2] / "deploy/helm"
 SERVICE = "events.shop.svc"
 PODS = [f"10.0.0.{ordinal + 1} events-{ordinal}.events-nodes.shop.svc\n" for ordinal in range(4)]
 HOSTS = "".join(PODS) + f"10.0.0.2 {SERVICE}\n"
+PRODUCE = 0
+FETCH = 1
+METADATA = 3
+SASL_HANDSHAKE = 17
+API_VERSIONS = 18
 
 
 def render(count):
@@ -26,6 +32,23 @@ def render(count):
         ["helm", "template", "events", CHART, "--namespace=shop", f"--set={values}"]
     )
     return {item["kind"]: item for item in importlib.import_module("yaml").safe_load_all(text) if item}
+
+
+def kafka_apis(address, tls):
+    """Returns the keys in the answer to ApiVersions, version 0, which needs no credential."""
+    correlation_id = 82
+    request = struct.pack(">hhih", API_VERSIONS, 0, correlation_id, 0)
+    with (
+        socket.create_connection(address, SECONDS_MAX) as plain,
+        tls.wrap_socket(plain, server_hostname=SERVICE) as connection,
+        connection.makefile("rb") as stream,
+    ):
+        connection.sendall(struct.pack(">i", len(request)) + request)
+        answer = stream.read(int.from_bytes(stream.read(4)))
+    head = struct.Struct(">ihi")
+    apis = list(struct.iter_unpack(">hhh", answer[head.size :]))
+    assert head.unpack_from(answer) == (correlation_id, 0, len(apis)), answer
+    return {key for key, _, _ in apis}
 
 
 @only_in_full
@@ -78,8 +101,7 @@ class Chart(unittest.TestCase):
         self.jobs.run("chronon topic create orders; chronon publish orders screws")
         self.jobs.run("chronon cluster placement --replicas-per-node 4")
         tls = ssl.create_default_context(cafile=self.jobs.root / "run/chronon/secrets/ca.pem")
-        with socket.create_connection(("10.0.0.2", 9092), SECONDS_MAX) as kafka:
-            tls.wrap_socket(kafka, server_hostname=SERVICE).close()
+        self.assertLessEqual({PRODUCE, FETCH, METADATA, SASL_HANDSHAKE}, kafka_apis(("10.0.0.2", 9092), tls))
 
         templates = [objects["StatefulSet"]["spec"]["template"] for objects in (self.objects, render(4))]
         self.assertEqual(*templates)
