@@ -15,7 +15,7 @@ def outage(client, topic, proxy):
     client.publish(topic, id="a", delay="1h")
 
     def answer(request):
-        if request.headers["chronon-allow-partial"] != "true":
+        if request.headers["chronon-allow-partial"] == "false":
             return 503, {}, json.dumps(problem(503, "unavailable", "elsewhere")).encode()
         status, headers, content = proxy.forward(request)
         return status, headers, json.dumps(json.loads(content) | {"unavailable_partitions": DOWN}).encode()
@@ -36,11 +36,26 @@ def test_reads_name_the_partitions_that_they_leave_out(outage, topic):
         with pytest.raises(chronon.PartialListError) as caught:
             next(events)
         assert caught.value.unavailable_partitions == DOWN
-        with pytest.raises(chronon.UnavailableError):
-            client.events.cancel(topic, "a")
 
 
-def test_a_client_takes_only_whole_answers_by_default(client, outage, topic):
+def test_lists_and_counters_are_whole_by_default(client, outage, topic):
     assert client.topics.get(topic).unavailable_partitions == []
-    with Chronon(outage, retry_for=0) as cut_off, pytest.raises(chronon.UnavailableError):
-        cut_off.topics.get(topic)
+    with Chronon(outage, retry_for=0) as cut_off:
+        for read in (
+            cut_off.topics.list,
+            lambda: cut_off.topics.get(topic),
+            lambda: cut_off.groups.list(topic),
+            lambda: cut_off.groups.get(topic, "g"),
+            lambda: cut_off.schedules.list(topic),
+            lambda: next(cut_off.events.list(topic)),
+        ):
+            with pytest.raises(chronon.UnavailableError):
+                read()
+
+
+@pytest.mark.parametrize("allow_partial", [False, True])
+def test_calls_about_one_event_work_whatever_the_option(outage, topic, allow_partial):
+    with Chronon(outage, allow_partial=allow_partial, retry_for=0) as client:
+        assert client.events.get(topic, "a").unavailable_partitions == DOWN
+        client.events.move(topic, "a", delay="2h")
+        client.events.cancel(topic, "a")

@@ -89,7 +89,7 @@ export interface EventDetail<T = unknown> extends Partial<
   attempts: Attempt[];
   partition: number;
   offset: string;
-  /** The partitions that this leaves out. Only a client with `allowPartial` sets it. */
+  /** The partitions that this leaves out, because they are down. */
   unavailablePartitions?: number[];
 }
 
@@ -130,7 +130,7 @@ export interface Topic {
   settings: TopicSettings;
   counters: Counters;
   groups: string[];
-  /** The partitions that this leaves out. Only a client with `allowPartial` sets it. */
+  /** The partitions that this leaves out, because they are down. */
   unavailablePartitions?: number[];
 }
 
@@ -151,7 +151,7 @@ export interface Group {
   resting: number;
   dead: number;
   expired: number;
-  /** The partitions that this leaves out. Only a client with `allowPartial` sets it. */
+  /** The partitions that this leaves out, because they are down. */
   unavailablePartitions?: number[];
 }
 

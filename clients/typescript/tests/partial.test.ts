@@ -13,7 +13,7 @@ const ROW = { topic: "t", name: "t", id: "a" };
 async function outage(t: TestContext, allowPartial?: boolean) {
   const lists = { topics: [ROW], groups: [], schedules: [], events: [ROW] };
   const { url } = await receiver(t, ({ headers }, response) =>
-    headers["chronon-allow-partial"] === "true"
+    headers["chronon-allow-partial"] !== "false"
       ? response.end(JSON.stringify({ ...ROW, ...lists, unavailable_partitions: DOWN }))
       : response.writeHead(503).end(JSON.stringify(problem(503, "unavailable", "elsewhere"))),
   );
@@ -36,11 +36,24 @@ test("reads name the partitions that they leave out", async (t) => {
   const events = client.events.list("t");
   assert.equal((await events.next()).value?.id, "a");
   await assert.rejects(events.next(), { code: "partial", unavailablePartitions: DOWN });
-  await assert.rejects(client.events.cancel("t", "a"), UnavailableError);
 });
 
-test("a client takes only whole answers by default", async (t) => {
+test("lists and counters are whole by default", async (t) => {
   const client = await outage(t);
   await assert.rejects(client.topics.get("t"), UnavailableError);
+  await assert.rejects(client.topics.list(), UnavailableError);
+  await assert.rejects(client.groups.get("t", "t"), UnavailableError);
+  await assert.rejects(client.groups.list("t"), UnavailableError);
+  await assert.rejects(client.schedules.list("t"), UnavailableError);
+  await assert.rejects(client.events.list("t").next(), UnavailableError);
   assert.equal(isPartial([]), false);
+});
+
+test("calls about one event work whatever the option", async (t) => {
+  for (const allowPartial of [false, true]) {
+    const client = await outage(t, allowPartial);
+    assert.ok(isPartial(await client.events.get("t", "a")));
+    await client.events.move("t", "a", { in: "2h" });
+    await client.events.cancel("t", "a");
+  }
 });

@@ -4,7 +4,6 @@ use chronon_text::escape_line;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::coverage::Coverage;
 use super::hint::with_endpoint_hint;
 use super::letters::{check_found, letter_name};
 use super::redrive::{RedriveArgs, redrive};
@@ -85,8 +84,7 @@ fn run(args: &DlqArgs) -> anyhow::Result<Answer> {
         let events = connect(&args.server).await?;
         match &args.verb {
             DlqVerb::List { topic, group, limit } => {
-                let limit = limit.unwrap_or(usize::MAX);
-                let letters = list(&events, (topic, group), limit, args.server.coverage()).await?;
+                let letters = list(&events, (topic, group), limit.unwrap_or(usize::MAX)).await?;
                 let text = rows(letters.iter().map(line));
                 Ok(Answer { text, json: letters.iter().map(row).collect() })
             }
@@ -120,15 +118,13 @@ async fn list(
     events: &Events,
     (topic, group): (&str, &str),
     limit: usize,
-    coverage: Coverage,
 ) -> anyhow::Result<Vec<ext::DeadLetter>> {
     let list = |channel, request| async move {
         DeadLetterServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX).list(request).await
     };
     pages(limit, async |limit, page| {
         let (topic, consumer_group) = (topic.to_owned(), group.to_owned());
-        let request = ext::ListDeadRequest { topic, consumer_group, limit, page };
-        let answer = coverage.call(events, request, list).await?;
+        let answer = events.call(ext::ListDeadRequest { topic, consumer_group, limit, page }, list).await?;
         Ok((answer.letters, answer.next_page))
     })
     .await

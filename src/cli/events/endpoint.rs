@@ -10,14 +10,13 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::coverage::Coverage;
 use super::webhook::{HeaderArg, read_headers};
 use super::{ServerArgs, block_on, connect, lists};
 use crate::args::Timeout;
 use crate::output::Answer;
 use crate::output::{counted, table, warn};
 use crate::times::{fixed_span, span_ms_or_unset};
-use chronon_client::events::{Events, EventsError};
+use chronon_client::events::{Coverage, Events, EventsError};
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::effect_service_client::EffectServiceClient;
 use chronon_wire::proto::ext::endpoint_breaker::State;
@@ -298,7 +297,7 @@ async fn endpoints(events: &Events, topic: &str) -> anyhow::Result<Vec<(ext::End
 /// Returns the topics and names of the paused consumer groups. Only the partitions know them, and
 /// endpoints can be listed while one is down, so a failure is a warning.
 async fn paused_groups(events: &Events, topic: &str) -> Option<BTreeSet<(String, String)>> {
-    let listed = lists::groups(events, topic, Coverage::Whole).await;
+    let listed = lists::groups(&events.with_coverage(Coverage::Whole), topic).await;
     let listed =
         listed.inspect_err(|error| warn(format_args!("cannot tell which endpoints are paused: {error}")));
     let paused = listed.ok()?.into_iter().filter(|group| group.paused);

@@ -11,7 +11,7 @@ use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, pages, time};
 use crate::output::counted;
 use crate::output::rows;
 use crate::output::{Answer, Format, print};
-use chronon_client::events::{EventId, Events};
+use chronon_client::events::{Coverage, EventId, Events};
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::lifecycle_service_client::LifecycleServiceClient;
 
@@ -178,7 +178,7 @@ fn list(topic: &str, state: State, group: &str, limit: usize, server: &ServerArg
             let (topic, state) = (topic.to_owned(), state.word().to_owned());
             let consumer_group = group.to_owned();
             let request = ext::ListByStateRequest { topic, state, consumer_group, limit, page };
-            let answer = server.coverage().call(&events, request, list).await?;
+            let answer = events.call(request, list).await?;
             Ok((answer.events, answer.next_page))
         })
         .await
@@ -215,7 +215,10 @@ impl NameArgs {
     /// Lists the events that a change would apply to. Without `--partition-key`, refuses an id that
     /// is scheduled under a partition key too: the user may mean either.
     pub(super) async fn unambiguous(&self, events: &Events) -> anyhow::Result<ext::IdDescription> {
-        let description = events.describe(&self.topic, self.event()).await?.unwrap_or_default();
+        // A partition that is down may have the id under another key.
+        let coverage = if self.partition_key.is_some() { Coverage::Partial } else { Coverage::Whole };
+        let description =
+            events.with_coverage(coverage).describe(&self.topic, self.event()).await?.unwrap_or_default();
         let keys = &description.other_partition_keys;
         anyhow::ensure!(
             self.partition_key.is_some() || keys.is_empty(),

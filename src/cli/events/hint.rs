@@ -4,10 +4,9 @@
 
 use std::time::Duration;
 
-use super::coverage::Coverage;
 use super::{ServerArgs, block_on, connect, lists};
 use crate::output::warn;
-use chronon_client::events::Events;
+use chronon_client::events::{Coverage, Events};
 
 /// Passes on the result of a command about a consumer group, given as topic and name. If the group
 /// is unknown and an endpoint has its name, the error says so.
@@ -42,10 +41,8 @@ async fn is_endpoint_only(events: &Events, topic: &str, name: &str) -> anyhow::R
         if !lists::endpoints(events, topic).await?.iter().any(|endpoint| endpoint.name == name) {
             return Ok(false);
         }
-        Ok(!lists::groups(events, topic, Coverage::Whole)
-            .await?
-            .iter()
-            .any(|group| group.consumer_group == name))
+        let groups = lists::groups(&events.with_coverage(Coverage::Whole), topic).await?;
+        Ok(!groups.iter().any(|group| group.consumer_group == name))
     };
     tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await?
 }

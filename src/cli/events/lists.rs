@@ -2,7 +2,6 @@
 
 use anyhow::Context as _;
 
-use super::coverage::Coverage;
 use super::{ANSWER_BYTES_MAX, if_implemented};
 use chronon_client::events::Events;
 use chronon_wire::internal::cronos_db as pb;
@@ -19,10 +18,7 @@ use chronon_wire::internal::ext::webhook_service_client::WebhookServiceClient;
 
 /// Collects the field `$rows` of all pages. The result is `None` if the node lacks the method.
 macro_rules! all_pages {
-    ($events:ident, $client:ident::$method:ident, $request:expr, $rows:ident) => {
-        all_pages!($events, $client::$method, $request, $rows, Coverage::Whole)
-    };
-    ($events:ident, $client:ident::$method:ident, $request:expr, $rows:ident, $coverage:expr) => {{
+    ($events:ident, $client:ident::$method:ident, $request:expr, $rows:ident) => {{
         let ask = |channel, request| async move {
             let mut client = $client::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
             if_implemented(client.$method(request).await)
@@ -31,7 +27,7 @@ macro_rules! all_pages {
         request.limit = PAGE_ROWS;
         let mut rows = Vec::new();
         loop {
-            let Some(page) = $coverage.call($events, request.clone(), ask).await? else { break None };
+            let Some(page) = $events.call(request.clone(), ask).await? else { break None };
             rows.extend(page.$rows);
             if page.next_page.is_empty() {
                 break Some(rows);
@@ -46,23 +42,17 @@ pub(super) async fn topics(events: &Events) -> anyhow::Result<Vec<String>> {
     all_pages!(events, TopicServiceClient::list_topics, request, topics).context(NO_LIST)
 }
 
-pub(super) async fn groups(
-    events: &Events,
-    topic: &str,
-    coverage: Coverage,
-) -> anyhow::Result<Vec<ext::GroupInfo>> {
+pub(super) async fn groups(events: &Events, topic: &str) -> anyhow::Result<Vec<ext::GroupInfo>> {
     let request = ext::ListGroupsRequest { topic: topic.to_owned(), ..Default::default() };
-    all_pages!(events, GroupServiceClient::list_groups, request, groups, coverage).context(NO_LIST)
+    all_pages!(events, GroupServiceClient::list_groups, request, groups).context(NO_LIST)
 }
 
 pub(super) async fn group_totals(
     events: &Events,
     topic: &str,
-    coverage: Coverage,
 ) -> anyhow::Result<Vec<pb::ConsumerGroupMetadata>> {
     let request = pb::ListConsumerGroupsRequest { topic: topic.to_owned(), ..Default::default() };
-    all_pages!(events, ConsumerGroupServiceClient::list_consumer_groups, request, groups, coverage)
-        .context(NO_LIST)
+    all_pages!(events, ConsumerGroupServiceClient::list_consumer_groups, request, groups).context(NO_LIST)
 }
 
 pub(super) async fn kafka_groups(events: &Events) -> anyhow::Result<Vec<ext::KafkaGroup>> {
@@ -93,10 +83,9 @@ pub(super) async fn schedules(events: &Events, topic: &str) -> anyhow::Result<Ve
 pub(super) async fn schedule_details(
     events: &Events,
     topic: &str,
-    coverage: Coverage,
 ) -> anyhow::Result<Option<Vec<ext::ScheduleDetail>>> {
     let request = ext::ListRecurringRequest { topic: topic.to_owned(), ..Default::default() };
-    Ok(all_pages!(events, RecurringServiceClient::list, request, schedules, coverage))
+    Ok(all_pages!(events, RecurringServiceClient::list, request, schedules))
 }
 
 pub(super) async fn tokens(events: &Events) -> anyhow::Result<Vec<ext::TokenInfo>> {

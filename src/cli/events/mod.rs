@@ -3,7 +3,6 @@
 mod access;
 mod backup;
 mod consumers;
-mod coverage;
 mod dev;
 mod dlq;
 pub(super) mod effect;
@@ -43,11 +42,12 @@ use crate::output::text_or_hex as text;
 use crate::output::{note, rows};
 use crate::ports::GrpcFailure;
 use crate::secret::{Secret, given_token};
-use chronon_client::events::{ConnectOptions, Events, EventsError, TokenSource, public_authorities};
+use chronon_client::events::{
+    ConnectOptions, Coverage, Events, EventsError, TokenSource, public_authorities,
+};
 use chronon_server::net::peer_resolver::Place;
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::tls;
-use coverage::Coverage;
 
 pub(super) use access::{AuthVerb, ContextVerb, IdentityArgs, TokenArgs, auth, context, identity, token};
 pub(super) use backup::{BackupArgs, RestoreArgs, backup, restore};
@@ -98,18 +98,11 @@ pub(super) struct ServerArgs {
     /// Take the options that are not given from this saved context; see `chronon context`.
     #[arg(long, global = true, env = "CHRONON_CONTEXT", value_name = "NAME", help_heading = CONNECTION)]
     context: Option<String>,
-    /// While some partitions are down, let lists and counters cover the others, with a warning.
-    #[arg(long, global = true, help_heading = CONNECTION)]
-    allow_partial: bool,
     #[command(flatten)]
     timeout: Timeout,
 }
 
 impl ServerArgs {
-    fn coverage(&self) -> Coverage {
-        if self.allow_partial { Coverage::Partial } else { Coverage::Whole }
-    }
-
     /// Completes the options from a context. The current context does not apply to an explicit server,
     /// so that its token never goes to another cluster by accident.
     fn profile(&self) -> anyhow::Result<Profile> {
@@ -211,7 +204,9 @@ async fn connect_once(profile: &Profile, timeout: Duration) -> anyhow::Result<Ev
     }
     options.token_source = profile.token_file.as_ref().map(TokenSource::file);
     options.token.clone_from(&profile.token);
-    Ok(Events::connect_with(urls(profile), options, timeout).await?)
+    let events = Events::connect_with(urls(profile), options, timeout).await?;
+    // A person reads the warning. A command that decides something from an answer asks for a whole one.
+    Ok(events.with_coverage(Coverage::Partial))
 }
 
 /// Collects up to `limit` rows of a paginated call. `ask` receives the number of rows still wanted

@@ -6,7 +6,6 @@ use chronon_text::{Time, format_span_ms};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::coverage::Coverage;
 use super::{connect, lists, time};
 use crate::output::Answer;
 use crate::output::counted;
@@ -167,7 +166,7 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
         |topic: &String, name: &String| ext::RecurringRequest { topic: topic.clone(), name: name.clone() };
     match verb {
         RecurringVerb::Recurring { topic } => {
-            let schedules = list(&events, topic, server.coverage()).await?;
+            let schedules = list(&events, topic).await?;
             let text = schedules.iter().map(line).collect::<Vec<String>>().join("\n");
             Ok(Answer { text, json: schedules.iter().map(row).collect() })
         }
@@ -218,8 +217,8 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
     }
 }
 
-async fn list(events: &Events, topic: &str, coverage: Coverage) -> anyhow::Result<Vec<ext::ScheduleDetail>> {
-    if let Some(details) = lists::schedule_details(events, topic, coverage).await? {
+async fn list(events: &Events, topic: &str) -> anyhow::Result<Vec<ext::ScheduleDetail>> {
+    if let Some(details) = lists::schedule_details(events, topic).await? {
         return Ok(details);
     }
     Ok(lists::schedules(events, topic).await?.into_iter().map(without_options).collect())

@@ -6,7 +6,6 @@ use chronon_text::{Span, Time, escape_line};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::coverage::Coverage;
 use super::event::NameArgs;
 use super::recurring::{self, RecurringVerb};
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, contents, pages, put_payload, time};
@@ -83,8 +82,7 @@ pub(crate) fn schedule(args: &ScheduleArgs) -> anyhow::Result<Answer> {
         let events = connect(&args.server).await?;
         match &args.verb {
             ScheduleVerb::List { topic, limit } => {
-                let events =
-                    list(&events, topic, limit.unwrap_or(usize::MAX), args.server.coverage()).await?;
+                let events = list(&events, topic, limit.unwrap_or(usize::MAX)).await?;
                 let line = |event: &pb::Event| format!("{} {}", time(event.schedule_ts), event.message_id);
                 let text = rows(events.iter().map(line));
                 let row = |event: &pb::Event| json!({ "id": event.message_id, "due": event.schedule_ts });
@@ -113,12 +111,7 @@ pub(crate) fn schedule(args: &ScheduleArgs) -> anyhow::Result<Answer> {
     })
 }
 
-async fn list(
-    events: &Events,
-    topic: &str,
-    limit: usize,
-    coverage: Coverage,
-) -> anyhow::Result<Vec<pb::Event>> {
+async fn list(events: &Events, topic: &str, limit: usize) -> anyhow::Result<Vec<pb::Event>> {
     let list = |channel, request| async move {
         ScheduleServiceClient::new(channel)
             .max_decoding_message_size(ANSWER_BYTES_MAX)
@@ -127,7 +120,7 @@ async fn list(
     };
     pages(limit, async |limit, page| {
         let request = ext::ListScheduledRequest { topic: topic.to_owned(), limit, page };
-        let answer = coverage.call(events, request, list).await?;
+        let answer = events.call(request, list).await?;
         Ok((answer.events, answer.next_page))
     })
     .await

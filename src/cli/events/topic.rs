@@ -230,12 +230,12 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
             }
             TopicVerb::Describe { topic } => {
                 let request = ext::DescribeTopicRequest { topic: topic.clone() };
-                let coverage = args.server.coverage();
-                let ask = |channel, request| async move {
-                    TopicServiceClient::new(channel).describe_topic(request).await
-                };
-                let info = coverage.call(&events, request, ask).await?;
-                let groups = lists::group_totals(&events, topic, coverage).await?;
+                let info = events
+                    .call(request, |channel, request| async move {
+                        TopicServiceClient::new(channel).describe_topic(request).await
+                    })
+                    .await?;
+                let groups = lists::group_totals(&events, topic).await?;
                 Ok(described(&info, &groups))
             }
             TopicVerb::Alter {
@@ -271,7 +271,7 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
             }
             TopicVerb::Layout { topic } => layout::show(&events, topic).await,
             TopicVerb::Split(split) => layout::split(&events, split).await,
-            TopicVerb::Lag(of) => describe(&events, of.clone(), args.server.coverage()).await,
+            TopicVerb::Lag(of) => describe(&events, of.clone()).await,
             TopicVerb::Pause { topic } => {
                 let request = ext::PauseTopicRequest { topic: topic.clone() };
                 let pause = |channel, request| async move {

@@ -63,6 +63,6 @@ impl Events {
                 answer => answer.map(|response| response.map(Some)),
             }
         };
-        self.call(request, ask).await
+        self.for_one_event().call(request, ask).await
     }
 }

@@ -46,7 +46,7 @@ pub use gateway::public_authorities;
 pub use ids::Replaced;
 pub use layout::SplitOptions;
 use login::Login;
-pub use partial::Partial;
+pub use partial::{Coverage, Partial};
 pub use publisher::{Pending, Publisher};
 pub use subscription::{Subscribe, Subscription};
 pub use token::{Token, TokenSource};
@@ -54,7 +54,10 @@ pub use transaction::TransactError;
 
 /// A client of the event database. Clones share one connection.
 #[derive(Clone, Debug)]
-pub struct Events(Gateways);
+pub struct Events {
+    gateways: Gateways,
+    coverage: Option<Coverage>,
+}
 
 /// The optional settings of [`Events::connect_with`].
 #[derive(Clone, Debug, Default)]
@@ -116,7 +119,7 @@ impl Events {
         let login = Login::start(token, token_source, patience).await?;
         let gateways = Gateways::new(addresses, tls, login, patience)?;
         gateways.connect().await?;
-        Ok(Self(gateways))
+        Ok(Self { gateways, coverage: None })
     }
 
     /// Publishes an event, and waits until it is durably stored.
@@ -147,7 +150,7 @@ impl Events {
     /// Opens a stream that keeps many events in flight. Unlike [`Events::publish`], which is
     /// ChronosDB's call, it accepts an empty payload.
     pub fn publisher(&self) -> Publisher {
-        Publisher::new(&self.0)
+        Publisher::new(&self.gateways)
     }
 
     /// Joins a consumer group. If the cluster refuses, the error is the subscription's first item.
@@ -155,7 +158,7 @@ impl Events {
     /// # Errors
     /// [`EventsError::Entropy`] if no member name can be generated.
     pub fn subscribe(&self, wanted: Subscribe) -> Result<Subscription, EventsError> {
-        Subscription::start(&self.0, wanted)
+        Subscription::start(&self.gateways, wanted)
     }
 
     /// Cancels an event that is not due yet.
@@ -167,7 +170,7 @@ impl Events {
         let EventId { message_id, partition_key } = event.into();
         let request = ext::CancelRequest { topic: topic.to_owned(), message_id, partition_key };
         let ask = |channel, request| async move { ScheduleServiceClient::new(channel).cancel(request).await };
-        Changed::of(self.call(request, ask).await?)
+        Changed::of(self.for_one_event().call(request, ask).await?)
     }
 
     /// Moves an event that is not due yet to another time.
@@ -189,7 +192,7 @@ impl Events {
         let request = ext::RescheduleRequest { topic, message_id, partition_key, schedule_ts, delay_ms };
         let ask =
             |channel, request| async move { ScheduleServiceClient::new(channel).reschedule(request).await };
-        Changed::of(self.call(request, ask).await?)
+        Changed::of(self.for_one_event().call(request, ask).await?)
     }
 
     /// Makes a scheduled event due now, by the cluster's clock.
@@ -201,7 +204,7 @@ impl Events {
         let request = ext::GetEventRequest { topic: topic.to_owned(), message_id, partition_key };
         let ask =
             |channel, request| async move { ScheduleServiceClient::new(channel).run_now(request).await };
-        Changed::of(self.call(request, ask).await?)
+        Changed::of(self.for_one_event().call(request, ask).await?)
     }
 
     /// Returns the state of an event, or `None` if its id is unknown or forgotten.
@@ -217,7 +220,7 @@ impl Events {
         let request = ext::GetEventRequest { topic: topic.to_owned(), message_id, partition_key };
         let ask =
             |channel, request| async move { LifecycleServiceClient::new(channel).get_event(request).await };
-        Ok(Some(self.call(request, ask).await?).filter(|fate| fate.found))
+        Ok(Some(self.for_one_event().call(request, ask).await?).filter(|fate| fate.found))
     }
 
     /// Returns a raw connection to one gateway, for calls that cannot fail over, such as request
@@ -226,7 +229,7 @@ impl Events {
     /// # Errors
     /// [`EventsError::Unreachable`].
     pub async fn channel(&self) -> Result<Channel, EventsError> {
-        self.0.connect_with_fresh_token().await.map(|connected| connected.channel)
+        self.gateways.connect_with_fresh_token().await.map(|connected| connected.channel)
     }
 
     /// Runs a backup, a restore or a redrive that may outlast the JWT with which it begins.
@@ -236,12 +239,12 @@ impl Events {
     pub async fn with_fresh_tokens<T>(&self, job: impl Future<Output = T>) -> T {
         tokio::select! {
             result = job => result,
-            never = self.0.show_new_tokens() => match never {},
+            never = self.gateways.show_new_tokens() => match never {},
         }
     }
 
     /// Makes any call of the services in [`chronon_wire::proto`], with failover. The call must be
-    /// safe to repeat.
+    /// safe to repeat. It waits for a whole answer, unlike [`Events::call_partial`].
     ///
     /// # Errors
     /// [`EventsError`].
@@ -250,7 +253,7 @@ impl Events {
         Q: Clone,
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        self.0.call(question, ask).await
+        self.gateways.call(question, |channel, question| self.covered(ask(channel, question))).await
     }
 
     /// Like [`Events::call`], for a call that is not safe to repeat. It is sent at most once.
@@ -265,7 +268,7 @@ impl Events {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        self.0.call_once(question, ask).await
+        self.gateways.call_once(question, |channel, question| self.covered(ask(channel, question))).await
     }
 }
 

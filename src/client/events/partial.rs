@@ -1,11 +1,14 @@
-//! Calls that accept an answer without the partitions that are down.
+//! Answers that leave out the partitions that are down.
+//!
+//! The closure of [`Events::call`] builds its own request, so the client cannot add `chronon-allow-partial: false`.
+//! It refuses a partial answer when it arrives, which is also all that the node does for that header.
 
-use tonic::metadata::{MetadataMap, MetadataValue};
+use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
-use tonic::{Request, Response, Status};
+use tonic::{Response, Status};
 
 use super::{Events, EventsError};
-use chronon_wire::internal::{ALLOW_PARTIAL, UNAVAILABLE_PARTITIONS};
+use chronon_wire::internal::UNAVAILABLE_PARTITIONS;
 
 /// An answer that may leave out partitions.
 #[derive(Clone, Debug)]
@@ -17,32 +20,69 @@ pub struct Partial<T> {
     pub unavailable_partitions: Vec<i32>,
 }
 
+/// The partitions that an answer must cover.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub enum Coverage {
+    /// All of them. The call is retried until they are up, or until it times out.
+    Whole,
+    /// Those that are up. A warning in the log names the others.
+    Partial,
+}
+
 impl Events {
+    /// Returns a client on the same connection whose calls all have this coverage. By default, a cancel, a move or a
+    /// lookup of one event has [`Coverage::Partial`], and any other call has [`Coverage::Whole`].
+    #[must_use]
+    pub fn with_coverage(&self, coverage: Coverage) -> Self {
+        Self { gateways: self.gateways.clone(), coverage: Some(coverage) }
+    }
+
+    /// Returns the client for a call about one event, which needs only the partition that has it.
+    pub(super) fn for_one_event(&self) -> Self {
+        self.with_coverage(self.coverage.unwrap_or(Coverage::Partial))
+    }
+
+    /// Applies the coverage to an answer. It is whole by default, because the result cannot say what it lacks.
+    pub(super) async fn covered<T>(
+        &self,
+        answer: impl Future<Output = Result<Response<T>, Status>>,
+    ) -> Result<Response<T>, Status> {
+        let response = answer.await?;
+        if let Some(header) = response.metadata().get(UNAVAILABLE_PARTITIONS) {
+            let ids = String::from_utf8_lossy(header.as_bytes());
+            match self.coverage.unwrap_or(Coverage::Whole) {
+                Coverage::Whole => {
+                    return Err(Status::unavailable(format!("these partitions do not answer: {ids}")));
+                }
+                Coverage::Partial => tracing::warn!("the answer leaves out partitions that are down: {ids}"),
+            }
+        }
+        Ok(response)
+    }
+
     /// Like [`Events::call`], but while some partitions are down, a list, a lookup or a counter covers the others.
-    /// `ask` must send the request that it is given.
     ///
     /// # Errors
     /// [`EventsError`].
     pub async fn call_partial<Q, T, F>(
         &self,
         question: Q,
-        ask: impl Fn(Channel, Request<Q>) -> F,
+        ask: impl Fn(Channel, Q) -> F,
     ) -> Result<Partial<T>, EventsError>
     where
         Q: Clone,
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let ask_for_part = |channel, question| {
-            let mut request = Request::new(question);
-            request.metadata_mut().insert(ALLOW_PARTIAL, MetadataValue::from_static("true"));
-            let asked = ask(channel, request);
+            let asked = ask(channel, question);
             async move {
                 let response = asked.await?;
                 let unavailable_partitions = left_out(response.metadata())?;
                 Ok(response.map(|answer| Partial { answer, unavailable_partitions }))
             }
         };
-        self.call(question, ask_for_part).await
+        self.gateways.call(question, ask_for_part).await
     }
 }
 
@@ -59,7 +99,9 @@ fn left_out(metadata: &MetadataMap) -> Result<Vec<i32>, Status> {
 
 #[cfg(test)]
 mod tests {
-    use super::{MetadataMap, MetadataValue, UNAVAILABLE_PARTITIONS, left_out};
+    use tonic::metadata::MetadataValue;
+
+    use super::{MetadataMap, UNAVAILABLE_PARTITIONS, left_out};
 
     #[test]
     fn only_an_answer_without_the_header_is_whole() {

@@ -1,7 +1,4 @@
 //! Tells a client which partitions a reply leaves out.
-//!
-//! Only a request that asks for it gets such a reply. Any other client would take it for a whole one, and might
-//! conclude that a topic is drained or that a schedule is missing.
 
 use std::sync::Arc;
 
@@ -11,11 +8,17 @@ use chronon_server::broker::Caller;
 use chronon_wire::internal::{ALLOW_PARTIAL, UNAVAILABLE_PARTITIONS};
 use tokio::sync::Notify;
 
-/// Returns the caller for a request with these headers.
-pub(crate) fn caller_of(headers: &HeaderMap, hangup: &Arc<Notify>) -> Caller {
+/// Returns the caller for a request with these headers. It takes partial answers unless it declines them.
+pub(crate) fn caller_of(headers: &HeaderMap, hangup: &Arc<Notify>) -> Result<Caller, String> {
     let caller = Caller::new(Arc::clone(hangup));
-    let allows_partial = headers.get(ALLOW_PARTIAL).is_some_and(|value| value == "true");
-    if allows_partial { caller.taking_parts() } else { caller }
+    match headers.get(ALLOW_PARTIAL).map(HeaderValue::as_bytes) {
+        None | Some(b"true") => Ok(caller.taking_parts()),
+        Some(b"false") => Ok(caller),
+        Some(value) => {
+            let value = String::from_utf8_lossy(value);
+            Err(format!("the header {ALLOW_PARTIAL} is `{value:.32}`; give `true` or `false`"))
+        }
+    }
 }
 
 /// Fails if a reply to `caller` has left out a partition. What such a reply lacks may still exist.

@@ -18,7 +18,7 @@ TOPIC = "/v1/topics/jobs"
 PARTITIONS = 8
 REQUEST_TIMEOUT_SECONDS = 8
 NOT_ENOUGH_REPLICAS = 19
-PARTIAL = {"chronon-allow-partial": "true"}
+ALLOW_PARTIAL = "chronon-allow-partial"
 
 
 class StalledGroups(unittest.TestCase):
@@ -70,22 +70,20 @@ class StalledGroups(unittest.TestCase):
         return f"{TOPIC}/schedules/{name}"
 
     def await_outage(self) -> None:
-        """A call that begins before the node has noticed the failure gets 503, even if it allows a partial answer."""
-        until(lambda: self.api.exchange("GET", TOPIC, headers=PARTIAL).status == 200)
-
-    def get_part(self, path: str, status: int = 200) -> dict:
-        return self.api.call("GET", path, None, status, PARTIAL)
+        """A call that begins before the node has noticed the failure gets 503."""
+        until(lambda: self.api.exchange("GET", TOPIC).status == 200)
 
     def server_flags(self) -> list[str]:
         return [f"--server=http://{self.node.address('grpc')}", "--timeout=2s"]
 
-    def answers_over_grpc(self, method: str, request: dict[int, int | bytes]) -> bool:
-        """Calls ConsumerGroupService, and allows a partial answer. Returns False for an error status."""
+    def answers_over_grpc(
+        self, method: str, request: dict[int, int | bytes], headers: dict | None = None
+    ) -> bool:
+        """Calls ConsumerGroupService. Returns False for an error status."""
         path = f"/cronos_db.ConsumerGroupService/{method}"
         fields = {":method": "POST", ":scheme": "http", ":path": path, "content-type": "application/grpc"}
-        literals = [
-            f"\0{len(name):c}{name}{len(value):c}{value}" for name, value in (fields | PARTIAL).items()
-        ]
+        fields |= headers or {}
+        literals = [f"\0{len(name):c}{name}{len(value):c}{value}" for name, value in fields.items()]
         message = grpc_calls.encode(request)
         address = ("127.0.0.1", self.node.ports["grpc"])
         with socket.create_connection(address, nodes.WAIT_SECONDS_MAX) as link, link.makefile("rb") as frames:
@@ -121,30 +119,45 @@ class StalledGroups(unittest.TestCase):
         lists = ["/v1/topics", "/v1/due", f"{TOPIC}/events", f"{TOPIC}/schedules"]
         for path in *lists, TOPIC, "/v1/stats", f"{TOPIC}/groups/g/dead-letters":
             with self.subTest(path):
-                self.assertEqual(len(self.get_part(path)["unavailable_partitions"]), sum(self.is_down))
-        self.assertEqual(self.get_part(f"{TOPIC}/events/up")["state"], "scheduled")
-        self.api.call("DELETE", f"{TOPIC}/events/up", headers=PARTIAL)
+                self.assertEqual(len(self.api.get(path)["unavailable_partitions"]), sum(self.is_down))
+        self.assertEqual(self.api.get(f"{TOPIC}/events/up")["state"], "scheduled")
+        self.api.delete(f"{TOPIC}/events/up")
 
     def test_what_the_other_partitions_lack_is_not_called_missing(self) -> None:
         self.await_outage()
         for path in f"{TOPIC}/events/unknown", f"{TOPIC}/groups/unknown":
             with self.subTest(path):
-                self.assertIn("partitions do not answer", self.get_part(path, 503)["detail"])
+                self.assertIn("partitions do not answer", self.api.get(path, 503)["detail"])
         with self.assertRaisesRegex(AssertionError, "partitions do not answer"):
-            chronon("consumers", "describe", "jobs", "unknown", "--allow-partial", *self.server_flags())
+            chronon("consumers", "describe", "jobs", "unknown", *self.server_flags())
 
-    def test_only_a_caller_that_asks_gets_a_partial_answer(self) -> None:
+    def test_a_caller_can_ask_for_a_whole_answer(self) -> None:
         self.await_outage()
         for path in TOPIC, f"{TOPIC}/groups/g", f"{TOPIC}/schedules":
             with self.subTest(path):
-                self.assertIn("partitions do not answer", self.api.get(path, 503)["detail"])
-        self.assertEqual(len(self.api.get(f"{TOPIC}/layout")["partitions"]), PARTITIONS)
-        describe = ["topic", "describe", "jobs", *self.server_flags()]
-        with self.assertRaisesRegex(AssertionError, "partitions do not answer"):
-            chronon(*describe)
-        command = [nodes.BINARY, *describe, "--allow-partial"]
+                refusal = self.api.call("GET", path, None, 503, {ALLOW_PARTIAL: "false"})
+                self.assertIn("partitions do not answer", refusal["detail"])
+                self.api.call("GET", path, headers={ALLOW_PARTIAL: "true"})
+        layout = self.api.call("GET", f"{TOPIC}/layout", headers={ALLOW_PARTIAL: "false"})
+        self.assertEqual(len(layout["partitions"]), PARTITIONS)
+        self.assertFalse(self.answers_over_grpc("ListConsumerGroups", {1: b"jobs"}, {ALLOW_PARTIAL: "false"}))
+
+    def test_another_value_of_the_header_is_refused(self) -> None:
+        self.await_outage()
+        refusal = self.api.call("GET", TOPIC, None, 400, {ALLOW_PARTIAL: "no"})
+        self.assertIn("give `true` or `false`", refusal["detail"])
+        self.assertFalse(self.answers_over_grpc("ListConsumerGroups", {1: b"jobs"}, {ALLOW_PARTIAL: "no"}))
+
+    def test_a_command_shows_a_partial_answer_but_decides_nothing_from_it(self) -> None:
+        self.api.post(f"{TOPIC}/events", {"id": "typed", "key": self.keys[False], "in": "1h"}, 201)
+        self.await_outage()
+        command = [nodes.BINARY, "topic", "describe", "jobs", *self.server_flags()]
         done = subprocess.run(command, env=nodes.ENVIRONMENT, capture_output=True, text=True, check=True)
         self.assertIn("leaves out partitions", done.stderr)
+        cancel = ["schedule", "cancel", "jobs", "typed", *self.server_flags()]
+        with self.assertRaisesRegex(AssertionError, "partitions do not answer"):
+            chronon(*cancel)
+        chronon(*cancel, "--partition-key=")
 
     def test_a_rebalance_needs_every_partition(self) -> None:
         self.await_outage()

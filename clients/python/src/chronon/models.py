@@ -138,7 +138,7 @@ class EventDetail:
     partition: int
     offset: int
     unavailable_partitions: list[int] = field(default_factory=list)
-    """The partitions that this leaves out. It is empty unless the client has `allow_partial`."""
+    """The partitions that this leaves out, because they are down."""
 
 
 @dataclass(frozen=True)
@@ -185,7 +185,7 @@ class Topic:
     counters: Counters
     groups: list[str]
     unavailable_partitions: list[int] = field(default_factory=list)
-    """The partitions that this leaves out. It is empty unless the client has `allow_partial`."""
+    """The partitions that this leaves out, because they are down."""
 
 
 @dataclass(frozen=True)
@@ -208,7 +208,7 @@ class Group:
     dead: int
     expired: int
     unavailable_partitions: list[int] = field(default_factory=list)
-    """The partitions that this leaves out. It is empty unless the client has `allow_partial`."""
+    """The partitions that this leaves out, because they are down."""
 
 
 @dataclass(frozen=True)

@@ -19,7 +19,7 @@ export interface ClientOptions {
   timeoutMs?: number;
   /** The time during which a call starts further attempts. The default is 30,000. */
   retryForMs?: number;
-  /** True to let reads leave out the partitions that are down, instead of failing. See `isPartial`. */
+  /** True to let lists and counters leave out the partitions that are down. See `isPartial`. */
   allowPartial?: boolean;
   /** Replaces the built-in `fetch`, for example to present a client certificate. */
   fetch?: (url: string, init: RequestInit) => Promise<Response>;
@@ -37,6 +37,8 @@ export interface Call extends RetryRule {
   timeoutMsMax?: number;
   /** True to ask the node to run the request as a job, which is then polled. */
   isJob?: boolean;
+  /** True for a read of a list or of counters, which a program could take for whole when it is partial. */
+  isAggregate?: boolean;
   /** Inspects a successful answer. It may change `body` and throw, to have that sent next. */
   review?: (answer: unknown) => void;
 }
@@ -79,7 +81,10 @@ export class Transport implements Cluster {
 
   /** Returns one field of the answer. A row may be a sum over partitions, so each learns of those that are down. */
   async list<T extends object>(call: Call, field: string): Promise<T[]> {
-    const { [field]: listed, unavailablePartitions } = await this.call<Fields>(call);
+    const { [field]: listed, unavailablePartitions } = await this.call<Fields>({
+      ...call,
+      isAggregate: true,
+    });
     const models = listed as T[];
     if (unavailablePartitions) {
       for (const result of [models, ...models]) Object.assign(result, { unavailablePartitions });
@@ -112,6 +117,7 @@ export class Transport implements Cluster {
     do {
       const answer = (await this.send({
         method: "GET",
+        isAggregate: true,
         path,
         query: { ...query, ...UNPARSED, page },
         isOwn: rows(field, about({ topic })),
@@ -139,8 +145,7 @@ export class Transport implements Cluster {
         throw new TypeError("the token has a blank, a line break or a character outside ASCII");
       headers.authorization = `Bearer ${token}`;
     }
-    // The results of changes have no place for the partitions that they leave out.
-    if (this.#allowsPartial && call.method === "GET") headers["chronon-allow-partial"] = "true";
+    if (call.isAggregate && !this.#allowsPartial) headers["chronon-allow-partial"] = "false";
     if (call.isJob) headers.prefer = "respond-async";
     const query = Object.entries(call.query ?? {})
       .filter(([, value]) => value !== undefined)

@@ -40,6 +40,7 @@ export class Endpoints extends Resource {
   async list(topic?: string): Promise<Endpoint[]> {
     const call = {
       method: "GET",
+      isAggregate: true,
       path: topic === undefined ? path("endpoints") : route(topic),
       isOwn: rows("endpoints", about({ topic })),
     };

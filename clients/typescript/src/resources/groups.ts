@@ -8,7 +8,8 @@ import { Resource } from "./resource.js";
 export class Groups extends Resource {
   /** Returns a group with its options and its lag. */
   async get(topic: string, name: string): Promise<Group> {
-    return this.transport.call({ method: "GET", path: route(topic, name), isOwn: about({ topic, name }) });
+    const isOwn = about({ topic, name });
+    return this.transport.call({ method: "GET", path: route(topic, name), isOwn, isAggregate: true });
   }
 
   /** Returns the groups of a topic. */

@@ -28,7 +28,8 @@ export class Topics extends Resource {
 
   /** Returns a topic with its settings and counters. */
   async get(name: string): Promise<Topic> {
-    return this.transport.call({ method: "GET", path: path("topics", name), isOwn: about({ name }) });
+    const call = { method: "GET", path: path("topics", name), isOwn: about({ name }), isAggregate: true };
+    return this.transport.call(call);
   }
 
   /** Returns the topics that the caller may see. */

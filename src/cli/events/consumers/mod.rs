@@ -8,7 +8,6 @@ use chronon_text::{Time, escape_line, format_span_ms};
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::coverage::Coverage;
 use super::hint::{warn_of_new_group, with_endpoint_hint};
 use super::pairs::{self, pair};
 use super::{ServerArgs, block_on, connect, lists};
@@ -168,9 +167,9 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
     block_on(async {
         let events = connect(&args.server).await?;
         match &args.verb {
-            ConsumersVerb::List { topic } => Ok(listed(
-                &lists::groups(&events, topic.as_deref().unwrap_or_default(), args.server.coverage()).await?,
-            )),
+            ConsumersVerb::List { topic } => {
+                Ok(listed(&lists::groups(&events, topic.as_deref().unwrap_or_default()).await?))
+            }
             ConsumersVerb::Create { of, ordered, latest, max_deliver, ack_timeout, filters } => {
                 let mode = if *ordered { GroupMode::Ordered } else { GroupMode::Shared };
                 let request = pb::CreateConsumerGroupRequest {
@@ -190,7 +189,7 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
                 Ok(settings_answer(&events.call(request, create).await?))
             }
             ConsumersVerb::Kafka(verb) => kafka::run(&events, verb).await,
-            ConsumersVerb::Describe(of) => describe(&events, of.clone(), args.server.coverage()).await,
+            ConsumersVerb::Describe(of) => describe(&events, of.clone()).await,
             ConsumersVerb::Pause(of) => {
                 let pause = |channel, request| async move {
                     GroupServiceClient::new(channel).pause_group(request).await
@@ -249,11 +248,11 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
 }
 
 /// Describes a consumer group and its lag.
-pub(super) async fn describe(events: &Events, of: GroupName, coverage: Coverage) -> anyhow::Result<Answer> {
+pub(super) async fn describe(events: &Events, of: GroupName) -> anyhow::Result<Answer> {
     let request = ext::DescribeGroupRequest { topic: of.topic, consumer_group: of.group };
     let describe =
         |channel, request| async move { GroupServiceClient::new(channel).describe_group(request).await };
-    Ok(lag(&coverage.call(events, request, describe).await?))
+    Ok(lag(&events.call(request, describe).await?))
 }
 
 fn request(of: &GroupName) -> ext::GroupRequest {

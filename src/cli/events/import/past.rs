@@ -3,7 +3,7 @@
 
 use clap::ValueEnum;
 
-use chronon_client::events::{Events, EventsError};
+use chronon_client::events::{Coverage, Events, EventsError};
 use chronon_wire::proto::ext::DescribeTopicRequest;
 use chronon_wire::proto::ext::topic_service_client::TopicServiceClient;
 
@@ -17,6 +17,8 @@ pub(super) enum Past {
 
 /// Chooses the treatment if the user has not. `id` is that of the first such row.
 pub(super) async fn choose(events: &Events, topic: &str, id: &str) -> Result<Past, EventsError> {
+    // A partition that is down may be the one that has forgotten ids.
+    let events = events.with_coverage(Coverage::Whole);
     let ask =
         |channel, request| async move { TopicServiceClient::new(channel).describe_topic(request).await };
     let info = match events.call(DescribeTopicRequest { topic: topic.to_owned() }, ask).await {

@@ -179,7 +179,8 @@ impl Api {
         if broker.is_unrestricted() {
             options.check_without_credential(client, head)?;
         }
-        let caller = caller_of(&head.headers, &client.hangup);
+        let caller =
+            caller_of(&head.headers, &client.hangup).map_err(|reason| Problem::new(Code::Invalid, reason))?;
         // The decoded request lives until the handler answers, and so does its charge.
         let charge = gateway.requests.open();
         let body = body::read(&head.headers, body, route, &charge).await?;

@@ -28,6 +28,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
+use tonic::Status;
 use tonic::body::Body;
 use tonic::service::Routes;
 use tower::ServiceExt as _;
@@ -106,6 +107,12 @@ impl Transport {
             let caller = caller_of(request.headers(), &of_callers);
             let (transport, call) = (Arc::clone(&transport), of_calls.begin());
             async move {
+                let caller = match caller {
+                    Ok(caller) => caller,
+                    Err(reason) => {
+                        return Ok(call.until_sent(Status::invalid_argument(reason).into_http::<Body>()));
+                    }
+                };
                 let mut response = transport.answer(request, caller.clone()).await;
                 name_left_out(response.headers_mut(), &caller.left_out());
                 Ok::<_, Infallible>(call.until_sent(response))

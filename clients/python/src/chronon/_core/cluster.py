@@ -91,9 +91,8 @@ class Cluster:
             if not re.fullmatch(r"[!-~]+", token):
                 raise ValueError("the token has a blank, a line break or a character outside ASCII")
             headers["authorization"] = f"Bearer {token}"
-        # The results of changes have no place for the partitions that they leave out.
-        if self._allow_partial and request.method == "GET":
-            headers["chronon-allow-partial"] = "true"
+        if request.is_aggregate and not self._allow_partial:
+            headers["chronon-allow-partial"] = "false"
         if request.is_job:
             headers["prefer"] = "respond-async"
         seconds = min(self.timeout, request.timeout_max)

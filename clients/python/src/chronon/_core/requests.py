@@ -35,6 +35,8 @@ class Request:
     is_abandoned: Callable[[], bool] = lambda: False
     is_job: bool = False
     """True to ask the node to run the request as a job, which is then polled."""
+    is_aggregate: bool = False
+    """True for a read of a list or of counters, which a program could take for whole when it is partial."""
 
 
 Operation: TypeAlias = Generator[Request, Any, T]
@@ -55,7 +57,11 @@ class Listing(Generic[T]):
 
     def next_page(self) -> Operation[list[T]]:
         body = yield Request(
-            "GET", self.path, query=self.query | UNPARSED, is_own=rows(self.rows, about(topic=self.topic))
+            "GET",
+            self.path,
+            query=self.query | UNPARSED,
+            is_own=rows(self.rows, about(topic=self.topic)),
+            is_aggregate=True,
         )
         self.query["page"] = body.get("next_page")
         self.has_more = self.query["page"] is not None

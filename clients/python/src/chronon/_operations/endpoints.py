@@ -62,7 +62,10 @@ def list_endpoints(topic: str | None = None) -> Operation[list[Endpoint]]:
     """Returns the endpoints of one topic, or of all."""
     is_own = rows("endpoints", having("topic") if topic is None else about(topic=topic))
     answer = yield Request(
-        "GET", path("endpoints") if topic is None else path("topics", topic, "endpoints"), is_own=is_own
+        "GET",
+        path("endpoints") if topic is None else path("topics", topic, "endpoints"),
+        is_own=is_own,
+        is_aggregate=True,
     )
     return [decode(Endpoint, row) for row in answer["endpoints"]]
 

@@ -12,13 +12,17 @@ from ..models import Group
 
 def get(topic: str, name: str) -> Operation[Group]:
     """Returns a group with its options and its lag."""
-    answer = yield Request("GET", path("topics", topic, "groups", name), is_own=about(topic=topic, name=name))
+    answer = yield Request(
+        "GET", path("topics", topic, "groups", name), is_own=about(topic=topic, name=name), is_aggregate=True
+    )
     return decode(Group, answer)
 
 
 def list_groups(topic: str) -> Operation[list[Group]]:
     """Returns the groups of a topic."""
-    answer = yield Request("GET", path("topics", topic, "groups"), is_own=rows("groups", about(topic=topic)))
+    answer = yield Request(
+        "GET", path("topics", topic, "groups"), is_own=rows("groups", about(topic=topic)), is_aggregate=True
+    )
     return decode_list(Group, answer, "groups")
 
 

@@ -71,7 +71,10 @@ def get(topic: str, name: str) -> Operation[Schedule]:
 def list_schedules(topic: str) -> Operation[list[Schedule]]:
     """Returns the schedules of a topic."""
     answer = yield Request(
-        "GET", path("topics", topic, "schedules"), is_own=rows("schedules", about(topic=topic))
+        "GET",
+        path("topics", topic, "schedules"),
+        is_own=rows("schedules", about(topic=topic)),
+        is_aggregate=True,
     )
     return decode_list(Schedule, answer, "schedules")
 

@@ -40,13 +40,13 @@ def update(name: str, **options: Unpack[TopicOptions]) -> Operation[TopicSetting
 
 def get(name: str) -> Operation[Topic]:
     """Returns a topic with its settings and counters."""
-    answer = yield Request("GET", path("topics", name), is_own=about(name=name))
+    answer = yield Request("GET", path("topics", name), is_own=about(name=name), is_aggregate=True)
     return decode(Topic, answer)
 
 
 def list_topics() -> Operation[list[Topic]]:
     """Returns the topics that the caller may see."""
-    answer = yield Request("GET", path("topics"), is_own=rows("topics", having("name")))
+    answer = yield Request("GET", path("topics"), is_own=rows("topics", having("name")), is_aggregate=True)
     return decode_list(Topic, answer, "topics")
 
 

@@ -37,8 +37,8 @@ class Chronon(Resource):
         timeout: The seconds to wait for one node.
         retry_for: The seconds during which a call starts further attempts.
         trust_env: False to ignore proxy and certificate variables, such as `HTTPS_PROXY`.
-        allow_partial: True to let reads leave out the partitions that are down, instead of failing.
-            Their results then have `unavailable_partitions`.
+        allow_partial: True to let lists and counters leave out the partitions that are down, instead of
+            failing. Their results then have `unavailable_partitions`.
     """
 
     def __init__(

@@ -102,8 +102,6 @@ async function call(url, options) {
   if (secret) headers.set("authorization", `Bearer ${secret}`);
   // The node compares `Origin` with this if a proxy has replaced `Host`.
   headers.set("x-forwarded-host", location.host);
-  // The console shows what is up during an outage, but a change must reach every partition.
-  if (!options.method) headers.set("chronon-allow-partial", "true");
   let response, text;
   try {
     response = await fetch(url, { ...options, headers, cache: "no-store" });
