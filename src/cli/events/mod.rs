@@ -42,7 +42,9 @@ use crate::output::text_or_hex as text;
 use crate::output::{note, rows};
 use crate::ports::GrpcFailure;
 use crate::secret::{Secret, given_token};
-use chronon_client::events::{ConnectOptions, Events, EventsError, TokenSource, public_authorities};
+use chronon_client::events::{
+    ConnectOptions, Coverage, Events, EventsError, TokenSource, public_authorities,
+};
 use chronon_server::net::peer_resolver::Place;
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::tls;
@@ -202,7 +204,9 @@ async fn connect_once(profile: &Profile, timeout: Duration) -> anyhow::Result<Ev
     }
     options.token_source = profile.token_file.as_ref().map(TokenSource::file);
     options.token.clone_from(&profile.token);
-    Ok(Events::connect_with(urls(profile), options, timeout).await?)
+    let events = Events::connect_with(urls(profile), options, timeout).await?;
+    // A person reads the warning. A command that decides something from an answer asks for a whole one.
+    Ok(events.with_coverage(Coverage::Partial))
 }
 
 /// Collects up to `limit` rows of a paginated call. `ask` receives the number of rows still wanted

@@ -1,7 +1,31 @@
 //! Tells a client which partitions a reply leaves out.
 
+use std::sync::Arc;
+
 use axum::http::{HeaderMap, HeaderValue};
-use chronon_wire::internal::UNAVAILABLE_PARTITIONS;
+use chronon_broker::api::internal::Refused;
+use chronon_server::broker::Caller;
+use chronon_wire::internal::{ALLOW_PARTIAL, UNAVAILABLE_PARTITIONS};
+use tokio::sync::Notify;
+
+/// Returns the caller for a request with these headers. It takes partial answers unless it declines them.
+pub(crate) fn caller_of(headers: &HeaderMap, hangup: &Arc<Notify>) -> Result<Caller, String> {
+    let caller = Caller::new(Arc::clone(hangup));
+    match headers.get(ALLOW_PARTIAL).map(HeaderValue::as_bytes) {
+        None | Some(b"true") => Ok(caller.taking_parts()),
+        Some(b"false") => Ok(caller),
+        Some(value) => {
+            let value = String::from_utf8_lossy(value);
+            Err(format!("the header {ALLOW_PARTIAL} is `{value:.32}`; give `true` or `false`"))
+        }
+    }
+}
+
+/// Fails if a reply to `caller` has left out a partition. What such a reply lacks may still exist.
+pub(crate) fn require_whole(caller: &Caller) -> Result<(), Refused> {
+    let left_out = caller.left_out();
+    if left_out.is_empty() { Ok(()) } else { Err(Refused::partitions_down(&left_out)) }
+}
 
 pub(crate) fn name_left_out(headers: &mut HeaderMap, partition_ids: &[i32]) {
     if !partition_ids.is_empty() {

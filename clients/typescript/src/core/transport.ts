@@ -1,10 +1,11 @@
 /** Sends requests to the nodes. */
 
-import { ChrononError } from "../errors.js";
-import { about, type Check, foreignAnswer, rows } from "./answers.js";
+import { ChrononError, PartialListError } from "../errors.js";
+import { about, type Check, foreignAnswer, having, rows } from "./answers.js";
 import { Attempts, type Cluster, type RetryRule } from "./attempts.js";
 import { decode, UNPARSED } from "./decode.js";
 import type { Fields } from "./encode.js";
+import { Job } from "./jobs.js";
 import { parseJson, stringify } from "./json.js";
 import { fromResponse, fromTransport } from "./problems.js";
 import { sleep, Watchdog } from "./timers.js";
@@ -18,6 +19,8 @@ export interface ClientOptions {
   timeoutMs?: number;
   /** The time during which a call starts further attempts. The default is 30,000. */
   retryForMs?: number;
+  /** True to let lists and counters leave out the partitions that are down. See `isPartial`. */
+  allowPartial?: boolean;
   /** Replaces the built-in `fetch`, for example to present a client certificate. */
   fetch?: (url: string, init: RequestInit) => Promise<Response>;
 }
@@ -32,11 +35,15 @@ export interface Call extends RetryRule {
   /** Tells the answer to this request from the answer to another. */
   isOwn?: Check;
   timeoutMsMax?: number;
+  /** True to ask the node to run the request as a job, which is then polled. */
+  isJob?: boolean;
+  /** True for a read of a list or of counters, which a program could take for whole when it is partial. */
+  isAggregate?: boolean;
   /** Inspects a successful answer. It may change `body` and throw, to have that sent next. */
   review?: (answer: unknown) => void;
 }
 
-const OPTIONS = ["urls", "token", "timeoutMs", "retryForMs", "fetch"];
+const OPTIONS = ["urls", "token", "timeoutMs", "retryForMs", "allowPartial", "fetch"];
 
 export class Transport implements Cluster {
   readonly urls: readonly string[];
@@ -45,6 +52,7 @@ export class Transport implements Cluster {
   readonly hasTokenFunction: boolean;
   preferred = 0;
   readonly #token: ClientOptions["token"];
+  readonly #allowsPartial: boolean;
   readonly #fetch: ClientOptions["fetch"];
 
   constructor(options: ClientOptions) {
@@ -62,12 +70,26 @@ export class Transport implements Cluster {
     }
     this.#token = options.token ?? process.env.CHRONON_TOKEN;
     this.hasTokenFunction = typeof options.token === "function";
+    this.#allowsPartial = options.allowPartial ?? false;
     this.#fetch = options.fetch;
   }
 
   /** Returns the answer as a model. */
   async call<T>(call: Call): Promise<T> {
     return decode<T>(await this.send(call));
+  }
+
+  /** Returns one field of the answer. A row may be a sum over partitions, so each learns of those that are down. */
+  async list<T extends object>(call: Call, field: string): Promise<T[]> {
+    const { [field]: listed, unavailablePartitions } = await this.call<Fields>({
+      ...call,
+      isAggregate: true,
+    });
+    const models = listed as T[];
+    if (unavailablePartitions) {
+      for (const result of [models, ...models]) Object.assign(result, { unavailablePartitions });
+    }
+    return models;
   }
 
   /** Returns the answer as the node has written it. */
@@ -78,7 +100,6 @@ export class Transport implements Cluster {
     for (;;) {
       try {
         const answer = await this.#attempt(attempts.url, call);
-        if (call.isOwn?.(answer) === false) throw foreignAnswer(attempts.url, call.path);
         call.review?.(answer);
         return answer;
       } catch (error) {
@@ -92,16 +113,24 @@ export class Transport implements Cluster {
 
   async *pages<T>(topic: string, path: string, field: string, query: Fields = {}): AsyncGenerator<T, void> {
     let page: unknown;
+    const leftOut = new Set<number>();
     do {
       const answer = (await this.send({
         method: "GET",
+        isAggregate: true,
         path,
         query: { ...query, ...UNPARSED, page },
         isOwn: rows(field, about({ topic })),
       })) as Fields;
       yield* decode<T[]>(answer[field]);
       page = answer.next_page;
+      for (const id of (answer.unavailable_partitions ?? []) as number[]) leftOut.add(id);
     } while (page);
+    if (leftOut.size > 0) {
+      const unavailablePartitions = [...leftOut].sort((a, b) => a - b);
+      const message = `the list leaves out partitions that are down: ${unavailablePartitions.join(", ")}`;
+      throw Object.assign(new PartialListError(message, "partial"), { unavailablePartitions });
+    }
   }
 
   /** Sends one request, and starts the watchdog. The caller reads the body. */
@@ -116,6 +145,8 @@ export class Transport implements Cluster {
         throw new TypeError("the token has a blank, a line break or a character outside ASCII");
       headers.authorization = `Bearer ${token}`;
     }
+    if (call.isAggregate && !this.#allowsPartial) headers["chronon-allow-partial"] = "false";
+    if (call.isJob) headers.prefer = "respond-async";
     const query = Object.entries(call.query ?? {})
       .filter(([, value]) => value !== undefined)
       .map(([name, value]) => `${name}=${encodeURIComponent(value as string)}`)
@@ -132,14 +163,28 @@ export class Transport implements Cluster {
   }
 
   async #attempt(url: string, call: Call): Promise<unknown> {
+    const { status, body } = await this.#exchange(url, call);
+    let answer = body;
+    // A node without jobs ignores the preference, and answers when the work is done.
+    if (call.isJob && status === 202) {
+      if (!having("id")(body)) throw foreignAnswer(url, call.path);
+      const job = new Job((body as { id: string }).id, (poll) => this.#attempt(url, poll), this);
+      answer = await job.result(call.signal);
+    }
+    if (call.isOwn?.(answer) === false) throw foreignAnswer(url, call.path);
+    return answer;
+  }
+
+  async #exchange(url: string, call: Call): Promise<{ status: number; body?: unknown }> {
     const watchdog = new Watchdog(call.signal);
     try {
       const response = await this.open(url, call, watchdog);
       const text = await overNetwork(url, response.text());
-      if (response.status === 204) return undefined;
-      const answer = response.ok ? parseJson(text) : undefined;
-      if (answer === undefined) throw fromResponse(url, response, text);
-      return answer;
+      const { status } = response;
+      if (status === 204) return { status };
+      const body = response.ok ? parseJson(text) : undefined;
+      if (body === undefined) throw fromResponse(url, response, text);
+      return { status, body };
     } finally {
       watchdog.dispose();
     }

@@ -8,13 +8,14 @@ import { Resource } from "./resource.js";
 export class Groups extends Resource {
   /** Returns a group with its options and its lag. */
   async get(topic: string, name: string): Promise<Group> {
-    return this.transport.call({ method: "GET", path: route(topic, name), isOwn: about({ topic, name }) });
+    const isOwn = about({ topic, name });
+    return this.transport.call({ method: "GET", path: route(topic, name), isOwn, isAggregate: true });
   }
 
   /** Returns the groups of a topic. */
   async list(topic: string): Promise<Group[]> {
     const call = { method: "GET", path: route(topic), isOwn: rows("groups", about({ topic })) };
-    return (await this.transport.call<{ groups: Group[] }>(call)).groups;
+    return this.transport.list(call, "groups");
   }
 
   /** Changes the given options, and keeps the others. */

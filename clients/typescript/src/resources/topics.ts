@@ -28,13 +28,14 @@ export class Topics extends Resource {
 
   /** Returns a topic with its settings and counters. */
   async get(name: string): Promise<Topic> {
-    return this.transport.call({ method: "GET", path: path("topics", name), isOwn: about({ name }) });
+    const call = { method: "GET", path: path("topics", name), isOwn: about({ name }), isAggregate: true };
+    return this.transport.call(call);
   }
 
   /** Returns the topics that the caller may see. */
   async list(): Promise<Topic[]> {
     const call = { method: "GET", path: path("topics"), isOwn: rows("topics", having("name")) };
-    return (await this.transport.call<{ topics: Topic[] }>(call)).topics;
+    return this.transport.list(call, "topics");
   }
 
   /** Stops all deliveries and webhooks. The topic still accepts events. */

@@ -35,10 +35,10 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use self::jobs::Jobs;
-use crate::shared::access::{Peer, Port};
+use crate::shared::access::{Holder, Peer, Port};
+use crate::shared::outage::caller_of;
 use crate::shared::transactions::metadata;
 use crate::shared::{Gateway, Serving};
-use chronon_server::broker::Caller;
 use context::Context;
 use problem::{Code, Problem};
 use route::Route;
@@ -133,10 +133,13 @@ impl Api {
         let (head, body) = request.into_parts();
         let mut unread = Some(body).filter(|body| !body.is_end_stream());
         let mut response = self.serve(client, &head, &mut unread).await.unwrap_or_else(Problem::respond);
+        // A balancer of connections would send every further poll on this one to the wrong node too.
+        let is_job_elsewhere =
+            response.status() == StatusCode::SERVICE_UNAVAILABLE && head.uri.path().starts_with("/v1/jobs/");
         let headers = response.headers_mut();
         headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
-        if unread.is_some() {
+        if unread.is_some() || is_job_elsewhere {
             headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         response
@@ -176,10 +179,12 @@ impl Api {
         if broker.is_unrestricted() {
             options.check_without_credential(client, head)?;
         }
-        let caller = Caller::new(Arc::clone(&client.hangup)).taking_parts();
+        let caller =
+            caller_of(&head.headers, &client.hangup).map_err(|reason| Problem::new(Code::Invalid, reason))?;
         // The decoded request lives until the handler answers, and so does its charge.
         let charge = gateway.requests.open();
         let body = body::read(&head.headers, body, route, &charge).await?;
+        let holder = permit.as_ref().map_or(Holder::Anybody, |permit| permit.holder().clone());
         let cx = Context::new(
             (Arc::clone(gateway), Arc::clone(&self.jobs)),
             (credential, caller),
@@ -199,6 +204,7 @@ impl Api {
             };
             let job = self.jobs.start(
                 gateway.status.get().node,
+                holder,
                 route.operation_id,
                 cx.progress().clone(),
                 work,

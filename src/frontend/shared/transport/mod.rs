@@ -28,13 +28,14 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
+use tonic::Status;
 use tonic::body::Body;
 use tonic::service::Routes;
 use tower::ServiceExt as _;
 
 use super::access::Peer;
 use super::budget::Budget;
-use crate::shared::outage::name_left_out;
+use crate::shared::outage::{caller_of, name_left_out};
 use chronon_server::broker::Caller;
 use chronon_server::net::listening::Activity;
 pub(crate) use counts::Schema;
@@ -103,9 +104,15 @@ impl Transport {
         let peer = Arc::new(peer);
         let service = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(Arc::clone(&peer));
-            let caller = Caller::new(Arc::clone(&of_callers)).taking_parts();
+            let caller = caller_of(request.headers(), &of_callers);
             let (transport, call) = (Arc::clone(&transport), of_calls.begin());
             async move {
+                let caller = match caller {
+                    Ok(caller) => caller,
+                    Err(reason) => {
+                        return Ok(call.until_sent(Status::invalid_argument(reason).into_http::<Body>()));
+                    }
+                };
                 let mut response = transport.answer(request, caller.clone()).await;
                 name_left_out(response.headers_mut(), &caller.left_out());
                 Ok::<_, Infallible>(call.until_sent(response))

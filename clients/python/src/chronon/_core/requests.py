@@ -4,7 +4,7 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeAlias, TypeVar
 
-from ..errors import ChrononError
+from ..errors import ChrononError, PartialListError
 from .answers import Check, about, rows
 from .decoding import UNPARSED, decode
 from .values import Fields
@@ -33,6 +33,10 @@ class Request:
     review: Callable[[Any], None] | None = None
     """Inspects a successful answer. It may change `body` and raise, to have that sent next."""
     is_abandoned: Callable[[], bool] = lambda: False
+    is_job: bool = False
+    """True to ask the node to run the request as a job, which is then polled."""
+    is_aggregate: bool = False
+    """True for a read of a list or of counters, which a program could take for whole when it is partial."""
 
 
 Operation: TypeAlias = Generator[Request, Any, T]
@@ -49,11 +53,24 @@ class Listing(Generic[T]):
     rows: str
     query: Fields = field(default_factory=dict)
     has_more: bool = True
+    left_out: set[int] = field(default_factory=set)
 
     def next_page(self) -> Operation[list[T]]:
         body = yield Request(
-            "GET", self.path, query=self.query | UNPARSED, is_own=rows(self.rows, about(topic=self.topic))
+            "GET",
+            self.path,
+            query=self.query | UNPARSED,
+            is_own=rows(self.rows, about(topic=self.topic)),
+            is_aggregate=True,
         )
         self.query["page"] = body.get("next_page")
         self.has_more = self.query["page"] is not None
+        self.left_out.update(body.get("unavailable_partitions", []))
         return [decode(self.model, row) for row in body[self.rows]]
+
+    def require_whole(self) -> None:
+        if self.left_out:
+            ids = sorted(self.left_out)
+            error = PartialListError(f"the list leaves out partitions that are down: {ids}", "partial")
+            error.unavailable_partitions = ids
+            raise error

@@ -3,7 +3,7 @@
 from typing import TypedDict, Unpack
 
 from .._core.answers import about, having, rows
-from .._core.decoding import decode
+from .._core.decoding import decode, decode_list
 from .._core.requests import Operation, Request
 from .._core.values import Fields, Span, path, present, span
 from ..errors import NotFoundError
@@ -40,14 +40,14 @@ def update(name: str, **options: Unpack[TopicOptions]) -> Operation[TopicSetting
 
 def get(name: str) -> Operation[Topic]:
     """Returns a topic with its settings and counters."""
-    answer = yield Request("GET", path("topics", name), is_own=about(name=name))
+    answer = yield Request("GET", path("topics", name), is_own=about(name=name), is_aggregate=True)
     return decode(Topic, answer)
 
 
 def list_topics() -> Operation[list[Topic]]:
     """Returns the topics that the caller may see."""
-    answer = yield Request("GET", path("topics"), is_own=rows("topics", having("name")))
-    return [decode(Topic, row) for row in answer["topics"]]
+    answer = yield Request("GET", path("topics"), is_own=rows("topics", having("name")), is_aggregate=True)
+    return decode_list(Topic, answer, "topics")
 
 
 def pause(name: str) -> Operation[None]:
