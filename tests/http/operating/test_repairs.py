@@ -67,7 +67,10 @@ class Repairs(unittest.TestCase):
             answer = api.exchange("POST", f"{topic}/groups/g/claim", {"count": 99, "wait": "1s"})
             for delivery in answer.json["deliveries"] if answer.status == 200 else []:
                 deliveries.append(delivery)
-                api.post("/v1/settlements", {"settlements": [{"delivery_id": delivery["delivery_id"], "action": "ack"}]})
+                api.post(
+                    "/v1/settlements",
+                    {"settlements": [{"delivery_id": delivery["delivery_id"], "action": "ack"}]},
+                )
             return ids <= {delivery["id"].rpartition(":")[2] for delivery in deliveries}
 
         until(has_all)

@@ -154,7 +154,9 @@ class Restore(test_issuers.CommandTest):
             self.assertEqual(kafka_requests.produce(self.source, "log", 0), 0)
         kafka_requests.commit(self.source, "g", "log", 2)
         file = download(self.source)
-        with grpc_calls.call(self.target, "none", "ext.v1.ClusterService/Restore", messages_of(file)[0]) as answer:
+        with grpc_calls.call(
+            self.target, "none", "ext.v1.ClusterService/Restore", messages_of(file)[0]
+        ) as answer:
             self.assertIsNone(answer)
         self.assertEqual(kafka_requests.produce(self.target, "log", 0), 0)
 
