@@ -83,6 +83,7 @@ fn end_rebuild(survey: &Survey, nodes: &NodesArgs, gone: &[GroupId]) -> anyhow::
         Catalog::at(survey, nodes, group).execute(TopicChange::end_rebuild().body()).context(
             "the groups are rebuilt, but the fencing tokens are not raised yet; run this command again",
         )?;
+    std::thread::sleep(RESET_TIME);
     Ok(None)
 }
 
@@ -172,7 +173,7 @@ const UNCHANGED: &str =
     "nothing has changed; to rebuild, erase the lost nodes' data, and run this again with --accept-loss";
 const NEXT: &str = "never start the lost nodes with their data; add new nodes, and run `chronon cluster remove` for each lost one";
 const LOST_MAX: usize = 256;
-/// A broker learns of a reset from its node's status, which it gets ten times a second.
+/// A broker learns of a reset from its node's status or from the catalog, and reads both several times a second.
 const RESET_TIME: Duration = Duration::from_secs(1);
 const ROUND: Duration = Duration::from_millis(200);
 const REBUILD_MAX: Duration = Duration::from_secs(60);
