@@ -48,8 +48,10 @@ class Shares(unittest.TestCase):
     def test_one_connection_of_a_tenant_cannot_take_all_jobs(self):
         node = Node(self.addCleanup)
         group = "/v1/topics/t/groups/g"
-        node.api.post("/v1/topics/t/batch", {"events": [{}] * 100})
-        wanted = {"count": 100, "wait": "15s", "options": {"max_attempts": 1}}
+        # Each job takes a letter at its start, and must leave the last one enough to go on with.
+        node.api.put("/v1/topics/t", {"partitions": 1})
+        node.api.post("/v1/topics/t/batch", {"events": [{}] * 1000})
+        wanted = {"count": 1000, "wait": "15s", "options": {"max_attempts": 1}}
         deliveries = node.api.post(f"{group}/claim", wanted)["deliveries"]
         failures = [{"delivery_id": delivery["delivery_id"], "action": "fail"} for delivery in deliveries]
         node.api.post("/v1/settlements", {"settlements": failures})

@@ -153,7 +153,7 @@ class Restore(test_issuers.CommandTest):
         for _ in range(3):
             self.assertEqual(kafka_requests.produce(self.source, "log", 0), 0)
         kafka_requests.commit(self.source, "g", "log", 2)
-        file = download(self.source)
+        file = download(self.source.api)
         with grpc_calls.call(
             self.target, "none", "ext.v1.ClusterService/Restore", messages_of(file)[0]
         ) as answer:
