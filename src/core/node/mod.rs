@@ -143,6 +143,8 @@ struct Running<A: ChrApplication> {
     /// The group whose snapshot transfer started last, while groups take turns after one transfer
     /// yielded.
     last_in_round: Option<GroupId>,
+    /// The position in `groups` of the first that may seal an archive chunk.
+    next_to_seal: usize,
     /// The archive chunk being fetched. `fetches` counts the fetches started.
     fetch: Option<ChunkFetch>,
     fetches: usize,

@@ -21,6 +21,9 @@ use crate::types::{GroupId, Mark, Marks, Monotonic, Nanos, NodeId, Op, u64_of};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Seals the next chunk of each group that has applied enough entries.
+    ///
+    /// The groups take turns. On a slow disk a busy group would otherwise take every write, and the
+    /// journal would fill with the entries of another.
     pub(in crate::node) fn archive(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
@@ -29,7 +32,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let fetches =
             running.is_storing_fetched || running.fetch.as_ref().is_some_and(ChunkFetch::is_complete);
         let yields = fetches && !self.engine.can_write_chunk();
-        for group in &mut running.groups {
+        let count = running.groups.len();
+        let first = running.next_to_seal;
+        for index in (first..first + count).map(|turn| turn % count) {
+            let Some(group) = running.groups.get_mut(index) else { continue };
             let id = group.id();
             let Group { replica, chunk, .. } = group;
             let Some(sealing) = replica.init().archive.map(|_| self.engine.sealing(id)) else { continue };
@@ -50,6 +56,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             let replica = &group.replica;
             let entries: Vec<_> = ops.filter_map(|op| replica.committed(op)).collect();
             self.engine.seal_chunk(id, &entries, out);
+            running.next_to_seal = index + 1;
         }
         self.emit_disk_ops(effects);
     }

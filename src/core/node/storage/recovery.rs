@@ -63,6 +63,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             transfer: None,
             restoring: None,
             last_in_round: None,
+            next_to_seal: 0,
             fetch: None,
             fetches: 0,
             chunk_senders: SortedMap::new(),
