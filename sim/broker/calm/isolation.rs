@@ -247,6 +247,10 @@ impl Isolation {
         let wait_ns = match &open.request {
             Request::Subscribe(_) => return,
             Request::RedriveMatching(_) => self.habits.trouble.ballast().0 * SECOND,
+            // A tenant sends all batches of its ballast at once, so each may wait for the others.
+            Request::PublishBatch(_) if open.aim == Aim::Check => {
+                self.habits.trouble.ballast().0.div_ceil(self.habits.trouble.ballast_batch() as u64) * TURN_NS
+            }
             // A schedule that changes its partition twice takes a dozen commands, and so does a split.
             Request::SetSchedule(_) | Request::SplitTopic(_) => SLACK_NS,
             request => wait_ns(request),

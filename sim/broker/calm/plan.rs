@@ -304,6 +304,11 @@ impl Trouble {
         }
     }
 
+    /// Returns the number of ballast events in one batch.
+    pub(super) fn ballast_batch(self) -> usize {
+        BATCH_BYTES / (self.ballast().1 + 100)
+    }
+
     /// Returns the time that the consumer needs for one delivery.
     pub(super) fn handling_ns(self) -> u64 {
         match self {
@@ -420,3 +425,5 @@ pub(super) const HANGING_ENDPOINTS: u64 = 2;
 const CROWD: u64 = 4300;
 /// Longer than any trial.
 const NEVER_NS: u64 = 1000 * SECOND;
+/// The size of a batch, which a simulated node takes as one command.
+const BATCH_BYTES: usize = 6 << 10;

@@ -28,7 +28,7 @@ impl Tenant {
     /// Begins the trial.
     pub(super) fn load(&mut self, turn: &mut Turn<'_>) {
         let trouble = self.habits.trouble;
-        let (count, bytes) = trouble.ballast();
+        let (count, _) = trouble.ballast();
         let is_spread = !matches!(trouble, Trouble::Backlog | Trouble::BlockedKey(_));
         let is_owed = matches!(
             trouble,
@@ -55,7 +55,7 @@ impl Tenant {
             }
             events.push((self.topic.clone(), event));
         }
-        for batch in events.chunks(BATCH_BYTES / (bytes + 100)) {
+        for batch in events.chunks(trouble.ballast_batch()) {
             turn.call(self.index, self.publishes_at, Aim::Check, PublishBatch { events: batch.to_vec() });
         }
         if trouble == Trouble::FullTopic {
@@ -354,6 +354,3 @@ fn add_partition(topic: String, serial: u64, choice: u64) -> Request {
         _ => create(new_topic, 1, TopicConfig::default()),
     }
 }
-
-/// The size of a batch, which a simulated node takes as one command.
-const BATCH_BYTES: usize = 6 << 10;
