@@ -14,6 +14,8 @@ use crate::time::MILLISECOND;
 #[derive(Clone)]
 pub(super) struct LogTimes {
     ends: SortedMap<GroupId, (Op, i64)>,
+    /// For each group whose time an operator has reset, the latest time that it had reached before.
+    abandoned_ms: SortedMap<GroupId, i64>,
     /// The groups of events that have not activated schema 2.
     inactive: SortedSet<GroupId>,
     /// The groups that have activated schema 3, or were retired without it.
@@ -24,6 +26,7 @@ impl LogTimes {
     pub(super) fn new(groups: &[GroupId], catalog: GroupId) -> Self {
         Self {
             ends: groups.iter().map(|group| (*group, (Op::GENESIS, 0))).collect(),
+            abandoned_ms: SortedMap::new(),
             inactive: groups.iter().copied().filter(|group| *group != catalog).collect(),
             continuous: SortedSet::new(),
         }
@@ -34,6 +37,10 @@ impl LogTimes {
             self.ends.entry(group).or_default();
         }
         if let Some(end) = self.ends.get_mut(&group) {
+            if entry.header().resets_time() {
+                let abandoned_ms = self.abandoned_ms.entry(group).or_default();
+                *abandoned_ms = end.1.max(*abandoned_ms);
+            }
             *end = (entry.op(), (entry.header().timestamp().as_nanos() / MILLISECOND) as i64);
             if entry.header().kind() == EntryKind::Activation {
                 self.inactive.remove(&group);
@@ -80,9 +87,15 @@ impl LogTimes {
     }
 
     /// Checks that an event from the group `source`, or from any, has not arrived early.
+    ///
+    /// An event that fell due under a wrong time stays due after the reset. `NeverEarly` checks the entry that fires it.
     pub(super) fn check_due(&self, id: &str, due_ms: i64, source: Option<GroupId>, findings: &mut Findings) {
         let now_ms = source.map_or(self.latest_ms(), |group| self.ms(group));
-        findings.check("NotBeforeDue", due_ms <= now_ms, || {
+        let was_due = self
+            .abandoned_ms
+            .iter()
+            .any(|(group, reached_ms)| source.is_none_or(|source| source == *group) && due_ms <= *reached_ms);
+        findings.check("NotBeforeDue", due_ms <= now_ms || was_due, || {
             format!(
                 "expected event {id} no earlier than it is due, but it arrived {} ms before",
                 due_ms - now_ms
