@@ -1,5 +1,7 @@
 /** Consumes events. A consumer claims only as many as it can start at once, so none waits in a buffer. */
 
+import { performance } from "node:perf_hooks";
+
 import type { Transport } from "../core/transport.js";
 import { LeaseLostError } from "../errors.js";
 import type { GroupOptions } from "../options.js";
@@ -24,7 +26,9 @@ export interface ConsumeOptions extends GroupOptions {
 
 export type Handler<T = unknown> = (delivery: Delivery<T>) => unknown;
 
-const CONCURRENCY_MAX = 1000;
+export const CONCURRENCY_MAX = 1000;
+/** A claim is not checked again unless the event loop was busy for longer meanwhile. */
+const BUSY_MS_MIN = 500;
 
 /**
  * A member of a consumer group. Call `run(handler)`, or iterate with `for await`.
@@ -114,14 +118,21 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
   }
 
   private async claim(count: number): Promise<{ leases: Lease<T>[]; isIdle: boolean }> {
+    const standbyStart = this.renewer.start();
+    const loadBefore = performance.eventLoopUtilization();
     const { deliveries, isIdle } = await this.subscription.claim(count);
     const leases = deliveries.map((row) => new Lease<T>(this.transport, row));
+    this.renewer.hold(leases);
+    // The start of the thread could outlast a short lease, so no handler may block before it.
+    await standbyStart;
     if (this.isStopped()) {
       await Promise.all(leases.map((lease) => this.finish(lease, lease.delivery.release)));
       return { leases: [], isIdle };
     }
-    this.renewer.hold(leases);
-    return { leases, isIdle };
+    // The answer may have waited for a blocked event loop until another consumer got its events.
+    const busyMs = performance.eventLoopUtilization(loadBefore).active;
+    const mayBeLost = busyMs > BUSY_MS_MIN && leases.some(({ periodMs }) => busyMs > periodMs);
+    return { leases: mayBeLost ? await this.renewer.confirm(leases) : leases, isIdle };
   }
 
   private async handle(handler: Handler<T>, lease: Lease<T>): Promise<void> {
@@ -141,7 +152,6 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
 
   /** Settles a delivery, unless the program has done so. After a failure the event comes again. */
   private async finish(lease: Lease<T>, settle: () => Promise<void>): Promise<void> {
-    this.renewer.drop(lease);
     if (lease.transactionError !== undefined) {
       await lease.delivery.fail(lease.transactionError).catch((error: unknown) => {
         // The transaction or the program may have ended the delivery already.
@@ -149,6 +159,7 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
       });
     }
     if (!lease.isSettled) await settle().catch((error: unknown) => this.report(error, lease.delivery));
+    this.renewer.drop(lease);
   }
 
   private report(error: unknown, delivery?: Delivery<T>): void {

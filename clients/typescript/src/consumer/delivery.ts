@@ -5,6 +5,7 @@ import { encode, type Fields, path } from "../core/encode.js";
 import type { Transport } from "../core/transport.js";
 import type { StoredEvent } from "../models.js";
 import type { Span } from "../options.js";
+import { RENEWALS_PER_LEASE } from "./renewal.js";
 
 export interface FailOptions {
   /** The delay of the next attempt, instead of the group's backoff. */
@@ -37,7 +38,6 @@ export interface Delivery<T = unknown> extends StoredEvent<T> {
 
 /** A node keeps 512 bytes of a reason. */
 const REASON_CHARACTERS_MAX = 512;
-const RENEWALS_PER_LEASE = 3;
 
 /** The key is the delivery's signal, so that a copy of a delivery has its lease too. */
 const leases = new WeakMap<AbortSignal, Lease>();
@@ -55,6 +55,8 @@ export class Lease<T = unknown> {
   renewAt: number;
   /** True once a settlement has begun, even if it fails: the handler has made its decision. */
   isSettled = false;
+  /** The settlements that have begun, and have no answer yet. */
+  openSettlements = 0;
   /** The error of its last transaction. The consumer then fails the delivery, and never acknowledges it. */
   transactionError: string | undefined;
 
@@ -62,13 +64,18 @@ export class Lease<T = unknown> {
     const settle = async (action: string, body?: Fields) => {
       this.isSettled = true;
       const route = path("deliveries", this.delivery.deliveryId, action);
-      await transport.send({
-        method: "POST",
-        path: route,
-        body,
-        doneIfRepeated: "lease_lost",
-        awaitsToken: true,
-      });
+      this.openSettlements += 1;
+      try {
+        await transport.send({
+          method: "POST",
+          path: route,
+          body,
+          doneIfRepeated: "lease_lost",
+          awaitsToken: true,
+        });
+      } finally {
+        this.openSettlements -= 1;
+      }
     };
     this.delivery = {
       ...decode<Delivery<T>>(row),

@@ -1,39 +1,49 @@
 /** Renews the leases of one consumer, several in a request. */
 
-import { having, resultsOf } from "../core/answers.js";
-import { path } from "../core/encode.js";
-import { fromProblem, type Problem } from "../core/problems.js";
+import { fromProblem } from "../core/problems.js";
 import type { Transport } from "../core/transport.js";
 import type { ChrononError } from "../errors.js";
 import type { Delivery, Lease } from "./delivery.js";
-
-interface Result {
-  problem?: Problem | null;
-  lease_ms?: number | null;
-}
-
-const TIMEOUT_MS_MIN = 1000;
+import { type RenewalResult, renewalCall } from "./renewal.js";
+import { Standby } from "./standby.js";
 
 export class Renewer<T> {
   readonly #transport: Transport;
   readonly #report: (error: unknown, delivery?: Delivery<T>) => void;
   readonly #held = new Set<Lease<T>>();
+  readonly #standby: Standby;
   #timer: ReturnType<typeof setTimeout> | undefined;
   #isRenewing = false;
 
   constructor(transport: Transport, report: (error: unknown, delivery?: Delivery<T>) => void) {
     this.#transport = transport;
     this.#report = report;
+    this.#standby = new Standby(transport, this.#held);
+  }
+
+  /** Prepares to renew leases also while the event loop is blocked. */
+  start(): Promise<void> {
+    return this.#standby.start();
   }
 
   hold(leases: Lease<T>[]): void {
     for (const lease of leases) this.#held.add(lease);
     this.#plan();
+    this.#standby.report();
+  }
+
+  /** Renews held leases at once, and returns those that are not lost. */
+  async confirm(leases: Lease<T>[]): Promise<Lease<T>[]> {
+    await this.#send(leases, shortestPeriodMs(leases));
+    for (const lease of leases) if (!lease.needsRenewal) this.drop(lease);
+    return leases.filter((lease) => lease.needsRenewal);
   }
 
   drop(lease: Lease<T>): void {
     this.#held.delete(lease);
-    if (this.#held.size === 0) clearTimeout(this.#timer);
+    if (this.#held.size > 0) return;
+    clearTimeout(this.#timer);
+    this.#standby.report();
   }
 
   #plan(): void {
@@ -50,32 +60,28 @@ export class Renewer<T> {
     const due = held.filter((lease) => lease.renewAt <= now + lease.periodMs / 2);
     for (const lease of due) lease.renewAt = now + lease.periodMs;
     this.#isRenewing = true;
+    // No other renewal starts while this one retries.
+    await this.#send(due, shortestPeriodMs(held));
+    this.#isRenewing = false;
+    this.#plan();
+  }
+
+  async #send(due: Lease<T>[], retryForMsMax: number): Promise<void> {
+    if (due.length === 0) return;
+    const deliveryIds = due.map(({ delivery }) => delivery.deliveryId);
     try {
-      if (due.length === 0) return;
       await this.#transport.send({
-        method: "POST",
-        path: path("settlements"),
-        body: {
-          settlements: due.map(({ delivery }) => ({ action: "renew", delivery_id: delivery.deliveryId })),
-        },
-        // Leave a frozen node while there is time to renew on another.
-        timeoutMsMax: Math.max(TIMEOUT_MS_MIN, Math.min(...due.map(({ periodMs }) => periodMs))),
-        // No other renewal starts while this one retries.
-        retryForMsMax: Math.min(...held.map(({ periodMs }) => periodMs)),
-        awaitsToken: true,
-        isOwn: resultsOf(due.map(() => having("ok"))),
-        review: (answer) => this.#review(due, (answer as { results: Result[] }).results),
+        ...renewalCall(deliveryIds, shortestPeriodMs(due)),
+        retryForMsMax,
+        review: (answer) => this.#review(due, (answer as { results: RenewalResult[] }).results),
         isAbandoned: () => !due.some((lease) => lease.needsRenewal),
       });
     } catch (error) {
       this.#report(error);
-    } finally {
-      this.#isRenewing = false;
-      this.#plan();
     }
   }
 
-  #review(due: Lease<T>[], results: Result[]): void {
+  #review(due: Lease<T>[], results: RenewalResult[]): void {
     let transient: ChrononError | undefined;
     for (const [index, lease] of due.entries()) {
       const leaseMs = results[index]?.lease_ms;
@@ -96,4 +102,8 @@ export class Renewer<T> {
   #renewable(): Lease<T>[] {
     return [...this.#held].filter((lease) => lease.needsRenewal);
   }
+}
+
+function shortestPeriodMs(leases: Lease[]): number {
+  return Math.min(...leases.map(({ periodMs }) => periodMs));
 }

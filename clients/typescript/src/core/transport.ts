@@ -43,6 +43,13 @@ export interface Call extends RetryRule {
   review?: (answer: unknown) => void;
 }
 
+/** The options with which another thread reaches the same nodes. */
+export interface Connection {
+  urls: string[];
+  token: string;
+  timeoutMs: number;
+}
+
 const OPTIONS = ["urls", "token", "timeoutMs", "retryForMs", "allowPartial", "fetch"];
 
 export class Transport implements Cluster {
@@ -54,6 +61,7 @@ export class Transport implements Cluster {
   readonly #token: ClientOptions["token"];
   readonly #allowsPartial: boolean;
   readonly #fetch: ClientOptions["fetch"];
+  #lastToken = "";
 
   constructor(options: ClientOptions) {
     // A misspelt `urls` would silently send events to the default address.
@@ -72,6 +80,16 @@ export class Transport implements Cluster {
     this.hasTokenFunction = typeof options.token === "function";
     this.#allowsPartial = options.allowPartial ?? false;
     this.#fetch = options.fetch;
+  }
+
+  get hasOwnFetch(): boolean {
+    return this.#fetch !== undefined;
+  }
+
+  /** The preferred node is first, and the token is that of the last request. */
+  get connection(): Connection {
+    const urls = [...this.urls.slice(this.preferred), ...this.urls.slice(0, this.preferred)];
+    return { urls, token: this.#lastToken, timeoutMs: this.timeoutMs };
   }
 
   /** Returns the answer as a model. */
@@ -144,6 +162,7 @@ export class Transport implements Cluster {
       if (!/^[!-~]+$/.test(token))
         throw new TypeError("the token has a blank, a line break or a character outside ASCII");
       headers.authorization = `Bearer ${token}`;
+      this.#lastToken = token;
     }
     if (call.isAggregate && !this.#allowsPartial) headers["chronon-allow-partial"] = "false";
     if (call.isJob) headers.prefer = "respond-async";
