@@ -92,3 +92,8 @@ export class BatchError extends ChrononError {
 export class SignatureError extends Error {
   override name = "SignatureError";
 }
+
+/** A task throws this to say "do not retry". Its call becomes a dead letter at once. */
+export class GiveUpError extends Error {
+  override name = "GiveUpError";
+}

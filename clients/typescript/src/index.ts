@@ -10,5 +10,7 @@ export type * from "./models.js";
 export type * from "./options.js";
 export { isPartial } from "./partial.js";
 export type { Tail, TailOptions } from "./tail.js";
+export { Tasks, type TasksOptions } from "./tasks/registry.js";
+export type { CallOptions, Task, TaskHandler, TaskOptions } from "./tasks/task.js";
 export type { Transaction } from "./transaction.js";
 export * from "./webhooks.js";
