@@ -8,11 +8,15 @@ from ._core.values import Span, Time
 from ._sync.client import Chronon
 from ._sync.consumer import Consumer, Delivery
 from ._sync.tail import Tail
+from ._tasks.registry import Tasks
+from ._tasks.runner import current_delivery
+from ._tasks.task import Task
 from .errors import (
     AuthenticationError,
     BatchError,
     ChrononError,
     ConflictError,
+    GiveUpError,
     InvalidRequestError,
     LeaseLostError,
     NotFoundError,
@@ -68,6 +72,7 @@ __all__ = [
     "Endpoint",
     "Event",
     "EventDetail",
+    "GiveUpError",
     "Group",
     "InvalidRequestError",
     "LeaseLostError",
@@ -85,12 +90,15 @@ __all__ = [
     "Span",
     "State",
     "Tail",
+    "Task",
+    "Tasks",
     "Time",
     "TlsError",
     "Topic",
     "TopicSettings",
     "UnavailableError",
     "Webhook",
+    "current_delivery",
     "generate_secret",
     "verify_webhook",
 ]

@@ -83,3 +83,7 @@ class BatchError(ChrononError):
 
 class SignatureError(Exception):
     """A webhook request is not authentic, or is too old."""
+
+
+class GiveUpError(Exception):
+    """A task raises this to say "do not retry". Its call becomes a dead letter at once."""
