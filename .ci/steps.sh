@@ -205,6 +205,7 @@ lint_exec_library() (
 
 step_clients() {
   bounded "$SUITE_SECONDS_MAX" clients/check --test "$NODE"
+  suite tests/docs/test_client_pages.py target/debug
 }
 
 # suite SCRIPT ARGUMENT...

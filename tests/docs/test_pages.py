@@ -27,7 +27,7 @@ import sys
 import tempfile
 import time
 import unittest
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import unquote
@@ -41,6 +41,7 @@ from waiting import slowdown
 ROOT = Path(__file__).resolve().parents[2]
 # `./check` runs this test, and an installation would rebuild the workspace.
 SKIPPED = ("./check", "cargo install --locked --path .", "cargo install --locked --path sim")
+LINKS = {"scenarios": ROOT / "scenarios"}
 SIZES_MAX = {"README.md": 6_000, "ARCHITECTURE.md": 12_000}
 PAGE_SECONDS_MAX = 90
 EXIT_SECONDS_MAX = 15
@@ -105,12 +106,15 @@ def matches(shown: str, printed: str) -> bool:
     return re.fullmatch("".join(lines), printed) is not None
 
 
-def run_steps(steps: list[Step], bin_dir: Path, scratch: Path) -> str | None:
+def run_steps(
+    steps: list[Step], bin_dir: Path, scratch: Path, links: Mapping[str, Path] = LINKS
+) -> str | None:
     """Runs the steps in one shell and returns the problem, if any. Step N prints to `scratch`/N.out."""
     work, shims = scratch / "work", scratch / "shims"
     work.mkdir()
     shims.mkdir()
-    (work / "scenarios").symlink_to(ROOT / "scenarios")
+    for name, target in links.items():
+        (work / name).symlink_to(target)
     (shims / "cargo").write_text(CARGO_SHIM)
     (shims / "cargo").chmod(0o755)
     script = ["set -euo pipefail"]
@@ -207,14 +211,14 @@ class Commands(unittest.TestCase):
                 for name in ("shrunk.toml", "failure.html"):
                     self.assertEqual((out / name).exists(), "shrink" in sections, name)
 
-    def run_page(self, name: str, ports: tuple[int, ...]) -> None:
+    def run_page(self, name: str, ports: tuple[int, ...], links: Mapping[str, Path] = LINKS) -> None:
         steps = steps_of((ROOT / name).read_text())
         self.assertTrue(any(step.shown for step in steps), f"{name} shows no output to compare")
         self.assertEqual(taken_ports(ports), [], f"{name} needs these ports; stop the processes on them")
         # A killed node may still be writing while its directory is removed.
         with tempfile.TemporaryDirectory(prefix="chronon-docs-", ignore_cleanup_errors=True) as folder:
             scratch = Path(folder)
-            problem = run_steps(steps, self.bin_dir, scratch)
+            problem = run_steps(steps, self.bin_dir, scratch, links)
             started = [index for index in range(len(steps)) if (scratch / f"{index}.out").exists()]
 
             def report(index: int, headline: str) -> str:
@@ -386,11 +390,11 @@ def enter_network_namespace() -> None:
     print("no private network namespace is available: using this machine's loopback ports", flush=True)
 
 
-def main() -> None:
+def main(programs: tuple[str, ...] = ("chronon", "chronon-sim")) -> None:
     if len(sys.argv) < 2:
         sys.exit("usage: test_pages.py BIN_DIR [unittest arguments]")
     Commands.bin_dir = Path(sys.argv[1]).resolve()
-    for program in ("chronon", "chronon-sim"):
+    for program in programs:
         if not os.access(Commands.bin_dir / program, os.X_OK):
             sys.exit(f"{Commands.bin_dir} has no {program}: run `cargo build --workspace --bins`")
     enter_network_namespace()
