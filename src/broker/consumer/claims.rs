@@ -20,7 +20,7 @@ use super::growth::added_joins;
 use super::handover::{Leased, hand_over};
 use super::joining::{Join, member_id, whole_topic_joins};
 use super::settler::{settle, settlement};
-use super::topic_set;
+use super::{topic_set, trim_order};
 use crate::api::internal::{
     CallId, Claim, ClaimTopics, Claimed, Delivered, Field, Membership, Refused, WORKER_LEASE_MAX,
     delivery_bytes,
@@ -367,6 +367,10 @@ fn claim_from(
         Patience::Short => topics::prompt_claim(cx, partition, &join.membership, &claim),
     };
     let claimed = cx.scope(|cx| match send(cx)?.1 {
+        EventsAnswer::Claimed { options, granted } if trim_order::is_mixed(&granted.deliveries) => {
+            let repeats_lead = cx.once(|shared| shared.scheduler.random_id())?.is_multiple_of(2);
+            Ok(Arc::new((options, trim_order::alternate(granted.deliveries, repeats_lead))))
+        }
         EventsAnswer::Claimed { options, granted } => Ok(Arc::new((options, granted.deliveries))),
         other => Err(Refused::unexpected(&other).into()),
     })?;
@@ -425,7 +429,8 @@ fn claim_from(
     cx.with_patience(patience, |cx| give_back(cx, &join.membership, &unseen))?;
     let shown =
         |taken: &Taken| if let Taken::Shown(delivered) = taken { Some((**delivered).clone()) } else { None };
-    let deliveries = taken.iter().filter_map(shown).collect();
+    let mut deliveries: Vec<_> = taken.iter().filter_map(shown).collect();
+    deliveries.order_by_key(|shown| shown.delivery.grant.seq);
     Ok((answer, Arc::new(Leased { deliveries, asked_at, answered_at, patience })))
 }
 

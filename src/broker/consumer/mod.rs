@@ -18,6 +18,7 @@ mod pace;
 mod settler;
 mod subscriptions;
 mod topic_set;
+mod trim_order;
 mod window;
 
 pub(crate) use check::Check;

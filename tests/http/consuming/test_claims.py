@@ -27,6 +27,25 @@ class Claims(SharedNodeTest):
         self.assertEqual(seen, [("a", 1), ("b", 1), ("c", 1)])
         self.assertEqual(claimed, {"deliveries": []})
 
+    def test_large_events_that_keep_failing_leave_room_for_a_new_one(self):
+        self.api.put(self.topic, {"partitions": 1})
+        # An answer has room for one of these, so each claim releases the others.
+        for name in "abc":
+            self.api.post(f"{self.topic}/events", {"id": name, "payload": "x" * 2_500_000}, 201)
+        options = {"max_attempts": 0, "backoff": "1ms", "max_backoff": "1ms"}
+
+        def fail_claimed():
+            request = {"count": 10, "wait": "5s", "options": options}
+            deliveries = self.api.post(f"{self.topic}/groups/g/claim", request)["deliveries"]
+            steps = [{"delivery_id": delivery["delivery_id"], "action": "fail"} for delivery in deliveries]
+            self.api.post("/v1/settlements", {"settlements": steps})
+            return [delivery["id"] for delivery in deliveries]
+
+        for _ in range(3):
+            fail_claimed()
+        self.api.post(f"{self.topic}/events", {"id": "new", "payload": "x" * 2_500_000}, 201)
+        self.assertTrue(any("new" in fail_claimed() for _ in range(40)))
+
     def test_a_conflict_of_options_names_the_call_that_changes_them(self):
         self.publish("a")
         self.api.post(f"{self.topic}/groups/g/claim", {})
