@@ -9,7 +9,7 @@ use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{AttemptOutcome, DeliveryAttempt, Due, EventStatus, EventsCommand};
 use chronon_core::kernel::commands;
-use chronon_core::types::{Entry, GroupId};
+use chronon_core::types::{Entry, GroupId, Timestamp};
 
 use super::super::names::{FEEDS, FIXED_TOPIC, FIXED_URL, LIVE_ORIGIN, LIVE_TOPIC, SECRET};
 use super::findings::Findings;
@@ -23,6 +23,8 @@ use crate::time::MILLISECOND;
 pub(crate) struct Customer {
     is_present: bool,
     webhooks: SortedMap<String, Webhook>,
+    /// The times to which an operator has reset a log.
+    resets: Vec<Timestamp>,
     /// By topic and name.
     schedules: SortedMap<(String, String), Schedule>,
     /// The times of each group's log entries.
@@ -73,6 +75,7 @@ impl Customer {
             return;
         }
         self.entries.insert((group, (entry.header().timestamp().as_nanos() / MILLISECOND) as i64));
+        self.resets.extend(entry.header().resets_time().then(|| entry.header().timestamp()));
         for command in commands(entry.payload()).map_while(Result::ok) {
             let (body, _) = decode::events::open(command.body.as_slice());
             if let Ok(EventsCommand::Carry { topic, ended, .. }) = codec::decode(&body)
@@ -196,7 +199,8 @@ impl Customer {
                     let is_gone = fate.report.attempts.is_empty()
                         && fate.report.statuses.event == EventStatus::Processed;
                     self.without_history.extend(is_gone.then(|| webhook.call.id.clone()));
-                    webhook.told(fate, is_gone && self.without_history.len() <= self.evicted.len(), findings);
+                    let is_evicted = is_gone && self.without_history.len() <= self.evicted.len();
+                    webhook.told(fate, is_evicted, &self.resets, findings);
                 }
             }
             _ => {}
@@ -316,7 +320,13 @@ impl Customer {
 
 impl Webhook {
     /// Compares a fate with the posts that the receiver saw.
-    fn told(&mut self, Fate { report, .. }: &Fate, is_evicted: bool, findings: &mut Findings) {
+    fn told(
+        &mut self,
+        Fate { report, .. }: &Fate,
+        is_evicted: bool,
+        resets: &[Timestamp],
+        findings: &mut Findings,
+    ) {
         let (id, status) = (&self.call.id, report.statuses.event);
         let attempts = report.attempts.first().map_or(&[][..], Vec::as_slice);
         let is_seen = |attempt: &DeliveryAttempt| {
@@ -332,7 +342,8 @@ impl Webhook {
         let is_in_order = attempts.iter().zip(attempts.iter().skip(1)).all(|(before, after)| {
             // The operator redrives dead letters, and their attempts then count from 1 again.
             let is_redriven = is_final(before) && after.number == 1;
-            before.at <= after.at
+            let spans_reset = resets.iter().any(|reset| *reset < before.at && *reset <= after.at);
+            (before.at <= after.at || spans_reset)
                 && (is_redriven || matches!(after.number.checked_sub(before.number), Some(0 | 1)))
         });
         let ends_right = match (status, attempts.last()) {
