@@ -202,7 +202,11 @@ fn claim_now(
     let wanted = usize_of(request.count.max(1));
     let mut answer = Answer { wanted, ..Answer::default() };
     let mut all: Vec<Arc<Leased>> = Vec::new();
+    let mut stalled = Vec::new();
     for (index, join) in joins.iter().enumerate() {
+        if stalled.contains(&join.partition.group) {
+            continue;
+        }
         let now = cx.now()?;
         let oldest = all.first();
         if answer.count >= wanted || answer.is_full || oldest.is_some_and(|leased| leased.is_aged(now)) {
@@ -224,13 +228,16 @@ fn claim_now(
                 answer = after;
                 all.extend((!leased.deliveries.is_empty()).then_some(leased));
             }
-            // The next pass leaves out a stalled group.
+            // The other groups are served now, because the next pass may wait for this one again.
             Err(Refused::Unavailable(_))
                 if matches!(patience, Patience::Short)
                     && cx.once(|shared| shared.now() >= now + shared.router.stalls.threshold())? =>
             {
                 answer = Answer { is_partial: true, ..answer };
-                break;
+                if answer.count > 0 {
+                    break;
+                }
+                stalled.push(join.partition.group);
             }
             Err(error) if answer.count == 0 => return Err(error.into()),
             // Return what has been claimed already.
