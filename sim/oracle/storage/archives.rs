@@ -45,6 +45,8 @@ struct Log {
     /// The committed log needs no entry below this op. Zero if the application keeps its history.
     needed: u64,
     entries: SortedMap<u64, (Hash, u64)>,
+    /// The ops of the entries that have set the time back.
+    resets: Vec<u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -148,7 +150,7 @@ impl Archives {
         self.found += 1;
         let judged = match found {
             LookupResult::Entries(entries) => log.check_lookup(group, sought, entries),
-            LookupResult::Later => match log.op_at(at) {
+            LookupResult::Later => match log.op_at(at, log.last_reset(applied)) {
                 Some(op) if op <= applied => Err(format!(
                     "expected a log lookup of {at} to find op {op}, because op {applied} was applied, \
                      but the node reports it as not yet written"
@@ -157,7 +159,7 @@ impl Archives {
             },
             LookupResult::Gone => {
                 let archiving = self.archiving.get(&group).copied().flatten();
-                let op = log.op_at(at);
+                let op = log.op_at(at, 0);
                 match (archiving, op) {
                     (Some(Archiving { chunks_max, .. }), Some(op)) if op > 0 => {
                         let of_group = self.chunks.range((group, 0)..=(group, u64::MAX));
@@ -250,14 +252,20 @@ impl Log {
         Ok(())
     }
 
-    /// Returns the op that `at` refers to, if known.
-    fn op_at(&self, at: At) -> Option<u64> {
+    /// Returns the last op up to `applied` that has set the time back, or 0. A time that the log has
+    /// reached only before that op is still to come.
+    fn last_reset(&self, applied: u64) -> u64 {
+        self.resets.iter().copied().filter(|op| *op <= applied).max().unwrap_or(0)
+    }
+
+    /// Returns the op that `at` refers to, if known. A time refers to no op below `from`.
+    fn op_at(&self, at: At, from: u64) -> Option<u64> {
         match at {
             At::Op(op) => Some(op.get()),
             At::Time(at) => {
                 // The first known match is certain only if the entry before it is known to be
                 // earlier.
-                let (op, _) = self.entries.iter().find(|(_, (_, time))| *time >= at.as_nanos())?;
+                let (op, _) = self.entries.range(from..).find(|(_, (_, time))| *time >= at.as_nanos())?;
                 (*op == 1 || self.entries.contains_key(&(op - 1))).then_some(*op)
             }
         }
@@ -273,6 +281,9 @@ impl Oracle for Archives {
             Observed::Start { node, .. } => {
                 self.looks.retain(|(other, _), _| other != node);
                 self.applied.retain(|(other, _), _| other != node);
+            }
+            Observed::Applied { group, entry } if entry.header().resets_time() => {
+                self.logs.entry(*group).or_default().resets.push(entry.op().get());
             }
             Observed::Input { node, input: Input::LookUp { route, group, sought }, .. } => {
                 let applied = self.applied.get(&(*node, *group)).copied().unwrap_or_default();

@@ -50,7 +50,8 @@ impl Replica {
     /// that follow, up to `room` bytes.
     pub fn find(&self, LogLookup { at, room }: LogLookup, archived: Op) -> LookupResult {
         let base = self.log.base_op();
-        let slots = base.next().get()..=self.applied.get();
+        // After a time reset, an archived entry may be later than the time although the archive's end is not.
+        let slots = base.max(archived).next().get()..=self.applied.get();
         let op = match at {
             At::Op(op) if op > self.applied => return LookupResult::Later,
             At::Op(op) if op <= base => return LookupResult::Gone,

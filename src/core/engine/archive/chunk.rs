@@ -284,7 +284,8 @@ impl ChunkHead {
         let lines = self.lines(file)?;
         let index = match at {
             At::Op(op) => usize_of(op.get().checked_sub(self.first_op.get())?),
-            At::Time(time) => lines.partition_point(|(earlier, _)| *earlier < time),
+            // A time reset leaves the times unsorted.
+            At::Time(time) => lines.iter().position(|(stamp, _)| *stamp >= time)?,
         };
         let ends = lines.iter().skip(1).map(|(_, from)| *from).chain([self.name.bytes]);
         let mut places = lines.iter().map(|(_, from)| *from).zip(ends).map(|(from, to)| from..to).skip(index);
