@@ -1,5 +1,6 @@
 """The few Kafka requests that set up logs and groups, for a node that was started with FLAGS."""
 
+import gzip
 import socket
 import struct
 
@@ -7,6 +8,7 @@ from nodes import WAIT_SECONDS_MAX
 
 FLAGS = ("--kafka", "127.0.0.1:0")
 SUCCESS = b"\0\0"
+GZIP = 1
 
 
 def create_log(node, topic):
@@ -41,10 +43,12 @@ def producer_id(node, transactional_id=None):
     return issued
 
 
-def produce(node, topic, partition):
-    """Sends one empty record (Produce, version 3), and returns the error code."""
-    record = bytes([12, 0, 0, 0, 1, 0, 0])
-    checked = struct.pack(">hiqqqhii", 0, 0, 0, 0, -1, -1, -1, 1) + record
+def produce(node, topic, partition, values=(b"",), compresses=False):
+    """Sends one batch (Produce, version 3), and returns the error code."""
+    records = b"".join(record(index, value) for index, value in enumerate(values))
+    codec = GZIP if compresses else 0
+    checked = struct.pack(">hiqqqhii", codec, len(values) - 1, 0, 0, -1, -1, -1, len(values))
+    checked += gzip.compress(records) if compresses else records
     batch = bytes(8) + sized(struct.pack(">ibI", 0, 2, crc32c(checked)) + checked)
     head = one(text(topic) + one(struct.pack(">i", partition)))
     answer = call(node, (0, 3), struct.pack(">hhi", -1, -1, 30_000) + head + sized(batch))
@@ -64,6 +68,21 @@ def fetch_sizes(node, topic, partitions):
         sizes.append((error, max(length, 0)))
         answer = answer[head.size + max(length, 0) :]
     return sizes
+
+
+def record(index, value):
+    """Encodes a record without a key or headers."""
+    body = bytes(2) + varint(index) + varint(-1) + varint(len(value)) + value + varint(0)
+    return varint(len(body)) + body
+
+
+def varint(number):
+    rest = number << 1 ^ number >> 63
+    encoded = bytearray()
+    while rest > 127:
+        encoded.append(rest & 127 | 128)
+        rest >>= 7
+    return bytes([*encoded, rest])
 
 
 def crc32c(data):
