@@ -234,7 +234,7 @@ step_managed() {
   PATH=$PATH:/usr/sbin
   require ip nsenter unshare
   unshare --map-root-user --net --mount true || skip "this system allows no user namespaces"
-  [ -z "${CHRONON_FULL:-}" ] || use_environment chart
+  [ -z "${CHRONON_FULL:-}" ] || use_environment managed
   suite tests/managed/run.py "$NODE"
 }
 

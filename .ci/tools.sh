@@ -28,7 +28,7 @@ step_python_tools() {
   environment_for kafka-clients tests/kafka/requirements.txt kafka stored-kafka kafka-kills
   environment_for browser tests/browser/requirements.txt console report
   environment_for gunicorn tests/gunicorn/requirements.txt gunicorn
-  [ -z "${CHRONON_FULL:-}" ] || environment_for chart tests/managed/requirements.txt managed
+  [ -z "${CHRONON_FULL:-}" ] || environment_for managed tests/managed/requirements.txt managed
 }
 
 # environment_for NAME REQUIREMENTS STEP...: makes the virtual environment target/NAME if one of the

@@ -16,6 +16,8 @@ from launcher import ENVIRONMENT
 from waiting import until
 
 SECONDS_MAX = 180
+# The address at which the machines reach the test.
+BRIDGE_ADDRESS = "10.0.0.254"
 only_in_full = unittest.skipUnless(os.environ.get("CHRONON_FULL"), "it runs only with CHRONON_FULL=1")
 _links = itertools.count()
 _environment = {name: value for name, value in ENVIRONMENT.items() if name != "XDG_CONFIG_HOME"}
@@ -23,7 +25,7 @@ _environment = {name: value for name, value in ENVIRONMENT.items() if name != "X
 
 def connect(binary):
     _environment["PATH"] = f"{binary.parent}:{os.environ['PATH']}"
-    _ip("link add bridge0 type bridge", "address add 10.0.0.254/24 dev bridge0", "link set bridge0 up")
+    _ip("link add bridge0 type bridge", f"address add {BRIDGE_ADDRESS}/24 dev bridge0", "link set bridge0 up")
 
 
 def _ip(*commands):
