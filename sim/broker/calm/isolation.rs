@@ -247,9 +247,12 @@ impl Isolation {
         let wait_ns = match &open.request {
             Request::Subscribe(_) => return,
             Request::RedriveMatching(_) => self.habits.trouble.ballast().0 * SECOND,
-            // A tenant sends all batches of its ballast at once, so each may wait for the others.
-            Request::PublishBatch(_) if open.aim == Aim::Check => {
-                self.habits.trouble.ballast().0.div_ceil(self.habits.trouble.ballast_batch() as u64) * TURN_NS
+            // A tenant sends all batches of its ballast at the start, and its later publishes queue behind them.
+            Request::Publish(_) | Request::PublishBatch(_) => {
+                let trouble = self.habits.trouble;
+                let batches = trouble.ballast().0.div_ceil(trouble.ballast_batch() as u64);
+                let loaded_at = self.conditions.start.after(batches * TURN_NS);
+                loaded_at.max(open.asked_at).since(open.asked_at)
             }
             // A schedule that changes its partition twice takes a dozen commands, and so does a split.
             Request::SetSchedule(_) | Request::SplitTopic(_) => SLACK_NS,
