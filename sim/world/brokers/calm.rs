@@ -129,7 +129,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         };
         calm.count(now, Traffic::Written(node, bytes));
         let stored = match op {
-            DiskOp::Write { file: FileId::Segment(_), .. } => bytes,
+            // A segment's footer and the zeros that erase its start hold no entries.
+            DiskOp::Write { file: FileId::Segment(_), data, .. }
+                if data.joined().starts_with(b"CHRNFLSH") =>
+            {
+                bytes
+            }
             DiskOp::Put { .. } => bytes.saturating_sub(CHUNK_FIXED_BYTES),
             _ => return,
         };
