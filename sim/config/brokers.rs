@@ -250,8 +250,10 @@ fn add_groups(world: &mut RunConfig, draw: &mut Draw) -> Vec<GroupId> {
     let groups: Vec<GroupId> = (first..=first + draw.between(1, 3) as u32).map(GroupId::new).collect();
     for group in &groups {
         let is_catalog = group.get() == first;
-        let archive =
-            Archiving { chunk_bytes: *draw.pick(&[4 << 10, 16 << 10]), chunks_max: *draw.pick(&[8, 1000]) };
+        // Each chunk costs an allocation. Small chunks on a slow disk cannot even carry the consumers' renewals.
+        let least_bytes = if world.disk.allocate_ns > SLOW_ALLOCATION_NS { 16 << 10 } else { 0 };
+        let chunk_bytes = u32::max(*draw.pick(&[4 << 10, 16 << 10]), least_bytes);
+        let archive = Archiving { chunk_bytes, chunks_max: *draw.pick(&[8, 1000]) };
         world.groups.push(GroupInit {
             cluster,
             group: *group,
@@ -285,3 +287,5 @@ const EDGE_EVENTS: u64 = 0xb3;
 const CLIENT_GROUPS_MAX: usize = 3;
 /// Leaves consumers the time to work off the events of the whole fault phase.
 const HEAL_NS: u64 = 150 * SECOND;
+/// The time of an allocation beyond which the brokers' groups get large chunks.
+const SLOW_ALLOCATION_NS: u64 = 50 * MILLISECOND;
