@@ -25,6 +25,8 @@ pub(crate) struct Customer {
     webhooks: SortedMap<String, Webhook>,
     /// The times to which an operator has reset a log.
     resets: Vec<Timestamp>,
+    /// The time of the entry that was logged last.
+    logged_ms: i64,
     /// By topic and name.
     schedules: SortedMap<(String, String), Schedule>,
     /// The times of each group's log entries.
@@ -74,7 +76,8 @@ impl Customer {
         if !self.is_present {
             return;
         }
-        self.entries.insert((group, (entry.header().timestamp().as_nanos() / MILLISECOND) as i64));
+        self.logged_ms = (entry.header().timestamp().as_nanos() / MILLISECOND) as i64;
+        self.entries.insert((group, self.logged_ms));
         self.resets.extend(entry.header().resets_time().then(|| entry.header().timestamp()));
         for command in commands(entry.payload()).map_while(Result::ok) {
             let (body, _) = decode::events::open(command.body.as_slice());
@@ -110,6 +113,10 @@ impl Customer {
             let Some(first_ms) = schedule.first_ms else { continue };
             let (count, last) = (schedule.occurred.len() as u32, schedule.occurred.keys().next_back());
             let is_complete = match (schedule.options.count, schedule.options.end_ms) {
+                // A count fixes the instants. Those that were named under a wrong time may still lie ahead.
+                (Some(all), _) if count < all && !self.resets.is_empty() => {
+                    first_ms.saturating_add(i64::from(count) * schedule.every_ms) > self.logged_ms
+                }
                 (Some(all), _) => count == all,
                 (_, Some(end)) => (first_ms..=end)
                     .step_by(schedule.every_ms as usize)
