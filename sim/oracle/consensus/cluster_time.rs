@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::node::internal::RepairRequest;
-use chronon_core::node::{AdminOp, AdminRequest, Effect, Input, Message};
+use chronon_core::node::{AdminOp, AdminRequest, Effect, Input, Message, Phase};
 use chronon_core::types::{
     CLOCK_JUMP_MAX, Entry, GroupId, GroupInit, Hash, Membership, MembershipChange, Nanos, NodeId, Now, Op,
     Protocol, Protocols, View,
@@ -45,6 +45,8 @@ pub struct ClusterTime {
     protocols: Protocols,
     /// True once an operator has accepted the clocks.
     may_reset: bool,
+    /// The time of the current input, if it accepts the clock.
+    acceptance: Option<Now>,
     /// The time of the current input, if it is a timeout.
     timeout: Option<Now>,
     /// The last op of each replica before the current step.
@@ -119,11 +121,9 @@ impl Oracle for ClusterTime {
                 self.reading_lifetime_ns = READING_LIFETIME_TIMEOUTS * timeouts.abdicate.as_nanos();
             }
             Observed::Input { node, now, input, .. } => {
-                if matches!(input, Input::Query { query, .. } if RepairRequest::from_query(query) == Some(RepairRequest::AcceptClock))
-                {
-                    self.may_reset = true;
-                    *self.accepted.or_default(*node) = AcceptedOffset::default();
-                }
+                let accepts = matches!(input, Input::Query { query, .. } if RepairRequest::from_query(query) == Some(RepairRequest::AcceptClock));
+                self.may_reset |= accepts;
+                self.acceptance = accepts.then_some(*now);
                 self.timeout = matches!(input, Input::Timeout).then_some(*now);
                 self.note_clock(at, *node, now);
                 if let Input::Order { order: AdminRequest { group, deed: AdminOp::Change(change) }, .. } =
@@ -158,9 +158,10 @@ impl Oracle for ClusterTime {
                 }
             }
             Observed::Step { node, effects, changed, status } => {
-                if let Some(now) = self.timeout.filter(|_| !status.clock_leaps)
-                    && self.accepted.or_default(*node).undecided.is_some()
-                {
+                // A node that still reads its disk refuses the operator.
+                let accepted_at = self.acceptance.take().filter(|_| status.phase == Phase::Running);
+                let has_followed = !status.clock_leaps && self.accepted.or_default(*node).undecided.is_some();
+                if let Some(now) = accepted_at.or(self.timeout.filter(|_| has_followed)) {
                     *self.accepted.or_default(*node) = AcceptedOffset::default();
                     self.note_clock(at, *node, &now);
                 }
