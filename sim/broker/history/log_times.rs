@@ -64,6 +64,10 @@ impl LogTimes {
         self.inactive.is_empty()
     }
 
+    pub(super) fn has_schema_3(&self, group: GroupId) -> bool {
+        self.continuous.contains(&group)
+    }
+
     pub(super) fn have_all_schema_3(&self) -> bool {
         self.continuous.len() == self.ends.len()
     }

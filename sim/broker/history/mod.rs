@@ -193,6 +193,10 @@ impl History {
         self.logs.are_partitions_activated()
     }
 
+    pub(crate) fn has_newest_schema_in(&self, group: GroupId) -> bool {
+        self.logs.has_schema_3(group)
+    }
+
     /// Returns true if every group has schema 3.
     pub(crate) fn has_newest_schema(&self) -> bool {
         self.logs.have_all_schema_3()

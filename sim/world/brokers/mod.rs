@@ -17,7 +17,7 @@ use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::Role;
-use chronon_core::types::{Entry, GroupInit, NodeId};
+use chronon_core::types::{Entry, GroupId, GroupInit, NodeId};
 
 use self::interruptions::Interruption;
 use self::outages::Outage;
@@ -59,8 +59,8 @@ pub(super) struct Brokers {
     listings: SortedMap<u64, Listing>,
     outage: Option<Outage>,
     interruption: Interruption,
-    /// The routes of the activations that no member's build can be a reason to decline.
-    activations: SortedSet<u64>,
+    /// The activations that no member's build can be a reason to decline: the group of each, by route.
+    activations: SortedMap<u64, GroupId>,
     draws: u64,
     is_stopped: bool,
     /// The time by which a clock fault and the calm phase have extended the healing phase.
@@ -109,7 +109,7 @@ impl Brokers {
             listings: SortedMap::new(),
             outage: None,
             interruption: Interruption::Resting(WorldTime::ZERO),
-            activations: SortedSet::new(),
+            activations: SortedMap::new(),
             draws: 0,
             is_stopped: false,
             delay_ns: 0,

@@ -119,7 +119,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             }
             NodeRequest::Admin(order) => {
                 if self.must_trust_founders(to, &order) {
-                    self.brokers.iter_mut().for_each(|brokers| _ = brokers.activations.insert(route.0));
+                    self.brokers
+                        .iter_mut()
+                        .for_each(|brokers| _ = brokers.activations.insert(route.0, order.group));
                 }
                 node::Input::Order { route, order }
             }
@@ -161,7 +163,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Checks that a new cluster needs only a quorum to activate its schema.
     pub(in crate::world) fn check_activation(&mut self, Route(route): Route, answer: &Answer) {
         if let Some(brokers) = &mut self.brokers
-            && brokers.activations.remove(&route)
+            && let Some(group) = brokers.activations.remove(&route)
+            // A fault may deliver the request again after another has succeeded.
+            && !brokers.users.history.has_newest_schema_in(group)
         {
             let is_declined = matches!(answer, Answer::Declined { .. });
             brokers.users.history.findings.check("SchemaActivates", !is_declined, || {
