@@ -41,7 +41,9 @@ pub fn plan_rebuild(
     // The order of an election, so the chosen log has every commit that another survivor has.
     let candidates =
         facts.keys().filter_map(replica_of).filter(|(node, log)| log.membership.voters.contains(node));
-    let best = candidates.max_by_key(|(node, log)| (log.membership.epoch, log.log_view, log.head, *node));
+    // A survivor that has begun stays the choice, even if another has caught up. Two would each commit alone.
+    let best = candidates
+        .max_by_key(|(node, log)| (log.is_rebuilding, log.membership.epoch, log.log_view, log.head, *node));
     let (survivor, log) = best.ok_or(PlanError::NoLog(group))?;
 
     let epoch = log.membership.epoch;

@@ -484,6 +484,8 @@ pub struct ReplicaFacts {
     pub head: Op,
     /// The timestamp of that op.
     pub head_time: Timestamp,
+    /// True while it carries out a rebuild, as a quorum by itself.
+    pub is_rebuilding: bool,
 }
 
 /// The reason a node stopped.

@@ -66,6 +66,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             commit: replica.commit().op_or_genesis(),
             head: replica.head(),
             head_time: replica.head_timestamp(),
+            is_rebuilding: replica.is_rebuilding(),
         });
         NodeFacts { time: self.now.wall, held_jump: self.held_jump(), replicas: replicas.collect() }
     }

@@ -118,7 +118,7 @@ impl Replica {
     }
 
     /// Returns true if this replica commits a membership without the voters that it names.
-    pub(super) fn is_rebuilding(&self) -> bool {
+    pub(crate) fn is_rebuilding(&self) -> bool {
         matches!(self.forced, Some(Forced::Rebuild(_)))
     }
 
