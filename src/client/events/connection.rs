@@ -10,9 +10,9 @@ use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
+use super::credentials::login::{Login, Relogin};
 use super::error::{EventsError, is_transient};
 use super::gateway::{Gateway, public_authorities};
-use super::login::{Login, Relogin};
 use chronon_wire::proto::ext::DescribeAccessRequest;
 use chronon_wire::proto::ext::access_service_client::AccessServiceClient;
 use chronon_wire::tls::{self, HTTP_2};

@@ -12,8 +12,8 @@ use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
 use super::connection::{Gateways, PAUSE};
+use super::credentials::login::Relogin;
 use super::error::{EventsError, is_transient};
-use super::login::Relogin;
 
 /// A gRPC call with a stream of requests and a stream of responses.
 pub(super) trait Exchange: Send + 'static {

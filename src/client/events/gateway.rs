@@ -29,9 +29,9 @@ use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
 use tower::{BoxError, ServiceExt as _, service_fn};
 
-use super::bearer::BearerWriter;
+use super::credentials::bearer::BearerWriter;
+use super::credentials::login::Login;
 use super::error::EventsError;
-use super::login::Login;
 use chronon_wire::causes::in_words;
 
 /// One gateway.

@@ -8,9 +8,9 @@
 
 mod ack_stream;
 mod batches;
-mod bearer;
 mod clock;
 mod connection;
+mod credentials;
 mod delivered;
 mod error;
 mod event;
@@ -19,12 +19,10 @@ mod gateway;
 mod held;
 mod ids;
 mod layout;
-mod login;
 mod partial;
 mod publisher;
 mod renewal;
 mod subscription;
-mod token;
 mod transaction;
 
 use std::time::Duration;
@@ -39,17 +37,17 @@ use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::lifecycle_service_client::LifecycleServiceClient;
 use chronon_wire::proto::ext::schedule_service_client::ScheduleServiceClient;
 use connection::Gateways;
+use credentials::login::Login;
+pub use credentials::token::{Token, TokenSource};
 pub use delivered::Delivered;
 pub use error::EventsError;
 pub use event::{Changed, Due, EventId, NewEvent, Published, draw_name};
 pub use gateway::public_authorities;
 pub use ids::Replaced;
 pub use layout::SplitOptions;
-use login::Login;
 pub use partial::{Coverage, Partial};
 pub use publisher::{Pending, Publisher};
 pub use subscription::{Subscribe, Subscription};
-pub use token::{Token, TokenSource};
 pub use transaction::TransactError;
 
 /// A client of the event database. Clones share one connection.

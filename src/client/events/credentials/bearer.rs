@@ -1,6 +1,6 @@
 //! Adds the `authorization` header to every request of an HTTP/2 connection.
 //!
-//! [`Events`](super::Events) hands out tonic's `Channel`, which takes no interceptor. The header is
+//! [`Events`](crate::events::Events) hands out tonic's `Channel`, which takes no interceptor. The header is
 //! therefore added below it: each header block that the client sends gets more frames.
 //!
 //! ```text
@@ -21,7 +21,7 @@ use super::login::Login;
 use super::token::Token;
 
 /// The write half of a connection. Without a token, it passes all bytes on unchanged.
-pub(super) struct BearerWriter<W> {
+pub(in crate::events) struct BearerWriter<W> {
     inner: W,
     login: Option<Arc<Login>>,
     rewriter: Rewriter,
@@ -40,7 +40,7 @@ struct Rewriter {
 }
 
 impl<W: AsyncWrite + Unpin> BearerWriter<W> {
-    pub(super) fn new(inner: W, login: Option<Arc<Login>>) -> Self {
+    pub(in crate::events) fn new(inner: W, login: Option<Arc<Login>>) -> Self {
         Self { inner, login, rewriter: Rewriter::new(), output: Vec::new(), written: 0 }
     }
 

@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 use tonic::{Code, Status};
 
-use super::error::EventsError;
 use super::token::{Token, TokenSource};
+use crate::events::error::EventsError;
 
 /// The token of a client. All its connections share it.
 #[derive(Debug)]
-pub(super) struct Login {
+pub(in crate::events) struct Login {
     current: Mutex<Arc<Token>>,
     /// True if the cluster has accepted the current token.
     has_worked: AtomicBool,
@@ -25,7 +25,7 @@ pub(super) struct Login {
 }
 
 /// The attempts of one call or stream to get its token accepted.
-pub(super) struct Relogin<'a> {
+pub(in crate::events) struct Relogin<'a> {
     login: Option<&'a Login>,
     /// The token of the last attempt.
     sent: Option<Arc<Token>>,
@@ -35,7 +35,7 @@ pub(super) struct Relogin<'a> {
 
 impl Login {
     /// Returns `None` for a client without a token.
-    pub(super) async fn start(
+    pub(in crate::events) async fn start(
         token: Option<Token>,
         source: Option<TokenSource>,
         patience: Duration,
@@ -54,16 +54,16 @@ impl Login {
         })))
     }
 
-    pub(super) fn token(&self) -> Arc<Token> {
+    pub(in crate::events) fn token(&self) -> Arc<Token> {
         Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    pub(super) fn has_source(&self) -> bool {
+    pub(in crate::events) fn has_source(&self) -> bool {
         self.source.is_some()
     }
 
     /// Asks the source before a call that cannot be repeated.
-    pub(super) async fn refresh(&self) {
+    pub(in crate::events) async fn refresh(&self) {
         let Some(source) = &self.source else { return };
         if let Err(why) = self.replace(&*source.lock().await).await {
             tracing::warn!(why, "the previous token stays in use");
@@ -98,12 +98,12 @@ impl Login {
 }
 
 impl<'a> Relogin<'a> {
-    pub(super) fn new(login: Option<&'a Login>) -> Self {
+    pub(in crate::events) fn new(login: Option<&'a Login>) -> Self {
         Self { login, sent: login.map(Login::token), is_fresh: false }
     }
 
     /// Notes that the cluster has accepted an attempt.
-    pub(super) fn accepted(&mut self) {
+    pub(in crate::events) fn accepted(&mut self) {
         self.reset();
         if let Some(login) = self.login {
             login.has_worked.store(true, Ordering::Relaxed);
@@ -111,12 +111,12 @@ impl<'a> Relogin<'a> {
     }
 
     /// Notes that time has passed, in which a fetched token may have expired too.
-    pub(super) fn reset(&mut self) {
+    pub(in crate::events) fn reset(&mut self) {
         self.is_fresh = false;
     }
 
     /// Handles a failure that is not transient. Returns `Ok` if there is a new token to try.
-    pub(super) async fn recover(&mut self, status: &Status) -> Result<(), EventsError> {
+    pub(in crate::events) async fn recover(&mut self, status: &Status) -> Result<(), EventsError> {
         let is_curable = status.code() == Code::Unauthenticated && !self.is_fresh;
         let Some(login @ Login { source: Some(source), .. }) = self.login.filter(|_| is_curable) else {
             return Err(EventsError::of(status));

@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::error::EventsError;
+use crate::events::error::EventsError;
 use chronon_wire::limits::TOKEN_BYTES_MAX;
 use chronon_wire::proto::{TOKEN_DIGITS, TOKEN_PREFIX};
 
@@ -99,7 +99,7 @@ impl TokenSource {
         }))
     }
 
-    pub(super) async fn fetch(&self, patience: Duration) -> Result<Token, String> {
+    pub(in crate::events) async fn fetch(&self, patience: Duration) -> Result<Token, String> {
         let fetched = tokio::time::timeout(patience, self.0()).await;
         fetched.map_err(|_| format!("the token source did not answer within {patience:?}"))?
     }
