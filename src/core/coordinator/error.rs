@@ -120,8 +120,6 @@ pub(super) const GROUP_BYTES_MAX: usize = 3 << 20;
 pub(super) const METADATA_BYTES_MAX: usize = 4096;
 /// The size of all groups and transactions, from which nothing new is added.
 pub(super) const STATE_BYTES_MAX: usize = 256 << 20;
-/// Transactions that have begun and are not complete.
-pub(crate) const UNFINISHED_MAX: usize = 10_000;
 /// Complete named transactions whose outcomes are kept.
 pub(super) const OUTCOMES_MAX: usize = 100_000;
 pub(super) const SESSION_TIMEOUTS: RangeInclusive<Nanos> = Nanos::from_secs(1)..=Nanos::from_secs(1800);

@@ -29,7 +29,6 @@ pub use commands::{
     CommittedOffset, CoordinatorCommand, GroupStep, Join, Link, MemberRef, ProducerEpoch, TopicPartition,
     TransactionKey, TransactionStep,
 };
-pub(crate) use error::UNFINISHED_MAX;
 pub use error::{CoordinatorError, Phase};
 use records::{Group, Transaction};
 pub use views::{

@@ -9,12 +9,12 @@ use super::commands::{
     CommittedOffset, Link, MemberRef, ProducerEpoch, TopicPartition, TransactionKey, TransactionStep as Step,
 };
 use super::error::{
-    CoordinatorError as Error, GROUP_BYTES_MAX, Phase, STATE_BYTES_MAX, TRANSACTION_TIMEOUTS, UNFINISHED_MAX,
-    check_id,
+    CoordinatorError as Error, GROUP_BYTES_MAX, Phase, STATE_BYTES_MAX, TRANSACTION_TIMEOUTS, check_id,
 };
 use super::records::{Group, Transaction};
 use super::views::{PreparedTransaction, TransactionView};
 use super::{Cluster, Coordinator};
+use crate::model::UNFINISHED_MAX;
 use crate::types::{GroupId, Nanos, Timestamp};
 
 impl Coordinator {

@@ -10,7 +10,7 @@ use core::ops::Bound;
 use super::EventsState;
 use super::split::KeyHalf;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::model::{Feature, IDS_SKIPPED, NUMBERS_SKIPPED};
+use crate::model::{Feature, IDS_SKIPPED, NUMBERS_SKIPPED, UNFINISHED_MAX};
 
 /// The start of the partitions that lost entries may have opened.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
@@ -85,4 +85,4 @@ impl EventsState {
 
 const PAGE_PARTITIONS: usize = 1000;
 /// More than the coordinator keeps unfinished, so prepared transactions cannot hide an orphan.
-const TRANSACTIONS_MAX: usize = 2 * crate::coordinator::UNFINISHED_MAX;
+const TRANSACTIONS_MAX: usize = 2 * UNFINISHED_MAX;

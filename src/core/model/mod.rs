@@ -10,6 +10,7 @@ mod partition_name;
 mod publish;
 mod rebuild;
 mod retention;
+mod transactions;
 
 pub use endpoint_secrets::EndpointSecrets;
 pub use feature::Feature;
@@ -18,3 +19,4 @@ pub use partition_name::PartitionName;
 pub use publish::{PublishOutcome, Rejection};
 pub(crate) use rebuild::{IDS_SKIPPED, NUMBERS_SKIPPED};
 pub use retention::Retention;
+pub(crate) use transactions::UNFINISHED_MAX;
