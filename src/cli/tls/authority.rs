@@ -33,7 +33,8 @@ impl Authority {
     pub(crate) fn create() -> anyhow::Result<(Self, Signed)> {
         // Distinct names let verifiers tell two authorities apart during a rotation.
         let number = getrandom::u64().map_err(|error| anyhow::anyhow!("cannot get random bytes: {error}"))?;
-        let (key, expires) = (KeyPair::generate()?, tls::clock::now() + AUTHORITY_VALIDITY);
+        let key = KeyPair::generate()?;
+        let expires = tls::clock::now() + AUTHORITY_VALIDITY;
         let mut params = params(&format!("Chronon authority {number:016x}"), Vec::new(), expires)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -75,7 +76,8 @@ impl Authority {
         hosts: &[String],
         validity: Duration,
     ) -> anyhow::Result<Signed> {
-        let (key, expires) = (KeyPair::generate()?, tls::clock::now() + validity);
+        let key = KeyPair::generate()?;
+        let expires = tls::clock::now() + validity;
         anyhow::ensure!(
             expires <= self.expires,
             "the authority expires at {}, before this certificate would; give a shorter --valid-for, or move to \
