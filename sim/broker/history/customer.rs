@@ -25,8 +25,6 @@ pub(crate) struct Customer {
     webhooks: SortedMap<String, Webhook>,
     /// The times to which an operator has reset a log.
     resets: Vec<Timestamp>,
-    /// The time of the entry that was logged last.
-    logged_ms: i64,
     /// By topic and name.
     schedules: SortedMap<(String, String), Schedule>,
     /// The times of each group's log entries.
@@ -76,8 +74,7 @@ impl Customer {
         if !self.is_present {
             return;
         }
-        self.logged_ms = (entry.header().timestamp().as_nanos() / MILLISECOND) as i64;
-        self.entries.insert((group, self.logged_ms));
+        self.entries.insert((group, (entry.header().timestamp().as_nanos() / MILLISECOND) as i64));
         self.resets.extend(entry.header().resets_time().then(|| entry.header().timestamp()));
         for command in commands(entry.payload()).map_while(Result::ok) {
             let (body, _) = decode::events::open(command.body.as_slice());
@@ -113,10 +110,6 @@ impl Customer {
             let Some(first_ms) = schedule.first_ms else { continue };
             let (count, last) = (schedule.occurred.len() as u32, schedule.occurred.keys().next_back());
             let is_complete = match (schedule.options.count, schedule.options.end_ms) {
-                // A count fixes the instants. Those that were named under a wrong time may still lie ahead.
-                (Some(all), _) if count < all && !self.resets.is_empty() => {
-                    first_ms.saturating_add(i64::from(count) * schedule.every_ms) > self.logged_ms
-                }
                 (Some(all), _) => count == all,
                 (_, Some(end)) => (first_ms..=end)
                     .step_by(schedule.every_ms as usize)
@@ -284,7 +277,8 @@ impl Customer {
         let ScheduleOptions { start_ms, end_ms, count, jitter_ms, catch_up, grace_ms } = schedule.options;
         let (due_ms, accepted_ms) = (delivery.due_ms, (accepted.as_nanos() / MILLISECOND) as i64);
         let (first_due_ms, _) = *schedule.occurred.entry(at_ms).or_insert((due_ms, accepted_ms));
-        let mut instants = schedule.occurred.keys();
+        let occurred_count = schedule.occurred.len() as i64;
+let mut instants = schedule.occurred.keys();
         let span = instants
             .next_back()
             .zip(instants.next())
@@ -302,7 +296,9 @@ impl Customer {
             start_ms.is_none_or(|start| start <= at_ms) && end_ms.is_none_or(|end| at_ms <= end),
             "to be within its period",
         );
-        check(count.is_none_or(|count| span < i64::from(count)), "to be within its count");
+        // After a reset of the time, the rest of a count precedes the instants that have fired.
+        let position = if self.resets.is_empty() { span } else { occurred_count - 1 };
+        check(count.is_none_or(|count| position < i64::from(count)), "to be within its count");
         check(
             (at_ms..=at_ms + jitter_ms as i64).contains(&due_ms) && due_ms == first_due_ms,
             "to be due within its jitter",

@@ -5,7 +5,7 @@
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::Rule;
 use chronon_core::events::internal::{EventData, ScheduleTerms};
-use chronon_core::types::Hash;
+use chronon_core::types::{CLOCK_JUMP_MAX, Hash};
 
 use super::{instants, label};
 use crate::api::internal::{CatchUp, Field, Refused, ScheduleOptions};
@@ -107,6 +107,22 @@ impl Terms {
         self.from_ms.filter(|_| is_same && options.count.is_some()).map(|from_ms| from_ms - 1)
     }
 
+    /// Keeps the end of the count that these terms continue. A reset of the time may have shortened it.
+    pub(crate) fn continuing(self, before: Self) -> Self {
+        let Some(counted_to) = before.to_ms.filter(|to_ms| Some(*to_ms) != before.options.end_ms) else {
+            return self;
+        };
+        Self { to_ms: Some(self.options.end_ms.map_or(counted_to, |end_ms| end_ms.min(counted_to))), ..self }
+    }
+
+    /// Returns true if the count began at a time of the log that has since been set back.
+    pub(crate) fn counts_from_wrong_time(&self, now_ms: i64) -> bool {
+        let jump_ms = signed(CLOCK_JUMP_MAX.as_nanos() / 1_000_000);
+        let is_log_time = |from_ms: i64| self.options.start_ms.is_none_or(|start_ms| start_ms < from_ms);
+        self.options.count.is_some()
+            && self.from_ms.is_some_and(|from_ms| is_log_time(from_ms) && from_ms - 1 > now_ms + jump_ms)
+    }
+
     /// Reads the terms from a schedule's template.
     pub(crate) fn of(template: &EventData) -> Result<Self, String> {
         if let Some(text) = format::unreadable_terms(template) {
@@ -154,6 +170,49 @@ impl Series<'_> {
         let mut all = instants(self.rule, self.zone, after_ms, count)?;
         all.retain(|at| self.terms.to_ms.is_none_or(|to| *at <= to));
         Ok(all)
+    }
+
+    /// Returns the last `count` instants up to `to_ms`, in ascending order. Rules only run forward, so this bisects for
+    /// the earliest time that no more than `count` of them follow.
+    pub(crate) fn last_instants(&self, to_ms: i64, count: usize) -> Result<Vec<i64>, String> {
+        let following = |after_ms: i64| {
+            let mut found = self.instants(after_ms, count + 1)?;
+            found.retain(|at| *at <= to_ms);
+            Ok::<_, String>(found)
+        };
+        let mut range = 0..to_ms;
+        while !range.is_empty() {
+            let middle = range.start.midpoint(range.end);
+            range =
+                if following(middle)?.len() > count { middle + 1..range.end } else { range.start..middle };
+        }
+        following(range.start)
+    }
+
+    /// Returns all instants of a schedule with a count.
+    pub(crate) fn counted_instants(&self) -> Result<Vec<i64>, String> {
+        self.instants(0, self.terms.options.count.map_or(0, usize_of))
+    }
+
+    /// Returns terms under which the rest of the count follows `now_ms`. `spent` has the instants that have counted,
+    /// in ascending order. Their ids keep them from firing again, so the period reaches past them.
+    pub(crate) fn recounted(&self, spent: &[i64], now_ms: i64) -> Result<Terms, String> {
+        let options = self.terms.options;
+        let count = options.count.map_or(0, usize_of);
+        let after_ms = options.start_ms.map_or(now_ms, |start_ms| now_ms.max(start_ms - 1));
+        let ahead = instants(self.rule, self.zone, after_ms, count + 1)?;
+        let mut unspent = (0..ahead.len()).filter(|index| spent.binary_search(&ahead[*index]).is_err());
+        let counted_to = match (count - spent.len()).checked_sub(1) {
+            None => Some(after_ms),
+            Some(last) => {
+                unspent.nth(last).and_then(|index| Some(ahead[index].midpoint(*ahead.get(index + 1)?)))
+            }
+        };
+        Ok(Terms {
+            options,
+            from_ms: Some(after_ms + 1),
+            to_ms: options.end_ms.into_iter().chain(counted_to).min(),
+        })
     }
 
     /// Returns up to `count` occurrences that are due after `after_ms`, each as its instant and its

@@ -133,7 +133,7 @@ pub(crate) fn known_occurrences(
     Ok(holders_of(cx, partitions, name, instants)?.iter().map(Option::is_some).collect())
 }
 
-pub(super) fn event_view(
+pub(crate) fn event_view(
     cx: &mut Context<'_>,
     partition: &Partition,
     event: &EventName,

@@ -8,6 +8,7 @@ mod attendance;
 mod catch_up;
 mod drift;
 mod plan;
+mod recount;
 mod review;
 mod sweep;
 #[cfg(test)]

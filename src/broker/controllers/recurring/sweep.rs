@@ -14,6 +14,7 @@ use chronon_core::types::GroupId;
 use super::attendance::Attendance;
 use super::catch_up::Plan;
 use super::plan;
+use super::recount::recount;
 use crate::api::internal::{Partition, Refused};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step, refused};
@@ -84,7 +85,7 @@ impl Sweep {
                 *room = *partition_room;
             }
             *index += 1;
-            let planned = match plannable(cx, group, view).catch()? {
+            let planned = match plannable(cx, group, view, self.attendance.now_ms()).catch()? {
                 // A reset of the time has revived it with the schedules that had ended.
                 Ok(Some(pointer)) if is_pointer(&pointer) => {
                     Ok(Some((pointer, Plan { dues: Vec::new(), until_ms: None, skipped: None })))
@@ -112,12 +113,20 @@ impl Sweep {
     }
 }
 
-/// Reads a schedule, unless it has to move before it is planned.
-fn plannable(cx: &mut Context<'_>, group: GroupId, view: &RecurringView) -> Step<Option<Arc<Definition>>> {
+/// Reads a schedule, unless it has to move or to be counted anew before it is planned.
+fn plannable(
+    cx: &mut Context<'_>,
+    group: GroupId,
+    view: &RecurringView,
+    now_ms: i64,
+) -> Step<Option<Arc<Definition>>> {
     let schedule = Definition::read(cx, group, view)?;
     let partition = topics::partition_of_schedule(cx, group, view)?;
     if !is_pointer(&schedule) && topics::awaits_move(cx, &partition, &schedule)? {
         return pass_over(cx, &partition, &view.name).map(|()| None);
+    }
+    if !is_pointer(&schedule) && schedule.terms.counts_from_wrong_time(now_ms) {
+        return cx.scope(|cx| recount(cx, &partition, &schedule, now_ms)).map(|()| None);
     }
     Ok(Some(schedule))
 }

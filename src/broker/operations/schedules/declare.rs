@@ -115,7 +115,7 @@ impl Edit<'_> {
         if let Some(owner) = self.before.as_ref().and_then(|before| before.owner()) {
             event.fields_mut().schedule_owner = Some(owner.clone());
         }
-        let mut counted_after = None;
+        let mut continued = None;
         if let Some(before) =
             self.before.as_ref().filter(|before| recurrence::is_same(&before.view.rule, &self.rule))
         {
@@ -123,8 +123,9 @@ impl Edit<'_> {
                 let event = before.terms.stored_in(event);
                 return Ok((event != before.template).then_some(event));
             }
-            counted_after = before.terms.counted_after(options);
+            continued = Some(before.terms).filter(|terms| terms.counted_after(options).is_some());
         }
+        let mut counted_after = continued.and_then(|terms| terms.counted_after(options));
         if *options == ScheduleOptions::default() {
             return Ok(Some(event));
         }
@@ -134,8 +135,8 @@ impl Edit<'_> {
         }
         let zone = cx.zone(recurrence::zone_name(&self.rule))?;
         let start_ms = counted_after.unwrap_or(cx.wall_ms()?);
-        let terms = cx.once(|_| Terms::resolve(*options, &self.rule, &zone, start_ms))?;
-        Ok(Some(terms?.stored_in(event)))
+        let terms = cx.once(|_| Terms::resolve(*options, &self.rule, &zone, start_ms))??;
+        Ok(Some(continued.map_or(terms, |before| terms.continuing(before)).stored_in(event)))
     }
 
     fn gather_ids(&self, cx: &mut Context<'_>, template: &EventData) -> Step<()> {
