@@ -3,7 +3,9 @@
 use chronon_core::collections::sorted::SortedMap;
 
 use crate::access::{ADMIN_RESERVE, Viewer};
+use crate::api::internal::EventFilter;
 use crate::api::internal::{CallId, Refused, Request, Response, Span};
+use crate::operations::{cancel, group_limits, outcomes};
 use crate::report::Holdings;
 
 use crate::coordination::{groups as kafka_groups, producers, transactions};
@@ -168,8 +170,14 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         CancelEvents(request) => ids::cancel(cx, call, request),
         RescheduleEvents(request) => ids::reschedule(cx, call, request),
         GetScheduled(request) => ids::get_scheduled(cx, call, request),
+        CancelUnfinished(request) => cancel::unfinished(cx, call, request),
+        CancelMatching(request) => jobs::cancel_matching(cx, call, request),
+        SearchEvents(request) => listing::search(cx, call, &request.listing, &request.filter),
+        SetGroupLimits(request) => group_limits::set(cx, request),
+        DescribeGroupJobs(request) => group_limits::describe(cx, call, request),
+        AwaitOutcome(request) => outcomes::wait(cx, call, request),
         ListScheduled(request) => listing::scheduled(cx, call, request),
-        ListEvents(request) => listing::by_status(cx, call, request),
+        ListEvents(request) => listing::search(cx, call, request, &EventFilter::default()),
         DescribeEvents(request) => fates::describe(cx, call, request),
         WatchEvent(request) => fates::watch(cx, call, request),
         Replay(request) => jobs::replay(cx, call, request),
@@ -193,6 +201,7 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
 
         SetSchedule(request) => schedules::set(cx, viewer, request),
         UpdateSchedule(request) => schedules::update(cx, viewer, request),
+        ListRuns(request) => outcomes::runs(cx, call, request),
         GetSchedule(request) => schedules::get(cx, request),
         ListSchedules(request) => schedules::list(cx, call, request),
         PauseSchedule(request) => schedules::pause(cx, request),

@@ -11,7 +11,12 @@ pub(crate) fn hide_in_item(item: &mut Item) {
         Item::Deliveries(all) => all.iter_mut().for_each(|one| hide(&mut one.event)),
         Item::Replayed(all) => all.iter_mut().for_each(|(_, one)| hide(&mut one.event)),
         Item::Synced { events, .. } => events.iter_mut().for_each(|one| hide(&mut one.event)),
-        Item::Opened | Item::Fate(_) | Item::Redriven(_) | Item::MembershipStep(_) | Item::Record(_) => {}
+        Item::Opened
+        | Item::Fate(_)
+        | Item::Redriven(_)
+        | Item::Cancelling(_)
+        | Item::MembershipStep(_)
+        | Item::Record(_) => {}
     }
 }
 

@@ -186,7 +186,10 @@ impl Guard {
         self.open.retain(|call, _| shared.responses.is_open(*call));
         self.shares.clear();
         for (call, (credential, request)) in &self.open {
-            let is_job = matches!(request, Request::Backup(_) | Request::RedriveMatching(_));
+            let is_job = matches!(
+                request,
+                Request::Backup(_) | Request::RedriveMatching(_) | Request::CancelMatching(_)
+            );
             let extended =
                 if is_job { self.successors.extend(credential) } else { Cow::Borrowed(credential) };
             let credential = &*extended;

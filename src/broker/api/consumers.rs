@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::sorted::Order as _;
+use chronon_core::events::Disposition;
+use chronon_core::events::internal::{AttemptReport, RESULT_BYTES_MAX, TRACE_BYTES_MAX};
 use chronon_core::events::internal::{EventData, EventOrigin};
 use chronon_core::events::{
     DeadLetter, Delivery, GroupChange, GroupOptions, MemberId, Mode, Settled, Settlement, Start,
@@ -12,8 +14,11 @@ use chronon_core::events::{
 use chronon_core::types::{Nanos, Timestamp};
 
 use super::CallId;
+use super::error::Refused;
 use super::events::StoredEvent;
 use super::topics::Partition;
+use crate::units::usize_of;
+use crate::validate::Field;
 
 /// The options that a client gives for a consumer group. An option that is not given comes from the
 /// existing group, or else from the defaults. One that is given must match an existing group.
@@ -219,6 +224,8 @@ impl Delivered {
 pub struct Settle {
     pub membership: Membership,
     pub settlements: Vec<Settlement>,
+    /// The results and stack traces of some settlements, by ascending index.
+    pub reports: Vec<AttemptReport>,
 }
 
 /// The results of a [`Settle`].
@@ -231,6 +238,10 @@ pub struct Settlements {
     pub floor: u64,
     /// The consumer group's ack timeout, if it could be read after a renewal.
     pub ack_timeout: Option<Nanos>,
+    /// The sequence numbers of the stale settlements whose events were cancelled.
+    pub cancelled: Vec<u64>,
+    /// True if the settlements stand without their reports, because the consensus group lacks schema 3.
+    pub has_lost_reports: bool,
 }
 
 /// Identifies a dead letter within its consumer group.
@@ -318,6 +329,41 @@ pub struct RedriveProgress {
     pub letters: Vec<LetterId>,
 }
 
+impl Settle {
+    /// Validates the reports, and cuts their traces. Returns their size.
+    pub(crate) fn check_reports(&mut self) -> Result<usize, Refused> {
+        let refuse = |why: String| Err(Refused::invalid_field(Field::Named("result"), why));
+        if !self.reports.is_sorted_by(|one, next| one.index < next.index) {
+            return refuse(
+                "each settlement has at most one report, and the reports are in their order".to_owned(),
+            );
+        }
+        let mut total_bytes = 0;
+        for AttemptReport { index, trace, result } in &mut self.reports {
+            let result_bytes = result.as_ref().map_or(0, |result| result.as_slice().len());
+            match self.settlements.get(usize_of(*index)) {
+                None => return refuse(format!("a report names settlement {index}, which the call lacks")),
+                Some(settlement) if result.is_some() && settlement.disposition != Disposition::Ack => {
+                    return refuse("only an acknowledgement has a result".to_owned());
+                }
+                Some(_) if result_bytes > RESULT_BYTES_MAX => {
+                    return refuse(format!(
+                        "result has {result_bytes} bytes; the limit is {RESULT_BYTES_MAX}: store the data elsewhere and return a reference"
+                    ));
+                }
+                Some(_) => trace.truncate(trace.floor_char_boundary(TRACE_BYTES_MAX)),
+            }
+            total_bytes += trace.len() + result_bytes;
+        }
+        if total_bytes > REPORTS_BYTES_MAX {
+            return refuse(format!(
+                "the results and stack traces have {total_bytes} bytes; the limit is {REPORTS_BYTES_MAX} in one call"
+            ));
+        }
+        Ok(total_bytes)
+    }
+}
+
 impl GroupRequest {
     /// Returns true if the request sets any option that an existing group must match.
     pub(crate) fn constrains(&self) -> bool {
@@ -366,3 +412,4 @@ static DEFAULT_OPTIONS: GroupOptions = GroupOptions {
 
 /// The longest time for which a worker that claims may be silent, whatever its group's ack timeout.
 pub const WORKER_LEASE_MAX: Nanos = Nanos::from_secs(3600);
+const REPORTS_BYTES_MAX: usize = 1 << 20;

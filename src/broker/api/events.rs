@@ -235,7 +235,10 @@ pub struct SyncPartition {
 /// Returns the key that determines an event's partition.
 pub fn routing_key(event: &EventData) -> &str {
     let EventData { ordering_key, name, .. } = event;
-    [ordering_key, &name.partition_key].into_iter().find(|key| !key.is_empty()).unwrap_or(&name.message_id)
+    [ordering_key, &name.partition_key, event.flow()]
+        .into_iter()
+        .find(|key| !key.is_empty())
+        .unwrap_or(&name.message_id)
 }
 
 /// Returns the encoded size of an event in a command, or more if it has optional fields.

@@ -16,6 +16,7 @@ mod error;
 pub mod error_text;
 mod events;
 mod headers;
+mod jobs;
 mod kafka_groups;
 mod log_settings;
 mod logs;
@@ -32,7 +33,7 @@ use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 pub use crate::released::{
     AccessDescription, BackedUpEvent, BackupRecord, Call, CreateToken, Delivered, Inspected, Item, Letter,
     ListedEvent, LogDirectory, LogError, Publish, PublishBatch, Refused, ReplaceEvent, Request, Response,
-    Restore, SetIdentity, SetJwtIssuer, SetSchedule, Settlements, Stage, StoredEvent, Transact,
+    Restore, SetIdentity, SetJwtIssuer, SetSchedule, Settle, Settlements, Stage, StoredEvent, Transact,
     delivery_bytes, event_bytes, read_state_name, routing_key,
 };
 pub use internal::{
@@ -53,7 +54,7 @@ pub use internal::{
     RedriveMatching, RedriveProgress, RemoveEndpoint, Replaced, Replay, RescheduleEvents, Rescheduled,
     Resolution, ResolveDead, RestoreProgress, Retained, RevokeToken, RunRetention, Schedule, ScheduleOptions,
     ScheduleWebhook, ScheduledWebhook, SeekGroup, SelectPartition, Selected, SelectedState, SetCredits,
-    SetEndpoint, SetScramKeys, SettingType, Settle, Sought, SoughtOffset, SplitTopic, StageOffsets, Staged,
+    SetEndpoint, SetScramKeys, SettingType, Sought, SoughtOffset, SplitTopic, StageOffsets, Staged,
     Subscribe, SubscribeTopics, SyncKafkaGroup, SyncPartition, TRANSACT_BYTES_MAX, Tail, TopicSplit,
     TopicState, TransactionEnd, TransferLeader, TriggerSchedule, TruncateLog, Verdict, WEBHOOK_ENDPOINT,
     WEBHOOK_TOPIC_PREFIX, WEBHOOK_URL_KEY, WORKER_LEASE_MAX, WatchCredential, WatchEvent, WebhookOutcome,
@@ -74,6 +75,7 @@ pub mod internal {
     pub use super::error::{ErrorCode, Fault, Refused, Retry};
     pub use super::events::*;
     pub use super::headers::Header;
+    pub use super::jobs::*;
     pub use super::kafka_groups::*;
     pub use super::log_settings::*;
     pub use super::logs::*;
@@ -109,6 +111,8 @@ pub mod internal {
         MembershipStep(MembershipStep),
         /// A record of a [`Backup`].
         Record(Box<BackupRecord>),
+        /// The progress of a [`CancelMatching`].
+        Cancelling(CancelProgress),
     }
 }
 

@@ -1,8 +1,10 @@
 //! Calls about recurring schedules.
 
+use super::events::Fate;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::Rule;
 use chronon_core::events::internal::EventData;
+use chronon_core::events::internal::JobOptions;
 pub use chronon_core::events::internal::{CatchUp, ScheduleOptions};
 use chronon_core::types::Blob;
 
@@ -40,6 +42,8 @@ pub struct UpdateSchedule {
     pub ttl_ms: Option<u64>,
     /// Boxed, because every request is as large as the largest.
     pub options: Box<OptionChanges>,
+    /// It replaces all options that the occurrences have as jobs.
+    pub job: Option<Box<JobOptions>>,
 }
 
 /// The [`ScheduleOptions`] that an update gives.
@@ -60,6 +64,25 @@ pub struct OptionChanges {
 pub struct GetSchedule {
     pub topic: String,
     pub name: String,
+}
+
+/// Lists the fates of a schedule's last occurrences, newest first. It leaves out those whose ids are forgotten, and
+/// those that a trigger has published between the rule's instants.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct ListRuns {
+    pub topic: String,
+    pub name: String,
+}
+
+/// An occurrence of a schedule.
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct Run {
+    pub message_id: String,
+    /// Its instant, in milliseconds since the Unix epoch.
+    pub at_ms: i64,
+    pub fate: Fate,
 }
 
 /// A recurring schedule.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::Order as _;
+use chronon_core::events::internal::Encoding;
 use chronon_core::events::{
     CLAIM_MAX, Delivery, Disposition, EventsAnswer, EventsCommand, EventsQuery, EventsView, GroupOptions,
     Settlement, Start,
@@ -368,10 +369,11 @@ fn claim_from(
         count,
         lease: assumed,
     };
+    let body = |encoding: Encoding| encoding.encode_for_worker(claim.clone(), &request.worker);
     let asked_at = cx.now()?;
     let send = |cx: &mut Context<'_>| match patience {
-        Patience::Full => topics::command(cx, partition, &claim),
-        Patience::Short => topics::prompt_claim(cx, partition, &join.membership, &claim),
+        Patience::Full => topics::execute(cx, partition, body),
+        Patience::Short => topics::prompt_claim(cx, partition, &join.membership, body),
     };
     let claimed = cx.scope(|cx| match send(cx)?.1 {
         EventsAnswer::Claimed { options, granted } if trim_order::is_mixed(&granted.deliveries) => {
@@ -494,7 +496,7 @@ fn take(
 /// next claim finds the released ones.
 fn give_back(cx: &mut Context<'_>, of: &Membership, marked: &[(Settlement, bool)]) -> Step<()> {
     if !marked.is_empty()
-        && let Err(error) = settle(cx, of, marked, &[]).catch()?
+        && let Err(error) = settle(cx, of, marked, &[], &[]).catch()?
     {
         cx.report(Report::ClaimLeftOpen { partition: of.partition, error })?;
     }

@@ -50,6 +50,8 @@ pub(crate) struct Grant {
     pub delivery: Delivery,
     /// The time at which the feed learned of it.
     pub received: Duration,
+    /// The time that it then had left by this node's clock. A timeout makes that shorter than a lease.
+    pub time_left: Duration,
     /// True once the event is known to match the group's filter.
     pub is_wanted: bool,
 }
@@ -408,6 +410,8 @@ impl<K> Feed<K> {
             self.grants.push_back(Grant {
                 delivery: delivery.clone(),
                 received: shared.now(),
+                time_left: Duration::from_nanos(delivery.until.as_nanos())
+                    .saturating_sub(shared.scheduler.wall),
                 is_wanted: false,
             });
         }

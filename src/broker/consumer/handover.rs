@@ -68,7 +68,7 @@ impl Leased {
         let renewal =
             |delivered: &Delivered| (settlement(&delivered.delivery, Disposition::InProgress), false);
         let renewals: Vec<_> = self.deliveries.iter().map(renewal).collect();
-        let results = match settle(cx, &self.deliveries[0].membership, &renewals, &[])? {
+        let results = match settle(cx, &self.deliveries[0].membership, &renewals, &[], &[])? {
             EventsAnswer::Settled { results, .. } => results,
             other => return Err(Refused::unexpected(&other).into()),
         };

@@ -4,6 +4,8 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::events::ExtendedAnswer;
+use chronon_core::events::internal::{AttemptReport, JobQuery, JobView};
 use chronon_core::events::{
     Delivery, Disposition, EventsAnswer, EventsCommand, ExtendedCommand, GrantId, Settled, Settlement,
 };
@@ -18,6 +20,7 @@ use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
 use crate::task::{Catch, Context, Step, Tasks};
 use crate::topics;
+use crate::units::u32_of;
 
 /// The unanswered settlements of one owner, which identifies each request by a `K`.
 #[derive(Clone)]
@@ -29,9 +32,17 @@ pub(crate) struct Settler<K> {
     serves_clients: bool,
 }
 
-/// The result of a command, and the ack timeout after it. A timer that collects the first batch ends
-/// without one.
-type Answer = Result<(EventsAnswer, Option<Nanos>), Refused>;
+/// The result of a command. A timer that collects the first batch ends without one.
+type Answer = Result<(EventsAnswer, Aftermath), Refused>;
+
+/// The facts beside its results that a client learns from a command.
+#[derive(Clone, Default)]
+pub(crate) struct Aftermath {
+    pub ack_timeout: Option<Nanos>,
+    /// The sequence numbers of the stale settlements whose events were cancelled.
+    pub cancelled: Vec<u64>,
+    pub has_lost_reports: bool,
+}
 
 #[derive(Clone)]
 struct Queue<K> {
@@ -48,6 +59,8 @@ struct Request<K> {
     are_filtered: bool,
     /// The HTTP status with which a receiver answered.
     status: Option<u16>,
+    /// Each has the index of its settlement in this request.
+    reports: Vec<AttemptReport>,
 }
 
 /// The result of one request.
@@ -66,7 +79,13 @@ pub(crate) struct Applied {
     pub floor: u64,
     /// No delivery below this position was open as of its op.
     pub watermark: GrantId,
-    pub ack_timeout: Option<Nanos>,
+    pub aftermath: Aftermath,
+}
+
+impl<K> Request<K> {
+    fn new(ticket: Option<K>, settlements: Vec<Settlement>) -> Self {
+        Self { ticket, settlements, are_filtered: false, status: None, reports: Vec::new() }
+    }
 }
 
 impl<K> Settler<K> {
@@ -89,12 +108,9 @@ impl<K> Settler<K> {
         of: &Arc<Membership>,
         ticket: K,
         settlements: Vec<Settlement>,
+        reports: Vec<AttemptReport>,
     ) {
-        self.push(
-            shared,
-            of,
-            Request { ticket: Some(ticket), settlements, are_filtered: false, status: None },
-        );
+        self.push(shared, of, Request { reports, ..Request::new(Some(ticket), settlements) });
     }
 
     /// Queues settlements whose results nobody waits for, unless a whole command's worth is waiting.
@@ -103,14 +119,11 @@ impl<K> Settler<K> {
         shared: &mut Shared,
         membership: &Arc<Membership>,
         settlements: Vec<Settlement>,
+        reports: Vec<AttemptReport>,
     ) {
         let limits = &shared.config.limits;
         if !self.queues.get(membership).is_some_and(|queue| queue.waiting.fills_batch(limits)) {
-            self.push(
-                shared,
-                membership,
-                Request { ticket: None, settlements, are_filtered: false, status: None },
-            );
+            self.push(shared, membership, Request { reports, ..Request::new(None, settlements) });
         }
     }
 
@@ -122,24 +135,20 @@ impl<K> Settler<K> {
         ticket: K,
         (outcome, status): (Settlement, Option<u16>),
     ) {
-        self.push(
-            shared,
-            of,
-            Request { ticket: Some(ticket), settlements: vec![outcome], are_filtered: false, status },
-        );
+        self.push(shared, of, Request { status, ..Request::new(Some(ticket), vec![outcome]) });
     }
 
     /// Releases a delivery that no consumer has seen. If the release is lost, the delivery times out.
     pub(crate) fn release(&mut self, shared: &mut Shared, of: &Arc<Membership>, delivery: &Delivery) {
         let settlements = vec![settlement(delivery, Disposition::Release)];
-        self.push(shared, of, Request { ticket: None, settlements, are_filtered: false, status: None });
+        self.push(shared, of, Request::new(None, settlements));
     }
 
     /// Acknowledges an event that the group's filter excludes. If the ack is lost, the event is
     /// delivered and filtered again.
     pub(crate) fn filter_out(&mut self, shared: &mut Shared, of: &Arc<Membership>, delivery: &Delivery) {
         let settlements = vec![settlement(delivery, Disposition::Ack)];
-        self.push(shared, of, Request { ticket: None, settlements, are_filtered: true, status: None });
+        self.push(shared, of, Request { are_filtered: true, ..Request::new(None, settlements) });
     }
 
     pub(crate) fn resume(&mut self, shared: &mut Shared, waiter: Waiter, outcome: Outcome) -> Vec<Ended<K>> {
@@ -154,21 +163,26 @@ impl<K> Settler<K> {
             for request in queue.waiting.items_mut() {
                 let Some(ticket) = request.ticket.take() else { continue };
                 let settlements = request.settlements.clone();
-                requests.push(Request { ticket: Some(ticket), settlements, ..*request });
+                requests.push(Request::new(Some(ticket), settlements));
             }
             queue.waiting.truncate_to_batch(&shared.config.limits);
         } else if self.serves_clients && matches!(answer, Some(Err(Refused::Overloaded(_)))) {
             // The command may have waited as long for a session. This refusal says that nothing is sent.
             for request in queue.waiting.items_mut().filter(|request| request.ticket.is_some()) {
                 let settlements = std::mem::take(&mut request.settlements);
-                requests.push(Request { ticket: request.ticket.take(), settlements, ..*request });
+                requests.push(Request::new(request.ticket.take(), settlements));
             }
             queue.waiting.retain(|request| !request.settlements.is_empty());
         }
         if !queue.waiting.is_empty() {
             queue.in_flight = queue.waiting.take(&shared.config.limits);
             let mut all = Vec::new();
-            for Request { settlements, are_filtered, .. } in &queue.in_flight {
+            let mut reports = Vec::new();
+            for Request { settlements, are_filtered, reports: own, .. } in &queue.in_flight {
+                reports.extend(own.iter().map(|report| AttemptReport {
+                    index: report.index + u32_of(all.len()),
+                    ..report.clone()
+                }));
                 all.extend(settlements.iter().map(|one| (one.clone(), *are_filtered)));
             }
             let statuses =
@@ -185,12 +199,16 @@ impl<K> Settler<K> {
             self.tasks.spawn(
                 shared,
                 move |cx| {
-                    let answer = settle(cx, &of, &all, &statuses).catch()?;
+                    let has_lost_reports = !reports.is_empty() && !keeps_reports(cx, &of)?;
+                    let answer = settle(cx, &of, &all, &statuses, &reports).catch()?;
                     if is_from_consumer && matches!(answer, Err(Refused::NotAMember)) {
                         cx.attempt("record a former member's late settlement", |cx| note_stale(cx, &of))?;
                     }
                     let answer = answer?;
-                    Ok((answer, if tells_lease { read_ack_timeout(cx, &of)? } else { None }))
+                    let ack_timeout = if tells_lease { read_ack_timeout(cx, &of)? } else { None };
+                    let cancelled =
+                        if is_from_consumer { read_cancelled(cx, &of, &all, &answer)? } else { Vec::new() };
+                    Ok((answer, Aftermath { ack_timeout, cancelled, has_lost_reports }))
                 },
                 move |answer| (Arc::clone(&key), Some(answer)),
             );
@@ -208,7 +226,10 @@ impl<K> Settler<K> {
             self.tasks.timer(shared, shared.now(), (Arc::clone(of), None));
             Queue { waiting: Batches::default(), in_flight: Vec::new() }
         });
-        let bytes = request.settlements.len() * SETTLEMENT_BYTES;
+        let report_bytes = request.reports.iter().map(|report| {
+            report.trace.len() + report.result.as_ref().map_or(0, |result| result.as_slice().len())
+        });
+        let bytes = request.settlements.len() * SETTLEMENT_BYTES + report_bytes.sum::<usize>();
         queue.waiting.push(request, bytes);
     }
 }
@@ -226,6 +247,7 @@ pub(super) fn settle(
     of: &Membership,
     marked: &[(Settlement, bool)],
     statuses: &[Option<u16>],
+    reports: &[AttemptReport],
 ) -> Step<EventsAnswer> {
     let partition = topics::partition(cx, of.partition)?;
     let (topic, group, member) = (&partition.state_name(), &of.group, of.member);
@@ -233,23 +255,58 @@ pub(super) fn settle(
         let settlements = marked.iter().map(|(one, _)| one.clone()).collect();
         EventsCommand::Settle { topic: topic.clone(), group: group.clone(), member, settlements, after: None }
     };
-    if statuses.is_empty() && !marked.iter().any(|(_, is_filtered)| *is_filtered) {
+    let has_reports = !reports.is_empty() && cx.once(|shared| shared.form(partition.group))? == Form::Tagged;
+    if !has_reports && statuses.is_empty() && !marked.iter().any(|(_, is_filtered)| *is_filtered) {
         return Ok(topics::execute(cx, &partition, |encoding| encoding.encode(plain()))?.1);
     }
-    let (topic, group, settlements) = (topic.clone(), group.clone(), marked.to_vec());
-    topics::extended_or(
-        cx,
-        &partition,
-        &ExtendedCommand::Settle {
-            topic,
-            group,
-            member,
-            settlements,
-            statuses: statuses.to_vec(),
-            after: None,
-        },
-        plain,
-    )
+    let command = ExtendedCommand::Settle {
+        topic: topic.clone(),
+        group: group.clone(),
+        member,
+        settlements: marked.to_vec(),
+        statuses: statuses.to_vec(),
+        after: None,
+    };
+    if !has_reports {
+        return topics::extended_or(cx, &partition, &command, plain);
+    }
+    match topics::execute(cx, &partition, |encoding| {
+        encoding.encode_with_reports(command.clone(), reports.to_vec())
+    })?
+    .1
+    {
+        ExtendedAnswer::Base(answer) => Ok(answer),
+        other => Err(Refused::unexpected(&other).into()),
+    }
+}
+
+fn keeps_reports(cx: &mut Context<'_>, membership: &Membership) -> Step<bool> {
+    let partition = topics::partition(cx, membership.partition)?;
+    Ok(topics::ask_form(cx, partition.group, Freshness::Linearizable)? == Form::Tagged)
+}
+
+/// Reads which of the stale settlements belong to cancelled events. The results stand even if this fails.
+fn read_cancelled(
+    cx: &mut Context<'_>,
+    membership: &Membership,
+    marked: &[(Settlement, bool)],
+    answer: &EventsAnswer,
+) -> Step<Vec<u64>> {
+    let EventsAnswer::Settled { results, .. } = answer else { return Ok(Vec::new()) };
+    let stale = marked.iter().zip(results).filter(|(_, result)| **result != Settled::Done);
+    let seqs: Vec<u64> = stale.map(|((settlement, _), _)| settlement.seq).collect();
+    if seqs.is_empty() {
+        return Ok(seqs);
+    }
+    let view = cx.attempt("tell whether the event of a stale settlement was cancelled", |cx| {
+        let partition = topics::partition(cx, membership.partition)?;
+        topics::job_view(
+            cx,
+            &partition,
+            JobQuery::Revoked { topic: partition.state_name(), seqs: seqs.clone() },
+        )
+    })?;
+    Ok(if let Some(Some(JobView::Revoked(cancelled))) = view { cancelled } else { Vec::new() })
 }
 
 /// Lets other nodes learn that a consumer still works on the deliveries of an earlier stream.
@@ -280,7 +337,7 @@ fn distribute<K>(
     requests: Vec<Request<K>>,
     answer: Answer,
 ) -> Vec<Ended<K>> {
-    let ack_timeout = answer.as_ref().ok().and_then(|(_, ack_timeout)| *ack_timeout);
+    let aftermath = answer.as_ref().map(|(_, aftermath)| aftermath.clone()).unwrap_or_default();
     let mut answer = match answer.map(|(answer, _)| answer) {
         Ok(EventsAnswer::Settled { results, floor, in_hand, .. }) => {
             Ok((results.into_iter(), floor, in_hand))
@@ -293,11 +350,17 @@ fn distribute<K>(
     {
         shared.report_retry("settle a delivery whose result nobody waits for", error.clone());
     }
-    let ended = requests.into_iter().filter_map(|Request { ticket, settlements, .. }| {
+    let ended = requests.into_iter().filter_map(|Request { ticket, settlements, reports, .. }| {
         let result = match &mut answer {
             Ok((results, floor, watermark)) => {
                 let results = results.take(settlements.len()).collect();
-                Ok(Applied { results, floor: *floor, watermark: *watermark, ack_timeout })
+                let is_own = |seq: &u64| settlements.iter().any(|settlement| settlement.seq == *seq);
+                let aftermath = Aftermath {
+                    ack_timeout: aftermath.ack_timeout,
+                    cancelled: aftermath.cancelled.iter().copied().filter(is_own).collect(),
+                    has_lost_reports: aftermath.has_lost_reports && !reports.is_empty(),
+                };
+                Ok(Applied { results, floor: *floor, watermark: *watermark, aftermath })
             }
             Err(error) => Err(error.clone()),
         };
@@ -307,4 +370,4 @@ fn distribute<K>(
 }
 
 /// The assumed size of a settlement, including a short reason.
-const SETTLEMENT_BYTES: usize = 256;
+pub(super) const SETTLEMENT_BYTES: usize = 256;

@@ -8,6 +8,7 @@ mod cleaner;
 mod compaction;
 mod coordinator;
 mod endpoint;
+mod notices;
 mod placement;
 mod recurring;
 mod repair;
@@ -73,6 +74,7 @@ impl Controllers {
                 compaction::run,
                 cleaner::run,
                 repair::run,
+                notices::run,
             ];
             self.of_groups.entry(group).or_insert_with(|| {
                 all.map(|run| self.tasks.spawn(shared, move |cx| run(cx, group), |ended| ended)).into()

@@ -7,6 +7,7 @@ use chronon_core::coordinator::{
     CoordinatorAnswer, CoordinatorCommand, CoordinatorError, CoordinatorQuery, Phase, PreparedTransaction,
     TransactionKey, TransactionStep, TransactionView,
 };
+use chronon_core::events::Settled;
 use chronon_core::events::{LogAnswer, LogCommand, Published};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Hash};
@@ -14,6 +15,7 @@ use chronon_core::types::{GroupId, Hash};
 use super::client::{ask, execute, may_use, take_step, transaction};
 use super::resolution::complete;
 use super::staging::{self, Share};
+
 use crate::access::Viewer;
 use crate::api::internal::{
     BeginTransaction, EndTransaction, Refused, Stage, Staged, Transact, TransactionEnd, error_text,
@@ -96,12 +98,16 @@ pub(crate) fn list_prepared(cx: &mut Context<'_>, viewer: &Viewer) -> Step<Vec<P
     Ok(all.to_vec())
 }
 
+/// Grants a restored transaction the part of its inputs with this index, and returns their acknowledgements.
+type Reserve<'a> = &'a dyn Fn(&mut Context<'_>, usize) -> Step<Option<Transact>>;
+
 /// Stages a transaction of a backup under no name, for the time of `step_count` requests. Returns its number, or the
 /// obstacle if it is left out.
 pub(crate) fn stage_restored(
     cx: &mut Context<'_>,
     id: &str,
     parts: &[Transact],
+    (input_count, reserve): (usize, Reserve<'_>),
     step_count: usize,
 ) -> Step<Result<u64, String>> {
     let viewer = Viewer::default();
@@ -117,22 +123,39 @@ pub(crate) fn stage_restored(
     }
     let timeout = (cx.config().timeouts.request * u32_of(step_count)).min(TIMEOUT_MAX);
     let view = handle.step(cx, TransactionStep::Begin(nanos(timeout), BTreeSet::new()))?;
-    let refusals = cx.each(parts, |cx, work| {
+    let stage = |cx: &mut Context<'_>, work: &Transact| {
         let shares = staging::divide(cx, work)?;
         let enrolled = handle.step(cx, TransactionStep::Enrol(staging::groups(&shares)))?;
         if enrolled.number != view.number {
             return Err(Refused::Unavailable("another restore has taken it over".to_owned()).into());
         }
         let staged = handle.stage(cx, &enrolled, work, &shares)?;
-        Ok(staged.events.iter().find_map(|receipt| match &receipt.published {
+        let refusal = staged.events.iter().find_map(|receipt| match &receipt.published {
             Published::Refused(refusal) => Some(error_text::of_refusal(refusal)),
             Published::Duplicate { .. } => Some("its message id is taken".to_owned()),
             Published::Accepted { .. } => None,
-        }))
+        });
+        let is_stale = staged.acks.iter().any(|settled| *settled != Settled::Done);
+        Ok(refusal
+            .map(|why| format!("one of its events was refused ({why})"))
+            .or(is_stale.then(|| INPUT_TAKEN.to_owned())))
+    };
+    let mut obstacle = cx.each(parts, stage)?.iter().flatten().next().cloned();
+    // The deliveries come last, because an abort uses an attempt of each.
+    (obstacle, _) = cx.repeat((obstacle, 0), |cx, (obstacle, index)| {
+        if obstacle.is_some() || *index == input_count {
+            return Ok(Next::Done);
+        }
+        *obstacle = match reserve(cx, *index)? {
+            Some(acks) => stage(cx, &acks)?,
+            None => Some(INPUT_TAKEN.to_owned()),
+        };
+        *index += 1;
+        Ok(Next::Again)
     })?;
-    if let Some(refusal) = refusals.iter().flatten().next() {
+    if let Some(obstacle) = obstacle {
         handle.step(cx, TransactionStep::Abort(view.number))?;
-        return Ok(Err(format!("one of its events was refused ({refusal})")));
+        return Ok(Err(obstacle));
     }
     Ok(Ok(view.number))
 }
@@ -212,3 +235,5 @@ fn not_committed(cause: &impl std::fmt::Display) -> Refused {
 
 /// The longest timeout that the coordinator accepts.
 const TIMEOUT_MAX: Duration = Duration::from_secs(900);
+
+const INPUT_TAKEN: &str = "a consumer of this cluster has already taken an event that it acknowledges";

@@ -21,6 +21,7 @@ use chronon_core::catalog::Endpoint;
 use chronon_core::collections::PersistentMap;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::internal::Command;
+use chronon_core::events::internal::{JobQuery, JobView};
 use chronon_core::events::{
     Ending, EventName, EventStatus, EventsCommand, EventsQuery, EventsView, Expires, ExtendedCommand,
     FateQuery, FateView, KeptView, NameHash, Rule, Source, Stored,
@@ -36,6 +37,7 @@ use crate::api::internal::{
     KnownTopic, Partition, PauseGroup, PauseSchedule, PauseTopic, Refused, ScheduleOptions, SetEndpoint,
     SetSchedule, TokenMark, event_bytes,
 };
+use crate::api::internal::{GroupLimits, SetGroupLimits};
 use crate::operations::ids::is_scheduled;
 use crate::task::{Context, Next, Step};
 use crate::topics::{self, ScheduleRecord};
@@ -86,6 +88,7 @@ pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> S
     cx.each(&all, |cx, known| {
         let partitions = cx.placement().partitions(known);
         let groups = write_groups(cx, call, states, &partitions)?;
+        cx.scope(|cx| write_group_limits(cx, call, states, &partitions))?;
         write_endpoints(cx, call, known, |endpoint| endpoint.topic().is_none())?;
         let forwards = match states {
             States::Frozen(_) => forwards_of(cx, known, &groups, &all)?,
@@ -244,6 +247,32 @@ fn write_groups(
     })?;
     cx.each(&records, |cx, record| write(cx, call, record.clone()))?;
     Ok(names)
+}
+
+fn write_group_limits(
+    cx: &mut Context<'_>,
+    call: CallId,
+    states: &States,
+    partitions: &[Partition],
+) -> Step<()> {
+    // A build that lacks the query answers with an error, and has no limits either.
+    let views = states
+        .views(cx, partitions, |topic| BuiltinQuery::fates(&FateQuery::Jobs(JobQuery::Limits(topic))))?;
+    let mut limited = SortedMap::new();
+    for view in views.iter() {
+        if let Some(FateView::Jobs(JobView::Limits(groups))) = view.fates() {
+            limited.extend(groups.into_iter().filter(|(_, limits)| *limits != GroupLimits::default()));
+        }
+    }
+    cx.each(&Vec::from_iter(limited), |cx, (group, limits)| {
+        let topic = partitions[0].topic.name.clone();
+        write(
+            cx,
+            call,
+            BackupRecord::GroupLimits(SetGroupLimits { topic, group: group.clone(), limits: limits.clone() }),
+        )
+    })?;
+    Ok(())
 }
 
 /// Writes a topic's recurring schedules. A schedule may move, so its occurrences may be in any partition.

@@ -13,6 +13,7 @@ use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery};
 use chronon_core::events::internal::StagedPage;
+use chronon_core::events::internal::{JobQuery, JobView, StagedAckRow};
 use chronon_core::events::{EventsQuery, EventsView, FateQuery, FateView};
 use chronon_core::kernel::internal::{FREEZES_MAX, FreezeAnswer, FreezeId, FreezeRequest};
 use chronon_core::model::Form;
@@ -168,6 +169,27 @@ impl Cut {
         let catalog = cx.placement().catalog;
         let (_, view) = self.read(cx, catalog, &BuiltinQuery::coordinator(query))?;
         Ok(view.coordinator().and_then(Result::ok).ok_or_else(|| Refused::unexpected(&view))?)
+    }
+
+    /// Reads a page of the deliveries that a transaction acknowledges in a group.
+    pub(super) fn staged_acks(
+        &self,
+        cx: &mut Context<'_>,
+        group: GroupId,
+        transaction: u64,
+        after: Option<(u32, u32, u64)>,
+    ) -> Step<Arc<Vec<StagedAckRow>>> {
+        if !self.nodes.contains_key(&group) {
+            return Ok(Arc::default());
+        }
+        cx.scope(|cx| {
+            let query = FateQuery::Jobs(JobQuery::StagedAcks { transaction, after });
+            let (_, view) = self.read(cx, group, &BuiltinQuery::fates(&query))?;
+            match view.fates() {
+                Some(FateView::Jobs(JobView::StagedAcks(rows))) => Ok(Arc::new(rows)),
+                _ => Err(Refused::unexpected(&view).into()),
+            }
+        })
     }
 
     /// Reads a page of a transaction's work. Returns `None` for a group outside the cut.

@@ -2,6 +2,7 @@
 
 mod access_backup;
 mod backup;
+mod cancel;
 mod clock;
 mod cut;
 mod emit;
@@ -10,6 +11,7 @@ mod membership;
 mod redrive;
 mod replay;
 mod restore;
+mod restored_acks;
 mod restored_limits;
 mod restored_schedules;
 mod restored_schema;
@@ -17,6 +19,7 @@ mod resume;
 mod transaction_backup;
 
 pub(crate) use backup::back_up;
+pub(crate) use cancel::cancel_matching;
 pub(crate) use clock::{advance_clock, cluster_time};
 pub(crate) use membership::change_nodes;
 pub(crate) use redrive::redrive;

@@ -75,6 +75,7 @@ pub(crate) fn restore(
             BackupRecord::PausedTopic(pause) => drop(operations::topics::pause(cx, pause)?),
             BackupRecord::Group(group) => restore_group(cx, progress, group)?,
             BackupRecord::PausedGroup(pause) => groups::pause(cx, pause)?,
+            BackupRecord::GroupLimits(limits) => operations::group_limits::store(cx, limits)?,
             BackupRecord::Endpoint(endpoint) => drop(endpoints::store(cx, endpoint)?),
             BackupRecord::Schedule(schedule) if progress.starts_schedules_at_once => {
                 restored_schedules::declare(cx, schedule, None)?;

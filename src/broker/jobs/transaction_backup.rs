@@ -1,7 +1,7 @@
 //! The part of backups and restores that concerns prepared transactions.
 //!
 //! A transaction returns with all its work, or the restore names it as left out. Open deliveries are in no backup, so
-//! neither is a transaction that acknowledges one: its inputs are delivered again, and its outputs do not exist.
+//! the restore grants the transaction the events that it acknowledges.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,12 +13,14 @@ use chronon_core::types::GroupId;
 
 use super::cut::{Cut, States, Topics};
 use super::emit::{RECORD_BYTES, emit, item, write};
+use super::restored_acks;
 use super::restored_schema::await_catalog;
 use super::resume;
 use crate::access::Viewer;
 use crate::api::internal::{
     BackupRecord, CallId, KnownTopic, Refused, RestoreProgress, Transact, TransactionRecord, event_bytes,
 };
+use crate::api::internal::{SavedAck, StagedWork};
 use crate::coordination::transactions;
 use crate::task::{Catch, Context, Next, Step};
 use crate::units::u64_of;
@@ -66,19 +68,18 @@ pub(super) fn write_all(
 pub(super) fn hold(progress: &mut RestoreProgress, record: &TransactionRecord) {
     match record {
         TransactionRecord::Event { topic, event, .. } => {
-            progress.staged_bytes += u64_of(event_bytes(event) + RECORD_BYTES);
-            if progress.staged_bytes <= STAGED_MIB_MAX << 20 {
-                // The old cluster has accepted it, but a restored older event may hold its id again.
-                let event = EventData { allow_duplicate: true, ..event.clone() };
-                progress.staged.insert(u64_of(progress.staged.len()), (topic.clone(), event));
-            }
+            // The old cluster has accepted it, but a restored older event may hold its id again.
+            hold_work(
+                progress,
+                StagedWork::Event(topic.clone(), EventData { allow_duplicate: true, ..event.clone() }),
+            );
         }
+        TransactionRecord::Ack { ack, .. } => hold_work(progress, StagedWork::Ack(ack.clone())),
         TransactionRecord::Prepared { id, owner } => {
             let events = std::mem::take(&mut progress.staged);
             if progress.staged_bytes > STAGED_MIB_MAX << 20 || progress.prepared.len() >= PREPARED_MAX {
                 let held = progress.prepared.values().flat_map(|(_, events)| events);
-                progress.staged_bytes =
-                    held.map(|(_, event)| u64_of(event_bytes(event) + RECORD_BYTES)).sum();
+                progress.staged_bytes = held.map(bytes_of).sum();
                 let limits = format!(
                     "a restore prepares at most {PREPARED_MAX} transactions, with {STAGED_MIB_MAX} MiB of events"
                 );
@@ -88,6 +89,29 @@ pub(super) fn hold(progress: &mut RestoreProgress, record: &TransactionRecord) {
         }
         TransactionRecord::LeftOut { id, reason } => note_left_out(progress, id, reason),
     }
+}
+
+fn hold_work(progress: &mut RestoreProgress, work: StagedWork) {
+    progress.staged_bytes += bytes_of(&work);
+    if progress.staged_bytes <= STAGED_MIB_MAX << 20 {
+        progress.staged.insert(u64_of(progress.staged.len()), work);
+    }
+}
+
+fn bytes_of(work: &StagedWork) -> u64 {
+    u64_of(
+        RECORD_BYTES
+            + match work {
+                StagedWork::Event(_, event) => event_bytes(event),
+                StagedWork::Ack(ack) => ack.group.len(),
+            },
+    )
+}
+
+fn events_of(work: &[StagedWork]) -> impl Iterator<Item = (&String, &EventData)> {
+    work.iter().filter_map(|part| {
+        if let StagedWork::Event(topic, event) = part { Some((topic, event)) } else { None }
+    })
 }
 
 /// Prepares the transactions and ends the restore, in one command. Until then no client can end one, so a resumed
@@ -100,27 +124,35 @@ pub(super) fn prepare_all(cx: &mut Context<'_>, progress: &mut RestoreProgress) 
     }
     let now_ms = cx.wall_ms()?;
     let is_live =
-        |(_, event): &&(String, EventData)| !matches!(event.expires, Some(Expires::At(ms)) if ms <= now_ms);
+        |(_, event): &(&String, &EventData)| !matches!(event.expires, Some(Expires::At(ms)) if ms <= now_ms);
     let bytes_max = cx.config().limits.bulk_bytes();
     let works = cx.once(|_| {
         Arc::new(Vec::from_iter(
             held.iter()
-                .map(|(id, (_, events))| (id.clone(), divide(events.iter().filter(is_live), bytes_max))),
+                .map(|(id, (_, work))| (id.clone(), divide(events_of(work).filter(is_live), bytes_max))),
         ))
     })?;
-    let step_count: usize = works.iter().map(|(_, parts)| parts.len() + 1).sum();
+    let inputs = cx.once(|_| {
+        Arc::new(restored_acks::locate(progress, held.values().map(|(_, work)| work.as_slice())))
+    })?;
+    let step_count = works.iter().map(|(_, parts)| parts.len() + 1).sum::<usize>()
+        + 2 * inputs.iter().map(Vec::len).sum::<usize>();
     // Staging may time out, which another attempt can overcome.
     let failed = |error| {
         Refused::Unavailable(format!("cannot prepare the transactions ({error}); run the restore again"))
     };
-    let staged =
-        cx.each(&works, |cx, (id, parts)| transactions::stage_restored(cx, id, parts, step_count)).catch()?;
+    let staged = cx
+        .each(&Vec::from_iter(works.iter().zip(inputs.iter())), |cx, ((id, parts), inputs)| {
+            let reserve = |cx: &mut Context<'_>, index: usize| restored_acks::reserve(cx, id, &inputs[index]);
+            transactions::stage_restored(cx, id, parts, (inputs.len(), &reserve), step_count)
+        })
+        .catch()?;
 
     let mut adopted = BTreeMap::new();
     for ((id, (owner, events)), number) in held.iter().zip(staged.map_err(failed)?.iter()) {
         match number {
             Ok(number) => {
-                progress.expired += u64_of(events.iter().filter(|event| !is_live(event)).count());
+                progress.expired += u64_of(events_of(events).filter(|event| !is_live(event)).count());
                 adopted
                     .insert(id.clone(), (*number, owner.as_ref().map(|name| new_owner(progress, id, name))));
             }
@@ -159,15 +191,8 @@ impl Reading<'_> {
                 );
             }
         }
-        if pages.iter().flatten().any(|page| page.has_acks) {
-            return leave_out(
-                cx,
-                self.call,
-                self.transaction,
-                "it acknowledges deliveries, which come again",
-            );
-        }
         cx.each(&groups, |cx, group| self.write_events(cx, *group))?;
+        cx.each(&groups, |cx, group| self.write_acks(cx, *group))?;
         let record = TransactionRecord::Prepared { id: id.clone(), owner: owner.clone() };
         write(cx, self.call, BackupRecord::Transaction(record))
     }
@@ -177,6 +202,29 @@ impl Reading<'_> {
             let page = self.cut.staged(cx, group, self.transaction.number, *after)?.unwrap_or_default();
             cx.each(&page.rows, |cx, row| self.write_event(cx, group, row))?;
             *after = page.rows.last().map(|last| (last.partition_number, last.offset));
+            Ok(Next::again_if(after.is_some()))
+        })?;
+        Ok(())
+    }
+
+    fn write_acks(&self, cx: &mut Context<'_>, group: GroupId) -> Step<()> {
+        cx.repeat(None, |cx, after| {
+            let rows = self.cut.staged_acks(cx, group, self.transaction.number, *after)?;
+            cx.each(&rows, |cx, row| {
+                let Some(known) = self.topic(row.log.id) else { return Ok(()) };
+                let partition = cx.placement().partition_in(known, group, &row.log.topic);
+                let partition_id = partition.ok_or_else(|| Refused::unexpected(row))?.id;
+                let ack = SavedAck { group: row.group.clone(), partition_id, offset: row.offset };
+                write(
+                    cx,
+                    self.call,
+                    BackupRecord::Transaction(TransactionRecord::Ack {
+                        id: self.transaction.id.clone(),
+                        ack,
+                    }),
+                )
+            })?;
+            *after = rows.last().map(|last| last.cursor);
             Ok(Next::again_if(after.is_some()))
         })?;
         Ok(())
@@ -228,16 +276,17 @@ fn new_owner(progress: &mut RestoreProgress, id: &str, name: &String) -> String 
 }
 
 /// Divides events into the work of commands. The overhead of each also bounds their number.
-fn divide<'a>(events: impl Iterator<Item = &'a (String, EventData)>, bytes_max: usize) -> Vec<Transact> {
+fn divide<'a>(events: impl Iterator<Item = (&'a String, &'a EventData)>, bytes_max: usize) -> Vec<Transact> {
     let mut parts: Vec<Transact> = Vec::new();
     let mut part_bytes = 0;
-    for staged in events {
-        let bytes = event_bytes(&staged.1) + RECORD_BYTES;
+    for (topic, event) in events {
+        let staged = (topic.clone(), event.clone());
+        let bytes = event_bytes(event) + RECORD_BYTES;
         part_bytes += bytes;
         match parts.last_mut() {
-            Some(part) if part_bytes <= bytes_max => part.events.push(staged.clone()),
+            Some(part) if part_bytes <= bytes_max => part.events.push(staged),
             _ => {
-                parts.push(Transact { acks: Vec::new(), events: vec![staged.clone()] });
+                parts.push(Transact { acks: Vec::new(), events: vec![staged] });
                 part_bytes = bytes;
             }
         }

@@ -239,7 +239,11 @@ pub(crate) fn is_scheduled(report: &FateReport) -> bool {
 }
 
 /// Cancels the scheduled events of an id in one partition, and returns their offsets.
-fn cancel_in(cx: &mut Context<'_>, partition: &Partition, event: &EventName) -> Step<Arc<Vec<u64>>> {
+pub(super) fn cancel_in(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    event: &EventName,
+) -> Step<Arc<Vec<u64>>> {
     let (topic, event) = (partition.state_name(), event.clone());
     let cancel = ExtendedCommand::Cancel { topic: topic.clone(), event: event.clone() };
     let plain = EventsCommand::Cancel { topic, event };
@@ -351,11 +355,25 @@ impl Routed for Replacement<'_> {
 
 impl Named {
     fn partitions_with_scheduled(&self) -> Vec<&Partition> {
-        let scheduled = self.events.iter().filter(|(_, report)| is_scheduled(report));
-        let mut partitions: Vec<&Partition> = scheduled.map(|(partition, _)| partition).collect();
+        self.partitions_with(is_scheduled)
+    }
+
+    pub(super) fn partitions_with(&self, is_wanted: fn(&FateReport) -> bool) -> Vec<&Partition> {
+        let wanted = self.events.iter().filter(|(_, report)| is_wanted(report));
+        let mut partitions: Vec<&Partition> = wanted.map(|(partition, _)| partition).collect();
         partitions.order_by_key(|partition| partition.id);
         partitions.dedup_by_key(|partition| partition.id);
         partitions
+    }
+
+    /// Returns the error of a cancel in any state that has found nothing to cancel.
+    pub(super) fn not_unfinished(&self) -> Refused {
+        match self.events.first().map(|(_, report)| report.statuses.event) {
+            Some(status) if status.is_final() && self.outage.refuse().is_ok() => Refused::not_scheduled(
+                format!("the event is not scheduled any more, and has finished: it is {}", status.word()),
+            ),
+            _ => self.not_scheduled(),
+        }
     }
 
     fn not_scheduled(&self) -> Refused {

@@ -9,7 +9,9 @@ use chronon_core::events::{
     Stored,
 };
 
+use super::page::judge_events;
 use super::page::{Found, PageSize, ROWS_MAX, row_limit};
+use crate::api::internal::EventFilter;
 use crate::api::internal::{
     CallId, KnownTopic, ListEvents, ListScheduled, ListedEvent, Page, Partition, Refused, StoredEvent,
 };
@@ -101,10 +103,17 @@ pub(super) fn scheduled_in(
     Ok(Page { rows: events.to_vec(), next: next.unwrap_or_default() })
 }
 
-pub(crate) fn by_status(cx: &mut Context<'_>, call: CallId, request: &ListEvents) -> Step<Page<ListedEvent>> {
+pub(crate) fn search(
+    cx: &mut Context<'_>,
+    call: CallId,
+    request: &ListEvents,
+    filter: &EventFilter,
+) -> Step<Page<ListedEvent>> {
+    filter.check()?;
     let limit = row_limit(cx, request.limit, ROWS_DEFAULT);
     let start = Cursor::read(&request.page)?;
-    let reads_max = cx.config().limits.page_items(READS_MAX);
+    let reads_max =
+        cx.config().limits.page_items(if filter.needs_content() { FILTERED_READS_MAX } else { READS_MAX });
     let known = topics::existing(cx, &request.topic)?;
     let partitions = cx.placement().partitions(&known);
     let outage = Outage::left_out(cx, call, &partitions)?;
@@ -113,8 +122,13 @@ pub(crate) fn by_status(cx: &mut Context<'_>, call: CallId, request: &ListEvents
             let Some(partition) = partitions.get(cursor.index).filter(|_| *reads < reads_max) else {
                 return Ok(Next::Done);
             };
-            let read =
-                |cx: &mut Context<'_>| Ok(read_rows(cx, partition, request, cursor.last)?.map(Arc::new));
+            let read = |cx: &mut Context<'_>| {
+                let Some((rows, last_scanned)) = read_rows(cx, partition, request, filter, cursor.last)?
+                else {
+                    return Ok(None);
+                };
+                Ok(Some(Arc::new((matching(cx, partition, rows, filter)?, last_scanned))))
+            };
             let scanned = if outage.spares(partition) { cx.scope(read)? } else { None };
             let Some((rows, last_scanned)) = scanned.as_deref() else {
                 *cursor = Cursor { index: cursor.index + 1, last: None };
@@ -151,21 +165,42 @@ pub(crate) fn by_status(cx: &mut Context<'_>, call: CallId, request: &ListEvents
     Ok(Page { rows: events.to_vec(), next })
 }
 
+/// Leaves out the rows that a filter excludes.
+fn matching(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    mut rows: Vec<Row>,
+    filter: &EventFilter,
+) -> Step<Vec<Row>> {
+    rows.retain(|row| filter.admits_due(row.due_ms));
+    if filter.needs_content() {
+        let places: Vec<Stored> = rows.iter().map(|row| row.stored).collect();
+        let verdicts = judge_events(cx, partition, &places, |event| filter.admits(event))?;
+        let mut verdicts = verdicts.iter();
+        rows.retain(|_| verdicts.next() == Some(&true));
+    }
+    Ok(rows)
+}
+
 /// Reads the rows after `last` that have the status. Also returns the position of the last row
 /// scanned. Returns `None` at the end of the partition.
 fn read_rows(
     cx: &mut Context<'_>,
     partition: &Partition,
     ListEvents { status, group, .. }: &ListEvents,
+    filter: &EventFilter,
     last: Option<Mark>,
 ) -> Step<Option<(Vec<Row>, Mark)>> {
     let (topic, from) = (partition.state_name(), last.map_or(0, |mark| mark.number + 1));
+    // A list of dead letters has no due times.
+    let needs_due_times = filter.due_from_ms.or(filter.due_before_ms).is_some();
     let (view, statuses) = match status {
         EventStatus::Scheduled => {
-            let after = last.map(|mark| (mark.due_ms, mark.number));
+            let first = filter.due_from_ms.map(|from_ms| (from_ms.saturating_sub(1), u64::MAX));
+            let after = last.map(|mark| (mark.due_ms, mark.number)).max(first);
             (topics::view(cx, partition, EventsQuery::Scheduled { topic, after })?, Vec::new())
         }
-        EventStatus::Dead => (
+        EventStatus::Dead if !needs_due_times => (
             topics::view(cx, partition, EventsQuery::Dead { topic, group: group.clone(), from })?,
             Vec::new(),
         ),
@@ -324,3 +359,5 @@ mod tests {
         assert_eq!(continued, [(50, u64::MAX), (50, 7), (49, u64::MAX)]);
     }
 }
+/// Likewise, if a filter makes the call read the event of each row.
+const FILTERED_READS_MAX: usize = 8;

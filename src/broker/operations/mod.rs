@@ -1,12 +1,15 @@
 //! The procedures of the API's calls, by subject. `jobs` has the long-running ones.
 
 pub(crate) mod access;
+pub(crate) mod cancel;
 pub(crate) mod dead_letters;
 pub(crate) mod endpoints;
 pub(crate) mod fates;
+pub(crate) mod group_limits;
 pub(crate) mod groups;
 pub(crate) mod ids;
 pub(crate) mod listing;
+pub(crate) mod outcomes;
 pub(crate) mod page;
 pub(crate) mod partitions;
 pub(crate) mod schedules;

@@ -1,8 +1,12 @@
 //! Reads events into a reply, within the size of a page and the memory budget.
 
+use std::sync::Arc;
+
 use chronon_core::events::Stored;
+use chronon_core::events::internal::EventData;
 
 use crate::api::internal::{CallId, Partition, StoredEvent, delivery_bytes};
+use crate::task::Next;
 use crate::task::{Context, Step};
 
 /// The position of an event that a listing has found.
@@ -60,6 +64,22 @@ impl PageSize {
         self.bytes += bytes;
         Ok(Some(event))
     }
+}
+
+/// Reads events one after the other, and keeps only a verdict on each.
+pub(crate) fn judge_events(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    places: &[Stored],
+    judge: impl Fn(&EventData) -> bool,
+) -> Step<Arc<Vec<bool>>> {
+    let ((), verdicts) = cx.collect((), |cx, (), verdicts| {
+        let [next, later @ ..] = &places[verdicts.len()..] else { return Ok(Next::Done) };
+        let (_, event) = cx.next_event(partition.group, *next, later.iter().copied())?;
+        verdicts.push(judge(&event));
+        Ok(Next::Again)
+    })?;
+    Ok(verdicts)
 }
 
 /// Returns the number of rows that a call asks for, where 0 means `default`.

@@ -93,7 +93,10 @@ impl BackupRecord {
             Working::Event(event) => Self::Event(event.into()),
             Working::Ids { topic, partition_id, ids } => Self::Ids { topic, partition_id, ids },
             Working::Split { topic, parent, moves_keys } => Self::Split { topic, parent, moves_keys },
-            Working::SchedulePosition { .. } | Working::Transaction(_) | Working::Access(_) => return None,
+            Working::SchedulePosition { .. }
+            | Working::GroupLimits(_)
+            | Working::Transaction(_)
+            | Working::Access(_) => return None,
         })
     }
 }

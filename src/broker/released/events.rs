@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::events::Settlement;
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{DeadLetter, Delivery, DeliveryState, EventStatus, NewEvent, Settled};
 use chronon_core::model::PartitionName;
@@ -130,6 +131,14 @@ pub struct Delivered {
     pub event: NewEvent,
 }
 
+/// Settles deliveries of one member, batched with its concurrent calls. Any node takes it.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct Settle {
+    pub membership: Membership,
+    pub settlements: Vec<Settlement>,
+}
+
 /// The results of a `Settle`.
 #[derive(Clone, Debug, Encode)]
 #[bincode(crate = "chronon_core::codec::wire")]
@@ -241,6 +250,12 @@ impl From<internal::Delivered> for Delivered {
     fn from(delivered: internal::Delivered) -> Self {
         let internal::Delivered { partition, membership, delivery, ack_timeout, accepted, event } = delivered;
         Self { partition, membership, delivery, ack_timeout, accepted, event: folded(event) }
+    }
+}
+
+impl From<Settle> for internal::Settle {
+    fn from(Settle { membership, settlements }: Settle) -> Self {
+        Self { membership, settlements, reports: Vec::new() }
     }
 }
 

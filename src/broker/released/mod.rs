@@ -13,7 +13,7 @@ pub use access::{AccessDescription, CreateToken, SetIdentity, SetJwtIssuer};
 pub use backup::{BackedUpEvent, BackupRecord, Restore};
 pub use errors::{LogDirectory, LogError, Refused};
 pub use events::{
-    Delivered, Inspected, Letter, ListedEvent, Publish, PublishBatch, ReplaceEvent, SetSchedule, Settlements,
-    Stage, StoredEvent, Transact, delivery_bytes, event_bytes, read_state_name, routing_key,
+    Delivered, Inspected, Letter, ListedEvent, Publish, PublishBatch, ReplaceEvent, SetSchedule, Settle,
+    Settlements, Stage, StoredEvent, Transact, delivery_bytes, event_bytes, read_state_name, routing_key,
 };
 pub use table::{Call, Item, Request, Response};

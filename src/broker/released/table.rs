@@ -278,6 +278,7 @@ impl Item {
             }
             Working::Synced { events, next_seq } => Self::Synced { events: converted(events), next_seq },
             Working::Redriven(progress) => Self::Redriven(progress),
+            Working::Cancelling(_) => return None,
             Working::MembershipStep(step) => Self::MembershipStep(step),
             Working::Record(record) => Self::Record(Box::new(BackupRecord::from_working(*record)?)),
         })

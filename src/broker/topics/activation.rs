@@ -133,10 +133,35 @@ pub(crate) fn form_for<'a>(
     group: GroupId,
     events: impl IntoIterator<Item = &'a EventData>,
 ) -> Step<Form> {
-    if events.into_iter().any(|event| event.fields.is_some()) {
+    let (has_fields, has_jobs) = events.into_iter().fold((false, false), |(has_fields, has_jobs), event| {
+        (has_fields || event.fields.is_some(), has_jobs || event.job().is_some())
+    });
+    if has_jobs {
+        return require_jobs(cx, group).map(|()| Form::Tagged);
+    }
+    if has_fields {
         return ask_form(cx, group, Freshness::Stale);
     }
     cx.once(|shared| shared.form(group))
+}
+
+/// Fails unless a group has the features of jobs. An earlier schema would drop their options without a word.
+pub(crate) fn require_jobs(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
+    if ask_form(cx, group, Freshness::Linearizable)? == Form::Tagged {
+        return Ok(());
+    }
+    // The controller of a new group may not have activated the schema yet.
+    let answer = request_activation(cx, group)?;
+    if ask_form(cx, group, Freshness::Linearizable)? == Form::Tagged {
+        return Ok(());
+    }
+    let why = format!(
+        "this call needs schema 3, which group {group} activates once every node has been upgraded and started; \
+         `chronon status` shows the nodes"
+    );
+    let is_final =
+        matches!(answer, Ok(Answer::Declined { .. })) && !cx.once(|shared| shared.knows_tagged_group())?;
+    Err(if is_final { Refused::invalid(why) } else { Refused::Unavailable(why) }.into())
 }
 
 /// Returns the newest form that a group accepts. A stale replica may give an older one.

@@ -3,6 +3,7 @@
 mod activation;
 mod catalog;
 mod endpoint_groups;
+mod jobs;
 mod logs;
 mod occurrence_ids;
 mod outage;
@@ -20,17 +21,18 @@ mod update;
 
 pub(crate) use activation::{
     ask_form, decide_schema, fates_as, form_for, learn_forms, refuse_feature, request_activation,
-    request_schema,
+    request_schema, require_jobs,
 };
 pub(crate) use catalog::{
     GROUP_PARTITIONS_MAX, change, change_layout, check_new, check_partitions, create, existing, find,
     find_entry, finish_deletion, get, list, list_stale, named_or_all,
 };
 pub(crate) use endpoint_groups::{alter_endpoint_groups, endpoint_group_differs, reconcile_endpoint_group};
+pub(crate) use jobs::{divide_limits, job_command, job_view, job_view_in, job_views};
 pub(crate) use logs::{
     at_position, execute_log, log_command, log_id, log_queries, log_read, read_log, read_logs, require_logs,
 };
-pub(crate) use occurrence_ids::known_occurrences;
+pub(crate) use occurrence_ids::{event_view, known_occurrences};
 pub(crate) use outage::Outage;
 pub(crate) use partition::{
     applied_op, command, commands, current, execute, group_view, log_time_ms, long_poll, open, open_all,

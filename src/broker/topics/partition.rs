@@ -34,12 +34,12 @@ pub(crate) fn prompt_claim(
     cx: &mut Context<'_>,
     partition: &Partition,
     membership: &Arc<Membership>,
-    claim: &EventsCommand,
+    body: impl Fn(Encoding) -> Blob,
 ) -> Step<(Op, EventsAnswer)> {
     let group = partition.group;
     confirm_form(cx, group)?;
-    match cx.claim_promptly(group, membership, |form| addressed_to(partition, form).encode(claim.clone()))? {
-        Err(Failure::Refused(error)) if lacks_partition(&error) => command(cx, partition, claim),
+    match cx.claim_promptly(group, membership, |form| body(addressed_to(partition, form)))? {
+        Err(Failure::Refused(error)) if lacks_partition(&error) => execute(cx, partition, body),
         claimed => Ok(claimed.map_err(|failure| refused(&failure))?),
     }
 }

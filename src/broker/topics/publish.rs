@@ -13,7 +13,7 @@ use chronon_core::model::{Form, PublishOutcome};
 use chronon_core::node::Freshness;
 use chronon_core::types::Blob;
 
-use super::activation::{ask_form, form_for};
+use super::activation::{ask_form, form_for, require_jobs};
 use super::partition::{addressed_to, execute};
 use super::routing::{Routed, may_know, partly_stored, route};
 use super::schema::fates;
@@ -32,6 +32,8 @@ pub(crate) struct PublishCommand {
     count: usize,
     /// True if an event has optional fields. The body is then tagged, even if the group may not accept that.
     has_fields: bool,
+    /// True if an event has options as a job, which only the tagged form can hold.
+    has_jobs: bool,
     /// The events of sampled traces, by their index.
     traced: Vec<(usize, Traced)>,
 }
@@ -45,9 +47,10 @@ impl PublishCommand {
     fn new(shared: &mut Shared, partition: &Partition, events: Vec<EventData>) -> Self {
         let traced = events.iter().enumerate().filter_map(|(index, event)| Some((index, Traced::of(event)?)));
         let has_fields = events.iter().any(|event| event.fields.is_some());
+        let has_jobs = has_fields && events.iter().any(|event| event.job().is_some());
         let form = if has_fields { Form::Tagged } else { shared.form(partition.group) };
         let body = EventData::publish_body(addressed_to(partition, form.into()), partition.name(), &events);
-        Self { body, form, count: events.len(), has_fields, traced: traced.collect() }
+        Self { body, form, count: events.len(), has_fields, has_jobs, traced: traced.collect() }
     }
 
     fn body(&self, partition: &Partition, encoding: Encoding) -> Blob {
@@ -136,8 +139,10 @@ pub(crate) fn publish_occurrences(
     cx: &mut Context<'_>,
     partition: &Partition,
     guard: Option<ScheduleGuard>,
-    events: Vec<EventData>,
+    mut events: Vec<EventData>,
 ) -> Step<Vec<Receipt>> {
+    // Somebody has asked for exactly these runs, so none is skipped for an earlier one.
+    events.iter_mut().for_each(|event| event.edit_job(|job| job.singleton.clear()));
     if guard.is_some() {
         ask_form(cx, partition.group, Freshness::Linearizable)?;
     }
@@ -173,7 +178,9 @@ fn publish_one(
     command: &PublishCommand,
     guard: Option<ScheduleGuard>,
 ) -> Step<Vec<Option<Receipt>>> {
-    if command.has_fields {
+    if command.has_jobs {
+        require_jobs(cx, partition.group)?;
+    } else if command.has_fields {
         ask_form(cx, partition.group, Freshness::Stale)?;
     }
     let body = |encoding: Encoding| command.body(partition, Encoding { guard, ..encoding });

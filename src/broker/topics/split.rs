@@ -6,10 +6,13 @@
 use std::sync::Arc;
 
 use chronon_core::catalog::{LayoutCommand, Split};
+use chronon_core::collections::sorted::SortedMap;
+use chronon_core::events::internal::{JobQuery, JobView};
 use chronon_core::events::{ExtendedAnswer, ExtendedCommand, GroupView, InheritedGroup};
 
 use super::activation::activate_schema;
 use super::catalog::change_layout;
+use super::jobs::{divide_limits, job_views};
 use super::partition::{current, open_all, partition_views};
 use crate::api::internal::{KnownTopic, Partition, Refused};
 use crate::task::{Context, Next, Step, refused};
@@ -46,6 +49,7 @@ pub(crate) fn take_split_steps(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, sp
             ExtendedCommand::Inherit { topic, id: number, groups }
         })
     })?;
+    cx.scope(|cx| divide_group_limits(cx, topic, splits, &parents))?;
     execute_all(cx, &parents, |index, topic| ExtendedCommand::Fence {
         topic,
         id: number,
@@ -75,6 +79,24 @@ pub(crate) fn across_splits(
         (*topic, *done) = (settled(cx, topic)?, partitions.len());
         Ok(Next::again_if(topic.topic.partitions > before))
     })?;
+    Ok(())
+}
+
+/// Gives the children the limits of their parents' consumer groups, and all partitions their smaller shares.
+fn divide_group_limits(
+    cx: &mut Context<'_>,
+    topic: &Arc<KnownTopic>,
+    splits: &[Split],
+    parents: &[Partition],
+) -> Step<()> {
+    let limited = job_views(cx, parents, JobQuery::Limits)?.into_iter().flat_map(|view| match view {
+        JobView::Limits(groups) => groups,
+        _ => Vec::new(),
+    });
+    let limited: Vec<_> = limited.collect::<SortedMap<_, _>>().into_iter().collect();
+    let count = splits.iter().map(|split| split.child + 1).fold(topic.topic.partitions, u32::max);
+    let partitions: Vec<_> = (0..count).map(|position| cx.placement().nth(topic, position)).collect();
+    cx.each(&limited, |cx, (group, limits)| divide_limits(cx, &partitions, (group, limits), true))?;
     Ok(())
 }
 

@@ -8,6 +8,7 @@ mod field;
 mod tests;
 
 use chronon_core::events::internal::EventData;
+use chronon_core::events::internal::{BadOption, JobOptions};
 use chronon_core::events::{KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX};
 
 use crate::units::usize_of;
@@ -51,6 +52,7 @@ pub enum Code {
     TooLong,
     Reserved,
     WrongUnit,
+    OutOfRange,
 }
 
 impl<'a> Draft<'a> {
@@ -110,6 +112,16 @@ pub(crate) fn check_message_id(id: &str) -> Result<(), InvalidEvent> {
 
 pub fn check_ordering_key(key: &str) -> Result<(), InvalidEvent> {
     check_length(Field::OrderingKey, key.len(), usize_of(KEY_BYTES_MAX))
+}
+
+/// Checks an event's options as a job.
+#[inline]
+pub fn check_job(job: Option<&JobOptions>) -> Result<(), InvalidEvent> {
+    job.map_or(Ok(()), JobOptions::check).map_err(|BadOption { name, allowed }| InvalidEvent {
+        code: Code::OutOfRange,
+        field: Field::Named(name),
+        cause: format!("must be {allowed}"),
+    })
 }
 
 /// Refuses the keys under which older formats store optional fields.

@@ -141,7 +141,7 @@ pub const HEADERS_MAX: usize = 16;
 /// The maximum size of their names and values together, in bytes.
 pub const HEADERS_BYTES_MAX: usize = 8 << 10;
 /// The name prefix of an endpoint's consumer group.
-pub const ENDPOINT_GROUP_PREFIX: &str = "endpoint:";
+pub const ENDPOINT_GROUP_PREFIX: &str = crate::model::ENDPOINT_GROUP_PREFIX;
 /// The maximum number of endpoints of a topic.
 pub(super) const ENDPOINTS_MAX: u64 = 16;
 const NAME_BYTES_MAX: u64 = 64;

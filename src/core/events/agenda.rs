@@ -32,6 +32,8 @@ pub(in crate::events) enum Alarm {
     Plan { topic: u32, schedule: u32 },
     /// A deleted topic has more state to free than one log entry may.
     Close { topic: u32 },
+    /// The rate of a flow, or with `None` of a whole consumer group, allows further grants.
+    Paced { topic: u32, group: u32, flow: Option<u64> },
 }
 
 impl Alarm {
@@ -52,7 +54,8 @@ impl Alarm {
             | Self::Grant { .. }
             | Self::Retain { .. }
             | Self::Plan { .. }
-            | Self::Close { .. } => None,
+            | Self::Close { .. }
+            | Self::Paced { .. } => None,
         }
     }
 }

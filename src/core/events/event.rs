@@ -10,6 +10,7 @@ use core::fmt;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::command::{Due, Expires, NewEvent};
+use crate::events::api::jobs::JobOptions;
 use crate::events::api::planning::{ScheduleRole, ScheduleTerms};
 use crate::events::name::EventName;
 use crate::types::{Blob, Timestamp};
@@ -55,6 +56,8 @@ pub struct OptionalFields {
     pub schedule_left_ms: Option<i64>,
     /// The identity whose quotas pay for the schedule whose template this is. Occurrences have none.
     pub schedule_owner: Option<String>,
+    /// The event's priority, flow, retries and timeout.
+    pub job: Option<JobOptions>,
 }
 
 /// The place and time at which a cluster first accepted an event. Its text is the event's delivery key.
@@ -129,6 +132,27 @@ impl EventData {
     /// Returns the optional fields, of which the caller sets one.
     pub fn fields_mut(&mut self) -> &mut OptionalFields {
         self.fields.get_or_insert_default()
+    }
+
+    /// Returns the event's options as a job.
+    #[inline]
+    pub fn job(&self) -> Option<&JobOptions> {
+        self.fields.as_ref()?.job.as_ref()
+    }
+
+    /// Changes the event's options as a job. If none is left, the event has no such field.
+    pub fn edit_job(&mut self, edit: impl FnOnce(&mut JobOptions)) {
+        let mut job = self.take_field(|fields| &mut fields.job).unwrap_or_default();
+        edit(&mut job);
+        if job != JobOptions::default() {
+            self.fields_mut().job = Some(job);
+        }
+    }
+
+    /// Returns the key of the event's flow, which may be empty.
+    #[inline]
+    pub fn flow(&self) -> &str {
+        self.job().map_or("", |job| &job.flow)
     }
 
     /// Removes an optional field, and returns it.

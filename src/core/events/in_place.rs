@@ -4,10 +4,13 @@
 //! payload. These types therefore borrow from the log entry.
 
 use alloc::borrow::Cow;
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use crate::codec::wire::{self, BorrowDecodeDerive as BorrowDecode};
 use crate::events::api::command::{Due, Expires, NewEvent};
+use crate::events::api::jobs::JobOptions;
+use crate::events::event::FieldRow;
 use crate::events::event::FieldTable;
 use crate::events::name::{EventName, NameHash};
 use crate::types::usize_of;
@@ -25,6 +28,7 @@ pub(in crate::events) struct EventInPlace<'a> {
     pub meta: Vec<(&'a str, &'a str)>,
     pub allow_duplicate: bool,
     pub field_bytes: FieldBytes,
+    pub job: JobField,
 }
 
 /// The size of an event's optional fields. It comes from the command's [`FieldTable`], so decoding reads nothing.
@@ -36,6 +40,24 @@ impl<'a, C> wire::de::BorrowDecode<'a, C> for FieldBytes {
         _: &mut D,
     ) -> Result<Self, wire::error::DecodeError> {
         Ok(Self(0))
+    }
+}
+
+/// The event's options as a job. They too come from the [`FieldTable`].
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(in crate::events) struct JobField(pub Option<Box<JobOptions>>);
+
+impl JobField {
+    pub(in crate::events) fn of(row: &FieldRow) -> Self {
+        Self(row.fields.job.clone().map(Box::new))
+    }
+}
+
+impl<'a, C> wire::de::BorrowDecode<'a, C> for JobField {
+    fn borrow_decode<D: wire::BorrowDecoder<'a, Context = C>>(
+        _: &mut D,
+    ) -> Result<Self, wire::error::DecodeError> {
+        Ok(Self(None))
     }
 }
 
@@ -77,6 +99,7 @@ impl FieldTable {
             meta: meta.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect(),
             allow_duplicate: *allow_duplicate,
             field_bytes: FieldBytes(self.row(item).map_or(0, |row| row.bytes)),
+            job: self.row(item).map_or(JobField(None), JobField::of),
         }
     }
 }

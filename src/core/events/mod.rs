@@ -39,6 +39,7 @@ mod gaps;
 mod group;
 mod ids;
 mod in_place;
+mod job_state;
 mod log;
 mod log_state;
 mod model;
@@ -115,6 +116,14 @@ pub use topic::{
 /// Unstable items for the other crates of Chronon. They may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::api::job_calls::{
+        AttemptDetail, CancelledEvent, CancelledStage, EventOutcome, EventPlace, GroupJobs, JobAnswer,
+        JobCommand, JobQuery, JobView, Notice, NoticePage, NoticeSubject, StagedAckRow,
+    };
+    pub use super::api::jobs::{
+        AttemptReport, BadOption, GroupLimits, JobOptions, PRIORITY_LOWEST, RESULT_BYTES_MAX, Rate, Share,
+        TRACE_BYTES_MAX, WORKER_BYTES_MAX,
+    };
     pub use super::api::planning::{
         CatchUp, Declaration, PlanCursor, Room, ScheduleGuard, ScheduleOptions, ScheduleRole, ScheduleTerms,
         Transfer, UnplannedPage,
@@ -250,6 +259,17 @@ impl EventsState {
         }
         if let Some(revision) = envelope.revision_max {
             self.require_revision(command.partition_name().ok_or(EventsError::Malformed)?, revision)?;
+        }
+        if envelope.worker.is_some() || !envelope.reports.is_empty() {
+            return match (command, envelope.worker) {
+                (Command::Base(command), Some(worker)) if envelope.reports.is_empty() => {
+                    Ok(form.answer(self.execute_for_worker(command, &worker, moment)?))
+                }
+                (Command::Extended(command), None) => {
+                    Ok(form.answer(self.execute_with_reports(command, envelope.reports, moment)?))
+                }
+                _ => Err(EventsError::Malformed),
+            };
         }
         let fields = envelope.events;
         Ok(match command {
@@ -572,6 +592,7 @@ impl EventsState {
                 Alarm::BackoffEnded { topic, group, .. }
                 | Alarm::Unsettled { topic, group, .. }
                 | Alarm::LeaseExpired { topic, group, .. }
+                | Alarm::Paced { topic, group, .. }
                 | Alarm::Grant { topic, group } => (topic, Some(group)),
             };
             let Some(partition) = self.partitions.get_mut(&topic) else { continue };
@@ -598,6 +619,7 @@ impl EventsState {
                     group.expire_member(place, member, self.schema.has(Feature::LateAcks), moment, agenda);
                 }
                 (Alarm::Grant { .. }, Some(group)) => group.clear_deferred(),
+                (Alarm::Paced { flow, .. }, Some(group)) => _ = group.end_pace(flow),
             }
             touched.push((topic, group));
             left -= handled;

@@ -7,6 +7,7 @@
 //!     header, names, scheduled events, expiry times, recurring schedules, ready events
 //!     for each forwarding source: header, received events
 //!     for each consumer group: header, members and deliveries
+//!     options and outcomes of jobs
 //! ```
 //!
 //! Schema 2 adds a first row that marks it, rows for transactions after the deleted topics, and rows
@@ -31,6 +32,7 @@ use crate::events::forwarding_dedup::{ForwardDedup, Origin, Received};
 use crate::events::gaps::Gaps;
 use crate::events::group::{self, Group, GroupRow, GroupRowKey};
 use crate::events::ids::{Named, OlderNames};
+use crate::events::job_state::{JobRow, JobRowKey};
 use crate::events::log_state::{LogKey, LogRow, ParticipantKey, ParticipantRow};
 use crate::events::name::{NameHash, NameTag};
 use crate::events::partition::Partition;
@@ -71,6 +73,7 @@ enum Row {
     Gaps(Box<Gaps>),
     /// It stands for `TracksFates` too.
     Rebuilds(Rebuilds),
+    Job(Box<JobRow>),
 }
 
 /// The fields of a partition other than its collections.
@@ -130,6 +133,8 @@ enum RowKey {
     Closed(u32),
     /// These rows use partition number 0 too.
     Transaction(ParticipantKey),
+    /// These follow a partition's consumer groups.
+    Job(JobRowKey),
 }
 
 /// Writes one chunk of the rows after `from`. Returns the cursor for the next chunk, if any.
@@ -174,6 +179,7 @@ impl Row {
             Self::Recurring(_, schedule) => schedule.reset_time(reset),
             Self::Splits(splits) => splits.0.holds_moved_since.iter_mut().for_each(|at| reset.clamp(at)),
             Self::Log(row) => row.reset_time(reset),
+            Self::Job(row) => row.reset_time(reset),
             Self::Scheduled(_)
             | Self::Expires(..)
             | Self::Closed(..)
@@ -240,6 +246,14 @@ fn all_sections_of(partition: &Partition) -> Vec<Section<'_>> {
 /// Returns the rows of a partition after `after`.
 fn sections_of(partition: &Partition, after: RowKey) -> Vec<Section<'_>> {
     let number = partition.number;
+    let last_job = if let RowKey::Job(key) = after { Some(key) } else { None };
+    let jobs = partition
+        .jobs
+        .saved(last_job)
+        .map(move |(key, row)| ((number, RowKey::Job(key)), Row::Job(Box::new(row))));
+    if last_job.is_some() {
+        return vec![Box::new(jobs)];
+    }
     let in_names = after < RowKey::Scheduled(Slot::FIRST);
     let last_name = if let RowKey::Name(name) = after { Some(name) } else { None };
     let names = in_names.then(|| partition.ids.saved(last_name)).into_iter().flatten();
@@ -291,6 +305,7 @@ fn sections_of(partition: &Partition, after: RowKey) -> Vec<Section<'_>> {
         Box::new(sources),
         Box::new(begun),
         Box::new(later),
+        Box::new(jobs),
     ]
 }
 
@@ -396,6 +411,7 @@ fn take(state: &mut EventsState, schema: Schema, row: Row) -> Option<()> {
         | Row::Rebuilds(_)
         | Row::Transaction(_) => {}
         Row::Gaps(gaps) => partition.gaps = *gaps,
+        Row::Job(row) => partition.jobs.restore(*row),
         Row::Log(row) => {
             if let LogRow::Staged(_, event) = &*row {
                 partition.references.add(event.record.stored.op);

@@ -54,13 +54,20 @@ pub struct MovedEvent {
 impl SplitKey {
     /// Returns the key of an event.
     pub fn of(event: &NewEvent) -> Self {
-        Self::new(&event.ordering_key, &event.name.partition_key, &event.name.message_id)
+        Self::new(&event.ordering_key, &event.name.partition_key, "", &event.name.message_id)
     }
 
-    pub(in crate::events) fn new(ordering_key: &str, partition_key: &str, message_id: &str) -> Self {
+    pub(in crate::events) fn new(
+        ordering_key: &str,
+        partition_key: &str,
+        flow: &str,
+        message_id: &str,
+    ) -> Self {
+        // A flow moves as a whole, like a key. It promises no order, so every split may move it.
+        let unkeyed = if flow.is_empty() { message_id } else { flow };
         let key = [ordering_key, partition_key].into_iter().find(|key| !key.is_empty());
         // The first bytes of this hash choose among a topic's original partitions.
-        let [.., low, high] = *Hash::of(key.unwrap_or(message_id).as_bytes()).as_bytes();
+        let [.., low, high] = *Hash::of(key.unwrap_or(unkeyed).as_bytes()).as_bytes();
         Self { bits: u16::from_le_bytes([low, high]), is_keyed: key.is_some() }
     }
 }
@@ -68,7 +75,7 @@ impl SplitKey {
 impl EventData {
     /// Returns the part that decides whether a split moves the event.
     pub fn split_key(&self) -> SplitKey {
-        SplitKey::new(&self.ordering_key, &self.name.partition_key, &self.name.message_id)
+        SplitKey::new(&self.ordering_key, &self.name.partition_key, self.flow(), &self.name.message_id)
     }
 }
 

@@ -21,7 +21,7 @@ pub enum EventStatus {
     Dead,
     /// A consumer acknowledged it.
     Processed,
-    /// The consumer group starts after the event.
+    /// The consumer group starts after the event, or the event overlapped an earlier run of its schedule.
     Skipped,
     /// The consumer group's filter does not match the event.
     Filtered,
@@ -31,7 +31,7 @@ pub enum EventStatus {
     Dropped,
     /// Its time to live or the topic's retention ended before a consumer acknowledged it.
     Expired,
-    /// It was cancelled or replaced before it was due.
+    /// It was cancelled before it had finished, or replaced before it was due.
     Cancelled,
 }
 

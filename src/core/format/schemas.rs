@@ -30,6 +30,7 @@ impl Feature {
             | Self::WholeRestores
             | Self::TimeResets
             | Self::Rebuilds
+            | Self::Jobs
             | Self::Allotments
             | Self::Enrolment
             | Self::TimedProducerIds => 3,

@@ -54,4 +54,6 @@ pub enum Feature {
     TimeResets,
     /// A rebuilt group leaves the numbers unused that its lost entries may have given out.
     Rebuilds,
+    /// Due events can be cancelled, and events and consumer groups have the options of jobs.
+    Jobs,
 }

@@ -3,6 +3,7 @@
 //! These types say what a value means. The `format` modules convert them to stored bytes, and the
 //! `released` modules to the public types of earlier versions.
 
+mod endpoint_groups;
 mod endpoint_secrets;
 mod feature;
 mod form;
@@ -12,6 +13,7 @@ mod rebuild;
 mod retention;
 mod transactions;
 
+pub(crate) use endpoint_groups::ENDPOINT_GROUP_PREFIX;
 pub use endpoint_secrets::EndpointSecrets;
 pub use feature::Feature;
 pub use form::Form;

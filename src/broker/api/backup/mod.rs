@@ -18,6 +18,7 @@ use chronon_core::types::{Protocol, Timestamp};
 
 use super::consumers::{CreateGroup, PauseGroup};
 use super::endpoints::SetEndpoint;
+use super::jobs::SetGroupLimits;
 use super::schedules::{PauseSchedule, SetSchedule};
 use super::topics::{AlterTopic, PauseTopic};
 use crate::config::KeyHash;
@@ -82,6 +83,7 @@ pub enum BackupRecord {
     Kafka(KafkaRecord),
     Transaction(TransactionRecord),
     Access(SavedAccess),
+    GroupLimits(SetGroupLimits),
 }
 
 /// A prepared transaction in a backup.
@@ -90,10 +92,22 @@ pub enum BackupRecord {
 pub enum TransactionRecord {
     /// An event that the transaction has staged.
     Event { id: String, topic: String, event: EventData },
-    /// It follows the transaction's events.
+    /// A delivery that the transaction acknowledges, by its event's place in the backup.
+    Ack { id: String, ack: SavedAck },
+    /// It follows the transaction's events and acknowledgements.
     Prepared { id: String, owner: Option<String> },
     /// The backup has none of the transaction's work.
     LeftOut { id: String, reason: String },
+}
+
+/// The acknowledgement of a prepared transaction.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct SavedAck {
+    pub group: String,
+    /// The partition's own id.
+    pub partition_id: i32,
+    pub offset: u64,
 }
 
 /// The state of Kafka clients in a backup. Backup format 1 holds its encoding, so variants are only appended.
@@ -183,11 +197,11 @@ pub struct RestoreProgress {
     pub(crate) foreign_offsets: PersistentMap<(String, u32), u64>,
     /// The identities of the backup that have other rights in this cluster.
     pub(crate) namesakes: PersistentMap<String, ()>,
-    /// The events of the next prepared transaction with their topics, in order.
-    pub(crate) staged: PersistentMap<u64, (String, EventData)>,
-    /// The owner and the events of each transaction that the last call prepares.
-    pub(crate) prepared: PersistentMap<String, (Option<String>, StagedEvents)>,
-    /// The size of the events in `staged` and `prepared`.
+    /// The work of the next prepared transaction, in order.
+    pub(crate) staged: PersistentMap<u64, StagedWork>,
+    /// The owner and the work of each transaction that the last call prepares.
+    pub(crate) prepared: PersistentMap<String, (Option<String>, Vec<StagedWork>)>,
+    /// The size of the work in `staged` and `prepared`.
     pub(crate) staged_bytes: u64,
     /// True if the restore ends by turning access control on.
     pub(crate) enables_access: bool,
@@ -239,5 +253,11 @@ impl RestoreProgress {
 const OLD_SCHEMA: &str = "the cluster has not activated schema 3, so fencing tokens may start low and events may have \
     new delivery keys; to keep both, upgrade and start all nodes, delete the topics and restore again";
 
-/// The events of a transaction, with their topics.
-pub(crate) type StagedEvents = Vec<(String, EventData)>;
+/// A part of a prepared transaction.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub(crate) enum StagedWork {
+    /// An event with its topic.
+    Event(String, EventData),
+    Ack(SavedAck),
+}

@@ -6,6 +6,7 @@ use crate::api::internal::{
     Claimed, Inspected, Letter, ListedEvent, Page, Publish, PublishBatch, ReplaceEvent, Schedule,
     SetSchedule, Stage, StoredEvent, Transact, UpdateSchedule,
 };
+use crate::validate::check_job;
 use crate::validate::{InvalidEvent, check_meta_keys};
 
 /// Removes the secrets of an event.
@@ -53,39 +54,45 @@ impl Redacted {
     }
 }
 
+fn check_event(event: &EventData) -> Verdict {
+    check_meta_keys(&event.meta)?;
+    check_job(event.job())
+}
+
 impl HasMeta for Publish {
     fn check_meta(&self) -> Verdict {
-        check_meta_keys(&self.event.meta)
+        check_event(&self.event)
     }
 }
 
 impl HasMeta for ReplaceEvent {
     fn check_meta(&self) -> Verdict {
-        check_meta_keys(&self.event.meta)
+        check_event(&self.event)
     }
 }
 
 impl HasMeta for SetSchedule {
     fn check_meta(&self) -> Verdict {
-        check_meta_keys(&self.event.meta)
+        check_event(&self.event)
     }
 }
 
 impl HasMeta for UpdateSchedule {
     fn check_meta(&self) -> Verdict {
-        check_meta_keys(self.meta.as_deref().unwrap_or_default())
+        check_meta_keys(self.meta.as_deref().unwrap_or_default())?;
+        check_job(self.job.as_deref())
     }
 }
 
 impl HasMeta for PublishBatch {
     fn check_meta(&self) -> Verdict {
-        self.events.iter().try_for_each(|(_, event)| check_meta_keys(&event.meta))
+        self.events.iter().try_for_each(|(_, event)| check_event(event))
     }
 }
 
 impl HasMeta for Transact {
     fn check_meta(&self) -> Verdict {
-        self.events.iter().try_for_each(|(_, event)| check_meta_keys(&event.meta))
+        self.events.iter().try_for_each(|(_, event)| check_event(event))
     }
 }
 

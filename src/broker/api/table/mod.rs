@@ -23,8 +23,8 @@ use chronon_core::events::internal::EventData;
 
 use super::error::Refused;
 use super::{
-    access::*, backup::*, clock::*, cluster::*, consumers::*, endpoints::*, events::*, kafka_groups::*,
-    logs::*, placement::*, schedules::*, search::*, topics::*, transactions::*, webhooks::*,
+    access::*, backup::*, clock::*, cluster::*, consumers::*, endpoints::*, events::*, jobs::*,
+    kafka_groups::*, logs::*, placement::*, schedules::*, search::*, topics::*, transactions::*, webhooks::*,
 };
 use crate::drain::CallClass;
 use crate::validate::InvalidEvent;
@@ -166,6 +166,14 @@ define::calls! { |call|
 
     GetSchedule -> (Schedule, Box<EventData>): Other, Unary, Counted, Redacted, [topic(Read, &call.topic)];
     UpdateSchedule -> Schedule: Other, Unary, Counted, Checked, [topic(Manage, &call.topic)];
+
+    CancelUnfinished -> Cancelled: Other, Unary, Counted, Plain, [topic(Action::Publish, &call.topic)];
+    CancelMatching -> CancelProgress: Other, LogReader, Counted, Plain, [topic(Manage, &call.topic)];
+    SearchEvents -> Page<ListedEvent>: Other, Unary, Counted, Redacted, call.listing.needs();
+    SetGroupLimits -> (): Other, Unary, Counted, Plain, call.needs();
+    DescribeGroupJobs -> GroupJobs: Other, Unary, Counted, Plain, [group(Read, &call.topic, &call.group)];
+    AwaitOutcome -> Box<Outcome>: Other, Watcher, Counted, Plain, [topic(Read, &call.topic)];
+    ListRuns -> Vec<Run>: Other, Search, Counted, Plain, [topic(Read, &call.topic)];
 }
 
 impl Request {

@@ -6,6 +6,7 @@ use chronon_core::catalog::access::Action::{self, Consume, Manage, Publish, Read
 use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, TOPIC_SCHEME};
 use chronon_core::events::EventStatus;
 
+use crate::api::internal::SetGroupLimits;
 use crate::api::internal::{
     AddToTransaction, Authorize, CommitOffsets, DescribePartitions, JoinKafkaGroup, KeySource, ListEvents,
     Membership, PublishBatch, ScheduleWebhook, SetEndpoint, SetJwtIssuer, Transact, WebhookTiming,
@@ -106,6 +107,13 @@ impl SetEndpoint {
     pub(super) fn needs(&self) -> impl IntoIterator<Item = Need<'_>> {
         let target = self.target.strip_prefix(TOPIC_SCHEME);
         [topic(Manage, &self.topic), target.map_or(Need::Identity, |name| topic(Publish, name))]
+    }
+}
+
+impl SetGroupLimits {
+    pub(super) fn needs(&self) -> impl IntoIterator<Item = Need<'_>> {
+        let target = Some(self.limits.failure_topic.as_str()).filter(|name| !name.is_empty());
+        [group(Manage, &self.topic, &self.group), target.map_or(Need::Identity, |name| topic(Publish, name))]
     }
 }
 

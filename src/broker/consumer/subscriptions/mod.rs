@@ -19,6 +19,7 @@ use super::feeds::{Feed, FeedEvent, FeedId, Feeds};
 use super::growth::{added_joins, await_catalog};
 use super::joining::{Join, member_id};
 use super::opening::{await_matches, check, check_credits, resolve};
+use super::settler::SETTLEMENT_BYTES;
 use super::settler::{Ended, Settler};
 use super::topic_set;
 use super::window::Window;
@@ -39,7 +40,8 @@ use crate::units::{duration, nanos, u32_of, usize_of};
 pub(crate) struct Subscriptions {
     tasks: Tasks<(CallId, Event)>,
     feeds: Feeds<CallId>,
-    settler: Settler<CallId>,
+    /// Each ticket has the call, and its part of `settling`.
+    settler: Settler<(CallId, usize)>,
     /// The calls whose topic and options are being resolved.
     opening: SortedMap<CallId, Arc<Subscribe>>,
     open: SortedMap<CallId, Subscription>,
@@ -175,29 +177,31 @@ impl Subscriptions {
         Ok(Response::SetCredits(()))
     }
 
-    pub(crate) fn settle(
-        &mut self,
-        shared: &mut Shared,
-        call: CallId,
-        Settle { membership, settlements }: Settle,
-    ) {
+    pub(crate) fn settle(&mut self, shared: &mut Shared, call: CallId, mut request: Settle) {
+        let report_bytes = match request.check_reports() {
+            Ok(bytes) => bytes,
+            Err(error) => {
+                return shared.scheduler.effects.push(Effect::Respond { call, result: Err(error), bytes: 0 });
+            }
+        };
+        let Settle { membership, settlements, reports } = request;
         let membership = Arc::new(membership);
         if let Some(group) = topics::cached_group(shared, membership.partition)
             && shared.router.stalls.is_down(shared.now(), group)
         {
             // A stream answers in order, so waiting would hold up the settlements of other partitions.
-            self.settler.settle_unanswered(shared, &membership, settlements);
+            self.settler.settle_unanswered(shared, &membership, settlements, reports);
             let result = Err(Refused::Unavailable(stall_reason(group)));
             return shared.scheduler.effects.push(Effect::Respond { call, result, bytes: 0 });
         }
-        let count = settlements.len().max(1);
+        let count = settlements.len().max(1) + report_bytes / SETTLEMENT_BYTES;
         let max = shared.config.limits.settlements;
         if self.settling > 0 && self.settling + count > max {
             let result = Err(Refused::at_limit(max, "unanswered settlements"));
             return shared.scheduler.effects.push(Effect::Respond { call, result, bytes: 0 });
         }
         self.settling += count;
-        self.settler.settle(shared, &membership, call, settlements);
+        self.settler.settle(shared, &membership, (call, count), settlements, reports);
     }
 
     /// Releases deliveries that no consumer has seen.
@@ -515,11 +519,19 @@ impl Subscriptions {
         }
     }
 
-    fn on_settled(&mut self, shared: &mut Shared, subscription: Option<CallId>, ended: Ended<CallId>) {
-        let Ended { ticket: call, membership, settlements, result } = ended;
-        self.settling -= settlements.len().max(1);
+    fn on_settled(
+        &mut self,
+        shared: &mut Shared,
+        subscription: Option<CallId>,
+        ended: Ended<(CallId, usize)>,
+    ) {
+        let Ended { ticket: (call, count), membership, settlements, result } = ended;
+        self.settling -= count;
         let is_stale = match &result {
-            Ok(applied) => applied.results.iter().any(|settled| *settled != Settled::Done),
+            // The consumer of a cancelled event has not been slow.
+            Ok(applied) => settlements.iter().zip(&applied.results).any(|(settlement, settled)| {
+                *settled != Settled::Done && !applied.aftermath.cancelled.contains(&settlement.seq)
+            }),
             // The consumer still works on the deliveries of an earlier stream, whose member has left.
             Err(error) => matches!(error, Refused::NotAMember),
         };
@@ -542,7 +554,9 @@ impl Subscriptions {
             Response::Settle(Settlements {
                 results: applied.results,
                 floor: applied.floor,
-                ack_timeout: applied.ack_timeout,
+                ack_timeout: applied.aftermath.ack_timeout,
+                cancelled: applied.aftermath.cancelled,
+                has_lost_reports: applied.aftermath.has_lost_reports,
             })
         });
         shared.scheduler.effects.push(Effect::Respond { call, result, bytes: 0 });

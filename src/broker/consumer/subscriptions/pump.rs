@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::{Event, Subscription, Subscriptions, ack_timeout};
 use crate::api::internal::{CallId, Delivered, Item, delivery_bytes};
+use crate::consumer::feeds::Grant;
 use crate::consumer::feeds::{Feed, FeedId, Validity};
 use crate::consumer::joining::Join;
 use crate::consumer::window::Window;
@@ -54,7 +55,13 @@ impl Subscriptions {
         subscription.waiting.retain(|feed| !self.feeds.get(*feed).grants.is_empty());
         let oldest = subscription.waiting.iter().filter_map(|feed| {
             let feed = self.feeds.get(*feed);
-            Some(feed.grants.front()?.received + half_lease(feed, lease))
+            let first_end = feed.grants.front()?.received + half_lease(feed, lease);
+            let timed = feed.grants.iter().filter(|_| !subscription.window.has_slot());
+            Some(
+                timed
+                    .filter_map(|grant| timeout_nears(grant, half_lease(feed, lease)))
+                    .fold(first_end, Duration::min),
+            )
         });
         let oldest = oldest.min();
         if oldest.is_some() && !subscription.window.has_slot() {
@@ -84,6 +91,15 @@ impl Subscriptions {
             let patience = half_lease(feed, subscription.window.lease);
             while let Some(late) = feed.grants.pop_front_if(|grant| all || now >= grant.received + patience) {
                 self.settler.release(shared, &feed.join.membership, &late.delivery);
+            }
+            if !subscription.window.has_slot() {
+                feed.grants.retain(|grant| {
+                    let is_late = timeout_nears(grant, patience).is_some_and(|at| now >= at);
+                    if is_late {
+                        self.settler.release(shared, &feed.join.membership, &grant.delivery);
+                    }
+                    !is_late
+                });
             }
         }
     }
@@ -202,3 +218,13 @@ impl Subscriptions {
 fn half_lease(feed: &Feed<CallId>, longest: Duration) -> Duration {
     ack_timeout(feed).unwrap_or(longest) / 2
 }
+
+/// Returns the time at which a grant that waits for a slot is released, if its timeout would end it within the usual
+/// `patience`. It would otherwise use an attempt although no consumer has seen it.
+fn timeout_nears(grant: &Grant, patience: Duration) -> Option<Duration> {
+    (grant.time_left < patience + patience / 2)
+        .then(|| grant.received + (grant.time_left / 2).max(TIMED_PATIENCE_MIN))
+}
+
+/// A quarter of the shortest timeout. It keeps a wrong clock from releasing each grant at once.
+const TIMED_PATIENCE_MIN: Duration = Duration::from_millis(250);

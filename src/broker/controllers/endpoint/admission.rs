@@ -269,6 +269,7 @@ impl Endpoints {
                     &lane.join.membership,
                     Ticket::Extension(key.clone()),
                     chunk.to_vec(),
+                    Vec::new(),
                 );
             }
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use chronon_core::catalog::Endpoint;
 use chronon_core::events::internal::EventData;
+use chronon_core::events::internal::{JobCommand, JobQuery, JobView};
 use chronon_core::events::{Disposition, EventsCommand, GrantId, Settled};
 use chronon_core::types::Timestamp;
 
@@ -194,7 +195,7 @@ impl Endpoints {
             }
             (Verdict::Settle(disposition) | Verdict::Rest(_, disposition), _) => disposition,
             (Verdict::Gone { why }, Some(served)) if !served.is_pausing => {
-                self.pause(shared, served, why);
+                self.pause(shared, served, join, why);
                 Disposition::Release
             }
             (Verdict::Gone { .. }, _) => Disposition::Release,
@@ -206,11 +207,25 @@ impl Endpoints {
     }
 
     /// Pauses the consumer group of an endpoint whose receiver is gone.
-    fn pause(&mut self, shared: &mut Shared, served: &mut Served, why: String) {
+    fn pause(&mut self, shared: &mut Shared, served: &mut Served, join: &Join, why: String) {
         served.is_pausing = true;
+        let partition = join.partition.clone();
         let topic = Arc::clone(&served.topic);
         let group = served.endpoint.group();
         let pause = move |cx: &mut Context<'_>| {
+            let limits = topics::job_view(
+                cx,
+                &partition,
+                JobQuery::Group { topic: partition.state_name(), group: group.clone() },
+            )?;
+            // The notice comes first, because nothing would repeat it after the pause.
+            if matches!(limits, Some(JobView::Group(jobs)) if !jobs.limits.failure_topic.is_empty()) {
+                topics::job_command(
+                    cx,
+                    &partition,
+                    &JobCommand::NoticePause { group: group.clone(), why: why.clone() },
+                )?;
+            }
             let pause = |topic| EventsCommand::PauseGroup { topic, group: group.clone(), pauses: true };
             topics::across_splits(cx, &topic, |cx, partitions| {
                 topics::commands(cx, partitions, pause).map(drop)

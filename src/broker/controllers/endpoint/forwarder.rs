@@ -262,6 +262,7 @@ pub(super) fn renamed(position: String, event: EventData) -> Result<EventData, S
     let mut event = EventData { allow_duplicate: false, due: Due::In(0), ..event };
     // The copy is another event, with a delivery key of its own.
     event.take_field(|fields| &mut fields.origin);
+    event.edit_job(|job| job.singleton.clear());
     let named = format!("{position}:{}", event.name.message_id);
     // The position alone is unique.
     event.name.message_id = if named.len() <= usize_of(MESSAGE_ID_BYTES_MAX) { named } else { position };

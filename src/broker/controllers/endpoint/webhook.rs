@@ -5,6 +5,7 @@ use std::time::Duration;
 use chronon_core::catalog::Endpoint;
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Delivery, Disposition};
+use chronon_core::types::Nanos;
 use chronon_core::types::Timestamp;
 
 use super::breaker::Health;
@@ -89,7 +90,9 @@ pub(super) fn request(
         content_type: content_type
             .map_or_else(|| headers::content_type(event).to_owned(), |header| header.value),
         body: event.payload.0.clone(),
-        timeout: duration(endpoint.timeout),
+        timeout: duration(
+            event.job().and_then(|job| job.timeout).map_or(endpoint.timeout, |own| own.min(TIMEOUT_MAX)),
+        ),
     };
     custom.extend(paths);
     Ok((
@@ -158,3 +161,5 @@ fn without_values(why: String, headers: &[Header]) -> String {
 /// A shorter value would match ordinary words and statuses.
 const HIDDEN_BYTES_MIN: usize = 6;
 const GONE: u16 = 410;
+/// A post holds a slot of the node, so an event gets no more time than an endpoint can have.
+const TIMEOUT_MAX: Nanos = Nanos::from_secs(600);

@@ -15,6 +15,8 @@ use crate::api::internal::{
     AlterTopic, BackedUpEvent, BackupRecord, CreateGroup, GroupRequest, Header, KafkaRecord, PauseGroup,
     PauseSchedule, PauseTopic, RecordOutline, SetEndpoint, SetSchedule, TokenMark, TransactionRecord,
 };
+use crate::api::internal::{SavedAck, SetGroupLimits};
+use crate::validate::check_job;
 use crate::validate::{Draft, InvalidEvent, Origin};
 
 /// The reason why a record cannot be restored.
@@ -71,11 +73,17 @@ pub fn encode(record: &BackupRecord) -> Vec<u8> {
         BackupRecord::Transaction(TransactionRecord::Event { id, topic, event }) => {
             of_fields(STAGED_EVENT, &[(2, id), (4, topic), (6, event)])
         }
+        BackupRecord::Transaction(TransactionRecord::Ack { id, ack }) => {
+            of_fields(STAGED_ACK, &[(2, id), (4, ack)])
+        }
         BackupRecord::Transaction(TransactionRecord::Prepared { id, owner }) => {
             of_fields(PREPARED, &[(2, id), (4, owner)])
         }
         BackupRecord::Transaction(TransactionRecord::LeftOut { id, reason }) => {
             of_fields(TRANSACTION_LEFT_OUT, &[(2, id), (4, reason)])
+        }
+        BackupRecord::GroupLimits(SetGroupLimits { topic, group, limits }) => {
+            of_fields(GROUP_LIMITS, &[(2, topic), (4, group), (6, &Blob::from(codec::encode(limits)))])
         }
         // It has the same form as in the log.
         BackupRecord::Access(part) => of_fields(ACCESS, &[(2, &Blob::from(codec::encode(part)))]),
@@ -101,11 +109,13 @@ pub fn decode(bytes: &[u8]) -> Result<BackupRecord, RecordError> {
         | BackupRecord::Transaction(TransactionRecord::Event { event, .. }) => {
             forget_empty_fields(event);
             Draft::of(event).check(Origin::Backup)?;
+            check_job(event.job())?;
         }
         BackupRecord::Schedule(SetSchedule { name, event, .. }) => {
             forget_empty_fields(event);
             // The name becomes the message id of the template.
             Draft { message_id: name, ..Draft::of(event) }.check(Origin::Backup)?;
+            check_job(event.job())?;
         }
         BackupRecord::Limits(AlterTopic { dedup_window: Some(window), .. })
             if window.as_nanos() < DEDUP_WINDOW_NS_MIN =>
@@ -176,6 +186,14 @@ fn read_variant(kind: u8, mut all: Fields<'_>) -> Result<BackupRecord, RecordErr
             id: take(fields, 2)?,
             topic: take(fields, 4)?,
             event: take(fields, 6)?,
+        }),
+        STAGED_ACK => {
+            BackupRecord::Transaction(TransactionRecord::Ack { id: take(fields, 2)?, ack: take(fields, 4)? })
+        }
+        GROUP_LIMITS => BackupRecord::GroupLimits(SetGroupLimits {
+            topic: take(fields, 2)?,
+            group: take(fields, 4)?,
+            limits: codec::decode(fields.take_bytes(6)?.unwrap_or_default())?,
         }),
         PREPARED => BackupRecord::Transaction(TransactionRecord::Prepared {
             id: take(fields, 2)?,
@@ -277,6 +295,7 @@ tagged!(EventData {
     16: fields,
 });
 tagged!(EventName { 2: partition_key, 4: message_id });
+tagged!(SavedAck { 2: group, 4: partition_id, 6: offset });
 tagged!(Ending { 2: group, 4: dead });
 tagged!(DeadLetter { 2: attempts, 4: at, 6: why });
 tagged!(CommittedOffset { 2: offset, 4: leader_epoch, 6: metadata });
@@ -300,5 +319,7 @@ const STAGED_EVENT: u8 = 16;
 const PREPARED: u8 = 17;
 const TRANSACTION_LEFT_OUT: u8 = 18;
 const ACCESS: u8 = 19;
+const STAGED_ACK: u8 = 20;
+const GROUP_LIMITS: u8 = 21;
 
 const DEDUP_WINDOW_NS_MIN: u64 = 1_000_000;

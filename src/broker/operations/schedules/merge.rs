@@ -36,6 +36,9 @@ pub(super) fn merged(stored: &Definition, change: &UpdateSchedule) -> SetSchedul
         event.meta.extend(content_type);
     }
     event.meta.order();
+    if let Some(changed) = &change.job {
+        event.edit_job(|job| job.clone_from(changed));
+    }
     event.ordering_key = change.ordering_key.clone().unwrap_or(event.ordering_key);
     event.expires = change.ttl_ms.map(Expires::After).or(event.expires);
 

@@ -3,6 +3,8 @@
 pub(super) mod answer;
 pub(super) mod command;
 pub(super) mod error;
+pub(super) mod job_calls;
+pub(super) mod jobs;
 pub(super) mod log_command;
 pub(super) mod log_view;
 pub(super) mod planning;

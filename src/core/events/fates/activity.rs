@@ -40,7 +40,7 @@ pub struct GroupActivity {
     pub has_buffered: bool,
     /// The number of open deliveries.
     pub open: u64,
-    /// The number of unsettled events that are not backing off.
+    /// The number of unsettled events that are not backing off or waiting for a limit.
     pub unfinished: u64,
 }
 
@@ -53,9 +53,9 @@ impl EventsState {
         let ignored: SortedSet<(u32, u32)> = ignored.iter().filter_map(numbers).collect();
         let concerns_event = |alarm: Alarm| match alarm {
             Alarm::LeaseExpired { .. } => false,
-            Alarm::Unsettled { topic, group, .. } | Alarm::BackoffEnded { topic, group, .. } => {
-                !ignored.contains(&(topic, group))
-            }
+            Alarm::Unsettled { topic, group, .. }
+            | Alarm::BackoffEnded { topic, group, .. }
+            | Alarm::Paced { topic, group, .. } => !ignored.contains(&(topic, group)),
             Alarm::Due { .. }
             | Alarm::Grant { .. }
             | Alarm::Expires { .. }
@@ -81,7 +81,11 @@ impl Partition {
             has_subscriber: group.saved_members(None).any(|(_, member)| member.credits > 0),
             has_buffered: self.has_buffered(number),
             open: u64_of(group.counts().open),
-            unfinished: group.lag(self.backlog.next_seq()) - u64_of(group.counts().resting),
+            unfinished: if group.limits().is_some() && !group.has_buffered(self.backlog.next_seq()) {
+                u64_of(group.counts().open)
+            } else {
+                group.lag(self.backlog.next_seq()) - u64_of(group.counts().resting)
+            },
         });
         all.filter(|group| group.has_subscriber || group.has_buffered || group.open > 0)
     }

@@ -9,6 +9,7 @@ use crate::events::api::answer::{EventsAnswer, Published};
 use crate::events::api::command::{
     Due, GrantId, MemberId, NewEvent, PastName, RestoredEvent, Rule, Settlement,
 };
+use crate::events::api::job_calls::{JobAnswer, JobCommand};
 use crate::events::api::planning::Declaration;
 use crate::events::name::EventName;
 use crate::events::split::{InheritedGroup, KeyHalf};
@@ -127,6 +128,14 @@ pub enum ExtendedCommand {
         /// The consumer group.
         group: String,
     },
+    /// A command about jobs. It is malformed until schema 3 is active.
+    #[doc(hidden)]
+    Job {
+        /// The topic.
+        topic: String,
+        /// The command.
+        command: JobCommand,
+    },
 }
 
 /// The answer to an [`ExtendedCommand`].
@@ -152,6 +161,9 @@ pub enum ExtendedAnswer {
     /// The late settlement is recorded.
     #[doc(hidden)]
     Noted,
+    /// The answer to a command about jobs.
+    #[doc(hidden)]
+    Job(JobAnswer),
 }
 
 impl ExtendedCommand {
@@ -167,12 +179,25 @@ impl ExtendedCommand {
             | Self::Remember { .. }
             | Self::Inherit { .. }
             | Self::Fence { .. }
-            | Self::NoteStale { .. } => Vec::new(),
+            | Self::NoteStale { .. }
+            | Self::Job { .. } => Vec::new(),
         }
     }
 
     /// Returns true if the command is accepted while a quorum's disks are full.
     pub(in crate::events) fn frees_space(&self) -> bool {
-        matches!(self, Self::Settle { .. } | Self::Cancel { .. } | Self::NoteStale { .. })
+        matches!(
+            self,
+            Self::Settle { .. }
+                | Self::Cancel { .. }
+                | Self::NoteStale { .. }
+                | Self::Job {
+                    command: JobCommand::CancelNamed(_)
+                        | JobCommand::CancelAt(_)
+                        | JobCommand::Limit { .. }
+                        | JobCommand::Noticed(_),
+                    ..
+                }
+        )
     }
 }

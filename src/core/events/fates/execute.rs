@@ -100,6 +100,9 @@ impl EventsState {
                     Some(moment.now);
                 Ok(ExtendedAnswer::Noted)
             }
+            ExtendedCommand::Job { topic, command } => {
+                self.execute_job(&topic, command, moment).map(ExtendedAnswer::Job)
+            }
             ExtendedCommand::Restore { topic, events } => {
                 let statuses = events.iter().flat_map(|(_, statuses)| statuses);
                 check_final(statuses.copied())?;
@@ -186,7 +189,7 @@ impl Partition {
         moment: Moment,
         agenda: &mut Agenda,
     ) -> (PublishOutcome, Vec<u64>) {
-        let event = EventInPlace { allow_duplicate: true, ..fields.in_place(event, stored.item) };
+        let mut event = EventInPlace { allow_duplicate: true, ..fields.in_place(event, stored.item) };
         let name = event.name();
         let has_fired = |newest: &&Named| {
             newest.fate != Fate::Cancelled && !newest.is_over(moment.now, self.config.dedup_window)
@@ -204,10 +207,14 @@ impl Partition {
         {
             return (PublishOutcome::KeyMoved, Vec::new());
         }
+        let debounced_since = self.limit_wait(&mut event, name, moment);
         // Publishing comes first: a refused event must leave the scheduled one in place.
         let published = self.publish((&event, name), stored, moment, agenda);
         let PublishOutcome::Accepted { offset, .. } = published else { return (published, Vec::new()) };
         self.ids.give_name_to(name, offset);
+        if let Some((job, since)) = self.jobs.pending.get_mut(&offset).zip(debounced_since) {
+            job.set_debounced_since(since);
+        }
         if has_moved {
             self.note_moved_ids(moment.now);
         }

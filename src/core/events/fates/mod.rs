@@ -15,6 +15,7 @@
 mod activity;
 mod commands;
 mod execute;
+mod jobs;
 mod queries;
 mod report;
 mod status;

@@ -7,6 +7,7 @@ use super::EventStatus;
 use super::activity::Activity;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::command::{Source, Stored};
+use crate::events::api::job_calls::{JobQuery, JobView};
 use crate::events::api::log_command::LogId;
 use crate::events::api::log_view::{LogPage, LogRead};
 use crate::events::api::planning::{PlanCursor, UnplannedPage};
@@ -125,6 +126,9 @@ pub enum FateQuery {
     /// Lists the partitions whose names sort after this one, and the unresolved transactions.
     #[doc(hidden)]
     InventoryAfter(String),
+    /// A query about jobs. Only builds that support schema 3 know it.
+    #[doc(hidden)]
+    Jobs(JobQuery),
 }
 
 /// The answer to a [`FateQuery`].
@@ -178,6 +182,9 @@ pub enum FateView {
     /// The parts of the state that must agree with the catalog.
     #[doc(hidden)]
     Inventory(Inventory),
+    /// The answer to a query about jobs.
+    #[doc(hidden)]
+    Jobs(JobView),
 }
 
 /// The work that a transaction has staged in one consensus group.
@@ -186,8 +193,7 @@ pub enum FateView {
 pub struct StagedPage {
     /// The topic id of each partition with work.
     pub topic_ids: Vec<u32>,
-    /// True if the work includes acknowledgements.
-    pub has_acks: bool,
+
     /// Some of the events. An empty page is the last.
     pub rows: Vec<StagedRow>,
 }

@@ -17,6 +17,7 @@ impl EventsState {
     pub fn fates(&self, query: &FateQuery) -> FateView {
         let view = match query {
             FateQuery::Schema => Some(FateView::Schema(self.schema.0)),
+            FateQuery::Jobs(query) => self.job_view(query).map(FateView::Jobs),
             FateQuery::ForgottenIds => Some(self.forgotten_ids()),
             FateQuery::Staged { transaction, after } => {
                 Some(FateView::Staged(self.staged(*transaction, *after)))
@@ -96,7 +97,7 @@ impl EventsState {
         for partition in partitions.filter(|known| known.closes.is_none()) {
             let first_ack = partition.log.acks.ceiling(&(transaction, 0, 0));
             let has_acks = first_ack.is_some_and(|(key, ())| key.0 == transaction);
-            page.has_acks |= has_acks;
+
             if has_acks || partition.log.staged_from(transaction, 0).next().is_some() {
                 page.topic_ids.push(partition.id);
             }

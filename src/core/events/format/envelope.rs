@@ -14,6 +14,7 @@ use crate::codec::fields::{Fields, put};
 use crate::codec::wire::error::{DecodeError, EncodeError};
 use crate::codec::wire::{self, Decode, Decoder, Encode, Encoder};
 use crate::codec::{self, CodecError};
+use crate::events::api::jobs::AttemptReport;
 use crate::events::api::planning::ScheduleGuard;
 use crate::events::event::FieldTable;
 use crate::events::topic::TopicConfig;
@@ -29,6 +30,8 @@ const EVENT_FIELDS: u8 = 6;
 const TOPIC_ID: u8 = 8;
 const SCHEDULE_GUARD: u8 = 10;
 const REVISION_MAX: u8 = 12;
+const WORKER: u8 = 14;
+const REPORTS: u8 = 16;
 
 /// The tagged fields of a command.
 #[derive(Clone, Debug, Default)]
@@ -45,6 +48,10 @@ pub struct Envelope {
     pub(in crate::events) guard: Option<ScheduleGuard>,
     /// The highest revision that the partition's configuration may have.
     pub(in crate::events) revision_max: Option<u64>,
+    /// The name of the member that claims.
+    pub worker: Option<String>,
+    /// The reports that go with the settlements of an `ExtendedCommand::Settle`.
+    pub reports: Vec<AttemptReport>,
 }
 
 /// The values of a command into which the folded form puts the fields of an [`Envelope`].
@@ -118,7 +125,7 @@ impl Envelope {
     }
 
     fn to_bytes(&self) -> Vec<u8> {
-        let Self { positions, is_log, events, topic_id, guard, revision_max } = self;
+        let Self { positions, is_log, events, topic_id, guard, revision_max, worker, reports } = self;
         let mut bytes = Vec::new();
         if !positions.is_empty() {
             put(&mut bytes, POSITIONS, positions);
@@ -138,6 +145,12 @@ impl Envelope {
         if let Some(revision) = revision_max {
             put(&mut bytes, REVISION_MAX, revision);
         }
+        if let Some(worker) = worker {
+            put(&mut bytes, WORKER, worker);
+        }
+        if !reports.is_empty() {
+            put(&mut bytes, REPORTS, reports);
+        }
         bytes
     }
 
@@ -149,8 +162,19 @@ impl Envelope {
         let topic_id = reader.take(TOPIC_ID)?;
         let guard = reader.take(SCHEDULE_GUARD)?;
         let revision_max = reader.take(REVISION_MAX)?;
+        let worker = reader.take(WORKER)?;
+        let reports = reader.take(REPORTS)?.unwrap_or_default();
         reader.finish()?;
-        Ok(Self { positions, is_log, events: events.unwrap_or_default(), topic_id, guard, revision_max })
+        Ok(Self {
+            positions,
+            is_log,
+            events: events.unwrap_or_default(),
+            topic_id,
+            guard,
+            revision_max,
+            worker,
+            reports,
+        })
     }
 }
 

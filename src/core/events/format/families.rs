@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use super::envelope::{Carriers, Envelope};
 use crate::codec::{self, wire};
 use crate::events::api::command::EventsCommand;
+use crate::events::api::jobs::{AttemptReport, WORKER_BYTES_MAX};
 use crate::events::api::log_command::LogCommand;
 use crate::events::api::planning::ScheduleGuard;
 use crate::events::event::FieldTable;
@@ -55,7 +56,27 @@ impl Encoding {
     ///
     /// # Panics
     /// If there are such fields, and the form is not [`Form::Tagged`].
-    pub fn encode_with<F: Family>(self, mut command: F, events: FieldTable) -> Blob {
+    pub fn encode_with<F: Family>(self, command: F, events: FieldTable) -> Blob {
+        self.encode_in(Envelope { events, ..Envelope::default() }, command)
+    }
+
+    /// Returns the body of a claim that names its worker. The folded form drops the name.
+    pub fn encode_for_worker(self, command: EventsCommand, worker: &str) -> Blob {
+        let worker =
+            worker.get(..worker.floor_char_boundary(WORKER_BYTES_MAX)).filter(|name| !name.is_empty());
+        self.encode_in(Envelope { worker: worker.map(String::from), ..Envelope::default() }, command)
+    }
+
+    /// Returns the body of settlements with their reports. The folded form drops the reports.
+    pub fn encode_with_reports(self, command: ExtendedCommand, reports: Vec<AttemptReport>) -> Blob {
+        self.encode_in(Envelope { reports, ..Envelope::default() }, command)
+    }
+
+    fn encode_in<F: Family>(
+        self,
+        Envelope { events, worker, reports, .. }: Envelope,
+        mut command: F,
+    ) -> Blob {
         match self.form {
             Form::Folded => {
                 assert!(events.0.is_empty(), "only the tagged form has optional fields");
@@ -67,6 +88,8 @@ impl Encoding {
                     topic_id: self.topic_id,
                     guard: self.guard,
                     revision_max: self.revision_max,
+                    worker,
+                    reports,
                     ..Envelope::lift(command.carriers())
                 };
                 codec::encode(&(tags::TAGGED, &envelope, F::PREFIX, &command)).into()
@@ -125,7 +148,8 @@ impl Family for ExtendedCommand {
             | Self::Remember { topic, .. }
             | Self::Inherit { topic, .. }
             | Self::Fence { topic, .. }
-            | Self::NoteStale { topic, .. } => named(vec![topic]),
+            | Self::NoteStale { topic, .. }
+            | Self::Job { topic, .. } => named(vec![topic]),
             Self::Declare(declaration) => named(vec![&mut declaration.topic]),
         }
     }

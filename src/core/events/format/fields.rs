@@ -24,6 +24,7 @@ const ORIGIN: u8 = 8;
 const SCHEDULE_ROLE: u8 = 10;
 const SCHEDULE_LEFT: u8 = 12;
 const SCHEDULE_OWNER: u8 = 14;
+const JOB: u8 = 16;
 
 impl OptionalFields {
     /// Returns the stored form.
@@ -36,6 +37,7 @@ impl OptionalFields {
             schedule_role,
             schedule_left_ms,
             schedule_owner,
+            job,
         } = self;
         let mut bytes = Vec::new();
         if let Some(headers) = webhook_headers {
@@ -59,6 +61,9 @@ impl OptionalFields {
         if let Some(owner) = schedule_owner {
             put(&mut bytes, SCHEDULE_OWNER, owner);
         }
+        if let Some(job) = job {
+            put(&mut bytes, JOB, job);
+        }
         bytes
     }
 
@@ -76,6 +81,7 @@ impl OptionalFields {
             schedule_role: reader.take(SCHEDULE_ROLE)?,
             schedule_left_ms: reader.take(SCHEDULE_LEFT)?,
             schedule_owner: reader.take(SCHEDULE_OWNER)?,
+            job: reader.take(JOB)?,
         };
         reader.finish()?;
         Ok(fields)

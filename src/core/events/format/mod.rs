@@ -19,6 +19,7 @@ use crate::codec::{self, CodecError};
 use crate::events::api::log_command::LogCommand;
 use crate::events::event::FieldTable;
 use crate::events::fates::ExtendedCommand;
+use crate::events::in_place::JobField;
 use crate::events::in_place::{EventInPlace, FieldBytes};
 use crate::events::model::Command;
 use crate::events::released::{RECORD_META_BYTES_MAX, RECORD_META_KEY};
@@ -70,6 +71,7 @@ impl<'a> Command<'a> {
             for row in &fields.0 {
                 let event = publish.events.get_mut(usize_of(u64::from(row.item))).ok_or_else(no_event)?;
                 event.field_bytes = FieldBytes(row.bytes);
+                event.job = JobField::of(row);
             }
         } else if usize_of(u64::from(last.item)) >= command.owned_events().len() {
             return Err(no_event());

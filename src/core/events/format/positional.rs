@@ -3,6 +3,7 @@
 
 use alloc::vec::Vec;
 
+use crate::events::in_place::JobField;
 use crate::events::in_place::{EventInPlace, FieldBytes, PublishInPlace};
 use crate::events::{Due, Expires};
 
@@ -29,6 +30,7 @@ pub(super) fn take_event<'a>(rest: &mut &'a [u8]) -> Option<EventInPlace<'a>> {
         meta: take_meta(rest)?,
         allow_duplicate: take_flag(rest)?,
         field_bytes: FieldBytes(0),
+        job: JobField(None),
     })
 }
 

@@ -2,11 +2,13 @@
 
 use core::ops::Bound;
 
+use super::flows::Place;
 use super::members::Member;
 use super::{Group, GroupKey, Moment, Open};
 use crate::collections::NumberRun;
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::{GrantId, MemberId, Mode};
+use crate::events::job_state::{Job, JobState, Lane};
 use crate::types::{Timestamp, u64_of};
 
 /// The backlog's state of an event that is about to be granted.
@@ -28,6 +30,7 @@ enum Queue {
     Again,
     Repeats,
     New,
+    Lanes,
 }
 
 impl Group {
@@ -42,6 +45,7 @@ impl Group {
         place: GroupKey,
         end: u64,
         candidate: impl Fn(u64) -> Candidate,
+        jobs: &JobState,
         moment: Moment,
         agenda: &mut Agenda,
     ) {
@@ -50,8 +54,13 @@ impl Group {
         if self.head.is_paused {
             return;
         }
+        if (jobs.head.has_lanes || self.limits_flows()) && !self.sort(end, &candidate, jobs) {
+            return self.defer_work(place, moment, agenda);
+        }
+        let tracks_jobs = self.tracks_jobs();
         let rooms = self.members.values().map(Member::room).filter(|room| *room > 0);
         let (with_room, mut room) = rooms.fold((0, 0), |(members, all), room| (members + 1, all + room));
+        room = room.min(self.room_in_limits());
         let share = self.buffered(end).min(room).div_ceil(u64::max(with_room, 1));
         let mut run: Option<(MemberId, u64)> = None;
         let mut steps = 0;
@@ -88,11 +97,18 @@ impl Group {
             if self.head.options.mode == Mode::Ordered && self.is_blocked(seq, attempts, key) {
                 continue;
             }
+            let job = jobs.of(seq);
+            if tracks_jobs && self.waits_for_flow(queue, (seq, attempts), job, end) {
+                continue;
+            }
             let goes_on = run.filter(|(member, left)| *left > 0 && self.has_room(*member));
             let next = goes_on.or_else(|| self.next_member().map(|member| (member, share)));
             let Some((member, left)) = next else { panic!("there is room for {room} more") };
             run = Some((member, left.saturating_sub(1)));
-            let open = self.assign((seq, attempts, key), member, moment);
+            let mut open = self.assign((seq, attempts, key), member, moment);
+            if tracks_jobs || job.is_some() {
+                open = self.begin_job(place, (seq, open), job, moment, agenda);
+            }
             if !granted.as_mut().is_some_and(|(seqs, shared)| *shared == open && seqs.extend(seq)) {
                 self.open_deliveries(place, granted.replace((NumberRun::of(seq), open)), agenda);
             }
@@ -123,13 +139,57 @@ impl Group {
         self.head.deferred_at = None;
     }
 
-    /// Returns true if an event below `end` waits to be granted.
+    /// Grants a certain event to a member with a free credit, whatever the limits. Does nothing unless the event
+    /// waits for an attempt, and no other holds its ordering key.
+    pub(in crate::events) fn reserve(
+        &mut self,
+        place: GroupKey,
+        (seq, key, job): (u64, u64, Option<&Job>),
+        member: MemberId,
+        moment: Moment,
+        agenda: &mut Agenda,
+    ) {
+        while let Some(passed) = self.take_new(seq + 1) {
+            if !self.is_passed_over(passed) {
+                self.again.insert(passed, 0);
+            }
+        }
+        let is_ordered = self.head.options.mode == Mode::Ordered;
+        let Some(attempts) = self.dequeue(place, seq, key, agenda) else { return };
+        if is_ordered && self.is_blocked(seq, attempts, key) {
+            return;
+        }
+        let open = self.assign((seq, attempts, if is_ordered { key } else { 0 }), member, moment);
+        let open = self.begin_job(place, (seq, open), job, moment, agenda);
+        self.open_deliveries(place, Some((NumberRun::of(seq), open)), agenda);
+    }
+
+    /// Returns true if an event below `end` waits to be granted, and the group's limits allow that.
     pub(in crate::events) fn has_buffered(&self, end: u64) -> bool {
-        self.buffered(end) > 0
+        self.buffered(end) > 0 && self.room_in_limits() > 0
+    }
+
+    /// Returns true if the event's flow is at a limit, and puts the event into its lane. A repeat goes last there,
+    /// so that events which keep failing do not starve their own flow.
+    fn waits_for_flow(
+        &mut self,
+        queue: Queue,
+        (seq, attempts): (u64, u32),
+        job: Option<&Job>,
+        end: u64,
+    ) -> bool {
+        let lane = job.map_or_else(Lane::default, |job| job.lane);
+        let is_at_limit = self.is_at_limit(lane.flow);
+        if is_at_limit {
+            let order = if queue == Queue::Repeats { end } else { seq };
+            self.queue_in_lane(seq, Place { lane, order, attempts });
+        }
+        is_at_limit
     }
 
     fn buffered(&self, end: u64) -> u64 {
-        u64_of(self.again.len() + self.repeats.len()) + self.count_new(end)
+        let in_lanes = if self.jobs.flows.has_turn() { self.jobs.flows.len() } else { 0 };
+        u64_of(self.again.len() + self.repeats.len() + in_lanes) + self.count_new(end)
     }
 
     fn has_room(&self, member: MemberId) -> bool {
@@ -138,7 +198,7 @@ impl Group {
 
     /// Takes the next event to grant. Returns its queue, its sequence number and its attempts so far.
     fn next_buffered(&mut self, end: u64) -> Option<(Queue, u64, u32)> {
-        let has_new = self.head.next < end;
+        let has_new = self.head.next < end || self.jobs.flows.has_turn();
         // In an ordered group, each ack puts the next event of its key in `again`. That one is new too.
         let is_repeats_turn = match self.again.first() {
             Some((_, 0)) => !self.repeats.yields,
@@ -154,12 +214,10 @@ impl Group {
         if let Some((seq, attempts)) = self.again.pop_first() {
             return Some((Queue::Again, seq, attempts));
         }
-        if !has_new {
-            return None;
+        if self.jobs.flows.has_turn() {
+            return self.jobs.flows.pop().map(|(seq, attempts)| (Queue::Lanes, seq, attempts));
         }
-        let seq = self.head.next;
-        self.head.next = self.gaps.skip(seq + 1);
-        Some((Queue::New, seq, 0))
+        Some((Queue::New, self.take_new(end)?, 0))
     }
 
     /// Returns true if repeats must wait for a member that is busy, because all that have room may be hung.
@@ -175,7 +233,7 @@ impl Group {
 
     /// Returns true if another event blocks the key, and queues this one behind it. Otherwise this
     /// event takes the key.
-    fn is_blocked(&mut self, seq: u64, attempts: u32, key: u64) -> bool {
+    pub(super) fn is_blocked(&mut self, seq: u64, attempts: u32, key: u64) -> bool {
         match self.busy.get(&key) {
             Some(holder) if *holder != seq => {
                 let replaced = self.held.insert((key, seq), attempts);

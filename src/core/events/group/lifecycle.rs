@@ -50,6 +50,8 @@ impl Group {
         group.outcomes = self.outcomes.clone();
         group.records_attempts = self.records_attempts;
         group.gaps = self.gaps.clone();
+        group.jobs.allowance = self.jobs.allowance.clone();
+        group.jobs.workers = self.jobs.workers.clone();
         (group.successes, group.histories) = (self.successes.clone(), self.histories.clone());
         for (seq, _) in self.dead.iter() {
             if *seq < start {
@@ -68,10 +70,11 @@ impl Group {
     /// Removes all members and marks the group as retiring.
     pub(in crate::events) fn retire(&mut self, why: Retirement, place: GroupKey, agenda: &mut Agenda) {
         self.forget_members(place, agenda);
+        self.jobs.allowance = None;
         self.head.retiring = Some(why);
     }
 
-    /// Ends up to `most` open or backing-off deliveries and clears their alarms. Returns their
+    /// Ends up to `most` open deliveries, backoffs or paces, and clears their alarms. Returns their
     /// number.
     pub(in crate::events) fn end_deliveries(
         &mut self,
@@ -89,7 +92,7 @@ impl Group {
             } else if let Some((seq, backoff)) = self.resting.pop_first() {
                 agenda.clear(backoff.until, Alarm::BackoffEnded { topic, group, seq });
                 self.again.insert(seq, backoff.attempts);
-            } else {
+            } else if !self.drop_any_pace(place, agenda) {
                 break;
             }
             count += 1;

@@ -158,9 +158,11 @@ impl Group {
         let Some(known) = self.members.get(&member) else { return };
         let open: Vec<u64> = known.open.iter().map(|grant| grant.seq).collect();
         for seq in open {
+            self.count_lost_lease(seq);
             self.fail(place, seq, (why, Some(Nanos::default())), moment, agenda);
         }
         self.members.remove(&member);
+        self.jobs.workers.remove(&member);
     }
 
     /// Moves the members and their alarms to the group's successor after a seek, without their open
@@ -182,6 +184,7 @@ impl Group {
 
     /// Removes all members.
     pub(in crate::events) fn forget_members(&mut self, place: GroupKey, agenda: &mut Agenda) {
+        self.jobs.workers.clear();
         for (member, known) in core::mem::take(&mut self.members) {
             agenda.clear(known.until, alarm(place, member));
         }

@@ -8,19 +8,25 @@
 //! ```
 //!
 //! An event is buffered if it is at or after `next` in the ready sequence, waits for a retry
-//! (`again` or `repeats`), or waits for its ordering key (`held`). Every event below the floor is
+//! (`again` or `repeats`), waits for its ordering key (`held`), or waits in a lane (`flows.rs`).
+//! Every event below the floor is
 //! settled or dead, and the event at the floor is neither. `lifecycle.rs` describes deletion and seek,
 //! and `late.rs` the acknowledgement of an attempt that has timed out.
 
 mod attempts;
+mod flows;
 mod grant;
+mod jobs;
 mod late;
 mod lifecycle;
+mod limits;
 mod members;
 mod outcomes;
 mod repeats;
 mod saved;
+mod saved_jobs;
 mod settle;
+mod sorting;
 mod staged;
 
 use alloc::collections::BTreeMap;
@@ -31,6 +37,7 @@ use core::ops::Bound;
 use attempts::Success;
 pub use attempts::{ATTEMPT_REASON_BYTES_MAX, ATTEMPTS_KEPT, AttemptOutcome, DeliveryAttempt};
 pub(in crate::events) use grant::Candidate;
+pub(in crate::events) use jobs::JobNews;
 use late::Overdue;
 pub(in crate::events) use lifecycle::Retirement;
 pub(in crate::events) use members::Member;
@@ -155,6 +162,8 @@ pub(in crate::events) struct Group {
     members: BTreeMap<MemberId, Member>,
     /// A copy of the partition's gaps. Neither the floor nor `next` is in one.
     gaps: Gaps,
+    /// See `jobs.rs`. Empty before schema 3.
+    jobs: jobs::Jobs,
 }
 
 impl Group {
@@ -199,6 +208,7 @@ impl Group {
             histories: PersistentMap::default(),
             members: BTreeMap::new(),
             gaps: Gaps::default(),
+            jobs: jobs::Jobs::default(),
         }
     }
 
@@ -228,7 +238,7 @@ impl Group {
 
     /// Counts the deliveries that are open, backing off, queued again and dead.
     pub(in crate::events) fn counts(&self) -> Counts {
-        let again = self.again.len() + self.repeats.len() + self.held.len();
+        let again = self.again.len() + self.repeats.len() + self.held.len() + self.jobs.flows.len();
         Counts { open: self.open.len(), resting: self.resting.len(), again, dead: self.dead.len() }
     }
 
@@ -272,7 +282,8 @@ impl Group {
         let is_passed = seq < self.head.floor || self.settled.contains(seq);
         let is_buffered = self.again.contains_key(&seq)
             || self.repeats.contains(seq)
-            || self.held.contains_key(&(key, seq));
+            || self.held.contains_key(&(key, seq))
+            || self.jobs.flows.places.contains_key(&seq);
         is_passed && !is_buffered && !self.open.contains_key(&seq) && !self.resting.contains_key(&seq)
     }
 

@@ -19,7 +19,9 @@ impl Group {
     /// Records that this group acknowledged an event before a seek, unless it has had the event
     /// again since.
     pub(in crate::events) fn note_earlier_acknowledgement(&mut self, seq: u64, key: u64) {
-        let is_untouched = !self.is_for(seq) || seq >= self.head.next && !self.is_settled(seq, key);
+        let is_untouched = !self.is_for(seq)
+            || seq >= self.head.next && !self.is_settled(seq, key)
+            || self.jobs.flows.places.get(&seq).is_some_and(|place| place.attempts == 0);
         if is_untouched {
             self.note_outcome(seq, EventStatus::Processed);
         }

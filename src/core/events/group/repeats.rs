@@ -51,10 +51,10 @@ impl Repeats {
         Some((seq, attempts))
     }
 
-    /// Returns false if the event is not queued.
-    pub(super) fn remove(&mut self, seq: u64) -> bool {
-        let Some(backoff_end) = self.backoff_ends.remove(&seq) else { return false };
-        self.queue.remove(&(backoff_end, seq)).is_some()
+    /// Removes an event. Returns its attempts so far.
+    pub(super) fn remove(&mut self, seq: u64) -> Option<u32> {
+        let backoff_end = self.backoff_ends.remove(&seq)?;
+        self.queue.remove(&(backoff_end, seq))
     }
 }
 

@@ -1,9 +1,11 @@
 //! The snapshot rows of a consumer group: one for each member and each delivery.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
 use super::repeats::RepeatKey;
+use super::saved_jobs::{JobsKey, JobsRow};
 use super::{
     Backoff, DeadLetter, DeliveryAttempt, Group, GroupKey, Member, Open, Overdue, Success, Unsettled,
 };
@@ -36,6 +38,7 @@ pub(in crate::events) enum GroupRow {
     Repeat(RepeatKey, u32),
     RepeatsYield,
     StaleAt(Timestamp),
+    Jobs(Box<JobsRow>),
 }
 
 /// The key of a row within its group. Rows are written in this order.
@@ -61,6 +64,7 @@ pub(in crate::events) enum GroupRowKey {
     Repeat(RepeatKey),
     RepeatsYield,
     StaleAt,
+    Jobs(JobsKey),
 }
 
 impl GroupRow {
@@ -74,6 +78,7 @@ impl GroupRow {
                 *backoff_end = backoff_end.saturating_sub(reset.from.since(reset.to).as_nanos())
             }
             Self::StaleAt(at) => reset.clamp(at),
+            Self::Jobs(row) => row.reset_time(reset),
             // The times of attempts and dead letters are only shown, and stay as they were recorded.
             Self::Dead(..) | Self::Success(..) | Self::History(..) => {}
             Self::Again(..)
@@ -108,6 +113,7 @@ impl GroupRow {
             Self::Repeat(key, _) => GroupRowKey::Repeat(*key),
             Self::RepeatsYield => GroupRowKey::RepeatsYield,
             Self::StaleAt(_) => GroupRowKey::StaleAt,
+            Self::Jobs(row) => GroupRowKey::Jobs(row.key()),
         }
     }
 }
@@ -122,7 +128,9 @@ impl Group {
         };
         let members = last.map(|last| self.saved_members(last)).into_iter().flatten();
         let members = members.map(|(member, known)| GroupRow::Member(member, known.clone()));
-        members.chain(self.saved_deliveries(after)).chain(self.saved_by_schema_3(after))
+        let last_job = if let GroupRowKey::Jobs(key) = after { Some(key) } else { None };
+        let jobs = self.saved_jobs(last_job).map(|row| GroupRow::Jobs(Box::new(row)));
+        members.chain(self.saved_deliveries(after)).chain(self.saved_by_schema_3(after)).chain(jobs)
     }
 
     fn saved_by_schema_3(&self, after: GroupRowKey) -> impl Iterator<Item = GroupRow> {
@@ -148,7 +156,8 @@ impl Group {
             | GroupRowKey::Member(_)
             | GroupRowKey::Repeat(_)
             | GroupRowKey::RepeatsYield
-            | GroupRowKey::StaleAt => 0,
+            | GroupRowKey::StaleAt
+            | GroupRowKey::Jobs(_) => 0,
         };
         let last = last(after);
         let open = run_section(&self.open, after, (Open(0), Open(u64::MAX)), last)
@@ -237,6 +246,7 @@ impl Group {
             }
             GroupRow::RepeatsYield => self.repeats.yields = true,
             GroupRow::StaleAt(at) => self.stale_at = Some(at),
+            GroupRow::Jobs(row) => self.restore_jobs(place, *row, agenda),
         }
     }
 }

@@ -10,6 +10,7 @@ use super::{AttemptOutcome, Backoff, DeadLetter, Group, GroupKey, Moment, Open, 
 use crate::collections::NumberRun;
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::{Disposition, MemberId, Mode, Settlement};
+use crate::events::job_state::Terms;
 use crate::events::topic::WHY_BYTES_MAX;
 use crate::kernel::Schema;
 use crate::model::Feature;
@@ -75,6 +76,7 @@ impl Group {
             Disposition::Nack { rest, why } => self.fail(place, seq, (&why, rest), moment, agenda),
             Disposition::Term { why } => {
                 self.note_attempt(seq, (attempt, AttemptOutcome::Failed), &why, moment.now);
+                self.note_failure(seq, moment);
                 self.close(place, seq, agenda);
                 self.make_dead_letter(seq, open, &why, moment);
             }
@@ -96,6 +98,9 @@ impl Group {
     ) -> Option<impl Iterator<Item = Ended> + use<>> {
         let is_held =
             |open: &Open| (open.member, open.attempt, open.granted) == (member, first.attempt, first.granted);
+        if self.jobs.running.ceiling(&seqs.first()).is_some_and(|(seq, _)| seqs.numbers().contains(seq)) {
+            return None;
+        }
         let open = self.open.remove_run_if(seqs, is_held)?;
         agenda.clear_all(open.until, unsettled(place, first.seq), seqs);
         self.set_late(open.member, false);
@@ -118,9 +123,13 @@ impl Group {
         agenda: &mut Agenda,
     ) {
         if let Some(open) = self.open.get(&seq).copied() {
-            self.set_late(open.member, true);
             // `fail` clears the alarm, so the one that just fired must be set again.
             agenda.set(open.until, unsettled(place, seq));
+            if self.has_reached_timeout(seq, open) {
+                return self.fail(place, seq, ("it ran for longer than its timeout", None), moment, agenda);
+            }
+            self.set_late(open.member, true);
+            self.count_lost_lease(seq);
             self.fail(place, seq, ("it was not settled in time", None), moment, agenda);
             if accepts_late_acks {
                 self.note_overdue(seq, open);
@@ -143,22 +152,26 @@ impl Group {
         moment: Moment,
         agenda: &mut Agenda,
     ) {
+        let terms = self.note_failure(seq, moment);
         let Some(open) = self.close(place, seq, agenda) else { return };
         self.note_attempt(seq, (open.attempt, AttemptOutcome::Failed), why, moment.now);
         // This attempt is used now, so an earlier one can no longer be acknowledged.
         self.overdue.remove(&seq);
-        let (attempt, most) = (open.attempt, self.head.options.attempts_max);
-        if most > 0 && attempt >= most {
+        let attempt = open.attempt;
+        if self.is_exhausted(seq, attempt, terms) {
             return self.make_dead_letter(seq, open, why, moment);
         }
+        let backoff =
+            rest.unwrap_or_else(|| self.jittered(self.backoff_after(attempt, terms), seq, terms, moment));
         // The next attempt must be granted by a later op, so that its grant id is higher.
-        let until = moment.after(rest.unwrap_or_else(|| self.backoff_after(attempt))).max(moment.now.next());
+        let until = moment.after(backoff).max(moment.now.next());
         agenda.set(until, Alarm::BackoffEnded { topic: place.topic, group: place.group, seq });
         self.resting.insert(seq, Backoff { attempts: attempt, until, why: cut(why) });
     }
 
     /// Buffers an unstarted delivery again, without using an attempt.
     pub(super) fn release(&mut self, place: GroupKey, seq: u64, agenda: &mut Agenda) {
+        self.refund(place, seq, agenda);
         if let Some(open) = self.close(place, seq, agenda) {
             self.again.insert(seq, open.attempt.saturating_sub(1));
         }
@@ -236,7 +249,7 @@ impl Group {
     ) -> Option<Ended> {
         let is_fresh = seq >= self.head.next && !self.settled.contains(seq);
         let was_unfinished =
-            self.close(place, seq, agenda).is_some() || self.dequeue(place, seq, key, agenda);
+            self.close(place, seq, agenda).is_some() || self.dequeue(place, seq, key, agenda).is_some();
         // A dead letter outlasts its event's expiry, but can no longer be acknowledged.
         self.overdue.remove(&seq);
         if !is_fresh && !was_unfinished {
@@ -244,6 +257,24 @@ impl Group {
         }
         self.pass_expired(seq, key);
         Some(Ended { seq })
+    }
+
+    /// Finishes a cancelled event for this group, and removes its dead letter. Returns `None` if the group had
+    /// finished with it and has no letter.
+    pub(in crate::events) fn cancel(
+        &mut self,
+        place: GroupKey,
+        seq: u64,
+        key: u64,
+        agenda: &mut Agenda,
+    ) -> Option<Ended> {
+        if let Some(ended) = self.discard(seq) {
+            return Some(ended);
+        }
+        let expired_count = self.head.expired;
+        let ended = self.expire(place, seq, key, agenda);
+        self.head.expired = expired_count;
+        ended
     }
 
     /// Finishes an event that waits for its next attempt or is a dead letter.
@@ -254,7 +285,7 @@ impl Group {
         key: u64,
         agenda: &mut Agenda,
     ) -> Ended {
-        if self.dequeue(place, seq, key, agenda) {
+        if self.dequeue(place, seq, key, agenda).is_some() {
             self.pass(seq, key);
         } else {
             // The group moved past the event when it made the dead letter.
@@ -264,16 +295,23 @@ impl Group {
         Ended { seq }
     }
 
-    /// Removes an event that is backing off, buffered again or held behind its ordering key.
-    /// Returns false if it is none of these.
-    fn dequeue(&mut self, place: GroupKey, seq: u64, key: u64, agenda: &mut Agenda) -> bool {
+    /// Removes an event that is backing off, buffered again, held behind its ordering key or in a lane.
+    /// Returns its attempts so far, or `None` if it is none of these.
+    pub(super) fn dequeue(
+        &mut self,
+        place: GroupKey,
+        seq: u64,
+        key: u64,
+        agenda: &mut Agenda,
+    ) -> Option<u32> {
         if let Some(backoff) = self.resting.remove(&seq) {
             agenda.clear(backoff.until, Alarm::BackoffEnded { topic: place.topic, group: place.group, seq });
-            return true;
+            return Some(backoff.attempts);
         }
-        self.again.remove(&seq).is_some()
-            || self.repeats.remove(seq)
-            || self.held.remove(&(key, seq)).is_some()
+        (self.again.remove(&seq))
+            .or_else(|| self.repeats.remove(seq))
+            .or_else(|| self.held.remove(&(key, seq)))
+            .or_else(|| self.jobs.flows.remove(seq))
     }
 
     /// Records an event as expired and moves past it.
@@ -304,6 +342,7 @@ impl Group {
     /// Dead-letters a delivery.
     fn make_dead_letter(&mut self, seq: u64, open: Open, why: &str, moment: Moment) {
         let letter = DeadLetter { attempts: open.attempt, at: moment.now, why: cut(why) };
+        self.note_dead_letter(seq, letter.attempts, &letter.why);
         self.dead.insert(seq, letter);
         self.pass(seq, open.key);
     }
@@ -315,6 +354,9 @@ impl Group {
         }
         self.revived.remove(seq);
         self.overdue.remove(&seq);
+        if !self.jobs.lost_leases.is_empty() {
+            self.jobs.lost_leases.remove(&seq);
+        }
         if seq == self.head.floor {
             self.head.floor += 1;
             self.raise_floor();
@@ -336,16 +378,19 @@ impl Group {
     }
 
     /// Returns the backoff after `attempts` failures.
-    fn backoff_after(&self, attempts: u32) -> Nanos {
+    fn backoff_after(&self, attempts: u32, terms: Terms) -> Nanos {
         let doublings = attempts.saturating_sub(1).min(DOUBLINGS_MAX);
-        let rest = self.head.options.rest.times(1 << doublings);
-        rest.min(self.head.options.rest_max)
+        let rest = terms.backoff.unwrap_or(self.head.options.rest).times(1 << doublings);
+        // The group's longest backoff does not shorten the first one that an event asks for.
+        rest.min(
+            terms.backoff_max.unwrap_or(self.head.options.rest_max.max(terms.backoff.unwrap_or_default())),
+        )
     }
 
     fn prolong(&mut self, place: GroupKey, seq: u64, moment: Moment, agenda: &mut Agenda) {
         if let Some(mut open) = self.open.get(&seq).copied() {
             agenda.clear(open.until, unsettled(place, seq));
-            open.until = moment.after(self.head.options.ack_timeout);
+            open.until = self.lease_end(seq, moment);
             self.open.insert(seq, open);
             agenda.set(open.until, unsettled(place, seq));
         }
@@ -356,6 +401,7 @@ impl Group {
         let open = self.open.remove(&seq)?;
         agenda.clear(open.until, unsettled(place, seq));
         self.take_from_member(open.member, open.granted, seq);
+        self.end_job(seq);
         Some(open)
     }
 }

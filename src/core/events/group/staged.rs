@@ -31,6 +31,10 @@ impl Group {
         true
     }
 
+    pub(in crate::events) fn is_staged_by(&self, transaction: u64, seq: u64) -> bool {
+        !self.retiring() && self.open.get(&seq).is_some_and(|open| open.member == holder(transaction))
+    }
+
     /// Settles a transaction's delivery, unless its event has expired meanwhile. An abort uses the attempt,
     /// so that a transaction which always fails ends in a dead letter.
     pub(in crate::events) fn resolve(

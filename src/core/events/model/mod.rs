@@ -66,6 +66,7 @@ impl Command<'_> {
             Self::Publish(_) | Self::Base(_) => None,
             Self::Extended(ExtendedCommand::Declare(_)) => Some(Feature::ScheduleContinuity),
             Self::Extended(ExtendedCommand::NoteStale { .. }) => Some(Feature::StaleSettlements),
+            Self::Extended(ExtendedCommand::Job { .. }) => Some(Feature::Jobs),
             Self::Extended(_) => Some(Feature::Fates),
             Self::Log(_) => Some(Feature::Logs),
         }

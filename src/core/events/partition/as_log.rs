@@ -181,7 +181,7 @@ impl Partition {
     }
 
     /// Keeps holes from raising the start of the log.
-    fn pin_start(&mut self) {
+    pub(super) fn pin_start(&mut self) {
         (self.log.head.floor, self.log.head.has_holes) = (self.log_start(), true);
     }
 

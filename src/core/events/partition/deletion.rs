@@ -75,7 +75,10 @@ impl Partition {
             self.references.remove(op);
             return true;
         }
-        self.expiries.pop_first().is_some() || self.ids.forget_any() || self.forget_arrival()
+        self.expiries.pop_first().is_some()
+            || self.ids.forget_any()
+            || self.forget_arrival()
+            || self.jobs.forget_any()
     }
 }
 

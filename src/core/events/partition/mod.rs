@@ -3,10 +3,12 @@
 pub(super) mod administration;
 mod as_log;
 mod batches;
+mod cancellation;
 pub(super) mod compaction;
 pub(super) mod deletion;
 pub(super) mod expiry;
 pub(super) mod forwarding;
+mod jobs;
 pub(super) mod planning;
 pub(super) mod retention;
 mod settlement;
@@ -33,6 +35,7 @@ use crate::events::gaps::Gaps;
 use crate::events::group::{Candidate, Group, GroupKey, Moment};
 use crate::events::ids::{Fate, IdLimits, Ids, Named, PREFETCH_MAX};
 use crate::events::in_place::EventInPlace;
+use crate::events::job_state::JobState;
 use crate::events::log_state::LogState;
 use crate::events::name::{EventName, NameHash, ordering_hash};
 use crate::events::recurring::Recurring;
@@ -75,6 +78,7 @@ pub(in crate::events) struct Partition {
     pub(in crate::events) acknowledged_earlier: IntervalSet,
     pub(in crate::events) splits: splitting::Splits,
     pub(in crate::events) log: LogState,
+    pub(in crate::events) jobs: JobState,
 }
 
 impl Partition {
@@ -105,6 +109,7 @@ impl Partition {
             acknowledged_earlier: IntervalSet::default(),
             splits: splitting::Splits::default(),
             log: LogState::default(),
+            jobs: JobState::default(),
         }
     }
 
@@ -173,6 +178,7 @@ impl Partition {
         if let Some(expires) = expires {
             self.expiries.insert(record.offset, expires);
         }
+        self.keep_job(offset, event);
         let fate = self.wait(record, moment, agenda);
         let named = Named { offset, accepted_at: moment.now, fate };
         if known.is_none() {
@@ -217,6 +223,7 @@ impl Partition {
     ) -> Result<PublishOutcome, EventsError> {
         let seq = self.backlog.next_seq();
         let event = fields.in_place(&restored.event, stored.item);
+        self.spare_restored(&event, moment);
         let published = self.publish((&event, event.name()), stored, moment, agenda);
         self.note_moved_ids(moment.now);
         // An event that is still scheduled, or was not accepted, has no deliveries.
@@ -287,6 +294,7 @@ impl Partition {
         let record = self.take_scheduled(slot, agenda)?;
         self.references.remove(record.stored.op);
         self.ids.moved(record.name, record.offset, Fate::Cancelled);
+        self.jobs.take_pending(record.offset);
         self.expiries.remove(&record.offset);
         Ok(record.offset)
     }
@@ -401,6 +409,9 @@ impl Partition {
     /// Grants buffered events in one group or in all, then applies the dead letter limit and
     /// retention.
     pub(in crate::events) fn grant(&mut self, group: Option<u32>, moment: Moment, agenda: &mut Agenda) {
+        if let Some(number) = group {
+            self.record_news(number, moment);
+        }
         if self.closes.is_some() {
             return;
         }
@@ -409,6 +420,7 @@ impl Partition {
             None => self.present().map(|(number, _)| number).collect(),
         };
         for number in numbers {
+            self.record_news(number, moment);
             if self.groups.get(&number).is_some_and(Group::retiring) {
                 self.continue_retirement(number, moment, agenda);
                 continue;
@@ -427,7 +439,7 @@ impl Partition {
                 Some(ready) => Candidate::Key(if needs_keys { ready.record.key } else { 0 }),
             };
             if !self.config.is_paused {
-                group.grant(place, end, candidate, moment, agenda);
+                group.grant(place, end, candidate, &self.jobs, moment, agenda);
             }
             while let Some(ended) =
                 self.groups.get_mut(&number).and_then(|group| group.drop_oldest_letter(self.config.dead_max))
@@ -484,7 +496,15 @@ impl Partition {
     fn make_ready(&mut self, due: &schedule::Due, moment: Moment, agenda: &mut Agenda) -> Fate {
         let record = due.record();
         let expires = self.expiries.remove(&record.offset).map(at_ms);
+        let job = self.jobs.take_pending(record.offset);
+        if job.as_ref().is_some_and(|job| self.overlaps(job)) {
+            self.references.remove(record.stored.op);
+            return Fate::Unprocessed(EventStatus::Skipped);
+        }
         let seq = self.backlog.open(due, moment.now, expires);
+        if let Some(job) = job {
+            self.jobs.make_ready(seq, job);
+        }
         if self.schema.has(Feature::Logs) {
             self.log.times.note(seq, record.due_ms);
         }

@@ -126,6 +126,7 @@ impl Partition {
         self.ids.set_last_fate(ready.record.name, ready.record.offset, self.last_fate(seq, ready));
         self.groups.values_mut().for_each(|group| group.forget(seq));
         self.acknowledged_earlier.remove(seq);
+        self.jobs.forget(seq);
     }
 
     fn set_retain_alarm(&mut self, moment: Moment, agenda: &mut Agenda) {

@@ -7,6 +7,7 @@ use crate::events::agenda::Agenda;
 use crate::events::api::answer::{EventsAnswer, Settled};
 use crate::events::api::command::{Disposition, GrantId, MemberId, Settlement};
 use crate::events::api::error::EventsError;
+use crate::events::group::Open;
 use crate::events::group::{AttemptOutcome, Moment};
 use crate::events::partition::Partition;
 use crate::events::status::EventStatus;
@@ -63,6 +64,12 @@ impl Partition {
             };
             // Brokers release deliveries that no consumer has seen.
             let is_from_consumer = settlement.disposition != Disposition::Release && !is_filtered;
+            let is_success = outcome == Some(AttemptOutcome::Succeeded);
+            let detail = group.detail_of(seq, member, moment.now).filter(|_| is_success);
+            let is_held = |open: &Open| (open.member, open.granted) == (member, settlement.granted);
+            if is_filtered && group.open(seq).is_some_and(is_held) {
+                group.refund(place, seq, agenda);
+            }
             results.push(match group.settle(place, member, settlement, moment, agenda) {
                 Ok(ended) => {
                     if let Some(outcome) = outcome {
@@ -70,6 +77,9 @@ impl Partition {
                     }
                     if let Some(status) = status.filter(|_| is_recorded) {
                         group.note_status(seq, status);
+                    }
+                    if let Some(detail) = detail {
+                        self.record_attempt(seq, detail);
                     }
                     if let Some(ended) = ended {
                         if is_filtered {
@@ -80,7 +90,10 @@ impl Partition {
                     Settled::Done
                 }
                 Err(why) => {
-                    if is_from_consumer && self.schema.has(Feature::StaleSettlements) {
+                    if is_from_consumer
+                        && self.schema.has(Feature::StaleSettlements)
+                        && !self.jobs.is_revoked(seq)
+                    {
                         group.stale_at = Some(moment.now);
                     }
                     Settled::Stale { why }

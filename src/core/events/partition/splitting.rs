@@ -95,7 +95,8 @@ impl Partition {
         if self.splits.fence.is_empty() {
             return false;
         }
-        let key = SplitKey::new(event.ordering_key, event.partition_key, event.message_id);
+        let flow = event.job.0.as_ref().map_or("", |job| &job.flow);
+        let key = SplitKey::new(event.ordering_key, event.partition_key, flow, event.message_id);
         self.splits.fence.iter().any(|half| half.contains(key))
     }
 

@@ -57,6 +57,7 @@ impl Partition {
                 self.admit(event, moment, agenda);
             } else {
                 self.references.remove(event.record.stored.op);
+                self.jobs.take_pending(event.record.offset);
             }
         }
         while let Some((number, seq)) = self.log.take_ack(transaction) {
@@ -171,6 +172,7 @@ impl Partition {
         self.check_room(1, u64::from(due > moment.now))?;
         let (offset, bytes) = (self.take_offset(stored.op), u32::try_from(event.bytes()).unwrap_or(u32::MAX));
         let record = Record { offset, due_ms, stored, name: name.tag(), key: key_of(event), bytes };
+        self.keep_job(offset, event);
         let bare_id = (!event.partition_key.is_empty()).then(|| NameHash::new("", event.message_id).tag());
         self.log
             .stage(transaction, Incoming { record, name: Some(name), bare_id, expires_ms, timestamp: None });

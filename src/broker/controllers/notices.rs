@@ -1,0 +1,145 @@
+//! Publishes the notices of dead letters and paused endpoints to the failure topics of their consumer groups.
+//!
+//! A partition queues a notice in the same log entry as the failure, and keeps it until a command says that it is
+//! published. The notice's message id is the same in each try, so a crash in between publishes it once.
+
+use std::sync::Arc;
+
+use chronon_core::collections::sorted::SortedMap;
+use chronon_core::events::internal::{
+    EventData, JobCommand, JobQuery, JobView, Notice, NoticePage, NoticeSubject,
+};
+use chronon_core::events::{Due, EventName, FateQuery, Published, Stored};
+use chronon_core::model::Form;
+use chronon_core::node::Freshness;
+use chronon_core::types::GroupId;
+use serde_json::json;
+
+use crate::api::internal::{Partition, Refused, error_text, topic_of};
+use crate::recurrence::label;
+use crate::task::{Context, Next, Step};
+use crate::topics;
+use crate::units::millis;
+
+type Row = (u64, Notice, Option<Stored>);
+
+/// Publishes the notices of one group while this node leads it.
+pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
+    cx.repeat((0, false), |cx, (after, has_published)| {
+        if *after == 0 && !std::mem::take(has_published) {
+            cx.sleep(cx.config().timeouts.reconcile * 2)?;
+        }
+        let is_able = cx.once(|shared| shared.status.leads(group) && shared.form(group) == Form::Tagged)?;
+        let page =
+            if is_able { cx.attempt(ACTION, |cx| next_page(cx, group, *after))?.flatten() } else { None };
+        *after = page.as_ref().map_or(0, |page| page.partition_number);
+        if let Some(page) = page {
+            *has_published |= cx.attempt(ACTION, |cx| publish_page(cx, group, &page))? == Some(true);
+        }
+        Ok(Next::Again)
+    })?;
+    Ok(())
+}
+
+fn next_page(cx: &mut Context<'_>, group: GroupId, after: u32) -> Step<Option<NoticePage>> {
+    let view = topics::fates_as(cx, group, Freshness::Stale, &FateQuery::Jobs(JobQuery::Notices { after }))?;
+    match topics::job_view_in(&view) {
+        Some(JobView::Notices(page)) => Ok(page.clone()),
+        _ => Err(Refused::unexpected(&view).into()),
+    }
+}
+
+/// Returns true if it has published any notice.
+fn publish_page(cx: &mut Context<'_>, group: GroupId, page: &NoticePage) -> Step<bool> {
+    let known =
+        topics::find(cx, topic_of(&page.log.topic))?.filter(|known| known.topic.number == page.log.id);
+    let Some(source) = known.and_then(|known| cx.placement().partition_in(&known, group, &page.log.topic))
+    else {
+        return Ok(false);
+    };
+    let by_target: Vec<&[Row]> = page.rows.chunk_by(|one, next| one.1.target == next.1.target).collect();
+    let published = cx.each(&by_target, |cx, rows| cx.attempt(ACTION, |cx| publish(cx, &source, rows)))?;
+    Ok(published.iter().any(Option::is_some))
+}
+
+/// Publishes notices that have one failure topic, and removes them from their partition.
+fn publish(cx: &mut Context<'_>, source: &Partition, rows: &[Row]) -> Step<()> {
+    let target = topics::existing(cx, &rows[0].1.target)?;
+    let events = cx.each(rows, |cx, row| event_of(cx, source, row))?;
+    let mut by_partition: SortedMap<i32, (Partition, Vec<EventData>)> = SortedMap::new();
+    for event in events.iter().flatten() {
+        let partition = cx.placement().partition_for(&target, event);
+        by_partition
+            .entry(partition.id)
+            .or_insert_with(|| (partition, Vec::new()))
+            .1
+            .push(EventData::clone(event));
+    }
+    cx.each(&Vec::from_iter(by_partition.into_values()), |cx, (partition, events)| {
+        for receipt in topics::publish_all(cx, partition, events.clone())? {
+            if let Published::Refused(refusal) = receipt.published {
+                return Err(Refused::invalid(format!(
+                    "topic {} refuses a notice: {}",
+                    target.name,
+                    error_text::of_refusal(&refusal)
+                ))
+                .into());
+            }
+        }
+        Ok(())
+    })?;
+    topics::job_command(cx, source, &JobCommand::Noticed(rows.iter().map(|(number, ..)| *number).collect()))
+        .map(drop)
+}
+
+/// Returns `None` for the failure of a notice, which must not cause another.
+fn event_of(
+    cx: &mut Context<'_>,
+    source: &Partition,
+    (number, notice, stored): &Row,
+) -> Step<Option<Arc<EventData>>> {
+    let Notice { group, at, why, subject, dropped_before, .. } = notice;
+    let kind = match subject {
+        NoticeSubject::DeadLetter { .. } => "dead_letter",
+        NoticeSubject::PausedEndpoint => "endpoint_paused",
+    };
+    let mut body = json!({
+        "type": kind,
+        "topic": source.topic.name,
+        "partition": source.shown_id,
+        "group": group,
+        "at": label(millis(*at)),
+        "reason": why,
+        "dropped_before": dropped_before,
+    });
+    if let NoticeSubject::DeadLetter { seq, offset, attempts } = subject {
+        body["seq"] = json!(seq);
+        body["offset"] = json!(offset);
+        body["attempts"] = json!(attempts);
+    }
+    if let Some(failed) = stored.map(|stored| cx.event(source.group, stored)).transpose()? {
+        if failed.meta.iter().any(|(key, _)| key == KIND_KEY) {
+            return Ok(None);
+        }
+        body["id"] = json!(failed.name.message_id);
+        body["partition_key"] = json!(failed.name.partition_key);
+        body["flow"] = json!(failed.flow());
+    }
+    // A restored cluster has the same partition ids, so the time tells its notices apart.
+    let message_id = format!("notice:{}:{number}:{:x}", source.id, at.as_nanos());
+    let meta = [("content-type", "application/json"), (KIND_KEY, kind)];
+    Ok(Some(Arc::new(EventData {
+        name: EventName { partition_key: String::new(), message_id },
+        ordering_key: String::new(),
+        due: Due::In(0),
+        expires: None,
+        payload: body.to_string().into_bytes().into(),
+        meta: meta.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+        allow_duplicate: false,
+        fields: None,
+    })))
+}
+
+const ACTION: &str = "publish the notices of failures";
+/// The meta key that marks an event as a notice, and has its type.
+const KIND_KEY: &str = "chronon-notice";

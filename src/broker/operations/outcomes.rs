@@ -1,0 +1,98 @@
+//! Waits for an event to finish, and reads its results and the details of its attempts. Lists the runs of a schedule.
+
+use std::time::Duration;
+
+use chronon_core::builtin::BuiltinQuery;
+use chronon_core::events::FateQuery;
+use chronon_core::events::internal::{JobQuery, JobView};
+
+use super::{fates, ids};
+use crate::api::internal::{
+    AwaitOutcome, CallId, EventOutcome, Fate, Field, ListRuns, Outcome, Refused, Run,
+};
+use crate::recurrence::occurrence_name;
+use crate::task::{Context, Next, Step};
+use crate::topics::{self, Definition, Outage};
+
+pub(crate) fn wait(cx: &mut Context<'_>, call: CallId, request: &AwaitOutcome) -> Step<Box<Outcome>> {
+    let AwaitOutcome { topic, event, group, wait } = request;
+    if *wait > WAIT_MAX {
+        let why = format!("wait_ms is {}: it must be 0 to {}", wait.as_millis(), WAIT_MAX.as_millis());
+        return Err(Refused::invalid_field(Field::Wait, why).into());
+    }
+    let deadline = cx.now()? + *wait;
+    let found = cx.repeat(None, |cx, found| {
+        let (partition, report) = ids::known(cx, Some(call), topic, event)?.events[0].clone();
+        let fate = fates::fate(cx, &partition, &report)?;
+        let is_over = is_finished(&fate, group) || cx.now()? >= deadline;
+        // A replica that lags ends the poll at once.
+        if found.replace(Box::new(fate.clone())).is_some_and(|before| before.report == fate.report)
+            && !is_over
+        {
+            cx.sleep(PAUSE)?;
+        }
+        if !is_over {
+            let offset = report.view.offset;
+            let query = FateQuery::Event {
+                topic: partition.state_name(),
+                event: event.clone(),
+                offset,
+                known: Some(report),
+            };
+            cx.long_poll_any(&[(partition.group, BuiltinQuery::fates(&query))], deadline)?;
+        }
+        Ok(Next::again_if(!is_over))
+    })?;
+    let fate = *found.expect("the loop ends only with a fate");
+    cx.reserved(call, |cx| {
+        let query = JobQuery::Outcome { topic: fate.partition.state_name(), offset: fate.report.view.offset };
+        let mut details = match topics::job_view(cx, &fate.partition, query)? {
+            Some(JobView::Outcome(details)) => details,
+            _ => EventOutcome::default(),
+        };
+        details.results.retain(|(giver, _)| group.is_empty() || giver == group);
+        let result_bytes: usize = details.results.iter().map(|(_, result)| result.as_slice().len()).sum();
+        let trace_bytes: usize = details.attempts.iter().map(|attempt| attempt.trace.len()).sum();
+        let outcome = Outcome { is_finished: is_finished(&fate, group), fate: fate.clone(), details };
+        Ok((Box::new(outcome), result_bytes + trace_bytes + FATE_BYTES))
+    })
+}
+
+pub(crate) fn runs(
+    cx: &mut Context<'_>,
+    call: CallId,
+    ListRuns { topic, name }: &ListRuns,
+) -> Step<Vec<Run>> {
+    let record = topics::locate_schedule(cx, topic, name)?;
+    let record = record.ok_or_else(|| Refused::NotFound(format!("no such schedule: {name}")))?;
+    let schedule = Definition::read(cx, record.partition.group, &record.view)?;
+    let now_ms = cx.wall_ms()?;
+    let instants =
+        cx.once(|_| schedule.series().last_instants(now_ms, RUNS_MAX))?.map_err(Refused::invalid)?;
+    let partitions = cx.placement().partitions(&record.partition.topic);
+    let partitions = Outage::left_out(cx, call, &partitions)?.spared(&partitions);
+    let runs = cx.each(&instants, |cx, at_ms| {
+        let event = occurrence_name(name, *at_ms);
+        let named = ids::find_among(cx, &partitions, &event)?;
+        let Some((partition, report)) = named.events.first() else { return Ok(None) };
+        Ok(Some(Run {
+            message_id: event.message_id,
+            at_ms: *at_ms,
+            fate: fates::fate(cx, partition, report)?,
+        }))
+    })?;
+    Ok(runs.iter().rev().flatten().cloned().collect())
+}
+
+fn is_finished(Fate { report, .. }: &Fate, group: &str) -> bool {
+    let mut deliveries = report.view.deliveries.iter().zip(&report.statuses.deliveries);
+    report.statuses.event.is_final()
+        || deliveries.any(|((name, _), status)| name == group && status.is_final())
+}
+
+const WAIT_MAX: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(20);
+/// The assumed size of an outcome without its results and traces.
+const FATE_BYTES: usize = 2048;
+/// With 256 deliveries each, the runs stay below 4 MiB.
+const RUNS_MAX: usize = 16;

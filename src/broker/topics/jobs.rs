@@ -1,0 +1,79 @@
+//! Sends the commands and queries about jobs to partitions. They need schema 3.
+
+use std::sync::Arc;
+
+use chronon_core::events::internal::{GroupLimits, JobAnswer, JobCommand, JobQuery, JobView, Share};
+use chronon_core::events::{ExtendedAnswer, ExtendedCommand, FateQuery, FateView};
+use chronon_core::model::Form;
+use chronon_core::node::Freshness;
+
+use super::activation::{ask_form, require_jobs};
+use super::partition::execute;
+use super::schema::{fates, fates_of_all};
+use crate::api::internal::{Partition, Refused};
+use crate::task::{Catch, Context, Step};
+
+pub(crate) fn job_command(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    command: &JobCommand,
+) -> Step<Arc<JobAnswer>> {
+    cx.scope(|cx| {
+        require_jobs(cx, partition.group)?;
+        let command = || ExtendedCommand::Job { topic: partition.state_name(), command: command.clone() };
+        match execute(cx, partition, |encoding| encoding.encode(command()))?.1 {
+            ExtendedAnswer::Job(answer) => Ok(Arc::new(answer)),
+            other => Err(Refused::unexpected(&other).into()),
+        }
+    })
+}
+
+/// Returns `None` if the partition lacks the subject of the query, or its consensus group lacks schema 3.
+pub(crate) fn job_view(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    query: JobQuery,
+) -> Step<Option<JobView>> {
+    if ask_form(cx, partition.group, Freshness::Linearizable)? == Form::Folded {
+        return Ok(None);
+    }
+    Ok(job_view_in(&*fates(cx, partition, &FateQuery::Jobs(query))?).cloned())
+}
+
+/// Like [`job_view`], for many partitions at once. `query` gets each partition's name in the state.
+pub(crate) fn job_views(
+    cx: &mut Context<'_>,
+    partitions: &[Partition],
+    query: impl Fn(String) -> JobQuery,
+) -> Step<Vec<JobView>> {
+    let forms =
+        cx.each(partitions, |cx, partition| ask_form(cx, partition.group, Freshness::Linearizable))?;
+    let able = partitions.iter().zip(forms.iter()).filter(|(_, form)| **form == Form::Tagged);
+    let able: Vec<Partition> = able.map(|(partition, _)| partition.clone()).collect();
+    let views = fates_of_all(cx, &able, |topic| FateQuery::Jobs(query(topic)))?;
+    Ok(views.iter().filter_map(job_view_in).cloned().collect())
+}
+
+pub(crate) fn job_view_in(view: &FateView) -> Option<&JobView> {
+    if let FateView::Jobs(view) = view { Some(view) } else { None }
+}
+
+/// Gives each of a topic's partitions its share of a consumer group's limits. A copy passes over those without the group.
+pub(crate) fn divide_limits(
+    cx: &mut Context<'_>,
+    partitions: &[Partition],
+    (group, limits): (&str, &GroupLimits),
+    is_copy: bool,
+) -> Step<()> {
+    let count = crate::units::u32_of(partitions.len());
+    cx.each(partitions, |cx, partition| {
+        let share = Share { position: partition.position(), count };
+        let command = JobCommand::Limit { group: group.to_owned(), limits: limits.clone(), share, is_copy };
+        match job_command(cx, partition, &command).catch()? {
+            Ok(_) => Ok(()),
+            Err(Refused::NotFound(_)) if is_copy => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    })?;
+    Ok(())
+}

@@ -1,0 +1,218 @@
+//! Executes the commands about jobs, and answers the queries.
+
+use alloc::string::ToString;
+use alloc::vec::Vec;
+use core::ops::Bound;
+
+use super::commands::{ExtendedAnswer, ExtendedCommand};
+use crate::events::api::answer::{EventsAnswer, Settled};
+use crate::events::api::command::{Disposition, EventsCommand, Settlement};
+use crate::events::api::error::EventsError;
+use crate::events::api::job_calls::{
+    EventPlace, GroupJobs, JobAnswer, JobCommand, JobQuery, JobView, NoticePage, NoticeSubject, StagedAckRow,
+};
+use crate::events::api::jobs::{AttemptReport, BadOption, RESULT_BYTES_MAX};
+use crate::events::api::log_command::LogId;
+use crate::events::event::FieldTable;
+use crate::events::group::Moment;
+use crate::events::name::NameHash;
+use crate::events::topic::WHY_BYTES_MAX;
+use crate::events::{BATCH_MAX, EventsState, check_range};
+use crate::types::{u64_of, usize_of};
+
+impl EventsState {
+    pub(super) fn execute_job(
+        &mut self,
+        topic: &str,
+        command: JobCommand,
+        moment: Moment,
+    ) -> Result<JobAnswer, EventsError> {
+        let (partition, agenda) = self.partition(topic)?;
+        match command {
+            JobCommand::CancelNamed(event) => {
+                let places = partition.unfinished_places(NameHash::of(&event));
+                self.cancel_places(topic, &places, moment)
+            }
+            JobCommand::CancelAt(places) => self.cancel_places(topic, &places, moment),
+            JobCommand::Limit { group, limits, share, is_copy } => {
+                let out_of_range = |BadOption { name, allowed }| EventsError::OutOfRange {
+                    what: name.to_string(),
+                    allowed: allowed.to_string(),
+                };
+                limits.check().map_err(out_of_range)?;
+                let number = partition.group_named(&group)?;
+                let place = partition.place(number);
+                let group = partition.groups.get_mut(&number).expect("the group was just found");
+                group.set_limits(place, limits, share, is_copy, agenda);
+                partition.grant(Some(number), moment, agenda);
+                Ok(JobAnswer::Done)
+            }
+            JobCommand::NoticePause { group, mut why } => {
+                let number = partition.group_named(&group)?;
+                if !partition.groups[&number].head.is_paused {
+                    why.truncate(why.floor_char_boundary(WHY_BYTES_MAX));
+                    partition.queue_notice(number, NoticeSubject::PausedEndpoint, why, moment);
+                }
+                Ok(JobAnswer::Done)
+            }
+            JobCommand::Noticed(numbers) => {
+                check_range("notices", u64_of(numbers.len()), 0, BATCH_MAX)?;
+                numbers.into_iter().for_each(|number| partition.jobs.notices.remove(number));
+                Ok(JobAnswer::Done)
+            }
+            JobCommand::Reserve { group, member, offsets } => {
+                check_range("events", u64_of(offsets.len()), 0, BATCH_MAX)?;
+                partition.reserve((&group, member), &offsets, moment, agenda).map(JobAnswer::Reserved)
+            }
+        }
+    }
+
+    /// Executes a claim whose member has this name.
+    pub(in crate::events) fn execute_for_worker(
+        &mut self,
+        command: EventsCommand,
+        worker: &str,
+        moment: Moment,
+    ) -> Result<EventsAnswer, EventsError> {
+        let EventsCommand::Claim { topic, group, member, .. } = &command else {
+            return Err(EventsError::Malformed);
+        };
+        let names = (topic.clone(), group.clone(), *member);
+        let answer = self.execute(command, &FieldTable::default(), 0, moment)?;
+        let (topic, group, member) = names;
+        let (partition, _) = self.partition(&topic)?;
+        let number = partition.group_named(&group)?;
+        partition
+            .groups
+            .get_mut(&number)
+            .expect("the group was just found")
+            .name_worker(member, worker, moment);
+        Ok(answer)
+    }
+
+    /// Executes settlements, and keeps the reports of those that were applied.
+    pub(in crate::events) fn execute_with_reports(
+        &mut self,
+        command: ExtendedCommand,
+        reports: Vec<AttemptReport>,
+        moment: Moment,
+    ) -> Result<ExtendedAnswer, EventsError> {
+        let ExtendedCommand::Settle { topic, group, member, settlements, statuses, after } = command else {
+            return Err(EventsError::Malformed);
+        };
+        check_range("reports", u64_of(reports.len()), 0, u64_of(settlements.len()))?;
+        let (partition, _) = self.partition(&topic)?;
+        // The settlements may remove their events, so the offsets are read first.
+        let mut offsets = Vec::with_capacity(reports.len());
+        for report in &reports {
+            let (settlement, _) =
+                settlements.get(usize_of(u64::from(report.index))).ok_or(EventsError::Malformed)?;
+            check_report(report, settlement)?;
+            offsets.push(partition.backlog.get(settlement.seq).map(|ready| ready.record.offset));
+        }
+        let answer = self.settle((&topic, &group), member, (settlements, &statuses), after, moment)?;
+        let EventsAnswer::Settled { results, .. } = &answer else { unreachable!("settlements have results") };
+        let (partition, _) = self.partition(&topic)?;
+        for (report, offset) in reports.into_iter().zip(offsets) {
+            if let Some(offset) =
+                offset.filter(|_| results[usize_of(u64::from(report.index))] == Settled::Done)
+            {
+                partition.record_report(&group, offset, report, moment);
+            }
+        }
+        Ok(ExtendedAnswer::Base(answer))
+    }
+
+    pub(super) fn job_view(&self, query: &JobQuery) -> Option<JobView> {
+        Some(match query {
+            JobQuery::Limits(topic) => {
+                let groups = self.partition_of(topic)?.present();
+                JobView::Limits(
+                    groups
+                        .filter_map(|(_, group)| Some((group.head.name.clone(), group.limits()?.clone())))
+                        .collect(),
+                )
+            }
+            JobQuery::Group { topic, group } => {
+                let (_, group) =
+                    self.partition_of(topic)?.present().find(|(_, known)| known.head.name == *group)?;
+                JobView::Group(GroupJobs {
+                    limits: group.limits().cloned().unwrap_or_default(),
+                    workers: group.workers(),
+                })
+            }
+            JobQuery::Outcome { topic, offset } => {
+                JobView::Outcome(self.partition_of(topic)?.outcome(*offset))
+            }
+            JobQuery::Revoked { topic, seqs } => {
+                let jobs = &self.partition_of(topic)?.jobs;
+                JobView::Revoked(seqs.iter().copied().filter(|seq| jobs.is_revoked(*seq)).collect())
+            }
+            JobQuery::Notices { after } => JobView::Notices(self.notices_after(*after)),
+            JobQuery::StagedAcks { transaction, after } => {
+                JobView::StagedAcks(self.staged_acks(*transaction, *after))
+            }
+        })
+    }
+
+    fn cancel_places(
+        &mut self,
+        topic: &str,
+        places: &[EventPlace],
+        moment: Moment,
+    ) -> Result<JobAnswer, EventsError> {
+        check_range("events", u64_of(places.len()), 0, BATCH_MAX)?;
+        let (partition, agenda) = self.partition(topic)?;
+        let cancelled = places.iter().filter_map(|place| partition.cancel_at(*place, agenda)).collect();
+        partition.grant(None, moment, agenda);
+        Ok(JobAnswer::Cancelled(cancelled))
+    }
+
+    fn notices_after(&self, after: u32) -> Option<NoticePage> {
+        let mut later = self.partitions.range(Bound::Excluded(&after)).map(|(_, partition)| partition);
+        let partition =
+            later.find(|partition| partition.closes.is_none() && !partition.jobs.notices.is_empty())?;
+        let rows = partition.jobs.notices.oldest().into_iter().map(|(number, notice)| {
+            let stored = match notice.subject {
+                NoticeSubject::DeadLetter { seq, .. } => {
+                    partition.backlog.get(seq).map(|ready| ready.record.stored)
+                }
+                NoticeSubject::PausedEndpoint => None,
+            };
+            (number, notice.clone(), stored)
+        });
+        let log = LogId { topic: partition.name.clone(), id: partition.id };
+        Some(NoticePage { log, partition_number: partition.number, rows: rows.collect() })
+    }
+
+    /// Leaves out the acknowledgements that a commit would not apply, as after an expiry or a seek.
+    fn staged_acks(&self, transaction: u64, after: Option<(u32, u32, u64)>) -> Vec<StagedAckRow> {
+        let partitions =
+            self.transactions.partitions(transaction).filter_map(|number| self.partitions.get(number));
+        let rows = partitions.filter(|known| known.closes.is_none()).flat_map(|partition| {
+            let acks = partition.log.acks.range(Bound::Included(&(transaction, 0, 0))).map(|(key, ())| *key);
+            acks.take_while(move |key| key.0 == transaction).filter_map(move |(_, number, seq)| {
+                let cursor = Some((partition.number, number, seq)).filter(|cursor| Some(*cursor) > after)?;
+                let group =
+                    partition.groups.get(&number).filter(|group| group.is_staged_by(transaction, seq))?;
+                Some(StagedAckRow {
+                    log: LogId { topic: partition.name.clone(), id: partition.id },
+                    group: group.head.name.clone(),
+                    offset: partition.backlog.get(seq)?.record.offset,
+                    cursor,
+                })
+            })
+        });
+        rows.take(STAGED_ROWS_MAX).collect()
+    }
+}
+
+fn check_report(report: &AttemptReport, settlement: &Settlement) -> Result<(), EventsError> {
+    let Some(result) = &report.result else { return Ok(()) };
+    if settlement.disposition != Disposition::Ack {
+        return Err(EventsError::Malformed);
+    }
+    check_range("the bytes of a result", u64_of(result.as_slice().len()), 0, u64_of(RESULT_BYTES_MAX))
+}
+
+const STAGED_ROWS_MAX: usize = 4096;

@@ -1,0 +1,229 @@
+//! The deliveries of a consumer group as jobs: their timeouts, retries, lost leases and workers.
+//!
+//! Invariant: an open delivery has a [`Running`] if, at its grant, its event had options, its group limits, or its
+//! member a name. Other deliveries pay nothing for this file.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::flows::Flows;
+use super::limits::{Allowance, Pace};
+use super::{Group, GroupKey, Moment, Open};
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::collections::PersistentMap;
+use crate::events::agenda::Agenda;
+use crate::events::api::command::MemberId;
+use crate::events::api::job_calls::AttemptDetail;
+use crate::events::api::jobs::WORKER_BYTES_MAX;
+use crate::events::job_state::{Job, Terms};
+use crate::model::ENDPOINT_GROUP_PREFIX;
+use crate::types::{Hash, Nanos, Timestamp, u64_of};
+
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub(super) struct Jobs {
+    /// `None` until limits are set for the first time.
+    pub allowance: Option<Box<Allowance>>,
+    pub flows: Flows,
+    /// By sequence number.
+    pub running: PersistentMap<u64, Running>,
+    /// The number of each flow's entries in `running`.
+    pub open_by_flow: PersistentMap<u64, u32>,
+    pub pace: Option<Pace>,
+    pub flow_paces: PersistentMap<u64, Pace>,
+    /// The leases that each unfinished delivery has lost under a limit of those.
+    pub lost_leases: PersistentMap<u64, u32>,
+    /// The names of members.
+    pub workers: BTreeMap<MemberId, String>,
+    /// The partition takes these before its command ends, so no snapshot has any.
+    pub news: Vec<JobNews>,
+}
+
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) struct Running {
+    pub job: Job,
+    pub started: Timestamp,
+    /// The time beyond which no renewal extends the attempt.
+    pub deadline: Option<Timestamp>,
+}
+
+/// An outcome that the partition records, because it outlasts the group's state of the delivery.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(in crate::events) enum JobNews {
+    Attempt { seq: u64, detail: AttemptDetail },
+    DeadLetter { seq: u64, attempts: u32, why: String },
+}
+
+impl Jobs {
+    pub(super) fn insert_running(&mut self, seq: u64, running: Running) {
+        let flow = running.job.lane.flow;
+        self.open_by_flow.insert(flow, self.open_by_flow.get(&flow).map_or(1, |count| count + 1));
+        let replaced = self.running.insert(seq, running);
+        assert!(replaced.is_none(), "event {seq} runs once at a time");
+    }
+}
+
+impl Group {
+    /// Names a member after its command, and times the deliveries that the command has granted.
+    pub(in crate::events) fn name_worker(&mut self, member: MemberId, name: &str, moment: Moment) {
+        let Some(known) = self.members.get(&member).filter(|_| !self.jobs.workers.contains_key(&member))
+        else {
+            return;
+        };
+        let name = name.get(..name.floor_char_boundary(WORKER_BYTES_MAX)).unwrap_or_default();
+        self.jobs.workers.insert(member, name.into());
+        for grant in known.open.iter().filter(|grant| grant.op == moment.op) {
+            if !self.jobs.running.contains_key(&grant.seq) {
+                self.jobs.insert_running(
+                    grant.seq,
+                    Running { job: Job::default(), started: moment.now, deadline: None },
+                );
+            }
+        }
+    }
+
+    /// Returns the members that have names, each with its number of open deliveries.
+    pub(in crate::events) fn workers(&self) -> Vec<(String, u64)> {
+        let open_count = |member| self.members.get(member).map_or(0, |known| u64_of(known.open.len()));
+        self.jobs.workers.iter().map(|(member, name)| (name.clone(), open_count(member))).collect()
+    }
+
+    #[inline]
+    pub(in crate::events) fn take_news(&mut self) -> Vec<JobNews> {
+        core::mem::take(&mut self.jobs.news)
+    }
+
+    /// Describes the attempt of a member as if it ended now. Returns `None` unless the member has a name.
+    #[inline]
+    pub(in crate::events) fn detail_of(
+        &self,
+        seq: u64,
+        member: MemberId,
+        now: Timestamp,
+    ) -> Option<AttemptDetail> {
+        let worker = self.jobs.workers.get(&member)?.clone();
+        let duration = self.jobs.running.get(&seq).map(|running| now.since(running.started));
+        Some(AttemptDetail { group: self.head.name.clone(), at: now, worker, duration, trace: String::new() })
+    }
+
+    /// Returns true if even the delivery of an event without options needs [`Self::begin_job`].
+    #[inline]
+    pub(super) fn tracks_jobs(&self) -> bool {
+        self.jobs.allowance.is_some() || !self.jobs.workers.is_empty()
+    }
+
+    /// Counts a new delivery against the limits. Returns it with the deadline that its timeout leaves.
+    pub(super) fn begin_job(
+        &mut self,
+        place: GroupKey,
+        (seq, open): (u64, Open),
+        job: Option<&Job>,
+        moment: Moment,
+        agenda: &mut Agenda,
+    ) -> Open {
+        if job.is_none() && self.jobs.allowance.is_none() && !self.jobs.workers.contains_key(&open.member) {
+            return open;
+        }
+        let job = job.cloned().unwrap_or_default();
+        let flow = job.lane.flow;
+        let timeout = job.terms().timeout.or(self.limits().and_then(|limits| limits.timeout));
+        let deadline = timeout.filter(|_| !self.is_endpoint()).map(|timeout| moment.after(timeout));
+        self.jobs.insert_running(seq, Running { job, started: moment.now, deadline });
+        self.charge(place, flow, moment, agenda);
+        if self.is_at_limit(flow) {
+            self.jobs.flows.park(flow);
+        }
+        Open { until: self.lease_end(seq, moment), ..open }
+    }
+
+    /// Reverses [`Self::begin_job`].
+    #[inline]
+    pub(super) fn end_job(&mut self, seq: u64) {
+        if self.jobs.running.is_empty() {
+            return;
+        }
+        let Some(running) = self.jobs.running.remove(&seq) else { return };
+        let flow = running.job.lane.flow;
+        match self.jobs.open_by_flow.get_mut(&flow).expect("a running delivery counts for its flow") {
+            1 => _ = self.jobs.open_by_flow.remove(&flow),
+            count => *count -= 1,
+        }
+        if self.limits_flows() {
+            self.follow_limits(flow);
+        }
+    }
+
+    /// Returns the end of a lease that begins or is renewed now.
+    pub(super) fn lease_end(&self, seq: u64, moment: Moment) -> Timestamp {
+        let until = moment.after(self.head.options.ack_timeout);
+        let Some(running) = self.jobs.running.get(&seq) else { return until };
+        match (running.deadline, running.job.terms().timeout) {
+            (Some(deadline), _) => until.min(deadline),
+            // An endpoint's grants wait for their posts. So the broker times the post, and the lease must outlast it.
+            (None, Some(timeout)) => Moment { now: until, ..moment }.after(timeout),
+            (None, None) => until,
+        }
+    }
+
+    pub(super) fn has_reached_timeout(&self, seq: u64, open: Open) -> bool {
+        self.jobs
+            .running
+            .get(&seq)
+            .and_then(|running| running.deadline)
+            .is_some_and(|deadline| deadline <= open.until)
+    }
+
+    /// Records that the open attempt is about to fail because its lease has ended.
+    pub(super) fn count_lost_lease(&mut self, seq: u64) {
+        if self.limits().is_some_and(|limits| limits.lost_leases_max.is_some()) {
+            self.jobs.lost_leases.insert(seq, self.lost_leases(seq).saturating_add(1));
+        }
+    }
+
+    /// Records that the open attempt is about to fail. Returns the options of its event.
+    pub(super) fn note_failure(&mut self, seq: u64, moment: Moment) -> Terms {
+        let detail = self.open.get(&seq).and_then(|open| self.detail_of(seq, open.member, moment.now));
+        self.jobs.news.extend(detail.map(|detail| JobNews::Attempt { seq, detail }));
+        self.jobs.running.get(&seq).map(|running| running.job.terms()).unwrap_or_default()
+    }
+
+    pub(super) fn note_dead_letter(&mut self, seq: u64, attempts: u32, why: &str) {
+        if self.limits().is_some_and(|limits| !limits.failure_topic.is_empty()) {
+            self.jobs.news.push(JobNews::DeadLetter { seq, attempts, why: why.into() });
+        }
+    }
+
+    /// Returns true if a delivery whose attempt has just failed gets no other.
+    pub(super) fn is_exhausted(&self, seq: u64, attempt: u32, terms: Terms) -> bool {
+        let of_group = self.head.options.attempts_max;
+        // Only a forwarder knows whether its event may have arrived, so its group never gives up by itself.
+        let most = terms.attempts_max.filter(|_| of_group > 0 || !self.is_endpoint()).unwrap_or(of_group);
+        let lost = self.lost_leases(seq);
+        let lost_max = self.limits().and_then(|limits| limits.lost_leases_max);
+        (most > 0 && attempt.saturating_sub(lost) >= most) || lost_max.is_some_and(|lost_max| lost > lost_max)
+    }
+
+    /// Shortens a backoff by its jitter. Every replica computes the same.
+    pub(super) fn jittered(&self, backoff: Nanos, seq: u64, terms: Terms, moment: Moment) -> Nanos {
+        let Some(percent) = terms.jitter_percent.or(self.limits().and_then(|limits| limits.jitter_percent))
+        else {
+            return backoff;
+        };
+        let hash = Hash::of_pieces(&[&seq.to_le_bytes(), &moment.now.as_nanos().to_le_bytes()]);
+        let spread = backoff.as_nanos() / 100 * u64::from(percent.min(100));
+        Nanos::from_nanos(
+            backoff.as_nanos()
+                - u64::from_le_bytes(hash.as_bytes().as_chunks().0[0]) % spread.saturating_add(1),
+        )
+    }
+
+    fn lost_leases(&self, seq: u64) -> u32 {
+        self.jobs.lost_leases.get(&seq).copied().unwrap_or(0)
+    }
+
+    fn is_endpoint(&self) -> bool {
+        self.head.name.starts_with(ENDPOINT_GROUP_PREFIX)
+    }
+}

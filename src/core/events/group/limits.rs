@@ -1,0 +1,187 @@
+//! The limits of concurrency and rate of a consumer group, in total and for each flow.
+//!
+//! Invariants:
+//! * A limit only delays a grant, so waiting uses no attempt.
+//! * A flow has state only while it has events, open deliveries or a pace. Each pace has an alarm that ends it.
+
+use alloc::vec::Vec;
+
+use super::{Group, GroupKey};
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::events::agenda::{Agenda, Alarm};
+use crate::events::api::jobs::{GroupLimits, Rate, Share};
+use crate::events::group::Moment;
+use crate::types::{Nanos, Op, Timestamp, u64_of};
+
+/// The limits of a consumer group, and this partition's share of them.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) struct Allowance {
+    pub limits: GroupLimits,
+    share: Share,
+}
+
+/// The recent grants under one rate.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) struct Pace {
+    /// The time at which they are paid off, at one for each interval.
+    pub until: Timestamp,
+    /// True if no further grant is allowed until then.
+    is_spent: bool,
+    /// The op of the last one.
+    granted: Op,
+}
+
+/// The flow that a rate applies to, or `None` for the whole group.
+pub(super) type Scope = Option<u64>;
+
+impl Allowance {
+    fn concurrency(&self) -> Option<u64> {
+        let Share { position, count } = self.share;
+        let total = self.limits.concurrency?;
+        Some(u64::from(total / count + u32::from(position < total % count)).max(1))
+    }
+
+    fn interval(&self, scope: Scope) -> Option<Nanos> {
+        let (rate, parts) = match scope {
+            None => (self.limits.rate, self.share.count),
+            Some(_) => (self.limits.flow_rate, 1),
+        };
+        let Rate { count, period } = rate?;
+        Some(Nanos::from_nanos(period.as_nanos().div_ceil(u64::from(count)).saturating_mul(u64::from(parts))))
+    }
+}
+
+impl Group {
+    pub(in crate::events) fn limits(&self) -> Option<&GroupLimits> {
+        self.jobs.allowance.as_ref().map(|allowance| &allowance.limits)
+    }
+
+    /// Sets limits that the caller has validated. A copy leaves existing ones as they are.
+    pub(in crate::events) fn set_limits(
+        &mut self,
+        place: GroupKey,
+        limits: GroupLimits,
+        share: Share,
+        is_copy: bool,
+        agenda: &mut Agenda,
+    ) {
+        let before = self.jobs.allowance.take();
+        let count = before.as_ref().map_or(1, |before| before.share.count).max(share.count);
+        let before = before.map(|before| before.limits);
+        let limits = before.clone().filter(|_| is_copy).unwrap_or(limits);
+        let before = before.unwrap_or_default();
+        self.jobs.allowance =
+            Some(Allowance { limits: limits.clone(), share: Share { count, ..share } }.into());
+        // A pace of the old rate could hold a group up for the whole of the old period.
+        if before.rate != limits.rate {
+            self.drop_pace(place, None, agenda);
+        }
+        while before.flow_rate != limits.flow_rate
+            && let Some((&flow, _)) = self.jobs.flow_paces.first()
+        {
+            self.drop_pace(place, Some(flow), agenda);
+        }
+        if before.flow_concurrency != limits.flow_concurrency {
+            let busy_flows: Vec<u64> = self.jobs.open_by_flow.iter().map(|(flow, _)| *flow).collect();
+            busy_flows.into_iter().for_each(|flow| self.follow_limits(flow));
+        }
+    }
+
+    /// Ends a pace whose alarm has fired.
+    pub(in crate::events) fn end_pace(&mut self, scope: Scope) -> Option<Pace> {
+        let Some(flow) = scope else { return self.jobs.pace.take() };
+        let pace = self.jobs.flow_paces.remove(&flow);
+        self.follow_limits(flow);
+        pace
+    }
+
+    /// Returns the number of further deliveries that the limits of the whole group allow now.
+    #[inline]
+    pub(super) fn room_in_limits(&self) -> u64 {
+        let Some(allowance) = &self.jobs.allowance else { return u64::MAX };
+        if self.jobs.pace.is_some_and(|pace| pace.is_spent) {
+            return 0;
+        }
+        allowance.concurrency().map_or(u64::MAX, |most| most.saturating_sub(u64_of(self.open.len())))
+    }
+
+    #[inline]
+    pub(super) fn limits_flows(&self) -> bool {
+        self.limits().is_some_and(|limits| limits.flow_concurrency.is_some() || limits.flow_rate.is_some())
+    }
+
+    pub(super) fn is_at_limit(&self, flow: u64) -> bool {
+        let Some(limits) = self.limits() else { return false };
+        let open_count = self.jobs.open_by_flow.get(&flow).copied().unwrap_or(0);
+        limits.flow_concurrency.is_some_and(|most| open_count >= most)
+            || self.jobs.flow_paces.get(&flow).is_some_and(|pace| pace.is_spent)
+    }
+
+    /// Parks or wakes the lanes of a flow, after a change of its limits or of its use of them.
+    pub(super) fn follow_limits(&mut self, flow: u64) {
+        if self.is_at_limit(flow) { self.jobs.flows.park(flow) } else { self.jobs.flows.wake(flow) }
+    }
+
+    /// Counts a grant against the rates.
+    pub(super) fn charge(&mut self, place: GroupKey, flow: u64, moment: Moment, agenda: &mut Agenda) {
+        for scope in [None, Some(flow)] {
+            let Some(interval) = self.interval(scope) else { continue };
+            let start = self.pace(scope).map_or(moment.now, |pace| pace.until.max(moment.now));
+            let until = Moment { now: start, ..moment }.after(interval);
+            let pace = Pace { until, is_spent: until.since(moment.now) >= BURST, granted: moment.op };
+            self.put_pace(place, scope, pace, agenda);
+        }
+    }
+
+    /// Reverses [`Self::charge`] for an open delivery that no consumer has seen. After a later grant it does not,
+    /// because the next one would then follow that too closely.
+    pub(in crate::events) fn refund(&mut self, place: GroupKey, seq: u64, agenda: &mut Agenda) {
+        let Some((running, open)) = self.jobs.running.get(&seq).zip(self.open.get(&seq)) else { return };
+        let granted = open.granted;
+        for scope in [None, Some(running.job.lane.flow)] {
+            if let Some(pace) = self.pace(scope).filter(|pace| pace.granted == granted)
+                && let Some(interval) = self.interval(scope)
+            {
+                let until = Timestamp::from_nanos(pace.until.as_nanos().saturating_sub(interval.as_nanos()));
+                self.put_pace(place, scope, Pace { until, ..pace }, agenda);
+            }
+        }
+    }
+
+    /// Ends one pace of a retiring group. Returns false if there is none.
+    pub(super) fn drop_any_pace(&mut self, place: GroupKey, agenda: &mut Agenda) -> bool {
+        self.drop_pace(place, self.jobs.flow_paces.first().map(|(flow, _)| *flow), agenda)
+    }
+
+    pub(super) fn put_pace(&mut self, place: GroupKey, scope: Scope, pace: Pace, agenda: &mut Agenda) {
+        let replaced = match scope {
+            None => self.jobs.pace.replace(pace),
+            Some(flow) => self.jobs.flow_paces.insert(flow, pace),
+        };
+        if let Some(replaced) = replaced {
+            agenda.clear(replaced.until, alarm(place, scope));
+        }
+        agenda.set(pace.until, alarm(place, scope));
+    }
+
+    fn drop_pace(&mut self, place: GroupKey, scope: Scope, agenda: &mut Agenda) -> bool {
+        self.end_pace(scope).inspect(|pace| agenda.clear(pace.until, alarm(place, scope))).is_some()
+    }
+
+    fn pace(&self, scope: Scope) -> Option<Pace> {
+        scope.map_or(self.jobs.pace, |flow| self.jobs.flow_paces.get(&flow).copied())
+    }
+
+    fn interval(&self, scope: Scope) -> Option<Nanos> {
+        self.jobs.allowance.as_ref()?.interval(scope)
+    }
+}
+
+fn alarm(GroupKey { topic, group }: GroupKey, flow: Scope) -> Alarm {
+    Alarm::Paced { topic, group, flow }
+}
+
+/// A rate grants the deliveries of this much time at once, so that it needs at most ten log entries a second.
+const BURST: Nanos = Nanos::from_millis(100);

@@ -1,0 +1,118 @@
+//! The snapshot rows of a consumer group's lanes, limits and workers. A group that uses none of them has none.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec;
+
+use super::flows::{Place, Streaks};
+use super::jobs::Running;
+use super::limits::{Allowance, Pace};
+use super::{Group, GroupKey};
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::events::agenda::Agenda;
+use crate::events::api::command::MemberId;
+use crate::events::api::jobs::PRIORITY_LOWEST;
+use crate::events::job_state::{Lane, Rows, rows_after};
+use crate::types::TimeReset;
+
+/// The key of a row: its section, and its key there. Rows are written in this order.
+pub(in crate::events) type JobsKey = (Section, u64);
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) enum Section {
+    Head,
+    Place,
+    Running,
+    Pace,
+    LostLeases,
+    Turn(u8),
+}
+
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) enum JobsRow {
+    Head(JobsHead),
+    Place(u64, Place),
+    Running(u64, Running),
+    Pace(u64, Pace),
+    LostLeases(u64, u32),
+    Turn(u64, Lane),
+}
+
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) struct JobsHead {
+    allowance: Option<Box<Allowance>>,
+    pace: Option<Pace>,
+    streaks: Streaks,
+    workers: BTreeMap<MemberId, String>,
+}
+
+impl JobsRow {
+    pub(super) fn reset_time(&mut self, reset: TimeReset) {
+        match self {
+            Self::Head(head) => head.pace.iter_mut().for_each(|pace| reset.shift(&mut pace.until)),
+            Self::Pace(_, pace) => reset.shift(&mut pace.until),
+            Self::Running(_, running) => {
+                reset.shift(&mut running.started);
+                running.deadline.iter_mut().for_each(|deadline| reset.shift(deadline));
+            }
+            Self::Place(..) | Self::LostLeases(..) | Self::Turn(..) => {}
+        }
+    }
+
+    pub(super) fn key(&self) -> JobsKey {
+        match self {
+            Self::Head(_) => (Section::Head, 0),
+            Self::Place(seq, _) => (Section::Place, *seq),
+            Self::Running(seq, _) => (Section::Running, *seq),
+            Self::Pace(flow, _) => (Section::Pace, *flow),
+            Self::LostLeases(seq, _) => (Section::LostLeases, *seq),
+            Self::Turn(ticket, lane) => (Section::Turn(lane.level), *ticket),
+        }
+    }
+}
+
+impl Group {
+    /// Returns the rows after `after`.
+    pub(super) fn saved_jobs(&self, after: Option<JobsKey>) -> impl Iterator<Item = JobsRow> {
+        let jobs = &self.jobs;
+        assert!(jobs.news.is_empty(), "the partition takes a group's news within each command");
+        let head = after.is_none().then(|| JobsHead {
+            allowance: jobs.allowance.clone(),
+            pace: jobs.pace,
+            streaks: jobs.flows.streaks,
+            workers: jobs.workers.clone(),
+        });
+        let mut sections: vec::Vec<Rows<'_, Section, JobsRow>> = vec![
+            rows_after(&jobs.flows.places, Section::Place, after, JobsRow::Place),
+            rows_after(&jobs.running, Section::Running, after, JobsRow::Running),
+            rows_after(&jobs.flow_paces, Section::Pace, after, JobsRow::Pace),
+            rows_after(&jobs.lost_leases, Section::LostLeases, after, JobsRow::LostLeases),
+        ];
+        for (level, turns) in (0..PRIORITY_LOWEST).zip(&jobs.flows.turns) {
+            let row = move |ticket, flow| JobsRow::Turn(ticket, Lane { flow, level });
+            sections.push(rows_after(turns, Section::Turn(level), after, row));
+        }
+        let head = head.filter(|head| *head != JobsHead::default()).map(JobsRow::Head);
+        head.into_iter().chain(sections.into_iter().flatten().map(|(_, row)| row))
+    }
+
+    pub(super) fn restore_jobs(&mut self, place: GroupKey, row: JobsRow, agenda: &mut Agenda) {
+        match row {
+            JobsRow::Head(JobsHead { allowance, pace, streaks, workers }) => {
+                self.jobs.allowance = allowance;
+                self.jobs.flows.streaks = streaks;
+                self.jobs.workers = workers;
+                pace.into_iter().for_each(|pace| self.put_pace(place, None, pace, agenda));
+            }
+            JobsRow::Place(seq, waiting) => self.jobs.flows.insert(seq, waiting),
+            JobsRow::Running(seq, running) => self.jobs.insert_running(seq, running),
+            JobsRow::Pace(flow, pace) => self.put_pace(place, Some(flow), pace, agenda),
+            JobsRow::LostLeases(seq, count) => _ = self.jobs.lost_leases.insert(seq, count),
+            JobsRow::Turn(ticket, lane) => self.jobs.flows.restore_turn(lane, ticket),
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Moves buffered events into their lanes, once a partition has flows or priorities, or a group limits its flows.
+//!
+//! Invariants:
+//! * Nothing is granted while events wait to be sorted, because one of those may have the next turn.
+//! * In an ordered group, an event takes its key before it enters a lane. So no priority breaks the order of a key.
+
+use super::Group;
+use super::flows::Place;
+use super::grant::Candidate;
+use crate::events::api::command::Mode;
+use crate::events::job_state::{JobState, Lane};
+
+impl Group {
+    /// Returns false if more events wait than one log entry may sort.
+    pub(super) fn sort(&mut self, end: u64, candidate: &impl Fn(u64) -> Candidate, jobs: &JobState) -> bool {
+        for _ in 0..SORTED_MAX {
+            let (seq, attempts) = match self.again.pop_first() {
+                Some(retry) => retry,
+                None => match self.take_new(end) {
+                    None => return true,
+                    Some(seq) if self.is_passed_over(seq) => continue,
+                    Some(seq) => (seq, 0),
+                },
+            };
+            match candidate(seq) {
+                Candidate::Gone => self.pass(seq, 0),
+                Candidate::Expired => self.pass_expired(seq, 0),
+                Candidate::Key(key)
+                    if self.head.options.mode == Mode::Ordered && self.is_blocked(seq, attempts, key) => {}
+                Candidate::Key(_) | Candidate::Expires => {
+                    let lane = jobs.of(seq).map_or_else(Lane::default, |job| job.lane);
+                    self.queue_in_lane(seq, Place { lane, order: seq, attempts });
+                }
+            }
+        }
+        false
+    }
+
+    pub(super) fn queue_in_lane(&mut self, seq: u64, place: Place) {
+        self.jobs.flows.insert(seq, place);
+        if self.is_at_limit(place.lane.flow) {
+            self.jobs.flows.park(place.lane.flow);
+        } else {
+            self.jobs.flows.enlist(place.lane);
+        }
+    }
+
+    /// Takes the next event that the group has not reached.
+    pub(super) fn take_new(&mut self, end: u64) -> Option<u64> {
+        let seq = Some(self.head.next).filter(|seq| *seq < end)?;
+        self.head.next = self.gaps.skip(seq + 1);
+        Some(seq)
+    }
+}
+
+/// The maximum number of events that one log entry sorts. It exceeds what a command can publish.
+const SORTED_MAX: u32 = 16_384;

@@ -1,0 +1,103 @@
+//! The state of a partition for events that are run as jobs: their options, outcomes and failure notices.
+//!
+//! Invariants:
+//! * An event's options are in `pending` until it is ready, and then in `ready` until it leaves the backlog.
+//! * All of it is empty before schema 3, and for a topic that uses none of it.
+
+mod job;
+mod journal;
+mod notices;
+mod saved;
+
+pub(in crate::events) use job::{Job, Lane, Terms};
+pub(in crate::events) use journal::JobResult;
+pub(in crate::events) use saved::{JobRow, JobRowKey, Rows, rows_after};
+
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::collections::PersistentMap;
+use crate::events::api::job_calls::AttemptDetail;
+use journal::Journal;
+use notices::Notices;
+
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub(in crate::events) struct JobState {
+    pub head: JobHead,
+    /// The options of scheduled and staged events, by offset.
+    pub pending: PersistentMap<u64, Job>,
+    /// The options of retained events, by sequence number.
+    ready: PersistentMap<u64, Job>,
+    /// The sequence number of the last retained event with each singleton key.
+    pub singletons: PersistentMap<u64, u64>,
+    /// The sequence numbers of the latest events that were cancelled while a consumer held them.
+    revoked: PersistentMap<u64, ()>,
+    pub attempts: Journal<AttemptDetail>,
+    pub results: Journal<JobResult>,
+    pub notices: Notices,
+}
+
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) struct JobHead {
+    /// True once an event with a flow or a priority has become ready. Consumer groups then sort all events into lanes.
+    pub has_lanes: bool,
+    /// The highest offset of an event whose result was displaced.
+    pub results_lost_to: Option<u64>,
+}
+
+impl JobState {
+    /// Returns the options of a retained event.
+    #[inline]
+    pub(in crate::events) fn of(&self, seq: u64) -> Option<&Job> {
+        if self.ready.is_empty() { None } else { self.ready.get(&seq) }
+    }
+
+    #[inline]
+    pub(in crate::events) fn take_pending(&mut self, offset: u64) -> Option<Job> {
+        if self.pending.is_empty() { None } else { self.pending.remove(&offset) }
+    }
+
+    pub(in crate::events) fn make_ready(&mut self, seq: u64, job: Job) {
+        self.head.has_lanes |= job.lane != Lane::default();
+        if let Some(key) = job.terms().singleton {
+            self.singletons.insert(key, seq);
+        }
+        let replaced = self.ready.insert(seq, job);
+        assert!(replaced.is_none(), "event {seq} becomes ready once");
+    }
+
+    /// Drops the options of an event that has left the backlog.
+    #[inline]
+    pub(in crate::events) fn forget(&mut self, seq: u64) {
+        if !self.ready.is_empty()
+            && let Some(key) = self.ready.remove(&seq).and_then(|job| job.terms().singleton)
+            && self.singletons.get(&key) == Some(&seq)
+        {
+            self.singletons.remove(&key);
+        }
+    }
+
+    pub(in crate::events) fn note_revoked(&mut self, seq: u64) {
+        if self.revoked.len() >= REVOKED_MAX {
+            self.revoked.pop_first();
+        }
+        self.revoked.insert(seq, ());
+    }
+
+    pub(in crate::events) fn is_revoked(&self, seq: u64) -> bool {
+        self.revoked.contains_key(&seq)
+    }
+
+    /// Drops one record of a deleted topic. Returns false if there is none.
+    pub(in crate::events) fn forget_any(&mut self) -> bool {
+        self.pending.pop_first().is_some()
+            || self.ready.pop_first().is_some()
+            || self.singletons.pop_first().is_some()
+            || self.revoked.pop_first().is_some()
+            || self.attempts.forget_oldest().is_some()
+            || self.results.forget_oldest().is_some()
+            || self.notices.forget_any()
+    }
+}
+
+/// Beyond this, a consumer learns only that it no longer holds the delivery.
+const REVOKED_MAX: usize = 65_536;

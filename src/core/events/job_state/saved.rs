@@ -1,0 +1,109 @@
+//! The snapshot rows of a partition's job state. A partition that uses none of it has none.
+
+use alloc::boxed::Box;
+use alloc::vec;
+use core::ops::Bound;
+
+use super::job::Job;
+use super::journal::JobResult;
+use super::notices::NoticeCounts;
+use super::{JobHead, JobState};
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::collections::PersistentMap;
+use crate::events::api::job_calls::{AttemptDetail, Notice};
+use crate::types::TimeReset;
+
+/// The key of a row: its section, and its key there. Rows are written in this order.
+pub(in crate::events) type JobRowKey = (Section, u64);
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) enum Section {
+    Head,
+    Pending,
+    Ready,
+    Singleton,
+    Revoked,
+    Attempt,
+    Result,
+    Notice,
+}
+
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) enum JobRow {
+    Head(JobHead, NoticeCounts),
+    Pending(u64, Job),
+    Ready(u64, Job),
+    Singleton(u64, u64),
+    Revoked(u64),
+    Attempt(u64, (u64, AttemptDetail)),
+    Result(u64, (u64, JobResult)),
+    Notice(u64, Notice),
+}
+
+/// Consecutive rows with their keys.
+pub(in crate::events) type Rows<'a, S, R> = Box<dyn Iterator<Item = ((S, u64), R)> + 'a>;
+
+impl JobState {
+    /// Returns the rows after `after`.
+    pub(in crate::events) fn saved(&self, after: Option<JobRowKey>) -> Rows<'_, Section, JobRow> {
+        let head = JobRow::Head(self.head, self.notices.counts);
+        let has_head = after.is_none() && head != JobRow::Head(JobHead::default(), NoticeCounts::default());
+        let sections = vec![
+            rows_after(&self.pending, Section::Pending, after, JobRow::Pending),
+            rows_after(&self.ready, Section::Ready, after, JobRow::Ready),
+            rows_after(&self.singletons, Section::Singleton, after, JobRow::Singleton),
+            rows_after(&self.revoked, Section::Revoked, after, |seq, ()| JobRow::Revoked(seq)),
+            rows_after(self.attempts.notes(), Section::Attempt, after, JobRow::Attempt),
+            rows_after(self.results.notes(), Section::Result, after, JobRow::Result),
+            rows_after(&self.notices.by_number, Section::Notice, after, JobRow::Notice),
+        ];
+        Box::new(
+            has_head.then_some(((Section::Head, 0), head)).into_iter().chain(sections.into_iter().flatten()),
+        )
+    }
+
+    pub(in crate::events) fn restore(&mut self, row: JobRow) {
+        match row {
+            JobRow::Head(head, counts) => {
+                self.head = head;
+                self.notices.counts = counts;
+            }
+            JobRow::Pending(offset, job) => _ = self.pending.insert(offset, job),
+            JobRow::Ready(seq, job) => _ = self.ready.insert(seq, job),
+            JobRow::Singleton(key, seq) => _ = self.singletons.insert(key, seq),
+            JobRow::Revoked(seq) => _ = self.revoked.insert(seq, ()),
+            JobRow::Attempt(number, (offset, detail)) => self.attempts.restore(number, offset, detail),
+            JobRow::Result(number, (offset, result)) => self.results.restore(number, offset, result),
+            JobRow::Notice(number, notice) => self.notices.restore(number, notice),
+        }
+    }
+}
+
+impl JobRow {
+    /// The times of attempts and notices are only shown, and stay as they were recorded.
+    pub(in crate::events) fn reset_time(&mut self, reset: TimeReset) {
+        if let Self::Pending(_, job) = self
+            && let Some(mut since) = job.terms().debounced_since
+        {
+            reset.clamp(&mut since);
+            job.set_debounced_since(since);
+        }
+    }
+}
+
+/// Returns the rows of a section that follow `after`.
+pub(in crate::events) fn rows_after<'a, S: Copy + Ord + 'a, V: Clone, R>(
+    map: &'a PersistentMap<u64, V>,
+    section: S,
+    after: Option<(S, u64)>,
+    row: impl Fn(u64, V) -> R + 'a,
+) -> Rows<'a, S, R> {
+    let last = after.filter(|(begun, _)| *begun == section).map(|(_, key)| key);
+    let is_due = after.is_none_or(|(begun, _)| begun <= section);
+    let entries = is_due.then(|| map.range(last.as_ref().map_or(Bound::Unbounded, Bound::Excluded)));
+    Box::new(
+        entries.into_iter().flatten().map(move |(key, value)| ((section, *key), row(*key, value.clone()))),
+    )
+}

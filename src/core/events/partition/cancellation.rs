@@ -1,0 +1,80 @@
+//! Cancels events in any unfinished state.
+//!
+//! A cancelled event leaves the partition at once, with its deliveries and dead letters. Only its id stays.
+
+use alloc::vec::Vec;
+
+use super::Partition;
+use crate::events::BATCH_MAX;
+use crate::events::agenda::{Agenda, Alarm};
+use crate::events::api::job_calls::{CancelledEvent, CancelledStage, EventPlace};
+use crate::events::group::GroupKey;
+use crate::events::ids::{Fate, Named};
+use crate::events::name::NameHash;
+use crate::events::schedule::Slot;
+use crate::model::Retention;
+use crate::types::usize_of;
+
+impl Partition {
+    /// Returns the places of a name's unfinished events, as many as one command may cancel.
+    pub(in crate::events) fn unfinished_places(&self, name: NameHash) -> Vec<EventPlace> {
+        let place = |named: &Named| match named.fate {
+            Fate::Scheduled { due_ms } => Some(EventPlace::Scheduled { due_ms, offset: named.offset }),
+            Fate::Ready { seq } => self.is_unfinished(seq).then_some(EventPlace::Ready(seq)),
+            Fate::Settled | Fate::Cancelled | Fate::Expired { .. } | Fate::Unprocessed(_) => None,
+        };
+        let events = self.ids.get(name).into_iter().chain(self.ids.duplicates.of(name.tag()));
+        events.filter_map(place).take(usize_of(BATCH_MAX)).collect()
+    }
+
+    /// Returns `None` unless an unfinished event is at this place.
+    pub(in crate::events) fn cancel_at(
+        &mut self,
+        place: EventPlace,
+        agenda: &mut Agenda,
+    ) -> Option<CancelledEvent> {
+        match place {
+            EventPlace::Scheduled { due_ms, offset } => {
+                self.cancel_slot(Slot { due_ms, offset }, agenda).ok()?;
+                Some(CancelledEvent { offset, stage: CancelledStage::Scheduled })
+            }
+            EventPlace::Ready(seq) => self.cancel_ready(seq, agenda),
+        }
+    }
+
+    /// Returns true if a consumer group has yet to finish with a retained event, or none has had it.
+    pub(super) fn is_unfinished(&self, seq: u64) -> bool {
+        let ready = self.backlog.get(seq).filter(|ready| !ready.expired);
+        ready.is_some_and(|ready| !self.status_of_ready(seq, &ready).is_final())
+    }
+
+    fn cancel_ready(&mut self, seq: u64, agenda: &mut Agenda) -> Option<CancelledEvent> {
+        let ready = self.backlog.get(seq).filter(|_| self.is_unfinished(seq))?;
+        let topic = self.number;
+        let mut stage = CancelledStage::Waiting;
+        let mut ended_count = 0;
+        for (number, group) in
+            self.groups.iter_mut().filter(|(_, group)| group.is_for(seq) && !group.retiring())
+        {
+            if group.open(seq).is_some() {
+                stage = CancelledStage::Running;
+                self.jobs.note_revoked(seq);
+            }
+            let ended = group.cancel(GroupKey { topic, group: *number }, seq, ready.record.key, agenda);
+            ended_count += u32::from(ended.is_some());
+        }
+        if let Some(at) = ready.expires {
+            agenda.clear(at, Alarm::Expires { topic, seq });
+        }
+        self.ids.moved(ready.record.name, ready.record.offset, Fate::Cancelled);
+        self.backlog.expire(seq, ended_count);
+        self.backlog.end_settled_by(seq, self.groups_that_hold(seq));
+        // The start of a Kafka log stays, as it does when key compaction removes the first record.
+        if self.config.retention() == Retention::Log {
+            self.pin_start();
+        }
+        self.evict_ended(seq, agenda);
+        assert!(self.backlog.get(seq).is_none(), "no consumer group holds the cancelled event {seq}");
+        Some(CancelledEvent { offset: ready.record.offset, stage })
+    }
+}

@@ -1,0 +1,190 @@
+//! A partition's part in jobs: it keeps their options, skips those that overlap, and records their outcomes.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::{Partition, due_ms};
+use crate::collections::sorted::SortedSet;
+use crate::events::agenda::Agenda;
+use crate::events::api::answer::Delivery;
+use crate::events::api::command::{Due, MemberId};
+use crate::events::api::error::EventsError;
+use crate::events::api::job_calls::{AttemptDetail, EventOutcome, Notice, NoticeSubject};
+use crate::events::api::jobs::{AttemptReport, TRACE_BYTES_MAX};
+use crate::events::group::{JobNews, Moment};
+use crate::events::in_place::EventInPlace;
+use crate::events::job_state::{Job, JobResult};
+use crate::events::name::NameHash;
+use crate::events::schedule::at_ms;
+use crate::types::{Nanos, Timestamp};
+
+impl Partition {
+    /// Keeps the options of an event that has just got its offset.
+    #[inline]
+    pub(super) fn keep_job(&mut self, offset: u64, event: &EventInPlace<'_>) {
+        if let Some(options) = &event.job.0 {
+            self.jobs.pending.insert(offset, Job::of(options));
+        }
+    }
+
+    /// Returns true if an event that is due must be skipped, because the last one with its singleton key is unfinished.
+    pub(super) fn overlaps(&self, job: &Job) -> bool {
+        let last = job.terms().singleton.and_then(|key| self.jobs.singletons.get(&key));
+        last.is_some_and(|seq| self.is_unfinished(*seq))
+    }
+
+    /// Keeps a restored event that is due from being skipped. The old cluster may have begun to deliver it.
+    pub(super) fn spare_restored(&mut self, event: &EventInPlace<'_>, moment: Moment) {
+        if let Some(key) = event.job.0.as_ref().and_then(|options| Job::of(options).terms().singleton)
+            && at_ms(due_ms(event.due, moment)) <= moment.now
+        {
+            self.jobs.singletons.remove(&key);
+        }
+    }
+
+    /// Brings the due time of a replacement forward to its longest wait. Returns the start of that wait.
+    pub(in crate::events) fn limit_wait(
+        &self,
+        event: &mut EventInPlace<'_>,
+        name: NameHash,
+        moment: Moment,
+    ) -> Option<Timestamp> {
+        let wait_max = event.job.0.as_ref()?.wait_max?;
+        let starts = self.ids.scheduled(name).filter_map(|slot| {
+            let carried = self.jobs.pending.get(&slot.offset).and_then(|job| job.terms().debounced_since);
+            carried.or_else(|| Some(self.ids.event(name.tag(), slot.offset)?.accepted_at))
+        });
+        let since = starts.fold(moment.now, Timestamp::min);
+        let latest_ms =
+            due_ms(Due::In(wait_max.as_nanos() / super::NANOS_PER_MS), Moment { now: since, ..moment });
+        event.due = Due::At(due_ms(event.due, moment).min(latest_ms));
+        Some(since)
+    }
+
+    /// Records the outcomes that a consumer group has just had.
+    #[inline]
+    pub(super) fn record_news(&mut self, number: u32, moment: Moment) {
+        let Some(group) = self.groups.get_mut(&number) else { return };
+        for news in group.take_news() {
+            match news {
+                JobNews::Attempt { seq, detail } => self.record_attempt(seq, detail),
+                JobNews::DeadLetter { seq, attempts, why } => {
+                    let Some(ready) = self.backlog.get(seq) else { continue };
+                    let subject = NoticeSubject::DeadLetter { seq, offset: ready.record.offset, attempts };
+                    self.queue_notice(number, subject, why, moment);
+                }
+            }
+        }
+    }
+
+    pub(super) fn record_attempt(&mut self, seq: u64, detail: AttemptDetail) {
+        if let Some(ready) = self.backlog.get(seq) {
+            self.jobs.attempts.push(ready.record.offset, detail);
+        }
+    }
+
+    /// Keeps the report of a settlement that has been applied.
+    pub(in crate::events) fn record_report(
+        &mut self,
+        group: &str,
+        offset: u64,
+        report: AttemptReport,
+        moment: Moment,
+    ) {
+        let AttemptReport { mut trace, result, .. } = report;
+        if !trace.is_empty() {
+            trace.truncate(trace.floor_char_boundary(TRACE_BYTES_MAX));
+            trace.shrink_to_fit();
+            self.jobs.attempts.push(
+                offset,
+                AttemptDetail { group: group.into(), at: moment.now, trace, ..AttemptDetail::default() },
+            );
+        }
+        if let Some(result) = result {
+            // A copy, because a slice would keep its whole log entry in memory.
+            let result = JobResult { group: group.into(), result: result.as_slice().to_vec().into() };
+            let displaced = self.jobs.results.push(offset, result);
+            self.jobs.head.results_lost_to = self.jobs.head.results_lost_to.max(displaced);
+        }
+    }
+
+    /// Queues a notice, if the consumer group has a failure topic.
+    pub(in crate::events) fn queue_notice(
+        &mut self,
+        number: u32,
+        subject: NoticeSubject,
+        why: String,
+        moment: Moment,
+    ) {
+        let Some(group) = self.groups.get(&number) else { return };
+        if let Some(target) =
+            group.limits().map(|limits| &limits.failure_topic).filter(|topic| !topic.is_empty())
+        {
+            let notice = Notice {
+                target: target.clone(),
+                group: group.head.name.clone(),
+                at: moment.now,
+                why,
+                subject,
+                dropped_before: 0,
+            };
+            self.jobs.notices.push(notice);
+        }
+    }
+
+    pub(in crate::events) fn outcome(&self, offset: u64) -> EventOutcome {
+        let mut attempts: Vec<AttemptDetail> = Vec::new();
+        for note in self.jobs.attempts.of(offset).take(NOTES_SHOWN_MAX) {
+            // The trace of an attempt is a note of its own, which follows the one with its worker.
+            match attempts.iter_mut().find(|later| later.group == note.group && later.at == note.at) {
+                Some(later) => {
+                    *later = AttemptDetail { trace: core::mem::take(&mut later.trace), ..note.clone() }
+                }
+                None => attempts.push(note.clone()),
+            }
+        }
+        attempts.reverse();
+        let results = self.jobs.results.of(offset).take(RESULTS_SHOWN_MAX);
+        let mut results: Vec<_> = results.map(|kept| (kept.group.clone(), kept.result.clone())).collect();
+        results.reverse();
+        EventOutcome { attempts, results, may_lack_results: self.jobs.head.results_lost_to >= Some(offset) }
+    }
+
+    /// Grants the events with these offsets to a member. Returns the deliveries of those that it then holds.
+    ///
+    /// # Errors
+    /// [`EventsError::UnknownGroup`]; [`EventsError::TooMany`] if the consumer group is full.
+    pub(in crate::events) fn reserve(
+        &mut self,
+        (group, member): (&str, MemberId),
+        offsets: &[u64],
+        moment: Moment,
+        agenda: &mut Agenda,
+    ) -> Result<Vec<Delivery>, EventsError> {
+        let number = self.group_named(group)?;
+        let place = self.place(number);
+        let group = self.groups.get_mut(&number).expect("the group was just found");
+        let wanted: SortedSet<u64> = offsets.iter().copied().collect();
+        let scanned = self.backlog.from(group.first_unfinished()).take(SCANNED_MAX);
+        let found: Vec<_> =
+            scanned.filter(|(_, ready)| wanted.contains(&ready.record.offset)).take(wanted.len()).collect();
+        let count = u32::try_from(found.len()).unwrap_or(u32::MAX);
+        let before = group.begin_claim(place, (member, count, RESERVATION_LEASE), moment, agenda)?;
+        for (seq, ready) in found.iter().filter(|(_, ready)| !ready.expired) {
+            group.reserve(place, (*seq, ready.record.key, self.jobs.of(*seq)), member, moment, agenda);
+        }
+        group.end_claim(member, &before);
+        self.grant(Some(number), moment, agenda);
+        let group = &self.groups[&number];
+        let held = found.iter().filter(|(seq, _)| group.open(*seq).is_some_and(|open| open.member == member));
+        Ok(held.filter_map(|(seq, _)| self.delivery(group, *seq)).collect())
+    }
+}
+
+/// With the longest traces and results, an outcome has less than 2 MiB.
+const NOTES_SHOWN_MAX: usize = 64;
+const RESULTS_SHOWN_MAX: usize = 16;
+/// The retained events in which a reservation looks for its own. They were open, so they are near the floor.
+const SCANNED_MAX: usize = 2_000_000;
+/// The transaction takes the deliveries over well within this time.
+const RESERVATION_LEASE: Nanos = Nanos::from_secs(30);
