@@ -8,6 +8,7 @@ mod escape;
 #[doc(hidden)]
 pub mod internal;
 mod printed;
+pub mod rate;
 mod span;
 #[cfg(test)]
 mod tests;

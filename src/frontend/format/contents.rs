@@ -25,6 +25,8 @@ pub struct Contents {
     pub prepared_transactions: BTreeSet<String>,
     /// The reason for each prepared transaction that the backup only names.
     pub transactions_left_out: BTreeMap<String, String>,
+    /// The deliveries that the prepared transactions acknowledge.
+    pub prepared_acks: u64,
     /// The partitions and offsets so far, in format 1, which may record an event twice.
     seen_events: BTreeSet<(i32, u64)>,
 }
@@ -51,6 +53,8 @@ pub struct TopicContents {
     pub endpoints: u64,
     pub schedules: u64,
     pub dedicated: bool,
+    /// The consumer groups and endpoints that have limits.
+    pub limited_groups: u64,
 }
 
 impl Contents {
@@ -98,6 +102,7 @@ impl Contents {
             BackupRecord::Transaction(TransactionRecord::Event { topic, .. }) => {
                 self.topic(&topic)?;
             }
+            BackupRecord::Transaction(TransactionRecord::Ack { .. }) => self.prepared_acks += 1,
             BackupRecord::Transaction(TransactionRecord::Prepared { id, .. }) => {
                 self.prepared_transactions.insert(id);
             }
@@ -106,6 +111,7 @@ impl Contents {
             }
             BackupRecord::Split { topic, .. } => self.topic(&topic)?.partitions += 1,
             BackupRecord::Group(group) => self.topic(&group.topic)?.consumer_groups += 1,
+            BackupRecord::GroupLimits(limits) => self.topic(&limits.topic)?.limited_groups += 1,
             BackupRecord::Endpoint(endpoint) => self.topic(&endpoint.topic)?.endpoints += 1,
             BackupRecord::Schedule(schedule) => self.topic(&schedule.topic)?.schedules += 1,
             BackupRecord::Ids { topic, ids, .. } => self.topic(&topic)?.message_ids += ids.len() as u64,

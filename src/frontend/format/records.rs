@@ -40,7 +40,10 @@ pub(super) fn write_first(record: BackupRecord) -> Option<What> {
         BackupRecord::PausedSchedule(PauseSchedule { topic, name, .. }) => {
             What::PausedRecurring(RecurringRequest { topic, name })
         }
-        BackupRecord::SchedulePosition { .. } | BackupRecord::Transaction(_) | BackupRecord::Access(_) => {
+        BackupRecord::SchedulePosition { .. }
+        | BackupRecord::Transaction(_)
+        | BackupRecord::Access(_)
+        | BackupRecord::GroupLimits(_) => {
             return None;
         }
         BackupRecord::Event(event) => What::Event(write_event(event)),

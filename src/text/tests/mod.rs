@@ -1,6 +1,7 @@
 //! Tables of inputs as people write them, and seeded property tests.
 
 mod escape;
+mod rate;
 mod span;
 mod time;
 

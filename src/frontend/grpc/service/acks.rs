@@ -134,8 +134,9 @@ impl Api {
             }
             answers.push(answer);
         }
-        let begin =
-            |(membership, (pending, settlements))| (pending, self.begin(Settle { membership, settlements }));
+        let begin = |(membership, (pending, settlements))| {
+            (pending, self.begin(Settle { membership, settlements, reports: Vec::new() }))
+        };
         Burst { answers, by_member: members.into_iter().map(begin).collect() }
     }
 
@@ -149,7 +150,7 @@ impl Api {
         let mut last_ack_timeout = None;
         let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
         for (pending, begun) in by_member {
-            let Settlements { results: settled, floor, ack_timeout } = match begun.reply().await {
+            let Settlements { results: settled, floor, ack_timeout, .. } = match begun.reply().await {
                 Ok(ends) => ends,
                 Err(error @ (Refused::Unauthenticated(_) | Refused::Denied(_))) => {
                     return Err(status(&error));

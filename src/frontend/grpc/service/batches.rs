@@ -68,7 +68,10 @@ impl Api {
         members: BTreeMap<Membership, MemberAcks>,
     ) -> Result<Vec<AckFailure>, Status> {
         let begin = |(membership, acks): (Membership, MemberAcks)| {
-            (acks.indexes, self.begin(Settle { membership, settlements: acks.settlements }))
+            (
+                acks.indexes,
+                self.begin(Settle { membership, settlements: acks.settlements, reports: Vec::new() }),
+            )
         };
         let calls: Vec<_> = members.into_iter().map(begin).collect();
         let mut failures = Vec::new();
