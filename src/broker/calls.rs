@@ -4,7 +4,9 @@ use chronon_core::collections::sorted::SortedMap;
 
 use crate::access::{ADMIN_RESERVE, Viewer};
 use crate::api::internal::EventFilter;
+use crate::api::internal::SetFilteredEndpoint;
 use crate::api::internal::{CallId, Refused, Request, Response, Span};
+use crate::operations::webhook_ids;
 use crate::operations::{cancel, group_limits, outcomes};
 use crate::report::Holdings;
 
@@ -139,8 +141,8 @@ impl Calls {
 fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request) -> Step<Response> {
     /// Pairs each request with the procedure that makes its reply.
     macro_rules! dispatch {
-        ($($name:ident($request:pat) => $reply:expr,)*) => {
-            match request {
+        ($call:ident; $($name:ident($request:pat) => $reply:expr,)*) => {
+            match $call {
                 $(Request::$name($request) => $reply.map(Response::$name),)*
                 Request::Publish(_)
                 | Request::PublishBatch(_)
@@ -150,11 +152,14 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
                 | Request::Authorize(_)
                 | Request::WatchCredential(_)
                 | Request::Administer(_)
-                | Request::Settle(_) => unreachable!("{} does not run as a task", request.name()),
+                | Request::Settle(_) => unreachable!("{} does not run as a task", $call.name()),
             }
         };
     }
+    let scoped = webhook_ids::scoped(cx, viewer, request)?;
+    let request = scoped.as_deref().unwrap_or(request);
     dispatch! {
+        request;
         CreateTopic(request) => topics::create(cx, viewer, request),
         ListTopics(_) => topics::list(cx, viewer),
         DescribeTopics(request) => topics::describe(cx, call, viewer, request),
@@ -209,10 +214,13 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         TriggerSchedule(request) => schedules::trigger(cx, viewer, request),
         Backfill(request) => schedules::backfill(cx, viewer, request),
 
-        SetEndpoint(request) => endpoints::in_turn(cx, &request.topic, &request.name, |cx| endpoints::set(cx, request)),
+        SetEndpoint(request) => endpoints::in_turn(cx, &request.topic, &request.name, |cx| endpoints::set(cx, request, &[])),
         RemoveEndpoint(request) => endpoints::in_turn(cx, &request.topic, &request.name, |cx| endpoints::remove(cx, request)),
         ListEndpoints(request) => endpoints::list(cx, viewer, request),
         ScheduleWebhook(request) => webhooks::schedule(cx, viewer, request),
+        SendWebhook(request) => webhooks::send(cx, viewer, request),
+        SetFilteredEndpoint(SetFilteredEndpoint { endpoint, filter }) =>
+            endpoints::in_turn(cx, &endpoint.topic, &endpoint.name, |cx| endpoints::set(cx, endpoint, filter)),
         GetClock(_) => jobs::cluster_time(cx),
         AdvanceClock(request) => jobs::advance_clock(cx, request),
 

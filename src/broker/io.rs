@@ -126,6 +126,10 @@ pub enum NodeReply {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Post {
     pub target: String,
+    /// One of `WEBHOOK_METHODS`.
+    pub method: &'static str,
+    /// True if the target may be a public host that the allow-list lacks.
+    pub may_be_unlisted: bool,
     /// The idempotency key, which is the same in every attempt.
     pub key: String,
     /// The fencing token, as `group:op`.

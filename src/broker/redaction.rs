@@ -1,4 +1,4 @@
-//! Prepares stored events for users. The headers of a webhook are secrets, so only a backup shows them.
+//! Prepares stored events for users. The headers and the key of a webhook are secrets, so only a backup shows them.
 
 use chronon_core::events::internal::EventData;
 
@@ -27,5 +27,8 @@ pub(crate) fn hide_in_response(response: &mut Response) {
 
 fn hide(event: &mut EventData) {
     event.take_field(|fields| &mut fields.webhook_headers);
+    if let Some(terms) = event.fields.as_mut().and_then(|fields| fields.webhook_terms.as_mut()) {
+        terms.secret.clear();
+    }
     records::reveal(event);
 }

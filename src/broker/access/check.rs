@@ -8,6 +8,7 @@ use chronon_core::catalog::PARTITIONS_MAX;
 use chronon_core::catalog::access::{AccessState, Action, Identity};
 use chronon_core::types::{Nanos, Timestamp};
 
+use crate::api::internal::WEBHOOK_TENANT_PREFIX;
 use crate::api::internal::{Claims, Credential, Need, OVERVIEW, Refused, Request, Target, WebhookUrl};
 use crate::shared::Shared;
 use crate::units::{nanos, usize_of};
@@ -167,6 +168,7 @@ fn topic_of<'a>(shared: &'a Shared, target: Target<'a>) -> Result<Option<Cow<'a,
     let id = match target {
         Target::Topic(name) => return Ok(Some(name.into())),
         Target::Webhook(url) => return WebhookUrl::read(url).map(|url| Some(url.topic.into())),
+        Target::Tenant(name) => return Ok(Some(format!("{WEBHOOK_TENANT_PREFIX}{name}").into())),
         Target::All => return Ok(None),
         Target::Partition(id) => id,
     };
@@ -212,6 +214,10 @@ impl Viewer {
 
     pub(crate) fn fetches(&self, topic: &str) -> bool {
         self.caller().is_none_or(|(_, identity)| identity.may_fetch(topic))
+    }
+
+    pub(crate) fn publishes(&self, topic: &str) -> bool {
+        self.caller().is_none_or(|(_, identity)| identity.may(Action::Publish, topic, None))
     }
 
     pub(crate) fn manages(&self, topic: &str) -> bool {

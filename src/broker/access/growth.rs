@@ -76,6 +76,7 @@ pub(super) fn first_uses<'a>(shared: &Shared, request: &'a Request) -> Growth<'a
                 | Request::Claim(_)
                 | Request::SetSchedule(_)
                 | Request::SetEndpoint(_)
+                | Request::SetFilteredEndpoint(_)
         );
     if creates && shared.config.policy.creates_topics {
         let size = Footprint::new(u32_of(shared.placement.groups.len()), false);

@@ -10,6 +10,7 @@ use chronon_core::types::Nanos;
 use chronon_status::EndpointReport;
 
 use super::headers::Header;
+use super::webhooks::Hosts;
 
 /// Creates or changes an endpoint. A setting that is not given keeps its value or gets the default.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
@@ -31,6 +32,16 @@ pub struct SetEndpoint {
     pub breaker_failures: Option<u32>,
     /// Replaces all custom headers. An empty list removes them.
     pub headers: Option<Vec<Header>>,
+}
+
+/// Like [`SetEndpoint`], for an endpoint that gets only some events. Its consumer group holds the filter, so that is
+/// fixed when the endpoint is created.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct SetFilteredEndpoint {
+    pub endpoint: SetEndpoint,
+    /// The pairs that an event's meta must have. Empty means not given.
+    pub filter: Vec<(String, String)>,
 }
 
 /// Removes an endpoint. Its consumer group stays.
@@ -82,7 +93,13 @@ impl SetEndpoint {
 
     /// Fills in the settings that are not given.
     pub(crate) fn resolve(&self, before: Option<&Endpoint>) -> Endpoint {
-        let before = before.unwrap_or(&DEFAULT_ENDPOINT);
+        let mut defaults = DEFAULT_ENDPOINT.clone();
+        if Hosts::of_target(&self.target).is_some_and(Hosts::are_many) {
+            // One dead host must not open the circuit for all others.
+            defaults.failures_max = 0;
+            defaults.concurrency = MANY_HOSTS_CONCURRENCY;
+        }
+        let before = before.unwrap_or(&defaults);
         let kept = Self::to(String::new(), before);
         let signing = if self.secrets.is_empty() { &kept.secrets } else { &self.secrets };
         let headers = self.headers.as_ref().or(kept.headers.as_ref()).into_iter().flatten();
@@ -156,3 +173,4 @@ mod tests {
         }
     }
 }
+const MANY_HOSTS_CONCURRENCY: u32 = 128;

@@ -1,8 +1,12 @@
 //! The call that schedules a webhook without a topic or an endpoint, and the URLs that it takes.
 
+use chronon_core::catalog::ORIGIN_SCHEME;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::events::internal::JobOptions;
+pub use chronon_core::events::internal::WebhookTerms;
 use chronon_core::events::{Due, Expires, NAME_BYTES_MAX};
 use chronon_core::types::Blob;
+use chronon_core::types::Nanos;
 use http::Uri;
 
 use super::internal::{Field, Header, KnownTopic, Refused, Replaced, Schedule, ScheduleOptions};
@@ -25,6 +29,38 @@ pub struct ScheduleWebhook {
     /// True if the node's allow-list has the URL. The driver overwrites it, so a front end leaves
     /// it false.
     pub is_allowed: bool,
+}
+
+/// Like [`ScheduleWebhook`], with further options. Without a tenant, the id belongs to the caller's identity, and the
+/// origins beyond the limit share one topic.
+#[derive(Clone, Debug, Default, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct SendWebhook {
+    pub webhook: ScheduleWebhook,
+    /// Unless it is empty, the webhook goes through this tenant's topic, whatever its host.
+    pub tenant: String,
+    pub terms: WebhookTerms,
+    /// In a topic of many hosts, the flow is the origin unless one is given.
+    pub job: JobOptions,
+}
+
+/// The result of a [`SendWebhook`].
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct SentWebhook {
+    pub scheduled: ScheduledWebhook,
+    /// The partition key of the event, which may be empty.
+    pub partition_key: String,
+}
+
+/// The hosts to which an endpoint posts the scheduled webhooks of its topic.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Hosts<'a> {
+    Origin(&'a str),
+    /// All that the nodes' allow-lists have.
+    Listed,
+    /// Those, and all public ones. Only an administrator allows this.
+    Public,
 }
 
 /// The effect of a single webhook whose id is known.
@@ -86,6 +122,55 @@ impl ScheduleWebhook {
     pub(crate) fn bytes(&self) -> usize {
         let headers: usize = self.headers.iter().map(|header| header.name.len() + header.value.len()).sum();
         self.url.len() + self.id.len() + self.body.as_slice().len() + headers
+    }
+}
+
+impl SendWebhook {
+    /// Returns the size that budgets and quotas charge for it.
+    pub(crate) fn bytes(&self) -> usize {
+        self.webhook.bytes()
+            + self.terms.method.len()
+            + self.terms.secret.len()
+            + self.job.flow.len()
+            + self.job.singleton.len()
+    }
+}
+
+impl<'a> Hosts<'a> {
+    /// Reads an endpoint's target. Returns `None` unless each event names its own URL.
+    pub fn of_target(target: &'a str) -> Option<Self> {
+        Some(match target.strip_prefix(ORIGIN_SCHEME)? {
+            "listed" => Self::Listed,
+            "public" => Self::Public,
+            origin => Self::Origin(origin),
+        })
+    }
+
+    /// Returns the hosts that a topic of this name serves at first, if it is for scheduled webhooks.
+    pub(crate) fn target_of_topic(topic: &str) -> Option<String> {
+        if Self::are_many_in(topic) {
+            return Some(Self::Listed.target());
+        }
+        WebhookUrl::origin_of_topic(topic).map(|origin| Hosts::Origin(&origin).target())
+    }
+
+    /// Returns true if a topic of this name holds the webhooks of many origins.
+    pub(crate) fn are_many_in(topic: &str) -> bool {
+        topic == WEBHOOK_OVERFLOW_TOPIC || topic.starts_with(WEBHOOK_TENANT_PREFIX)
+    }
+
+    /// Reverses [`Self::of_target`].
+    pub fn target(self) -> String {
+        let hosts = match self {
+            Self::Origin(origin) => origin,
+            Self::Listed => "listed",
+            Self::Public => "public",
+        };
+        format!("{ORIGIN_SCHEME}{hosts}")
+    }
+
+    pub(crate) fn are_many(self) -> bool {
+        !matches!(self, Self::Origin(_))
     }
 }
 
@@ -177,10 +262,18 @@ fn default_port(uri: &Uri) -> u16 {
 
 /// The start of the name of each topic that a [`ScheduleWebhook`] creates.
 pub const WEBHOOK_TOPIC_PREFIX: &str = "webhook.";
+/// The start of the name of a tenant's topic, which the tenant's name follows.
+pub const WEBHOOK_TENANT_PREFIX: &str = "webhook.tenant.";
+/// The topic of the origins that have no topic of their own.
+pub const WEBHOOK_OVERFLOW_TOPIC: &str = "webhook.other";
 /// The name of such a topic's endpoint.
 pub const WEBHOOK_ENDPOINT: &str = "origin";
 /// The meta key under which an event of such a topic has its URL.
 pub const WEBHOOK_URL_KEY: &str = "url";
+/// The methods that a webhook may have.
+pub const WEBHOOK_METHODS: [&str; 5] = ["POST", "PUT", "PATCH", "DELETE", "GET"];
+/// A post holds a slot of its node, so an event gets no more time than an endpoint can have.
+pub(crate) const POST_TIMEOUT_MAX: Nanos = Nanos::from_secs(600);
 const URL_BYTES_MAX: usize = 2048;
 
 #[cfg(test)]

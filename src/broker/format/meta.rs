@@ -18,6 +18,7 @@ pub fn fold(event: &mut EventData) {
     event.take_field(|fields| &mut fields.schedule_left_ms);
     event.take_field(|fields| &mut fields.schedule_owner);
     event.take_field(|fields| &mut fields.job);
+    event.take_field(|fields| &mut fields.webhook_terms);
     if let Some(headers) = event.take_field(|fields| &mut fields.webhook_headers) {
         let lines: Vec<String> = headers.iter().map(|(name, value)| format!("{name}:{value}")).collect();
         event.meta.insert(0, (HEADERS_KEY.to_owned(), lines.join("\n")));

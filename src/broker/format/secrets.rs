@@ -25,6 +25,9 @@ fn masked(body: &[u8]) -> Option<Blob> {
         mask(name);
         mask(value);
     }
+    for terms in envelope.events.0.iter_mut().filter_map(|row| row.fields.webhook_terms.as_mut()) {
+        mask(&mut terms.secret);
+    }
     let command = masked_command(command).unwrap_or_else(|| {
         let mut bytes = command.to_vec();
         mask_after_keys(&mut bytes);

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use chronon_core::catalog::{CatalogCommand, Endpoint, ORIGIN_SCHEME, TOPIC_SCHEME};
 
+use super::endpoint_groups;
 use super::{access, groups};
 use crate::access::Viewer;
+use crate::api::internal::Hosts;
 use crate::api::internal::{
     EndpointState, Field, Header, ListEndpoints, Refused, RemoveEndpoint, SetEndpoint, WEBHOOK_ENDPOINT,
     WebhookUrl, signing_key,
@@ -44,19 +46,30 @@ pub(crate) fn in_turn<T>(
     Ok(result?)
 }
 
-pub(crate) fn set(cx: &mut Context<'_>, request: &SetEndpoint) -> Step<Endpoint> {
+/// An empty `filter` keeps that of an existing endpoint.
+pub(crate) fn set(
+    cx: &mut Context<'_>,
+    request: &SetEndpoint,
+    filter: &[(String, String)],
+) -> Step<Endpoint> {
+    let is_guarded =
+        cx.once(|shared| shared.access.state.is_enabled() || shared.config.clock_ahead.is_some())?;
+    if Hosts::of_target(&request.target) == Some(Hosts::Public) && !is_guarded {
+        let why = "without access control, any client could then post to any public host; run `chronon auth enable` first";
+        return Err(Refused::invalid_field(Field::Target, why.to_owned()).into());
+    }
     if topics::find(cx, &request.topic)?.is_none() {
         // An invalid call must not create the topic.
         let target = resolve_target(request, None)?;
         check(&SetEndpoint { target, ..request.clone() })?;
     }
-    change(cx, request, &|before| resolve_target(request, before))
+    change(cx, request, Some(filter), &|before| resolve_target(request, before))
 }
 
 /// Like [`set`], for a target that is settled. A backup may hold one that [`set`] refuses.
 pub(crate) fn store(cx: &mut Context<'_>, request: &SetEndpoint) -> Step<Endpoint> {
     check(request)?;
-    change(cx, request, &|_| Ok(request.target.clone()))
+    change(cx, request, None, &|_| Ok(request.target.clone()))
 }
 
 fn check(request: &SetEndpoint) -> Result<(), Refused> {
@@ -70,9 +83,11 @@ fn check(request: &SetEndpoint) -> Result<(), Refused> {
 }
 
 /// Merges a call into the endpoint as the catalog has it. `target` derives the target from that endpoint.
+/// Without a `filter`, the endpoint takes any that its consumer group has.
 fn change(
     cx: &mut Context<'_>,
     request: &SetEndpoint,
+    filter: Option<&[(String, String)]>,
     target: &dyn Fn(Option<&Endpoint>) -> Result<String, Refused>,
 ) -> Step<Endpoint> {
     topics::get(cx, &request.topic)?;
@@ -84,6 +99,7 @@ fn change(
         if before.is_none() {
             groups::check_left_over(cx, &request.topic, &endpoint)?;
         }
+        endpoint_groups::prepare(cx, &request.topic, (&endpoint, before.is_none()), filter)?;
         let has_headers = !endpoint.decoded_secrets().headers.is_empty();
         if has_headers {
             check_headers_fit(&request, before)?;
@@ -98,7 +114,8 @@ fn change(
     // It may also be left over from an earlier endpoint of the same name.
     topics::across_splits(cx, &known, |cx, partitions| {
         topics::alter_endpoint_groups(cx, partitions, &endpoint)?;
-        groups::make(cx, partitions, &endpoint.group(), &endpoint.group_options())
+        let options = endpoint_groups::options(cx, &known, &endpoint)?;
+        groups::make(cx, partitions, &endpoint.group(), &options)
     })?;
     Ok(endpoint)
 }
@@ -141,9 +158,15 @@ fn resolve_target(request: &SetEndpoint, before: Option<&Endpoint>) -> Result<St
     let SetEndpoint { topic, name, target, .. } = request;
     // The name counts too, because the consumer group and its webhooks outlive a removed endpoint.
     let posts_webhooks = name == WEBHOOK_ENDPOINT || before.is_some_and(|before| before.origin().is_some());
-    let required = WebhookUrl::origin_of_topic(topic).map(|origin| format!("{ORIGIN_SCHEME}{origin}"));
+    let required = Hosts::target_of_topic(topic);
+    let serves_many =
+        |target: &str| Hosts::are_many_in(topic) && Hosts::of_target(target).is_some_and(Hosts::are_many);
     let why = match (required, before) {
         (Some(required), _) if posts_webhooks => {
+            let kept = before.map(|before| &before.target).filter(|_| target.is_empty()).unwrap_or(target);
+            if serves_many(kept) {
+                return Ok(kept.clone());
+            }
             if target.is_empty() || *target == required {
                 return Ok(required);
             }
@@ -152,7 +175,7 @@ fn resolve_target(request: &SetEndpoint, before: Option<&Endpoint>) -> Result<St
                  leave the target out, as in `chronon endpoint set {topic} {name} --secret SECRET`"
             )
         }
-        (Some(required), _) if *target == required => format!(
+        (Some(required), _) if *target == required || serves_many(target) => format!(
             "endpoint {name} would post each scheduled webhook a second time; change the existing endpoint with \
              `chronon endpoint set {topic} {WEBHOOK_ENDPOINT}`"
         ),
@@ -167,8 +190,14 @@ fn resolve_target(request: &SetEndpoint, before: Option<&Endpoint>) -> Result<St
 
 /// Refuses an endpoint that lets events choose their URL, except in the topic of its origin.
 fn check_origin(SetEndpoint { topic, target, .. }: &SetEndpoint) -> Result<(), Refused> {
-    let Some(origin) = target.strip_prefix(ORIGIN_SCHEME) else { return Ok(()) };
-    if WebhookUrl::read(origin).is_ok_and(|url| url.origin == origin && url.topic == *topic) {
+    let fits = match Hosts::of_target(target) {
+        None => true,
+        Some(Hosts::Origin(origin)) => {
+            WebhookUrl::read(origin).is_ok_and(|url| url.origin == origin && url.topic == *topic)
+        }
+        Some(Hosts::Listed | Hosts::Public) => Hosts::are_many_in(topic),
+    };
+    if fits {
         return Ok(());
     }
     Err(Refused::invalid_field(
@@ -193,7 +222,7 @@ fn check_headers_fit(request: &SetEndpoint, before: Option<&Endpoint>) -> Result
     Err(Refused::invalid_field(Field::Headers, why.to_owned()))
 }
 
-fn is_secret(secret: &str) -> bool {
+pub(super) fn is_secret(secret: &str) -> bool {
     signing_key(secret).is_some_and(|key| KEY_BYTES.contains(&key.len()))
 }
 

@@ -190,7 +190,7 @@ pub(crate) fn everywhere(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &
 /// A topic's partitions, each with the group's state if it has the group.
 type Views = Arc<Vec<(Partition, Option<GroupView>)>>;
 
-fn views(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Step<Views> {
+pub(super) fn views(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Step<Views> {
     cx.scope(|cx| {
         let partitions = cx.placement().partitions(topic);
         Outage::among(cx, &partitions)?.refuse()?;

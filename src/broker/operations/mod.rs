@@ -3,6 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod cancel;
 pub(crate) mod dead_letters;
+mod endpoint_groups;
 pub(crate) mod endpoints;
 pub(crate) mod fates;
 pub(crate) mod group_limits;
@@ -16,4 +17,6 @@ pub(crate) mod schedules;
 pub(crate) mod search;
 pub(crate) mod split;
 pub(crate) mod topics;
+pub(crate) mod webhook_ids;
+mod webhook_topics;
 pub(crate) mod webhooks;

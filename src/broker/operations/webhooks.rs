@@ -1,42 +1,64 @@
 //! Schedules a webhook without a topic or an endpoint.
 //!
 //! Each origin gets a topic with one endpoint, and so its own circuit breaker, concurrency and dead
-//! letters. The endpoint fixes the origin, and each event names its URL there.
+//! letters. The endpoint fixes the origin, and each event names its URL there. The webhooks of a tenant share one
+//! topic instead, in which each origin is a flow. Such an origin has no state while it has no unfinished webhook.
 
 use std::sync::Arc;
 
-use chronon_core::catalog::ORIGIN_SCHEME;
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Due, EventName, MESSAGE_ID_BYTES_MAX};
 
-use super::{access, endpoints, ids, schedules};
+use super::webhook_topics::{self, Home};
+use super::{endpoints, ids, schedules};
 use crate::access::Viewer;
 use crate::api::internal::{
-    Field, Header, IfKnown, KnownTopic, Refused, Replaced, ScheduleWebhook, ScheduledWebhook, SetEndpoint,
-    SetSchedule, WEBHOOK_ENDPOINT, WEBHOOK_TOPIC_PREFIX, WEBHOOK_URL_KEY, WebhookOutcome, WebhookTiming,
-    WebhookUrl,
+    Field, Header, Hosts, IfKnown, KnownTopic, POST_TIMEOUT_MAX, Receipt, Refused, Replaced, ScheduleWebhook,
+    ScheduledWebhook, SendWebhook, SentWebhook, SetSchedule, WEBHOOK_METHODS, WEBHOOK_URL_KEY,
+    WebhookOutcome, WebhookTerms, WebhookTiming, WebhookUrl,
 };
 use crate::task::{Context, Step};
 use crate::topics;
 use crate::trace_context::{self, TRACEPARENT, TRACESTATE};
 use crate::units::usize_of;
 
+/// Serves the call of version 0.2.0, whose ids belong to the origin.
 pub(crate) fn schedule(
     cx: &mut Context<'_>,
     viewer: &Viewer,
     request: &ScheduleWebhook,
 ) -> Step<ScheduledWebhook> {
+    let request = SendWebhook { webhook: request.clone(), ..SendWebhook::default() };
+    let home = |cx: &mut Context<'_>, url: &WebhookUrl, _: &str| webhook_topics::of_origin(cx, url);
+    Ok(store(cx, viewer, &request, &home)?.scheduled)
+}
+
+pub(crate) fn send(cx: &mut Context<'_>, viewer: &Viewer, request: &SendWebhook) -> Step<SentWebhook> {
+    store(cx, viewer, request, &|cx, url, id| webhook_topics::choose(cx, viewer, request, (url, id)))
+}
+
+/// `home` returns the place of a webhook with a URL and an id, and creates its topic if necessary.
+fn store(
+    cx: &mut Context<'_>,
+    viewer: &Viewer,
+    call: &SendWebhook,
+    home: &dyn Fn(&mut Context<'_>, &WebhookUrl, &str) -> Step<Home>,
+) -> Step<SentWebhook> {
+    let request = &call.webhook;
     let url = WebhookUrl::read(&request.url)?;
     let mut headers = request.headers.clone();
     let trace = take_trace_context(&mut headers)?;
     Header::check_all(&headers)?;
-    check(request, &url)?;
+    let is_allowed = request.is_allowed || webhook_topics::reaches_public_hosts(cx, &call.tenant)?;
+    check(request, &url, is_allowed)?;
+    check_options(call)?;
     let id = match request.id.as_str() {
         "" => cx.once(|shared| format!("{:032x}", shared.scheduler.random_id()))?,
         id => id.to_owned(),
     };
+    let Home { topic, partition_key } = cx.scope(|cx| home(cx, &url, &id))?;
     let mut event = EventData {
-        name: EventName { partition_key: String::new(), message_id: id.clone() },
+        name: EventName { partition_key: partition_key.clone(), message_id: id.clone() },
         ordering_key: String::new(),
         due: Due::In(0),
         expires: request.expires,
@@ -49,24 +71,26 @@ pub(crate) fn schedule(
         let pairs = headers.into_iter().map(|Header { name, value }| (name, value));
         event.fields_mut().webhook_headers = Some(pairs.collect());
     }
+    if call.terms != WebhookTerms::default() {
+        event.fields_mut().webhook_terms = Some(call.terms.clone());
+    }
+    event.edit_job(|job| {
+        job.clone_from(&call.job);
+        if job.flow.is_empty() && Hosts::are_many_in(&topic.name) {
+            job.flow.clone_from(&url.origin);
+        }
+    });
     let outcome = match request.timing.clone() {
         WebhookTiming::Once(due) => {
-            let topic = prepare(cx, &url)?;
             let event = EventData { due, ..event };
             WebhookOutcome::Once(match request.if_known {
                 IfKnown::Replace { rearms } => ids::replace_in(cx, &topic, &event, rearms)?,
-                IfKnown::Duplicate => {
-                    let partition = cx.placement().partition_for(&topic, &event);
-                    Replaced {
-                        receipt: topics::publish_all(cx, &partition, vec![event])?.swap_remove(0),
-                        count: 0,
-                    }
-                }
+                IfKnown::Duplicate => Replaced { receipt: publish(cx, &topic, event)?, count: 0 },
             })
         }
         WebhookTiming::Recurring { cron, zone, every_ms, options } => {
-            let (topic, name) = (url.topic.clone(), id.clone());
-            prepare(cx, &url)?;
+            let topic = topic.name.clone();
+            let name = id.clone();
             WebhookOutcome::Recurring(schedules::set_in_any_topic(
                 cx,
                 viewer,
@@ -74,7 +98,41 @@ pub(crate) fn schedule(
             )?)
         }
     };
-    Ok(ScheduledWebhook { topic: url.topic, id, outcome })
+    Ok(SentWebhook { scheduled: ScheduledWebhook { topic: topic.name.clone(), id, outcome }, partition_key })
+}
+
+fn publish(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, event: EventData) -> Step<Receipt> {
+    let mut partition = cx.placement().partition_for(topic, &event);
+    // The flow chooses the partition, but an id is unique in its topic whatever the URL.
+    if !event.flow().is_empty() && topic.topic.partitions > 1 {
+        let named = ids::find(cx, None, &topic.name, &event.name)?;
+        partition = named.events.first().map_or(partition, |(holder, _)| holder.clone());
+    }
+    Ok(topics::publish_all(cx, &partition, vec![event])?.swap_remove(0))
+}
+
+fn check_options(SendWebhook { webhook, tenant, terms, job }: &SendWebhook) -> Result<(), Refused> {
+    job.check()?;
+    let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    let (name, why) = if tenant.len() > TENANT_BYTES_MAX || !tenant.bytes().all(is_name) {
+        (
+            "tenant",
+            format!("tenant must have 1 to {TENANT_BYTES_MAX} letters, digits, dots, hyphens or underscores"),
+        )
+    } else if !terms.method.is_empty() && !WEBHOOK_METHODS.contains(&terms.method.as_str()) {
+        ("method", format!("method must be one of {}", WEBHOOK_METHODS.join(", ")))
+    } else if terms.method == "GET" && !webhook.body.as_slice().is_empty() {
+        ("method", "a GET has no body; leave the body out, or choose another method".to_owned())
+    } else if !terms.secret.is_empty() && !endpoints::is_secret(&terms.secret) {
+        ("secret", "invalid secret: it must be `whsec_` followed by the base64 of 24 to 64 bytes".to_owned())
+    } else if job.timeout.is_some_and(|timeout| timeout > POST_TIMEOUT_MAX) {
+        ("timeout", "the timeout of a webhook must be 1 second to 10 minutes".to_owned())
+    } else if job.wait_max.is_some() && webhook.if_known == IfKnown::Duplicate {
+        ("max_wait", "max_wait needs debounce or replace".to_owned())
+    } else {
+        return Ok(());
+    };
+    Err(Refused::invalid_field(Field::Named(name), why))
 }
 
 /// Removes the trace context from a webhook's headers, and returns it as meta pairs.
@@ -106,9 +164,9 @@ fn take_trace_context(headers: &mut Vec<Header>) -> Result<Vec<(String, String)>
     Ok(parent.into_iter().chain(state).collect())
 }
 
-fn check(request: &ScheduleWebhook, url: &WebhookUrl) -> Result<(), Refused> {
+fn check(request: &ScheduleWebhook, url: &WebhookUrl, is_allowed: bool) -> Result<(), Refused> {
     let bytes = request.body.as_slice().len();
-    let (field, why) = if !request.is_allowed {
+    let (field, why) = if !is_allowed {
         (
             Field::Url,
             format!(
@@ -131,51 +189,5 @@ fn check(request: &ScheduleWebhook, url: &WebhookUrl) -> Result<(), Refused> {
     Err(Refused::invalid_field(field, why))
 }
 
-/// Returns the topic of an origin, and creates it or its endpoint if necessary.
-fn prepare(cx: &mut Context<'_>, url: &WebhookUrl) -> Step<Arc<KnownTopic>> {
-    let is_served =
-        |known: &Arc<KnownTopic>| known.topic.endpoints.iter().any(|of| of.origin() == Some(&url.origin));
-    if let Some(known) = cx.once(|shared| shared.catalog.get(&url.topic).cloned())?.filter(is_served) {
-        return Ok(known);
-    }
-    access::activate_for(cx, "schedule a webhook")?;
-    let all = topics::list(cx)?;
-    match all.iter().find(|known| known.name == url.topic) {
-        Some(known) if is_served(known) => return Ok(Arc::clone(known)),
-        Some(known) if known.topic.endpoints.iter().any(|of| of.name == WEBHOOK_ENDPOINT) => {
-            return Err(Refused::invalid(format!(
-                "topic {0} has an endpoint {WEBHOOK_ENDPOINT} with another target; reset it with `chronon endpoint set {0} {WEBHOOK_ENDPOINT}`",
-                url.topic
-            ))
-            .into());
-        }
-        Some(_) => {}
-        None if all.iter().filter(|known| known.name.starts_with(WEBHOOK_TOPIC_PREFIX)).count()
-            >= ORIGINS_MAX =>
-        {
-            return Err(Refused::invalid(format!(
-                "the limit of {ORIGINS_MAX} origins of scheduled webhooks has been reached; delete a topic whose name begins with {WEBHOOK_TOPIC_PREFIX}"
-            ))
-            .into());
-        }
-        None => drop(topics::create(cx, &url.topic, 1, cx.config().policy.config.clone())?),
-    }
-    let request = SetEndpoint {
-        topic: url.topic.clone(),
-        name: WEBHOOK_ENDPOINT.to_owned(),
-        target: format!("{ORIGIN_SCHEME}{}", url.origin),
-        ..SetEndpoint::default()
-    };
-    endpoints::in_turn(cx, &request.topic, &request.name, |cx| {
-        // An earlier turn may have created it, perhaps with a secret.
-        if !cx.once(|shared| shared.catalog.get(&url.topic).is_some_and(is_served))? {
-            endpoints::store(cx, &request)?;
-        }
-        Ok(())
-    })?;
-    topics::existing(cx, &url.topic)
-}
-
-/// Each origin keeps a member in its consumer group. Concurrent calls may exceed this slightly.
-const ORIGINS_MAX: usize = 256;
+const TENANT_BYTES_MAX: usize = 128;
 const BODY_BYTES_MAX: usize = 1 << 20;

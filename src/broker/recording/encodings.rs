@@ -105,8 +105,33 @@ impl<C> Decode<C> for BrokerInput {
 
 impl Encode for Post {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        let Self { target, key, token, secrets, signed_at, headers, content_type, body, timeout } = self;
-        (target, key, token, secrets, signed_at, headers, content_type, &body[..], timeout).encode(encoder)
+        let Self {
+            target,
+            method,
+            may_be_unlisted,
+            key,
+            token,
+            secrets,
+            signed_at,
+            headers,
+            content_type,
+            body,
+            timeout,
+        } = self;
+        (
+            target,
+            *method,
+            may_be_unlisted,
+            key,
+            token,
+            secrets,
+            signed_at,
+            headers,
+            content_type,
+            &body[..],
+            timeout,
+        )
+            .encode(encoder)
     }
 }
 

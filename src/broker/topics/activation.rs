@@ -134,7 +134,7 @@ pub(crate) fn form_for<'a>(
     events: impl IntoIterator<Item = &'a EventData>,
 ) -> Step<Form> {
     let (has_fields, has_jobs) = events.into_iter().fold((false, false), |(has_fields, has_jobs), event| {
-        (has_fields || event.fields.is_some(), has_jobs || event.job().is_some())
+        (has_fields || event.fields.is_some(), has_jobs || event.needs_tagged_form())
     });
     if has_jobs {
         return require_jobs(cx, group).map(|()| Form::Tagged);

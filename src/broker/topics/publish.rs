@@ -32,7 +32,7 @@ pub(crate) struct PublishCommand {
     count: usize,
     /// True if an event has optional fields. The body is then tagged, even if the group may not accept that.
     has_fields: bool,
-    /// True if an event has options as a job, which only the tagged form can hold.
+    /// True if an event has a field that only the tagged form can hold.
     has_jobs: bool,
     /// The events of sampled traces, by their index.
     traced: Vec<(usize, Traced)>,
@@ -47,7 +47,7 @@ impl PublishCommand {
     fn new(shared: &mut Shared, partition: &Partition, events: Vec<EventData>) -> Self {
         let traced = events.iter().enumerate().filter_map(|(index, event)| Some((index, Traced::of(event)?)));
         let has_fields = events.iter().any(|event| event.fields.is_some());
-        let has_jobs = has_fields && events.iter().any(|event| event.job().is_some());
+        let has_jobs = has_fields && events.iter().any(|event| event.needs_tagged_form());
         let form = if has_fields { Form::Tagged } else { shared.form(partition.group) };
         let body = EventData::publish_body(addressed_to(partition, form.into()), partition.name(), &events);
         Self { body, form, count: events.len(), has_fields, has_jobs, traced: traced.collect() }

@@ -189,6 +189,9 @@ pub(super) struct ServeArgs {
     /// or ranges such as 10.2.0.0/16 [default: public,private,loopback].
     #[arg(long, env = "CHRONON_WEBHOOK_NETWORKS", value_name = "NETWORK,...")]
     webhook_networks: Option<String>,
+    /// The networks that count as public, for tenants who may post to any public host [default: public].
+    #[arg(long, env = "CHRONON_WEBHOOK_PUBLIC_NETWORKS", value_name = "NETWORK,...")]
+    webhook_public_networks: Option<String>,
     /// Send webhooks through this HTTP proxy, as in http://USER:PASSWORD@HOST:PORT.
     #[arg(long, env = "CHRONON_WEBHOOK_PROXY", value_name = "URL", hide_env_values = true)]
     webhook_proxy: Option<String>,

@@ -58,6 +58,18 @@ pub struct OptionalFields {
     pub schedule_owner: Option<String>,
     /// The event's priority, flow, retries and timeout.
     pub job: Option<JobOptions>,
+    /// The method and the signing secret of a scheduled webhook.
+    pub webhook_terms: Option<WebhookTerms>,
+}
+
+/// The settings of one scheduled webhook beside its headers.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct WebhookTerms {
+    /// The HTTP method, or empty for POST.
+    pub method: String,
+    /// The secret that signs it in place of its endpoint's, or empty.
+    pub secret: String,
 }
 
 /// The place and time at which a cluster first accepted an event. Its text is the event's delivery key.
@@ -138,6 +150,12 @@ impl EventData {
     #[inline]
     pub fn job(&self) -> Option<&JobOptions> {
         self.fields.as_ref()?.job.as_ref()
+    }
+
+    /// Returns true if the event has a field that the folded form would drop, although it decides the event's fate.
+    #[inline]
+    pub fn needs_tagged_form(&self) -> bool {
+        self.fields.as_ref().is_some_and(|fields| fields.job.is_some() || fields.webhook_terms.is_some())
     }
 
     /// Changes the event's options as a job. If none is left, the event has no such field.

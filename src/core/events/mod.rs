@@ -128,7 +128,9 @@ pub mod internal {
         CatchUp, Declaration, PlanCursor, Room, ScheduleGuard, ScheduleOptions, ScheduleRole, ScheduleTerms,
         Transfer, UnplannedPage,
     };
-    pub use super::event::{EventData, EventOrigin, FieldRow, FieldTable, OptionalFields, RecordParts};
+    pub use super::event::{
+        EventData, EventOrigin, FieldRow, FieldTable, OptionalFields, RecordParts, WebhookTerms,
+    };
     pub use super::fates::{StagedPage, StagedRow};
     pub use super::format::{Carriers, Compressed, Encoding, Envelope, ExcerptContent, Family, FamilyAnswer};
     pub use super::model::{AppendOutcome, Command, CommandAnswer};

@@ -4,6 +4,8 @@
 mod networks;
 mod proxy;
 
+use std::net::IpAddr;
+
 use chronon_broker::api::internal::WebhookUrl;
 use chronon_core::catalog::{ORIGIN_SCHEME, TOPIC_SCHEME};
 use http::Uri;
@@ -18,7 +20,17 @@ pub use proxy::Proxy;
 pub struct Allowed {
     prefixes: Vec<Receiver>,
     pub(crate) networks: Networks,
+    /// The addresses of hosts that are not listed. `None` means the public ones.
+    public_networks: Option<Networks>,
     pub(crate) proxy: Option<Proxy>,
+}
+
+/// The way in which a host is allowed.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Reach {
+    Listed,
+    /// An administrator has allowed any public host.
+    Unlisted,
 }
 
 /// One allowed URL prefix.
@@ -73,6 +85,11 @@ impl Allowed {
         Self { networks, ..self }
     }
 
+    /// Sets the networks that count as public, for hosts that are not listed.
+    pub(crate) fn with_public(self, networks: Networks) -> Self {
+        Self { public_networks: Some(networks), ..self }
+    }
+
     /// Sends requests through a proxy, which then resolves their host names.
     #[must_use]
     pub fn through(self, proxy: Proxy) -> Self {
@@ -118,6 +135,34 @@ impl Allowed {
             return Err(Objection::EncodedSlash);
         }
         Ok(())
+    }
+
+    /// Returns the key of the setting that forbids an address of a host, if one does.
+    pub(crate) fn refusing_key(&self, reach: Reach, host: &str, address: IpAddr) -> Option<&'static str> {
+        // Without a name, not even `localhost` is an exception.
+        let is_public = self
+            .public_networks
+            .as_ref()
+            .map_or(Class::of(address) == Class::Public, |public| public.allow("", address));
+        if reach == Reach::Unlisted && !is_public {
+            return Some("webhook_public_networks");
+        }
+        (!self.networks.allow(host, address)).then_some("webhook_networks")
+    }
+
+    /// Checks a URL that the list lacks. The address of a host name is checked when it is resolved.
+    pub(crate) fn check_unlisted(&self, target: &str) -> Result<(), String> {
+        let Receiver { host, .. } = Receiver::of_target(target).map_err(|objection| objection.to_string())?;
+        let Ok(address) = host.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>() else {
+            return Ok(());
+        };
+        match self.refusing_key(Reach::Unlisted, &host, address) {
+            None => Ok(()),
+            Some(key) => Err(format!(
+                "this node may not post to the {} address {address} (key `{key}`)",
+                Class::of(address).word()
+            )),
+        }
     }
 
     /// Returns the listed hosts that look like patterns. They match nothing.

@@ -19,6 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use chronon_broker::Broker;
+use chronon_broker::api::internal::SendWebhook;
 use chronon_broker::api::internal::{CallId, Request, WebhookUrl};
 use chronon_broker::config::{Config, KeyHash, TopicPolicy};
 use chronon_broker::drain::ServingState;
@@ -199,7 +200,9 @@ impl Driver {
     fn take(&mut self, now: Now, message: Message) {
         let input = match message {
             Message::Call { call, credential, mut request, sink, hangup } => {
-                if let Request::ScheduleWebhook(webhook) = &mut request {
+                if let Request::ScheduleWebhook(webhook) | Request::SendWebhook(SendWebhook { webhook, .. }) =
+                    &mut request
+                {
                     webhook.is_allowed =
                         WebhookUrl::read(&webhook.url).is_ok_and(|url| self.poster.allows(&url.text));
                 }
@@ -312,7 +315,19 @@ impl Driver {
     fn post(&self, id: PostId, post: Box<Post>) {
         let (poster, outbox) = (Arc::clone(&self.poster), self.outbox.clone());
         tokio::spawn(async move {
-            let Post { target, key, token, secrets, signed_at, headers, content_type, body, timeout } = *post;
+            let Post {
+                target,
+                method,
+                may_be_unlisted,
+                key,
+                token,
+                secrets,
+                signed_at,
+                headers,
+                content_type,
+                body,
+                timeout,
+            } = *post;
             let mut all = signature::headers(&secrets, &key, signed_at, &body);
             all.extend(headers.iter().map(|(name, value)| (name.as_str(), value.clone())));
             let (target, key, token, content_type) = (&*target, &*key, &*token, &*content_type);
@@ -327,7 +342,10 @@ impl Driver {
                 timeout,
             };
             let mut status = None;
-            let outcome = match poster.post_noting(request, &mut status).await {
+            let outcome = match poster
+                .post_noting(request, poster::Manner { method, may_be_unlisted }, &mut status)
+                .await
+            {
                 Posted::Done(_) => {
                     PostOutcome::Accepted { status: status.expect("a post is done only by a response") }
                 }

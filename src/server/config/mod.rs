@@ -113,12 +113,13 @@ pub const KEYS: [(&str, &str); 17] = [
 ];
 
 /// Keys that the command line reads itself, because [`ServeConfig`] has no field for them.
-const OTHER_KEYS: [(&str, &str); 29] = [
+const OTHER_KEYS: [(&str, &str); 30] = [
     ("advertise", "host names or IP addresses without ports, such as 10.0.0.1 or node-1.example.com"),
     (
         "webhook_networks",
         "a list of up to 256 of public, private, loopback, link-local and ranges such as 10.2.0.0/16",
     ),
+    ("webhook_public_networks", "a list like that of webhook_networks, such as public,10.2.0.0/16"),
     ("webhook_proxy", "http://HOST:PORT, or http://USER:PASSWORD@HOST:PORT with a percent-encoded password"),
     ("webhook_no_proxy", "a list of domains, addresses and ranges, such as localhost,.internal,10.0.0.0/8"),
     ("webhook_system_ca", "true or false"),

@@ -16,6 +16,9 @@ pub(super) fn allowed(settings: &Settings) -> Result<Allowed, ConfigError> {
     if settings.contains_key(NETWORKS) {
         allowed = allowed.within(get(settings, NETWORKS, Networks::parse)?);
     }
+    if settings.contains_key(PUBLIC_NETWORKS) {
+        allowed = allowed.with_public(get(settings, PUBLIC_NETWORKS, Networks::parse)?);
+    }
     let bypassed = settings.get(NO_PROXY).map(|given| given.text.as_str());
     if settings.contains_key(PROXY) || bypassed.is_some() {
         let mut proxy = get(settings, PROXY, Proxy::parse);
@@ -51,6 +54,7 @@ pub fn add_system_authorities(settings: &Settings, trusted: &mut RootCertStore) 
 }
 
 const NETWORKS: &str = "webhook_networks";
+const PUBLIC_NETWORKS: &str = "webhook_public_networks";
 const PROXY: &str = "webhook_proxy";
 const NO_PROXY: &str = "webhook_no_proxy";
 const SYSTEM_CA: &str = "webhook_system_ca";

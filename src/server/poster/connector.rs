@@ -1,7 +1,8 @@
 //! Opens the TCP connection of a webhook: to a checked address, or to the proxy.
 //!
 //! The addresses that pass the check are the ones that are dialled, so a DNS record that changes in
-//! between has no effect. A URL with an IP address is not resolved; the allow-list has named it.
+//! between has no effect. A URL with an IP address is not resolved; the allow-list has named it, or
+//! `Allowed::check_unlisted` has judged it.
 
 use std::error::Error;
 use std::io;
@@ -22,7 +23,7 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tower::Service;
 
-use crate::allowed::{Allowed, Class, Networks, Proxy};
+use crate::allowed::{Allowed, Class, Proxy, Reach};
 
 /// Resolves a host name. It may block.
 pub(super) type Lookup = fn(&str) -> io::Result<Vec<IpAddr>>;
@@ -37,7 +38,8 @@ pub(super) struct Connector {
 
 #[derive(Clone, Debug)]
 struct Resolver {
-    networks: Arc<Networks>,
+    allowed: Arc<Allowed>,
+    reach: Reach,
     lookup: Lookup,
 }
 
@@ -58,9 +60,9 @@ pub(super) fn system_lookup(host: &str) -> io::Result<Vec<IpAddr>> {
 }
 
 impl Connector {
-    pub(super) fn new(allowed: &Allowed, lookup: Lookup) -> Self {
-        let networks = Arc::new(allowed.networks.clone());
-        let mut direct = HttpConnector::new_with_resolver(Resolver { networks, lookup });
+    pub(super) fn new(allowed: &Allowed, reach: Reach, lookup: Lookup) -> Self {
+        let mut direct =
+            HttpConnector::new_with_resolver(Resolver { allowed: Arc::new(allowed.clone()), reach, lookup });
         direct.enforce_http(false);
         Self { direct, proxy: allowed.proxy.as_ref().map(Proxy::matcher).map(Arc::new) }
     }
@@ -126,12 +128,12 @@ impl Service<Name> for Resolver {
 impl Resolver {
     /// Returns the allowed addresses of a host. The connector fills in their port.
     fn resolve(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
+        let objection = |address: &IpAddr| self.allowed.refusing_key(self.reach, host, *address);
         let (allowed, refused): (Vec<IpAddr>, Vec<IpAddr>) =
-            (self.lookup)(host)?.into_iter().partition(|address| self.networks.allow(host, *address));
-        match refused.first() {
-            Some(address) if allowed.is_empty() => Err(io::Error::other(format!(
-                "{host} resolves to the {} address {address}, which this node may not post to (key \
-                 `webhook_networks`)",
+            (self.lookup)(host)?.into_iter().partition(|address| objection(address).is_none());
+        match refused.first().and_then(|address| Some((address, objection(address)?))) {
+            Some((address, key)) if allowed.is_empty() => Err(io::Error::other(format!(
+                "{host} resolves to the {} address {address}, which this node may not post to (key `{key}`)",
                 Class::of(*address).word()
             ))),
             _ => Ok(allowed.into_iter().map(|address| SocketAddr::new(address, 0)).collect()),

@@ -43,7 +43,7 @@ impl Poster {
             request = request.header(header::PROXY_AUTHORIZATION, credentials);
         }
         let request = request.body(Full::default()).map_err(|error| error.to_string())?;
-        let response = self.unpooled.request(request).await.map_err(|error| with_remedy(&error))?;
+        let response = self.listed.unpooled.request(request).await.map_err(|error| with_remedy(&error))?;
         let status = response.status();
         if status != StatusCode::OK {
             let remedy = if status.is_redirection() { "; give the URL that it redirects to" } else { "" };

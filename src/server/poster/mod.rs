@@ -36,6 +36,7 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::time::timeout;
 
 use super::allowed::Allowed;
+use super::allowed::Reach;
 use chronon_wire::causes::in_words;
 use chronon_wire::tls;
 use connector::{Connector, History, Lookup};
@@ -61,12 +62,28 @@ impl Receivers {
 #[derive(Debug)]
 pub struct Poster {
     allowed: Allowed,
-    client: Client<HttpsConnector<Connector>, Full<Bytes>>,
-    /// Opens a new connection for each request.
-    unpooled: Client<HttpsConnector<Connector>, Full<Bytes>>,
+    /// For the targets of the allow-list.
+    listed: Clients,
+    /// For other hosts. It has its own connections, which reach only public addresses.
+    unlisted: Clients,
     connector: Connector,
     /// The cluster id, so that receivers can separate the fencing tokens of different clusters.
     cluster: String,
+}
+
+#[derive(Debug)]
+struct Clients {
+    pooled: Client<HttpsConnector<Connector>, Full<Bytes>>,
+    /// Opens a new connection for each request.
+    unpooled: Client<HttpsConnector<Connector>, Full<Bytes>>,
+}
+
+/// The settings of a request that only scheduled webhooks vary.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Manner {
+    pub method: &'static str,
+    /// True if the target may be a public host that the allow-list lacks.
+    pub may_be_unlisted: bool,
 }
 
 /// A request.
@@ -113,9 +130,7 @@ impl Poster {
                 .expect(tls::USUAL_VERSIONS)
                 .with_root_certificates(trusted)
                 .with_no_client_auth();
-        let connector = Connector::new(&allowed, lookup);
-        let https = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
-        let https = https.wrap_connector(connector.clone());
+        let connector = Connector::new(&allowed, Reach::Listed, lookup);
         let mut builder = Client::builder(TokioExecutor::new());
         // The status says what the receiver has done, however untidy its headers are.
         builder
@@ -125,9 +140,19 @@ impl Poster {
             .http1_max_headers(RESPONSE_HEADERS_MAX)
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_MAX);
-        let client = builder.pool_max_idle_per_host(IDLE_CONNECTIONS_MAX).build(https.clone());
-        let unpooled = builder.pool_max_idle_per_host(0).build(https);
-        Self { allowed, client, unpooled, connector, cluster: format!("{:032x}", cluster.get()) }
+        let mut clients = |connector: Connector, idle_max: usize| {
+            let https =
+                HttpsConnectorBuilder::new().with_tls_config(tls.clone()).https_or_http().enable_http1();
+            let https = https.wrap_connector(connector);
+            Clients {
+                pooled: builder.pool_max_idle_per_host(idle_max).build(https.clone()),
+                unpooled: builder.pool_max_idle_per_host(0).build(https),
+            }
+        };
+        let listed = clients(connector.clone(), IDLE_CONNECTIONS_MAX);
+        // The number of these hosts has no limit, so idle connections to them could use up the node's descriptors.
+        let unlisted = clients(Connector::new(&allowed, Reach::Unlisted, lookup), 0);
+        Self { allowed, listed, unlisted, connector, cluster: format!("{:032x}", cluster.get()) }
     }
 
     /// Returns true if the allow-list permits `target`.
@@ -143,12 +168,24 @@ impl Poster {
 
     /// Sends the request, and waits for the response or the timeout.
     pub async fn post(&self, post: Post<'_>) -> Posted {
-        self.post_noting(post, &mut None).await
+        self.post_noting(post, Manner { method: "POST", may_be_unlisted: false }, &mut None).await
     }
 
     /// Like [`Self::post`], and sets `answered` to the status of the response, if there is one.
-    pub(crate) async fn post_noting(&self, post: Post<'_>, answered: &mut Option<u16>) -> Posted {
-        if !self.allows(post.target) {
+    pub(crate) async fn post_noting(
+        &self,
+        post: Post<'_>,
+        manner: Manner,
+        answered: &mut Option<u16>,
+    ) -> Posted {
+        let is_listed = self.allows(post.target);
+        if !is_listed
+            && manner.may_be_unlisted
+            && let Err(why) = self.allowed.check_unlisted(post.target)
+        {
+            return Posted::Failed { why, rest: FORBIDDEN_BACKOFF };
+        }
+        if !is_listed && !manner.may_be_unlisted {
             // Readers of the topic see this reason, and a URL's path often holds a secret.
             let host = post.target.parse::<Uri>().ok().and_then(|uri| uri.host().map(str::to_owned));
             let at = host.map(|host| format!(" at {host}")).unwrap_or_default();
@@ -158,16 +195,32 @@ impl Poster {
         }
         let within = post.timeout;
         let failed = |why| Posted::Failed { why, rest: Duration::ZERO };
-        match timeout(within, self.exchange(post, answered)).await {
+        match timeout(
+            within,
+            self.exchange(
+                if is_listed { &self.listed } else { &self.unlisted },
+                post,
+                manner.method,
+                answered,
+            ),
+        )
+        .await
+        {
             Ok(Ok(posted)) => posted,
             Ok(Err(why)) => failed(why),
             Err(_) => failed(format!("no answer within {within:?}")),
         }
     }
 
-    async fn exchange(&self, post: Post<'_>, answered: &mut Option<u16>) -> Result<Posted, String> {
+    async fn exchange(
+        &self,
+        clients: &Clients,
+        post: Post<'_>,
+        method: &str,
+        answered: &mut Option<u16>,
+    ) -> Result<Posted, String> {
         let wants_answer = post.wants_answer;
-        let response = self.send(&post).await?;
+        let response = self.send(clients, &post, method).await?;
         let (status, rest) = (response.status(), retry_after(response.headers(), SystemTime::now()));
         *answered = Some(status.as_u16());
         let body = read_body(response.into_body());
@@ -184,10 +237,15 @@ impl Poster {
 
     /// Sends a request. A receiver may close an idle connection just as the request leaves, so the
     /// request is then repeated once, on a new connection. Its idempotency key makes that safe.
-    async fn send(&self, post: &Post<'_>) -> Result<Response<Incoming>, String> {
-        let request = || self.request(post).map_err(|error| error.to_string());
-        let response = match self.client.request(request()?).await {
-            Err(error) if is_stale_connection(&error) => self.unpooled.request(request()?).await,
+    async fn send(
+        &self,
+        clients: &Clients,
+        post: &Post<'_>,
+        method: &str,
+    ) -> Result<Response<Incoming>, String> {
+        let request = || self.request(post, method).map_err(|error| error.to_string());
+        let response = match clients.pooled.request(request()?).await {
+            Err(error) if is_stale_connection(&error) => clients.unpooled.request(request()?).await,
             response => response,
         };
         let response = response.map_err(|error| with_remedy(&error))?;
@@ -195,8 +253,10 @@ impl Poster {
         Ok(response)
     }
 
-    fn request(&self, post: &Post<'_>) -> Result<Request<Full<Bytes>>, http::Error> {
-        let mut request = Request::post(post.target)
+    fn request(&self, post: &Post<'_>, method: &str) -> Result<Request<Full<Bytes>>, http::Error> {
+        let mut request = Request::builder()
+            .method(method)
+            .uri(post.target)
             .header(header::USER_AGENT, AGENT)
             .header("Chronon-Cluster", &self.cluster)
             .header("Idempotency-Key", post.key)

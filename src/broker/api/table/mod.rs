@@ -174,6 +174,8 @@ define::calls! { |call|
     DescribeGroupJobs -> GroupJobs: Other, Unary, Counted, Plain, [group(Read, &call.topic, &call.group)];
     AwaitOutcome -> Box<Outcome>: Other, Watcher, Counted, Plain, [topic(Read, &call.topic)];
     ListRuns -> Vec<Run>: Other, Search, Counted, Plain, [topic(Read, &call.topic)];
+    SendWebhook -> SentWebhook: Other, Unary, Events(call.bytes()), Plain, call.needs();
+    SetFilteredEndpoint -> Endpoint: Other, Unary, Counted, Plain, call.endpoint.needs();
 }
 
 impl Request {

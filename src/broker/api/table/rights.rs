@@ -12,6 +12,7 @@ use crate::api::internal::{
     Membership, PublishBatch, ScheduleWebhook, SetEndpoint, SetJwtIssuer, Transact, WebhookTiming,
     WebhookUrl,
 };
+use crate::api::internal::{Hosts, SendWebhook, WEBHOOK_TENANT_PREFIX};
 
 /// One condition on the caller.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -37,6 +38,8 @@ pub(crate) enum Target<'a> {
     Partition(i32),
     /// The topic of the origin of a URL.
     Webhook(&'a str),
+    /// The topic of a tenant's webhooks.
+    Tenant(&'a str),
     All,
 }
 
@@ -106,7 +109,9 @@ impl ListEvents {
 impl SetEndpoint {
     pub(super) fn needs(&self) -> impl IntoIterator<Item = Need<'_>> {
         let target = self.target.strip_prefix(TOPIC_SCHEME);
-        [topic(Manage, &self.topic), target.map_or(Need::Identity, |name| topic(Publish, name))]
+        let otherwise =
+            if Hosts::of_target(&self.target) == Some(Hosts::Public) { Need::Admin } else { Need::Identity };
+        [topic(Manage, &self.topic), target.map_or(otherwise, |name| topic(Publish, name))]
     }
 }
 
@@ -121,6 +126,17 @@ impl ScheduleWebhook {
     pub(super) fn needs(&self) -> impl IntoIterator<Item = Need<'_>> {
         let action = if matches!(self.timing, WebhookTiming::Once(_)) { Publish } else { Manage };
         [Need::Right(action, Target::Webhook(&self.url), None)]
+    }
+}
+
+impl SendWebhook {
+    pub(super) fn needs(&self) -> impl IntoIterator<Item = Need<'_>> {
+        self.webhook.needs().into_iter().map(|need| match need {
+            Need::Right(action, ..) if !self.tenant.is_empty() => {
+                Need::Right(action, Target::Tenant(&self.tenant), None)
+            }
+            other => other,
+        })
     }
 }
 
@@ -195,6 +211,7 @@ impl fmt::Display for Target<'_> {
                 Ok(url) => write!(f, "topic {}", url.topic),
                 Err(_) => f.write_str("the topic of an invalid URL"),
             },
+            Self::Tenant(name) => write!(f, "topic {WEBHOOK_TENANT_PREFIX}{name:.255}"),
             Self::All => f.write_str("all topics"),
         }
     }

@@ -25,6 +25,8 @@ use crate::units::{duration, u32_of, usize_of};
 #[derive(Clone, Copy)]
 enum Start {
     Started,
+    /// The endpoint's filter excludes the event.
+    Filtered,
     /// The delivery has become a suspect.
     Demoted,
     /// None of this kind can start in the lane until another event.
@@ -143,7 +145,7 @@ impl Endpoints {
                     continue;
                 }
                 match self.start_next(shared, served, partition, kind) {
-                    Start::Started => {
+                    Start::Started | Start::Filtered => {
                         advanced = Some(partition);
                         candidates.push((partition, kind));
                     }
@@ -207,6 +209,11 @@ impl Endpoints {
             }
             return Start::Idle;
         };
+        if self.feeds.get(lane.feed).options.as_ref().is_some_and(|options| !event.matches(&options.filter)) {
+            let excluded = lane.queue.remove(grant).expect("the delivery was just found");
+            self.settler.filter_out(shared, &lane.join.membership, &excluded.delivery);
+            return Start::Filtered;
+        }
         let bytes = event_bytes(&event);
         waiting.bytes = Some(bytes);
         waiting.path = served.endpoint.origin().and_then(|_| PathId::of(&event));

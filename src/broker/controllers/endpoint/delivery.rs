@@ -21,6 +21,7 @@ use crate::report::{EndpointChange, Report};
 use crate::shared::Shared;
 use crate::task::Context;
 use crate::topics;
+use crate::units::duration;
 
 /// A delivery that occupies a slot.
 #[derive(Clone)]
@@ -150,6 +151,9 @@ impl Endpoints {
             // A receiver compares the time of a signature with a clock that was not advanced.
             let present =
                 (attempt.waiting.granted + (now - *received)).saturating_sub(shared.scheduler.ahead);
+            // An event's own timeout lengthens the lease, from which the time of the grant was estimated.
+            let present = present
+                .saturating_sub(event.job().and_then(|job| job.timeout).map(duration).unwrap_or_default());
             match webhook::request(&endpoint, (partition, delivery), (accepted, event, own_headers), present)
             {
                 Ok((post, facts)) => {

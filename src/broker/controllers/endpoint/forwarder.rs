@@ -263,6 +263,7 @@ pub(super) fn renamed(position: String, event: EventData) -> Result<EventData, S
     // The copy is another event, with a delivery key of its own.
     event.take_field(|fields| &mut fields.origin);
     event.edit_job(|job| job.singleton.clear());
+    event.take_field(|fields| &mut fields.webhook_terms);
     let named = format!("{position}:{}", event.name.message_id);
     // The position alone is unique.
     event.name.message_id = if named.len() <= usize_of(MESSAGE_ID_BYTES_MAX) { named } else { position };

@@ -5,12 +5,12 @@ use std::time::Duration;
 use chronon_core::catalog::Endpoint;
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Delivery, Disposition};
-use chronon_core::types::Nanos;
 use chronon_core::types::Timestamp;
 
 use super::breaker::Health;
 use super::headers::{self, EventHeaders};
 use crate::api::internal::{Header, Partition, WEBHOOK_URL_KEY, WebhookUrl};
+use crate::api::internal::{Hosts, POST_TIMEOUT_MAX, WEBHOOK_METHODS};
 use crate::io::{Post, PostOutcome};
 use crate::units::{duration, nanos};
 
@@ -57,13 +57,19 @@ pub(super) fn request(
     let secrets = endpoint.decoded_secrets();
     let mut custom: Vec<Header> =
         secrets.headers.into_iter().map(|(name, value)| Header::new(name, value)).collect();
-    let target = match endpoint.origin() {
-        Some(origin) => {
+    let hosts = Hosts::of_target(&endpoint.target);
+    let terms =
+        event.take_field(|fields| &mut fields.webhook_terms).filter(|_| hosts.is_some()).unwrap_or_default();
+    let method = WEBHOOK_METHODS.into_iter().find(|known| *known == terms.method || terms.method.is_empty());
+    let method = method.ok_or("the webhook's method is unknown")?;
+    let signing = if terms.secret.is_empty() { secrets.signing } else { vec![terms.secret.as_str()] };
+    let target = match hosts {
+        Some(hosts) => {
             Header::check_all(&own_headers).map_err(|error| error.to_string())?;
             custom
                 .retain(|header| own_headers.iter().all(|own| !own.name.eq_ignore_ascii_case(&header.name)));
             custom.extend(own_headers);
-            take_url(&mut event, origin)?
+            take_url(&mut event, hosts)?
         }
         None => endpoint.target.clone(),
     };
@@ -82,16 +88,18 @@ pub(super) fn request(
     let paths: Vec<Header> = paths.map(|path| Header::new("", path)).collect();
     let post = Post {
         target,
+        method,
+        may_be_unlisted: hosts == Some(Hosts::Public),
         key: headers::webhook_id(&position(partition, delivery, accepted, event), &endpoint.name),
         token: format!("{}:{}", partition.group, partition.fencing_token(delivery.grant.op)),
-        secrets: secrets.signing.into_iter().map(str::to_owned).collect(),
+        secrets: signing.into_iter().map(str::to_owned).collect(),
         signed_at: present.as_secs(),
         headers: all.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
         content_type: content_type
             .map_or_else(|| headers::content_type(event).to_owned(), |header| header.value),
         body: event.payload.0.clone(),
         timeout: duration(
-            event.job().and_then(|job| job.timeout).map_or(endpoint.timeout, |own| own.min(TIMEOUT_MAX)),
+            event.job().and_then(|job| job.timeout).map_or(endpoint.timeout, |own| own.min(POST_TIMEOUT_MAX)),
         ),
     };
     custom.extend(paths);
@@ -140,11 +148,18 @@ pub(super) fn health(status: Option<u16>, sent: &Sent) -> Health {
 
 /// Removes an event's URL from its meta. It must lie within the endpoint's origin, because a
 /// publisher can write any meta.
-fn take_url(event: &mut EventData, origin: &str) -> Result<String, String> {
+fn take_url(event: &mut EventData, hosts: Hosts<'_>) -> Result<String, String> {
     let url = event.meta.extract_if(.., |(key, _)| key == WEBHOOK_URL_KEY).last();
-    let url = url.and_then(|(_, url)| WebhookUrl::read(&url).ok()).filter(|url| url.origin == origin);
-    url.map(|url| url.text)
-        .ok_or_else(|| format!("the event's meta {WEBHOOK_URL_KEY} is not a URL of {origin}"))
+    match (url.and_then(|(_, url)| WebhookUrl::read(&url).ok()), hosts) {
+        (Some(url), Hosts::Origin(origin)) if url.origin == origin => Ok(url.text),
+        (_, Hosts::Origin(origin)) => {
+            Err(format!("the event's meta {WEBHOOK_URL_KEY} is not a URL of {origin}"))
+        }
+        (Some(url), Hosts::Listed | Hosts::Public) => Ok(url.text),
+        (None, Hosts::Listed | Hosts::Public) => {
+            Err(format!("the event's meta {WEBHOOK_URL_KEY} is not a URL"))
+        }
+    }
 }
 
 /// Hides the values of headers in a receiver's answer, and their last words, such as the token after
@@ -161,5 +176,3 @@ fn without_values(why: String, headers: &[Header]) -> String {
 /// A shorter value would match ordinary words and statuses.
 const HIDDEN_BYTES_MIN: usize = 6;
 const GONE: u16 = 410;
-/// A post holds a slot of the node, so an event gets no more time than an endpoint can have.
-const TIMEOUT_MAX: Nanos = Nanos::from_secs(600);

@@ -31,6 +31,7 @@ pub(super) fn merged(stored: &Definition, change: &UpdateSchedule) -> SetSchedul
         event.meta.clone_from(meta);
         // The meta has a webhook's URL, and its secrets must not go to another.
         event.take_field(|fields| &mut fields.webhook_headers);
+        event.take_field(|fields| &mut fields.webhook_terms);
     }
     if !event.meta.iter().any(is_content_type) {
         event.meta.extend(content_type);

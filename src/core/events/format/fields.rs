@@ -25,6 +25,7 @@ const SCHEDULE_ROLE: u8 = 10;
 const SCHEDULE_LEFT: u8 = 12;
 const SCHEDULE_OWNER: u8 = 14;
 const JOB: u8 = 16;
+const WEBHOOK_TERMS: u8 = 18;
 
 impl OptionalFields {
     /// Returns the stored form.
@@ -38,6 +39,7 @@ impl OptionalFields {
             schedule_left_ms,
             schedule_owner,
             job,
+            webhook_terms,
         } = self;
         let mut bytes = Vec::new();
         if let Some(headers) = webhook_headers {
@@ -64,6 +66,9 @@ impl OptionalFields {
         if let Some(job) = job {
             put(&mut bytes, JOB, job);
         }
+        if let Some(terms) = webhook_terms {
+            put(&mut bytes, WEBHOOK_TERMS, terms);
+        }
         bytes
     }
 
@@ -82,6 +87,7 @@ impl OptionalFields {
             schedule_left_ms: reader.take(SCHEDULE_LEFT)?,
             schedule_owner: reader.take(SCHEDULE_OWNER)?,
             job: reader.take(JOB)?,
+            webhook_terms: reader.take(WEBHOOK_TERMS)?,
         };
         reader.finish()?;
         Ok(fields)

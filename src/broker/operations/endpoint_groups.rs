@@ -1,0 +1,83 @@
+//! Prepares the consumer group of an endpoint that has a filter, or posts to many hosts.
+//!
+//! Such a group is made before its endpoint. The controller would otherwise create it first, without those settings.
+
+use std::sync::Arc;
+
+use chronon_core::catalog::Endpoint;
+use chronon_core::collections::sorted::Order as _;
+use chronon_core::events::GroupOptions;
+
+use super::groups;
+use crate::api::internal::{Field, GroupLimits, Hosts, KnownTopic, Refused};
+use crate::task::{Context, Step};
+use crate::topics;
+
+/// Checks the filter, and makes the group of a new endpoint if it needs that. An empty `filter` keeps that of an
+/// existing endpoint, and `None` that of any existing group.
+pub(super) fn prepare(
+    cx: &mut Context<'_>,
+    topic: &str,
+    (endpoint, is_new): (&Endpoint, bool),
+    filter: Option<&[(String, String)]>,
+) -> Step<()> {
+    let mut wanted = filter.unwrap_or_default().to_vec();
+    if wanted.is_empty() && !is_new {
+        return Ok(());
+    }
+    wanted.order();
+    let known = topics::existing(cx, topic)?;
+    let group = endpoint.group();
+    let existing = stored_filter(cx, &known, &group)?;
+    if filter.is_some() && existing.as_ref().map_or(!is_new, |existing| *existing != wanted) {
+        let why = format!(
+            "consumer group {group} has another filter, which is fixed; choose another name, or remove the endpoint and delete the group"
+        );
+        return Err(Refused::invalid_field(Field::Filter, why).into());
+    }
+    let hosts = Hosts::of_target(&endpoint.target);
+    if hosts.is_some() && !wanted.is_empty() {
+        let why = "the endpoint of scheduled webhooks must post all of them; leave the filter out";
+        return Err(Refused::invalid_field(Field::Filter, why.to_owned()).into());
+    }
+    let options = GroupOptions { filter: existing.unwrap_or(wanted), ..endpoint.group_options() };
+    let serves_many = hosts.is_some_and(Hosts::are_many);
+    if is_new && (serves_many || !options.filter.is_empty()) {
+        topics::across_splits(cx, &known, |cx, partitions| {
+            // A node of an earlier version would post every event, or none.
+            cx.each(partitions, |cx, partition| topics::require_jobs(cx, partition.group))?;
+            topics::alter_endpoint_groups(cx, partitions, endpoint)?;
+            groups::make(cx, partitions, &group, &options)
+        })?;
+    }
+    if is_new && serves_many {
+        let mut limits = GroupLimits::default();
+        limits.flow_concurrency = Some(HOST_CONCURRENCY);
+        limits.jitter_percent = Some(JITTER_PERCENT);
+        topics::divide_limits(cx, &cx.placement().partitions(&known), (&group, &limits), true)?;
+    }
+    Ok(())
+}
+
+/// Returns the options of an endpoint's group, with the filter that the group has.
+pub(super) fn options(
+    cx: &mut Context<'_>,
+    known: &Arc<KnownTopic>,
+    endpoint: &Endpoint,
+) -> Step<GroupOptions> {
+    let filter = stored_filter(cx, known, &endpoint.group())?.unwrap_or_default();
+    Ok(GroupOptions { filter, ..endpoint.group_options() })
+}
+
+fn stored_filter(
+    cx: &mut Context<'_>,
+    known: &Arc<KnownTopic>,
+    group: &str,
+) -> Step<Option<Vec<(String, String)>>> {
+    let views = groups::views(cx, known, group)?;
+    Ok(views.iter().find_map(|(_, view)| view.as_ref()).map(|view| view.options.filter.clone()))
+}
+
+/// The posts to one host at a time, as many as an origin with its own topic gets.
+const HOST_CONCURRENCY: u32 = 8;
+const JITTER_PERCENT: u8 = 20;

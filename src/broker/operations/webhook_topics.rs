@@ -1,0 +1,187 @@
+//! Chooses the topic of a scheduled webhook, and creates it with its endpoint on first use.
+
+use std::sync::Arc;
+
+use chronon_core::events::EventName;
+use chronon_core::model::Form;
+use chronon_core::node::Freshness;
+use chronon_core::types::Hash;
+
+use super::{access, endpoints, ids};
+use crate::access::Viewer;
+use crate::api::internal::{
+    Field, Hosts, KnownTopic, Refused, SendWebhook, SetEndpoint, WEBHOOK_ENDPOINT, WEBHOOK_OVERFLOW_TOPIC,
+    WEBHOOK_TENANT_PREFIX, WEBHOOK_TOPIC_PREFIX, WEBHOOK_URL_KEY, WebhookTiming, WebhookUrl,
+};
+use crate::scheduler::id_of;
+use crate::task::{Context, Step};
+use crate::topics;
+
+/// The topic of a webhook, and the scope of its id there.
+#[derive(Clone)]
+pub(super) struct Home {
+    pub topic: Arc<KnownTopic>,
+    pub partition_key: String,
+}
+
+/// Returns the topic of a URL's origin.
+pub(super) fn of_origin(cx: &mut Context<'_>, url: &WebhookUrl) -> Step<Home> {
+    let topic = prepare(cx, &url.topic)?.ok_or_else(|| too_many_origins(""))?;
+    Ok(Home { topic, partition_key: String::new() })
+}
+
+pub(super) fn choose(
+    cx: &mut Context<'_>,
+    viewer: &Viewer,
+    request: &SendWebhook,
+    (url, id): (&WebhookUrl, &str),
+) -> Step<Home> {
+    if !request.tenant.is_empty() {
+        let topic = prepare(cx, &format!("{WEBHOOK_TENANT_PREFIX}{}", request.tenant))?.ok_or_else(|| {
+            let why = format!("the limit of {TENANTS_MAX} tenants of webhooks has been reached; delete a topic whose name begins with {WEBHOOK_TENANT_PREFIX}");
+            Refused::invalid_field(Field::Named("tenant"), why)
+        })?;
+        return Ok(Home { topic, partition_key: String::new() });
+    }
+    // The name of a schedule has no scope.
+    if !matches!(request.webhook.timing, WebhookTiming::Once(_)) {
+        return of_origin(cx, url);
+    }
+    let identity = viewer.tenant().map_or("", |(name, _)| name.as_str());
+    let shared_key = shared_key(url, identity);
+    let Some(topic) = prepare(cx, &url.topic)? else {
+        if !viewer.publishes(WEBHOOK_OVERFLOW_TOPIC) {
+            return Err(too_many_origins(&format!(
+                ", or get the right `publish` on {WEBHOOK_OVERFLOW_TOPIC}"
+            ))
+            .into());
+        }
+        let topic = prepare(cx, WEBHOOK_OVERFLOW_TOPIC)?.expect("the shared topic has no limit");
+        return Ok(Home { topic, partition_key: shared_key });
+    };
+    if request.webhook.id.is_empty() {
+        return Ok(Home { topic, partition_key: String::new() });
+    }
+    // An earlier call with this id may have gone to the shared topic, before the origin got its own.
+    let older = cx.once(|shared| shared.catalog.get(WEBHOOK_OVERFLOW_TOPIC).cloned())?;
+    if let Some(older) = older.filter(|older| older.topic.number < topic.topic.number) {
+        let name = EventName { partition_key: shared_key, message_id: id.to_owned() };
+        if !ids::find(cx, None, &older.name, &name)?.events.is_empty() {
+            return Ok(Home { topic: older, partition_key: name.partition_key });
+        }
+    }
+    let is_scoped = !identity.is_empty() && !continues_unscoped(cx, &topic, url, id)?;
+    Ok(Home { topic, partition_key: if is_scoped { identity.to_owned() } else { String::new() } })
+}
+
+/// Returns true if an administrator has allowed a tenant to post to any public host.
+pub(super) fn reaches_public_hosts(cx: &mut Context<'_>, tenant: &str) -> Step<bool> {
+    if tenant.is_empty() {
+        return Ok(false);
+    }
+    let name = format!("{WEBHOOK_TENANT_PREFIX}{tenant}");
+    let is_public = |known: &Arc<KnownTopic>| {
+        known.topic.endpoints.iter().any(|endpoint| Hosts::of_target(&endpoint.target) == Some(Hosts::Public))
+    };
+    // A cache that is out of date does no harm, because the endpoint decides again before each post.
+    Ok(cx.once(|shared| shared.catalog.get(&name).is_some_and(is_public))?
+        || topics::find(cx, &name)?.as_ref().is_some_and(is_public))
+}
+
+/// Returns true if a call must use the id without a scope, as version 0.2.0 did. It may repeat a call from before the
+/// upgrade, or be repeated at a node of that version.
+fn continues_unscoped(
+    cx: &mut Context<'_>,
+    topic: &Arc<KnownTopic>,
+    url: &WebhookUrl,
+    id: &str,
+) -> Step<bool> {
+    let group = cx.placement().nth(topic, 0).group;
+    if topics::ask_form(cx, group, Freshness::Linearizable)? == Form::Folded {
+        return Ok(true);
+    }
+    let name = EventName { partition_key: String::new(), message_id: id.to_owned() };
+    let named = ids::find(cx, None, &topic.name, &name)?;
+    let Some((partition, report)) = named.events.first() else { return Ok(false) };
+    let Some((_, stored)) = report.view.open else { return Ok(true) };
+    Ok(cx
+        .event(partition.group, stored)?
+        .meta
+        .iter()
+        .any(|(key, value)| key == WEBHOOK_URL_KEY && *value == url.text))
+}
+
+/// Returns the scope of an id in the shared topic. It is a hash, because an origin alone may fill a partition key.
+fn shared_key(url: &WebhookUrl, identity: &str) -> String {
+    let hash = Hash::of_pieces(&[url.origin.as_bytes(), b" ", identity.as_bytes()]);
+    format!("{:032x}", id_of(&hash))
+}
+
+/// Returns a topic of webhooks, and creates it or its endpoint if necessary. Returns `None` if there is no room for it.
+fn prepare(cx: &mut Context<'_>, name: &str) -> Step<Option<Arc<KnownTopic>>> {
+    let target = Hosts::target_of_topic(name)
+        .ok_or_else(|| Refused::invalid(format!("topic {name} is not for webhooks")))?;
+    let is_served = |known: &Arc<KnownTopic>| {
+        let serves = |hosts: Hosts<'_>| hosts.are_many() || hosts.target() == target;
+        known.topic.endpoints.iter().any(|endpoint| Hosts::of_target(&endpoint.target).is_some_and(serves))
+    };
+    if let Some(known) = cx.once(|shared| shared.catalog.get(name).cloned())?.filter(is_served) {
+        return Ok(Some(known));
+    }
+    access::activate_for(cx, "schedule a webhook")?;
+    match topics::find(cx, name)? {
+        Some(known) if is_served(&known) => return Ok(Some(known)),
+        Some(known) if known.topic.endpoints.iter().any(|endpoint| endpoint.name == WEBHOOK_ENDPOINT) => {
+            return Err(Refused::invalid(format!(
+                "topic {name} has an endpoint {WEBHOOK_ENDPOINT} with another target; reset it with `chronon endpoint set {name} {WEBHOOK_ENDPOINT}`"
+            ))
+            .into());
+        }
+        Some(_) => {}
+        None if !has_room_for(cx, name)? => return Ok(None),
+        None => drop(topics::create(cx, name, 1, cx.config().policy.config.clone())?),
+    }
+    let request = SetEndpoint {
+        topic: name.to_owned(),
+        name: WEBHOOK_ENDPOINT.to_owned(),
+        target: target.clone(),
+        ..SetEndpoint::default()
+    };
+    endpoints::in_turn(cx, name, WEBHOOK_ENDPOINT, |cx| {
+        // An earlier turn may have created it, perhaps with a secret.
+        if !cx.once(|shared| shared.catalog.get(name).is_some_and(is_served))? {
+            endpoints::store(cx, &request)?;
+        }
+        Ok(())
+    })?;
+    topics::existing(cx, name).map(Some)
+}
+
+fn has_room_for(cx: &mut Context<'_>, name: &str) -> Step<bool> {
+    if name == WEBHOOK_OVERFLOW_TOPIC {
+        return Ok(true);
+    }
+    let is_tenant = Hosts::are_many_in(name);
+    let is_alike = |known: &&Arc<KnownTopic>| {
+        known.name.starts_with(WEBHOOK_TOPIC_PREFIX) && Hosts::are_many_in(&known.name) == is_tenant
+    };
+    let most = if is_tenant { TENANTS_MAX } else { ORIGINS_MAX };
+    // Each webhook to a further origin comes here, and a listing of the catalog is too slow for that.
+    let is_overflowing = cx.once(|shared| {
+        !is_tenant
+            && shared.catalog.get(WEBHOOK_OVERFLOW_TOPIC).is_some()
+            && shared.catalog.topics().filter(is_alike).count() >= most
+    })?;
+    Ok(!is_overflowing && topics::list(cx)?.iter().filter(is_alike).count() < most)
+}
+
+fn too_many_origins(other_remedy: &str) -> Refused {
+    Refused::invalid(format!(
+        "the limit of {ORIGINS_MAX} origins of scheduled webhooks has been reached; give a tenant, delete a topic whose name \
+         begins with {WEBHOOK_TOPIC_PREFIX}{other_remedy}"
+    ))
+}
+
+/// Each such topic keeps a member in its consumer group. Concurrent calls may exceed these limits slightly.
+const ORIGINS_MAX: usize = 256;
+const TENANTS_MAX: usize = 2000;
