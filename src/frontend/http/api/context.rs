@@ -10,12 +10,13 @@ use tokio::sync::watch;
 
 use super::decode::json;
 use super::jobs::{Jobs, Progress};
-use super::problem::Problem;
+use super::problem::{Code, Problem};
 use crate::shared::Gateway;
 use crate::shared::access::Permit;
 use crate::shared::outage;
 use crate::shared::trace_headers::TraceHeaders;
 use chronon_broker::api::internal::{Call, Credential, DescribeTopics, Refused, TopicState};
+use chronon_broker::drain::ServingState;
 use chronon_server::broker::internal::{Caller, Held, Items, Pending};
 
 /// One request. A clone is the same request, which counts as open until the last clone is dropped.
@@ -145,6 +146,17 @@ impl Context {
 
     pub(super) async fn call<C: Call>(&self, call: C) -> Result<C::Reply, Refused> {
         self.begin(call).reply().await
+    }
+
+    /// Makes a call that waits. A node that shuts down answers at once, so that the client moves on.
+    pub(super) async fn long_poll<C: Call>(&self, call: C) -> Result<C::Reply, Problem> {
+        tokio::select! {
+            biased;
+            reply = self.call(call) => Ok(reply?),
+            why = self.0.gateway.broker.until(|state| *state == ServingState::ShuttingDown) => {
+                Err(Problem::new(Code::Unavailable, why))
+            }
+        }
     }
 
     /// Describes the request's topic for a handler that reads only its layout, which is whole in any outage.

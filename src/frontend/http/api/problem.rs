@@ -29,6 +29,9 @@ pub(crate) struct Problem {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     field: Option<Box<str>>,
+    /// With `lease_lost`, true if the event was cancelled. Its consumer should stop the work.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    cancelled: bool,
     #[serde(skip)]
     allow: Option<Box<str>>,
 }
@@ -111,6 +114,7 @@ impl Problem {
             retry,
             retry_after_ms,
             field: None,
+            cancelled: false,
             allow: None,
         }
     }
@@ -126,6 +130,11 @@ impl Problem {
     /// Returns the error for a reply of the broker that cannot belong to its call.
     pub(super) fn unexpected() -> Self {
         Self::new(Code::Internal, "the broker sent an answer of another kind of call")
+    }
+
+    /// Returns the error for a settlement of a cancelled event. Its code is one that every worker handles.
+    pub(super) fn cancelled() -> Self {
+        Self { cancelled: true, ..Self::new(Code::LeaseLost, "the event was cancelled; stop its work") }
     }
 
     /// Attributes the error to an element of the request's list `list`.

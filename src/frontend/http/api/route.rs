@@ -135,7 +135,8 @@ impl Route {
     }
 
     pub(super) fn stay(&self) -> Stay {
-        let waits = ["/claim", "/tail", "/replay", "/watch"].iter().any(|end| self.name.ends_with(end));
+        let waits =
+            ["/claim", "/tail", "/replay", "/watch", "/outcome"].iter().any(|end| self.name.ends_with(end));
         if waits { Stay::Waiting } else { Stay::Brief }
     }
 

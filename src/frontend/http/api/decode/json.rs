@@ -115,7 +115,7 @@ fn scan_from(json: &[u8], is_payload: bool) -> Result<(usize, Vec<Open<'_>>), St
             }
             (b'{' | b'[', outer) => {
                 let is_opaque = outer.map_or(is_payload, |outer| {
-                    outer.is_opaque || matches!(outer.key, Some(b"payload" | b"body"))
+                    outer.is_opaque || matches!(outer.key, Some(b"payload" | b"body" | b"result"))
                 });
                 if open.len() == DEPTH_MAX {
                     return Err(format!(

@@ -35,7 +35,8 @@ pub(crate) fn parameters<'a>(template: &'a str, path: &str) -> Result<Vec<(&'a s
 pub(crate) fn escape_event_id(path: &str) -> Option<String> {
     let (topic, rest) = path.strip_prefix("/v1/topics/")?.split_once('/')?;
     let rest = rest.strip_prefix("events/").filter(|rest| !rest.split('/').any(str::is_empty))?;
-    let (id, action) = rest.split_at(rest.strip_suffix("/watch").unwrap_or(rest).len());
+    let id = rest.strip_suffix("/watch").or(rest.strip_suffix("/outcome")).unwrap_or(rest);
+    let action = &rest[id.len()..];
     Some(format!("/v1/topics/{topic}/events/{}{action}", id.replace('/', "%2F")))
 }
 

@@ -106,7 +106,10 @@ impl From<InvalidEvent> for Problem {
 
 impl Shown {
     pub(crate) fn of(event: &EventData, first: Encoding) -> Self {
-        let bytes = event.payload.as_slice();
+        Self::of_bytes(event.payload.as_slice(), is_marked_json(event), first)
+    }
+
+    pub(crate) fn of_bytes(bytes: &[u8], is_json: bool, first: Encoding) -> Self {
         let Some(text) = str::from_utf8(bytes).ok().filter(|text| first != Encoding::Base64 && is_text(text))
         else {
             return Self {
@@ -115,7 +118,7 @@ impl Shown {
                 payload_base64: Some(BASE64_STANDARD.encode(bytes)),
             };
         };
-        let may_be_value = first == Encoding::Json && is_marked_json(event) && json::is_shallow(bytes);
+        let may_be_value = first == Encoding::Json && is_json && json::is_shallow(bytes);
         // A value that is a string stays text, so that publishing `payload` again gives the same bytes.
         let value = may_be_value.then(|| serde_json::from_str::<Raw>(text).ok()).flatten();
         let (encoding, payload) = match value.filter(|value| !value.get().starts_with('"')) {

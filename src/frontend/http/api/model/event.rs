@@ -7,6 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use utoipa::ToSchema;
 
 use super::content::{Encoding, Meta, Raw, Shown};
+use super::job_options::ShownOptions;
 use super::numbers::Uint64;
 use super::string_schema;
 use super::times::DateTime;
@@ -38,6 +39,9 @@ pub(crate) struct Event {
     pub payload: Option<Raw>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub payload_base64: Option<String>,
+    #[serde(flatten)]
+    #[schema(inline)]
+    pub options: ShownOptions,
     partition: i32,
     /// Its position among the events that the partition has accepted.
     offset: Uint64,
@@ -87,6 +91,9 @@ pub(crate) struct Receipt {
     pub replaced: u32,
     /// True for a duplicate of a cancelled event, which will not be delivered.
     pub cancelled: bool,
+    /// The scope of a webhook's id, if it has one. Other callers name the event with it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub partition_key: Option<String>,
     /// A sign that the request was not what its sender meant.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<&'static str>,
@@ -119,6 +126,7 @@ impl Event {
             None => (None, None),
         };
         Self {
+            options: ShownOptions::of(event.job()),
             topic: partition.topic.name.clone(),
             id: event.name.message_id,
             due: (due_ms != 0).then_some(DateTime(due_ms)),
@@ -176,6 +184,7 @@ impl Receipt {
             offset,
             replaced: 0,
             cancelled: receipt.was_cancelled,
+            partition_key: None,
             warning: None,
         })
     }
@@ -191,6 +200,7 @@ impl Receipt {
             offset: None,
             replaced: 0,
             cancelled: false,
+            partition_key: None,
             warning: None,
         }
     }

@@ -1,14 +1,14 @@
 //! The history of an event: its state, its deliveries and their attempts.
 
-use chronon_core::events::FateReport;
+use chronon_core::events::{DeliveryAttempt, FateReport};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::event::{DeliveryStatus, State};
-use super::numbers::Uint64;
-use super::times::DateTime;
+use super::numbers::{Count, Uint64};
+use super::times::{DateTime, span_ms};
 use crate::shared::fates::event_fate;
-use chronon_broker::api::internal::Fate;
+use chronon_broker::api::internal::{AttemptDetail, Fate};
 
 /// The history of an event.
 #[derive(Serialize, ToSchema)]
@@ -30,7 +30,7 @@ pub(crate) struct EventFate {
 
 /// An attempt to deliver an event.
 #[derive(Serialize, ToSchema)]
-struct Attempt {
+pub(crate) struct Attempt {
     /// The consumer group. That of an endpoint is `endpoint:NAME`.
     group: String,
     /// Its number, from 1. A redrive starts the count again.
@@ -42,6 +42,40 @@ struct Attempt {
     /// The HTTP status with which a webhook's receiver answered.
     status: Option<u16>,
     reason: Option<String>,
+    /// The name under which the worker claimed it. Only an outcome has this and the following fields.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    worker: Option<String>,
+    /// The time from the claim to its end.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    duration_ms: Option<Count>,
+    /// The stack trace that came with the failure.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stack: Option<String>,
+}
+
+impl Attempt {
+    pub(crate) fn of(group: &str, attempt: &DeliveryAttempt) -> Self {
+        Self {
+            group: group.to_owned(),
+            number: attempt.number,
+            at: DateTime::of(attempt.at),
+            outcome: attempt.outcome.word(),
+            status: attempt.status,
+            reason: Some(attempt.reason.clone()).filter(|reason| !reason.is_empty()),
+            worker: None,
+            duration_ms: None,
+            stack: None,
+        }
+    }
+
+    pub(crate) fn with_detail(self, AttemptDetail { worker, duration, trace, .. }: AttemptDetail) -> Self {
+        Self {
+            worker: Some(worker).filter(|worker| !worker.is_empty()),
+            duration_ms: duration.map(|duration| Count(span_ms(duration))),
+            stack: Some(trace).filter(|trace| !trace.is_empty()),
+            ..self
+        }
+    }
 }
 
 impl EventFate {
@@ -49,16 +83,10 @@ impl EventFate {
         let (FateReport { view, statuses, attempts, .. }, worded) = (&fate.report, event_fate(fate));
         let deliveries = worded.deliveries.into_iter().zip(&statuses.deliveries);
         let deliveries = deliveries.map(|(worded, status)| DeliveryStatus::of(worded, *status));
-        let attempts = view.deliveries.iter().zip(attempts).flat_map(|((group, _), attempts)| {
-            attempts.iter().map(|attempt| Attempt {
-                group: group.clone(),
-                number: attempt.number,
-                at: DateTime::of(attempt.at),
-                outcome: attempt.outcome.word(),
-                status: attempt.status,
-                reason: Some(attempt.reason.clone()).filter(|reason| !reason.is_empty()),
-            })
-        });
+        let attempts =
+            view.deliveries.iter().zip(attempts).flat_map(|((group, _), attempts)| {
+                attempts.iter().map(|attempt| Attempt::of(group, attempt))
+            });
         let mut attempts: Vec<Attempt> = attempts.collect();
         attempts.sort_by_key(|attempt| attempt.at.0);
         Self {

@@ -10,9 +10,11 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::content::{Content, Meta, Raw, present, text_or_number};
+use super::job_options::{JobFields, Overlap};
 use super::recurrence::{CatchUp, Recurrence};
 use super::times::{Calendar, Span, Time, Timing};
 use crate::http::api::problem::Problem;
+use chronon_broker::validate::check_job;
 
 /// Defines a body with its own fields, followed by the named sets.
 macro_rules! input {
@@ -45,13 +47,16 @@ macro_rules! input {
                 /// Pairs for consumers and filters.
                 #[schema(value_type = Option<BTreeMap<String, String>>)]
                 meta: Option<Meta>,
-            } $($sets)*
+            } job $($sets)*
         }
 
         impl $name {
-            /// Takes the content into an event that is due at once.
+            /// Takes the content and the options into an event that is due at once.
             pub(crate) fn take_content(&mut self, id: String) -> Result<EventData, Problem> {
-                self.take_fields().into_event(id)
+                let mut event = self.take_fields().into_event(id)?;
+                event.edit_job(|job| self.take_job().add_to(job));
+                check_job(event.job())?;
+                Ok(event)
             }
 
             pub(crate) fn take_fields(&mut self) -> Content {
@@ -60,6 +65,46 @@ macro_rules! input {
                     payload_base64: self.payload_base64.take(),
                     key: self.key.take(),
                     meta: self.meta.take(),
+                }
+            }
+        }
+    };
+    ($(#[$doc:meta])* $name:ident { $($fields:tt)* } job $($sets:ident)*) => {
+        input! {
+            $(#[$doc])* $name {
+                $($fields)*
+                /// From 1, the most urgent, to 5. The default is 3.
+                #[schema(minimum = 1, maximum = 5)]
+                priority: Option<u32>,
+                /// The key, such as a tenant, by which events take turns and share limits. At most 255 bytes.
+                #[serde(default, deserialize_with = "text_or_number")]
+                flow: Option<String>,
+                /// The attempts before the event becomes a dead letter, or 0 for no limit. This and the
+                /// following options override those of the consumer group.
+                #[schema(maximum = 1_000_000)]
+                max_attempts: Option<u32>,
+                /// The wait after the first failure, at most 365d.
+                backoff: Option<Span>,
+                /// The longest such wait, at most 365d.
+                max_backoff: Option<Span>,
+                /// The largest share by which a backoff is shortened at random, in percent.
+                #[schema(maximum = 100)]
+                backoff_jitter: Option<u32>,
+                /// The longest attempt, 1s to 365d, which renewals do not extend.
+                timeout: Option<Span>,
+            } $($sets)*
+        }
+
+        impl $name {
+            pub(crate) fn take_job(&mut self) -> JobFields {
+                JobFields {
+                    priority: self.priority,
+                    flow: self.flow.take(),
+                    max_attempts: self.max_attempts,
+                    backoff: self.backoff,
+                    max_backoff: self.max_backoff,
+                    backoff_jitter: self.backoff_jitter,
+                    timeout: self.timeout,
                 }
             }
         }
@@ -129,6 +174,7 @@ input! {
         /// The id of the event, or the name of the schedule. The default is random, which makes a retry unsafe.
         #[serde(default, deserialize_with = "text_or_number")]
         pub id: Option<String>,
+        pub overlap: Option<Overlap>,
     } content timing recurrence
 }
 
@@ -156,18 +202,23 @@ input! {
     ReplaceInput {
         /// True to publish it even if the last event of this id has fallen due. A retry can then deliver twice.
         pub debounce: Option<bool>,
+        /// The event is due at most this long after the first of the events that it follows was accepted. At
+        /// most 365d.
+        pub max_wait: Option<Span>,
     } content timing
 }
 
 input! {
     /// A recurring schedule, with `cron` or `every`.
-    ScheduleInput {} content recurrence
+    ScheduleInput {
+        pub overlap: Option<Overlap>,
+    } content recurrence
 }
 
 input! {
-    /// A POST request that the cluster makes later, once or repeatedly.
+    /// A request that the cluster makes later, once or repeatedly.
     WebhookInput {
-        /// The target. The node's key `webhooks` must list a prefix of it.
+        /// The target. The node's key `webhooks` must list a prefix of it, unless the tenant may post to any public host.
         pub url: String,
         /// The id. The default is random, which makes a retry unsafe.
         #[serde(default, deserialize_with = "text_or_number")]
@@ -184,7 +235,17 @@ input! {
         pub replace: Option<bool>,
         /// Like `replace`, and also if the last one has fallen due. A retry can then post twice.
         pub debounce: Option<bool>,
-    } timing recurrence
+        /// With `debounce` or `replace`: the longest delay after the first of the webhooks that this one follows.
+        pub max_wait: Option<Span>,
+        pub overlap: Option<Overlap>,
+        /// The owner of the id, the rights and the signing secrets. Its webhooks to all hosts share the topic
+        /// `webhook.tenant.NAME`. At most 128 letters, digits, dots, hyphens or underscores.
+        pub tenant: Option<String>,
+        /// POST, which is the default, PUT, PATCH, DELETE or GET.
+        pub method: Option<String>,
+        /// A secret as `whsec_BASE64`, which signs this webhook in place of its endpoint's. No response shows it.
+        pub secret: Option<String>,
+    } job timing recurrence
 }
 
 /// Refuses a replacement without a time, whose sender probably expects the old time to stay.

@@ -142,6 +142,15 @@ pub(crate) fn long(field: &str, span: Option<Span>) -> Result<Option<Nanos>, Pro
     span.map(|span| bounded(field, span.0.average(), LONG_MAX).map(nanos)).transpose()
 }
 
+/// Converts the `wait` of a long poll.
+pub(crate) fn wait(span: Option<Span>) -> Result<Duration, Problem> {
+    let wait = span.map_or(Duration::ZERO, |span| span.0.average());
+    if wait > WAIT_MAX {
+        return Err(Problem::invalid("wait", format_args!("it may be {WAIT_MAX:?} at most")));
+    }
+    Ok(wait)
+}
+
 /// Returns true for a span that is given as zero.
 pub(crate) fn is_zero(span: Option<Span>) -> bool {
     span.is_some_and(|span| span.0.average().is_zero())
@@ -169,7 +178,8 @@ fn bounded(field: &str, span: Duration, max: Duration) -> Result<Duration, Probl
     Ok(span)
 }
 
-fn nanos(span: Duration) -> Nanos {
+/// Converts a span to whole milliseconds, saturating.
+pub(crate) fn nanos(span: Duration) -> Nanos {
     Nanos::from_nanos(whole_ms(span).saturating_mul(NANOS_PER_MS))
 }
 
@@ -212,6 +222,7 @@ impl<T: FromStr<Err = chronon_text::Error>> Visitor<'_> for Parsed<T> {
 const NANOS_PER_MS: u64 = 1_000_000;
 /// The end of the year 9999, the last time that RFC 3339 can write.
 const LAST_MS: i64 = 253_402_300_799_999;
+const WAIT_MAX: Duration = Duration::from_secs(60);
 /// gRPC has 32 bits of milliseconds for these spans.
 const SHORT_MAX: Duration = Duration::from_secs(49 * 86_400);
 /// Somewhat less than `Nanos` holds.

@@ -1,7 +1,5 @@
 //! Hands events to consumers, by a long poll or a stream.
 
-use std::time::Duration;
-
 use chronon_core::events::{CLAIM_MAX, CREDITS_MAX};
 use chronon_core::types::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -12,8 +10,8 @@ use crate::http::api::model::content::Encoding;
 use crate::http::api::model::event::Event;
 use crate::http::api::model::group_options::GroupOptions;
 use crate::http::api::model::numbers::{Count, Uint64};
-use crate::http::api::model::times::{Calendar, DateTime, Span, span_ms};
-use crate::http::api::problem::{Code, Problem};
+use crate::http::api::model::times::{Calendar, DateTime, Span, span_ms, wait};
+use crate::http::api::problem::Problem;
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
 use crate::http::api::sse::Events;
@@ -21,7 +19,7 @@ use crate::shared::delivery_ids::delivery_id;
 use chronon_broker::api::internal::{
     Call, Claim, ClaimTopics, Delivered, Item, StoredEvent, SubscribeTopics, WORKER_LEASE_MAX,
 };
-use chronon_broker::drain::{CallClass, ServingState};
+use chronon_broker::drain::CallClass;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -145,19 +143,12 @@ async fn subscribe(cx: Context, _: Nothing, input: SubscribeInput) -> Result<Eve
     }))
 }
 
-/// Waits for a claim. A node that shuts down answers at once, so that the worker moves on.
 async fn long_poll(
     cx: &Context,
     call: impl Call<Reply = chronon_broker::api::internal::Claimed>,
     encoding: Encoding,
 ) -> Result<Json<Claimed>, Problem> {
-    let claimed = tokio::select! {
-        biased;
-        claimed = cx.call(call) => claimed?,
-        why = cx.gateway().broker.until(|state| *state == ServingState::ShuttingDown) => {
-            return Err(Problem::new(Code::Unavailable, why));
-        }
-    };
+    let claimed = cx.long_poll(call).await?;
     Ok(Json(Claimed {
         more: claimed.more,
         deliveries: claimed
@@ -170,10 +161,7 @@ async fn long_poll(
 
 impl ClaimInput {
     fn into_call(self, cx: &Context) -> Result<(ClaimTopics, Encoding), Problem> {
-        let wait = self.wait.map_or(Duration::ZERO, |wait| wait.0.average());
-        if wait > WAIT_MAX {
-            return Err(Problem::invalid("wait", format_args!("it may be {WAIT_MAX:?} at most")));
-        }
+        let wait = wait(self.wait)?;
         let call = ClaimTopics {
             topics: self.topics.unwrap_or_default(),
             group: cx.group(),
@@ -217,7 +205,6 @@ fn within(field: &str, count: u32, max: u32) -> Result<u32, Problem> {
     (1..=max).contains(&count).then_some(count).ok_or_else(invalid)
 }
 
-const WAIT_MAX: Duration = Duration::from_secs(60);
 const CREDITS_DEFAULT: u32 = 100;
 /// Each name is a member of the group for a while, so a random default would pile members up.
 const WORKER_DEFAULT: &str = "http";

@@ -1,4 +1,4 @@
-//! Shows, finds, lists, moves and cancels events.
+//! Shows, finds, lists, moves and cancels events, and waits for their outcomes.
 
 use std::collections::BTreeMap;
 
@@ -7,16 +7,20 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
-use crate::http::api::model::content::{Encoding, Raw};
+use crate::http::api::model::content::{Encoding, Meta, Raw, text_or_number};
 use crate::http::api::model::event::{Event, ListedEvent, State};
 use crate::http::api::model::fate::EventFate;
+use crate::http::api::model::job_options::ShownOptions;
+use crate::http::api::model::numbers::Count;
+use crate::http::api::model::outcome::Outcome;
 use crate::http::api::model::paging::{PageQuery, limit, next_page};
-use crate::http::api::model::times::{Calendar, DateTime, Span, Time, Timing};
+use crate::http::api::model::times::{Calendar, DateTime, Span, Time, Timing, wait};
 use crate::http::api::problem::Problem;
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
 use chronon_broker::api::internal::{
-    CancelEvents, FindEvents, InspectEvent, ListDue, ListEvents, ListScheduled, Page, RescheduleEvents,
+    AwaitOutcome, CancelEvents, CancelMatching, CancelProgress, CancelUnfinished, Cancelled, EventFilter,
+    FindEvents, InspectEvent, Item, ListDue, ListEvents, ListScheduled, Page, RescheduleEvents, SearchEvents,
     StoredEvent,
 };
 
@@ -38,8 +42,21 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(
             "DELETE /v1/topics/{topic}/events/{id}",
             "cancelEvent",
-            "Cancel a scheduled event",
+            "Cancel an event that has not finished",
             cancel,
+        ),
+        Route::new(
+            "POST /v1/topics/{topic}/cancel",
+            "cancelEvents",
+            "Cancel the unfinished events that match a filter",
+            cancel_matching,
+        )
+        .job(),
+        Route::new(
+            "GET /v1/topics/{topic}/events/{id}/outcome",
+            "getOutcome",
+            "Wait for an event to finish, and show its results and attempts",
+            outcome,
         ),
         Route::new("GET /v1/events", "findEvents", "Find an id in all topics that the caller may read", find),
         Route::new(
@@ -74,6 +91,15 @@ struct ListQuery {
     state: Option<State>,
     /// The consumer group whose state counts. `buffered`, `open`, `resting` and `dead` need one.
     group: Option<String>,
+    /// The ordering key or the partition key of the events.
+    key: Option<String>,
+    flow: Option<String>,
+    /// A pair that their meta has, as `NAME=VALUE`. It may be repeated.
+    meta: Option<Vec<String>>,
+    /// The earliest due time.
+    due_from: Option<Time>,
+    due_before: Option<Time>,
+    zone: Option<String>,
     /// The most rows. The default is 100.
     #[schema(minimum = 1, maximum = 1000)]
     limit: Option<u32>,
@@ -92,6 +118,87 @@ struct FindQuery {
     page: Option<String>,
 }
 
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct OutcomeQuery {
+    /// The meta `partition_key` with which the event was published, if any.
+    partition_key: Option<String>,
+    /// The time to wait for the event to finish, up to 1m. The default is `0s`.
+    wait: Option<Span>,
+    /// The consumer group whose end and result count. The default is all.
+    group: Option<String>,
+    encoding: Option<Encoding>,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct CancelQuery {
+    /// The meta `partition_key` with which the event was published, if any.
+    partition_key: Option<String>,
+    only: Option<CancelOnly>,
+}
+
+/// `scheduled` refuses to cancel an event that has fallen due.
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum CancelOnly {
+    Scheduled,
+}
+
+/// The unfinished events that match every given criterion. Without one, `all` must be true. The criteria may have
+/// 64 pairs of meta and 4,096 bytes.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct CancelInput {
+    /// The ordering key or the partition key.
+    #[serde(default, deserialize_with = "text_or_number")]
+    key: Option<String>,
+    #[serde(default, deserialize_with = "text_or_number")]
+    flow: Option<String>,
+    /// Pairs that the meta of the event has.
+    #[schema(value_type = Option<BTreeMap<String, String>>)]
+    meta: Option<Meta>,
+    /// The earliest due time.
+    due_from: Option<Time>,
+    due_before: Option<Time>,
+    zone: Option<String>,
+    all: Option<bool>,
+    /// True to count the events without cancelling them.
+    dry_run: Option<bool>,
+}
+
+/// The counts of a cancel by filter. The last three divide `cancelled` by the state that the events had.
+#[derive(Default, Serialize, ToSchema)]
+struct CancelCounts {
+    /// The unfinished events that it has looked at.
+    scanned: Count,
+    matched: Count,
+    cancelled: Count,
+    scheduled: Count,
+    waiting: Count,
+    running: Count,
+}
+
+/// The state in which an event was cancelled: `scheduled`, `waiting` for an attempt, or `running` in a consumer,
+/// which learns of it at its next renewal. If the id had several events, it is that of the most advanced.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum CancelledState {
+    Scheduled,
+    Waiting,
+    Running,
+}
+
+/// The fields of a request that select events.
+struct Criteria {
+    key: Option<String>,
+    flow: Option<String>,
+    meta: Vec<(String, String)>,
+    due_from: Option<Time>,
+    due_before: Option<Time>,
+    zone: Option<String>,
+}
+
 /// An event's history, and its content while it is scheduled or retained.
 #[derive(Serialize, ToSchema)]
 struct EventDetail {
@@ -106,6 +213,9 @@ struct EventDetail {
     payload: Option<Raw>,
     #[serde(skip_serializing_if = "Option::is_none")]
     payload_base64: Option<String>,
+    #[serde(flatten)]
+    #[schema(inline)]
+    options: ShownOptions,
     /// Up to 15 further events of this id, such as those that it has replaced.
     others: Vec<EventFate>,
 }
@@ -141,6 +251,8 @@ struct ChangedEvent {
     id: String,
     /// The new due time, or null for a cancelled event.
     due: Option<DateTime>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    was: Option<CancelledState>,
 }
 
 async fn get(cx: Context, query: GetQuery, _: Nothing) -> Result<Json<EventDetail>, Problem> {
@@ -156,10 +268,11 @@ async fn get(cx: Context, query: GetQuery, _: Nothing) -> Result<Json<EventDetai
         encoding: None,
         payload: None,
         payload_base64: None,
+        options: ShownOptions::default(),
         others,
     };
     if let Some(stored) = found.event {
-        let Event { ttl, key, meta, encoding, payload, payload_base64, .. } =
+        let Event { ttl, key, meta, encoding, payload, payload_base64, options, .. } =
             Event::of(stored, query.encoding.unwrap_or_default());
         detail = EventDetail {
             ttl,
@@ -168,18 +281,40 @@ async fn get(cx: Context, query: GetQuery, _: Nothing) -> Result<Json<EventDetai
             encoding: Some(encoding),
             payload,
             payload_base64,
+            options,
             ..detail
         };
     }
     Ok(Json(detail))
 }
 
+async fn outcome(cx: Context, query: OutcomeQuery, _: Nothing) -> Result<Json<Outcome>, Problem> {
+    let call = AwaitOutcome {
+        topic: cx.topic(),
+        event: IdQuery { partition_key: query.partition_key }.name(&cx),
+        group: query.group.unwrap_or_default(),
+        wait: wait(query.wait)?,
+    };
+    let outcome = cx.long_poll(call).await?;
+    Ok(Json(Outcome::of(cx.path("id"), *outcome, query.encoding.unwrap_or_default())))
+}
+
 async fn list(cx: Context, query: ListQuery, _: Nothing) -> Result<Json<EventPage>, Problem> {
     use EventStatus::{Buffered, Cancelled, Dead, Open, Resting, Scheduled};
     let (topic, limit, page) = (cx.topic(), limit(query.limit)?, query.page.unwrap_or_default());
     let (status, group) = (query.state.map_or(Scheduled, |state| state.0), query.group.unwrap_or_default());
+    let criteria = Criteria {
+        key: query.key,
+        flow: query.flow,
+        meta: query.meta.iter().flatten().map(|pair| read_pair(pair)).collect::<Result<_, _>>()?,
+        due_from: query.due_from,
+        due_before: query.due_before,
+        zone: query.zone,
+    };
+    let filter = criteria.into_filter(&cx)?;
+    let has_filter = filter != EventFilter::default();
     match (status, group.is_empty()) {
-        (Scheduled, true) => {
+        (Scheduled, true) if !has_filter => {
             return Ok(scheduled(cx.call(ListScheduled { topic, limit, page }).await?, query.encoding));
         }
         (Scheduled, false) => {
@@ -194,7 +329,9 @@ async fn list(cx: Context, query: ListQuery, _: Nothing) -> Result<Json<EventPag
         }
         _ => {}
     }
-    let page = cx.call(ListEvents { topic, status, group: group.clone(), limit, page }).await?;
+    let listing = ListEvents { topic, status, group: group.clone(), limit, page };
+    let page =
+        if has_filter { cx.call(SearchEvents { listing, filter }).await? } else { cx.call(listing).await? };
     let encoding = query.encoding.unwrap_or_default();
     let rows = page
         .rows
@@ -229,18 +366,95 @@ async fn reschedule(cx: Context, query: IdQuery, input: MoveInput) -> Result<Jso
         due: Calendar::new(cx.now()).due(timing)?,
     };
     let moved = cx.call(call).await?;
-    Ok(Json(ChangedEvent { topic: cx.topic(), id: cx.path("id"), due: Some(DateTime(moved.due_ms)) }))
+    Ok(Json(ChangedEvent {
+        topic: cx.topic(),
+        id: cx.path("id"),
+        due: Some(DateTime(moved.due_ms)),
+        was: None,
+    }))
 }
 
-async fn cancel(cx: Context, query: IdQuery, _: Nothing) -> Result<Json<ChangedEvent>, Problem> {
-    cx.call(CancelEvents { topic: cx.topic(), event: query.name(&cx) }).await?;
-    Ok(Json(ChangedEvent { topic: cx.topic(), id: cx.path("id"), due: None }))
+async fn cancel(cx: Context, query: CancelQuery, _: Nothing) -> Result<Json<ChangedEvent>, Problem> {
+    let event = IdQuery { partition_key: query.partition_key }.name(&cx);
+    let was = match query.only {
+        Some(CancelOnly::Scheduled) => {
+            cx.call(CancelEvents { topic: cx.topic(), event }).await?;
+            CancelledState::Scheduled
+        }
+        None => match cx.call(CancelUnfinished { topic: cx.topic(), event }).await? {
+            Cancelled { running: 1.., .. } => CancelledState::Running,
+            Cancelled { waiting: 1.., .. } => CancelledState::Waiting,
+            Cancelled { .. } => CancelledState::Scheduled,
+        },
+    };
+    Ok(Json(ChangedEvent { topic: cx.topic(), id: cx.path("id"), due: None, was: Some(was) }))
+}
+
+async fn cancel_matching(cx: Context, _: Nothing, input: CancelInput) -> Result<Json<CancelCounts>, Problem> {
+    let CancelInput { key, flow, meta, due_from, due_before, zone, all, dry_run } = input;
+    let meta = meta.into_iter().flatten().collect();
+    let filter = Criteria { key, flow, meta, due_from, due_before, zone }.into_filter(&cx)?;
+    let all = all == Some(true);
+    if all != (filter == EventFilter::default()) {
+        let why =
+            "either select events by `key`, `flow`, `meta`, `due_from` or `due_before`, or set `all` to true";
+        return Err(Problem::invalid("all", why));
+    }
+    let mut items =
+        cx.stream(CancelMatching { topic: cx.topic(), filter, all, dry_run: dry_run == Some(true) });
+    let mut counts = CancelCounts::default();
+    while let Some(item) = items.next().await {
+        let Item::Cancelling(progress) = item? else { return Err(Problem::unexpected()) };
+        cx.release_items();
+        counts = CancelCounts::of(progress);
+        cx.progress().set(serde_json::json!(counts));
+    }
+    Ok(Json(counts))
+}
+
+impl CancelCounts {
+    fn of(CancelProgress { scanned, matched, cancelled }: CancelProgress) -> Self {
+        Self {
+            scanned: Count(scanned),
+            matched: Count(matched),
+            cancelled: Count(cancelled.count()),
+            scheduled: Count(cancelled.scheduled),
+            waiting: Count(cancelled.waiting),
+            running: Count(cancelled.running),
+        }
+    }
+}
+
+impl Criteria {
+    fn into_filter(self, cx: &Context) -> Result<EventFilter, Problem> {
+        // The broker reads an empty text as no condition, so an unset variable would widen a cancel.
+        for (field, text) in [("key", &self.key), ("flow", &self.flow)] {
+            if text.as_deref() == Some("") {
+                return Err(Problem::invalid(field, "it is empty; give one, or leave it out"));
+            }
+        }
+        let mut calendar = Calendar::new(cx.now());
+        let zone = self.zone.as_deref();
+        Ok(EventFilter {
+            key: self.key.unwrap_or_default(),
+            flow: self.flow.unwrap_or_default(),
+            meta: self.meta,
+            due_from_ms: calendar.ms("due_from", self.due_from.as_ref(), zone)?,
+            due_before_ms: calendar.ms("due_before", self.due_before.as_ref(), zone)?,
+        })
+    }
 }
 
 impl IdQuery {
     pub(super) fn name(self, cx: &Context) -> EventName {
         EventName { partition_key: self.partition_key.unwrap_or_default(), message_id: cx.path("id") }
     }
+}
+
+fn read_pair(pair: &str) -> Result<(String, String), Problem> {
+    let invalid = || Problem::invalid("meta", format_args!("{pair:?} is not a pair; write NAME=VALUE"));
+    let (name, value) = pair.split_once('=').ok_or_else(invalid)?;
+    Ok((name.to_owned(), value.to_owned()))
 }
 
 fn scheduled(page: Page<StoredEvent>, encoding: Option<Encoding>) -> Json<EventPage> {

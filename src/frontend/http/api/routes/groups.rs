@@ -1,13 +1,15 @@
-//! Creates, describes, alters, pauses, moves and deletes consumer groups.
+//! Creates, describes, alters, limits, pauses, moves and deletes consumer groups.
 
 use std::collections::BTreeMap;
 
+use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::events::{GroupChange, GroupView, Mode, Start};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::group_options::{GroupOptions, position};
+use crate::http::api::model::job_options::{Limits, LimitsInput};
 use crate::http::api::model::numbers::{Count, Uint64};
 use crate::http::api::model::paging::ListQuery;
 use crate::http::api::model::times::{Calendar, Span, short, span_text};
@@ -15,7 +17,8 @@ use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
 use chronon_broker::api::internal::{
-    AlterGroup, CreateGroup, DeleteGroup, DescribeTopics, PartitionState, PauseGroup, SeekGroup,
+    AlterGroup, CreateGroup, DeleteGroup, DescribeGroupJobs, DescribeTopics, PartitionState, PauseGroup,
+    SeekGroup, SetGroupLimits,
 };
 
 pub(super) fn routes() -> Vec<Route> {
@@ -63,6 +66,42 @@ pub(super) fn routes() -> Vec<Route> {
             "seekGroup",
             "Move a group to another position",
             seek,
+        ),
+        Route::new(
+            "GET /v1/topics/{topic}/groups/{group}/limits",
+            "getGroupLimits",
+            "Show the limits of a group",
+            |cx, _: Nothing, _: Nothing| limits(cx, Context::group),
+        ),
+        Route::new(
+            "PUT /v1/topics/{topic}/groups/{group}/limits",
+            "setGroupLimits",
+            "Replace the limits of a group",
+            |cx, _: Nothing, input| set_limits(cx, Context::group, input),
+        ),
+        Route::new(
+            "GET /v1/topics/{topic}/groups/{group}/workers",
+            "listWorkers",
+            "List the workers that claim for a group",
+            workers,
+        ),
+    ]
+}
+
+/// Returns the routes that reach the consumer group of an endpoint by the endpoint's name.
+pub(super) fn endpoint_routes() -> Vec<Route> {
+    vec![
+        Route::new(
+            "GET /v1/topics/{topic}/endpoints/{name}/limits",
+            "getEndpointLimits",
+            "Show the limits of an endpoint",
+            |cx, _: Nothing, _: Nothing| limits(cx, endpoint_group),
+        ),
+        Route::new(
+            "PUT /v1/topics/{topic}/endpoints/{name}/limits",
+            "setEndpointLimits",
+            "Replace the limits of an endpoint",
+            |cx, _: Nothing, input| set_limits(cx, endpoint_group, input),
         ),
     ]
 }
@@ -152,6 +191,24 @@ struct DeletedGroup {
     dead: Count,
 }
 
+#[derive(Serialize, ToSchema)]
+struct WorkerList {
+    /// Up to 10,000, by name. Subscriptions have no name, and are left out.
+    workers: Vec<Worker>,
+}
+
+/// A member of a group that has claimed lately.
+#[derive(Serialize, ToSchema)]
+struct Worker {
+    /// The `worker` of its claims, cut to 128 bytes.
+    name: String,
+    /// The deliveries that it holds.
+    open: Count,
+}
+
+/// Reads the name of a consumer group from a request's path.
+type GroupName = fn(&Context) -> String;
+
 async fn list_all(cx: Context, query: ListQuery, _: Nothing) -> Result<Json<GroupList>, Problem> {
     let all = groups(&cx, None).await?;
     let (groups, next_page) = query.cut(all, |group| (group.topic.clone(), group.name.clone()))?;
@@ -215,6 +272,27 @@ async fn delete(cx: Context, query: DeleteQuery, _: Nothing) -> Result<Json<Dele
         .call(DeleteGroup { topic: cx.topic(), group: cx.group(), force: query.force == Some(true) })
         .await?;
     Ok(Json(DeletedGroup { open: Count(gone.closed), dead: Count(gone.dead) }))
+}
+
+async fn limits(cx: Context, group: GroupName) -> Result<Json<Limits>, Problem> {
+    let described = cx.call(DescribeGroupJobs { topic: cx.topic(), group: group(&cx) }).await?;
+    Ok(Json(Limits::of(described.limits)))
+}
+
+async fn set_limits(cx: Context, group: GroupName, input: LimitsInput) -> Result<Json<Limits>, Problem> {
+    let limits = input.decode()?;
+    cx.call(SetGroupLimits { topic: cx.topic(), group: group(&cx), limits: limits.clone() }).await?;
+    Ok(Json(Limits::of(limits)))
+}
+
+async fn workers(cx: Context, _: Nothing, _: Nothing) -> Result<Json<WorkerList>, Problem> {
+    let described = cx.call(DescribeGroupJobs { topic: cx.topic(), group: cx.group() }).await?;
+    let workers = described.workers.into_iter().map(|(name, open)| Worker { name, open: Count(open) });
+    Ok(Json(WorkerList { workers: workers.collect() }))
+}
+
+fn endpoint_group(cx: &Context) -> String {
+    format!("{ENDPOINT_GROUP_PREFIX}{}", cx.path("name"))
 }
 
 async fn groups(cx: &Context, topic: Option<String>) -> Result<Vec<Group>, Problem> {

@@ -38,6 +38,7 @@ pub(super) fn all() -> Vec<Route> {
         ("deliveries", transactions::routes()),
         ("dead letters", dead_letters::routes()),
         ("endpoints", endpoints::routes()),
+        ("endpoints", groups::endpoint_routes()),
         ("cluster", cluster::routes()),
         ("cluster", placement::routes()),
         ("cluster", clock::routes()),

@@ -10,6 +10,7 @@ use crate::http::api::context::Context;
 use crate::http::api::model::content::Ids;
 use crate::http::api::model::event::{Acceptance, Receipt};
 use crate::http::api::model::inputs::{EventInput, PublishInput, ReplaceInput, check_replacement, timed};
+use crate::http::api::model::job_options::length;
 use crate::http::api::model::recurrence::{Repetition, occurrence_expires};
 use crate::http::api::model::times::Calendar;
 use crate::http::api::problem::{Code, Problem};
@@ -85,9 +86,15 @@ async fn publish(
     let (event, mut calendar) = (input.take_content(id.clone())?, Calendar::new(cx.now()));
     if let Some(rule) = input.recurrence().resolve(Some(input.timing()), &mut calendar)? {
         let Repetition { cron, zone, every_ms, options } = rule;
-        let event = EventData { expires: occurrence_expires(input.ttl)?, ..event };
+        let mut event = EventData { expires: occurrence_expires(input.ttl)?, ..event };
+        if let Some(overlap) = input.overlap {
+            event.edit_job(|job| overlap.add_to(job, &id));
+        }
         let schedule = cx.call(SetSchedule { topic, name: id, cron, zone, every_ms, event, options }).await?;
         return Ok(Receipt::of_schedule(schedule).stored());
+    }
+    if input.overlap.is_some() {
+        return Err(Problem::invalid("overlap", "it needs `cron` or `every`"));
     }
     let mut event = timed(event, input.timing(), input.ttl, &mut calendar)?;
     cx.trace().add_to(&mut event);
@@ -103,6 +110,7 @@ async fn replace(cx: Context, _: Nothing, mut input: ReplaceInput) -> Result<Sto
     }
     let mut event =
         timed(input.take_content(id.clone())?, input.timing(), input.ttl, &mut Calendar::new(cx.now()))?;
+    event.edit_job(|job| job.wait_max = input.max_wait.map(length));
     cx.trace().add_to(&mut event);
     let done =
         cx.call(ReplaceEvent { topic: topic.clone(), event, rearms: input.debounce == Some(true) }).await?;

@@ -8,8 +8,9 @@ use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::content::{Encoding, Meta, Raw, Shown};
-use crate::http::api::model::event::Receipt;
+use crate::http::api::model::event::{Receipt, State};
 use crate::http::api::model::inputs::ScheduleInput;
+use crate::http::api::model::job_options::{Overlap, ShownOptions};
 use crate::http::api::model::paging::ListQuery;
 use crate::http::api::model::recurrence::{CatchUp, Repetition, occurrence_expires};
 use crate::http::api::model::times::{Calendar, DateTime, Time, long, span_ms};
@@ -17,7 +18,7 @@ use crate::http::api::problem::Problem;
 use crate::http::api::reply::{Json, Stored};
 use crate::http::api::route::{Nothing, Route};
 use chronon_broker::api::internal::{
-    self as api, Backfill, DeleteSchedule, GetSchedule, ListSchedules, PauseSchedule, SetSchedule,
+    self as api, Backfill, DeleteSchedule, GetSchedule, ListRuns, ListSchedules, PauseSchedule, SetSchedule,
     TriggerSchedule,
 };
 
@@ -40,6 +41,12 @@ pub(super) fn routes() -> Vec<Route> {
             "getSchedule",
             "Show a schedule with its event and next times",
             get,
+        ),
+        Route::new(
+            "GET /v1/topics/{topic}/schedules/{name}/runs",
+            "listRuns",
+            "List the last occurrences of a schedule with their states",
+            runs,
         ),
         Route::new(
             "PATCH /v1/topics/{topic}/schedules/{name}",
@@ -112,6 +119,27 @@ struct Schedule {
     meta: Option<Meta>,
     #[serde(skip_serializing_if = "Option::is_none")]
     ttl: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    overlap: Option<Overlap>,
+    #[serde(flatten)]
+    #[schema(inline)]
+    options: ShownOptions,
+}
+
+#[derive(Serialize, ToSchema)]
+struct RunList {
+    /// Up to 16, newest first. Those that were triggered, or whose ids are forgotten, are left out.
+    runs: Vec<Run>,
+}
+
+/// An occurrence of a schedule.
+#[derive(Serialize, ToSchema)]
+struct Run {
+    /// The id of its event.
+    id: String,
+    /// Its instant by the schedule's rule.
+    at: DateTime,
+    status: State,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -155,6 +183,8 @@ async fn get(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Schedule>, Prob
     let Shown { encoding, payload, payload_base64 } = Shown::of(&template, Encoding::default());
     let ttl = if let Some(Expires::After(ms)) = template.expires { Some(format_span_ms(ms)) } else { None };
     Ok(Json(Schedule {
+        overlap: Some(Overlap::of(template.job())),
+        options: ShownOptions::of(template.job()),
         encoding: Some(encoding),
         payload,
         payload_base64,
@@ -165,12 +195,33 @@ async fn get(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Schedule>, Prob
     }))
 }
 
+async fn runs(cx: Context, _: Nothing, _: Nothing) -> Result<Json<RunList>, Problem> {
+    let runs = cx.call(ListRuns { topic: cx.topic(), name: cx.path("name") }).await?;
+    let shown = |api::Run { message_id, at_ms, fate }| Run {
+        id: message_id,
+        at: DateTime(at_ms),
+        status: State(fate.report.statuses.event),
+    };
+    Ok(Json(RunList { runs: runs.into_iter().map(shown).collect() }))
+}
+
 async fn update(cx: Context, _: Nothing, mut input: ScheduleInput) -> Result<Json<Schedule>, Problem> {
     let mut change = input.recurrence().changes(&mut Calendar::new(cx.now()))?;
     change.topic = cx.topic();
     change.name = cx.path("name");
     change.ttl_ms = long("ttl", input.ttl)?.map(span_ms);
     input.take_fields().add_to(&mut change)?;
+    let job_fields = input.take_job();
+    if !job_fields.is_empty() || input.overlap.is_some() {
+        // The broker replaces all options, so those that the request leaves out must be read first.
+        let (_, template) = cx.call(GetSchedule { topic: cx.topic(), name: cx.path("name") }).await?;
+        let mut job = template.job().cloned().unwrap_or_default();
+        job_fields.add_to(&mut job);
+        if let Some(overlap) = input.overlap {
+            overlap.add_to(&mut job, &change.name);
+        }
+        change.job = Some(Box::new(job));
+    }
     Ok(Json(Schedule::of(cx.call(change).await?)))
 }
 
@@ -179,7 +230,11 @@ async fn set(cx: Context, _: Nothing, mut input: ScheduleInput) -> Result<Json<S
     let Repetition { cron, zone, every_ms, options } =
         rule.ok_or_else(|| Problem::invalid("cron", "give `cron` or `every`"))?;
     let name = cx.path("name");
-    let event = EventData { expires: occurrence_expires(input.ttl)?, ..input.take_content(name.clone())? };
+    let mut event =
+        EventData { expires: occurrence_expires(input.ttl)?, ..input.take_content(name.clone())? };
+    if let Some(overlap) = input.overlap {
+        event.edit_job(|job| overlap.add_to(job, &name));
+    }
     Ok(Json(Schedule::of(
         cx.call(SetSchedule { topic: cx.topic(), name, cron, zone, every_ms, event, options }).await?,
     )))
@@ -235,6 +290,8 @@ impl Schedule {
             key: None,
             meta: None,
             ttl: None,
+            overlap: None,
+            options: ShownOptions::default(),
         }
     }
 }

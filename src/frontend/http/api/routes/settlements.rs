@@ -2,19 +2,25 @@
 
 use std::collections::BTreeMap;
 
+use axum::http::HeaderValue;
+use axum::response::Response;
 use chronon_core::events::{Disposition, Settled, Settlement, WHY_BYTES_MAX};
-use chronon_core::types::Nanos;
+use chronon_core::types::{Blob, Nanos};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
+use crate::http::api::model::content::{Raw, present};
 use crate::http::api::model::numbers::Count;
+use crate::http::api::model::outcome::read_result;
 use crate::http::api::model::times::{Span, is_zero, short, span_ms};
 use crate::http::api::problem::{Code, Problem};
-use crate::http::api::reply::Json;
+use crate::http::api::reply::{Json, Reply, Schemas};
 use crate::http::api::route::{Nothing, Route};
 use crate::shared::delivery_ids::read_delivery_id;
-use chronon_broker::api::internal::{Membership, Refused, Settle, WORKER_LEASE_MAX};
+use chronon_broker::api::internal::{
+    AttemptReport, Membership, Refused, Settle, Settlements, WORKER_LEASE_MAX,
+};
 use chronon_wire::limits::shorten;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -44,6 +50,17 @@ pub(super) fn routes() -> Vec<Route> {
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+struct AckInput {
+    /// A string or any other JSON value, of at most 64 KiB. The event's outcome shows it.
+    #[serde(default, deserialize_with = "present")]
+    #[schema(value_type = Option<Value>)]
+    result: Option<Raw>,
+    /// A binary result, instead of `result`.
+    result_base64: Option<String>,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 struct FailInput {
     /// The cause, for the event's history. It is cut to 512 bytes.
     reason: Option<String>,
@@ -51,6 +68,8 @@ struct FailInput {
     retry_in: Option<Span>,
     /// True to make the event a dead letter now.
     give_up: Option<bool>,
+    /// The stack trace, for the event's outcome. It is cut to 8 KiB.
+    stack: Option<String>,
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -60,7 +79,7 @@ struct SettlementsInput {
     settlements: Vec<SettlementInput>,
 }
 
-/// One settlement. Only `fail` takes the further fields, which are those of its own route.
+/// One settlement. `ack` and `fail` take the further fields of their own routes.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct SettlementInput {
@@ -69,9 +88,14 @@ struct SettlementInput {
     reason: Option<String>,
     retry_in: Option<Span>,
     give_up: Option<bool>,
+    stack: Option<String>,
+    #[serde(default, deserialize_with = "present")]
+    #[schema(value_type = Option<Value>)]
+    result: Option<Raw>,
+    result_base64: Option<String>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Eq, PartialEq, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 enum SettlementAction {
     Ack,
@@ -92,24 +116,59 @@ struct SettlementResult {
     /// After a renewal, the group's current lease. If it is shorter than the delivery's, renew within it.
     #[serde(skip_serializing_if = "Option::is_none")]
     lease_ms: Option<Count>,
+    /// True if it has taken effect without its result or stack trace, because the cluster's upgrade is not complete.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    report_lost: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     problem: Option<Problem>,
 }
 
-async fn ack(cx: Context, _: Nothing, _: Nothing) -> Result<(), Problem> {
-    settle_one(&cx, Disposition::Ack).await
+/// A decoded settlement.
+struct Wanted {
+    disposition: Disposition,
+    result: Option<Blob>,
+    stack: String,
 }
 
-async fn renew(cx: Context, _: Nothing, _: Nothing) -> Result<(), Problem> {
-    settle_one(&cx, Disposition::InProgress).await
+/// A settlement that has taken effect.
+#[derive(Default)]
+struct Done {
+    /// The lease after a renewal.
+    lease_ms: Option<Count>,
+    has_lost_report: bool,
 }
 
-async fn release(cx: Context, _: Nothing, _: Nothing) -> Result<(), Problem> {
-    settle_one(&cx, Disposition::Release).await
+/// The settlements of one member.
+#[derive(Default)]
+struct Batch {
+    places: Vec<Place>,
+    settlements: Vec<Settlement>,
+    reports: Vec<AttemptReport>,
 }
 
-async fn fail(cx: Context, _: Nothing, input: FailInput) -> Result<(), Problem> {
-    settle_one(&cx, input.disposition()?).await
+/// What the answer to a settlement needs to know of it.
+struct Place {
+    /// Its index in the request.
+    index: usize,
+    seq: u64,
+    disposition: Disposition,
+    has_report: bool,
+}
+
+async fn ack(cx: Context, _: Nothing, input: AckInput) -> Result<Done, Problem> {
+    settle_one(&cx, input.decode()?).await
+}
+
+async fn renew(cx: Context, _: Nothing, _: Nothing) -> Result<Done, Problem> {
+    settle_one(&cx, Wanted::plain(Disposition::InProgress)).await
+}
+
+async fn release(cx: Context, _: Nothing, _: Nothing) -> Result<Done, Problem> {
+    settle_one(&cx, Wanted::plain(Disposition::Release)).await
+}
+
+async fn fail(cx: Context, _: Nothing, input: FailInput) -> Result<Done, Problem> {
+    settle_one(&cx, input.decode()?).await
 }
 
 async fn settle_batch(
@@ -124,58 +183,119 @@ async fn settle_batch(
         ));
     }
     let results = settle(&cx, input.settlements.into_iter().map(SettlementInput::decode).collect()).await?;
-    let result = |result: Result<Option<Count>, Problem>| match result {
-        Ok(lease_ms) => SettlementResult { ok: true, lease_ms, problem: None },
-        Err(problem) => SettlementResult { ok: false, lease_ms: None, problem: Some(problem) },
+    let result = |result: Result<Done, Problem>| match result {
+        Ok(Done { lease_ms, has_lost_report }) => {
+            SettlementResult { ok: true, lease_ms, report_lost: has_lost_report, problem: None }
+        }
+        Err(problem) => {
+            SettlementResult { ok: false, lease_ms: None, report_lost: false, problem: Some(problem) }
+        }
     };
     Ok(Json(SettlementResults { results: results.into_iter().map(result).collect() }))
 }
 
-async fn settle_one(cx: &Context, disposition: Disposition) -> Result<(), Problem> {
-    settle(cx, vec![decode(&cx.path("delivery_id"), disposition)]).await?.remove(0).map(drop)
+async fn settle_one(cx: &Context, wanted: Wanted) -> Result<Done, Problem> {
+    settle(cx, vec![Ok((cx.path("delivery_id"), wanted))]).await?.remove(0)
 }
 
-/// Makes one call for each member. Only a refusal by access control fails the whole request.
-/// The result of a renewal has its lease in milliseconds.
+/// Settles deliveries by their ids, with one call for each member. Only a refusal by access control fails the whole
+/// request.
 async fn settle(
     cx: &Context,
-    wanted: Vec<Result<(Membership, Settlement), Problem>>,
-) -> Result<Vec<Result<Option<Count>, Problem>>, Problem> {
-    let (mut results, mut members) = (Vec::new(), BTreeMap::<_, (Vec<_>, Vec<_>)>::new());
-    for (index, one) in wanted.into_iter().enumerate() {
-        results.push(one.map(|(membership, settlement)| {
-            let (places, settlements) = members.entry(membership).or_default();
-            places.push((index, settlement.disposition.clone()));
-            settlements.push(settlement);
-            None
-        }));
+    requests: Vec<Result<(String, Wanted), Problem>>,
+) -> Result<Vec<Result<Done, Problem>>, Problem> {
+    let mut results = Vec::new();
+    let mut batches = BTreeMap::new();
+    for (index, request) in requests.into_iter().enumerate() {
+        let added = request.and_then(|(id, wanted)| add(&mut batches, index, &id, wanted));
+        results.push(added.map(|()| Done::default()));
     }
-    let begin = |(membership, (places, settlements))| (places, cx.begin(Settle { membership, settlements }));
-    for (places, pending) in members.into_iter().map(begin).collect::<Vec<(Vec<(usize, Disposition)>, _)>>() {
+    let begin = |(membership, Batch { places, settlements, reports })| {
+        (places, cx.begin(Settle { membership, settlements, reports }))
+    };
+    for (places, pending) in Vec::from_iter(batches.into_iter().map(begin)) {
         match pending.reply().await {
-            Ok(done) => {
-                for ((index, disposition), settled) in places.into_iter().zip(done.results) {
-                    let label = metric_label(&disposition);
-                    cx.gateway().metrics.settled(if settled == Settled::Done { label } else { "stale" }, 1);
-                    if let Settled::Stale { why } = settled {
-                        results[index] = Err(Problem::new(Code::LeaseLost, why));
-                    } else if disposition == Disposition::InProgress {
-                        results[index] =
-                            Ok(done.ack_timeout.map(|lease| Count(span_ms(lease.min(WORKER_LEASE_MAX)))));
-                    }
+            Ok(answer) => {
+                for (place, settled) in places.iter().zip(&answer.results) {
+                    let label = metric_label(&place.disposition);
+                    cx.gateway().metrics.settled(if *settled == Settled::Done { label } else { "stale" }, 1);
+                    results[place.index] = place.result(settled, &answer);
                 }
             }
             Err(error @ (Refused::Unauthenticated(_) | Refused::Denied(_))) => return Err(error.into()),
-            Err(error) => {
-                places.into_iter().for_each(|(index, _)| results[index] = Err(error.clone().into()))
-            }
+            Err(error) => places.iter().for_each(|place| results[place.index] = Err(error.clone().into())),
         }
     }
     Ok(results)
 }
 
+/// Adds a settlement to the batch of its member.
+fn add(
+    batches: &mut BTreeMap<Membership, Batch>,
+    index: usize,
+    id: &str,
+    wanted: Wanted,
+) -> Result<(), Problem> {
+    let malformed = || Problem::invalid("delivery_id", "it is malformed; pass that of a delivery unchanged");
+    let read = Some(id).filter(|id| id.len() <= DELIVERY_ID_BYTES_MAX).and_then(read_delivery_id);
+    let (membership, grant, attempt) = read.ok_or_else(malformed)?;
+    let Wanted { disposition, result, stack } = wanted;
+    let batch = batches.entry(membership).or_default();
+    let has_report = result.is_some() || !stack.is_empty();
+    if has_report {
+        let index = u32::try_from(batch.settlements.len()).expect("a request has few settlements");
+        batch.reports.push(AttemptReport { index, trace: stack, result });
+    }
+    batch.places.push(Place { index, seq: grant.seq, disposition: disposition.clone(), has_report });
+    batch.settlements.push(Settlement { seq: grant.seq, attempt, granted: grant.op, disposition });
+    Ok(())
+}
+
+impl Wanted {
+    fn plain(disposition: Disposition) -> Self {
+        Self { disposition, result: None, stack: String::new() }
+    }
+}
+
+impl Place {
+    fn result(&self, settled: &Settled, answer: &Settlements) -> Result<Done, Problem> {
+        if let Settled::Stale { why } = settled {
+            let is_cancelled = answer.cancelled.contains(&self.seq);
+            return Err(if is_cancelled { Problem::cancelled() } else { Problem::new(Code::LeaseLost, why) });
+        }
+        let lease = answer.ack_timeout.filter(|_| self.disposition == Disposition::InProgress);
+        Ok(Done {
+            lease_ms: lease.map(|lease| Count(span_ms(lease.min(WORKER_LEASE_MAX)))),
+            has_lost_report: self.has_report && answer.has_lost_reports,
+        })
+    }
+}
+
+impl Reply for Done {
+    fn respond(self, cx: &Context) -> Response {
+        let mut response = ().respond(cx);
+        if self.has_lost_report {
+            response.headers_mut().insert("chronon-report-lost", HeaderValue::from_static("true"));
+        }
+        response
+    }
+
+    fn describe(schemas: &mut Schemas) -> serde_json::Value {
+        <()>::describe(schemas)
+    }
+}
+
+impl AckInput {
+    fn decode(self) -> Result<Wanted, Problem> {
+        Ok(Wanted {
+            result: read_result(self.result, self.result_base64)?,
+            ..Wanted::plain(Disposition::Ack)
+        })
+    }
+}
+
 impl FailInput {
-    fn disposition(self) -> Result<Disposition, Problem> {
+    fn decode(self) -> Result<Wanted, Problem> {
         let mut why = self.reason.unwrap_or_default();
         shorten(&mut why, WHY_BYTES_MAX);
         let rest = if is_zero(self.retry_in) {
@@ -183,38 +303,36 @@ impl FailInput {
         } else {
             short("retry_in", self.retry_in)?
         };
-        match (self.give_up == Some(true), rest) {
-            (true, Some(_)) => Err(Problem::invalid("retry_in", "it cannot be combined with `give_up`")),
-            (true, None) => Ok(Disposition::Term { why }),
-            (false, rest) => Ok(Disposition::Nack { rest, why }),
-        }
+        let disposition = match (self.give_up == Some(true), rest) {
+            (true, Some(_)) => {
+                return Err(Problem::invalid("retry_in", "it cannot be combined with `give_up`"));
+            }
+            (true, None) => Disposition::Term { why },
+            (false, rest) => Disposition::Nack { rest, why },
+        };
+        Ok(Wanted { disposition, result: None, stack: self.stack.unwrap_or_default() })
     }
 }
 
 impl SettlementInput {
-    fn decode(self) -> Result<(Membership, Settlement), Problem> {
-        let Self { delivery_id, action, reason, retry_in, give_up } = self;
-        let disposition = match action {
-            SettlementAction::Fail => FailInput { reason, retry_in, give_up }.disposition()?,
-            _ if reason.is_some() || retry_in.is_some() || give_up.is_some() => {
-                return Err(Problem::invalid(
-                    "action",
-                    "only `fail` takes `reason`, `retry_in` and `give_up`",
-                ));
-            }
-            SettlementAction::Ack => Disposition::Ack,
-            SettlementAction::Renew => Disposition::InProgress,
-            SettlementAction::Release => Disposition::Release,
+    fn decode(self) -> Result<(String, Wanted), Problem> {
+        let Self { delivery_id, action, reason, retry_in, give_up, stack, result, result_base64 } = self;
+        let has_failure = reason.is_some() || retry_in.is_some() || give_up.is_some() || stack.is_some();
+        if has_failure && action != SettlementAction::Fail {
+            let why = "only `fail` takes `reason`, `retry_in`, `give_up` and `stack`";
+            return Err(Problem::invalid("action", why));
+        }
+        if (result.is_some() || result_base64.is_some()) && action != SettlementAction::Ack {
+            return Err(Problem::invalid("action", "only `ack` takes `result` and `result_base64`"));
+        }
+        let wanted = match action {
+            SettlementAction::Ack => AckInput { result, result_base64 }.decode()?,
+            SettlementAction::Fail => FailInput { reason, retry_in, give_up, stack }.decode()?,
+            SettlementAction::Renew => Wanted::plain(Disposition::InProgress),
+            SettlementAction::Release => Wanted::plain(Disposition::Release),
         };
-        decode(&delivery_id, disposition)
+        Ok((delivery_id, wanted))
     }
-}
-
-fn decode(id: &str, disposition: Disposition) -> Result<(Membership, Settlement), Problem> {
-    let malformed = || Problem::invalid("delivery_id", "it is malformed; pass that of a delivery unchanged");
-    let read = Some(id).filter(|id| id.len() <= DELIVERY_ID_BYTES_MAX).and_then(read_delivery_id);
-    let (membership, grant, attempt) = read.ok_or_else(malformed)?;
-    Ok((membership, Settlement { seq: grant.seq, attempt, granted: grant.op, disposition }))
 }
 
 fn metric_label(disposition: &Disposition) -> &'static str {
