@@ -13,6 +13,7 @@ use crate::http::api::model::times::{Span, short, span_text};
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
+use chronon_broker::api::internal::SetFilteredEndpoint;
 use chronon_broker::api::internal::{EndpointState, Header, ListEndpoints, RemoveEndpoint, SetEndpoint};
 use chronon_server::allowed::Allowed;
 use chronon_wire::status::{BreakerReport, EndpointReport};
@@ -56,7 +57,8 @@ pub(super) fn routes() -> Vec<Route> {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct EndpointInput {
-    /// A URL, or `topic:NAME`. Only a new endpoint needs it.
+    /// A URL, or `topic:NAME`. Only a new endpoint needs it. For the endpoint `origin` of a tenant's webhooks,
+    /// an administrator can give `origin:public` to allow any public host, and `origin:listed` to end that.
     #[schema(example = "topic:audit")]
     target: Option<String>,
     /// Custom headers, which replace all earlier ones.
@@ -77,6 +79,9 @@ struct EndpointInput {
     rate: Option<u32>,
     /// The consecutive failures that open the circuit breaker. The default is 5, and 0 means never.
     breaker_failures: Option<u32>,
+    /// The endpoint gets only the events whose meta has all of these pairs. It is fixed when the endpoint is created,
+    /// and the endpoint's consumer group shows it.
+    filter: Option<BTreeMap<String, String>>,
 }
 
 /// A URL or a topic to which the events of a topic are pushed.
@@ -176,7 +181,8 @@ async fn set(cx: Context, _: Nothing, input: EndpointInput) -> Result<Json<Endpo
             .headers
             .map(|all| all.into_iter().map(|(name, value)| Header { name, value }).collect()),
     };
-    let endpoint = cx.call(call).await?;
+    let filter = input.filter.into_iter().flatten().collect();
+    let endpoint = cx.call(SetFilteredEndpoint { endpoint: call, filter }).await?;
     Ok(Json(Endpoint::of(&cx, cx.topic(), endpoint, None)))
 }
 

@@ -9,6 +9,7 @@ use crate::http::api::context::Context;
 use crate::http::api::model::content::{CONTENT_TYPE, JSON, payload_bytes};
 use crate::http::api::model::event::Receipt;
 use crate::http::api::model::inputs::{WebhookInput, check_replacement};
+use crate::http::api::model::job_options::length;
 use crate::http::api::model::recurrence::{Repetition, occurrence_expires};
 use crate::http::api::model::times::Calendar;
 use crate::http::api::problem::Problem;
@@ -17,6 +18,7 @@ use crate::http::api::route::{Nothing, Route};
 use chronon_broker::api::internal::{
     Header, IfKnown, Replaced, ScheduleWebhook, WebhookOutcome, WebhookTiming,
 };
+use chronon_broker::api::internal::{JobOptions, SendWebhook, SentWebhook, WebhookTerms};
 use chronon_broker::trace_context::{TRACEPARENT, TRACESTATE};
 
 pub(super) fn routes() -> Vec<Route> {
@@ -40,6 +42,12 @@ async fn schedule(cx: Context, _: Nothing, mut input: WebhookInput) -> Result<St
             (WebhookTiming::Once(due), calendar.expires(due, input.ttl)?)
         }
     };
+    let job = job_of(&mut input, &timing)?;
+    for (field, text) in [("tenant", &input.tenant), ("method", &input.method), ("secret", &input.secret)] {
+        if text.as_deref() == Some("") {
+            return Err(Problem::invalid(field, "it is empty; give a value, or leave it out"));
+        }
+    }
     if input.id.as_deref() == Some("") {
         return Err(Problem::invalid("id", "it is empty; leave it out to get a random one"));
     }
@@ -59,16 +67,30 @@ async fn schedule(cx: Context, _: Nothing, mut input: WebhookInput) -> Result<St
     let if_known =
         if rearms || input.replace == Some(true) { IfKnown::Replace { rearms } } else { IfKnown::Duplicate };
     let (url, id, body) = (input.url, input.id.unwrap_or_default(), Blob::from(body));
-    let done = cx
-        .call(ScheduleWebhook { url, body, headers, id, timing, expires, if_known, is_allowed: false })
-        .await
-        .map_err(explain)?;
+    let webhook = ScheduleWebhook { url, body, headers, id, timing, expires, if_known, is_allowed: false };
+    let method = input.method.unwrap_or_default().to_ascii_uppercase();
+    let terms = WebhookTerms { method, secret: input.secret.unwrap_or_default() };
+    let call = SendWebhook { webhook, tenant: input.tenant.unwrap_or_default(), terms, job };
+    let SentWebhook { scheduled: done, partition_key } = cx.call(call).await.map_err(explain)?;
+    let partition_key = Some(partition_key).filter(|key| !key.is_empty());
     match done.outcome {
         WebhookOutcome::Once(Replaced { receipt, count }) => {
             let receipt = counted(&cx, started, Receipt::of(done.topic, done.id, receipt))?;
-            Ok(Receipt { replaced: u32::try_from(count).unwrap_or(u32::MAX), ..receipt })
+            Ok(Receipt { replaced: u32::try_from(count).unwrap_or(u32::MAX), partition_key, ..receipt })
         }
         WebhookOutcome::Recurring(schedule) => Ok(Receipt::of_schedule(schedule)),
     }
     .map(Receipt::stored)
+}
+
+fn job_of(input: &mut WebhookInput, timing: &WebhookTiming) -> Result<JobOptions, Problem> {
+    let mut job = JobOptions::default();
+    input.take_job().add_to(&mut job);
+    job.wait_max = input.max_wait.map(length);
+    match (input.overlap, timing, &input.id) {
+        (None, ..) => {}
+        (Some(overlap), WebhookTiming::Recurring { .. }, Some(id)) => overlap.add_to(&mut job, id),
+        (Some(_), ..) => return Err(Problem::invalid("overlap", "it needs an `id`, and `cron` or `every`")),
+    }
+    Ok(job)
 }
