@@ -91,6 +91,7 @@ pub(super) const MIX_META_KEYS: [&str; 2] = ["color", "content-type"];
 /// A page token and a setting of a log that a broker must refuse.
 pub(super) const BAD_PAGE: &str = "no token";
 pub(super) const BAD_SETTING: &str = "no.such.setting";
+pub(super) const BAD_METHOD: &str = "TRACE";
 
 /// The starts of the topics and of the URLs of the calm phase.
 pub(super) const CALM_PREFIX: &str = "calm-";

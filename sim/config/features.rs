@@ -24,6 +24,7 @@ pub(crate) enum Feature {
     Upgrades,
     Wipes,
     Corruption,
+    Jobs,
 }
 
 impl Feature {
@@ -40,6 +41,8 @@ impl Feature {
             Self::Placement | Self::Splits => 50,
             // A change needs most nodes at once, so many end only after the faults.
             Self::NodeChanges => 60,
+            // Only the seeds with the generator can use it.
+            Self::Jobs => 0,
             // The user who takes backups also restores one.
             Self::Restore => 0,
             // These add to the faults that every seed draws.
@@ -58,7 +61,15 @@ impl Feature {
 
     /// Returns true if the feature's users wait for an upgrade to end.
     pub(super) fn needs_latest_build(self) -> bool {
-        matches!(self, Self::Kafka | Self::Transactions | Self::Placement | Self::NodeChanges | Self::Splits)
+        matches!(
+            self,
+            Self::Kafka
+                | Self::Transactions
+                | Self::Placement
+                | Self::NodeChanges
+                | Self::Splits
+                | Self::Jobs
+        )
     }
 }
 

@@ -1,6 +1,7 @@
 //! The settings of the generator of calls, and the seeds that have it.
 
 use super::RunConfig;
+use super::features::{Feature, Features};
 use crate::random::{Purpose, Randomness};
 use crate::time::MILLISECOND;
 
@@ -14,19 +15,25 @@ pub struct GeneratorSetup {
     pub mix: u32,
     /// The names of further calls that are turned off.
     pub without: Vec<String>,
+    /// True if it also draws the options, limits and calls of jobs. Without them, older seeds keep their draws.
+    pub jobs: bool,
 }
 
 impl RunConfig {
     /// Gives the generator to the seeds that have brokers, and few nodes or a restore.
-    pub(super) fn draw_generator(&mut self) {
+    pub(super) fn draw_generator(&mut self, features: &Features, forced: &[Feature]) {
         let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[GENERATOR]);
         if let Some(broker) = &mut self.broker
-            && (self.nodes.len() <= NODES_MAX || broker.restore)
+            && (self.nodes.len() <= NODES_MAX || broker.restore || forced.contains(&Feature::Jobs))
             && self.nodes.len() <= super::NODES_MAX as usize
         {
             let every_ns = draw.between(40, 140) * MILLISECOND;
-            broker.generator =
-                Some(GeneratorSetup { every_ns, mix: draw.between(1, 999_999) as u32, without: Vec::new() });
+            broker.generator = Some(GeneratorSetup {
+                every_ns,
+                mix: draw.between(1, 999_999) as u32,
+                without: Vec::new(),
+                jobs: features.has(Feature::Jobs),
+            });
         }
     }
 }

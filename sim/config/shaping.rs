@@ -39,6 +39,9 @@ impl RunConfig {
             Feature::Webhooks => has_users(|setup| setup.webhook),
             Feature::Cron => has_users(|setup| !setup.schedules.is_empty()),
             Feature::Splits => has_users(|setup| setup.splits > 0),
+            Feature::Jobs => {
+                has_users(|setup| setup.generator.as_ref().is_some_and(|generator| generator.jobs))
+            }
             Feature::Upgrades => has_fault(FaultKind::installs),
             Feature::Wipes => {
                 let mut steps = self.placement().into_iter().flat_map(|placement| &placement.steps);
@@ -83,7 +86,7 @@ impl RunConfig {
         }
         run.draw_enrolments();
         run.draw_edge_events();
-        run.draw_generator();
+        run.draw_generator(&features, forced);
         run.draw_calm();
         run
     }

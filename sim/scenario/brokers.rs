@@ -79,6 +79,8 @@ pub(super) struct GeneratorShape {
     mix: u32,
     #[serde(default)]
     without: Vec<Spanned<String>>,
+    #[serde(default)]
+    jobs: bool,
 }
 
 #[derive(Debug, serde::Deserialize)]
@@ -223,7 +225,7 @@ impl GeneratorShape {
             return Err(Located::at(name.span(), what));
         }
         let without = self.without.iter().map(|name| name.get_ref().clone()).collect();
-        Ok(GeneratorSetup { every_ns: self.every.0, mix: self.mix, without })
+        Ok(GeneratorSetup { every_ns: self.every.0, mix: self.mix, without, jobs: self.jobs })
     }
 }
 
@@ -329,8 +331,11 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
     for (key, ppm) in shares.into_iter().filter(|(_, ppm)| *ppm > 0) {
         writeln!(f, "{key} = {:?}", f64::from(ppm) / 1e6)?;
     }
-    if let Some(GeneratorSetup { every_ns, mix, without }) = &setup.generator {
+    if let Some(GeneratorSetup { every_ns, mix, without, jobs }) = &setup.generator {
         writeln!(f, "\n[broker.generator]\nevery = \"{}\"\nmix = {mix}", show_span(*every_ns))?;
+        if *jobs {
+            writeln!(f, "jobs = true")?;
+        }
         if !without.is_empty() {
             writeln!(f, "without = {without:?}")?;
         }

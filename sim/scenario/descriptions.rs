@@ -643,6 +643,7 @@ const GENERATOR: &[Description] = &[
     ("every", "span", "", "mean time between two bursts of one to three calls"),
     ("mix", "number", "0", "seed of the calls that are turned off; zero leaves all on"),
     ("without", "[text]", "[]", "names of further calls to leave out, such as \"DeleteTopic\""),
+    ("jobs", "bool", "false", "also draws the options, limits and calls of jobs"),
 ];
 
 const PUBLISH: &[Description] = &[

@@ -97,11 +97,30 @@ pub(super) fn restore(scene: &mut Scene<'_>) -> Option<Restore> {
             _ => {}
         }
     }
+    if scene.memory.has_jobs {
+        rename_transactions(scene, &mut records);
+    }
     if scene.one_in(3) {
         records.extend(prepared_transaction(scene).into_iter().map(BackupRecord::Transaction));
     }
     records.extend(access::saved(scene).into_iter().map(BackupRecord::Access));
     Some(Restore { progress: RestoreProgress::default(), records, is_last: true })
+}
+
+/// The transactions of a backup are still prepared in this cluster, so a restore would leave them out.
+fn rename_transactions(scene: &mut Scene<'_>, records: &mut [BackupRecord]) {
+    let serial = scene.serial();
+    for record in records {
+        if let BackupRecord::Transaction(
+            TransactionRecord::Event { id, .. }
+            | TransactionRecord::Ack { id, .. }
+            | TransactionRecord::Prepared { id, .. },
+        ) = record
+        {
+            *id = format!("{id}-{serial}");
+            scene.memory.transaction = Some(id.clone());
+        }
+    }
 }
 
 /// Draws a transaction that the cluster of a backup had prepared.
@@ -110,7 +129,7 @@ fn prepared_transaction(scene: &mut Scene<'_>) -> Vec<TransactionRecord> {
     scene.memory.transaction = Some(id.clone());
     let mut records = Vec::new();
     for _ in 0..scene.draw.below(4) {
-        let event = EventData { expires: None, ..scene.event() };
+        let event = EventData { expires: None, ..scene.valid_event() };
         records.push(TransactionRecord::Event { id: id.clone(), topic: scene.topic(), event });
     }
     let owner = scene.draw.coin().then(|| access::name(scene));

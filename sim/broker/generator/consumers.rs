@@ -13,6 +13,7 @@ use chronon_core::types::Nanos;
 
 use super::super::fields::settlement;
 use super::super::names::MIX_PREFIX;
+use super::jobs;
 use super::scene::Scene;
 
 pub(super) fn create(scene: &mut Scene<'_>) -> Option<CreateGroup> {
@@ -115,7 +116,12 @@ pub(super) fn settle(scene: &mut Scene<'_>) -> Option<Settle> {
     if !scene.memory.held.is_empty() {
         scene.memory.follow_ups.push_back("Settle");
     }
-    Some(Settle { membership: (*first.membership).clone(), settlements })
+    let reports = jobs::reports(scene, &settlements);
+    if reports.first().is_some_and(|report| report.index == 0) {
+        scene.memory.reported = Some((first.partition.topic.name.clone(), first.event.name.clone()));
+        scene.memory.follow_ups.push_back("AwaitOutcome");
+    }
+    Some(Settle { membership: (*first.membership).clone(), settlements, reports })
 }
 
 pub(super) fn list_dead(scene: &mut Scene<'_>) -> Option<ListDead> {
@@ -159,21 +165,27 @@ pub(super) fn redrive_matching(scene: &mut Scene<'_>) -> Option<RedriveMatching>
 }
 
 pub(super) fn transact(scene: &mut Scene<'_>) -> Option<Transact> {
-    let count = scene.memory.held.len().min(scene.draw.below(3) as usize);
+    let count = scene.memory.held.len().min(scene.draw.below(3).max(scene.memory.prepares.into()) as usize);
     let acknowledge = |delivered: Delivered| Acknowledgement {
         membership: (*delivered.membership).clone(),
         grant: delivered.delivery.grant,
         attempt: delivered.delivery.attempt,
     };
     let acks = scene.memory.held.drain(..count).map(acknowledge).collect();
-    let events = (0..scene.draw.below(4)).map(|_| (scene.nearby_topic(), scene.event())).collect();
+    // The backup of one topic leaves out a transaction that has work in another.
+    let topic =
+        |scene: &mut Scene<'_>| if scene.memory.prepares { scene.topic() } else { scene.nearby_topic() };
+    let events = (0..scene.draw.below(4)).map(|_| (topic(scene), scene.event())).collect();
     Some(Transact { acks, events })
 }
 
 pub(super) fn begin(scene: &mut Scene<'_>) -> Option<BeginTransaction> {
     let id = format!("{MIX_PREFIX}{}", scene.serial());
     scene.memory.transaction = Some(id.clone());
-    Some(BeginTransaction { id, timeout: Nanos::from_secs(*scene.draw.pick(&[1, 5])) })
+    Some(BeginTransaction {
+        id,
+        timeout: Nanos::from_secs(if scene.memory.prepares { 5 } else { *scene.draw.pick(&[1, 5]) }),
+    })
 }
 
 pub(super) fn stage(scene: &mut Scene<'_>) -> Option<Stage> {
@@ -184,7 +196,11 @@ pub(super) fn end(scene: &mut Scene<'_>) -> Option<EndTransaction> {
     use TransactionEnd::{Abort, Commit, Prepare};
     Some(EndTransaction {
         id: scene.memory.transaction.clone()?,
-        end: *scene.draw.pick(&[Prepare, Commit, Commit, Abort]),
+        end: if std::mem::take(&mut scene.memory.prepares) {
+            Prepare
+        } else {
+            *scene.draw.pick(&[Prepare, Commit, Commit, Abort])
+        },
     })
 }
 

@@ -3,11 +3,12 @@
 use std::collections::VecDeque;
 
 use chronon_broker::api::internal::{
-    BackupRecord, CallId, Claimed, Delivered, Item, Publish, Request, Response,
+    BackupRecord, CallId, Claimed, Delivered, Item, Publish, Request, Response, TransactionEnd,
+    TransactionRecord,
 };
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{Link, MemberRef, ProducerEpoch, TopicPartition};
-use chronon_core::events::{Disposition, Due, Published, Settlement};
+use chronon_core::events::{Disposition, Due, EventName, Published, Settlement};
 
 use crate::random::Draw;
 
@@ -31,6 +32,12 @@ pub(super) struct Memory {
     pub namesake: Option<Publish>,
     /// The id of the last named transaction.
     pub transaction: Option<String>,
+    /// True from a claim until the end of the transaction that acknowledges it, and is prepared for a backup.
+    pub prepares: bool,
+    /// True if the run draws such transactions, and the other features of jobs.
+    pub has_jobs: bool,
+    /// The topic and the name of the last event whose settlement had a report.
+    pub reported: Option<(String, EventName)>,
     pub tokens: Vec<u64>,
     pub member: Option<MemberRef>,
     pub link: Link,
@@ -73,6 +80,11 @@ impl Memory {
                 Response::Claim(Claimed { deliveries, .. })
                 | Response::ClaimTopics(Claimed { deliveries, .. }),
             ) => {
+                if self.has_jobs && self.held.is_empty() && !deliveries.is_empty() && draw.below(4) == 0 {
+                    self.held.extend(deliveries.iter().cloned());
+                    self.prepares = true;
+                    return self.continue_with(&["BeginTransaction"], focus);
+                }
                 return self.hold(deliveries, draw);
             }
             (Request::Publish(call), Response::Publish(receipt))
@@ -109,10 +121,25 @@ impl Memory {
             (Request::Settle(call), _) if call.settlements.iter().any(gives_up) => {
                 draw.pick::<&[&str]>(&[&["GetDead", "ResolveDead"], &["ListDead", "RedriveMatching"], &[]])
             }
-            (Request::Backup(call), _) if call.topics == [focus] && (!self.has_restored || draw.coin()) => {
+            (Request::Backup(call), _)
+                if call.topics == [focus]
+                    && (!self.has_restored || items.iter().any(is_saved_ack) || draw.coin()) =>
+            {
                 let record = |item| if let Item::Record(record) = item { Some(*record) } else { None };
                 self.backups.insert(focus, items.into_iter().filter_map(record).collect());
                 return self.continue_with(&["DeleteTopic"], focus);
+            }
+            (_, Response::BeginTransaction(())) if self.prepares => {
+                return self.continue_with(&["Stage"], focus);
+            }
+            (_, Response::Stage(_)) if self.prepares => {
+                return self.continue_with(&["EndTransaction"], focus);
+            }
+            (Request::EndTransaction(call), _) if self.has_jobs && call.end == TransactionEnd::Prepare => {
+                return self.continue_with(&["Backup"], focus);
+            }
+            (_, Response::SetGroupLimits(())) => {
+                return self.continue_with(&["PublishBatch", *draw.pick(&["Claim", "Subscribe"])], focus);
             }
             (_, Response::BeginTransaction(())) => &["Stage", "Stage", "EndTransaction"],
             (_, Response::JoinKafkaGroup(Ok(generation))) => {
@@ -152,4 +179,8 @@ impl Memory {
 
 fn gives_up(settlement: &Settlement) -> bool {
     matches!(settlement.disposition, Disposition::Term { .. })
+}
+
+fn is_saved_ack(item: &Item) -> bool {
+    matches!(item, Item::Record(record) if matches!(**record, BackupRecord::Transaction(TransactionRecord::Ack { .. })))
 }

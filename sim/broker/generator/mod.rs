@@ -11,6 +11,7 @@ mod access;
 mod cluster;
 mod consumers;
 mod events;
+mod jobs;
 mod kafka;
 mod memory;
 mod scene;
@@ -18,6 +19,7 @@ mod schedules;
 mod table;
 mod topics;
 mod transitions;
+mod webhooks;
 
 use std::collections::VecDeque;
 
@@ -102,7 +104,7 @@ impl Generator {
             draw_count: 0,
             nodes: nodes.to_vec(),
             has_officer,
-            memory: Memory::default(),
+            memory: Memory { has_jobs: setup.jobs, ..Memory::default() },
             focus: MIX_TOPICS[0],
             calls_at: WorldTime::ZERO,
             open: SortedMap::new(),
@@ -233,6 +235,9 @@ impl Generator {
             (Request::ListDue(call), Response::ListDue(reply)) => (&mut call.page, &reply.next),
             (Request::ListEvents(call), Response::ListEvents(reply)) => (&mut call.page, &reply.next),
             (Request::ListDead(call), Response::ListDead(reply)) => (&mut call.page, &reply.next),
+            (Request::SearchEvents(call), Response::SearchEvents(reply)) => {
+                (&mut call.listing.page, &reply.next)
+            }
             _ => return None,
         };
         page.clone_from(next);
@@ -346,8 +351,12 @@ impl Generator {
                     last.settlements.push(settlement)
                 }
                 _ => requests.push(
-                    Settle { membership: (*delivered.membership).clone(), settlements: vec![settlement] }
-                        .into(),
+                    Settle {
+                        membership: (*delivered.membership).clone(),
+                        settlements: vec![settlement],
+                        reports: Vec::new(),
+                    }
+                    .into(),
                 ),
             }
         }
@@ -383,14 +392,20 @@ pub(crate) fn kinds_of(setup: &GeneratorSetup) -> Vec<&'static Kind> {
     let is_drawn = |kind: &&Kind| {
         setup.mix == 0
             || ALWAYS_ON.contains(&kind.name)
+            || kind.name == "SetGroupLimits"
             || theme_of(setup).contains(&kind.name)
             || !is_off(kind.family) && !is_off(kind.name)
     };
-    KINDS.iter().filter(is_drawn).collect()
+    let is_offered = |kind: &&Kind| setup.jobs || !["jobs", "webhooks"].contains(&kind.family);
+    KINDS.iter().filter(is_offered).filter(is_drawn).collect()
 }
 
 fn theme_of(setup: &GeneratorSetup) -> &'static [&'static str] {
-    THEMES[setup.mix as usize % THEMES.len()]
+    let mix = setup.mix as usize;
+    match JOB_THEMES.get(mix / THEMES.len() % (3 * JOB_THEMES.len())) {
+        Some(theme) if setup.jobs && mix > 0 => theme,
+        _ => THEMES[mix % THEMES.len()],
+    }
 }
 
 /// Returns true for a stream that may stay open until its user cancels it.
@@ -414,7 +429,9 @@ fn must_pass(request: &Request, refusal: &Refused) -> bool {
         // These may name a node that never answers.
         R::TransferLeader(_) | R::ChangeNodes(_) | R::ChangePlacement(_) => false,
         // Other users may hold all long polls.
-        R::Claim(_) | R::ClaimTopics(_) | R::Fetch(_) => matches!(refusal, Refused::Unavailable(_)),
+        R::Claim(_) | R::ClaimTopics(_) | R::Fetch(_) | R::AwaitOutcome(_) => {
+            matches!(refusal, Refused::Unavailable(_))
+        }
         _ => matches!(refusal, Refused::Unavailable(_) | Refused::Overloaded(_)),
     }
 }
@@ -497,6 +514,12 @@ const THEMES: [&[&str]; 9] = [
         "Replay",
         "ListDue",
     ],
+];
+/// A third of the runs with jobs have one of these themes instead.
+const JOB_THEMES: [&[&str]; 3] = [
+    &["PublishBatch", "PublishBatch", "SetGroupLimits", "Claim", "Claim", "Subscribe", "SplitTopic"],
+    &["PublishBatch", "Claim", "CancelUnfinished", "CancelMatching", "AwaitOutcome", "SearchEvents"],
+    &["Publish", "Claim", "Claim", "BeginTransaction", "Stage", "EndTransaction", "SetGroupLimits"],
 ];
 const OPEN_MAX: usize = 10;
 const PAGES_MAX: u32 = 12;

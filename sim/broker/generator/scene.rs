@@ -8,6 +8,7 @@ use chronon_core::types::{Blob, Nanos, NodeId, Timestamp};
 
 use super::super::model::{Logs, Place, Window};
 use super::super::names::{BAD_PAGE, MIX_HOOK_TOPIC, MIX_TOPICS, NEVER_MS};
+use super::jobs;
 use super::memory::Memory;
 use crate::random::Draw;
 use crate::time::MILLISECOND;
@@ -39,6 +40,12 @@ impl Scene<'_> {
     /// Like [`Self::topic`], but half of the time another one.
     pub(super) fn nearby_topic(&mut self) -> String {
         if self.draw.coin() { self.topic() } else { self.text(&MIX_TOPICS) }
+    }
+
+    /// Returns another of the generator's topics.
+    pub(super) fn other_topic(&mut self) -> String {
+        let others: Vec<&str> = MIX_TOPICS.into_iter().filter(|topic| *topic != self.focus).collect();
+        self.text(&others)
     }
 
     /// Returns a topic to read, which may be that of any user.
@@ -132,10 +139,17 @@ impl Scene<'_> {
         partitions.flat_map(|partition| partition.groups).collect()
     }
 
+    /// Like [`Self::valid_event`], but seldom with an option out of its range.
     pub(super) fn event(&mut self) -> EventData {
+        let mut event = self.valid_event();
+        event.edit_job(|job| jobs::spoil(self, job));
+        event
+    }
+
+    pub(super) fn valid_event(&mut self) -> EventData {
         let message_id =
             if self.draw.coin() { self.event_name().message_id } else { format!("once-{}", self.serial()) };
-        EventData {
+        let mut event = EventData {
             name: EventName { message_id, ..self.event_name() },
             ordering_key: self.text(&["", "", "k0", "k1", "k2"]),
             due: self.due(),
@@ -144,7 +158,9 @@ impl Scene<'_> {
             meta: self.meta(),
             allow_duplicate: self.one_in(10),
             fields: None,
-        }
+        };
+        event.edit_job(|job| *job = jobs::options(self));
+        event
     }
 
     /// Returns one of a few names, so that calls meet.

@@ -9,6 +9,7 @@ use chronon_core::events::internal::EventData;
 use chronon_core::events::{EventName, Expires};
 
 use super::super::names::{BAD_RULES, DISTANT_RULES, MIX_HEADER, MIX_ORIGIN};
+use super::jobs;
 use super::scene::Scene;
 use crate::config::SimZone;
 
@@ -18,7 +19,10 @@ pub(super) fn set(scene: &mut Scene<'_>) -> Option<SetSchedule> {
         every_ms = if every_ms == 0 { 1000 } else { 0 };
     }
     let name = EventName { partition_key: String::new(), message_id: String::new() };
-    let event = EventData { name, expires: time_to_live(scene), ..scene.event() };
+    let mut event = EventData { name, expires: time_to_live(scene), ..scene.event() };
+    if scene.memory.has_jobs && scene.draw.coin() {
+        event.edit_job(|job| job.singleton = "overlap".to_owned());
+    }
     Some(SetSchedule {
         topic: scene.topic(),
         name: scene.text(&NAMES),
@@ -55,6 +59,11 @@ pub(super) fn update(scene: &mut Scene<'_>) -> Option<UpdateSchedule> {
         meta: scene.one_in(3).then(|| scene.filter(2)),
         ttl_ms: scene.maybe(4, &[500, 5000]),
         options: Box::new(options),
+        job: (scene.memory.has_jobs && scene.one_in(3)).then(|| {
+            let mut job = jobs::options(scene);
+            jobs::spoil(scene, &mut job);
+            Box::new(job)
+        }),
     })
 }
 
@@ -150,4 +159,4 @@ fn time_to_live(scene: &mut Scene<'_>) -> Option<Expires> {
     scene.maybe(6, &[500, 5000]).map(Expires::After)
 }
 
-const NAMES: [&str; 3] = ["tick", "tick", "tock"];
+pub(super) const NAMES: [&str; 3] = ["tick", "tick", "tock"];

@@ -3,7 +3,7 @@
 use chronon_broker::api::internal::Request;
 
 use super::scene::Scene;
-use super::{access, cluster, consumers, events, kafka, schedules, topics};
+use super::{access, cluster, consumers, events, jobs, kafka, schedules, topics, webhooks};
 
 /// One kind of call.
 pub(crate) struct Kind {
@@ -145,6 +145,17 @@ kinds! {
     AddToTransaction: 4, kafka::add_to_transaction;
     StageOffsets: 1, kafka::stage_offsets;
     EndKafkaTransaction: 1, kafka::end_transaction;
+
+    CancelUnfinished: 7, jobs::cancel;
+    CancelMatching: 3, jobs::cancel_matching;
+    SearchEvents: 4, jobs::search;
+    SetGroupLimits: 10, jobs::set_limits;
+    DescribeGroupJobs: 2, jobs::describe_group;
+    AwaitOutcome: 4, jobs::await_outcome;
+    ListRuns: 2, jobs::list_runs;
+
+    SendWebhook: 4, webhooks::send;
+    SetFilteredEndpoint: 2, webhooks::set_filtered_endpoint;
 }
 
 /// # Panics

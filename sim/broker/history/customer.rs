@@ -278,7 +278,7 @@ impl Customer {
         let (due_ms, accepted_ms) = (delivery.due_ms, (accepted.as_nanos() / MILLISECOND) as i64);
         let (first_due_ms, _) = *schedule.occurred.entry(at_ms).or_insert((due_ms, accepted_ms));
         let occurred_count = schedule.occurred.len() as i64;
-let mut instants = schedule.occurred.keys();
+        let mut instants = schedule.occurred.keys();
         let span = instants
             .next_back()
             .zip(instants.next())

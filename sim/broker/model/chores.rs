@@ -3,18 +3,20 @@
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    Claim, CreateTopic, DeleteSchedule, DeleteTopic, EndTransaction, GroupRequest, PauseGroup, PauseTopic,
-    Request, SetEndpoint, TransactionEnd,
+    CancelUnfinished, Claim, CreateTopic, DeleteSchedule, DeleteTopic, EndTransaction, GroupRequest,
+    PauseGroup, PauseTopic, Request, SetEndpoint, SetGroupLimits, TransactionEnd,
 };
 use chronon_core::catalog::{Endpoint, TopicEntry};
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery};
 use chronon_core::events::{DeliveryState, GroupOptions, GroupView, TopicConfig};
 use chronon_core::types::Nanos;
 
 use super::super::history::Findings;
 use super::super::names::{MIX_PREFIX, is_generated};
+use super::intents::Intents;
 use super::ledger::Ledger;
-use super::logs::{Logs, Place};
+use super::logs::{Catalog, Content, Logs, Place};
 use super::window::Window;
 
 /// Returns the calls without which some event could not finish. None of them does a broker's work.
@@ -32,6 +34,7 @@ pub(crate) fn chores(logs: &Logs) -> Vec<Request> {
         let topic = || entry.name.clone();
         let mut idle_groups = Vec::new();
         let mut paused_groups = Vec::new();
+        let mut paced_groups = SortedMap::new();
         let mut is_converged = true;
         for place in logs.open_places(entry) {
             for schedule in present.defining_schedules(&place).remove(0) {
@@ -46,10 +49,15 @@ pub(crate) fn chores(logs: &Logs) -> Vec<Request> {
                     return vec![DeleteTopic { topic: topic() }.into()];
                 }
                 let is_busy = unfinished(present, &place, &group) > 0;
+                let limits = present.limits(&place, &group.name).filter(|_| is_busy);
+                if let Some(limits) = limits.filter(|limits| limits.rate.or(limits.flow_rate).is_some()) {
+                    paced_groups.insert(group.name.clone(), limits);
+                }
                 if group.is_paused && !paused_groups.contains(&group.name) {
                     paused_groups.push(group.name);
                 } else if is_busy && let Some(endpoint) = endpoint_of(entry, &group.name) {
                     requests.extend(unblock_forward(logs, entry, endpoint));
+                    requests.extend(endless_forwards(present, &place, endpoint));
                 } else if is_busy && !idle_groups.contains(&group.name) {
                     idle_groups.push(group.name);
                 }
@@ -58,6 +66,13 @@ pub(crate) fn chores(logs: &Logs) -> Vec<Request> {
         // A further change would finish an interrupted one.
         if entry.topic.config.is_paused && is_converged {
             requests.push(PauseTopic { topic: topic(), pauses: false }.into());
+        }
+        // A rate may be too low for the rest of the run. The other limits stay.
+        for (group, mut limits) in paced_groups {
+            limits.rate = None;
+            limits.flow_rate = None;
+            limits.failure_topic.clear();
+            requests.push(SetGroupLimits { topic: topic(), group, limits }.into());
         }
         for group in paused_groups {
             requests.push(PauseGroup { topic: topic(), group, pauses: false }.into());
@@ -97,11 +112,15 @@ pub(super) fn owed(logs: &Logs, ledger: &Ledger, findings: &mut Findings) {
                     format!("expected {group:?} to finish the events of partition {} of {name}, but {count} are left", place.id)
                 });
             }
+            check_notices_leave(logs, place, findings);
             for endpoint in &entry.topic.endpoints {
                 let group = partition.groups.iter().find(|group| group.name == endpoint.group());
                 let wanted = endpoint.group_options();
-                let options =
-                    group.map(|group| GroupOptions { start: wanted.start, ..group.options.clone() });
+                let options = group.map(|group| GroupOptions {
+                    start: wanted.start,
+                    filter: Vec::new(),
+                    ..group.options.clone()
+                });
                 findings.check("PartitionsConverge", options.as_ref() == Some(&wanted), || {
                     format!(
                         "expected partition {} to serve {endpoint:?}, but its group has {options:?}",
@@ -122,6 +141,77 @@ pub(super) fn owed(logs: &Logs, ledger: &Ledger, findings: &mut Findings) {
             )
         });
     }
+}
+
+/// Checks that a split has given its children the limits of each consumer group, and every partition its new share.
+pub(super) fn check_split_limits(
+    logs: &Logs,
+    before: &Catalog,
+    (ledger, intents): (&Ledger, &Intents),
+    findings: &mut Findings,
+) {
+    let present = Window::present(logs);
+    for entry in topics(logs) {
+        let former = before.topic(&entry.name).filter(|former| former.topic.number == entry.topic.number);
+        let Some(former) = former.filter(|former| former.topic.partitions < entry.topic.partitions) else {
+            continue;
+        };
+        let places = logs.open_places(entry);
+        let groups = present.partitions(&places[0]).remove(0).into_iter().flat_map(|view| view.groups);
+        for GroupView { name, .. } in groups {
+            let is_changing = intents.any(|request| match request {
+                Request::SetGroupLimits(call) => call.topic == entry.name && call.group == name,
+                Request::DeleteGroup(call) => call.topic == entry.name && call.group == name,
+                _ => false,
+            });
+            let elders = &places[..former.topic.partitions as usize];
+            if is_changing || elders.iter().any(|place| present.limits(place, &name).is_none()) {
+                continue;
+            }
+            for place in &places {
+                let logged = ledger
+                    .limits
+                    .iter()
+                    .filter(|known| known.partition_id == place.id && known.group == name);
+                let count = logged.map(|known| known.share.count as usize).max();
+                findings.check("LimitsHold", count >= Some(places.len()), || {
+                    format!(
+                        "expected partition {} to have one of {} shares of the limits of group {name} after a split, but its count is {count:?}",
+                        place.id,
+                        places.len()
+                    )
+                });
+            }
+        }
+    }
+}
+
+/// Checks that a partition keeps no notice that its failure topic would take.
+fn check_notices_leave(logs: &Logs, place: &Place, findings: &mut Findings) {
+    let takes_notices = |target: &str| {
+        let config = logs.catalog().topic(target).map(|entry| &entry.topic.config);
+        config.is_some_and(|config| config.dedup_ids_max.min(config.payload_bytes_max.into()) > 1000)
+    };
+    let pages = logs.notices(place.group).into_iter().filter(|page| page.log.topic == place.name);
+    let left = pages.flat_map(|page| page.rows).find(|(_, notice, _)| takes_notices(&notice.target));
+    findings.check("NoticeOnce", left.is_none(), || {
+        format!("expected a broker to publish {left:?} of partition {}, but it still waits", place.id)
+    });
+}
+
+/// Returns the cancels of the events whose forwards fail, and that have no limit of attempts.
+fn endless_forwards(present: Window<'_>, place: &Place, endpoint: &Endpoint) -> Vec<Request> {
+    let mut requests = Vec::new();
+    for (row, _) in present.kept(place, &endpoint.group()).remove(0) {
+        if endpoint.topic().is_some()
+            && matches!(row.delivery, Some(DeliveryState::FailedRetryable { .. }))
+            && let Some(Content::Event(event)) = present.logs.content(place.group, row.stored)
+            && event.job().is_some_and(|job| job.attempts_max == Some(0))
+        {
+            requests.push(CancelUnfinished { topic: place.topic.clone(), event: event.name }.into());
+        }
+    }
+    requests
 }
 
 fn topics(logs: &Logs) -> impl Iterator<Item = &TopicEntry> {

@@ -5,7 +5,7 @@ use chronon_broker::api::internal::{
     SplitTopic, Stage, Transact, TransactionRecord, TruncateLog, WebhookTiming,
 };
 use chronon_core::catalog::access::SavedAccess;
-use chronon_core::events::internal::EventData;
+use chronon_core::events::internal::{EventData, JobOptions};
 use chronon_core::events::{NewEvent, TopicConfig};
 use chronon_core::model::Form;
 use chronon_core::types::Blob;
@@ -29,6 +29,7 @@ impl Intents {
     /// Adds a call. A restore also stands for the calls that its records describe.
     pub(super) fn add(&mut self, call: CallId, request: &Request, form: Form) {
         let mut requests = vec![request.clone()];
+        requests.extend(plain_form(request));
         if let Request::Restore(restore) = request {
             requests.extend(restore.records.iter().filter_map(request_of));
         }
@@ -44,7 +45,7 @@ impl Intents {
     pub(super) fn end(&mut self, call: CallId, request: &Request, result: &Result<Response, Refused>) {
         let is_over = match result {
             // A job that loses its right may have a command on its way.
-            Err(_) if matches!(request, Request::RedriveMatching(_)) => false,
+            Err(_) if matches!(request, Request::RedriveMatching(_) | Request::CancelMatching(_)) => false,
             Ok(_) | Err(Refused::Unauthenticated(_) | Refused::Denied(_) | Refused::OverQuota { .. }) => true,
             Err(Refused::Unavailable(_)) => false,
             // Other calls go to several partitions, and report the first of their failures.
@@ -83,6 +84,19 @@ impl Intents {
         self.any(|request| carries(request, topic, event))
     }
 
+    /// Returns the options that a call gives the event with this payload, if any call has that event.
+    pub(super) fn job_of(&self, payload: &Blob) -> Option<Option<JobOptions>> {
+        self.requests().find_map(|request| match request {
+            Request::SendWebhook(call) if call.webhook.body == *payload => {
+                Some(Some(call.job.clone()).filter(|job| *job != JobOptions::default()))
+            }
+            _ => events_of(request)
+                .into_iter()
+                .find(|(_, event)| event.payload == *payload)
+                .map(|(_, event)| event.job().cloned()),
+        })
+    }
+
     /// Returns true if only brokers that knew of the upgrade were asked to publish an event.
     pub(super) fn needs_topic_id(&self, topic: &str, event: &NewEvent) -> bool {
         let mut carriers = self.0.iter().filter(|intent| carries(&intent.request, topic, event));
@@ -117,6 +131,16 @@ pub(super) fn events_of(request: &Request) -> Vec<(&String, &EventData)> {
         _ => return Vec::new(),
     };
     events.iter().map(|(topic, event)| (topic, event)).collect()
+}
+
+/// Returns the older call that a call extends with further options.
+pub(super) fn plain_form(request: &Request) -> Option<Request> {
+    match request {
+        Request::SendWebhook(call) => Some(call.webhook.clone().into()),
+        Request::SetFilteredEndpoint(call) => Some(call.endpoint.clone().into()),
+        Request::SearchEvents(call) => Some(call.listing.clone().into()),
+        _ => None,
+    }
 }
 
 pub(super) fn restores(call: &Restore, name: &str) -> bool {
@@ -159,6 +183,7 @@ fn request_of(record: &BackupRecord) -> Option<Request> {
         BackupRecord::PausedTopic(call) => call.into(),
         BackupRecord::Group(call) => call.into(),
         BackupRecord::PausedGroup(call) => call.into(),
+        BackupRecord::GroupLimits(call) => call.into(),
         BackupRecord::Endpoint(call) => call.into(),
         BackupRecord::Schedule(call) => call.into(),
         BackupRecord::PausedSchedule(call) => call.into(),

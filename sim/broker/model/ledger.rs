@@ -3,6 +3,9 @@
 
 use chronon_broker::api::internal::{CallId, ScheduleOptions};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::events::internal::{
+    AttemptReport, CancelledEvent, EventData, GroupLimits, JobOptions, Notice, Share,
+};
 use chronon_core::events::{
     AppendError, Delivery, EventName, EventsAnswer, EventsCommand, MemberId, NewEvent, Published, Rule,
     Settlement,
@@ -21,7 +24,7 @@ pub(super) struct Ledger {
     pub verdicts: SortedMap<Vec<u8>, Vec<(i32, Published)>>,
     /// The accepted events with each payload, and their topics. A Kafka record has no event.
     pub events: SortedMap<Vec<u8>, Vec<(String, Option<NewEvent>)>>,
-    /// The partition and offset of the last event with a name and an ordering key, by topic number.
+    /// The partition and offset of the last event with a name and a routing key, by topic number.
     pub owners: SortedMap<(u32, EventName, String), (i32, u64)>,
     /// The partition of each routing key, by the number of a topic that has not been split.
     pub routes: SortedMap<(u32, String), i32>,
@@ -45,6 +48,40 @@ pub(super) struct Ledger {
     pub occurrences: SortedMap<(u32, String), (i32, u64)>,
     /// The transactions that have staged something, by number.
     pub transactions: SortedMap<u64, Transaction>,
+    /// The events that commands about jobs have cancelled, oldest first.
+    pub cancellations: Vec<Cancellation>,
+    /// The commands that have set limits, oldest first.
+    pub limits: Vec<Limit>,
+    /// The reports of the settlements that took effect, without their indexes.
+    pub reports: Vec<AttemptReport>,
+    /// Each notice that has been queued, with the event that has failed, by partition and number.
+    pub notices: SortedMap<(i32, u64), (Notice, Option<EventData>)>,
+    /// The keys of the published notices, each with the number of the topic that has accepted it.
+    pub noticed: SortedSet<((i32, u64), u32)>,
+    /// The payload of each event that a restore has reserved, by partition, member and position.
+    pub reserved: SortedMap<(i32, MemberId, u64), Vec<u8>>,
+    /// The consumer group and the payload of each acknowledgement that a restore has staged.
+    pub restored_acks: SortedSet<(String, Vec<u8>)>,
+    /// The options of the accepted events with each payload.
+    pub options: SortedMap<Vec<u8>, Vec<Option<JobOptions>>>,
+}
+
+#[derive(Clone)]
+pub(super) struct Cancellation {
+    pub at: WorldTime,
+    pub partition_id: i32,
+    pub event: CancelledEvent,
+    /// The event's position, if it was ready before the entry.
+    pub seq: Option<u64>,
+}
+
+#[derive(Clone)]
+pub(super) struct Limit {
+    pub at: WorldTime,
+    pub partition_id: i32,
+    pub group: String,
+    pub limits: GroupLimits,
+    pub share: Share,
 }
 
 pub(super) type AppendVerdict = Result<Option<u64>, AppendError>;
@@ -62,6 +99,7 @@ pub(super) struct Act {
 pub(super) struct Declared {
     pub rule: Rule,
     pub template: NewEvent,
+    pub job: Option<JobOptions>,
     pub options: ScheduleOptions,
     /// The start of its count, if it has one.
     pub counted_from_ms: Option<i64>,
@@ -81,6 +119,12 @@ pub(super) enum Author {
     Call(CallId),
     Named(String),
     Kafka(String),
+}
+
+impl Limit {
+    pub(super) fn is(&self, group: &str, limits: &GroupLimits) -> bool {
+        self.group == group && self.limits == *limits
+    }
 }
 
 impl Transaction {

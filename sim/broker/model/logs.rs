@@ -11,8 +11,10 @@ use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
 use chronon_core::catalog::access::{AccessQuery, AccessState};
 use chronon_core::catalog::{CatalogQuery, PARTITIONS_MAX, TopicChange, TopicEntry};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::{Command, EventData};
-use chronon_core::events::{EventsState, LogCommand, PublishedEvents, Stored};
+use chronon_core::events::internal::{Command, EventData, JobQuery, JobView, NoticePage};
+use chronon_core::events::{
+    EventsState, FateQuery, FateView, LogCommand, PublishedEvents, RecurringView, Stored,
+};
 use chronon_core::kernel::{ChrApplication, Executor, Outcome, QueryContext, commands};
 use chronon_core::model::{Feature, PartitionName};
 use chronon_core::types::{Blob, Entry, EntryKind, GroupId, GroupInit, NoMarks, Op};
@@ -149,6 +151,19 @@ impl Logs {
         replica.flat_map(|replica| replica.states.since(time)).map(|state| &**state).collect()
     }
 
+    /// Returns the notices that the partitions of a group have queued.
+    pub(super) fn notices(&self, group: GroupId) -> Vec<NoticePage> {
+        let mut pages: Vec<NoticePage> = Vec::new();
+        let BuiltinState::Events(state) = self.replicas[&group].executor.state() else { return pages };
+        loop {
+            let after = pages.last().map_or(0, |page| page.partition_number);
+            match state.fates(&FateQuery::Jobs(JobQuery::Notices { after })) {
+                FateView::Jobs(JobView::Notices(Some(page))) => pages.push(page),
+                _ => return pages,
+            }
+        }
+    }
+
     /// Returns the partitions of a topic, with the children of its pending splits.
     pub(crate) fn places(&self, entry: &TopicEntry) -> Vec<Place> {
         let number = entry.topic.number;
@@ -239,6 +254,11 @@ impl Content {
             Self::Event(event) => event.payload.as_slice(),
             Self::Record(value) => value,
         }
+    }
+
+    /// Returns true for an occurrence that a schedule has planned ahead.
+    pub(super) fn is_planned_by(&self, schedule: &RecurringView) -> bool {
+        matches!(self, Self::Event(event) if schedule.planned.contains(&event.name))
     }
 
     /// Returns true if a consumer group with this filter receives it. No generated record has a header

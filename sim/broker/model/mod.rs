@@ -6,6 +6,7 @@
 //! | `replies` | A reply or item shows a state of its window, and a change that succeeded is in the logs. |
 //! | `settings`, `effects` | Each change in the logs has a cause among the `intents`. |
 //! | `rights`, `growth`, `refusals` | A call succeeds only with its rights, and each final refusal has a cause. |
+//! | `jobs` | The ranges of the options of jobs, and the events that a filter admits |
 //! | `posts` | A post has the fields of its endpoint and its event. |
 //! | `chores` | After the faults, every change completes and every event finishes. |
 //!
@@ -16,6 +17,7 @@ mod chores;
 mod effects;
 mod growth;
 mod intents;
+mod jobs;
 mod ledger;
 mod logs;
 mod posts;
@@ -29,7 +31,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use chronon_broker::api::internal::{
-    BackupRecord, CallId, Credential, Item, Refused, Request, Response, ScheduleWebhook,
+    BackupRecord, CallId, Credential, Item, Refused, Request, Response, SendWebhook,
 };
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_core::catalog::access::Quota;
@@ -61,7 +63,7 @@ pub(crate) struct Model {
     calls: SortedMap<CallId, Call>,
     /// The listing that the next call with a page token continues.
     listing: Option<Listing>,
-    webhooks: Vec<ScheduleWebhook>,
+    webhooks: Vec<SendWebhook>,
     /// The lead of each machine's wall clock over the true time, in milliseconds.
     clock_leads: Vec<Timeline<i64>>,
     /// The newest form of commands that each machine's broker has used since its start.
@@ -107,6 +109,7 @@ impl Model {
         if !Arc::ptr_eq(&before, after) {
             settings::Change { intents: &self.intents, findings, before: &before, after }.check();
             self.ledger.note_new_children(&self.logs, &before);
+            chores::check_split_limits(&self.logs, &before, (&self.ledger, &self.intents), findings);
         }
         if init.group != self.logs.catalog_group {
             let clocks = (0..self.clock_leads.len())
@@ -120,8 +123,10 @@ impl Model {
                 intents: &mut self.intents,
                 ledger: &mut self.ledger,
                 findings,
+                jobs: Vec::new(),
             };
             executed.iter().for_each(|command| effects.check(command));
+            effects.note_notices();
         }
     }
 
@@ -156,7 +161,10 @@ impl Model {
         match request {
             Request::Subscribe(call) => credits_max = call.credits,
             Request::SubscribeTopics(call) => credits_max = call.credits,
-            Request::ScheduleWebhook(call) => self.webhooks.push(call.clone()),
+            Request::ScheduleWebhook(call) => {
+                self.webhooks.push(SendWebhook { webhook: call.clone(), ..SendWebhook::default() })
+            }
+            Request::SendWebhook(call) => self.webhooks.push(call.clone()),
             Request::SetCredits(call) => {
                 if let Some(subscription) = self.calls.get_mut(&call.subscription) {
                     subscription.credits_max = subscription.credits_max.max(call.credits);
@@ -193,7 +201,9 @@ impl Model {
         self.judge(now, &call, viewers, findings).item(item);
         match item {
             Item::Deliveries(deliveries) => call.delivery_count += deliveries.len() as u64,
-            Item::Replayed(_) | Item::Synced { .. } | Item::Redriven(_) => call.items.push(item.clone()),
+            Item::Replayed(_) | Item::Synced { .. } | Item::Redriven(_) | Item::Cancelling(_) => {
+                call.items.push(item.clone())
+            }
             Item::Record(record)
                 if matches!(**record, BackupRecord::Access(_) | BackupRecord::Transaction(_)) =>
             {

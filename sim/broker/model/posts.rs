@@ -1,6 +1,6 @@
 //! Compares every field of a post with its endpoint, its event, and the call that scheduled it.
 
-use chronon_broker::api::internal::ScheduleWebhook;
+use chronon_broker::api::internal::SendWebhook;
 use chronon_broker::io::Post;
 use chronon_core::catalog::Endpoint;
 use chronon_core::events::NewEvent;
@@ -16,7 +16,7 @@ use super::logs::Logs;
 /// Posts go on while the catalog is down, so any version of the endpoint may apply.
 pub(super) fn check(
     post: &Post,
-    webhooks: &[ScheduleWebhook],
+    webhooks: &[SendWebhook],
     (logs, ledger): (&Logs, &Ledger),
     findings: &mut Findings,
 ) -> (String, String) {
@@ -24,8 +24,16 @@ pub(super) fn check(
     let (_, name) = post.key.rsplit_once(':').unwrap_or_default();
     let versions = logs.all_versions(topic);
     let mut endpoints = versions.iter().flat_map(|entry| &entry.topic.endpoints);
-    let webhook = webhooks.iter().find(|call| call.body.as_slice() == &post.body[..]);
-    let is_endpoints = endpoints.any(|endpoint| endpoint.name == name && is_sent_by(post, endpoint, webhook));
+    let webhook = webhooks.iter().find(|call| call.webhook.body.as_slice() == &post.body[..]);
+    let options = ledger.options.get(&post.body[..]).map_or(&[None][..], Vec::as_slice);
+    let has_timeout = |endpoint: &Endpoint| {
+        let mut timeouts =
+            options.iter().map(|job| job.as_ref().and_then(|job| job.timeout).unwrap_or(endpoint.timeout));
+        timeouts.any(|timeout| post.timeout.as_nanos() == u128::from(timeout.as_nanos()))
+    };
+    let is_endpoints = endpoints.any(|endpoint| {
+        endpoint.name == name && has_timeout(endpoint) && is_sent_by(post, endpoint, webhook)
+    });
     findings.check("PostTrue", is_endpoints, || {
         format!("expected the settings of a version of its endpoint, but a broker sent {post:?}")
     });
@@ -39,12 +47,19 @@ pub(super) fn check(
     (topic.to_owned(), name.to_owned())
 }
 
-fn is_sent_by(post: &Post, endpoint: &Endpoint, webhook: Option<&ScheduleWebhook>) -> bool {
-    let secrets = endpoint.decoded_secrets();
+fn is_sent_by(post: &Post, endpoint: &Endpoint, webhook: Option<&SendWebhook>) -> bool {
+    let mut method = "POST";
+    let mut secrets = endpoint.decoded_secrets();
     let mut target = &endpoint.target;
     let mut custom = secrets.headers.iter().find(|(name, _)| *name == MIX_HEADER).map(|(_, value)| *value);
     if endpoint.origin().is_some() {
-        let Some(call) = webhook else { return false };
+        let Some(SendWebhook { webhook: call, terms, .. }) = webhook else { return false };
+        if !terms.method.is_empty() {
+            method = &terms.method;
+        }
+        if !terms.secret.is_empty() {
+            secrets.signing = vec![&terms.secret];
+        }
         target = &call.url;
         let given =
             |name| call.headers.iter().find(|header| header.name == name).map(|header| header.value.as_str());
@@ -54,7 +69,7 @@ fn is_sent_by(post: &Post, endpoint: &Endpoint, webhook: Option<&ScheduleWebhook
         }
     }
     post.target == *target
-        && post.timeout.as_nanos() == u128::from(endpoint.timeout.as_nanos())
+        && post.method == method
         && post.secrets == secrets.signing
         && header(post, MIX_HEADER) == custom
 }

@@ -10,7 +10,8 @@ use chronon_core::events::{
 };
 
 use super::super::names::{BAD_PAGE, BAD_RULES, MIX_HOOK_TOPIC, MIX_TOPICS};
-use super::intents::restores;
+use super::intents::{plain_form, restores};
+use super::jobs::has_bad_option;
 use super::logs::{Content, Place};
 use super::rights::{Need, Scope, matches_pattern, needs};
 use super::window::Window;
@@ -19,6 +20,9 @@ use crate::time::WorldTime;
 /// Returns true for a request that is invalid in every state. It must never succeed.
 pub(super) fn is_malformed(request: &Request) -> bool {
     use Request as R;
+    if has_bad_option(request) || plain_form(request).is_some_and(|plain| is_malformed(&plain)) {
+        return true;
+    }
     match request {
         R::AlterTopic(call) => call.payload_bytes_max == Some(0) || call.dedup_ids_max == Some(0),
         R::RunRetention(call) => call.age.is_none() && call.bytes.is_none() && call.below.is_none(),
@@ -104,6 +108,11 @@ pub(super) fn lacks_its_object(request: &Request, window: Window<'_>) -> bool {
         R::CancelEvents(call) => lacks_event(&call.topic, &call.event),
         R::RescheduleEvents(call) => !has_only_lasting_schedules(window, &call.topic, &call.event),
         R::WatchEvent(call) => lacks_event(&call.topic, &call.event),
+        R::CancelUnfinished(call) => lacks_event(&call.topic, &call.event),
+        R::AwaitOutcome(call) => lacks_event(&call.topic, &call.event),
+        R::SetGroupLimits(call) => lacks_group(&call.topic, &call.group),
+        R::DescribeGroupJobs(call) => lacks_group(&call.topic, &call.group),
+        R::ListRuns(call) => lacks_schedule(window, &call.topic, &call.name),
         R::InspectEvent(call) => lacks_event(&call.topic, &call.event),
         R::GetScheduled(call) => window.lasting_events(&call.topic, &call.event, is_scheduled).is_empty(),
         R::ListEvents(call) => {
@@ -169,7 +178,7 @@ pub(super) fn lacks_its_object(request: &Request, window: Window<'_>) -> bool {
         R::CreateToken(call) => call.identity.is_none() && lacks_identity(&call.name),
         // The model does not follow the subscriptions of each broker, or the nodes.
         R::SetCredits(_) | R::TransferLeader(_) | R::ChangeNodes(_) | R::ChangePlacement(_) => true,
-        _ => false,
+        _ => plain_form(request).is_some_and(|plain| lacks_its_object(&plain, window)),
     }
 }
 
@@ -246,6 +255,18 @@ pub(super) fn conflicts(request: &Request, window: Window<'_>) -> bool {
         R::ClaimTopics(call) => in_any_topic(&call.topics, &call.group, &call.options),
         R::AlterGroup(call) => is_endpoints(&call.group) || is_uneven(&call.topic, &call.group),
         R::PauseGroup(call) => is_uneven(&call.topic, &call.group),
+        R::SetGroupLimits(call) => is_uneven(&call.topic, &call.group),
+        R::CancelUnfinished(call) => {
+            window.lasting_events(&call.topic, &call.event, |status| !status.is_final()).is_empty()
+        }
+        R::SetFilteredEndpoint(call) => {
+            let group = format!("{ENDPOINT_GROUP_PREFIX}{}", call.endpoint.name);
+            let views = window.groups_in_topic(&call.endpoint.topic, &group);
+            let is_known =
+                window.endpoints(&call.endpoint.topic, &call.endpoint.name).iter().any(Option::is_some);
+            views.iter().any(|view| view.as_ref().map_or(is_known, |view| view.options.filter != call.filter))
+                || conflicts(&call.endpoint.clone().into(), window)
+        }
         R::SeekGroup(call) => is_uneven(&call.topic, &call.group),
         R::DeleteGroup(call) => {
             let mut views = window.groups_in_topic(&call.topic, &call.group).into_iter().flatten();
@@ -307,7 +328,7 @@ pub(super) fn conflicts(request: &Request, window: Window<'_>) -> bool {
         | R::ChangeNodes(_)
         | R::ChangePlacement(_)
         | R::DescribePlacement(_) => true,
-        _ => false,
+        _ => plain_form(request).is_some_and(|plain| conflicts(&plain, window)),
     }
 }
 

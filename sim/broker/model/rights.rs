@@ -2,8 +2,8 @@
 //! `docs/operations/access-control.md`, and shares no code with the broker's check.
 
 use chronon_broker::api::internal::{
-    CommitOffsets, Credential, DescribePartitions, KeySource, Membership, Request, SetJwtIssuer, Transact,
-    WebhookTiming,
+    CommitOffsets, Credential, DescribePartitions, KeySource, Membership, Request, SearchEvents, SendWebhook,
+    SetFilteredEndpoint, SetJwtIssuer, Transact, WebhookTiming,
 };
 use chronon_core::catalog::access::Action::{self, Consume, Manage, Publish, Read};
 use chronon_core::catalog::access::{AccessState, Identity, Pattern, Right};
@@ -171,7 +171,7 @@ pub(super) fn needs(request: &Request) -> Vec<Need<'_>> {
         R::GrowLog(call) => topic(Manage, &call.topic),
         R::TruncateLog(call) => topic(Manage, &call.partition.0),
         R::RunRetention(call) => Need::Right(Manage, Scope::Partition(call.partition_id), None),
-        R::SetEndpoint(call) => {
+        R::SetEndpoint(call) | R::SetFilteredEndpoint(SetFilteredEndpoint { endpoint: call, .. }) => {
             let target = call.target.strip_prefix(TOPIC_SCHEME).map(|target| topic(Publish, target));
             return [topic(Manage, &call.topic)].into_iter().chain(target).collect();
         }
@@ -180,6 +180,8 @@ pub(super) fn needs(request: &Request) -> Vec<Need<'_>> {
         R::ReplaceEvent(call) => topic(Publish, &call.topic),
         R::CancelEvents(call) => topic(Publish, &call.topic),
         R::RescheduleEvents(call) => topic(Publish, &call.topic),
+        R::CancelUnfinished(call) => topic(Publish, &call.topic),
+        R::CancelMatching(call) => topic(Manage, &call.topic),
         R::Produce(call) => topic(Publish, &call.partition.0),
         R::PublishBatch(call) => {
             return call
@@ -189,10 +191,12 @@ pub(super) fn needs(request: &Request) -> Vec<Need<'_>> {
                 .chain([Need::Credential])
                 .collect();
         }
-        R::ScheduleWebhook(call) if matches!(call.timing, WebhookTiming::Once(_)) => {
+        R::ScheduleWebhook(call) | R::SendWebhook(SendWebhook { webhook: call, .. })
+            if matches!(call.timing, WebhookTiming::Once(_)) =>
+        {
             topic(Publish, MIX_HOOK_TOPIC)
         }
-        R::ScheduleWebhook(_) => topic(Manage, MIX_HOOK_TOPIC),
+        R::ScheduleWebhook(_) | R::SendWebhook(_) => topic(Manage, MIX_HOOK_TOPIC),
 
         R::GetScheduled(call) => topic(Read, &call.topic),
         R::ListScheduled(call) => topic(Read, &call.topic),
@@ -203,11 +207,18 @@ pub(super) fn needs(request: &Request) -> Vec<Need<'_>> {
         R::Tail(call) => topic(Read, &call.topic),
         R::ListSchedules(call) => topic(Read, &call.topic),
         R::GetSchedule(call) => topic(Read, &call.topic),
+        R::ListRuns(call) => topic(Read, &call.topic),
+        R::AwaitOutcome(call) => topic(Read, &call.topic),
+        R::DescribeGroupJobs(call) => group(Read, &call.topic, &call.group),
         R::SyncPartition(call) => Need::Right(Read, Scope::Partition(call.partition_id), None),
-        R::ListEvents(call) if call.group.is_empty() || call.status == EventStatus::Scheduled => {
+        R::ListEvents(call) | R::SearchEvents(SearchEvents { listing: call, .. })
+            if call.group.is_empty() || call.status == EventStatus::Scheduled =>
+        {
             topic(Read, &call.topic)
         }
-        R::ListEvents(call) => group(Read, &call.topic, &call.group),
+        R::ListEvents(call) | R::SearchEvents(SearchEvents { listing: call, .. }) => {
+            group(Read, &call.topic, &call.group)
+        }
         R::ListDead(call) => group(Read, &call.topic, &call.group),
         R::GetDead(call) => group(Read, &call.topic, &call.group),
 
@@ -231,6 +242,11 @@ pub(super) fn needs(request: &Request) -> Vec<Need<'_>> {
         R::ResolveDead(call) => group(Manage, &call.topic, &call.group),
         R::RedriveMatching(call) => group(Manage, &call.topic, &call.group),
 
+        R::SetGroupLimits(call) => {
+            let target = Some(&call.limits.failure_topic).filter(|name| !name.is_empty());
+            let publishing = target.map(|name| topic(Publish, name));
+            return [group(Manage, &call.topic, &call.group)].into_iter().chain(publishing).collect();
+        }
         R::JoinKafkaGroup(call) => {
             let topics = call.join.topics.iter().map(|name| group(Consume, name, &call.group));
             return topics.chain([Need::KafkaGroup(Consume, &call.group)]).collect();

@@ -5,7 +5,7 @@ use chronon_core::catalog::{Endpoint, TopicEntry};
 use chronon_core::coordinator::{
     CoordinatorAnswer, CoordinatorQuery, KafkaGroup, TransactionKey, TransactionView,
 };
-use chronon_core::events::internal::ScheduleRole;
+use chronon_core::events::internal::{GroupLimits, JobQuery, JobView, ScheduleRole};
 use chronon_core::events::{
     DeadView, EventName, EventStatus, Events, EventsQuery, EventsState, EventsView, FateQuery, FateReport,
     FateView, GroupView, KeptFrom, KeptView, LogId, LogPage, LogRead, NamedEvents, PartitionView,
@@ -117,6 +117,39 @@ impl<'a> Window<'a> {
             }
         }
         names
+    }
+
+    /// Returns the names of a topic's retained events.
+    pub(crate) fn retained_names(self, topic: &str) -> Vec<EventName> {
+        let mut names = Vec::new();
+        for place in self.places(topic) {
+            for (row, _) in self.kept(&place, "").into_iter().flatten() {
+                if let Some(Content::Event(event)) = self.logs.content(place.group, row.stored) {
+                    names.push(event.name);
+                }
+            }
+        }
+        names
+    }
+
+    /// An answer is `None` if the partition lacks the subject of the query.
+    pub(super) fn job_views(self, place: &Place, query: JobQuery) -> Vec<Option<JobView>> {
+        let view = |view| if let FateView::Jobs(view) = view { Some(view) } else { None };
+        self.fates(place, &FateQuery::Jobs(query)).into_iter().map(view).collect()
+    }
+
+    /// Returns the limits that a consumer group has now. They are `None` until the first are set.
+    pub(super) fn limits(self, place: &Place, group: &str) -> Option<GroupLimits> {
+        let JobView::Limits(groups) = self.job_views(place, JobQuery::Limits(place.name.clone())).pop()??
+        else {
+            return None;
+        };
+        groups.into_iter().find(|(name, _)| name == group).map(|(_, limits)| limits)
+    }
+
+    /// Returns every version of a partition's schedules, whatever their roles.
+    pub(super) fn views_of_schedules(self, place: &Place) -> Vec<RecurringView> {
+        self.schedules_with(place, |_| true).concat()
     }
 
     /// Returns the retained events, with their statuses in `group` unless that is empty.

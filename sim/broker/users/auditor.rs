@@ -139,7 +139,7 @@ impl Auditor {
         };
         let (seq, attempt, granted) = (delivery.grant.seq, delivery.attempt, delivery.grant.op);
         let settlements = vec![Settlement { seq, attempt, granted, disposition }];
-        Settle { membership: (**membership).clone(), settlements }.into()
+        Settle { membership: (**membership).clone(), settlements, reports: Vec::new() }.into()
     }
 }
 

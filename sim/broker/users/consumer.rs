@@ -179,7 +179,8 @@ impl Consumer {
             granted: delivery.grant.op,
             disposition,
         };
-        let settle = Settle { membership: (**membership).clone(), settlements: vec![settlement] };
+        let settle =
+            Settle { membership: (**membership).clone(), settlements: vec![settlement], reports: Vec::new() };
         let machine = self.settles_at.unwrap_or_else(|| turn.some_machine());
         turn.call_at(machine, Caller::Nobody, settle.into(), TIMEOUT_NS);
         // A broker may combine this settlement with those of the events that the filter drops.

@@ -125,7 +125,10 @@ pub(super) fn receive(deliveries: &[Delivered], turn: &mut Turn<'_>) {
         let Delivered { membership, delivery, .. } = delivered;
         let (seq, attempt, granted) = (delivery.grant.seq, delivery.attempt, delivery.grant.op);
         let settlements = vec![Settlement { seq, attempt, granted, disposition: Disposition::Ack }];
-        turn.call(Caller::Customer, Settle { membership: (**membership).clone(), settlements });
+        turn.call(
+            Caller::Customer,
+            Settle { membership: (**membership).clone(), settlements, reports: Vec::new() },
+        );
     }
 }
 

@@ -95,9 +95,9 @@ impl Keeper {
                 let (grant, attempt) = (of.delivery.grant, of.delivery.attempt);
                 let settlements =
                     vec![Settlement { seq: grant.seq, attempt, granted: grant.op, disposition }];
-                self.writer
-                    .duties
-                    .push_back(Settle { membership: (*of.membership).clone(), settlements }.into());
+                self.writer.duties.push_back(
+                    Settle { membership: (*of.membership).clone(), settlements, reports: Vec::new() }.into(),
+                );
             }
         }
         let pause_ns = if self.count < EVENTS_MIN { 0 } else { 2 * SECOND };

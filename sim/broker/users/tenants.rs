@@ -91,7 +91,7 @@ impl Tenants {
             let settlements = vec![Settlement { seq, attempt, granted, disposition: Disposition::Ack }];
             call(
                 credential(tokens, turn),
-                Settle { membership: (**membership).clone(), settlements }.into(),
+                Settle { membership: (**membership).clone(), settlements, reports: Vec::new() }.into(),
                 turn,
             );
         }

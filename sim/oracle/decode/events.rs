@@ -3,12 +3,51 @@
 use std::borrow::Cow;
 
 use chronon_core::codec;
-use chronon_core::events::internal::Compressed;
+use chronon_core::events::internal::{AttemptReport, Compressed, JobOptions};
 use chronon_core::events::{EventsCommand, LogCommand, LogId};
 use chronon_core::model::{PartitionName, Retention};
 
 /// The index of each event that has optional fields, with their size. That of an origin does not count.
 pub(crate) type FieldSizes = Vec<(usize, u64)>;
+
+/// The parts of an envelope that concern jobs.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct JobFields {
+    /// The options of events, each with the event's index.
+    options: Vec<(u32, JobOptions)>,
+    /// The name of the member that claims.
+    #[expect(dead_code)]
+    pub worker: Option<String>,
+    pub reports: Vec<AttemptReport>,
+}
+
+impl JobFields {
+    /// A body without a whole envelope has none.
+    pub(crate) fn of(body: &[u8]) -> Self {
+        if let Some(compressed) = Compressed::of(body) {
+            return compressed.expand().map(|body| Self::of(&body)).unwrap_or_default();
+        }
+        let Some((fields, _)) = body.strip_prefix(&TAGGED).and_then(split_counted) else {
+            return Self::default();
+        };
+        let rows = field(fields, EVENTS_FIELD).and_then(field_rows).unwrap_or_default();
+        let options = rows
+            .into_iter()
+            .filter_map(|(item, row)| Some((item, codec::decode(field(row, JOB_FIELD)?).ok()?)));
+        Self {
+            options: options.collect(),
+            worker: field(fields, WORKER_FIELD).and_then(|bytes| codec::decode(bytes).ok()),
+            reports: field(fields, REPORTS_FIELD)
+                .and_then(|bytes| codec::decode(bytes).ok())
+                .unwrap_or_default(),
+        }
+    }
+
+    /// Returns the options of the event with this index.
+    pub(crate) fn get(&self, item: u32) -> Option<&JobOptions> {
+        self.options.iter().find(|(index, _)| *index == item).map(|(_, job)| job)
+    }
+}
 
 /// Returns the folded form of the command in a body, without the optional fields of its events. A body
 /// without a whole envelope is returned as it is.
@@ -82,16 +121,24 @@ fn with_position(command: &[u8], position: u32) -> Option<Vec<u8>> {
 }
 
 fn field_sizes(table: &[u8]) -> Option<FieldSizes> {
+    let size = |(item, fields): (u32, &[u8])| {
+        let origin_bytes = field(fields, ORIGIN_FIELD).map_or(0, |origin| 5 + origin.len());
+        (item as usize, (fields.len() - origin_bytes) as u64)
+    };
+    Some(field_rows(table)?.into_iter().map(size).collect())
+}
+
+/// Returns the tagged fields of each event that has some, with its index.
+fn field_rows(table: &[u8]) -> Option<Vec<(u32, &[u8])>> {
     let (count, mut rest) = table.split_first_chunk()?;
-    let mut sizes = Vec::new();
+    let mut rows = Vec::new();
     for _ in 0..u64::from_le_bytes(*count) {
         let (item, row) = rest.split_first_chunk()?;
         let (fields, later_rows) = split_counted(row)?;
         rest = later_rows;
-        let origin_bytes = field(fields, ORIGIN_FIELD).map_or(0, |origin| 5 + origin.len());
-        sizes.push((u32::from_le_bytes(*item) as usize, (fields.len() - origin_bytes) as u64));
+        rows.push((u32::from_le_bytes(*item), fields));
     }
-    Some(sizes)
+    Some(rows)
 }
 
 /// Splits off the bytes that a `u64` at the start counts.
@@ -119,4 +166,7 @@ const TAGGED: [u8; 4] = [0, 0, 4, 0];
 const POSITIONS_FIELD: u8 = 2;
 const LOG_RETENTION_FIELD: u8 = 4;
 const EVENTS_FIELD: u8 = 6;
+const WORKER_FIELD: u8 = 14;
+const REPORTS_FIELD: u8 = 16;
 const ORIGIN_FIELD: u8 = 8;
+const JOB_FIELD: u8 = 16;

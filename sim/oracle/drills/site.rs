@@ -286,7 +286,12 @@ impl Site {
         let ack = Settlement { seq: grant.seq, attempt, granted: grant.op, disposition: Disposition::Ack };
         self.begin_call(
             node,
-            Settle { membership: (*delivered.membership).clone(), settlements: vec![ack] }.into(),
+            Settle {
+                membership: (*delivered.membership).clone(),
+                settlements: vec![ack],
+                reports: Vec::new(),
+            }
+            .into(),
         );
         self.deliveries.push((self.cluster.true_time_ns(), delivered));
     }

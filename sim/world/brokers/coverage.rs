@@ -91,6 +91,7 @@ fn feature_of_reply(request: &Request, response: &Response) -> Option<Feature> {
         (_, Response::EnableAccess(_) | Response::CreateToken(_) | Response::RevokeToken(_)) => {
             Some(Feature::Access)
         }
+        (_, Response::SetGroupLimits(()) | Response::CancelUnfinished(_)) => Some(Feature::Jobs),
         (_, Response::Backup(())) => Some(Feature::Backup),
         (_, Response::Restore(_)) => Some(Feature::Restore),
         (_, Response::SplitTopic(_) | Response::GrowLog(Ok(()))) => Some(Feature::Splits),

@@ -238,7 +238,7 @@ impl Tenant {
         }
         if !settlements.is_empty() {
             let (_, first) = &deliveries[0];
-            let call = Settle { membership: (*first.membership).clone(), settlements };
+            let call = Settle { membership: (*first.membership).clone(), settlements, reports: Vec::new() };
             let aim = Aim::Settle(first.partition.group);
             turn.call_with(self.credential(turn.now), self.index, self.settles_at, aim, call.into());
         }

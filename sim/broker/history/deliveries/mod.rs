@@ -26,7 +26,7 @@ type Slot = (i32, String, u64);
 
 impl Deliveries {
     pub(super) fn asked(&mut self, request: &Request) {
-        if let Request::Settle(Settle { membership, settlements }) = request {
+        if let Request::Settle(Settle { membership, settlements, .. }) = request {
             let terms = settlements.iter().filter(|of| matches!(of.disposition, Disposition::Term { .. }));
             self.terminated.extend(terms.map(|of| slot(membership, of.seq)));
         }
@@ -47,7 +47,7 @@ impl Deliveries {
                     format!("expected at most {most} deliveries for a claim, but got {count}")
                 });
             }
-            (Request::Settle(Settle { membership, settlements }), _) => {
+            (Request::Settle(Settle { membership, settlements, .. }), _) => {
                 for (index, of) in settlements.iter().enumerate() {
                     let slot = slot(membership, of.seq);
                     let outcome = match result {

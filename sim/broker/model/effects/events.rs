@@ -9,6 +9,7 @@ use chronon_core::events::{
 use chronon_core::types::Nanos;
 
 use super::super::intents::own_meta;
+use super::super::jobs::without_singleton;
 use super::super::logs::{Content, Place, number_of};
 use super::super::window::Window;
 use super::Effects;
@@ -17,7 +18,10 @@ impl Effects<'_> {
     pub(super) fn published(&mut self, place: &Place, event: &NewEvent, result: &Published) {
         self.note_verdict(place, event, result);
         let Published::Accepted { offset, .. } = result else { return };
-        let is_caused = self.intents.charge(&place.topic, event).is_some() || self.is_triggered(place, event);
+        self.check_options(event);
+        let is_caused = self.intents.charge(&place.topic, event).is_some()
+            || self.is_triggered(place, event)
+            || self.is_notice(place, event);
         self.require(is_caused, || format!("partition {} has accepted {event:?}", place.id));
         self.check_no_other_owner(place, event, *offset);
         self.check_route(place, event);
@@ -44,6 +48,7 @@ impl Effects<'_> {
         if !matches!(result, Published::Accepted { .. }) {
             return;
         }
+        self.check_options(event);
         let is_caused = match self.intents.charge(&place.topic, event) {
             Some((_, Request::ReplaceEvent(call))) => call.rearms == rearms,
             Some((_, Request::ScheduleWebhook(call))) => call.if_known == IfKnown::Replace { rearms },
@@ -54,12 +59,14 @@ impl Effects<'_> {
 
     pub(super) fn restored(&mut self, place: &Place, event: &NewEvent, result: &Published) {
         self.note_verdict(place, event, result);
+        let job = self.job_of(event).cloned();
         let is_record = |record: &BackupRecord| {
             let BackupRecord::Event(saved) = record else { return false };
             saved.topic == place.topic
                 && saved.event.payload == event.payload
                 && saved.event.name == event.name
                 && saved.event.ordering_key == event.ordering_key
+                && saved.event.job() == job.as_ref()
                 && own_meta(&saved.event.meta) == own_meta(&event.meta)
         };
         let is_restored = |request: &Request| matches!(request, Request::Restore(call) if call.records.iter().any(is_record));
@@ -106,6 +113,7 @@ impl Effects<'_> {
                         && event.name.message_id.ends_with(&format!(":{}", original.name.message_id))
                         && original.name.partition_key == event.name.partition_key
                         && original.ordering_key == event.ordering_key
+                        && without_singleton(original.job()).as_ref() == self.job_of(event)
                         && own_meta(&original.meta) == own_meta(&event.meta)
                 }
                 Content::Record(value) => value == event.payload.as_slice(),
@@ -117,6 +125,7 @@ impl Effects<'_> {
     pub(super) fn is_cancel_asked(&self, place: &Place, event: &EventName) -> bool {
         self.intents.any(|request| match request {
             Request::CancelEvents(call) => call.topic == place.topic && call.event == *event,
+            Request::CancelUnfinished(call) => call.topic == place.topic && call.event == *event,
             Request::ReplaceEvent(call) if call.topic == place.topic && call.event.name == *event => {
                 self.ledger.events.contains_key(call.event.payload.as_slice())
             }
@@ -148,6 +157,8 @@ impl Effects<'_> {
     pub(super) fn note_verdict(&mut self, place: &Place, event: &NewEvent, result: &Published) {
         let payload = event.payload.as_slice().to_vec();
         if matches!(result, Published::Accepted { .. }) {
+            let job = self.job_of(event).cloned();
+            self.ledger.options.entry(payload.clone()).or_default().push(job);
             let copies = self.ledger.events.entry(payload.clone()).or_default();
             copies.push((place.topic.clone(), Some(event.clone())));
         }
@@ -171,6 +182,13 @@ impl Effects<'_> {
         });
     }
 
+    /// Returns the key that chooses an event's partition.
+    fn routing_key(&self, event: &NewEvent) -> String {
+        let flow = self.job_of(event).map_or("", |job| &job.flow);
+        let keys = [&event.ordering_key, &event.name.partition_key, flow];
+        keys.into_iter().find(|key| !key.is_empty()).unwrap_or(&event.name.message_id).to_owned()
+    }
+
     /// Checks that the events of one key share a partition.
     fn check_route(&mut self, place: &Place, event: &NewEvent) {
         let entry = self.window.logs.catalog().topic(&place.topic);
@@ -182,8 +200,7 @@ impl Effects<'_> {
         if !is_unsplit || event.name.message_id.contains('@') {
             return;
         }
-        let keys = [&event.ordering_key, &event.name.partition_key];
-        let key = keys.into_iter().find(|key| !key.is_empty()).unwrap_or(&event.name.message_id);
+        let key = self.routing_key(event);
         let first = *self.ledger.routes.entry((number_of(place.id), key.clone())).or_insert(place.id);
         self.findings.check("KeyPlacement", first == place.id, || {
             format!(
@@ -200,7 +217,7 @@ impl Effects<'_> {
         if event.allow_duplicate || event.name.message_id.contains('@') {
             return;
         }
-        let key = (number_of(place.id), event.name.clone(), event.ordering_key.clone());
+        let key = (number_of(place.id), event.name.clone(), self.routing_key(event));
         let former = self.ledger.owners.insert(key, (place.id, offset));
         let Some((former_id, former_offset)) = former.filter(|(id, _)| *id != place.id) else { return };
         let present = Window::present(self.window.logs);

@@ -81,13 +81,13 @@ impl Effects<'_> {
                 let row = self.window.kept_at(place, settlement.seq).expect("an open delivery has its event");
                 let content =
                     self.window.logs.content(place.group, row.stored).expect("the log has the event");
-                if let Some(endpoint) = endpoint {
+                let is_sent = endpoint.is_some_and(|endpoint| {
                     let post = (place.topic.clone(), endpoint.to_owned(), content.payload().to_vec());
-                    return self.ledger.posted.contains(&post)
-                        || self.ledger.forwarded.contains(&(place.id, group.to_owned(), settlement.seq));
-                }
+                    self.ledger.posted.contains(&post)
+                        || self.ledger.forwarded.contains(&(place.id, group.to_owned(), settlement.seq))
+                });
                 let mut views = self.window.groups(place, group).into_iter().flatten();
-                views.any(|view| !content.passes(&view.options.filter))
+                is_sent || views.any(|view| !content.passes(&view.options.filter))
             }
         }
     }

@@ -3,17 +3,18 @@
 
 mod events;
 mod groups;
+mod jobs;
 mod occurrences;
 mod schedules;
 mod transactions;
 
 use chronon_broker::api::internal::{Request, topic_of};
 use chronon_core::codec;
-use chronon_core::events::internal::{Command, FamilyAnswer, FieldTable};
+use chronon_core::events::internal::{AttemptReport, Command, FamilyAnswer, FieldTable, JobOptions};
 use chronon_core::events::{
-    EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand, LogAnswer, LogCommand,
+    EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand, LogAnswer, LogCommand, PublishedEvents,
 };
-use chronon_core::types::GroupId;
+use chronon_core::types::{Blob, GroupId};
 
 use super::super::history::Findings;
 use super::super::names::is_generated;
@@ -21,10 +22,11 @@ use super::intents::Intents;
 use super::ledger::{Act, Ledger};
 use super::logs::{Executed, Place};
 use super::window::Window;
-use crate::oracle::decode::events::{is_tagged, open};
+use crate::oracle::decode::events::{JobFields, is_tagged, open};
 use crate::time::{MILLISECOND, WorldTime};
 pub(super) use groups::is_chosen;
-pub(super) use schedules::{distant_instants, has_parts, period_of, rule_of};
+pub(super) use jobs::saved_acks;
+pub(super) use schedules::{distant_instants, has_parts, instant_ms, period_of, rule_of};
 
 /// The check of one entry of an `events` group.
 pub(super) struct Effects<'a> {
@@ -37,12 +39,22 @@ pub(super) struct Effects<'a> {
     pub intents: &'a mut Intents,
     pub ledger: &'a mut Ledger,
     pub findings: &'a mut Findings,
+    /// The options of the current command's events, by payload.
+    pub jobs: Vec<(Blob, JobOptions)>,
 }
 
 impl Effects<'_> {
     pub(super) fn check(&mut self, executed: &Executed) {
         // The registration of a session is no command of the application.
-        let Ok((command, fields)) = Command::decode_with_fields(executed.body.as_slice()) else { return };
+        let Ok((mut command, fields)) = Command::decode_with_fields(executed.body.as_slice()) else { return };
+        let job_fields = JobFields::of(executed.body.as_slice());
+        let payloads: Vec<Blob> = match PublishedEvents::of(&executed.body.0) {
+            Some(events) => (0..).map_while(|item| events.event(item)).map(|event| event.payload).collect(),
+            None => command.owned_events().into_iter().map(|event| event.payload.clone()).collect(),
+        };
+        let jobs =
+            (0..).zip(payloads).filter_map(|(item, payload)| Some((payload, job_fields.get(item)?.clone())));
+        self.jobs = jobs.collect();
         let answer = executed.answer.as_slice();
         match command {
             Command::Publish(_) => {
@@ -54,7 +66,9 @@ impl Effects<'_> {
                 self.base(command, decoded(answer), &fields);
             }
             Command::Base(command) => self.base(command, decoded(answer), &fields),
-            Command::Extended(command) => self.extended(command, decoded(answer), &fields),
+            Command::Extended(command) => {
+                self.extended(command, decoded(answer), &fields, &job_fields.reports)
+            }
             Command::Log(command) => self.log(&command, &decoded(answer)),
             _ => unreachable!("the model knows every family of commands"),
         }
@@ -153,7 +167,13 @@ impl Effects<'_> {
     }
 
     /// Checks a command of schema 2 or 3 like the older ones that it combines.
-    fn extended(&mut self, command: ExtendedCommand, answer: ExtendedAnswer, fields: &FieldTable) {
+    fn extended(
+        &mut self,
+        command: ExtendedCommand,
+        answer: ExtendedAnswer,
+        fields: &FieldTable,
+        reports: &[AttemptReport],
+    ) {
         match (command, answer) {
             (
                 ExtendedCommand::Replace { topic, event, rearms },
@@ -180,7 +200,10 @@ impl Effects<'_> {
                 ExtendedCommand::Settle { topic, group, member, settlements, after, .. },
                 ExtendedAnswer::Base(answer),
             ) => {
-                let settlements = settlements.into_iter().map(|(settlement, _)| settlement).collect();
+                let settlements: Vec<_> = settlements.into_iter().map(|(settlement, _)| settlement).collect();
+                if let (Some(place), EventsAnswer::Settled { results, .. }) = (self.place(&topic), &answer) {
+                    self.reported(&place, (&settlements, results), reports);
+                }
                 self.base(EventsCommand::Settle { topic, group, member, settlements, after }, answer, fields);
             }
             (ExtendedCommand::Restore { topic, events }, ExtendedAnswer::Base(answer)) => {
@@ -207,6 +230,10 @@ impl Effects<'_> {
                     fields,
                     declaration.transfer,
                 );
+            }
+            (ExtendedCommand::Job { topic, command }, ExtendedAnswer::Job(answer)) => {
+                let Some(place) = self.place(&topic) else { return };
+                self.job_command(&place, &command, &answer);
             }
             (ExtendedCommand::Fence { topic, half, .. }, _) => {
                 let Some(place) = self.place(&topic) else { return };

@@ -7,6 +7,7 @@ use chronon_core::events::{Due, EventName, EventsCommand, Expires, NewEvent, Pub
 
 use super::super::super::names::DISTANT_RULES;
 use super::super::intents::own_meta;
+use super::super::jobs::without_singleton;
 use super::super::ledger::Declared;
 use super::super::logs::Place;
 use super::Effects;
@@ -27,11 +28,13 @@ impl Effects<'_> {
         // A broker whose replica lags still folds the options into the meta.
         let mut unfolded = EventData::from_parts(template.clone(), fields.get(0));
         unfold(&mut unfolded);
+        let job = unfolded.job().cloned();
         let (template, fields) = unfolded.into_parts();
         let terms = fields.and_then(|fields| fields.schedule_terms).unwrap_or_default();
         let declared = Declared {
             rule: rule.clone(),
             template: template.clone(),
+            job,
             options: terms.options,
             counted_from_ms: terms.options.count.and(terms.from_ms),
         };
@@ -68,9 +71,11 @@ impl Effects<'_> {
             self.note_verdict(place, event, result);
             self.check_occurs_once(place, event, result);
             let declared = self.ledger.versions(&place.topic, name).last().cloned();
-            let is_caused = declared
-                .as_ref()
-                .is_some_and(|declared| is_occurrence(name, declared, event) && is_in_time(declared, event));
+            let is_caused = declared.as_ref().is_some_and(|declared| {
+                is_occurrence(name, declared, event)
+                    && is_in_time(declared, event)
+                    && declared.job.as_ref() == self.job_of(event)
+            });
             self.require(is_caused, || format!("the plan for {declared:?} has {event:?}"));
         }
     }
@@ -92,11 +97,10 @@ impl Effects<'_> {
             _ => false,
         });
         is_asked
-            && self
-                .ledger
-                .versions(&place.topic, name)
-                .iter()
-                .any(|version| is_occurrence(name, version, event))
+            && self.ledger.versions(&place.topic, name).iter().any(|version| {
+                is_occurrence(name, version, event)
+                    && without_singleton(version.job.as_ref()).as_ref() == self.job_of(event)
+            })
     }
 
     /// Returns true if the partition did not run this schedule. A move leaves such records behind.
@@ -162,6 +166,7 @@ pub(in super::super) fn has_parts(version: &Declared, call: &UpdateSchedule) -> 
         && call.ordering_key.as_ref().is_none_or(|key| *key == template.ordering_key)
         && call.meta.iter().flatten().all(|pair| template.meta.contains(pair))
         && call.ttl_ms.is_none_or(|ttl_ms| template.expires == Some(Expires::After(ttl_ms)))
+        && call.job.as_ref().is_none_or(|job| **job == version.job.clone().unwrap_or_default())
         && with_changes(*options, call) == *options
 }
 
@@ -173,6 +178,7 @@ fn is_set_by(version: &Declared, call: &SetSchedule) -> bool {
         && version.template.payload == call.event.payload
         && version.template.ordering_key == call.event.ordering_key
         && version.template.expires == call.event.expires
+        && version.job.as_ref() == call.event.job()
         && own_meta(&version.template.meta) == own_meta(&call.event.meta)
 }
 
@@ -190,6 +196,7 @@ fn keeps_the_rest(before: &Declared, after: &Declared, call: &UpdateSchedule) ->
         && (call.meta.is_some()
             || call.payload.is_some()
             || own_meta(&before.template.meta) == own_meta(&after.template.meta))
+        && (call.job.is_some() || before.job == after.job)
         && options == after.options
 }
 
@@ -235,7 +242,7 @@ fn is_in_time(version: &Declared, event: &NewEvent) -> bool {
         && matches!(event.due, Due::At(due_ms) if (at_ms..=at_ms + options.jitter_ms as i64).contains(&due_ms))
 }
 
-pub(super) fn instant_ms(occurrence: &EventName) -> i64 {
+pub(in super::super) fn instant_ms(occurrence: &EventName) -> i64 {
     let (_, label) = occurrence.message_id.rsplit_once('@').expect("an occurrence names its instant");
     label_ms(label)
 }

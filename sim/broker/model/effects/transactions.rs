@@ -59,6 +59,7 @@ impl Effects<'_> {
             let Some(place) = self.place(&part.log.topic) else { continue };
             for (event, result) in part.events.iter().zip(event_results) {
                 self.note_verdict(&place, event, result);
+                self.check_options(event);
                 let is_sent = self.intents.has_event(&place.topic, event);
                 self.require(is_sent, || format!("partition {} has staged {event:?}", place.id));
                 if is_void || !matches!(result, Published::Accepted { .. }) {
@@ -110,7 +111,11 @@ impl Effects<'_> {
             Request::Stage(call) => call.work.acks.iter().any(is_it),
             _ => false,
         });
-        self.require(is_caused, || format!("partition {} has staged {ack:?}", place.id));
+        let reserved = self.ledger.reserved.get(&(place.id, ack.member, ack.grant.seq)).cloned();
+        self.require(is_caused || reserved.is_some(), || {
+            format!("partition {} has staged {ack:?}", place.id)
+        });
+        self.ledger.restored_acks.extend(reserved.map(|payload| (ack.group.clone(), payload)));
         let settlement = Settlement {
             seq: ack.grant.seq,
             attempt: ack.attempt,

@@ -1,11 +1,15 @@
 //! Judges access control, prepared transactions and dedicated groups in backups and restores.
 
 use chronon_broker::api::internal::{
-    Backup, BackupRecord, Item, Restore, RestoreProgress, TransactionRecord,
+    Backup, BackupRecord, Item, Restore, RestoreProgress, SavedAck, TransactionRecord,
 };
 use chronon_core::catalog::access::{Identity, SavedAccess, Token};
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, Phase, TransactionKey};
+use chronon_core::events::internal::{JobQuery, JobView};
 
+use super::super::effects::saved_acks;
+use super::super::logs::number_of;
 use super::super::window::Window;
 use super::Judge;
 use crate::time::WorldTime;
@@ -25,6 +29,7 @@ impl Judge<'_> {
                 _ => {}
             }
         }
+        self.saved_transactions(call);
         if !call.topics.is_empty() {
             return self.expect(parts.is_empty(), || "no access state beside selected topics".to_owned());
         }
@@ -39,9 +44,88 @@ impl Judge<'_> {
         }
     }
 
+    /// Checks that a backup has the acknowledgements of its transactions, and leaves none out without a cause.
+    fn saved_transactions(&mut self, call: &Backup) {
+        let mut acks = Vec::new();
+        for item in &self.call.items {
+            let Item::Record(record) = item else { continue };
+            let BackupRecord::Transaction(record) = &**record else { continue };
+            match record {
+                TransactionRecord::Event { .. } => {}
+                TransactionRecord::Ack { ack, .. } => acks.push(ack.clone()),
+                TransactionRecord::Prepared { id, .. } => {
+                    let saved = std::mem::take(&mut acks);
+                    let (possible, lasting) = self.staged_acks(id);
+                    let is_true = saved.iter().all(|ack| possible.contains(ack))
+                        && lasting.iter().all(|ack| saved.contains(ack));
+                    self.expect(is_true, || {
+                        format!("the acknowledgements {lasting:?} of {id}, not {saved:?}")
+                    });
+                }
+                TransactionRecord::LeftOut { id, reason } => {
+                    // Only the text tells the causes apart.
+                    let is_caused = reason.contains("lacked schema 3")
+                        || !call.topics.is_empty() && reason.contains("outside");
+                    self.expect(is_caused, || format!("transaction {id} to be saved, although {reason}"));
+                }
+            }
+        }
+    }
+
+    /// Returns the acknowledgements that a transaction has held at some time during the call, and all the time.
+    fn staged_acks(&self, id: &str) -> (Vec<SavedAck>, Vec<SavedAck>) {
+        let mut possible = Vec::new();
+        let mut lasting = Vec::new();
+        let views = self.window.transactions(TransactionKey::Named(id.to_owned()));
+        let Some(view) = views.into_iter().flatten().next_back() else { return (possible, lasting) };
+        let window = self.window;
+        let mut places = Vec::new();
+        for entry in window.catalogs().flat_map(|catalog| catalog.topics.values()) {
+            places.extend(window.logs.places(entry).into_iter().map(|place| (place.id, place)));
+        }
+        for place in SortedMap::from_iter(places).values() {
+            let query = JobQuery::StagedAcks { transaction: view.number, after: None };
+            let own = |view| {
+                let rows = if let Some(JobView::StagedAcks(rows)) = view { rows } else { Vec::new() };
+                let rows = rows
+                    .into_iter()
+                    .filter(|row| row.log.topic == place.name && row.log.id == number_of(place.id));
+                rows.map(|row| SavedAck { group: row.group, partition_id: place.id, offset: row.offset })
+                    .collect()
+            };
+            let versions: Vec<Vec<SavedAck>> = window.job_views(place, query).into_iter().map(own).collect();
+            if window.steady_place(place.id).is_some() {
+                lasting.extend(
+                    versions[0].iter().filter(|ack| versions.iter().all(|acks| acks.contains(ack))).cloned(),
+                );
+            }
+            possible.extend(versions.concat());
+        }
+        (possible, lasting)
+    }
+
+    /// Checks that a restored transaction holds the restored events that it acknowledges.
+    fn restored_acks(&mut self, call: &Restore, warning: &str) {
+        for (id, group, payload) in
+            saved_acks(call).filter(|(id, ..)| !warning.contains(&format!("transaction {id} ")))
+        {
+            let may_expire = call.records.iter().any(|record| {
+                matches!(record, BackupRecord::Event(saved) if saved.event.payload.as_slice() == payload && saved.expires_ms.is_some())
+            });
+            let is_staged = self.ledger.restored_acks.contains(&(group.clone(), payload.to_vec()));
+            self.expect(is_staged || may_expire || self.call.has_rival, || {
+                format!(
+                    "transaction {id} to acknowledge {:?} for group {group}",
+                    String::from_utf8_lossy(payload)
+                )
+            });
+        }
+    }
+
     /// Checks that each part is in the cluster, unless the warning names it.
     pub(super) fn restored_or_named(&mut self, call: &Restore, progress: &RestoreProgress) {
         let warning = progress.warning().unwrap_or_default();
+        self.restored_acks(call, &warning);
         let window = self.window;
         for record in &call.records {
             let (is_restored, subject) = match record {

@@ -129,6 +129,7 @@ impl Judge<'_> {
     }
 
     pub(super) fn settle(&mut self, call: &Settle, settlements: &Settlements) {
+        self.settled_jobs(call, settlements);
         let results = &settlements.results;
         self.expect(results.len() == call.settlements.len(), || {
             format!("a result for each, not {results:?}")

@@ -272,12 +272,16 @@ impl Judge<'_> {
                     && logged.name == event.name
                     && logged.ordering_key == event.ordering_key
                     && logged.expires == event.expires
+                    && logged.job() == event.job()
                     && own_meta(&logged.meta) == own_meta(&event.meta)
             }
             Some(Content::Record(value)) => value == event.payload.as_slice(),
             None => false,
         };
-        let has_secrets = event.fields.as_ref().is_some_and(|fields| fields.webhook_headers.is_some());
+        let has_secrets = event.fields.as_ref().is_some_and(|fields| {
+            fields.webhook_headers.is_some()
+                || fields.webhook_terms.as_ref().is_some_and(|terms| !terms.secret.is_empty())
+        });
         self.expect(is_same && !has_secrets, || {
             format!("the event at {stored:?} of group {group}, not {event:?}")
         });
@@ -312,7 +316,7 @@ impl Judge<'_> {
         );
     }
 
-    fn fate(&mut self, event: &EventName, fate: &Fate) {
+    pub(super) fn fate(&mut self, event: &EventName, fate: &Fate) {
         let Some(place) = self.place_of(&fate.partition) else { return };
         let reports = self.window.named(&place, event).into_iter().flat_map(|named| named.events);
         let mut reports = reports

@@ -2,7 +2,8 @@
 //! existed all the time must be there, once and in order.
 
 use chronon_broker::api::internal::{
-    Item, Letter, ListDead, ListDue, ListEvents, ListScheduled, ListedEvent, Page, Request, StoredEvent,
+    EventFilter, Item, Letter, ListDead, ListDue, ListEvents, ListScheduled, ListedEvent, Page, Request,
+    StoredEvent,
 };
 use chronon_core::catalog::access::Action;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
@@ -10,6 +11,7 @@ use chronon_core::events::{EventStatus, KeptFrom, KeptView, Stored};
 use chronon_core::types::{GroupId, Timestamp};
 
 use super::super::call::{Listing, Row};
+use super::super::jobs::admits;
 use super::super::logs::Place;
 use super::Judge;
 
@@ -66,15 +68,26 @@ impl Judge<'_> {
         self.page(&expected, rows.collect(), call.limit, &page.next)
     }
 
-    pub(super) fn list_events(&mut self, call: &ListEvents, page: &Page<ListedEvent>) -> Option<Listing> {
+    pub(super) fn list_events(
+        &mut self,
+        call: &ListEvents,
+        filter: &EventFilter,
+        page: &Page<ListedEvent>,
+    ) -> Option<Listing> {
         let mut expected = Expected::default();
         match call.status {
             EventStatus::Scheduled => self.add_scheduled(&mut expected, &call.topic, true, by_partition),
-            EventStatus::Dead => self.add_dead(&mut expected, &call.topic, &call.group),
+            // A listing by due time goes by the statuses of the retained events.
+            EventStatus::Dead if filter.due_from_ms.or(filter.due_before_ms).is_none() => {
+                self.add_dead(&mut expected, &call.topic, &call.group)
+            }
             status => self.add_kept(&mut expected, &call.topic, &call.group, |_, row, shown| match status {
                 EventStatus::Ready => !row.ended,
                 _ => shown == status,
             }),
+        }
+        if *filter != EventFilter::default() {
+            self.apply_filter(&mut expected, call.status, filter);
         }
         let row = |listed: &ListedEvent| match listed.seq {
             Some(seq) => by_position(listed.event.partition.id, seq, listed.event.offset),
@@ -150,6 +163,23 @@ impl Judge<'_> {
         let is_owed = |row: &&Row| has_ended && !is_cut || last_rows.get(&row.partition_id) > Some(row);
         let missing = expected.required.iter().find(is_owed);
         self.expect(missing.is_none(), || format!("the event {missing:?}"));
+    }
+
+    fn apply_filter(&self, expected: &mut Expected, status: EventStatus, filter: &EventFilter) {
+        let Expected { possible, required } = expected;
+        possible.retain(|row, (group, stored)| {
+            let place = self.window.logs.place(row.partition_id).expect("the partition has existed");
+            let due_ms = match status {
+                EventStatus::Scheduled => row.rank.1,
+                _ => self.window.kept_at(&place, row.rank.2).expect("the row was listed").due_ms,
+            };
+            let content = self.window.logs.content(*group, *stored).expect("the log has the event");
+            let verdict = admits(filter, due_ms, &content);
+            if verdict != Some(true) {
+                required.remove(row);
+            }
+            verdict != Some(false)
+        });
     }
 
     fn page(
@@ -246,6 +276,7 @@ pub(in super::super) fn continues_a_listing(request: &Request) -> bool {
         Request::ListDue(call) => !call.page.is_empty(),
         Request::ListEvents(call) => !call.page.is_empty(),
         Request::ListDead(call) => !call.page.is_empty(),
+        Request::SearchEvents(call) => !call.listing.page.is_empty(),
         _ => false,
     }
 }

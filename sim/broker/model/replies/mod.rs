@@ -4,6 +4,7 @@ mod access;
 mod backups;
 mod consumers;
 mod events;
+mod jobs;
 mod listings;
 mod logs;
 mod schedules;
@@ -11,7 +12,7 @@ mod topics;
 
 use std::ops::RangeInclusive;
 
-use chronon_broker::api::internal::{Item, Request, Response};
+use chronon_broker::api::internal::{EventFilter, Item, Request, Response};
 
 use super::super::history::Findings;
 use super::call::{Call, Listing};
@@ -78,7 +79,8 @@ impl<'a> Judge<'a> {
             WatchEvent(_, ()) => {},
             ListScheduled(call, page) => listing = self.list_scheduled(call, page),
             ListDue(call, page) => listing = self.list_due(call, page),
-            ListEvents(call, page) => listing = self.list_events(call, page),
+            ListEvents(call, page) => listing = self.list_events(call, &EventFilter::default(), page),
+            SearchEvents(call, page) => listing = self.list_events(&call.listing, &call.filter, page),
             ListDead(call, page) => listing = self.list_dead(call, page),
             Replay(_, ()) => self.replayed(true),
             SyncPartition(_, ()) => self.replayed(true),
@@ -111,6 +113,16 @@ impl<'a> Judge<'a> {
             RemoveEndpoint(call, ()) => self.remove_endpoint(call),
             ListEndpoints(call, states) => self.list_endpoints(call, states),
             ScheduleWebhook(call, scheduled) => self.schedule_webhook(call, scheduled),
+
+            SendWebhook(call, sent) => self.schedule_webhook(&call.webhook, &sent.scheduled),
+            SetFilteredEndpoint(call, endpoint) => self.set_filtered_endpoint(call, endpoint),
+
+            CancelUnfinished(call, cancelled) => self.cancel_unfinished(call, *cancelled),
+            CancelMatching(call, progress) => self.cancel_matching(call, *progress),
+            SetGroupLimits(call, ()) => self.set_group_limits(call),
+            DescribeGroupJobs(call, jobs) => self.describe_group_jobs(call, jobs),
+            AwaitOutcome(call, outcome) => self.await_outcome(call, outcome),
+            ListRuns(call, runs) => self.list_runs(call, runs),
 
             GetClock(_, time) => self.get_clock(*time),
             AdvanceClock(_, _) => {},
@@ -192,6 +204,7 @@ impl<'a> Judge<'a> {
             | Item::Replayed(_)
             | Item::Synced { .. }
             | Item::Redriven(_)
+            | Item::Cancelling(_)
             | Item::MembershipStep(_)
             | Item::Record(_) => {}
         }

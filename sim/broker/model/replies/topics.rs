@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chronon_broker::api::internal::{
     AlterTopic, CreateTopic, DeleteTopic, DeletedCounts, DescribePartitions, DescribeTopics, EndpointState,
     KnownTopic, ListEndpoints, Partition, PauseTopic, RemoveEndpoint, Retained, RunRetention, Selected,
-    SelectedState, SetEndpoint, SplitTopic, TopicSplit, TopicState,
+    SelectedState, SetEndpoint, SetFilteredEndpoint, SplitTopic, TopicSplit, TopicState,
 };
 use chronon_core::catalog::access::Action;
 use chronon_core::catalog::{Endpoint, PARTITIONS_MAX};
@@ -156,6 +156,17 @@ impl Judge<'_> {
             let has_group = self.window.groups(&place, &endpoint.group()).iter().any(Option::is_some);
             self.expect(has_group || self.acts(&place).next().is_some(), || {
                 format!("the endpoint's group in partition {}", place.id)
+            });
+        }
+    }
+
+    pub(super) fn set_filtered_endpoint(&mut self, call: &SetFilteredEndpoint, endpoint: &Endpoint) {
+        self.set_endpoint(&call.endpoint, endpoint);
+        for place in self.window.lasting_places(&call.endpoint.topic) {
+            let groups = self.window.groups(&place, &endpoint.group());
+            let has_filter = groups.iter().flatten().any(|view| view.options.filter == call.filter);
+            self.expect(has_filter || groups.last() == Some(&None), || {
+                format!("the filter in partition {}", place.id)
             });
         }
     }

@@ -1,0 +1,174 @@
+//! Draws the options of jobs, the limits of consumer groups, the reports of settlements, and the calls about them.
+
+use std::time::Duration;
+
+use chronon_broker::api::internal::{
+    AttemptReport, AwaitOutcome, CancelMatching, CancelUnfinished, DescribeGroupJobs, EventFilter,
+    GroupLimits, JobOptions, ListRuns, Rate, SearchEvents, SetGroupLimits,
+};
+use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
+use chronon_core::events::{Disposition, EventName, Settlement};
+use chronon_core::types::Nanos;
+
+use super::scene::Scene;
+use super::{events, schedules};
+
+pub(super) fn cancel(scene: &mut Scene<'_>) -> Option<CancelUnfinished> {
+    Some(CancelUnfinished { topic: scene.topic_or_hooks(), event: busy_name(scene) })
+}
+
+pub(super) fn cancel_matching(scene: &mut Scene<'_>) -> Option<CancelMatching> {
+    let filter = filter(scene);
+    let all = (filter == EventFilter::default()) != scene.one_in(10);
+    Some(CancelMatching { topic: scene.topic_or_hooks(), filter, all, dry_run: scene.one_in(3) })
+}
+
+pub(super) fn search(scene: &mut Scene<'_>) -> Option<SearchEvents> {
+    Some(SearchEvents { listing: events::list(scene)?, filter: filter(scene) })
+}
+
+pub(super) fn set_limits(scene: &mut Scene<'_>) -> Option<SetGroupLimits> {
+    let group = scene.any_group();
+    let is_for_workers = !group.starts_with(ENDPOINT_GROUP_PREFIX) || scene.one_in(8);
+    let mut limits = GroupLimits::default();
+    limits.concurrency = scene.maybe(3, &[1, 2, 5]);
+    limits.rate = scene.maybe(4, &RATES);
+    limits.flow_concurrency = scene.maybe(3, &[1, 2]);
+    limits.flow_rate = scene.maybe(4, &RATES);
+    limits.timeout = scene.maybe_span(3, &TIMEOUTS_MS).filter(|_| is_for_workers);
+    limits.jitter_percent = scene.maybe(3, &JITTERS_PERCENT);
+    limits.lost_leases_max = scene.maybe(3, &[0, 1, 3]).filter(|_| is_for_workers);
+    if !scene.one_in(3) {
+        limits.failure_topic = scene.other_topic();
+    }
+    match scene.draw.below(80) {
+        0 => limits.concurrency = Some(0),
+        1 => limits.flow_concurrency = Some(1_000_001),
+        2 => limits.rate = Some(Rate { count: 0, period: Nanos::from_secs(1) }),
+        3 => limits.flow_rate = Some(Rate { count: 1, period: Nanos::from_millis(999) }),
+        4 => limits.timeout = Some(Nanos::from_millis(999)),
+        5 => limits.jitter_percent = Some(101),
+        6 => limits.lost_leases_max = Some(1_000_001),
+        7 => limits.failure_topic = scene.topic(),
+        _ => {}
+    }
+    Some(SetGroupLimits { topic: scene.topic(), group, limits })
+}
+
+pub(super) fn describe_group(scene: &mut Scene<'_>) -> Option<DescribeGroupJobs> {
+    Some(DescribeGroupJobs { topic: scene.topic(), group: scene.any_group() })
+}
+
+pub(super) fn await_outcome(scene: &mut Scene<'_>) -> Option<AwaitOutcome> {
+    let reported = scene.memory.reported.take();
+    let (topic, event) = reported.unwrap_or_else(|| (scene.topic(), busy_name(scene)));
+    Some(AwaitOutcome {
+        topic,
+        event,
+        group: if scene.draw.coin() { scene.any_group() } else { String::new() },
+        wait: Duration::from_millis(if scene.one_in(20) {
+            60_001
+        } else {
+            *scene.draw.pick(&[0, 200, 1500])
+        }),
+    })
+}
+
+pub(super) fn list_runs(scene: &mut Scene<'_>) -> Option<ListRuns> {
+    Some(ListRuns { topic: scene.topic_or_hooks(), name: scene.text(&schedules::NAMES) })
+}
+
+/// Draws valid options. A third of the events have none.
+pub(super) fn options(scene: &mut Scene<'_>) -> JobOptions {
+    let mut job = JobOptions::default();
+    if !scene.memory.has_jobs || scene.one_in(3) {
+        return job;
+    }
+    job.priority = scene.maybe(3, &[1, 2, 3, 4, 5]);
+    job.flow = scene.text(&FLOWS);
+    job.attempts_max = scene.maybe(4, &[0, 1, 2, 2]);
+    job.backoff = scene.maybe_span(4, &[0, 100, 400]);
+    job.backoff_max = scene.maybe_span(4, &[400, 1500]);
+    job.jitter_percent = scene.maybe(4, &JITTERS_PERCENT);
+    job.timeout = scene.maybe_span(4, &TIMEOUTS_MS);
+    job.wait_max = scene.maybe_span(3, &[0, 500, 3000]);
+    job.singleton = scene.text(&["", "", "", "", "", "alone"]);
+    job
+}
+
+/// Seldom puts one option out of its range.
+pub(super) fn spoil(scene: &mut Scene<'_>, job: &mut JobOptions) {
+    if !scene.memory.has_jobs {
+        return;
+    }
+    let too_long = Some(Nanos::from_secs(366 * 24 * 3600));
+    match scene.draw.below(400) {
+        0 => job.priority = Some(0),
+        1 => job.priority = Some(6),
+        2 => job.flow = "f".repeat(256),
+        3 => job.singleton = "s".repeat(256),
+        4 => job.attempts_max = Some(1_000_001),
+        5 => job.backoff = too_long,
+        6 => {
+            job.backoff = Some(Nanos::from_secs(2));
+            job.backoff_max = Some(Nanos::from_secs(1));
+        }
+        7 => job.jitter_percent = Some(101),
+        8 => job.timeout = Some(Nanos::from_millis(999)),
+        9 => job.wait_max = too_long,
+        _ => {}
+    }
+}
+
+/// Draws results and stack traces. Few are invalid, and the valid ones fit the commands of a simulated node.
+pub(super) fn reports(scene: &mut Scene<'_>, settlements: &[Settlement]) -> Vec<AttemptReport> {
+    let mut reports = Vec::new();
+    if !scene.memory.has_jobs {
+        return reports;
+    }
+    for (index, settlement) in (0..).zip(settlements) {
+        let has_result = settlement.disposition == Disposition::Ack || scene.one_in(40);
+        if scene.draw.coin() {
+            let trace = if has_result { String::new() } else { format!("trace-{}", scene.serial()) };
+            reports.push(AttemptReport { index, trace, result: has_result.then(|| scene.payload()) });
+        }
+    }
+    match (scene.draw.below(60), reports.last_mut()) {
+        (0, Some(last)) => last.index = settlements.len() as u32,
+        (1, Some(last)) => last.result = Some(vec![0; (64 << 10) + 1].into()),
+        (2, _) => reports.reverse(),
+        _ => {}
+    }
+    reports
+}
+
+/// Returns the name of a held, a retained or a scheduled event.
+fn busy_name(scene: &mut Scene<'_>) -> EventName {
+    let held = scene.memory.held.iter().find(|held| held.partition.topic.name == scene.focus);
+    if let Some(name) = held.map(|held| held.event.name.clone())
+        && scene.draw.coin()
+    {
+        return name;
+    }
+    let names = scene.present().retained_names(scene.focus);
+    if names.is_empty() || scene.one_in(3) { scene.known_name() } else { scene.draw.pick(&names).clone() }
+}
+
+fn filter(scene: &mut Scene<'_>) -> EventFilter {
+    EventFilter {
+        key: scene.text(&["", "", "", "", "k0", "part"]),
+        flow: if scene.one_in(3) { scene.text(&FLOWS) } else { String::new() },
+        meta: scene.filter(4),
+        due_from_ms: scene.one_in(4).then(|| scene.recent_ms() - 1000),
+        due_before_ms: scene.one_in(4).then(|| scene.recent_ms() + 2000),
+    }
+}
+
+const FLOWS: [&str; 4] = ["", "f0", "f0", "f1"];
+const TIMEOUTS_MS: [u64; 2] = [1000, 2500];
+const JITTERS_PERCENT: [u8; 3] = [0, 30, 100];
+const RATES: [Rate; 3] = [
+    Rate { count: 3, period: Nanos::from_secs(1) },
+    Rate { count: 50, period: Nanos::from_secs(1) },
+    Rate { count: 1, period: Nanos::from_secs(3600) },
+];

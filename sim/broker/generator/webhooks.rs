@@ -1,0 +1,34 @@
+//! Draws the webhooks that have options of their own, and the endpoints that have a filter. No webhook has a tenant.
+
+use chronon_broker::api::internal::{
+    IfKnown, SendWebhook, SetFilteredEndpoint, WEBHOOK_METHODS, WebhookTerms, WebhookTiming,
+};
+
+use super::super::names::BAD_METHOD;
+use super::scene::Scene;
+use super::{jobs, schedules, topics};
+
+pub(super) fn send(scene: &mut Scene<'_>) -> Option<SendWebhook> {
+    let mut webhook = schedules::webhook(scene)?;
+    webhook.timing = WebhookTiming::Once(scene.due());
+    // Such an id belongs to its caller. The model does not follow that, so no other call names one.
+    if !webhook.id.is_empty() {
+        webhook.id = format!("own-{}", scene.draw.below(2));
+    }
+    let mut job = jobs::options(scene);
+    jobs::spoil(scene, &mut job);
+    job.wait_max = job.wait_max.filter(|_| webhook.if_known != IfKnown::Duplicate || scene.one_in(8));
+    let terms = WebhookTerms {
+        method: match scene.draw.below(20) {
+            0 => BAD_METHOD.to_owned(),
+            1..10 => scene.text(&WEBHOOK_METHODS),
+            _ => String::new(),
+        },
+        secret: if scene.one_in(3) { format!("whsec_{:032}", scene.serial()) } else { String::new() },
+    };
+    Some(SendWebhook { webhook, tenant: String::new(), terms, job })
+}
+
+pub(super) fn set_filtered_endpoint(scene: &mut Scene<'_>) -> Option<SetFilteredEndpoint> {
+    Some(SetFilteredEndpoint { endpoint: topics::set_endpoint(scene)?, filter: scene.filter(1) })
+}
