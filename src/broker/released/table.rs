@@ -11,8 +11,8 @@ use super::access::{AccessDescription, CreateToken, SetIdentity, SetJwtIssuer};
 use super::backup::{BackupRecord, Restore};
 use super::errors::{LogDirectory, LogError, log_result};
 use super::events::{
-    Delivered, Inspected, Letter, ListedEvent, Publish, PublishBatch, ReplaceEvent, SetSchedule, Settlements,
-    Stage, StoredEvent, Transact,
+    Delivered, Inspected, Letter, ListedEvent, Publish, PublishBatch, ReplaceEvent, SetSchedule, Settle,
+    Settlements, Stage, StoredEvent, Transact,
 };
 use crate::api::internal::{self, *};
 use crate::drain::CallClass;
