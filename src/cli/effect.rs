@@ -49,7 +49,7 @@ enum EffectVerb {
     Renew(effect::DeliveryArgs),
     /// Acknowledge a claimed event as processed.
     #[command(after_help = "chronon effect complete DELIVERY_ID")]
-    Complete(effect::DeliveryArgs),
+    Complete(effect::CompleteArgs),
     /// Report that a claimed event failed, so that it is retried or dead-lettered.
     #[command(after_help = "\
         chronon effect fail DELIVERY_ID \"upstream is busy\" --retry-in 1m\n\

@@ -7,15 +7,16 @@ use clap::Args;
 use serde_json::json;
 
 use super::hint::{warn_of_new_group, with_endpoint_hint};
+use super::jobs::options;
 use super::letters::{check_found, letter_name};
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, pages, put_payload, text, time};
 use crate::output::Answer;
 use crate::output::counted;
-use crate::output::{hanging, rows};
+use crate::output::{hanging, rows, warn};
 use crate::times::{fixed_span, span_ms, span_ms_or_unset};
-use chronon_wire::proto::cronos_db as pb;
-use chronon_wire::proto::ext;
-use chronon_wire::proto::ext::effect_service_client::EffectServiceClient;
+use chronon_wire::internal::cronos_db as pb;
+use chronon_wire::internal::ext;
+use chronon_wire::internal::ext::effect_service_client::EffectServiceClient;
 
 /// The arguments of `effect claim`.
 #[derive(Args, Debug)]
@@ -43,11 +44,21 @@ pub(crate) struct ClaimArgs {
     attempts: u32,
 }
 
-/// The arguments of `effect renew` and `effect complete`.
+/// The arguments of `effect renew`.
 #[derive(Args, Debug)]
 pub(crate) struct DeliveryArgs {
     /// The delivery id that `chronon effect claim` printed.
     delivery: String,
+}
+
+/// The arguments of `effect complete`.
+#[derive(Args, Debug)]
+pub(crate) struct CompleteArgs {
+    /// The delivery id that `chronon effect claim` printed.
+    delivery: String,
+    /// The result of the work, at most 64 KiB, which `event show` and `event wait` display.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    result: Option<String>,
 }
 
 /// The arguments of `effect fail`.
@@ -64,6 +75,9 @@ pub(crate) struct FailArgs {
     /// Retry after this delay instead of the consumer group's backoff.
     #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
     retry_in: Option<Duration>,
+    /// The stack trace, which `event show` displays. The first 8 KiB are stored.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    stack: Option<String>,
 }
 
 /// The arguments of `effect retry`.
@@ -125,6 +139,7 @@ pub(crate) fn claim(args: &ClaimArgs, server: &ServerArgs) -> anyhow::Result<Ans
             "attempt": delivery.attempt, "fencing_token": delivery.fencing_token, "until": delivery.lease_expires_ts,
         });
         put_payload(&event.payload, &mut row);
+        options::put(event.job.as_deref(), &mut row);
         row
     };
     let lines: Vec<String> = claimed.iter().map(line).collect();
@@ -140,8 +155,9 @@ pub(crate) fn renew(args: &DeliveryArgs, server: &ServerArgs) -> anyhow::Result<
     settled(&args.delivery, "is renewed", renewed)
 }
 
-pub(crate) fn complete(args: &DeliveryArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
-    let request = ext::CompleteRequest { delivery_id: args.delivery.clone() };
+pub(crate) fn complete(args: &CompleteArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
+    let result = args.result.clone().map(Into::into);
+    let request = ext::CompleteRequest { delivery_id: args.delivery.clone(), result };
     let completed = block_on(async {
         let ask = |channel, request| async move { EffectServiceClient::new(channel).complete(request).await };
         Ok(connect(server).await?.call(request, ask).await?)
@@ -150,11 +166,12 @@ pub(crate) fn complete(args: &DeliveryArgs, server: &ServerArgs) -> anyhow::Resu
 }
 
 pub(crate) fn fail(args: &FailArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
-    let FailArgs { delivery, error, give_up, retry_in } = args;
+    let FailArgs { delivery, error, give_up, retry_in, stack } = args;
     let request = ext::FailRequest {
         delivery_id: delivery.clone(),
         error: error.clone(),
         give_up: *give_up,
+        stack: stack.clone().unwrap_or_default(),
         // A delay of 0 would mean the group's backoff.
         retry_delay_ms: retry_in
             .map_or(Ok(0), |delay| span_ms("--retry-in", delay.max(Duration::from_millis(1))))?,
@@ -245,7 +262,13 @@ fn revive(topic: &str, consumer_group: &str, letters: &[String]) -> anyhow::Resu
 }
 
 fn settled(delivery: &str, how: &str, answer: ext::SettleResponse) -> anyhow::Result<Answer> {
-    let ext::SettleResponse { success, error } = answer;
+    let ext::SettleResponse { success, error, cancelled, report_dropped } = answer;
+    anyhow::ensure!(!cancelled, "delivery {}: its event was cancelled; stop the work", escape_line(delivery));
+    if report_dropped {
+        warn(format_args!(
+            "the result or stack trace was dropped, because the cluster has not activated schema 3"
+        ));
+    }
     anyhow::ensure!(success, "delivery {}: {}", escape_line(delivery), escape_line(&error));
     Ok(Answer::line(format!("{delivery} {how}"), json!({ "delivery": delivery, "success": true })))
 }

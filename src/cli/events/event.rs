@@ -1,4 +1,4 @@
-//! `chronon event`: shows, watches and lists events by their delivery state.
+//! `chronon event`: shows, watches, lists and cancels events.
 
 use chronon_text::escape_line;
 use clap::{Args, Subcommand, ValueEnum};
@@ -7,15 +7,21 @@ use tonic::Code;
 
 use super::fate::{self, delivery, key_flags};
 use super::hint::with_endpoint_hint;
-use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, pages, time};
+use super::jobs::cancel::{CancelArgs, cancel};
+use super::jobs::filter::FilterArgs;
+use super::jobs::options;
+use super::jobs::outcome::{WaitArgs, wait};
+use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, if_implemented, pages, time};
 use crate::output::counted;
 use crate::output::rows;
 use crate::output::{Answer, Format, print};
+use chronon_client::events::internal::explained;
 use chronon_client::events::{Coverage, EventId, Events};
-use chronon_wire::proto::ext;
-use chronon_wire::proto::ext::lifecycle_service_client::LifecycleServiceClient;
+use chronon_wire::internal::ext;
+use chronon_wire::internal::ext::job_service_client::JobServiceClient;
+use chronon_wire::internal::ext::lifecycle_service_client::LifecycleServiceClient;
 
-/// Show the delivery state of an event, or list events by state.
+/// Show an event's state and result, list events by state, or cancel them.
 #[derive(Args, Debug)]
 #[command(after_help = "\
     chronon event show orders order-1\n\
@@ -29,15 +35,30 @@ pub(crate) struct EventArgs {
 
 #[derive(Debug, Subcommand)]
 enum EventVerb {
-    /// Show an event's state in each consumer group, and the reason for it.
+    /// Show an event's state in each consumer group, with its attempts and results.
     #[command(after_help = "chronon event show orders order-1")]
     Show(NameArgs),
     /// Print an event's state whenever it changes, until the state is final.
     #[command(after_help = "chronon event watch orders order-1")]
     Watch(NameArgs),
+    /// Wait until an event has finished, and print its results.
+    ///
+    /// The exit status is 1 unless the event is processed.
+    #[command(after_help = "chronon event wait orders order-1 --group billing --within 30s")]
+    Wait(WaitArgs),
+    /// Cancel events that are scheduled, waiting or running, by id or by a filter.
+    ///
+    /// The events leave every consumer group. A filter leaves out the events that are published after the
+    /// command has begun, and the occurrences that a recurring schedule has planned ahead.
+    #[command(after_help = "\
+        chronon event cancel orders order-1\n\
+        chronon event cancel orders --flow acme --dry-run\n\
+        chronon event cancel orders --all")]
+    Cancel(CancelArgs),
     /// List the events of a topic that are in a given state.
     #[command(after_help = "\
         chronon event list orders --state scheduled --limit 20\n\
+        chronon event list orders --state ready --flow acme --meta region=eu\n\
         chronon event list orders --state backoff --group endpoint:shop")]
     List {
         /// The topic.
@@ -51,6 +72,8 @@ enum EventVerb {
         /// List at most this many [default: all].
         #[arg(long, value_name = "N")]
         limit: Option<usize>,
+        #[command(flatten)]
+        filter: FilterArgs,
     },
 }
 
@@ -63,7 +86,7 @@ pub(super) struct NameArgs {
     pub(super) id: String,
     /// The event's `partition_key` metadata, if it was published with one.
     #[arg(long, value_name = "KEY")]
-    partition_key: Option<String>,
+    pub(super) partition_key: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
@@ -101,8 +124,10 @@ pub(crate) fn event(args: &EventArgs, output: Format) -> anyhow::Result<Answer> 
     match &args.verb {
         EventVerb::Show(name) => show(name, &args.server),
         EventVerb::Watch(name) => watch(name, &args.server, output),
-        EventVerb::List { topic, state, group, limit } => {
-            let listed = list(topic, *state, group, limit.unwrap_or(usize::MAX), &args.server);
+        EventVerb::Wait(wanted) => wait(wanted, &args.server, output),
+        EventVerb::Cancel(wanted) => cancel(wanted, &args.server),
+        EventVerb::List { topic, state, group, limit, filter } => {
+            let listed = list(topic, *state, group, filter, limit.unwrap_or(usize::MAX), &args.server);
             with_endpoint_hint(&args.server, Some((topic, group)), listed)
         }
     }
@@ -118,7 +143,7 @@ fn show(name: &NameArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
             return found.map(|found| fate::of_event(&found)).ok_or_else(|| anyhow::anyhow!(unknown));
         };
         match (description.events.is_empty(), description.other_partition_keys.as_slice()) {
-            (false, _) => Ok(fate::of_id(&description)),
+            (false, _) => Ok(fate::of_id(&description, outcome(&events, name, &description).await?.as_ref())),
             (true, []) if name.partition_key.is_some() => anyhow::bail!(unknown),
             (true, []) => anyhow::bail!(
                 "{unknown}; if it was published with `partition_key` metadata, add --partition-key"
@@ -126,6 +151,25 @@ fn show(name: &NameArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
             (true, keys) => anyhow::bail!("{unknown} without a partition key; add {}", key_flags(keys)),
         }
     })
+}
+
+/// Returns the outcome of the first event of a description. Returns `None` if the node is of an earlier version, or
+/// if another event of the id has become the first meanwhile.
+async fn outcome(
+    events: &Events,
+    name: &NameArgs,
+    description: &ext::IdDescription,
+) -> anyhow::Result<Option<ext::EventOutcome>> {
+    let ask = |channel, request| async move {
+        let mut client = JobServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+        if_implemented(client.await_outcome(request).await)
+    };
+    let request = ext::AwaitOutcomeRequest { event: Some(name.request()), ..Default::default() };
+    let place = |event: Option<&ext::DescribedEvent>| {
+        event?.fate.as_ref().map(|fate| (fate.partition_id, fate.offset))
+    };
+    let outcome = events.call(request, ask).await?;
+    Ok(outcome.filter(|outcome| place(outcome.event.as_ref()) == place(description.events.first())))
 }
 
 fn watch(name: &NameArgs, server: &ServerArgs, output: Format) -> anyhow::Result<Answer> {
@@ -165,7 +209,19 @@ fn watch(name: &NameArgs, server: &ServerArgs, output: Format) -> anyhow::Result
     })
 }
 
-fn list(topic: &str, state: State, group: &str, limit: usize, server: &ServerArgs) -> anyhow::Result<Answer> {
+fn list(
+    topic: &str,
+    state: State,
+    group: &str,
+    filter: &FilterArgs,
+    limit: usize,
+    server: &ServerArgs,
+) -> anyhow::Result<Answer> {
+    let filter = filter.resolve()?;
+    let search = |channel, request| async move {
+        let mut client = JobServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+        explained(client.search(request).await)
+    };
     let list = |channel, request| async move {
         LifecycleServiceClient::new(channel)
             .max_decoding_message_size(ANSWER_BYTES_MAX)
@@ -178,7 +234,10 @@ fn list(topic: &str, state: State, group: &str, limit: usize, server: &ServerArg
             let (topic, state) = (topic.to_owned(), state.word().to_owned());
             let consumer_group = group.to_owned();
             let request = ext::ListByStateRequest { topic, state, consumer_group, limit, page };
-            let answer = events.call(request, list).await?;
+            let answer = match filter.clone() {
+                None => events.call(request, list).await?,
+                filter => events.call(ext::SearchRequest { listing: Some(request), filter }, search).await?,
+            };
             Ok((answer.events, answer.next_page))
         })
         .await
@@ -201,10 +260,12 @@ fn line(listed: &ext::ListedEvent) -> String {
 
 fn row(listed: &ext::ListedEvent) -> Value {
     let event = listed.event.clone().unwrap_or_default();
-    json!({
+    let mut row = json!({
         "id": event.message_id, "due": event.schedule_ts, "partition": event.partition_id, "offset": event.offset,
         "ready_seq": listed.ready_seq, "delivery": listed.delivery.as_ref().map(delivery),
-    })
+    });
+    options::put(event.job.as_deref(), &mut row);
+    row
 }
 
 impl NameArgs {

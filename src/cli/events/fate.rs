@@ -1,15 +1,19 @@
 //! Formats an event's delivery state (its fate) as text and JSON.
 
-use chronon_text::escape_line;
+use chronon_text::{escape_block, escape_line, format_span_ms};
 use serde_json::{Value, json};
 
-use super::time;
-use crate::output::Answer;
+use super::{put_bytes, text, time};
+use crate::output::{Answer, hanging};
 use chronon_wire::proto::ext;
 
 /// Shows every event of an id. The JSON is that of the first, with the rest under `others`.
-pub(super) fn of_id(description: &ext::IdDescription) -> Answer {
-    let answers: Vec<Answer> = description.events.iter().map(described).collect();
+/// `outcome` is that of the first.
+pub(super) fn of_id(description: &ext::IdDescription, outcome: Option<&ext::EventOutcome>) -> Answer {
+    let first = outcome.map(of_outcome);
+    let others =
+        description.events.iter().skip(usize::from(first.is_some())).map(|event| described(event, &[]));
+    let answers: Vec<Answer> = first.into_iter().chain(others).collect();
     let mut text = answers.first().map(|first| first.text.clone()).unwrap_or_default();
     for (answer, event) in answers.iter().zip(&description.events).skip(1) {
         let ext::EventFate { partition_id, offset, .. } = event.fate.clone().unwrap_or_default();
@@ -33,11 +37,47 @@ pub(super) fn of_id(description: &ext::IdDescription) -> Answer {
 }
 
 pub(super) fn of_event(fate: &ext::EventFate) -> Answer {
-    with_attempts(fate, &[])
+    with_attempts(fate, &[], &[])
+}
+
+/// Adds the results of an outcome to an answer.
+pub(super) fn add_results(answer: &mut Answer, outcome: &ext::EventOutcome) {
+    let mut rows = Vec::new();
+    for ext::JobResult { consumer_group, result } in &outcome.results {
+        answer.text += &format!("\nresult of {}: {}", escape_line(consumer_group), hanging(&text(result)));
+        let mut row = json!({ "group": consumer_group });
+        put_bytes("result", result, &mut row);
+        rows.push(row);
+    }
+    if outcome.may_lack_results {
+        answer.text += "\nnewer results of the partition may have displaced one of this event";
+    }
+    answer.json["results"] = Value::Array(rows);
+    answer.json["may_lack_results"] = json!(outcome.may_lack_results);
+}
+
+fn of_outcome(outcome: &ext::EventOutcome) -> Answer {
+    let mut answer = described(&outcome.event.clone().unwrap_or_default(), &outcome.attempts);
+    // The details of an attempt outlast its event's history.
+    let mut rows = Vec::new();
+    for detail in outcome.attempts.iter().filter(|detail| detail.number == 0) {
+        let line = format!("earlier attempt of {}, {}", detail.consumer_group, time(detail.ended_ts));
+        answer.text += &format!("\n{}{}", escape_line(&line), detail_text(detail));
+        let mut row = json!({ "group": detail.consumer_group, "ended": detail.ended_ts });
+        put_detail(detail, &mut row);
+        rows.push(row);
+    }
+    answer.json["earlier_attempts"] = Value::Array(rows);
+    add_results(&mut answer, outcome);
+    answer
 }
 
 /// Shows a fate. `histories` is empty, or has one for each delivery.
-fn with_attempts(fate: &ext::EventFate, histories: &[ext::AttemptHistory]) -> Answer {
+fn with_attempts(
+    fate: &ext::EventFate,
+    histories: &[ext::AttemptHistory],
+    details: &[ext::AttemptDetail],
+) -> Answer {
     let word = if fate.deliveries.iter().any(|delivery| word_of(delivery) == Some("dead"))
         && fate.state == "FAILED_TERMINAL"
     {
@@ -58,7 +98,10 @@ fn with_attempts(fate: &ext::EventFate, histories: &[ext::AttemptHistory]) -> An
             text.push_str(&format!(", {}", escape_line(&delivery.why)));
         }
         text.push_str(&word_suffix(delivery));
-        text.extend(histories.get(place).into_iter().flat_map(|history| &history.attempts).map(attempt_line));
+        for attempt in histories.get(place).into_iter().flat_map(|history| &history.attempts) {
+            text.push_str(&attempt_line(attempt));
+            text.extend(detail_of(details, &delivery.consumer_group, attempt).map(detail_text));
+        }
     }
     let json = json!({
         "state": fate.state, "why": fate.why, "reason": fate.why,
@@ -87,18 +130,19 @@ pub(super) fn key_flags(keys: &[String]) -> String {
     keys.iter().map(|key| format!("--partition-key {key:?}")).collect::<Vec<_>>().join(", ")
 }
 
-fn described(event: &ext::DescribedEvent) -> Answer {
-    let mut answer = with_attempts(&event.fate.clone().unwrap_or_default(), &event.histories);
+fn described(event: &ext::DescribedEvent, details: &[ext::AttemptDetail]) -> Answer {
+    let mut answer = with_attempts(&event.fate.clone().unwrap_or_default(), &event.histories, details);
     answer.json["status"] = event.status.as_str().into();
     for (place, status) in event.delivery_statuses.iter().enumerate() {
         if let Some(delivery) = answer.json["deliveries"].get_mut(place) {
             delivery["status"] = status.as_str().into();
+            let group = delivery["group"].as_str().unwrap_or_default().to_owned();
             delivery["history"] = event
                 .histories
                 .get(place)
                 .into_iter()
                 .flat_map(|history| &history.attempts)
-                .map(attempt_row)
+                .map(|attempt| attempt_row(attempt, detail_of(details, &group, attempt)))
                 .collect();
         }
     }
@@ -120,11 +164,44 @@ fn attempt_line(
     format!("\n  {}", escape_line(&line))
 }
 
-fn attempt_row(attempt: &ext::DeliveryAttempt) -> Value {
-    json!({
+fn detail_of<'a>(
+    details: &'a [ext::AttemptDetail],
+    group: &str,
+    attempt: &ext::DeliveryAttempt,
+) -> Option<&'a ext::AttemptDetail> {
+    details.iter().find(|detail| {
+        detail.consumer_group == group
+            && detail.number == attempt.number
+            && detail.ended_ts == attempt.ended_ts
+    })
+}
+
+/// Returns the lines below an attempt. Those of a stack trace have a bar, so that none looks like an attempt.
+fn detail_text(detail: &ext::AttemptDetail) -> String {
+    let worker = (!detail.worker.is_empty()).then(|| format!("worker {}", escape_line(&detail.worker)));
+    let duration = detail.duration_ms.map(|ms| format!("took {}", format_span_ms(ms)));
+    let head = Vec::from_iter(worker.into_iter().chain(duration)).join(", ");
+    let stack = detail.stack.lines().map(|line| format!("| {}", escape_block(line)));
+    let lines = Some(head).filter(|head| !head.is_empty()).into_iter().chain(stack);
+    lines.map(|line| format!("\n     {line}")).collect()
+}
+
+fn put_detail(detail: &ext::AttemptDetail, row: &mut Value) {
+    let given = |text: &str| if text.is_empty() { Value::Null } else { json!(text) };
+    row["worker"] = given(&detail.worker);
+    row["duration_ms"] = json!(detail.duration_ms);
+    row["stack"] = given(&detail.stack);
+}
+
+fn attempt_row(attempt: &ext::DeliveryAttempt, detail: Option<&ext::AttemptDetail>) -> Value {
+    let mut row = json!({
         "attempt": attempt.number, "ended": attempt.ended_ts, "outcome": attempt.outcome,
         "http_status": (attempt.http_status > 0).then_some(attempt.http_status), "reason": attempt.reason,
-    })
+    });
+    if let Some(detail) = detail {
+        put_detail(detail, &mut row);
+    }
+    row
 }
 
 /// Returns the status word of a delivery. A discarded or dropped dead letter gets none: it has no

@@ -11,6 +11,7 @@ mod event;
 mod fate;
 mod hint;
 mod import;
+mod jobs;
 mod layout;
 mod letters;
 mod lists;
@@ -245,9 +246,14 @@ fn contents(event: &pb::Event) -> String {
 
 /// Adds a payload to a JSON row: UTF-8 under `payload`, anything else under `payload_base64`.
 fn put_payload(payload: &[u8], row: &mut Value) {
-    match std::str::from_utf8(payload) {
-        Ok(text) => row["payload"] = text.into(),
-        Err(_) => row["payload_base64"] = BASE64_STANDARD.encode(payload).into(),
+    put_bytes("payload", payload, row);
+}
+
+/// Like [`put_payload`], under another name.
+fn put_bytes(name: &str, bytes: &[u8], row: &mut Value) {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => row[name] = text.into(),
+        Err(_) => row[format!("{name}_base64")] = BASE64_STANDARD.encode(bytes).into(),
     }
 }
 

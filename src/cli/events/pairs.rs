@@ -11,9 +11,17 @@ pub(super) fn pair(text: &str) -> Result<(String, String), String> {
 
 /// Collects `--filter` flags. Two values for one key are refused, since no event has both.
 pub(super) fn filter<T: FromIterator<(String, String)>>(pairs: &[(String, String)]) -> anyhow::Result<T> {
+    conditions("--filter", pairs)
+}
+
+/// Like [`filter`], for a flag of another name.
+pub(super) fn conditions<T: FromIterator<(String, String)>>(
+    flag: &str,
+    pairs: &[(String, String)],
+) -> anyhow::Result<T> {
     if let Some(key) = contradicted(pairs) {
         anyhow::bail!(
-            "--filter has several values for {key:?}, but an event must match every filter; give each key once"
+            "{flag} has several values for {key:?}, but an event must match every filter; give each key once"
         );
     }
     Ok(pairs.iter().cloned().collect())

@@ -10,12 +10,13 @@ use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 
 use super::import::{ImportArgs, Target, import};
+use super::jobs::options::{JobArgs, Subject};
 use super::pairs::{pair, warn_of_overridden_meta};
 use super::recurring::{self, OptionsArgs};
 use super::{ServerArgs, block_on, connect, dev, time};
 use crate::output::{Answer, Format};
 use crate::times::{ZoneArgs, fixed_length, span_ms, span_ms_or_unset};
-use chronon_client::events::{Due, EventId, Events, NewEvent, draw_name};
+use chronon_client::events::{Due, EventId, Events, NewEvent, draw_name, internal};
 
 /// Publish an event now, after a delay, at a time, or on a cron schedule; or import a file.
 #[derive(Args, Debug)]
@@ -30,6 +31,7 @@ use chronon_client::events::{Due, EventId, Events, NewEvent, draw_name};
     chronon publish reminders \"call Ada\" --in 2h\n\
     chronon publish reminders dinner --at \"2026-12-24 18:00\" --zone Europe/Berlin\n\
     chronon publish reports run --id nightly --cron \"30 2 * * *\"\n\
+    chronon publish exports csv --flow acme --priority 1 --max-attempts 3\n\
     chronon publish reminders --file reminders.csv --dry-run\n\
     chronon publish uploads - < payload.bin")]
 pub(crate) struct PublishArgs {
@@ -75,25 +77,35 @@ pub(crate) struct PublishArgs {
     #[command(flatten)]
     options: OptionsArgs,
     #[command(flatten)]
+    job: JobArgs,
+    #[command(flatten)]
     server: ServerArgs,
     #[command(flatten)]
     import: ImportArgs,
 }
 
 pub(crate) fn publish(args: &PublishArgs, output: Format) -> anyhow::Result<Answer> {
+    let is_recurring = args.cron.is_some() || args.every.is_some();
+    let job = args.job.resolve(match (is_recurring, args.replace) {
+        (true, _) => Subject::Schedule,
+        (false, true) => Subject::Replacement,
+        (false, false) => Subject::Event,
+    })?;
     let Some(payload) = &args.payload else {
-        let target = Target { topic: &args.topic, zone: &args.zone, meta: &args.meta, server: &args.server };
+        let target =
+            Target { topic: &args.topic, zone: &args.zone, meta: &args.meta, job, server: &args.server };
         return import(&args.import, &target, output);
     };
     let payload = if payload == "-" { read_payload()? } else { payload.clone().into_bytes() };
     let message_id = args.id.clone().map_or_else(draw_name, Ok)?;
-    let options = args.options.resolve(args.cron.is_some() || args.every.is_some(), &args.zone)?;
+    let options = args.options.resolve(is_recurring, &args.zone)?;
     let is_empty = payload.is_empty();
     let event = NewEvent::new(&args.topic, payload).named(&message_id).key(&args.key);
+    let event = internal::with_job(event, job);
     warn_of_overridden_meta(&args.meta);
     let event = args.meta.iter().fold(event, |event, (key, value)| event.meta(key, value));
     let now = SystemTime::now();
-    if args.cron.is_some() || args.every.is_some() {
+    if is_recurring {
         let every_ms = args
             .every
             .map(|every| every_ms(every, &args.zone, &args.options))

@@ -6,14 +6,15 @@ use chronon_text::{Time, format_span_ms};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
+use super::jobs::outcome;
 use super::{connect, lists, time};
 use crate::output::Answer;
 use crate::output::counted;
 use crate::times::{ZoneArgs, fixed_span, span_ms};
-use chronon_client::events::{Events, NewEvent};
-use chronon_wire::proto::ext;
-use chronon_wire::proto::ext::recurring_service_client::RecurringServiceClient;
-use chronon_wire::proto::ext::schedule_service_client::ScheduleServiceClient;
+use chronon_client::events::{Events, NewEvent, internal};
+use chronon_wire::internal::ext;
+use chronon_wire::internal::ext::recurring_service_client::RecurringServiceClient;
+use chronon_wire::internal::ext::schedule_service_client::ScheduleServiceClient;
 
 /// The `schedule` subcommands that act on recurring schedules.
 #[derive(Debug, Subcommand)]
@@ -23,6 +24,14 @@ pub(super) enum RecurringVerb {
     Recurring {
         /// The topic.
         topic: String,
+    },
+    /// List the last occurrences of a recurring schedule with their statuses, newest first.
+    #[command(after_help = "chronon schedule runs reports nightly")]
+    Runs {
+        /// The topic.
+        topic: String,
+        /// The schedule's name: the --id that it was published with.
+        name: String,
     },
     /// Pause a recurring schedule, and cancel its planned occurrences.
     #[command(after_help = "chronon schedule pause reports nightly")]
@@ -147,7 +156,8 @@ pub(super) struct Wanted {
 /// Creates or updates a recurring schedule.
 pub(super) async fn set(events: &Events, event: NewEvent, wanted: Wanted) -> anyhow::Result<Answer> {
     let (cron, zone) = wanted.cron.unwrap_or_default();
-    let event = Some(event.named(&wanted.name).into_message()?);
+    let event = Some(internal::into_message(event.named(&wanted.name))?);
+    internal::check_options(events, event.as_slice()).await?;
     let request =
         ext::SetRecurringRequest { event, name: wanted.name, cron, zone, every_ms: wanted.every_ms };
     if wanted.options.is_some() {
@@ -170,6 +180,7 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
             let text = schedules.iter().map(line).collect::<Vec<String>>().join("\n");
             Ok(Answer { text, json: schedules.iter().map(row).collect() })
         }
+        RecurringVerb::Runs { topic, name } => outcome::runs(&events, topic, name).await,
         RecurringVerb::Pause { topic, name } => {
             let pause = |channel, request| async move {
                 ScheduleServiceClient::new(channel).pause_recurring(request).await

@@ -7,15 +7,16 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::event::NameArgs;
+use super::jobs::options;
 use super::recurring::{self, RecurringVerb};
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, contents, pages, put_payload, time};
 use crate::output::Answer;
 use crate::output::rows;
 use crate::times::ZoneArgs;
 use chronon_client::events::{Changed, Events};
-use chronon_wire::proto::cronos_db as pb;
-use chronon_wire::proto::ext;
-use chronon_wire::proto::ext::schedule_service_client::ScheduleServiceClient;
+use chronon_wire::internal::cronos_db as pb;
+use chronon_wire::internal::ext;
+use chronon_wire::internal::ext::schedule_service_client::ScheduleServiceClient;
 
 /// List, move and cancel scheduled events; manage cron and interval schedules.
 ///
@@ -49,7 +50,8 @@ enum ScheduleVerb {
     Show(NameArgs),
     /// Cancel a scheduled event, and any other scheduled event with its id.
     ///
-    /// To stop a recurring schedule, use `schedule pause` or `schedule delete`.
+    /// To stop a recurring schedule, use `schedule pause` or `schedule delete`. `event cancel` also cancels
+    /// an event that is already due.
     #[command(after_help = "chronon schedule cancel reminders call-ada")]
     Cancel(NameArgs),
     /// Change the time at which a scheduled event is due.
@@ -136,10 +138,10 @@ async fn show(events: &Events, name: &NameArgs) -> anyhow::Result<Answer> {
         "meta": event.meta,
     });
     put_payload(&event.payload, &mut json);
-    Ok(Answer {
-        text: format!("{} is due {}\n{}", escape_line(&name.id), time(event.schedule_ts), contents(&event)),
-        json,
-    })
+    options::put(event.job.as_deref(), &mut json);
+    let job = event.job.as_deref().map(|job| format!("; {}", options::line(job))).unwrap_or_default();
+    let head = format!("{} is due {}{job}", escape_line(&name.id), time(event.schedule_ts));
+    Ok(Answer { text: format!("{head}\n{}", contents(&event.into())), json })
 }
 
 /// Builds the answer. Adds the number of affected events if the id names more than one.

@@ -8,12 +8,13 @@ use chronon_text::escape_line;
 use clap::{Args, ValueEnum};
 use serde_json::json;
 
+use super::jobs::options;
 use super::pairs::{self, pair};
 use super::{ServerArgs, block_on, connect, put_payload, text, time};
 use crate::output::counted;
 use crate::output::{Answer, Format, print};
 use crate::output::{hanging, note};
-use chronon_client::events::Subscribe;
+use chronon_client::events::{Subscribe, internal};
 use chronon_wire::proto::cronos_db as pb;
 
 /// Receive and print a topic's events as a member of a consumer group.
@@ -100,7 +101,8 @@ pub(crate) fn subscribe(args: &SubscribeArgs, output: Format) -> anyhow::Result<
         let mut count = 0;
         while args.count.is_none_or(|most| count < most) {
             let delivered = deliveries.next().await.context("the subscription has ended")??;
-            let line = shown(delivered.message(), is_one);
+            let mut line = shown(delivered.message(), is_one);
+            options::put(internal::job_of(&delivered), &mut line.json);
             // A slow reader blocks the write, which must not keep the runtime from renewing.
             tokio::task::spawn_blocking(move || print(output, &line)).await?;
             count += 1;

@@ -1,13 +1,42 @@
 //! The stream that carries single settlements.
 
-use chronon_wire::proto::cronos_db as pb;
-use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use chronon_wire::internal::cronos_db as pb;
+use chronon_wire::internal::cronos_db::event_service_client::EventServiceClient;
+use tokio::sync::Notify;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
 use super::error::EventsError;
 use super::exchange::{Exchange, PendingResponse};
+
+/// The news that the event of a delivery was cancelled. A refused renewal or settlement brings it.
+#[derive(Debug, Default)]
+pub(super) struct Cancellation {
+    is_known: AtomicBool,
+    news: Notify,
+}
+
+impl Cancellation {
+    pub(super) fn announce(&self) {
+        self.is_known.store(true, Ordering::SeqCst);
+        self.news.notify_waiters();
+    }
+
+    pub(super) fn is_known(&self) -> bool {
+        self.is_known.load(Ordering::SeqCst)
+    }
+
+    pub(super) async fn wait(&self) {
+        // The future exists before the check, so that it gets an announcement in between.
+        let news = self.news.notified();
+        if !self.is_known() {
+            news.await;
+        }
+    }
+}
 
 /// The `Ack` stream. Its responses arrive in request order.
 #[derive(Debug)]
@@ -31,7 +60,20 @@ impl Exchange for Acks {
     }
 }
 
-pub(super) async fn outcome(pending: PendingResponse<pb::AckResponse>) -> Result<(), EventsError> {
+pub(super) async fn outcome(
+    pending: PendingResponse<pb::AckResponse>,
+    cancellation: &Cancellation,
+) -> Result<(), EventsError> {
     let answer = pending.wait().await?;
+    if answer.cancelled {
+        cancellation.announce();
+    }
+    if answer.report_dropped {
+        let delivery = answer.delivery_id;
+        tracing::warn!(
+            delivery,
+            "the cluster has dropped a result or a stack trace, because it lacks schema 3"
+        );
+    }
     if answer.success { Ok(()) } else { Err(EventsError::Refused { why: answer.error }) }
 }

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use chronon_wire::internal::cronos_db as internal;
+use chronon_wire::internal::cronos_db::{AckRequest, AckResponse, Disposition};
+use chronon_wire::internal::ext::batch_service_client::BatchServiceClient;
+use chronon_wire::internal::ext::{AckFailure, AckRange, AckRangesRequest, BatchedEvent, DeliveryRun};
 use chronon_wire::limits::ACKS_MAX;
-use chronon_wire::proto::cronos_db::{AckRequest, AckResponse, Disposition};
-use chronon_wire::proto::ext::batch_service_client::BatchServiceClient;
-use chronon_wire::proto::ext::{AckRange, AckRangesRequest, BatchedEvent, DeliveryRun};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tonic::{Code, Response};
 
-use super::ack_stream::{Acks, outcome};
+use super::ack_stream::{Acks, Cancellation, outcome};
 use super::connection::Gateways;
 use super::error::EventsError;
 use super::exchange::{PendingResponse, Requester};
@@ -38,7 +38,8 @@ type Waiting = (RunPlace, oneshot::Sender<Sent>);
 
 #[derive(Debug)]
 enum Sent {
-    InRange(Result<(), EventsError>),
+    /// It has a failure if the delivery was not acknowledged.
+    InRange(Result<Option<AckFailure>, EventsError>),
     OnStream(PendingResponse<AckResponse>),
 }
 
@@ -84,6 +85,7 @@ impl RangeAcks {
                 expires_ts,
                 ordering_key,
                 delivery_key,
+                job,
             } = event;
             let place = RunPlace { run: Arc::clone(&shared), seq };
             let event = internal::Event {
@@ -94,6 +96,7 @@ impl RangeAcks {
                 offset,
                 expires_ts,
                 ordering_key,
+                job,
                 topic: topic.clone(),
                 partition_id: run.partition_id,
                 ..internal::Event::default()
@@ -120,12 +123,18 @@ impl RangeAcks {
 
 impl RunPlace {
     /// Acknowledges the delivery together with others. Returns `None` if the task for that has ended.
-    pub(super) async fn ack(&self) -> Option<Result<(), EventsError>> {
+    pub(super) async fn ack(&self, cancellation: &Cancellation) -> Option<Result<(), EventsError>> {
         let (reply, result) = oneshot::channel();
         self.run.acks.0.send((self.clone(), reply)).await.ok()?;
         Some(match result.await.ok()? {
-            Sent::InRange(result) => result,
-            Sent::OnStream(pending) => outcome(pending).await,
+            Sent::InRange(Ok(Some(failure))) => {
+                if failure.cancelled {
+                    cancellation.announce();
+                }
+                Err(EventsError::Refused { why: failure.error })
+            }
+            Sent::InRange(result) => result.map(drop),
+            Sent::OnStream(pending) => outcome(pending, cancellation).await,
         })
     }
 
@@ -175,13 +184,11 @@ async fn send(gateways: &Gateways, stream: &Requester<Acks>, mut burst: Vec<Wait
     };
     let mut failures = answer.map(|answer| answer.failures.into_iter().peekable());
     for (index, (_, reply)) in (0..).zip(burst) {
-        let error = match &mut failures {
-            Ok(failures) => failures
-                .next_if(|failure| failure.index == index)
-                .map(|failure| EventsError::Refused { why: failure.error }),
-            Err(error) => Some(error.clone()),
+        let result = match &mut failures {
+            Ok(failures) => Ok(failures.next_if(|failure| failure.index == index)),
+            Err(error) => Err(error.clone()),
         };
-        let _nobody_waits = reply.send(Sent::InRange(error.map_or(Ok(()), Err)));
+        let _nobody_waits = reply.send(Sent::InRange(result));
     }
 }
 

@@ -4,9 +4,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chronon_core::events::WHY_BYTES_MAX;
+use chronon_core::events::internal::{RESULT_BYTES_MAX, TRACE_BYTES_MAX};
 use tokio::sync::watch;
 
-use super::ack_stream::{Acks, outcome};
+use super::ack_stream::{Acks, Cancellation, outcome};
 use super::batches::RunPlace;
 use super::error::EventsError;
 use super::event::millis;
@@ -20,19 +21,21 @@ use chronon_wire::proto::cronos_db as pb;
 pub struct Delivered {
     delivery: pb::Delivery,
     delivery_key: String,
-    receipt: Receipt,
+    job: Option<Box<internal::JobOptions>>,
+    acks: Requester<Acks>,
     /// `None` for a delivery from a node of version 0.2.0 or earlier.
     place: Option<RunPlace>,
     /// Tells the renewal task, if there is one, that the delivery was settled or dropped.
     settled: Option<watch::Sender<()>>,
-    liveness: Arc<()>,
+    /// The only strong reference, so that a weak one tells whether the delivery was dropped.
+    cancellation: Arc<Cancellation>,
 }
 
-/// The means to settle a delivery, without its event.
+/// The part of a delivery that its renewal needs.
 #[derive(Clone, Debug)]
 pub(super) struct Receipt {
     id: String,
-    acks: Requester<Acks>,
+    cancellation: Weak<Cancellation>,
 }
 
 impl Delivered {
@@ -42,24 +45,25 @@ impl Delivered {
         acks: Requester<Acks>,
     ) -> Self {
         let delivery_key = std::mem::take(&mut delivery.delivery_key);
-        let receipt = Receipt { id: delivery.delivery_id.clone(), acks };
+        let job = delivery.event.as_mut().and_then(|event| event.job.take());
         Self {
             delivery: delivery.into(),
             delivery_key,
-            receipt,
+            job,
+            acks,
             place,
             settled: None,
-            liveness: Arc::default(),
+            cancellation: Arc::default(),
         }
     }
 
     /// Returns a reference that dies when the delivery is dropped.
-    pub(super) fn liveness(&self) -> Weak<()> {
-        Arc::downgrade(&self.liveness)
+    pub(super) fn liveness(&self) -> Weak<Cancellation> {
+        Arc::downgrade(&self.cancellation)
     }
 
     pub(super) fn receipt(&self) -> Receipt {
-        self.receipt.clone()
+        Receipt { id: self.delivery.delivery_id.clone(), cancellation: self.liveness() }
     }
 
     /// Returns a channel that changes when the delivery is settled, and closes when it is dropped.
@@ -99,6 +103,26 @@ impl Delivered {
         self.delivery.attempt
     }
 
+    /// Returns the event's priority, if its publisher has set one.
+    pub fn priority(&self) -> Option<u8> {
+        self.job()?.priority?.try_into().ok()
+    }
+
+    /// Returns the event's flow, if it has one.
+    pub fn flow(&self) -> Option<&str> {
+        Some(self.job()?.flow.as_str()).filter(|flow| !flow.is_empty())
+    }
+
+    /// Returns the event's own limit of attempts, if it has one. 0 means no limit.
+    pub fn max_attempts(&self) -> Option<u32> {
+        self.job()?.max_attempts
+    }
+
+    /// Returns the event's own timeout of an attempt, if it has one.
+    pub fn timeout(&self) -> Option<Duration> {
+        self.job()?.timeout_ms.map(Duration::from_millis)
+    }
+
     /// Acknowledges the delivery as processed. This succeeds even after the ack timeout, unless a
     /// later attempt has begun.
     ///
@@ -108,11 +132,30 @@ impl Delivered {
     pub async fn ack(&self) -> Result<(), EventsError> {
         self.stop_renewal();
         if let Some(place) = &self.place
-            && let Some(result) = place.ack().await
+            && let Some(result) = place.ack(&self.cancellation).await
         {
             return result;
         }
-        self.settle(pb::Disposition::Ack, "", None).await
+        self.settle(pb::Disposition::Ack, internal::AckRequest::default()).await
+    }
+
+    /// Like [`Delivered::ack`], with a result of at most 64 KiB for [`Events::outcome`](super::Events::outcome).
+    /// A cluster that has not activated schema 3 drops the result.
+    ///
+    /// # Errors
+    /// As for [`Delivered::ack`]. After a result that is too long, the delivery stays open.
+    pub async fn ack_with_result(&self, result: impl Into<bytes::Bytes>) -> Result<(), EventsError> {
+        let result = result.into();
+        // An oversized request would end the stream of all acks.
+        if result.len() > RESULT_BYTES_MAX {
+            let why = format!(
+                "the result has {} bytes, and the limit is {RESULT_BYTES_MAX}; store the data elsewhere and return a reference",
+                result.len()
+            );
+            return Err(EventsError::Refused { why });
+        }
+        let ack = internal::AckRequest { result: Some(result), ..internal::AckRequest::default() };
+        self.settle(pb::Disposition::Ack, ack).await
     }
 
     /// Fails the attempt. The delivery is retried after `after`, or else after the group's backoff.
@@ -120,7 +163,20 @@ impl Delivered {
     /// # Errors
     /// As for [`Delivered::ack`].
     pub async fn nack(&self, why: &str, after: Option<Duration>) -> Result<(), EventsError> {
-        self.settle(pb::Disposition::Nack, why, after).await
+        self.nack_with_stack(why, "", after).await
+    }
+
+    /// Like [`Delivered::nack`], with a stack trace. The first 8 KiB are stored.
+    ///
+    /// # Errors
+    /// As for [`Delivered::ack`].
+    pub async fn nack_with_stack(
+        &self,
+        why: &str,
+        stack: &str,
+        after: Option<Duration>,
+    ) -> Result<(), EventsError> {
+        self.settle(pb::Disposition::Nack, failure(why, stack, after)).await
     }
 
     /// Dead-letters the delivery without further attempts.
@@ -128,7 +184,15 @@ impl Delivered {
     /// # Errors
     /// As for [`Delivered::ack`].
     pub async fn term(&self, why: &str) -> Result<(), EventsError> {
-        self.settle(pb::Disposition::Term, why, None).await
+        self.term_with_stack(why, "").await
+    }
+
+    /// Like [`Delivered::term`], with a stack trace. The first 8 KiB are stored.
+    ///
+    /// # Errors
+    /// As for [`Delivered::ack`].
+    pub async fn term_with_stack(&self, why: &str, stack: &str) -> Result<(), EventsError> {
+        self.settle(pb::Disposition::Term, failure(why, stack, None)).await
     }
 
     /// Gives back an unstarted delivery. Any member may receive it, and no attempt is used.
@@ -136,7 +200,7 @@ impl Delivered {
     /// # Errors
     /// As for [`Delivered::ack`].
     pub async fn release(&self) -> Result<(), EventsError> {
-        self.settle(pb::Disposition::Release, "", None).await
+        self.settle(pb::Disposition::Release, internal::AckRequest::default()).await
     }
 
     /// Restarts the ack timeout of a delivery that is still being processed.
@@ -144,17 +208,34 @@ impl Delivered {
     /// # Errors
     /// As for [`Delivered::ack`].
     pub async fn extend(&self) -> Result<(), EventsError> {
-        self.receipt.settle(pb::Disposition::InProgress, "", None).await
+        self.send(pb::Disposition::InProgress, internal::AckRequest::default()).await
     }
 
-    async fn settle(
-        &self,
-        how: pb::Disposition,
-        why: &str,
-        after: Option<Duration>,
-    ) -> Result<(), EventsError> {
+    /// Returns true if a renewal or a settlement was refused because the event is cancelled.
+    pub fn is_cancelled(&self) -> bool {
+        self.cancellation.is_known()
+    }
+
+    /// Waits until [`Delivered::is_cancelled`] is true. With [`Subscribe::renew_for`](super::Subscribe::renew_for),
+    /// that is at the first renewal after a cancel, so a handler can select between this and its work.
+    pub async fn cancelled(&self) {
+        self.cancellation.wait().await;
+    }
+
+    pub(super) fn job(&self) -> Option<&internal::JobOptions> {
+        self.job.as_deref()
+    }
+
+    async fn settle(&self, how: pb::Disposition, ack: internal::AckRequest) -> Result<(), EventsError> {
         self.stop_renewal();
-        self.receipt.settle(how, why, after).await
+        self.send(how, ack).await
+    }
+
+    async fn send(&self, how: pb::Disposition, mut ack: internal::AckRequest) -> Result<(), EventsError> {
+        ack.delivery_id.clone_from(&self.delivery.delivery_id);
+        ack.success = how == pb::Disposition::Ack;
+        ack.set_disposition(how);
+        outcome(self.acks.ask(ack).await, &self.cancellation).await
     }
 }
 
@@ -163,21 +244,24 @@ impl Receipt {
         &self.id
     }
 
-    pub(super) async fn settle(
-        &self,
-        how: pb::Disposition,
-        why: &str,
-        after: Option<Duration>,
-    ) -> Result<(), EventsError> {
-        let ack = pb::AckRequest {
-            delivery_id: self.id.clone(),
-            success: how == pb::Disposition::Ack,
-            // The server stores no more, and an oversized request would end the stream of all acks.
-            error: why[..why.floor_char_boundary(WHY_BYTES_MAX)].to_owned(),
-            disposition: how.into(),
-            retry_delay_ms: after.map(millis).unwrap_or_default(),
-            ..pb::AckRequest::default()
-        };
-        outcome(self.acks.ask(ack).await).await
+    pub(super) fn announce_cancel(&self) {
+        if let Some(cancellation) = self.cancellation.upgrade() {
+            cancellation.announce();
+        }
+    }
+
+    pub(super) fn is_cancelled(&self) -> bool {
+        self.cancellation.upgrade().is_some_and(|cancellation| cancellation.is_known())
+    }
+}
+
+/// Returns the account of a failed attempt.
+fn failure(why: &str, stack: &str, after: Option<Duration>) -> internal::AckRequest {
+    internal::AckRequest {
+        // The server stores no more, and an oversized request would end the stream of all acks.
+        error: why[..why.floor_char_boundary(WHY_BYTES_MAX)].to_owned(),
+        stack: stack[..stack.floor_char_boundary(TRACE_BYTES_MAX)].to_owned(),
+        retry_delay_ms: after.map(millis).unwrap_or_default(),
+        ..internal::AckRequest::default()
     }
 }

@@ -3,12 +3,13 @@
 use std::time::{Duration, SystemTime};
 
 use super::error::EventsError;
+use chronon_wire::internal::cronos_db as internal;
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::ext;
 
 /// A builder for an event to publish. By default the event is due at once.
 #[derive(Clone, Debug)]
-pub struct NewEvent(pb::Event);
+pub struct NewEvent(internal::Event);
 
 /// Identifies an event within a topic. Create it from a message id with `From<&str>`.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -89,8 +90,12 @@ impl NewEvent {
     /// Creates an event for a topic.
     pub fn new(topic: impl Into<String>, payload: impl Into<bytes::Bytes>) -> Self {
         // A time in the past means now.
-        let event =
-            pb::Event { topic: topic.into(), payload: payload.into(), schedule_ts: 1, ..Default::default() };
+        let event = internal::Event {
+            topic: topic.into(),
+            payload: payload.into(),
+            schedule_ts: 1,
+            ..Default::default()
+        };
         Self(event)
     }
 
@@ -134,9 +139,74 @@ impl NewEvent {
         self
     }
 
+    /// Sets the priority, from 1, the most urgent, to 5. The default is 3.
+    pub fn priority(mut self, priority: u8) -> Self {
+        self.job().priority = Some(priority.into());
+        self
+    }
+
+    /// Sets the key by which events take turns and share limits, such as a tenant's id.
+    pub fn flow(mut self, flow: impl Into<String>) -> Self {
+        self.job().flow = flow.into();
+        self
+    }
+
+    /// Sets the number of attempts before the event is dead-lettered, instead of its consumer group's.
+    /// 0 means no limit.
+    pub fn max_attempts(mut self, attempts: u32) -> Self {
+        self.job().max_attempts = Some(attempts);
+        self
+    }
+
+    /// Sets the backoff after the first failure, instead of the consumer group's.
+    pub fn backoff(mut self, span: Duration) -> Self {
+        self.job().backoff_ms = Some(millis(span).unsigned_abs());
+        self
+    }
+
+    /// Sets the longest backoff, instead of the consumer group's.
+    pub fn max_backoff(mut self, span: Duration) -> Self {
+        self.job().max_backoff_ms = Some(millis(span).unsigned_abs());
+        self
+    }
+
+    /// Shortens each backoff by up to this share, 0 to 100.
+    pub fn backoff_jitter(mut self, percent: u8) -> Self {
+        self.job().backoff_jitter = Some(percent.into());
+        self
+    }
+
+    /// Sets the time after which an attempt fails, whatever its renewals: 1 second to 365 days.
+    pub fn timeout(mut self, span: Duration) -> Self {
+        self.job().timeout_ms = Some(millis(span).unsigned_abs());
+        self
+    }
+
+    /// For a replacement or a debounce: the event is due at most this long after the first of the events
+    /// that it replaces was accepted.
+    pub fn max_wait(mut self, span: Duration) -> Self {
+        self.job().max_wait_ms = Some(millis(span).unsigned_abs());
+        self
+    }
+
+    pub(super) fn job(&mut self) -> &mut internal::JobOptions {
+        self.0.job.get_or_insert_default()
+    }
+
     /// Converts the event to its protobuf message. A missing message id is generated, so that
     /// retries are safe.
-    pub fn into_message(mut self) -> Result<pb::Event, EventsError> {
+    ///
+    /// # Errors
+    /// [`EventsError::Refused`] if the event has a priority or another option of a job, which that struct lacks.
+    pub fn into_message(self) -> Result<pb::Event, EventsError> {
+        if self.0.job.is_some() {
+            let why = "the exported protobuf struct cannot hold the options of a job; publish with `Events::publish`";
+            return Err(EventsError::Refused { why: why.to_owned() });
+        }
+        self.into_whole_message().map(Into::into)
+    }
+
+    pub(super) fn into_whole_message(mut self) -> Result<internal::Event, EventsError> {
         if self.0.message_id.is_empty() {
             self.0.message_id = draw_name()?;
         }

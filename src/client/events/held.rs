@@ -6,13 +6,14 @@
 use std::collections::BTreeSet;
 use std::sync::Weak;
 
+use super::ack_stream::Cancellation;
 use super::delivered::Delivered;
 
 /// The deliveries that a subscription has passed on.
 #[derive(Debug, Default)]
 pub(super) struct Held {
     /// Their ids. The entries of dropped deliveries are removed whenever the list is full.
-    passed: Vec<(String, Weak<()>)>,
+    passed: Vec<(String, Weak<Cancellation>)>,
     expected_repeats: BTreeSet<String>,
 }
 

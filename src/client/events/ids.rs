@@ -3,8 +3,8 @@
 use tonic::{Code, Response};
 
 use super::{EventId, Events, EventsError, NewEvent, Published};
-use chronon_wire::proto::ext;
-use chronon_wire::proto::ext::event_id_service_client::EventIdServiceClient;
+use chronon_wire::internal::ext;
+use chronon_wire::internal::ext::event_id_service_client::EventIdServiceClient;
 
 /// The result of [`Events::replace`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -35,7 +35,9 @@ impl Events {
     }
 
     async fn replace_or_rearm(&self, event: NewEvent, rearm: bool) -> Result<Replaced, EventsError> {
-        let request = ext::ReplaceRequest { event: Some(event.into_message()?), rearm };
+        let event = Some(event.into_whole_message()?);
+        self.gateways.check_options(event.as_slice()).await?;
+        let request = ext::ReplaceRequest { event, rearm };
         let ask = |channel, request| async move { EventIdServiceClient::new(channel).replace(request).await };
         let answer =
             if rearm { self.call_once(request, ask).await? } else { self.call(request, ask).await? };

@@ -18,6 +18,9 @@ mod exchange;
 mod gateway;
 mod held;
 mod ids;
+#[doc(hidden)]
+pub mod internal;
+mod jobs;
 mod layout;
 mod partial;
 mod publisher;
@@ -31,8 +34,8 @@ use rustls::ClientConfig;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
-use chronon_wire::proto::cronos_db as pb;
-use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
+use chronon_wire::internal::cronos_db as pb;
+use chronon_wire::internal::cronos_db::event_service_client::EventServiceClient;
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::lifecycle_service_client::LifecycleServiceClient;
 use chronon_wire::proto::ext::schedule_service_client::ScheduleServiceClient;
@@ -125,7 +128,9 @@ impl Events {
     /// # Errors
     /// [`EventsError::Refused`] if the event is invalid or exceeds a limit.
     pub async fn publish(&self, event: NewEvent) -> Result<Published, EventsError> {
-        let request = pb::PublishRequest { event: Some(event.into_message()?), allow_duplicate: false };
+        let event = Some(event.into_whole_message()?);
+        self.gateways.check_options(event.as_slice()).await?;
+        let request = pb::PublishRequest { event, allow_duplicate: false };
         let ask = |channel, request| async move { client(channel).publish(request).await };
         Published::of(self.call(request, ask).await?)
     }
@@ -139,7 +144,9 @@ impl Events {
         &self,
         events: impl IntoIterator<Item = NewEvent>,
     ) -> Result<Vec<Result<Published, EventsError>>, EventsError> {
-        let events = events.into_iter().map(NewEvent::into_message).collect::<Result<_, _>>()?;
+        let events: Vec<_> =
+            events.into_iter().map(NewEvent::into_whole_message).collect::<Result<_, _>>()?;
+        self.gateways.check_options(&events).await?;
         let request = pb::PublishBatchRequest { events, allow_duplicate: false };
         let ask = |channel, request| async move { client(channel).publish_batch(request).await };
         Ok(self.call(request, ask).await?.results.into_iter().map(Published::of).collect())
@@ -159,7 +166,7 @@ impl Events {
         Subscription::start(&self.gateways, wanted)
     }
 
-    /// Cancels an event that is not due yet.
+    /// Cancels an event that is not due yet. [`Events::cancel_unfinished`] also cancels one that is.
     ///
     /// # Errors
     /// [`EventsError::Refused`] if the event is unknown or no longer scheduled. A retry after a

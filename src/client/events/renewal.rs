@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep_until};
 use super::connection::Gateways;
 use super::delivered::{Delivered, Receipt};
 use super::error::EventsError;
-use chronon_wire::proto::ext::RenewRequest;
-use chronon_wire::proto::ext::effect_service_client::EffectServiceClient;
+use chronon_wire::internal::ext::RenewRequest;
+use chronon_wire::internal::ext::effect_service_client::EffectServiceClient;
 
 /// A delivery in a subscription's buffer. It is empty once the delivery was taken or released.
 #[derive(Debug)]
@@ -106,13 +106,14 @@ impl Renewal {
                 tracing::warn!(delivery, limit = ?self.limit, "a delivery is still unsettled at its renewal limit, so it will time out");
                 return None;
             }
-            match self.renew_once(delivery).await {
+            match self.renew_once(receipt).await {
                 // The group's ack timeout may have been shortened.
                 Ok(Some(lease)) => period = period.min(lease / RENEWALS_PER_TIMEOUT),
                 Ok(None) => {}
                 Err(error @ EventsError::TimedOut { .. }) => {
                     tracing::debug!(%error, delivery, "cannot renew a delivery; trying again");
                 }
+                Err(_) if receipt.is_cancelled() => return None,
                 Err(error) => {
                     tracing::warn!(%error, delivery, "cannot renew a delivery, so its event may be delivered again");
                     return None;
@@ -122,7 +123,7 @@ impl Renewal {
     }
 
     /// Returns the length of the new lease, if the node tells it. The `Ack` stream has no field for that.
-    async fn renew_once(&self, delivery_id: &str) -> Result<Option<Duration>, EventsError> {
+    async fn renew_once(&self, receipt: &Receipt) -> Result<Option<Duration>, EventsError> {
         let ask = |channel, request| async move {
             let response = EffectServiceClient::new(channel).renew(request).await?;
             let lease_ms =
@@ -130,7 +131,10 @@ impl Renewal {
             Ok(response.map(|answer| (answer, lease_ms.map(Duration::from_millis))))
         };
         let (answer, lease) =
-            self.gateways.call(RenewRequest { delivery_id: delivery_id.to_owned() }, ask).await?;
+            self.gateways.call(RenewRequest { delivery_id: receipt.id().to_owned() }, ask).await?;
+        if answer.cancelled {
+            receipt.announce_cancel();
+        }
         if answer.success { Ok(lease) } else { Err(EventsError::Refused { why: answer.error }) }
     }
 }

@@ -25,10 +25,10 @@ use super::held::Held;
 use super::renewal::{Buffered, Renewal};
 use chronon_wire::internal::cronos_db::Delivery;
 use chronon_wire::internal::cronos_db::event_service_client::EventServiceClient;
+use chronon_wire::internal::ext::batch_service_client::BatchServiceClient;
 use chronon_wire::internal::ext::multi_topic_service_client::MultiTopicServiceClient;
+use chronon_wire::internal::ext::{DeliveryBatch, SubscribeTopicsRequest};
 use chronon_wire::proto::cronos_db as pb;
-use chronon_wire::proto::ext::batch_service_client::BatchServiceClient;
-use chronon_wire::proto::ext::{DeliveryBatch, SubscribeTopicsRequest};
 
 /// A builder for a subscription. The consumer group is created if it does not exist.
 #[derive(Clone, Debug)]

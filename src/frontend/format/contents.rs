@@ -6,6 +6,7 @@ use std::io::Read;
 use serde::Serialize;
 
 use super::file::Decoder;
+use super::losses::loss_warning;
 use super::records::read_into;
 use chronon_broker::api::internal::{
     BackupRecord, KafkaRecord, RestoreBatch, RestoreProgress, TransactionRecord,
@@ -27,6 +28,8 @@ pub struct Contents {
     pub transactions_left_out: BTreeMap<String, String>,
     /// The deliveries that the prepared transactions acknowledge.
     pub prepared_acks: u64,
+    /// It tells of the data that the file's format has dropped.
+    pub warning: Option<String>,
     /// The partitions and offsets so far, in format 1, which may record an event twice.
     seen_events: BTreeSet<(i32, u64)>,
 }
@@ -72,7 +75,10 @@ impl Contents {
             let corrupt = |why: &str| FileError::Corrupt(format!("record {number}: {why}"));
             match message.what.ok_or_else(|| corrupt("its kind is unknown"))? {
                 What::Header(header) => contents.format = header.format,
-                What::End(end) => claimed = Some(end.records),
+                What::End(end) => {
+                    claimed = Some(end.records);
+                    contents.warning = loss_warning(&end);
+                }
                 what => read_into(&mut batch, what).map_err(|error| corrupt(&error.to_string()))?,
             }
             for record in batch.take(RestoreProgress::default(), false).records {

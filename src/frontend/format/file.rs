@@ -108,9 +108,9 @@ impl<R: Read> Decoder<R> {
             }
             (Format::First, None) => Ok(None),
             (Format::Second, Some(encoded)) => Ok(Some(What::Encoded(encoded.into()).into())),
-            (Format::Second, None) => {
-                Ok(Some(What::End(BackupEnd { records: self.file.record_count() }).into()))
-            }
+            (Format::Second, None) => Ok(Some(
+                What::End(BackupEnd { records: self.file.record_count(), ..BackupEnd::default() }).into(),
+            )),
         }
     }
 }

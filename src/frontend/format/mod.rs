@@ -7,6 +7,7 @@
 mod contents;
 mod file;
 mod first;
+mod losses;
 mod records;
 mod restoring;
 mod statuses;
@@ -18,6 +19,7 @@ pub use chronon_broker::format::backup::FileError;
 pub(crate) use chronon_broker::format::backup::Format;
 pub use contents::{AccessContents, Contents, TopicContents};
 pub use file::{Decoder, Encoder};
+pub use losses::loss_warning;
 pub(crate) use records::{read_encoded, read_into};
 pub use restoring::{Latest, Restoring, is_event};
 pub(crate) use stream::RecordStream;

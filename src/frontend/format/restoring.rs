@@ -51,7 +51,9 @@ impl Restoring {
                 vec![record, pause.into()]
             }
             RecordChoice::SupersededBy(_) | RecordChoice::Unwanted => Vec::new(),
-            RecordChoice::End { records } => vec![What::End(BackupEnd { records }).into()],
+            RecordChoice::End { records } => {
+                vec![What::End(BackupEnd { records, ..BackupEnd::default() }).into()]
+            }
         }
     }
 }
@@ -85,7 +87,7 @@ mod tests {
             let event = Some(Event { partition_id, offset, ..Event::default() });
             BackupRecord::from(What::Event(BackedUpEvent { event, ..BackedUpEvent::default() }))
         };
-        let end = |records| BackupRecord::from(What::End(BackupEnd { records }));
+        let end = |records| BackupRecord::from(What::End(BackupEnd { records, ..BackupEnd::default() }));
         let file = [event_at(1, 7), event_at(1, 8), event_at(2, 7), event_at(1, 7), end(4)];
         let mut latest = Latest::default();
         file.iter().for_each(|record| latest.note(record));

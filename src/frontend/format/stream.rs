@@ -1,6 +1,6 @@
 //! Encodes the items of a backup call, and adds the header and the last record, which counts the others.
 
-use super::records;
+use super::{losses, records};
 use chronon_broker::api::internal::{Item, Refused};
 use chronon_broker::format::backup::{self, Format};
 use chronon_server::broker::internal::Items;
@@ -15,11 +15,13 @@ pub(crate) struct RecordStream {
     count: u64,
     /// The broker's first record, while the header goes before it.
     held: Option<What>,
+    /// The counts of the data that the format has dropped so far.
+    losses: BackupEnd,
 }
 
 impl RecordStream {
     pub(crate) fn new(items: Items, format: Format) -> Self {
-        Self { items: Some(items), format, count: 0, held: None }
+        Self { items: Some(items), format, count: 0, held: None, losses: BackupEnd::default() }
     }
 
     pub(crate) async fn next(&mut self) -> Option<Result<BackupRecord, Refused>> {
@@ -46,10 +48,19 @@ impl RecordStream {
                 Some(Ok(Item::Record(record))) => record,
                 Some(Ok(_)) => return Some(Err(Refused::Unavailable(WRONG_ITEM.to_owned()))),
                 Some(Err(error)) => return Some(Err(error)),
-                None => return Some(Ok(What::End(BackupEnd { records: self.count }))),
+                None => {
+                    // A download, or a program with the released structs, does not show the counts.
+                    if let Some(warning) = losses::loss_warning(&self.losses) {
+                        tracing::warn!("a backup is incomplete: {warning}");
+                    }
+                    return Some(Ok(What::End(BackupEnd { records: self.count, ..self.losses })));
+                }
             };
             let what = match self.format {
-                Format::First => records::write_first(*record),
+                Format::First => {
+                    losses::count(&mut self.losses, &record);
+                    records::write_first(*record)
+                }
                 Format::Second => Some(What::Encoded(backup::encode(&record).into())),
             };
             if let Some(what) = what {

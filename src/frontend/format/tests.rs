@@ -5,11 +5,12 @@ use chronon_core::events::internal::{EventData, EventOrigin, ScheduleTerms};
 use chronon_core::events::{DeadLetter, Due, Ending, EventName, EventStatus, NameHash, PastEnd, PastName};
 use prost::Message as _;
 
-use super::{Decoder, Encoder, Latest, Restoring, read_into, records};
+use super::{Contents, Decoder, Encoder, Latest, Restoring, losses, read_into, records};
 use crate::shared::convert::at_ms;
 use chronon_broker::api::internal::{
-    BackedUpEvent, BackupRecord, Header, KafkaRecord, PauseTopic, Refused, RestoreBatch, RestoreProgress,
-    ScheduleOptions, SetEndpoint, SetSchedule, TokenMark, TransactionRecord,
+    BackedUpEvent, BackupRecord, GroupLimits, Header, KafkaRecord, PauseTopic, Refused, RestoreBatch,
+    RestoreProgress, SavedAck, ScheduleOptions, SetEndpoint, SetGroupLimits, SetSchedule, TokenMark,
+    TransactionRecord,
 };
 use chronon_broker::config::KeyHash;
 use chronon_broker::format::backup;
@@ -116,6 +117,28 @@ fn disguised() -> Vec<BackupRecord> {
     ]
 }
 
+/// Returns a topic with the records that only format 2 holds whole: job options, limits and a prepared ack.
+fn jobs() -> Vec<BackupRecord> {
+    let mut urgent = event();
+    urgent.edit_job(|job| job.priority = Some(1));
+    let mut limits = GroupLimits::default();
+    limits.concurrency = Some(2);
+    let ack = SavedAck { group: "g".to_owned(), partition_id: 1000, offset: 7 };
+    vec![
+        disguised().remove(0),
+        backed_up(urgent),
+        BackupRecord::GroupLimits(SetGroupLimits { topic: "t".to_owned(), group: "g".to_owned(), limits }),
+        BackupRecord::Transaction(TransactionRecord::Ack { id: "a".to_owned(), ack }),
+    ]
+}
+
+fn verify(messages: Vec<What>, end: BackupEnd) -> Contents {
+    let mut encoder = Encoder::default();
+    let messages = messages.into_iter().chain([What::End(end)]);
+    let file: Vec<u8> = messages.flat_map(|what| encoder.encode(&what.into()).unwrap()).collect();
+    Contents::read(&file[..]).unwrap()
+}
+
 fn write_first(all: &[BackupRecord]) -> Vec<What> {
     all.iter().cloned().filter_map(records::write_first).collect()
 }
@@ -174,10 +197,26 @@ fn format_2_has_every_record() {
 }
 
 #[test]
+fn format_2_keeps_job_options_limits_and_prepared_acks() {
+    assert_eq!(read(write_second(&jobs())).unwrap(), jobs());
+    let contents = verify(write_second(&jobs()), BackupEnd { records: 4, ..BackupEnd::default() });
+    assert_eq!((contents.topics["t"].limited_groups, contents.prepared_acks, contents.warning), (1, 1, None));
+}
+
+#[test]
+fn a_file_of_format_1_tells_of_the_job_options_and_limits_that_it_lacks() {
+    let mut end = BackupEnd { records: 2, ..BackupEnd::default() };
+    jobs().iter().for_each(|record| losses::count(&mut end, record));
+    assert_eq!(read(write_first(&jobs())).unwrap()[1], backed_up(event()));
+    let warning = verify(write_first(&jobs()), end).warning.unwrap();
+    assert!(warning.contains("events and schedules: 1; groups and endpoints: 1"), "{warning}");
+}
+
+#[test]
 fn a_file_of_either_format_gives_back_its_messages() {
     let all = disguised();
     for mut messages in [write_first(&all), write_second(&all)] {
-        messages.push(What::End(BackupEnd { records: all.len() as u64 }));
+        messages.push(What::End(BackupEnd { records: all.len() as u64, ..BackupEnd::default() }));
         let messages: Vec<_> = messages.into_iter().map(ext::BackupRecord::from).collect();
         let mut encoder = Encoder::default();
         let file: Vec<u8> = messages.iter().flat_map(|message| encoder.encode(message).unwrap()).collect();

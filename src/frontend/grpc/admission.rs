@@ -50,8 +50,9 @@ fn holding(body: Body, permit: Permit) -> Body {
 }
 
 fn stay(path: &str) -> Stay {
-    let waits =
-        ["/Subscribe", "/Claim", "/Replay", "/WatchEvent"].iter().any(|method| path.ends_with(method));
+    let waits = ["/Subscribe", "/Claim", "/Replay", "/WatchEvent", "/AwaitOutcome"]
+        .iter()
+        .any(|method| path.ends_with(method));
     if waits { Stay::Waiting } else { Stay::Brief }
 }
 

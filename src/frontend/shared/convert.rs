@@ -9,6 +9,7 @@ use chronon_core::events::{
 use chronon_core::types::{Blob, Nanos, Timestamp};
 
 use super::delivery_ids::delivery_id;
+use super::job_options::{self, Role};
 use super::timestamps::check_event;
 use chronon_broker::api::internal::{Delivered, GroupRequest, Receipt, Refused, StoredEvent, error_text};
 use chronon_broker::validate::{Code, Draft, Field, InvalidEvent, Origin};
@@ -82,7 +83,7 @@ fn take_event(event: &mut Event, allow_duplicate: bool, origin: Origin) -> Resul
     };
     let partition_key = meta.iter().find(|(key, _)| key == "partition_key");
     let partition_key = partition_key.map(|(_, value)| value.clone()).unwrap_or_default();
-    Ok(EventData {
+    let mut data = EventData {
         name: EventName { partition_key, message_id: std::mem::take(&mut event.message_id) },
         ordering_key: std::mem::take(&mut event.ordering_key),
         due,
@@ -91,7 +92,9 @@ fn take_event(event: &mut Event, allow_duplicate: bool, origin: Origin) -> Resul
         meta,
         allow_duplicate,
         fields: None,
-    })
+    };
+    job_options::apply(&mut data, event.job.take(), Role::Publish)?;
+    Ok(data)
 }
 
 /// Words an error as ChronosDB does, if it has the rule.
@@ -164,6 +167,7 @@ pub(crate) fn event(StoredEvent { partition, offset, due_ms, event }: StoredEven
 /// Converts an event, without its topic and partition.
 pub(crate) fn unplaced_event(offset: u64, due_ms: i64, event: EventData) -> Event {
     Event {
+        job: job_options::write(&event),
         message_id: event.name.message_id,
         schedule_ts: due_ms,
         payload: event.payload.0,

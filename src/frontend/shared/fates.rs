@@ -122,7 +122,7 @@ fn reason(status: EventStatus, deliveries: &[EventStatus]) -> &'static str {
         EventStatus::Skipped => {
             "it was skipped: every consumer group starts after it; `chronon consumers seek` moves a group back"
         }
-        EventStatus::Cancelled => "it was cancelled before it was due",
+        EventStatus::Cancelled => "it was cancelled",
         EventStatus::Expired => {
             "it expired or passed its retention before every consumer group had settled it"
         }

@@ -6,6 +6,7 @@ pub(crate) mod convert;
 pub(crate) mod delivery_ids;
 pub(crate) mod fates;
 pub mod host;
+pub(crate) mod job_options;
 pub(crate) mod kafka_groups;
 pub(crate) mod outage;
 pub(crate) mod pages;

@@ -5,6 +5,7 @@ use chronon_core::events::Mode;
 use chronon_core::types::Nanos;
 
 use super::convert::{self, Wanted, given_span, span, span_ms};
+use super::job_options::{self, Role};
 use chronon_broker::api::internal::{
     AlterTopic, CreateGroup, Field, Refused, ScheduleOptions, SetEndpoint, SetSchedule,
 };
@@ -126,12 +127,14 @@ pub(crate) fn read_schedule(wanted: SetRecurringRequest, origin: Origin) -> Resu
         return Err(Refused::invalid_field(Field::Name, "name is required".to_owned()));
     }
     let topic = std::mem::take(&mut event.topic);
+    let job = event.job.take();
     // Placeholders: each occurrence gets its own message id and time.
-    let event = convert::read_event(
+    let mut event = convert::read_event(
         Event { message_id: name.clone(), schedule_ts: 1, delay_ms: None, ..event },
         false,
         origin,
     )?;
+    job_options::apply(&mut event, job, Role::Template(&name))?;
     Ok(SetSchedule { topic, name, cron, zone, every_ms, event, options: ScheduleOptions::default() })
 }
 

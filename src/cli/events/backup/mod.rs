@@ -17,7 +17,9 @@ use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect};
 use crate::output::Answer;
 use crate::output::{counted, progress, warn};
 use chronon_client::events::Events;
-use chronon_frontend::format::{Contents, Decoder, Encoder, FileError, Latest, Restoring, is_event};
+use chronon_frontend::format::{
+    Contents, Decoder, Encoder, FileError, Latest, Restoring, is_event, loss_warning,
+};
 use chronon_wire::internal::ext::backup_record::What;
 use chronon_wire::internal::ext::cluster_service_client::ClusterServiceClient;
 use chronon_wire::internal::ext::{BackupRecord, BackupRequest, RestoreResponse};
@@ -35,7 +37,8 @@ pub(crate) struct BackupArgs {
     #[arg(long = "topic", value_name = "TOPIC")]
     topics: Vec<String>,
     /// The backup format. Versions before 0.3.0 write and restore only format 1, which lacks
-    /// access control, prepared transactions, dedicated groups, delivery keys and the positions of schedules.
+    /// access control, prepared transactions, dedicated groups, delivery keys, job options, the limits of
+    /// consumer groups and the positions of schedules.
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=2))]
     backup_format: u32,
     /// Encrypt the backup with the key in this file, which `openssl rand -hex 32` makes. With --verify,
@@ -93,6 +96,9 @@ fn verify(args: &BackupArgs) -> anyhow::Result<Answer> {
     let key = args.key_file.as_deref().map(Key::read).transpose()?;
     let file = open(&args.file, key.as_ref()).with_context(cannot)?;
     let contents = Contents::read(file).with_context(cannot)?;
+    if let Some(warning) = &contents.warning {
+        warn(format_args!("{warning}"));
+    }
     Ok(summary::answer(&args.file, key.is_some(), &contents))
 }
 
@@ -120,6 +126,7 @@ fn write(path: &Path, args: &BackupArgs) -> anyhow::Result<(u64, u64)> {
             file.record(&record).with_context(cannot)?;
             events.note(&record);
             count += 1;
+            warn_of_losses(&record);
             if let Some(What::End(_)) = record.what {
                 file.end().with_context(cannot)?;
                 return Ok((count, events.count()));
@@ -138,7 +145,11 @@ pub(crate) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
     let cannot = || format!("cannot restore {}", args.file.display());
     let mut latest = Latest::default();
     let key = args.key_file.as_deref().map(Key::read).transpose()?;
-    read(&args.file, key.as_ref(), |record| latest.note(&record)).with_context(cannot)?;
+    read(&args.file, key.as_ref(), |record| {
+        warn_of_losses(&record);
+        latest.note(&record);
+    })
+    .with_context(cannot)?;
     let path = args.file.clone();
     let mut restoring = Restoring::new(latest, args.paused);
     if args.without_access {
@@ -178,6 +189,15 @@ pub(crate) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
         ),
         json: json!({ "topics": topics, "events": events, "expired": expired, "names": names }),
     })
+}
+
+/// Warns if the record ends a backup whose format has dropped job options or limits.
+fn warn_of_losses(record: &BackupRecord) {
+    if let Some(What::End(end)) = &record.what
+        && let Some(warning) = loss_warning(end)
+    {
+        warn(format_args!("{warning}"));
+    }
 }
 
 fn run_job<T>(server: &ServerArgs, job: impl AsyncFnOnce(&Events) -> anyhow::Result<T>) -> anyhow::Result<T> {

@@ -10,7 +10,14 @@ use crate::output::{Answer, counted, table};
 
 pub(super) fn answer(path: &Path, is_encrypted: bool, contents: &Contents) -> Answer {
     let Contents {
-        format, topics, kafka_groups, access, prepared_transactions, transactions_left_out, ..
+        format,
+        topics,
+        kafka_groups,
+        access,
+        prepared_transactions,
+        prepared_acks,
+        transactions_left_out,
+        ..
     } = contents;
     let file = path.to_string_lossy();
     let events: u64 = topics.values().map(|topic| topic.events).sum();
@@ -30,6 +37,9 @@ pub(super) fn answer(path: &Path, is_encrypted: bool, contents: &Contents) -> An
         escape_line(access.jwt_issuer.as_deref().unwrap_or("none")),
         prepared_transactions.len(),
     );
+    if *prepared_acks > 0 {
+        text += &format!(", with {}", counted(prepared_acks, "acknowledgement"));
+    }
     for (id, reason) in transactions_left_out {
         text += &format!(
             "\nthe prepared transaction {} is left out, because {}",
@@ -47,6 +57,7 @@ pub(super) fn answer(path: &Path, is_encrypted: bool, contents: &Contents) -> An
             topic.consumer_groups,
             topic.endpoints,
             topic.schedules,
+            topic.limited_groups,
         ];
         lines.push(std::iter::once(name.clone()).chain(counts.map(|count| count.to_string())));
         let mut row = json!(topic);
@@ -65,10 +76,19 @@ pub(super) fn answer(path: &Path, is_encrypted: bool, contents: &Contents) -> An
         "kafka_groups": kafka_groups,
         "access": access,
         "prepared_transactions": prepared_transactions,
+        "prepared_acks": prepared_acks,
         "transactions_left_out": transactions_left_out,
     });
     Answer { text, json }
 }
 
-const HEADER: [&str; 7] =
-    ["topic", "partitions", "events", "finished ids", "consumer groups", "endpoints", "schedules"];
+const HEADER: [&str; 8] = [
+    "topic",
+    "partitions",
+    "events",
+    "finished ids",
+    "consumer groups",
+    "endpoints",
+    "schedules",
+    "groups with limits",
+];

@@ -9,6 +9,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::hint::{warn_of_new_group, with_endpoint_hint};
+use super::jobs::limits::{self, LimitArgs};
 use super::pairs::{self, pair};
 use super::{ServerArgs, block_on, connect, lists};
 use crate::output::Answer;
@@ -113,6 +114,22 @@ enum ConsumersVerb {
         #[arg(long, group = "change", value_name = "SPAN", value_parser = fixed_span)]
         backoff_max: Option<Duration>,
     },
+    /// Show or change the limits of a consumer group, or of an endpoint as `endpoint:NAME`.
+    ///
+    /// A flag changes one limit, and keeps the others. Waiting for a limit uses no attempt.
+    #[command(after_help = "\
+        chronon consumers limits orders billing\n\
+        chronon consumers limits orders billing --concurrency 20 --flow-rate 10/m\n\
+        chronon consumers limits orders endpoint:shop --remove flow-rate")]
+    Limits {
+        #[command(flatten)]
+        of: GroupName,
+        #[command(flatten)]
+        changes: LimitArgs,
+    },
+    /// List the workers that claim from a consumer group, with their open deliveries.
+    #[command(after_help = "chronon consumers workers orders billing")]
+    Workers(GroupName),
     /// Delete a consumer group and its dead letters.
     ///
     /// Events that no other consumer group has acknowledged stay in the topic for a future group.
@@ -158,6 +175,8 @@ pub(crate) fn consumers(args: &ConsumersArgs) -> anyhow::Result<Answer> {
         | ConsumersVerb::Resume(of)
         | ConsumersVerb::Seek { of, .. }
         | ConsumersVerb::Alter { of, .. }
+        | ConsumersVerb::Limits { of, .. }
+        | ConsumersVerb::Workers(of)
         | ConsumersVerb::Delete { of, .. } => Some(of.names()),
     };
     with_endpoint_hint(&args.server, named, run(args))
@@ -189,6 +208,8 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
                 Ok(settings_answer(&events.call(request, create).await?))
             }
             ConsumersVerb::Kafka(verb) => kafka::run(&events, verb).await,
+            ConsumersVerb::Limits { of, changes } => limits::limits(&events, of.names(), changes).await,
+            ConsumersVerb::Workers(of) => limits::workers(&events, of.names()).await,
             ConsumersVerb::Describe(of) => describe(&events, of.clone()).await,
             ConsumersVerb::Pause(of) => {
                 let pause = |channel, request| async move {

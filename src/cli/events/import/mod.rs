@@ -38,6 +38,7 @@ use crate::output::{Answer, Format, counted, note, print_and_exit, progress, war
 use crate::times::ZoneArgs;
 use batch::Batch;
 use chronon_client::events::Events;
+use chronon_wire::internal::cronos_db::JobOptions;
 use dates::DateOrder;
 use encoding::Encoding;
 use immediate::Warnings;
@@ -75,6 +76,7 @@ pub(super) struct Target<'a> {
     pub topic: &'a str,
     pub zone: &'a ZoneArgs,
     pub meta: &'a [(String, String)],
+    pub job: Option<JobOptions>,
     pub server: &'a ServerArgs,
 }
 
@@ -99,8 +101,9 @@ pub(super) fn import(args: &ImportArgs, target: &Target<'_>, output: Format) -> 
     if args.dry_run && !(target.server.server.is_empty() && target.server.context.is_none()) {
         warn(format_args!("--dry-run contacts no server, so it checks neither rights nor known ids"));
     }
-    let reading =
+    let mut reading =
         Reading::new(target.topic, target.zone.find(true)?, args.date_order, target.meta, SystemTime::now());
+    reading.job.clone_from(&target.job);
     let mut warnings = Warnings::new(args.past);
     if path != STDIN && path.is_file() && matches!(args.past, None | Some(Past::Skip)) {
         let mut file = File::open(path).with_context(|| format!("cannot read {name}"))?;

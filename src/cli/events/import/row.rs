@@ -9,9 +9,10 @@ use base64::prelude::BASE64_STANDARD;
 use chronon_text::{Span, TimeZone};
 
 use super::dates::{DateOrder, Dates};
-use chronon_client::events::{Due, NewEvent};
+use chronon_client::events::{Due, NewEvent, internal};
+use chronon_core::events::internal::JobOptions;
 use chronon_frontend::shared::validate::{Draft, Field, InvalidEvent};
-use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::internal::cronos_db as pb;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) enum Column {
@@ -23,6 +24,8 @@ pub(super) enum Column {
     Base64,
     Key,
     Ttl,
+    Priority,
+    Flow,
     Meta(String),
 }
 
@@ -41,6 +44,8 @@ pub(super) struct Row {
     is_json: bool,
     key: String,
     ttl: String,
+    priority: String,
+    flow: String,
     pub meta: Vec<(String, String)>,
 }
 
@@ -69,6 +74,8 @@ pub(super) struct Reading<'a> {
     pub topic: &'a str,
     /// The start of delays in months and years, and of the due times in a summary.
     pub now: SystemTime,
+    /// The options of a job that a row does not replace.
+    pub job: Option<pb::JobOptions>,
     meta: &'a [(String, String)],
     zone: Option<TimeZone>,
     is_zone_used: bool,
@@ -88,6 +95,10 @@ impl Column {
             "payload_base64" => Self::Base64,
             "key" => Self::Key,
             "ttl" => Self::Ttl,
+            // Files have had columns `priority` and `flow` of their own. A new flow would move an id to another
+            // partition, so that a repeated import would store it again.
+            "job.priority" => Self::Priority,
+            "job.flow" => Self::Flow,
             lower => {
                 lower.strip_prefix("meta.").filter(|key| !key.is_empty())?;
                 Self::Meta(name["meta.".len()..].to_owned())
@@ -124,6 +135,8 @@ impl Row {
             Column::Zone => &mut self.zone,
             Column::Key => &mut self.key,
             Column::Ttl => &mut self.ttl,
+            Column::Priority => &mut self.priority,
+            Column::Flow => &mut self.flow,
         };
         text.trim().clone_into(field);
         Ok(())
@@ -148,13 +161,14 @@ impl<'a> Reading<'a> {
         meta: &'a [(String, String)],
         now: SystemTime,
     ) -> Self {
-        Self { topic, now, meta, zone, is_zone_used: false, dates: Dates::new(order) }
+        Self { topic, now, job: None, meta, zone, is_zone_used: false, dates: Dates::new(order) }
     }
 
     /// Converts a row. Checks the limits that hold for every topic, so that a dry run finds them.
     pub(super) fn event(&mut self, row: Row) -> Result<Event, String> {
         check_id(&row.id)?;
         let due = self.due(&row)?;
+        let job = self.job_of(&row)?;
         let due_at = match due {
             Due::At(at) => at.max(self.now),
             Due::In(delay) => self.now + delay,
@@ -171,7 +185,8 @@ impl<'a> Reading<'a> {
         let draft = Draft { message_id: &row.id, ordering_key: &row.key, payload: &row.payload, meta: &meta };
         draft.check_offline().map_err(|error| error_text(&error))?;
         let event = NewEvent::new(self.topic, row.payload).named(row.id).key(row.key).due(due).ttl(ttl);
-        let mut message = event.into_message().map_err(|why| why.to_string())?;
+        let mut message =
+            internal::into_message(internal::with_job(event, job)).map_err(|why| why.to_string())?;
         message.meta.extend(meta);
         let immediate = match due {
             Due::At(at) if at > self.now => None,
@@ -188,6 +203,23 @@ impl<'a> Reading<'a> {
     pub(super) fn unused_flags(&self) -> impl Iterator<Item = &'static str> {
         let zone = (self.zone.is_some() && !self.is_zone_used).then_some("--zone");
         zone.into_iter().chain(self.dates.is_order_unused().then_some("--date-order"))
+    }
+
+    fn job_of(&self, row: &Row) -> Result<Option<pb::JobOptions>, String> {
+        if row.priority.is_empty() && row.flow.is_empty() {
+            return Ok(self.job.clone());
+        }
+        let mut given = JobOptions::default();
+        // A text that is no number fails the check like any other bad value.
+        given.priority = (!row.priority.is_empty()).then(|| row.priority.parse().unwrap_or(u8::MAX));
+        given.flow.clone_from(&row.flow);
+        given.check().map_err(|bad| format!("`{}` must be {}", bad.name, bad.allowed))?;
+        let mut job = self.job.clone().unwrap_or_default();
+        job.priority = given.priority.map(u32::from).or(job.priority);
+        if !given.flow.is_empty() {
+            job.flow = given.flow;
+        }
+        Ok(Some(job))
     }
 
     fn due(&mut self, row: &Row) -> Result<Due, String> {

@@ -15,7 +15,7 @@ use super::lines::{Lines, ROW_BYTES_MAX};
 use super::row::Reading;
 use super::rows::Rows;
 use crate::Cli;
-use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::internal::cronos_db as pb;
 
 type Parsed = Vec<(u64, Result<pb::Event, String>)>;
 
@@ -41,6 +41,20 @@ fn error(file: &str) -> String {
         }
         Err(error) => error.to_string(),
     }
+}
+
+#[test]
+fn a_row_takes_a_priority_and_a_flow_but_a_plain_csv_column_keeps_its_meaning() {
+    let job = |file: &str| parse(file, None).unwrap().remove(0).1.unwrap().job;
+    for file in
+        ["id,payload,job.priority,Job.Flow\na,x,1,acme", r#"{"id": "a", "priority": 1, "flow": "acme"}"#]
+    {
+        let job = job(file).unwrap();
+        assert_eq!((job.priority, job.flow.as_str()), (Some(1), "acme"), "{file}");
+    }
+    assert_eq!(job("id,in,payload,priority,flow\na,1s,x,high,acme"), None);
+    assert!(error("id,payload,job.priority\na,x,6").contains("`priority` must be 1, the most urgent, to 5"));
+    assert!(error("id,payload,job.priority\na,x,high").contains("`priority` must be"));
 }
 
 #[test]

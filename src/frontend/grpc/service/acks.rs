@@ -4,11 +4,13 @@
 use std::collections::BTreeMap;
 use std::pin::pin;
 
+use chronon_core::events::internal::{AttemptReport, RESULT_BYTES_MAX, TRACE_BYTES_MAX};
 use chronon_core::events::{Disposition, Settled, Settlement, WHY_BYTES_MAX};
-use chronon_core::types::Nanos;
+use chronon_core::types::{Blob, Nanos};
 use futures_util::future::{BoxFuture, lazy};
 use futures_util::stream::TryReadyChunksError;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use prost::bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -19,8 +21,8 @@ use crate::shared::delivery_ids::{DELIVERY_ID_BYTES_MAX, read_delivery_id};
 use chronon_broker::api::internal::{Membership, Refused, Settle, Settlements};
 use chronon_broker::drain::ServingState;
 use chronon_server::broker::internal::Pending;
+use chronon_wire::internal::cronos_db as pb;
 use chronon_wire::limits::shorten;
-use chronon_wire::proto::cronos_db as pb;
 
 /// A batch of acknowledgements in flight.
 struct Burst {
@@ -33,6 +35,9 @@ struct Burst {
 struct PendingAck {
     /// Its index among the responses.
     place: usize,
+    seq: u64,
+    /// True if it has a result or a stack trace.
+    has_report: bool,
     /// Its disposition, as a metric label.
     how: &'static str,
 }
@@ -116,16 +121,35 @@ impl Api {
     fn begin_to_settle(&self, acks: Vec<pb::AckRequest>) -> Burst {
         let mut answers = Vec::with_capacity(acks.len());
         let mut members: BTreeMap<Membership, (Vec<PendingAck>, Vec<Settlement>)> = BTreeMap::new();
-        for (place, ack) in acks.into_iter().enumerate() {
+        let mut by_member = Vec::new();
+        let mut begin = |membership, (pending, settlements), reports| {
+            by_member.push((pending, self.begin(Settle { membership, settlements, reports })));
+        };
+        for (place, mut ack) in acks.into_iter().enumerate() {
             let disposition = disposition(&ack);
+            let report = take_report(&mut ack, &disposition);
             let mut answer = pb::AckResponse { delivery_id: ack.delivery_id, ..pb::AckResponse::default() };
-            match read_delivery_id(&answer.delivery_id) {
-                Some((of, grant, attempt)) => {
-                    let (pending, settlements) = members.entry(of).or_default();
-                    pending.push(PendingAck { place, how: word(&disposition) });
-                    settlements.push(Settlement { seq: grant.seq, attempt, granted: grant.op, disposition });
+            match (read_delivery_id(&answer.delivery_id), report) {
+                (Some((membership, grant, attempt)), Ok(report)) => {
+                    let seq = grant.seq;
+                    let pending =
+                        PendingAck { place, seq, has_report: report.is_some(), how: word(&disposition) };
+                    let settlement = Settlement { seq, attempt, granted: grant.op, disposition };
+                    if let Some(report) = report {
+                        // In a call of its own, a refused report fails no other settlement. The broker joins
+                        // the calls of a member again, in their order.
+                        if let Some((membership, earlier)) = members.remove_entry(&membership) {
+                            begin(membership, earlier, Vec::new());
+                        }
+                        begin(membership, (vec![pending], vec![settlement]), vec![report]);
+                    } else {
+                        let (all_pending, settlements) = members.entry(membership).or_default();
+                        all_pending.push(pending);
+                        settlements.push(settlement);
+                    }
                 }
-                None => {
+                (Some(_), Err(error)) => answer.error = error,
+                (None, _) => {
                     answer.error = format!(
                         "delivery_id {:?} is malformed; pass the delivery_id of a delivery unchanged",
                         answer.delivery_id
@@ -134,10 +158,10 @@ impl Api {
             }
             answers.push(answer);
         }
-        let begin = |(membership, (pending, settlements))| {
-            (pending, self.begin(Settle { membership, settlements, reports: Vec::new() }))
-        };
-        Burst { answers, by_member: members.into_iter().map(begin).collect() }
+        for (membership, rest) in members {
+            begin(membership, rest, Vec::new());
+        }
+        Burst { answers, by_member }
     }
 
     /// Waits for the responses. Only a refusal by access control fails the whole batch.
@@ -150,28 +174,35 @@ impl Api {
         let mut last_ack_timeout = None;
         let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
         for (pending, begun) in by_member {
-            let Settlements { results: settled, floor, ack_timeout, .. } = match begun.reply().await {
-                Ok(ends) => ends,
-                Err(error @ (Refused::Unauthenticated(_) | Refused::Denied(_))) => {
-                    return Err(status(&error));
-                }
-                Err(error @ (Refused::Unavailable(_) | Refused::Overloaded(_)))
-                    if outage == Outage::FailsCall =>
-                {
-                    return Err(status(&error));
-                }
-                Err(error) => {
-                    pending.iter().for_each(|pending| answers[pending.place].error = error.to_string());
-                    continue;
-                }
-            };
+            let Settlements { results: settled, floor, ack_timeout, cancelled, has_lost_reports } =
+                match begun.reply().await {
+                    Ok(ends) => ends,
+                    Err(error @ (Refused::Unauthenticated(_) | Refused::Denied(_))) => {
+                        return Err(status(&error));
+                    }
+                    Err(error @ (Refused::Unavailable(_) | Refused::Overloaded(_)))
+                        if outage == Outage::FailsCall =>
+                    {
+                        return Err(status(&error));
+                    }
+                    Err(error) => {
+                        pending.iter().for_each(|pending| answers[pending.place].error = error.to_string());
+                        continue;
+                    }
+                };
             last_ack_timeout = ack_timeout;
-            for (PendingAck { place, how }, settled) in pending.into_iter().zip(settled) {
+            for (PendingAck { place, seq, has_report, how }, settled) in pending.into_iter().zip(settled) {
                 let answer = &mut answers[place];
                 answer.committed_offset = convert::signed(floor);
                 match settled {
-                    Settled::Done => answer.success = true,
-                    Settled::Stale { why } => answer.error = why,
+                    Settled::Done => {
+                        answer.success = true;
+                        answer.report_dropped = has_report && has_lost_reports;
+                    }
+                    Settled::Stale { why } => {
+                        answer.error = why;
+                        answer.cancelled = cancelled.contains(&seq);
+                    }
                 }
                 *counts.entry(if answer.success { how } else { "stale" }).or_default() += 1;
             }
@@ -193,7 +224,30 @@ enum Outage {
 fn shortened(mut ack: pb::AckRequest) -> pb::AckRequest {
     shorten(&mut ack.error, WHY_BYTES_MAX);
     shorten(&mut ack.delivery_id, DELIVERY_ID_BYTES_MAX);
+    shorten(&mut ack.stack, TRACE_BYTES_MAX);
+    if let Some(result) = &mut ack.result {
+        // A slice would keep the whole request in memory. One byte beyond the limit shows the excess.
+        *result = Bytes::copy_from_slice(&result[..result.len().min(RESULT_BYTES_MAX + 1)]);
+    }
     ack
+}
+
+/// Takes the result or the stack trace out of an acknowledgement, for a call with no other settlement.
+fn take_report(ack: &mut pb::AckRequest, disposition: &Disposition) -> Result<Option<AttemptReport>, String> {
+    if ack.result.is_none() && ack.stack.is_empty() {
+        return Ok(None);
+    }
+    if ack.result.as_ref().is_some_and(|result| result.len() > RESULT_BYTES_MAX) {
+        return Err(format!(
+            "result has more than {RESULT_BYTES_MAX} bytes; store the data elsewhere and return a reference"
+        ));
+    }
+    let is_failure = matches!(disposition, Disposition::Nack { .. } | Disposition::Term { .. });
+    if !is_failure && !ack.stack.is_empty() {
+        return Err("stack applies only to the dispositions NACK, DELAY and TERM".to_owned());
+    }
+    let trace = std::mem::take(&mut ack.stack);
+    Ok(Some(AttemptReport { index: 0, trace, result: ack.result.take().map(Blob) }))
 }
 
 fn disposition(ack: &pb::AckRequest) -> Disposition {

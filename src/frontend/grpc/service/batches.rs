@@ -17,13 +17,14 @@ use futures_util::{StreamExt as _, stream};
 use tonic::{Request, Response, Status};
 
 use super::{Answers, Api, events, multi_topic, results, status, wrong_item};
-use crate::shared::convert;
 use crate::shared::delivery_ids::{DELIVERY_ID_BYTES_MAX, delivery_id_ends, read_delivery_id};
+use crate::shared::{convert, job_options};
 
-/// The acknowledgements of one member, and the index of each in the request.
+/// The acknowledgements of one member.
 #[derive(Default)]
 struct MemberAcks {
-    indexes: Vec<u32>,
+    /// The index of each in the request, and its sequence number.
+    places: Vec<(u32, u64)>,
     settlements: Vec<Settlement>,
 }
 
@@ -68,24 +69,23 @@ impl Api {
         members: BTreeMap<Membership, MemberAcks>,
     ) -> Result<Vec<AckFailure>, Status> {
         let begin = |(membership, acks): (Membership, MemberAcks)| {
-            (
-                acks.indexes,
-                self.begin(Settle { membership, settlements: acks.settlements, reports: Vec::new() }),
-            )
+            let MemberAcks { places, settlements } = acks;
+            (places, self.begin(Settle { membership, settlements, reports: Vec::new() }))
         };
         let calls: Vec<_> = members.into_iter().map(begin).collect();
         let mut failures = Vec::new();
-        for (indexes, call) in calls {
+        for (places, call) in calls {
             match call.reply().await {
                 Ok(settlements) => {
                     let earlier = failures.len();
-                    for (&index, result) in indexes.iter().zip(settlements.results) {
+                    for (&(index, seq), result) in places.iter().zip(settlements.results) {
                         if let Settled::Stale { why } = result {
-                            failures.push(AckFailure { index, error: why });
+                            let cancelled = settlements.cancelled.contains(&seq);
+                            failures.push(AckFailure { index, error: why, cancelled });
                         }
                     }
                     let stale = failures.len() - earlier;
-                    for (how, count) in [("ack", indexes.len() - stale), ("stale", stale)] {
+                    for (how, count) in [("ack", places.len() - stale), ("stale", stale)] {
                         self.0.metrics.settled(how, count as u64);
                     }
                 }
@@ -99,7 +99,11 @@ impl Api {
                 Err(error) => {
                     let mut text = error.to_string();
                     text.truncate(text.floor_char_boundary(ERROR_BYTES_MAX));
-                    failures.extend(indexes.iter().map(|&index| AckFailure { index, error: text.clone() }));
+                    failures.extend(places.iter().map(|&(index, _)| AckFailure {
+                        index,
+                        error: text.clone(),
+                        cancelled: false,
+                    }));
                 }
             }
         }
@@ -127,7 +131,7 @@ fn by_member(ranges: &[AckRange]) -> Result<BTreeMap<Membership, MemberAcks>, St
         let end = grant.seq.checked_add(u64::from(*count)).filter(|_| *count > 0);
         let end = end.ok_or_else(|| invalid("count must be at least 1, and within the run"))?;
         let acks = members.entry(membership).or_default();
-        acks.indexes.extend(index..index + count);
+        acks.places.extend((index..index + count).zip(grant.seq..end));
         acks.settlements.extend((grant.seq..end).map(|seq| Settlement {
             seq,
             attempt,
@@ -184,6 +188,7 @@ fn event(delivered: &mut Delivered, run_origin: EventOrigin) -> BatchedEvent {
     let Delivered { delivery, accepted, event, .. } = delivered;
     let is_usual = origin == EventOrigin { offset: delivery.offset, ..run_origin };
     BatchedEvent {
+        job: job_options::write(event),
         message_id: std::mem::take(&mut event.name.message_id),
         schedule_ts: delivery.due_ms,
         payload: std::mem::take(&mut event.payload.0),

@@ -80,22 +80,26 @@ impl EffectService for Api {
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<SettleResponse>, Status> {
         let RenewRequest { delivery_id } = request.into_inner();
-        self.settle_for_worker(delivery_id, pb::Disposition::InProgress, String::new(), 0).await
+        let ack = pb::AckRequest { delivery_id, ..pb::AckRequest::default() };
+        self.settle_for_worker(pb::Disposition::InProgress, ack).await
     }
 
     async fn complete(&self, request: Request<CompleteRequest>) -> Result<Response<SettleResponse>, Status> {
-        let CompleteRequest { delivery_id } = request.into_inner();
-        self.settle_for_worker(delivery_id, pb::Disposition::Ack, String::new(), 0).await
+        let CompleteRequest { delivery_id, result } = request.into_inner();
+        let ack = pb::AckRequest { delivery_id, result, ..pb::AckRequest::default() };
+        self.settle_for_worker(pb::Disposition::Ack, ack).await
     }
 
     async fn fail(&self, request: Request<FailRequest>) -> Result<Response<SettleResponse>, Status> {
-        let FailRequest { delivery_id, error, give_up, retry_delay_ms } = request.into_inner();
+        let FailRequest { delivery_id, error, give_up, retry_delay_ms, stack } = request.into_inner();
         if give_up && retry_delay_ms > 0 {
             let both = "retry_delay_ms cannot be combined with give_up, which ends all retries";
             return Err(Status::invalid_argument(both));
         }
         let disposition = if give_up { pb::Disposition::Term } else { pb::Disposition::Nack };
-        self.settle_for_worker(delivery_id, disposition, error, retry_delay_ms).await
+        let retry_delay_ms = retry_delay_ms.into();
+        let ack = pb::AckRequest { delivery_id, error, retry_delay_ms, stack, ..pb::AckRequest::default() };
+        self.settle_for_worker(disposition, ack).await
     }
 
     async fn list(

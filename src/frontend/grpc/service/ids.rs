@@ -7,6 +7,7 @@ use tonic::{Request, Response, Status};
 
 use super::events::status_word;
 use super::{Api, status};
+use crate::shared::job_options::{self, Role};
 use crate::shared::timestamps::now_ms;
 use crate::shared::trace_headers::TraceHeaders;
 use crate::shared::{convert, fates};
@@ -30,8 +31,10 @@ impl EventIdService for Api {
         let asked_at = Instant::now();
         let trace = TraceHeaders::of(request.metadata().as_ref());
         let replaced = async {
-            let ReplaceRequest { event, rearm } = request.into_inner();
-            let (topic, event) = trace.added(convert::published(event, true, now_ms())?);
+            let ReplaceRequest { mut event, rearm } = request.into_inner();
+            let job = event.as_mut().and_then(|event| event.job.take());
+            let (topic, mut event) = trace.added(convert::published(event, true, now_ms())?);
+            job_options::apply(&mut event, job, Role::Replacement)?;
             self.call(ReplaceEvent { topic, event, rearms: rearm }).await
         };
         let (result, replaced) = match replaced.await {

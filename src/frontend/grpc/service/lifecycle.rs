@@ -39,7 +39,7 @@ impl LifecycleService for Api {
         &self,
         request: Request<ListByStateRequest>,
     ) -> Result<Response<ListByStateResponse>, Status> {
-        respond(self.list_in_state(request.into_inner()).await)
+        respond(self.list_in_state(request.into_inner(), None).await)
     }
 }
 

@@ -5,17 +5,22 @@ use chronon_core::events::EventStatus;
 use super::Api;
 use crate::shared::convert::{self, signed};
 use crate::shared::fates::{delivery_fate, read_status};
-use chronon_broker::api::internal::{ListEvents, Refused};
+use chronon_broker::api::internal::{EventFilter, ListEvents, Refused, SearchEvents};
 use chronon_wire::internal::ext::{ListByStateRequest, ListByStateResponse, ListedEvent};
 
 impl Api {
     pub(super) async fn list_in_state(
         &self,
         wanted: ListByStateRequest,
+        filter: Option<EventFilter>,
     ) -> Result<ListByStateResponse, Refused> {
         let ListByStateRequest { topic, state, consumer_group: group, limit, page } = wanted;
         let status = read_state(&state, !group.is_empty())?;
-        let page = self.call(ListEvents { topic, status, group: group.clone(), limit, page }).await?;
+        let listing = ListEvents { topic, status, group: group.clone(), limit, page };
+        let page = match filter {
+            Some(filter) => self.call(SearchEvents { listing, filter }).await?,
+            None => self.call(listing).await?,
+        };
         let events = page.rows.into_iter().map(|row| ListedEvent {
             event: Some(convert::event(row.event)),
             ready_seq: row.seq.map(signed).unwrap_or_default(),

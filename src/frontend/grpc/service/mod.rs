@@ -10,6 +10,7 @@ mod effects;
 mod events;
 mod groups;
 mod ids;
+mod jobs;
 mod lifecycle;
 mod listing;
 mod multi_topic;
@@ -51,6 +52,7 @@ use chronon_wire::internal::ext::effect_service_server::EffectServiceServer;
 use chronon_wire::internal::ext::event_id_service_server::EventIdServiceServer;
 use chronon_wire::internal::ext::event_stream_server::EventStreamServer;
 use chronon_wire::internal::ext::group_service_server::GroupServiceServer;
+use chronon_wire::internal::ext::job_service_server::JobServiceServer;
 use chronon_wire::internal::ext::kafka_group_service_server::KafkaGroupServiceServer;
 use chronon_wire::internal::ext::layout_service_server::LayoutServiceServer;
 use chronon_wire::internal::ext::lifecycle_service_server::LifecycleServiceServer;
@@ -176,6 +178,7 @@ pub(crate) fn routes(gateway: &Arc<Gateway>) -> Routes {
         .add_service(BatchServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(RecurringServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(WebhookServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(JobServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(AccessServiceServer::new(api()).max_decoding_message_size(ACCESS_REQUEST_BYTES_MAX))
 }
 

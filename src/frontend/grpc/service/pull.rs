@@ -17,20 +17,13 @@ impl Api {
     /// Settles a worker's delivery as an ordinary acknowledgement.
     pub(super) async fn settle_for_worker(
         &self,
-        delivery_id: String,
         disposition: pb::Disposition,
-        error: String,
-        retry_delay_ms: u32,
+        mut ack: pb::AckRequest,
     ) -> Result<Response<SettleResponse>, Status> {
-        let ack = pb::AckRequest {
-            delivery_id,
-            disposition: disposition.into(),
-            error,
-            retry_delay_ms: retry_delay_ms.into(),
-            ..pb::AckRequest::default()
-        };
-        let (pb::AckResponse { success, error, .. }, ack_timeout) = self.settle_one(ack).await?;
-        let mut response = Response::new(SettleResponse { success, error });
+        ack.set_disposition(disposition);
+        let (answer, ack_timeout) = self.settle_one(ack).await?;
+        let pb::AckResponse { success, error, cancelled, report_dropped, .. } = answer;
+        let mut response = Response::new(SettleResponse { success, error, cancelled, report_dropped });
         if let Some(lease) = ack_timeout.filter(|_| success && disposition == pb::Disposition::InProgress) {
             response.metadata_mut().insert("lease-ms", (lease.as_nanos() / 1_000_000).into());
         }
@@ -49,7 +42,7 @@ impl Api {
         let states = states(&state)?;
         let (at, page) = read_page(&page, states)?;
         let request = ListByStateRequest { topic, state: states[at].to_owned(), consumer_group, limit, page };
-        let mut listed = self.list_in_state(request).await?;
+        let mut listed = self.list_in_state(request, None).await?;
         listed.next_page = match states.get(at + 1) {
             _ if !listed.next_page.is_empty() => format!("{}:{}", states[at], listed.next_page),
             Some(next) => format!("{next}:"),

@@ -94,6 +94,11 @@ impl Api {
 }
 
 fn positive(ack: &pb::AckRequest) -> Result<Acknowledgement, Refused> {
+    if ack.result.is_some() || !ack.stack.is_empty() {
+        let why =
+            "an acknowledgement in a transaction has no result and no stack; publish the result as an event";
+        return Err(Refused::invalid(why.to_owned()));
+    }
     match (ack.disposition(), ack.success) {
         (pb::Disposition::Ack, _) | (pb::Disposition::Unspecified, true) => acknowledgement(&ack.delivery_id),
         _ => Err(Refused::invalid(

@@ -1,0 +1,29 @@
+//! Unstable: the parts of jobs that the command line needs as protobuf messages.
+
+use chronon_wire::internal::cronos_db::{Event, JobOptions};
+
+pub use super::jobs::explained;
+use super::{Delivered, Events, EventsError, NewEvent};
+
+/// Replaces the options of an event.
+pub fn with_job(mut event: NewEvent, job: Option<JobOptions>) -> NewEvent {
+    if let Some(job) = job {
+        *event.job() = job;
+    }
+    event
+}
+
+/// Like [`NewEvent::into_message`], with all fields.
+pub fn into_message(event: NewEvent) -> Result<Event, EventsError> {
+    event.into_whole_message()
+}
+
+/// Returns the options of a delivery's event.
+pub fn job_of(delivered: &Delivered) -> Option<&JobOptions> {
+    delivered.job()
+}
+
+/// Fails if the node would drop the options of one of the events.
+pub async fn check_options(client: &Events, events: &[Event]) -> Result<(), EventsError> {
+    client.gateways.check_options(events).await
+}
