@@ -1,6 +1,6 @@
 /** Errors. An argument that the client itself refuses throws a `TypeError` or a `RangeError`. */
 
-import type { Receipt } from "./models.js";
+import type { Receipt, State } from "./models.js";
 
 /** A call has failed. Match on the subclass or on `code`, because the message may change. */
 export class ChrononError extends Error {
@@ -50,7 +50,7 @@ export class ConflictError extends ChrononError {
   override name = "ConflictError";
 }
 
-/** The event has fallen due or was cancelled, so it cannot be changed. */
+/** It is too late to change the event: it has fallen due, has finished or was cancelled. */
 export class NotScheduledError extends ConflictError {
   override name = "NotScheduledError";
 }
@@ -58,6 +58,8 @@ export class NotScheduledError extends ConflictError {
 /** The delivery is already settled, or its lease has ended. */
 export class LeaseLostError extends ConflictError {
   override name = "LeaseLostError";
+  /** True if the event was cancelled, so that it will not come again. */
+  cancelled?: boolean;
 }
 
 /** A quota or a topic's limit was still exceeded at the last retry. */
@@ -96,4 +98,24 @@ export class SignatureError extends Error {
 /** A task throws this to say "do not retry". Its call becomes a dead letter at once. */
 export class GiveUpError extends Error {
   override name = "GiveUpError";
+}
+
+/** A call of a task has ended without success, so it has no result. */
+export class CallFailedError extends Error {
+  override name = "CallFailedError";
+
+  constructor(
+    message: string,
+    /** Such as "dead", "cancelled" or "expired". */
+    readonly state: State,
+    /** The stack trace of its last failure, if a node still has it. */
+    readonly workerStack?: string,
+  ) {
+    super(message);
+  }
+}
+
+/** A call has succeeded, but its result was too large or not JSON, or newer ones have displaced it. */
+export class MissingResultError extends Error {
+  override name = "MissingResultError";
 }

@@ -2,7 +2,7 @@
 
 export { Chronon } from "./client.js";
 export type { ConsumeOptions, Consumer, Handler } from "./consumer/consumer.js";
-export type { Delivery, FailOptions } from "./consumer/delivery.js";
+export type { AckOptions, Delivery, FailOptions } from "./consumer/delivery.js";
 export type { ClientOptions } from "./core/transport.js";
 export * from "./errors.js";
 export { ExactNumber } from "./exact-number.js";
@@ -10,6 +10,7 @@ export type * from "./models.js";
 export type * from "./options.js";
 export { isPartial } from "./partial.js";
 export type { Tail, TailOptions } from "./tail.js";
+export type { Call, ResultOptions } from "./tasks/call.js";
 export { Tasks, type TasksOptions } from "./tasks/registry.js";
 export type { CallOptions, Task, TaskHandler, TaskOptions } from "./tasks/task.js";
 export type { Transaction } from "./transaction.js";

@@ -17,6 +17,22 @@ export type State =
 
 export type CatchUp = "all" | "latest" | "skip";
 
+export type Overlap = "allow" | "skip";
+
+/** The stage in which an event was cancelled. */
+export type Stage = "scheduled" | "waiting" | "running";
+
+/** The `JobOptions` that an event has set. */
+export interface StoredJobOptions {
+  priority?: number;
+  flow?: string;
+  maxAttempts?: number;
+  backoff?: string;
+  maxBackoff?: string;
+  backoffJitter?: number;
+  timeout?: string;
+}
+
 /** The answer to a publish. A duplicate has stored nothing. */
 export interface Receipt {
   topic: string;
@@ -29,10 +45,12 @@ export interface Receipt {
   replaced: number;
   /** True for a duplicate of a cancelled event, which will not be delivered. */
   cancelled: boolean;
+  /** The scope of a webhook's id, if it has one. Other callers name the event with it. */
+  partitionKey?: string;
 }
 
 /** A stored event. The client does not check the payload against `T`. */
-export interface StoredEvent<T = unknown> {
+export interface StoredEvent<T = unknown> extends StoredJobOptions {
   topic: string;
   id: string;
   /** A JSON value, a string or a `Uint8Array`, as it was published. */
@@ -65,6 +83,10 @@ export interface Attempt {
   /** The HTTP status from a webhook's receiver. */
   status: number | null;
   reason: string | null;
+  /** This and the following fields come only from `events.outcome`, for recent attempts. */
+  worker?: string;
+  durationMs?: number;
+  stack?: string;
 }
 
 /** The state of an event in one consumer group or endpoint. */
@@ -76,9 +98,8 @@ export interface DeliveryStatus {
 }
 
 /** An event's history, and its content while it is scheduled or retained. */
-export interface EventDetail<T = unknown> extends Partial<
-  Pick<StoredEvent<T>, "payload" | "data" | "key" | "meta">
-> {
+export interface EventDetail<T = unknown>
+  extends Partial<Pick<StoredEvent<T>, "payload" | "data" | "key" | "meta">>, StoredJobOptions {
   topic: string;
   id: string;
   state: State;
@@ -186,7 +207,7 @@ export interface Endpoint {
 }
 
 /** A recurring schedule. */
-export interface Schedule {
+export interface Schedule extends StoredJobOptions {
   topic: string;
   name: string;
   cron: string | null;
@@ -206,6 +227,7 @@ export interface Schedule {
   key?: string;
   meta?: Record<string, string>;
   ttl?: string;
+  overlap?: Overlap;
 }
 
 /** The numbers of occurrences that a backfill has published and has found. */
@@ -219,4 +241,67 @@ export interface Redrive {
   matched: number;
   redriven: number;
   letters: string[];
+}
+
+/** The result of a cancel by filter. The last three fields divide the cancelled events by their stage. */
+export interface Cancellation {
+  scanned: number;
+  matched: number;
+  cancelled: number;
+  scheduled: number;
+  waiting: number;
+  running: number;
+}
+
+/** The limits of a consumer group or an endpoint. A rate is a string such as "10/1m". */
+export interface Limits {
+  concurrency: number | null;
+  rate: string | null;
+  flowConcurrency: number | null;
+  flowRate: string | null;
+  timeout: string | null;
+  backoffJitter: number | null;
+  maxLostLeases: number | null;
+  failureTopic: string | null;
+}
+
+/** A member of a consumer group, with the number of deliveries that it holds. */
+export interface GroupWorker {
+  name: string;
+  open: number;
+}
+
+/** An occurrence of a schedule. */
+export interface Run {
+  /** The id of its event. */
+  id: string;
+  at: Date;
+  status: State;
+}
+
+/** The value with which a consumer group has acknowledged an event. */
+export interface Result<R = unknown> {
+  group: string;
+  /** A JSON value or a string. It is a `Uint8Array` if it is not text. */
+  result: R;
+}
+
+/** The delivery of an event to one consumer group, with its last attempts. */
+export interface DeliveryOutcome {
+  group: string;
+  status: State;
+  attempts: Attempt[];
+}
+
+/** The results and the attempts of an event so far. */
+export interface Outcome<R = unknown> {
+  topic: string;
+  id: string;
+  status: State;
+  /** True if the awaited consumer groups have finished with the event. */
+  finished: boolean;
+  results: Result<R>[];
+  /** True if newer results may have displaced one of this event. */
+  mayLackResults: boolean;
+  deliveries: DeliveryOutcome[];
 }

@@ -1,6 +1,6 @@
 /** The arguments of calls. */
 
-import type { CatchUp } from "./models.js";
+import type { CatchUp, Overlap, State } from "./models.js";
 
 /** A span of time in parts. A `Temporal.Duration` fits. */
 export interface Duration {
@@ -49,7 +49,19 @@ export type Recurrence = Zoned &
     grace?: Span;
   };
 
-export interface ContentOptions {
+/** The options of one event. Those that it lacks come from its consumer group. */
+export interface JobOptions extends RetryOptions {
+  /** From 1, the most urgent, to 5. The default is 3. */
+  priority?: number;
+  /** The key, such as a tenant, by which events take turns and share limits. */
+  flow?: string;
+  /** The percentage by which each backoff may be shortened. */
+  backoffJitter?: number;
+  /** The time after which an attempt fails, whatever its renewals. */
+  timeout?: Span;
+}
+
+export interface ContentOptions extends JobOptions {
   /** Ordered groups get the events of one key one at a time. Keep it the same for one id. */
   key?: string;
   meta?: Record<string, string>;
@@ -72,9 +84,15 @@ export type ReplaceOptions = ContentOptions &
   Abortable & {
     /** Publish even if the last event has fallen due. An attempt that may have worked is not retried. */
     debounce?: boolean;
+    /** A series of replacements is due at most this long after its first was accepted. */
+    maxWait?: Span;
   };
 
-export type ScheduleOptions = ContentOptions & Recurrence;
+export type ScheduleOptions = ContentOptions &
+  Recurrence & {
+    /** With "skip", an occurrence is skipped if the last one is unfinished. */
+    overlap?: Overlap;
+  };
 
 export type ScheduleChanges<T = unknown> = Partial<ScheduleOptions> & { payload?: T };
 
@@ -84,6 +102,8 @@ interface Replacing {
   replace?: boolean;
   /** Replace, even if the last webhook has fallen due. An attempt that may have worked is not retried. */
   debounce?: boolean;
+  /** A series of replacements is due at most this long after its first was accepted. */
+  maxWait?: Span;
 }
 
 interface NotReplacing {
@@ -91,10 +111,23 @@ interface NotReplacing {
   debounce?: never;
 }
 
+interface WebhookTerms extends JobOptions {
+  headers?: Record<string, string>;
+  ttl?: Span;
+  /** The owner of the id, the rights and the signing secrets. */
+  tenant?: string;
+  /** The default is "POST". */
+  method?: "POST" | "PUT" | "PATCH" | "DELETE" | "GET";
+  /** Signs this webhook, in place of the endpoint's secrets. */
+  secret?: string;
+}
+
 /** A recurring webhook needs an id, or each run of the program would add one. */
-export type WebhookOptions = Abortable & { headers?: Record<string, string>; ttl?: Span } & (
+export type WebhookOptions = Abortable &
+  WebhookTerms &
+  (
     | (((Named & NotReplacing) | Replacing) & Timing & { cron?: never; every?: never })
-    | (Recurrence & NotReplacing & { id: string; in?: never; at?: never })
+    | (Recurrence & NotReplacing & { id: string; overlap?: Overlap; in?: never; at?: never })
   );
 
 export interface EventLookup {
@@ -149,6 +182,8 @@ export interface EndpointOptions extends RetryOptions {
   rate?: number;
   timeout?: Span;
   breakerFailures?: number;
+  /** Pairs that the meta of an event must have. They cannot change. */
+  filter?: Record<string, string>;
 }
 
 /** The letters that match every criterion. Without one, `all` must be true. */
@@ -163,4 +198,54 @@ export interface RedriveOptions extends Abortable, Zoned {
   /** The most letters a second. */
   rate?: number;
   dryRun?: boolean;
+}
+
+/** Criteria that an event must all meet. */
+export interface EventFilter extends Zoned {
+  /** Its ordering key or its partition key. */
+  key?: string;
+  flow?: string;
+  meta?: Record<string, string>;
+  dueFrom?: Time;
+  dueBefore?: Time;
+}
+
+export interface ListOptions extends EventFilter {
+  /** The default is "scheduled". */
+  state?: State;
+  /** The consumer group in which the events have that state. */
+  group?: string;
+}
+
+/** Without a criterion, `all` must be true. */
+export interface CancelMatchingOptions extends EventFilter, Abortable {
+  all?: boolean;
+  dryRun?: boolean;
+}
+
+export interface OutcomeOptions extends EventLookup, Abortable {
+  /** The time to wait for the event to finish, at most a minute. */
+  wait?: Span;
+  /** The consumer group to wait for. The default is all. */
+  group?: string;
+}
+
+export interface EndpointLimitOptions {
+  /** The deliveries that are open at once. */
+  concurrency?: number;
+  /** The deliveries in a period, such as "10/1m". */
+  rate?: string;
+  flowConcurrency?: number;
+  flowRate?: string;
+  /** The percentage by which each backoff may be shortened. */
+  backoffJitter?: number;
+  /** The topic that gets a notice of each dead letter. */
+  failureTopic?: string;
+}
+
+export interface GroupLimitOptions extends EndpointLimitOptions {
+  /** The time after which an attempt fails, whatever its renewals. */
+  timeout?: Span;
+  /** The leases that an event may lose. They then use no attempt. */
+  maxLostLeases?: number;
 }

@@ -3,22 +3,26 @@
 from ._async.client import AsyncChronon
 from ._async.consumer import AsyncConsumer, AsyncDelivery
 from ._async.tail import AsyncTail
+from ._core.job_options import JobOptions
 from ._core.subscription import ConsumeOptions
 from ._core.values import Span, Time
 from ._sync.client import Chronon
 from ._sync.consumer import Consumer, Delivery
 from ._sync.tail import Tail
+from ._tasks.call import Call
 from ._tasks.registry import Tasks
 from ._tasks.runner import current_delivery
 from ._tasks.task import Task
 from .errors import (
     AuthenticationError,
     BatchError,
+    CallFailedError,
     ChrononError,
     ConflictError,
     GiveUpError,
     InvalidRequestError,
     LeaseLostError,
+    MissingResultError,
     NotFoundError,
     NotScheduledError,
     PartialListError,
@@ -32,17 +36,24 @@ from .models import (
     Attempt,
     Backfill,
     Breaker,
+    Cancellation,
     Counters,
     DeadLetter,
+    DeliveryOutcome,
     DeliveryStatus,
     Endpoint,
     Event,
     EventDetail,
     Group,
+    GroupWorker,
+    Limits,
     NewEvent,
+    Outcome,
     PartialList,
     Receipt,
     Redrive,
+    Result,
+    Run,
     Schedule,
     State,
     Topic,
@@ -60,6 +71,9 @@ __all__ = [
     "Backfill",
     "BatchError",
     "Breaker",
+    "Call",
+    "CallFailedError",
+    "Cancellation",
     "Chronon",
     "ChrononError",
     "ConflictError",
@@ -68,23 +82,31 @@ __all__ = [
     "Counters",
     "DeadLetter",
     "Delivery",
+    "DeliveryOutcome",
     "DeliveryStatus",
     "Endpoint",
     "Event",
     "EventDetail",
     "GiveUpError",
     "Group",
+    "GroupWorker",
     "InvalidRequestError",
+    "JobOptions",
     "LeaseLostError",
+    "Limits",
+    "MissingResultError",
     "NewEvent",
     "NotFoundError",
     "NotScheduledError",
+    "Outcome",
     "PartialList",
     "PartialListError",
     "PermissionDeniedError",
     "RateLimitError",
     "Receipt",
     "Redrive",
+    "Result",
+    "Run",
     "Schedule",
     "SignatureError",
     "Span",

@@ -2,7 +2,7 @@
 
 from typing import Literal
 
-from .models import Receipt
+from .models import Receipt, State
 
 
 class ChrononError(Exception):
@@ -49,11 +49,14 @@ class ConflictError(ChrononError):
 
 
 class NotScheduledError(ConflictError):
-    """The event has fallen due or was cancelled, so it cannot be changed."""
+    """It is too late to change the event: it has fallen due, has finished or was cancelled."""
 
 
 class LeaseLostError(ConflictError):
     """The delivery is already settled, or its lease has ended."""
+
+    cancelled: bool = False
+    """True if the event was cancelled, so that it will not come again."""
 
 
 class RateLimitError(ChrononError):
@@ -87,3 +90,16 @@ class SignatureError(Exception):
 
 class GiveUpError(Exception):
     """A task raises this to say "do not retry". Its call becomes a dead letter at once."""
+
+
+class CallFailedError(Exception):
+    """A call of a task has ended without success, so it has no result."""
+
+    state: State
+    """Such as "dead", "cancelled" or "expired"."""
+    stack: str | None = None
+    """The stack trace of its last failure, if a node still has it."""
+
+
+class MissingResultError(Exception):
+    """A call has succeeded, but its result was too large or not JSON, or newer ones have displaced it."""

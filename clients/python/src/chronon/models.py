@@ -23,6 +23,8 @@ State = Literal[
     "cancelled",
 ]
 CatchUp = Literal["all", "latest", "skip"]
+Overlap = Literal["allow", "skip"]
+Stage = Literal["scheduled", "waiting", "running"]
 _T = TypeVar("_T")
 
 
@@ -49,6 +51,13 @@ class NewEvent:
     key: str | None = None
     meta: Mapping[str, str] | None = None
     ttl: Span | None = None
+    priority: int | None = None
+    flow: str | None = None
+    max_attempts: int | None = None
+    backoff: Span | None = None
+    max_backoff: Span | None = None
+    backoff_jitter: int | None = None
+    timeout: Span | None = None
 
 
 @dataclass(frozen=True)
@@ -65,10 +74,25 @@ class Receipt:
     """The number of scheduled events that this one has replaced."""
     cancelled: bool
     """True for a duplicate of a cancelled event, which will not be delivered."""
+    partition_key: str | None = None
+    """The scope of a webhook's id, if it has one. Other callers name the event with it."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class _WithJobOptions:
+    """The `JobOptions` of an event. Each is None unless the event has set it."""
+
+    priority: int | None = field(default=None, repr=False, compare=False)
+    flow: str | None = field(default=None, repr=False, compare=False)
+    max_attempts: int | None = field(default=None, repr=False, compare=False)
+    backoff: str | None = field(default=None, repr=False, compare=False)
+    max_backoff: str | None = field(default=None, repr=False, compare=False)
+    backoff_jitter: int | None = field(default=None, repr=False, compare=False)
+    timeout: str | None = field(default=None, repr=False, compare=False)
 
 
 @dataclass(frozen=True)
-class Event:
+class Event(_WithJobOptions):
     """A stored event."""
 
     topic: str
@@ -107,6 +131,10 @@ class Attempt:
     status: int | None
     """The HTTP status from a webhook's receiver."""
     reason: str | None
+    worker: str | None = None
+    """This and the following fields come only from `events.outcome`, for recent attempts."""
+    duration_ms: int | None = None
+    stack: str | None = field(default=None, repr=False)
 
 
 @dataclass(frozen=True)
@@ -120,7 +148,7 @@ class DeliveryStatus:
 
 
 @dataclass(frozen=True)
-class EventDetail:
+class EventDetail(_WithJobOptions):
     """An event's history. `data` and `payload` are None once the event is no longer retained."""
 
     topic: str
@@ -246,7 +274,7 @@ class Endpoint:
 
 
 @dataclass(frozen=True)
-class Schedule:
+class Schedule(_WithJobOptions):
     """A recurring schedule. Only `get` fills in the fields of its event, which `==` therefore ignores."""
 
     topic: str
@@ -267,6 +295,7 @@ class Schedule:
     key: str | None = field(default=None, compare=False)
     meta: dict[str, str] = field(default_factory=dict, compare=False)
     ttl: str | None = field(default=None, compare=False)
+    overlap: Overlap | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True)
@@ -284,3 +313,80 @@ class Redrive:
     matched: int
     redriven: int
     letters: list[str]
+
+
+@dataclass(frozen=True)
+class Cancellation:
+    """The result of a cancel by filter. The last three fields divide the cancelled events by their stage."""
+
+    scanned: int
+    matched: int
+    cancelled: int
+    scheduled: int
+    waiting: int
+    running: int
+
+
+@dataclass(frozen=True)
+class Limits:
+    """The limits of a consumer group or an endpoint. A rate is a string such as "10/1m"."""
+
+    concurrency: int | None
+    rate: str | None
+    flow_concurrency: int | None
+    flow_rate: str | None
+    timeout: str | None
+    backoff_jitter: int | None
+    max_lost_leases: int | None
+    failure_topic: str | None
+
+
+@dataclass(frozen=True)
+class GroupWorker:
+    """A member of a consumer group, with the number of deliveries that it holds."""
+
+    name: str
+    open: int
+
+
+@dataclass(frozen=True)
+class Run:
+    """An occurrence of a schedule."""
+
+    id: str
+    """The id of its event."""
+    at: datetime
+    status: State
+
+
+@dataclass(frozen=True)
+class Result:
+    """The value with which a consumer group has acknowledged an event."""
+
+    group: str
+    result: Any
+    """A JSON value or `str`. It is `bytes` if it is not text."""
+
+
+@dataclass(frozen=True)
+class DeliveryOutcome:
+    """The delivery of an event to one consumer group, with its last attempts."""
+
+    group: str
+    status: State
+    attempts: list[Attempt]
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """The results and the attempts of an event so far."""
+
+    topic: str
+    id: str
+    status: State
+    finished: bool
+    """True if the awaited consumer groups have finished with the event."""
+    results: list[Result]
+    may_lack_results: bool
+    """True if newer results may have displaced one of this event."""
+    deliveries: list[DeliveryOutcome]

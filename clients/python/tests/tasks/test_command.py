@@ -1,13 +1,18 @@
 """The command `chronon-worker`, as the wheel installs it."""
 
+import asyncio
 import os
+import runpy
+import socket
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
+import httpx
 import pytest
-from chronon import Chronon
+from chronon import Chronon, PermissionDeniedError
 from servers import WAIT_SECONDS_MAX, cluster, events_primary, wait_for
 
 COMMAND = Path(sys.executable).with_name("chronon-worker")
@@ -29,6 +34,10 @@ async def block():
 def hang():
     pathlib.Path("hang.started").touch()
     time.sleep(600)
+
+@tasks.task
+def answer():
+    return 42
 
 def child():
     hang.options(id="from-child").enqueue()
@@ -87,6 +96,30 @@ def test_a_task_may_fork_and_unfinished_work_goes_back_at_the_deadline(node, cli
         assert [delivery.id for delivery in deliveries] == ["from-child"]
 
 
+def test_a_named_worker_needs_only_the_right_to_consume(chronon_node, start):
+    def token(action):
+        rights = [{"action": action, "topics": "t"}]
+        return http.post("/tokens", json={"identity": action, "rights": rights}).json()["token"]
+
+    chronon_node.client.topics.create("t")
+    with httpx.Client(base_url=f"{chronon_node.url}/v1", timeout=WAIT_SECONDS_MAX) as http:
+        tokens = {action: token(action) for action in ("publish", "consume", "read")}
+        http.post("/auth/enable").raise_for_status()
+    worker = start("app", TOPIC="t", CHRONON_URL=chronon_node.url, CHRONON_TOKEN=tokens["consume"])
+    with (
+        Chronon(chronon_node.url, token=tokens["publish"]) as caller,
+        Chronon(chronon_node.url, token=tokens["read"]) as reader,
+    ):
+        caller.publish("t", id="a", meta={"task": "answer"})
+        with pytest.raises(PermissionDeniedError):
+            caller.events.outcome("t", "a")
+        outcome = reader.events.outcome("t", "a", wait="1m")
+        assert outcome.results[0].result == 42
+        assert outcome.deliveries[0].attempts[0].worker == f"{socket.gethostname()}:{worker.pid}"
+        [listed] = reader.groups.workers("t", "workers")
+        assert listed.name == f"{socket.gethostname()}:{worker.pid}"
+
+
 def test_a_wrong_target_is_named(start, tmp_path):
     assert start("app.py", TOPIC="t").wait(WAIT_SECONDS_MAX) == 2
     assert "cannot find the module 'app.py'" in (tmp_path / "worker.log").read_text()
@@ -96,28 +129,54 @@ def test_the_example_fits_in_60_lines():
     assert sum(len(file.read_text().splitlines()) for file in EXAMPLE.glob("*.py")) <= 60
 
 
-def test_the_example_loses_no_call_while_a_worker_and_the_primary_are_killed(start, tmp_path):
-    def mails():
-        return {file.stem for file in tmp_path.glob("call-*.mail")}
+@pytest.mark.skipif(not os.environ.get("CHRONON_FULL"), reason="it needs CHRONON_FULL=1")
+def test_the_example_loses_no_job_while_workers_and_the_primary_are_killed(start, tmp_path):
+    service = runpy.run_path(str(EXAMPLE / "service.py"))
+    users = []
 
-    def enqueue(count):
-        for _ in range(count):
-            id = f"call-{len(ids)}"
-            client.publish("mail", {"user": 7, "subject": "Hi"}, id=id, meta={"task": "send"})
-            ids.add(id)
+    async def sign_up(count):
+        transport = httpx.ASGITransport(service["app"])
+        async with httpx.AsyncClient(transport=transport, base_url="http://service") as web:
+            for user in range(len(users), len(users) + count):
+                (await web.post(f"/users/{user}")).raise_for_status()
+                users.append(user)
 
-    ids = set()
-    with cluster(tmp_path) as nodes:
-        primary = nodes.pop(wait_for(lambda: events_primary(nodes["1"].url)))
-        urls = ",".join(node.url for node in (primary, *nodes.values()))
+    def is_held(id):
+        return any(each.state == "open" for each in client.events.get("mail", id).deliveries)
+
+    def has_all_mail():
+        return all((tmp_path / f"welcome-{user}.mail").is_file() for user in users)
+
+    with cluster(tmp_path) as nodes, ThreadPoolExecutor(1) as pool:
+        urls = ",".join(node.url for node in nodes.values())
+        variables = {"CHRONON_URL": urls, "PYTHONPATH": str(EXAMPLE)}
         with Chronon(urls, retry_for=120) as client:
-            variables = {"CHRONON_URL": urls, "PYTHONPATH": str(EXAMPLE)}
-            victim = start("service", "--concurrency=4", **variables)
-            wait_for(client.topics.list)
+            service["tasks"].client = client
+            client.topics.create("mail")
+            held_ids = []
+            for kills_primary in (False, True, False):
+                workers = [start("service", "--concurrency=4", **variables) for _ in range(2)]
+                # A write to a pipe blocks, so a worker surely dies with this job.
+                held_ids.append(f"welcome-{len(users)}")
+                pipe = tmp_path / f"{held_ids[-1]}.mail"
+                os.mkfifo(pipe)
+                asyncio.run(sign_up(1))
+                wait_for(lambda: is_held(held_ids[-1]))
+                load = pool.submit(asyncio.run, sign_up(100))
+                wait_for(lambda: len(users) % 101 > 20 or len(users) % 101 == 0)
+                if kills_primary:
+                    nodes[wait_for(lambda: events_primary(nodes["1"].url))].process.kill()
+                for worker in workers:
+                    worker.kill()
+                    worker.wait()
+                pipe.unlink()
+                load.result()
             start("service", "--concurrency=4", **variables)
-            enqueue(20)
-            wait_for(mails)
-            victim.kill()
-            primary.process.kill()
-            enqueue(20)
-            wait_for(lambda: mails() == ids)
+            wait_for(has_all_mail)
+            wait_for(lambda: client.groups.get("mail", "workers").lag == 0)
+            for user in users:
+                assert (tmp_path / f"welcome-{user}.mail").read_text() == f"{user}: Welcome"
+            for id in held_ids:
+                assert client.events.get("mail", id).attempts[0].outcome == "failed"
+            assert {f"trial-{user}" for user in users} <= {event.id for event in client.events.list("mail")}
+            assert client.groups.get("mail", "workers").dead == 0

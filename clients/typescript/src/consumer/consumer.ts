@@ -5,9 +5,10 @@ import { performance } from "node:perf_hooks";
 import type { Transport } from "../core/transport.js";
 import { LeaseLostError } from "../errors.js";
 import type { GroupOptions } from "../options.js";
-import { type Delivery, Lease } from "./delivery.js";
-import { isShutdown, logError, reasonOf } from "./failures.js";
+import { type Delivery, failureFields, Lease, stackFields } from "./delivery.js";
+import { isAbortedBy, logError, reasonOf, stackOf } from "./failures.js";
 import { Renewer } from "./renewer.js";
+import { type Settlement, Settler } from "./settler.js";
 import { POLL_MS, Subscription } from "./subscription.js";
 
 export interface ConsumeOptions extends GroupOptions {
@@ -39,6 +40,7 @@ const BUSY_MS_MIN = 500;
 export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
   private readonly subscription: Subscription;
   private readonly renewer: Renewer<T>;
+  private readonly settler: Settler;
   private wasStopped = false;
 
   /** @internal */
@@ -53,6 +55,7 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
     const report = (error: unknown) => this.report(error);
     const member = { topics, group, worker, untilIdle, isStopped, report };
     this.subscription = new Subscription(transport, member, groupOptions);
+    this.settler = new Settler(transport);
     this.renewer = new Renewer(transport, (error, delivery) => this.report(error, delivery));
   }
 
@@ -103,12 +106,15 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
       if (isIdle) return;
       const [lease] = leases;
       if (!lease) continue;
-      let settle = () => lease.delivery.fail("the consumer left its loop before acknowledging");
+      let settlement: Settlement = {
+        action: "fail",
+        fields: failureFields("the consumer left its loop before acknowledging"),
+      };
       try {
         yield lease.delivery;
-        settle = lease.delivery.ack;
+        settlement = { action: "ack" };
       } finally {
-        await this.finish(lease, settle);
+        await this.finish(lease, settlement);
       }
     }
   }
@@ -126,7 +132,7 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
     // The start of the thread could outlast a short lease, so no handler may block before it.
     await standbyStart;
     if (this.isStopped()) {
-      await Promise.all(leases.map((lease) => this.finish(lease, lease.delivery.release)));
+      await Promise.all(leases.map((lease) => this.finish(lease, { action: "release" })));
       return { leases: [], isIdle };
     }
     // The answer may have waited for a blocked event loop until another consumer got its events.
@@ -136,29 +142,35 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
   }
 
   private async handle(handler: Handler<T>, lease: Lease<T>): Promise<void> {
-    let settle = lease.delivery.ack;
+    let settlement: Settlement;
     try {
       await handler(lease.delivery);
+      settlement = { action: "ack", report: lease.result };
     } catch (error) {
-      if (isShutdown(error, this.options.signal)) {
-        settle = lease.delivery.release;
+      if (isAbortedBy(error, this.options.signal)) {
+        settlement = { action: "release" };
       } else {
         this.report(error, lease.delivery);
-        settle = () => lease.delivery.fail(reasonOf(error));
+        const report = stackFields(stackOf(error));
+        settlement = { action: "fail", fields: failureFields(reasonOf(error), lease.retry), report };
       }
     }
-    await this.finish(lease, settle);
+    await this.finish(lease, settlement);
   }
 
   /** Settles a delivery, unless the program has done so. After a failure the event comes again. */
-  private async finish(lease: Lease<T>, settle: () => Promise<void>): Promise<void> {
+  private async finish(lease: Lease<T>, settlement: Settlement): Promise<void> {
     if (lease.transactionError !== undefined) {
       await lease.delivery.fail(lease.transactionError).catch((error: unknown) => {
         // The transaction or the program may have ended the delivery already.
         if (!(error instanceof LeaseLostError)) this.report(error, lease.delivery);
       });
     }
-    if (!lease.isSettled) await settle().catch((error: unknown) => this.report(error, lease.delivery));
+    if (!lease.isSettled && !lease.isCancelled) {
+      await this.settler
+        .settle(lease, settlement)
+        .catch((error: unknown) => this.report(error, lease.delivery));
+    }
     this.renewer.drop(lease);
   }
 

@@ -1,8 +1,10 @@
 /** A delivery, its lease and the ways to settle it. */
 
 import { decode } from "../core/decode.js";
-import { encode, type Fields, path } from "../core/encode.js";
-import type { Transport } from "../core/transport.js";
+import { encode, type Fields, path, payload } from "../core/encode.js";
+import { stringify } from "../core/json.js";
+import type { Call, Transport } from "../core/transport.js";
+import { LeaseLostError } from "../errors.js";
 import type { StoredEvent } from "../models.js";
 import type { Span } from "../options.js";
 import { RENEWALS_PER_LEASE } from "./renewal.js";
@@ -12,7 +14,16 @@ export interface FailOptions {
   retryIn?: Span;
   /** Make the event a dead letter now. */
   giveUp?: boolean;
+  /** The stack trace, for the event's outcome. */
+  stack?: string;
 }
+
+export interface AckOptions {
+  /** A string, bytes or a JSON value of up to 64 KiB, which `events.outcome` returns. */
+  result: unknown;
+}
+
+export type Action = "ack" | "fail" | "release";
 
 /** An event that this consumer holds. The consumer settles it unless you do. */
 export interface Delivery<T = unknown> extends StoredEvent<T> {
@@ -26,10 +37,13 @@ export interface Delivery<T = unknown> extends StoredEvent<T> {
   deliveryKey?: string;
   accepted: Date;
   leaseMs: number;
-  /** Aborts once a node has refused a renewal. Another consumer may then have the event. */
+  /**
+   * Aborts once a node has refused a renewal, as after a cancel or a timeout. The work should then stop. The
+   * reason is usually a `LeaseLostError`, whose `cancelled` tells a cancel.
+   */
   signal: AbortSignal;
   /** Marks the event as processed. Throws `LeaseLostError` if it is too late. */
-  ack: () => Promise<void>;
+  ack: { (options: AckOptions): Promise<void>; (): Promise<void> };
   /** Has the event retried, or with `giveUp` dead-lettered. */
   fail: (reason?: string, options?: FailOptions) => Promise<void>;
   /** Gives the event back without using an attempt. */
@@ -38,6 +52,8 @@ export interface Delivery<T = unknown> extends StoredEvent<T> {
 
 /** A node keeps 512 bytes of a reason. */
 const REASON_CHARACTERS_MAX = 512;
+/** A node keeps 8 KiB of a stack trace. */
+const STACK_CHARACTERS_MAX = 8 << 10;
 
 /** The key is the delivery's signal, so that a copy of a delivery has its lease too. */
 const leases = new WeakMap<AbortSignal, Lease>();
@@ -46,6 +62,24 @@ export function leaseOf(delivery: Delivery): Lease {
   const lease = leases.get(delivery.signal);
   if (!lease) throw new TypeError("acks takes the deliveries of a consumer");
   return lease;
+}
+
+export function settlementCall(deliveryId: string, action: Action, body?: Fields | string): Call {
+  const route = path("deliveries", deliveryId, action);
+  return { method: "POST", path: route, body, doneIfRepeated: "lease_lost", awaitsToken: true };
+}
+
+export function failureFields(reason: string | undefined, options?: FailOptions): Fields {
+  return encode({ ...options, reason: cut(reason, REASON_CHARACTERS_MAX), ...stackFields(options?.stack) });
+}
+
+export function stackFields(stack: string | undefined): Fields {
+  return { stack: cut(stack, STACK_CHARACTERS_MAX) };
+}
+
+/** The buffer replaces half of a surrogate pair, which a node would refuse. */
+function cut(text: string | undefined, length: number): string | undefined {
+  return text && Buffer.from(text.slice(0, length)).toString();
 }
 
 export class Lease<T = unknown> {
@@ -59,34 +93,24 @@ export class Lease<T = unknown> {
   openSettlements = 0;
   /** The error of its last transaction. The consumer then fails the delivery, and never acknowledges it. */
   transactionError: string | undefined;
+  /** The fields that go with the consumer's acknowledgement. */
+  result: Fields | undefined;
+  /** The options of the consumer's report of a failure. */
+  retry: FailOptions | undefined;
 
   constructor(transport: Transport, row: unknown) {
-    const settle = async (action: string, body?: Fields) => {
-      this.isSettled = true;
-      const route = path("deliveries", this.delivery.deliveryId, action);
-      this.openSettlements += 1;
-      try {
-        await transport.send({
-          method: "POST",
-          path: route,
-          body,
-          doneIfRepeated: "lease_lost",
-          awaitsToken: true,
-        });
-      } finally {
-        this.openSettlements -= 1;
-      }
-    };
+    const settle = (action: Action, body?: Fields | string) =>
+      this.settle(() => transport.send(settlementCall(this.delivery.deliveryId, action, body)));
     this.delivery = {
       ...decode<Delivery<T>>(row),
       signal: this.loss.signal,
-      ack: () => settle("ack"),
-      release: () => settle("release"),
-      fail: async (reason, options) => {
-        // The buffer replaces half of a surrogate pair, which a node would refuse.
-        const text = reason && Buffer.from(reason.slice(0, REASON_CHARACTERS_MAX)).toString();
-        await settle("fail", encode({ ...options, reason: text }));
+      ack: async (options?: AckOptions) => {
+        // A result that is not JSON is refused before the delivery counts as settled.
+        const result = options?.result;
+        await settle("ack", result === undefined ? undefined : stringify(payload("result", result)));
       },
+      release: () => settle("release"),
+      fail: async (reason, options) => settle("fail", failureFields(reason, options)),
     };
     this.periodMs = this.delivery.leaseMs / RENEWALS_PER_LEASE;
     this.renewAt = performance.now() + this.periodMs;
@@ -98,6 +122,22 @@ export class Lease<T = unknown> {
     const periodMs = Math.min(this.periodMs, leaseMs / RENEWALS_PER_LEASE);
     this.renewAt -= this.periodMs - periodMs;
     this.periodMs = periodMs;
+  }
+
+  /** Ends the renewals, and counts the settlement as open until its answer. */
+  async settle(send: () => Promise<unknown>): Promise<void> {
+    this.isSettled = true;
+    this.openSettlements += 1;
+    try {
+      await send();
+    } finally {
+      this.openSettlements -= 1;
+    }
+  }
+
+  get isCancelled(): boolean {
+    const reason: unknown = this.loss.signal.reason;
+    return reason instanceof LeaseLostError && reason.cancelled === true;
   }
 
   get needsRenewal(): boolean {

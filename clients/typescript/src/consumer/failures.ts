@@ -2,8 +2,10 @@
 
 import { inspect } from "node:util";
 
-/** Returns true if the consumer's signal has aborted the handler. Any other abort is a failure of the job. */
-export function isShutdown(thrown: unknown, signal: AbortSignal | undefined): boolean {
+const CAUSES_MAX = 8;
+
+/** Returns true if this signal has aborted the handler. Any other abort is a failure of the job. */
+export function isAbortedBy(thrown: unknown, signal: AbortSignal | undefined): boolean {
   if (!signal?.aborted) return false;
   try {
     return thrown === signal.reason || (thrown instanceof Error && thrown.cause === signal.reason);
@@ -17,6 +19,19 @@ export function reasonOf(thrown: unknown): string {
     return thrown instanceof Error ? String(thrown) : inspect(thrown);
   } catch {
     return "a thrown value whose text cannot be shown";
+  }
+}
+
+/** Returns the stack trace of an error and of its causes. */
+export function stackOf(thrown: unknown): string | undefined {
+  try {
+    const stacks = [];
+    for (let error = thrown; error instanceof Error && stacks.length < CAUSES_MAX; error = error.cause) {
+      stacks.push(String(error.stack));
+    }
+    return stacks.join("\nCaused by: ") || undefined;
+  } catch {
+    return undefined;
   }
 }
 

@@ -8,8 +8,8 @@ export const UNPARSED = { encoding: "text" };
 
 const TIMES = new Set("due expires accepted at time died start end next lease_expires".split(" "));
 /** The fields whose keys belong to the user. */
-const VERBATIM = new Set(["meta", "filter"]);
-const CONTENT = new Set(["encoding", "payload", "payload_base64"]);
+const VERBATIM = new Set(["meta", "filter", "result"]);
+const CONTENT = new Set(["encoding", "payload", "payload_base64", "result_base64"]);
 
 export function decode<T>(body: unknown): T {
   return convert("", body) as T;
@@ -27,7 +27,10 @@ function convert(name: string, value: unknown): unknown {
   return (value as Fields).encoding ? Object.assign(model, content(value as Fields)) : model;
 }
 
-function content(row: Fields): { payload: unknown; data?: Uint8Array } {
+function content(row: Fields): Fields {
+  if ("result" in row) return {};
+  if ("result_base64" in row)
+    return { result: new Uint8Array(Buffer.from(row.result_base64 as string, "base64")) };
   if (row.encoding === "json") return { payload: row.payload };
   if (row.encoding === "base64") {
     const data = new Uint8Array(Buffer.from(row.payload_base64 as string, "base64"));

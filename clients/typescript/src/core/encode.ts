@@ -8,12 +8,11 @@ export type Fields = Record<string, unknown>;
 
 export const BINARY = "application/octet-stream";
 
-const SPANS = new Set(
-  "in every ttl jitter grace lease backoff maxBackoff timeout dedupWindow retainAge retryIn advance".split(
-    " ",
-  ),
-);
-const TIMES = new Set("at start end from to diedFrom diedBefore".split(" "));
+const SPANS = new Set([
+  ..."in every ttl jitter grace lease backoff maxBackoff timeout".split(" "),
+  ..."dedupWindow retainAge retryIn advance wait maxWait".split(" "),
+]);
+const TIMES = new Set("at start end from to diedFrom diedBefore dueFrom dueBefore".split(" "));
 const UNITS = {
   years: "y",
   months: "mo",

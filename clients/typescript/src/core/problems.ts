@@ -11,6 +11,7 @@ export interface Problem {
   retry: ChrononError["retry"];
   field?: string | null;
   retry_after_ms?: number | null;
+  cancelled?: boolean;
 }
 
 const CLASSES: Record<string, typeof ChrononError> = {
@@ -36,7 +37,9 @@ const UNTRUSTED = /^(ERR_TLS_CERT_|CERT_|UNABLE_TO_(VERIFY|GET_ISSUER))|SELF_SIG
 const NOT_SENT = new Set(["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "UND_ERR_CONNECT_TIMEOUT"]);
 
 export function fromProblem(problem: Problem): ChrononError {
-  return Object.assign(new (CLASSES[problem.code] ?? ChrononError)(problem.detail, problem.code), {
+  const error = new (CLASSES[problem.code] ?? ChrononError)(problem.detail, problem.code);
+  if (error instanceof errors.LeaseLostError && problem.cancelled) error.cancelled = true;
+  return Object.assign(error, {
     status: problem.status,
     field: problem.field ?? undefined,
     retry: problem.retry,

@@ -1,6 +1,6 @@
 /** Sends requests to the nodes. */
 
-import { ChrononError, PartialListError } from "../errors.js";
+import { ChrononError, InvalidRequestError, PartialListError } from "../errors.js";
 import { about, type Check, foreignAnswer, having, rows } from "./answers.js";
 import { Attempts, type Cluster, type RetryRule } from "./attempts.js";
 import { decode, UNPARSED } from "./decode.js";
@@ -40,7 +40,9 @@ export interface Call extends RetryRule {
   /** True for a read of a list or of counters, which a program could take for whole when it is partial. */
   isAggregate?: boolean;
   /** Inspects a successful answer. It may change `body` and throw, to have that sent next. */
-  review?: (answer: unknown) => void;
+  review?: (answer: unknown, wasMaybeApplied: boolean) => void;
+  /** A query parameter that older nodes refuse, and that asks for what they do anyway. */
+  newerParameter?: string;
 }
 
 /** The options with which another thread reaches the same nodes. */
@@ -118,7 +120,7 @@ export class Transport implements Cluster {
     for (;;) {
       try {
         const answer = await this.#attempt(attempts.url, call);
-        call.review?.(answer);
+        call.review?.(answer, attempts.maybeApplied);
         return answer;
       } catch (error) {
         call.signal?.throwIfAborted();
@@ -167,6 +169,7 @@ export class Transport implements Cluster {
     if (call.isAggregate && !this.#allowsPartial) headers["chronon-allow-partial"] = "false";
     if (call.isJob) headers.prefer = "respond-async";
     const query = Object.entries(call.query ?? {})
+      .flatMap(([name, values]) => [values].flat().map((value) => [name, value] as const))
       .filter(([, value]) => value !== undefined)
       .map(([name, value]) => `${name}=${encodeURIComponent(value as string)}`)
       .join("&");
@@ -182,7 +185,12 @@ export class Transport implements Cluster {
   }
 
   async #attempt(url: string, call: Call): Promise<unknown> {
-    const { status, body } = await this.#exchange(url, call);
+    const { status, body } = await this.#exchange(url, call).catch((error: unknown) => {
+      const name = call.newerParameter;
+      if (name === undefined || !(error instanceof InvalidRequestError) || error.field !== name) throw error;
+      // Only this node is asked without the parameter. During an upgrade, another would do more.
+      return this.#exchange(url, { ...call, query: { ...call.query, [name]: undefined } });
+    });
     let answer = body;
     // A node without jobs ignores the preference, and answers when the work is done.
     if (call.isJob && status === 202) {

@@ -1,7 +1,7 @@
-import { about, rows } from "../core/answers.js";
+import { about, having, rows } from "../core/answers.js";
 import { encode, path } from "../core/encode.js";
-import type { Endpoint } from "../models.js";
-import type { EndpointOptions } from "../options.js";
+import type { Endpoint, Limits } from "../models.js";
+import type { EndpointLimitOptions, EndpointOptions } from "../options.js";
 import { Resource } from "./resource.js";
 
 /** Manages the endpoints to which a topic's events are pushed. */
@@ -45,6 +45,25 @@ export class Endpoints extends Resource {
       isOwn: rows("endpoints", about({ topic })),
     };
     return (await this.transport.call<{ endpoints: Endpoint[] }>(call)).endpoints;
+  }
+
+  /** Returns the limits of an endpoint. */
+  async getLimits(topic: string, name: string): Promise<Limits> {
+    return this.transport.call({
+      method: "GET",
+      path: route(topic, name, "limits"),
+      isOwn: having("flow_rate"),
+    });
+  }
+
+  /** Replaces all limits of an endpoint. One that is left out is removed. */
+  async setLimits(topic: string, name: string, limits: EndpointLimitOptions): Promise<Limits> {
+    return this.transport.call({
+      method: "PUT",
+      path: route(topic, name, "limits"),
+      body: encode(limits),
+      isOwn: having("flow_rate"),
+    });
   }
 
   /** Stops the posts. The endpoint's consumer group stays. */

@@ -1,7 +1,7 @@
-import { about, rows } from "../core/answers.js";
+import { about, having, rows } from "../core/answers.js";
 import { encode, path } from "../core/encode.js";
-import type { Group } from "../models.js";
-import type { GroupChanges } from "../options.js";
+import type { Group, GroupWorker, Limits } from "../models.js";
+import type { GroupChanges, GroupLimitOptions } from "../options.js";
 import { Resource } from "./resource.js";
 
 /** Manages consumer groups. `consume` creates them. */
@@ -21,6 +21,35 @@ export class Groups extends Resource {
   /** Changes the given options, and keeps the others. */
   async update(topic: string, name: string, changes: GroupChanges): Promise<void> {
     await this.transport.send({ method: "PATCH", path: route(topic, name), body: encode(changes) });
+  }
+
+  /** Returns the limits of a group. */
+  async getLimits(topic: string, name: string): Promise<Limits> {
+    return this.transport.call({
+      method: "GET",
+      path: route(topic, name, "limits"),
+      isOwn: having("flow_rate"),
+    });
+  }
+
+  /** Replaces all limits of a group. One that is left out is removed. */
+  async setLimits(topic: string, name: string, limits: GroupLimitOptions): Promise<Limits> {
+    return this.transport.call({
+      method: "PUT",
+      path: route(topic, name, "limits"),
+      body: encode(limits),
+      isOwn: having("flow_rate"),
+    });
+  }
+
+  /** Returns the members of a group that have given a name. */
+  async workers(topic: string, name: string): Promise<GroupWorker[]> {
+    const call = {
+      method: "GET",
+      path: route(topic, name, "workers"),
+      isOwn: rows("workers", having("name")),
+    };
+    return this.transport.list(call, "workers");
   }
 
   /** Stops the deliveries to a group. An endpoint is paused through its `group`. */

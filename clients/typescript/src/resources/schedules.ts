@@ -1,6 +1,6 @@
 import { about, having, rows } from "../core/answers.js";
 import { content, encode, path, payload as payloadField } from "../core/encode.js";
-import type { Backfill, Schedule } from "../models.js";
+import type { Backfill, Run, Schedule } from "../models.js";
 import type { ScheduleChanges, ScheduleOptions, Time } from "../options.js";
 import { Resource } from "./resource.js";
 
@@ -41,6 +41,12 @@ export class Schedules extends Resource {
   async list(topic: string): Promise<Schedule[]> {
     const call = { method: "GET", path: route(topic), isOwn: rows("schedules", about({ topic })) };
     return this.transport.list(call, "schedules");
+  }
+
+  /** Returns the recent occurrences of a schedule, the newest first. */
+  async runs(topic: string, name: string): Promise<Run[]> {
+    const call = { method: "GET", path: route(topic, name, "runs"), isOwn: rows("runs", having("id")) };
+    return this.transport.list(call, "runs");
   }
 
   /** Stops the occurrences until `resume`. */

@@ -10,7 +10,14 @@ export function checkArguments(taskName: string, args: unknown): void {
   if (!isPlainObject(args)) {
     throw new TypeError(`task "${taskName}" takes one plain object of arguments, and not ${describe(args)}`);
   }
-  checkValue(args, `task "${taskName}": args`, 0);
+  checkValue(args, `task "${taskName}": args`);
+}
+
+export function checkOptions(receiver: string, options: object, names: string[]): void {
+  const unknown = Object.keys(options).find((name) => !names.includes(name));
+  if (unknown !== undefined) {
+    throw new TypeError(`${receiver} takes the options ${names.join(", ")}, and not "${unknown}"`);
+  }
 }
 
 export function isPlainObject(value: unknown): value is Fields {
@@ -20,7 +27,7 @@ export function isPlainObject(value: unknown): value is Fields {
   return prototype === null || Object.getPrototypeOf(prototype) === null;
 }
 
-function checkValue(value: unknown, place: string, depth: number): void {
+export function checkValue(value: unknown, place: string, depth = 0): void {
   if (depth > NESTING_MAX) {
     throw new RangeError(`${place} has more than ${NESTING_MAX} levels, or contains itself`);
   }

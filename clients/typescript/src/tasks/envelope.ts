@@ -8,6 +8,8 @@ import { parseJson } from "../core/json.js";
 import { GiveUpError } from "../errors.js";
 import { isPlainObject } from "./arguments.js";
 
+export const GROUP = "workers";
+
 /** The name is also that of the task's schedule, which has at most 80 bytes. */
 const NAME = /^[A-Za-z0-9_.:-]{1,80}$/;
 

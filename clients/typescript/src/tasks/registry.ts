@@ -6,8 +6,9 @@ import { Chronon } from "../client.js";
 import type { ConsumeOptions } from "../consumer/consumer.js";
 import { encode } from "../core/encode.js";
 import type { GroupChanges, Span } from "../options.js";
+import { checkOptions } from "./arguments.js";
 import { checkName } from "./envelope.js";
-import { checkOptions, parseArguments, Task, type TaskHandler, type TaskOptions } from "./task.js";
+import { JOB_OPTIONS, parseArguments, Task, type TaskHandler, type TaskOptions } from "./task.js";
 import { type Declaration, TaskWorker } from "./worker.js";
 
 export interface TasksOptions {
@@ -46,22 +47,29 @@ export class Tasks {
   }
 
   /** Declares a function, sync or async, as a task. It takes one object of JSON values, or nothing. */
-  task<A extends object | void = void>(
+  task<A extends object | void = void, R = unknown>(
     name: string,
-    handler: TaskHandler<A>,
+    handler: TaskHandler<A, R>,
     options: TaskOptions<A> = {},
-  ): Task<A> {
+  ): Task<A, Awaited<R>> {
     checkName(name);
-    checkOptions("task", options, ["cron", "zone", "parse"]);
+    checkOptions("task", options, ["cron", "zone", "overlap", "parse", ...JOB_OPTIONS]);
     if (typeof handler !== "function")
       throw new TypeError(`the handler of task "${name}" must be a function`);
     if (this.declarations.has(name)) {
       throw new TypeError(`topic "${this.topic}" already has a task "${name}"; give another name`);
     }
-    if (options.cron !== undefined) parseArguments(name, options.parse, {});
-    else if (options.zone !== undefined) throw new TypeError(`task "${name}": zone needs cron`);
-    this.declarations.set(name, { ...options, handler: handler as TaskHandler<unknown> });
-    return new Task(this, name, options.parse);
+    const { cron, zone, overlap, parse, ...job } = options;
+    // A bad span is refused here, and not first by a call.
+    encode(job);
+    if (cron !== undefined) {
+      parseArguments(name, parse, {});
+    } else if (zone !== undefined || overlap !== undefined) {
+      throw new TypeError(`task "${name}": ${zone === undefined ? "overlap" : "zone"} needs cron`);
+    }
+    const schedule = cron === undefined ? undefined : { cron, zone, overlap, ...job };
+    this.declarations.set(name, { handler: handler as TaskHandler<unknown>, parse, schedule });
+    return new Task(this, name, parse, job);
   }
 
   /**

@@ -1,21 +1,29 @@
 /** Prepares a topic for its tasks, and dispatches the deliveries of its consumer by name. */
 
+import { hostname } from "node:os";
+
 import type { Chronon } from "../client.js";
 import type { ConsumeOptions, Consumer } from "../consumer/consumer.js";
-import type { Delivery } from "../consumer/delivery.js";
-import { reasonOf } from "../consumer/failures.js";
+import { type Delivery, leaseOf } from "../consumer/delivery.js";
+import { isAbortedBy, logError, reasonOf } from "../consumer/failures.js";
+import type { Fields } from "../core/encode.js";
 import { ConflictError, GiveUpError, InvalidRequestError, NotFoundError } from "../errors.js";
-import type { GroupChanges } from "../options.js";
-import { metaOf, readArguments, readName } from "./envelope.js";
+import type { GroupChanges, ScheduleOptions } from "../options.js";
+import { checkValue } from "./arguments.js";
+import { GROUP, metaOf, readArguments, readName } from "./envelope.js";
 import { parseArguments, type TaskHandler, type TaskOptions } from "./task.js";
 
-export type Declaration = TaskOptions<unknown> & { handler: TaskHandler<unknown> };
+export interface Declaration {
+  handler: TaskHandler<unknown>;
+  parse: TaskOptions<unknown>["parse"];
+  schedule: ScheduleOptions | undefined;
+}
 
-const GROUP = "workers";
 /** Workers of two versions that start together may each change the group's settings. */
 const GROUP_UPDATES_MAX = 3;
 const POSTPONEMENT_SECONDS_FIRST = 15;
 const POSTPONEMENT_SECONDS_MAX = 3600;
+const RESULT_BYTES_MAX = 64 << 10;
 
 /** This worker lacks the task or takes other arguments. One of another version may know the call. */
 class UnknownCallError extends Error {
@@ -37,7 +45,13 @@ export class TaskWorker {
     private readonly settings: GroupChanges,
     options: ConsumeOptions,
   ) {
-    this.consumer = client.consume(topic, GROUP, { ...settings, ...options, signal: this.deadline.signal });
+    const worker = `${hostname()}:${process.pid}`;
+    this.consumer = client.consume(topic, GROUP, {
+      ...settings,
+      ...options,
+      worker,
+      signal: this.deadline.signal,
+    });
   }
 
   /** Runs calls until `stop`, and returns their number. */
@@ -75,9 +89,9 @@ export class TaskWorker {
       if (!(error instanceof NotFoundError)) throw error;
       await this.client.topics.create(this.topic);
     }
-    for (const [name, { cron, zone }] of this.declarations) {
-      if (cron === undefined) continue;
-      await this.client.schedules.set(this.topic, name, {}, { cron, zone, meta: metaOf(name) });
+    for (const [name, { schedule }] of this.declarations) {
+      if (schedule)
+        await this.client.schedules.set(this.topic, name, {}, { ...schedule, meta: metaOf(name) });
     }
   }
 
@@ -89,23 +103,29 @@ export class TaskWorker {
     }
   }
 
-  /** Throws each failure, also one that it has settled, so that the consumer reports it. */
+  /** Tells the consumer how to settle the delivery, and throws the call's failure. */
   private async handle(delivery: Delivery): Promise<void> {
     this.deadline.signal.throwIfAborted();
     this.callCount += 1;
+    const lease = leaseOf(delivery);
     try {
-      await this.untilDeadline(this.call(delivery));
+      lease.result = resultFields(delivery, await this.untilDeadline(this.call(delivery)));
     } catch (error) {
+      if (isAbortedBy(error, delivery.signal)) {
+        // The renewal has reported the cause, and nothing is left to settle.
+        lease.isSettled = true;
+        return;
+      }
       if (error instanceof GiveUpError) {
-        await delivery.fail(reasonOf(error), { giveUp: true });
+        lease.retry = { giveUp: true };
       } else if (error instanceof UnknownCallError) {
-        await delivery.fail(reasonOf(error), { retryIn: { seconds: postponementSeconds(delivery.attempt) } });
+        lease.retry = { retryIn: { seconds: postponementSeconds(delivery.attempt) } };
       }
       throw error;
     }
   }
 
-  private async call(delivery: Delivery): Promise<void> {
+  private async call(delivery: Delivery): Promise<unknown> {
     const name = readName(delivery);
     let args: unknown = readArguments(delivery);
     const declaration = this.declarations.get(name);
@@ -115,14 +135,35 @@ export class TaskWorker {
     } catch (cause) {
       throw new UnknownCallError((cause as TypeError).message, { cause });
     }
-    await declaration.handler(args, delivery);
+    return await declaration.handler(args, delivery);
   }
 
-  private untilDeadline(call: Promise<void>): Promise<void> {
+  private untilDeadline(call: Promise<unknown>): Promise<unknown> {
     return new Promise((resolve, reject) => {
       this.interrupts.add(reject);
       void call.then(resolve, reject).finally(() => this.interrupts.delete(reject));
     });
+  }
+}
+
+/** Encodes a result, or leaves it out: the work is done, and must not run again for its result. */
+function resultFields({ id }: Delivery, value: unknown): Fields | undefined {
+  if (value === undefined) return { result: null };
+  try {
+    checkValue(value, "the result");
+    const text = JSON.stringify(value);
+    const size = Buffer.byteLength(text);
+    if (size > RESULT_BYTES_MAX) {
+      throw new RangeError(`the result has ${size} bytes, and the limit is ${RESULT_BYTES_MAX}`);
+    }
+    // The program may change the value before it is sent.
+    return { result: JSON.parse(text) };
+  } catch (error) {
+    logError(
+      `chronon: call ${JSON.stringify(id)} has succeeded, but its result is not stored:`,
+      reasonOf(error),
+    );
+    return undefined;
   }
 }
 

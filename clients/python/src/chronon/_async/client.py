@@ -16,6 +16,7 @@ from .._operations import (
     endpoints,
     events,
     groups,
+    limits,
     schedules,
     topics,
     transactions,
@@ -82,6 +83,9 @@ class AsyncEvents(Resource):
     move = method(events.move)
     replace = method(events.replace)
     cancel = method(events.cancel)
+    cancel_unfinished = method(events.cancel_unfinished)
+    cancel_matching = method(events.cancel_matching)
+    outcome = method(events.outcome)
 
 
 class AsyncSchedules(Resource):
@@ -89,6 +93,7 @@ class AsyncSchedules(Resource):
     update = method(schedules.update)
     get = method(schedules.get)
     list = method(schedules.list_schedules)
+    runs = method(schedules.runs)
     pause = method(schedules.pause)
     resume = method(schedules.resume)
     trigger = method(schedules.trigger)
@@ -110,6 +115,9 @@ class AsyncGroups(Resource):
     get = method(groups.get)
     list = method(groups.list_groups)
     update = method(groups.update)
+    get_limits = method(limits.of_group)
+    set_limits = method(limits.set_of_group)
+    workers = method(limits.workers)
     pause = method(groups.pause)
     resume = method(groups.resume)
     delete = method(groups.delete)
@@ -119,6 +127,8 @@ class AsyncEndpoints(Resource):
     set = method(endpoints.set_endpoint)
     get = method(endpoints.get)
     list = method(endpoints.list_endpoints)
+    get_limits = method(limits.of_endpoint)
+    set_limits = method(limits.set_of_endpoint)
     delete = method(endpoints.delete)
 
 

@@ -8,7 +8,7 @@ from typing import Self
 
 from .._core.cluster import log
 from .._core.decoding import decode
-from .._core.delivery import BaseDelivery, fail, settle
+from .._core.delivery import BaseDelivery, ack, fail, settle
 from .._core.failures import is_interrupt
 from .._core.forks import PerProcess, current_process
 from .._core.leases import Leases
@@ -24,15 +24,23 @@ class AsyncDelivery(BaseDelivery):
 
     _transport: Transport = field(repr=False, compare=False)
 
-    async def ack(self) -> None:
-        """Marks the event as processed. Raises `LeaseLostError` if it is too late."""
-        await self._transport.run(settle(self, "ack"))
+    async def ack(self, result: object = ...) -> None:
+        """Marks the event as processed. Raises `LeaseLostError` if it is too late.
+
+        `events.outcome` returns the `result`, which is `str`, `bytes` or a JSON value of up to 64 KiB.
+        """
+        await self._transport.run(ack(self, result))
 
     async def fail(
-        self, reason: str | None = None, *, retry_in: Span | None = None, give_up: bool = False
+        self,
+        reason: str | None = None,
+        *,
+        retry_in: Span | None = None,
+        give_up: bool = False,
+        stack: str | None = None,
     ) -> None:
         """Has the event retried after the backoff or `retry_in`, or with `give_up` dead-lettered."""
-        await self._transport.run(fail(self, reason, retry_in, give_up))
+        await self._transport.run(fail(self, reason, retry_in, give_up, stack))
 
     async def release(self) -> None:
         """Gives the event back without using an attempt."""

@@ -11,12 +11,13 @@ import re
 import ssl
 import time
 from collections.abc import Callable, Generator
+from dataclasses import replace
 from functools import partial
 from typing import Any, TypeAlias, TypeVar
 
 import httpx
 
-from ..errors import AuthenticationError, ChrononError, TlsError
+from ..errors import AuthenticationError, ChrononError, InvalidRequestError, TlsError
 from . import problems
 from .answers import foreign_answer, having
 from .exact_json import dumps, loads
@@ -109,6 +110,7 @@ class Cluster:
     def _call(self, request: Request) -> Steps[Any]:
         attempts = Attempts(self, request)
         while True:
+            request.was_maybe_applied = attempts.maybe_applied
             outcome = yield self.build(attempts.url, request)
             try:
                 answer = yield from self._answer(attempts.url, request, outcome)
@@ -126,7 +128,14 @@ class Cluster:
         return (yield from self._answer(url, request, outcome))
 
     def _answer(self, url: str, request: Request, outcome: Outcome) -> Steps[Any]:
-        answer = _read(outcome, url)
+        try:
+            answer = _read(outcome, url)
+        except InvalidRequestError as error:
+            if error.field is None or error.field != request.newer_parameter:
+                raise
+            # Only this node is asked without the parameter. During an upgrade, another would do more.
+            older = replace(request, query=request.query | {error.field: None}, newer_parameter=None)
+            return (yield from self._attempt(url, older))
         # A node without jobs ignores the preference, and answers when the work is done.
         if request.is_job and isinstance(outcome, httpx.Response) and outcome.status_code == 202:
             if not having("id")(answer):

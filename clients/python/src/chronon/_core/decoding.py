@@ -61,6 +61,10 @@ def _converter(hint: Any) -> Callable[[Any], Any]:
 
 
 def _content(body: Fields) -> Fields:
+    if "result_base64" in body:
+        return {"result": base64.b64decode(body["result_base64"])}
+    if "result" in body:
+        return {}
     if body["encoding"] == "base64":
         data = base64.b64decode(body["payload_base64"])
         return {"data": data, "payload": data}

@@ -1,15 +1,20 @@
 """A delivery and the ways to settle it."""
 
+import threading
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import datetime
 
 from ..errors import LeaseLostError
 from ..models import Event
+from .exact_json import dumps
 from .requests import Operation, Request
-from .values import Fields, Span, path, present, span
+from .values import Fields, Span, path, payload, present, span
 
 # A node keeps 512 bytes of a reason.
 REASON_CHARACTERS_MAX = 512
+# A node would cut the end, which in Python has the innermost frame and the message.
+STACK_BYTES_MAX = 8 << 10
 
 
 @dataclass
@@ -20,8 +25,34 @@ class Lease:
     is_settled: bool = False
     """True once a settlement has begun, even if it fails: the handler has made its decision."""
     is_lost: bool = False
+    is_cancelled: bool = False
     transaction_error: Exception | None = None
     """The error of its last transaction. The consumer then fails the delivery, and never acknowledges it."""
+    result: Fields = field(default_factory=dict)
+    """The fields that go with the consumer's acknowledgement."""
+    retry: Fields = field(default_factory=dict)
+    """The fields that go with the consumer's report of a failure, such as `give_up`."""
+    _watchers: list[Callable[[], object]] = field(default_factory=list)
+
+    def lose(self, *, is_cancelled: bool) -> None:
+        self.is_cancelled = is_cancelled
+        self.is_lost = True
+        for watcher in list(self._watchers):
+            watcher()
+
+    def watch(self, watcher: Callable[[], object]) -> None:
+        """Calls the function once the lease is lost. In a race with the loss, it is called twice."""
+        self._watchers.append(watcher)
+        if self.is_lost:
+            watcher()
+
+    def wait_lost(self, seconds: float | None) -> bool:
+        lost = threading.Event()
+        self.watch(lost.set)
+        try:
+            return lost.wait(seconds)
+        finally:
+            self._watchers.remove(lost.set)
 
 
 @dataclass(frozen=True)
@@ -40,8 +71,21 @@ class BaseDelivery(Event):
 
     @property
     def lease_lost(self) -> bool:
-        """True once a node has refused a renewal. Another consumer may then have the event."""
+        """True once a node has refused a renewal, as after a cancel or a timeout. The work should then stop."""
         return self._lease.is_lost
+
+    @property
+    def cancelled(self) -> bool:
+        """True if the lease is lost because the event was cancelled."""
+        return self._lease.is_cancelled
+
+
+def ack(delivery: BaseDelivery, result: object) -> Operation[None]:
+    # A result that is not JSON is refused before the delivery counts as settled.
+    body = None if result is ... else dumps(payload("result", result))
+    request = settlement(delivery.delivery_id, "ack", body)
+    delivery._lease.is_settled = True
+    yield request
 
 
 def settle(delivery: BaseDelivery, action: str, body: Fields | None = None) -> Operation[None]:
@@ -49,16 +93,25 @@ def settle(delivery: BaseDelivery, action: str, body: Fields | None = None) -> O
     yield settlement(delivery.delivery_id, action, body)
 
 
-def settlement(delivery_id: str, action: str, body: Fields | None) -> Request:
+def settlement(delivery_id: str, action: str, body: Fields | bytes | None) -> Request:
     route = path("deliveries", delivery_id, action)
     return Request("POST", route, body, done_if_repeated=LeaseLostError, awaits_token=True)
 
 
 def fail(
-    delivery: BaseDelivery, reason: str | None, retry_in: Span | None = None, give_up: bool = False
+    delivery: BaseDelivery, reason: str | None, retry_in: Span | None, give_up: bool, stack: str | None
 ) -> Operation[None]:
+    yield from settle(delivery, "fail", failure_fields(reason, retry_in, give_up) | stack_fields(stack))
+
+
+def failure_fields(reason: str | None, retry_in: Span | None = None, give_up: bool = False) -> Fields:
     if reason is not None:
         # The text of an exception may hold surrogates, which are not UTF-8.
         reason = reason[:REASON_CHARACTERS_MAX].encode(errors="replace").decode()
-    body = {"reason": reason, "retry_in": span("retry_in", retry_in), "give_up": give_up or None}
-    yield from settle(delivery, "fail", present(body))
+    return present({"reason": reason, "retry_in": span("retry_in", retry_in), "give_up": give_up or None})
+
+
+def stack_fields(stack: str | None) -> Fields:
+    if not stack:
+        return {}
+    return {"stack": stack.encode(errors="replace")[-STACK_BYTES_MAX:].decode(errors="ignore")}

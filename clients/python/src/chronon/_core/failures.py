@@ -5,7 +5,7 @@ import inspect
 import signal
 import threading
 from itertools import pairwise
-from traceback import walk_tb
+from traceback import format_exception, walk_tb
 from types import FrameType
 
 # Others, such as SIGALRM, enforce the time limits of jobs.
@@ -38,6 +38,13 @@ def reason_of(error: BaseException) -> str:
         return f"{type(error).__name__}: {error}"
     except Exception:  # noqa: BLE001
         return f"{type(error).__name__}, whose text cannot be shown"
+
+
+def stack_of(error: BaseException) -> str:
+    try:
+        return "".join(format_exception(error))
+    except Exception:  # noqa: BLE001
+        return reason_of(error)
 
 
 def _is_stop_handler(caller: FrameType, frame: FrameType) -> bool:

@@ -2,15 +2,15 @@
 
 import threading
 import time
-from contextlib import suppress
 
 from ..errors import ChrononError, LeaseLostError
-from . import problems
+from . import problems, settlements
 from .answers import having, results
 from .cluster import log
-from .delivery import BaseDelivery, fail, settle
-from .failures import reason_of
+from .delivery import BaseDelivery, failure_fields, stack_fields
+from .failures import reason_of, stack_of
 from .requests import Operation, Request
+from .settlements import Settlement
 from .values import Fields, path
 
 RENEWALS_PER_LEASE = 3
@@ -20,7 +20,8 @@ RENEWAL_TIMEOUT_SECONDS_MIN = 1.0
 class Leases:
     def __init__(self) -> None:
         self._held: dict[str, BaseDelivery] = {}
-        self._lock = threading.Lock()
+        self._unanswered_count = 0
+        self._lock = threading.Condition()
 
     def hold(self, delivery: BaseDelivery) -> None:
         delivery._lease.length_ms = delivery.lease_ms
@@ -50,8 +51,8 @@ class Leases:
             refusals = [(each, problems.from_problem(row["problem"])) for each, row in pairs if not row["ok"]]
             for delivery, error in refusals:
                 if error.retry == "never" and not (delivery._lease.is_settled or delivery.lease_lost):
-                    delivery._lease.is_lost = True
                     log.warning("lost the lease of event %r: %s", delivery.id, error)
+                    delivery._lease.lose(is_cancelled=isinstance(error, LeaseLostError) and error.cancelled)
             for _, error in refusals:
                 if error.retry != "never":
                     raise error
@@ -78,38 +79,74 @@ class Leases:
         self, delivery: BaseDelivery, error: BaseException | None, *, is_shutdown: bool
     ) -> Operation[None]:
         """Acknowledges a delivery, or fails it after an exception, unless the program has settled it."""
-        try:
-            if cause := delivery._lease.transaction_error:
-                # The transaction or the program may have ended the delivery already.
-                with suppress(LeaseLostError):
-                    yield from fail(delivery, reason_of(cause))
-            if delivery._lease.is_settled:
-                return
-            if is_shutdown:
-                yield from settle(delivery, "release")
-            elif error is None:
-                yield from settle(delivery, "ack")
+        if settlement := self.conclude(delivery, error, is_shutdown=is_shutdown):
+            yield from self.send([settlement])
+
+    def conclude(
+        self, delivery: BaseDelivery, error: BaseException | None, *, is_shutdown: bool
+    ) -> Settlement | None:
+        """Ends the renewals of a delivery, and returns the settlement to `send`, if it needs one."""
+        # This may run code of the program, so it needs to be outside the lock.
+        wanted = _settlement_of(delivery, error, is_shutdown)
+        lease = delivery._lease
+        with self._lock:
+            is_over = (lease.is_settled and not wanted.may_be_stale) or lease.is_cancelled
+            settlement = None if is_over else wanted
+            lease.is_settled = True
+            if settlement is None:
+                self._drop(delivery)
             else:
-                yield from fail(delivery, reason_of(error))
-        except Exception as refusal:  # noqa: BLE001
-            # The token function may raise anything.
-            log.warning("cannot settle event %r, so it may be delivered again: %s", delivery.id, refusal)
+                self._unanswered_count += 1
+        return settlement
+
+    def send(self, batch: list[Settlement]) -> Operation[None]:
+        try:
+            yield from settlements.send(batch)
         finally:
-            self._drop(delivery)
+            with self._lock:
+                for settlement in batch:
+                    self._drop(settlement.delivery)
+                self._unanswered_count -= len(batch)
+                self._lock.notify_all()
+
+    def wait_answered(self) -> None:
+        """Blocks until each concluded delivery is settled, or has failed to be."""
+        with self._lock:
+            self._lock.wait_for(lambda: self._unanswered_count == 0)
 
     def release(self, delivery: BaseDelivery) -> Operation[None]:
         """Gives back a delivery that no handler has worked on."""
         return self.finish(delivery, None, is_shutdown=True)
 
+    def release_all(self) -> Operation[None]:
+        """Gives back the deliveries whose handlers still run. Nothing settles them later."""
+        releases = (self.conclude(each, None, is_shutdown=True) for each in self._renewable())
+        if batch := [each for each in releases if each is not None]:
+            log.warning("giving back %d events, which have not finished in time", len(batch))
+            yield from self.send(batch)
+
     def _drop(self, delivery: BaseDelivery) -> None:
-        with self._lock:
-            # A released delivery may have come back under the same id.
-            if self._held.get(delivery.delivery_id) is delivery:
-                del self._held[delivery.delivery_id]
+        # A released delivery may have come back under the same id.
+        if self._held.get(delivery.delivery_id) is delivery:
+            del self._held[delivery.delivery_id]
 
     def _renewable(self) -> list[BaseDelivery]:
         with self._lock:
             return [each for each in self._held.values() if not (each._lease.is_settled or each.lease_lost)]
+
+
+def _settlement_of(delivery: BaseDelivery, error: BaseException | None, is_shutdown: bool) -> Settlement:
+    lease = delivery._lease
+    if cause := lease.transaction_error:
+        return Settlement(delivery, "fail", failure_fields(reason_of(cause)), may_be_stale=True)
+    if is_shutdown:
+        return Settlement(delivery, "release")
+    # Nodes that send no delivery key take no report.
+    takes_report = delivery.delivery_key is not None
+    if error is None:
+        return Settlement(delivery, "ack", report=lease.result if takes_report else {})
+    report = stack_fields(stack_of(error)) if takes_report else {}
+    return Settlement(delivery, "fail", failure_fields(reason_of(error)) | lease.retry, report)
 
 
 def log_failure(delivery: BaseDelivery, error: BaseException) -> None:

@@ -38,6 +38,8 @@ def from_problem(problem: Fields) -> ChrononError:
     error.maybe_applied = problem["status"] >= 500
     if problem.get("retry_after_ms") is not None:
         error.retry_after = problem["retry_after_ms"] / 1000
+    if isinstance(error, errors.LeaseLostError):
+        error.cancelled = bool(problem.get("cancelled"))
     return error
 
 

@@ -37,6 +37,10 @@ class Request:
     """True to ask the node to run the request as a job, which is then polled."""
     is_aggregate: bool = False
     """True for a read of a list or of counters, which a program could take for whole when it is partial."""
+    newer_parameter: str | None = None
+    """A query parameter that older nodes refuse, and that asks for what they do anyway."""
+    was_maybe_applied: bool = False
+    """Set before each attempt: True if an earlier one may have taken effect."""
 
 
 Operation: TypeAlias = Generator[Request, Any, T]

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from .._core import answers, problems, values
 from .._core.exact_json import dumps
+from .._core.job_options import JobOptions, job_fields
 from .._core.requests import Operation, Request
 from ..errors import BatchError, ChrononError
 from ..models import NewEvent, Receipt
@@ -57,6 +58,7 @@ def event_fields(event: NewEvent) -> values.Fields:
     """Encodes an event, with a generated id if it has none."""
     body = values.content(event.payload, event.key, event.meta, event.ttl)
     body |= values.timing(event.delay, event.at, event.zone)
+    body |= job_fields({name: getattr(event, name) for name in JobOptions.__annotations__})
     return body | {"id": new_id() if event.id is None else event.id}
 
 

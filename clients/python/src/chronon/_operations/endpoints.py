@@ -25,11 +25,12 @@ def set_endpoint(
     backoff: Span | None = None,
     max_backoff: Span | None = None,
     breaker_failures: int | None = None,
+    filter: Mapping[str, str] | None = None,
 ) -> Operation[Endpoint]:
     """Creates or changes an endpoint. A setting that is left out keeps its value.
 
     `target` is a URL or "topic:NAME", and only a new endpoint needs it. Each of `secrets`, the newest
-    first, signs every request.
+    first, signs every request. `filter` has pairs that the meta of an event must have, and cannot change.
     """
     body = {
         "target": target,
@@ -43,6 +44,7 @@ def set_endpoint(
         "backoff": span("backoff", backoff),
         "max_backoff": span("max_backoff", max_backoff),
         "breaker_failures": breaker_failures,
+        "filter": filter,
     }
     answer = yield Request(
         "PUT", path("topics", topic, "endpoints", name), present(body), is_own=about(topic=topic, name=name)

@@ -3,16 +3,20 @@
 import uuid
 from collections.abc import Mapping
 from dataclasses import replace as with_fields
-from datetime import datetime
+from datetime import datetime, timedelta
+from typing import Unpack
 
 from .._core import values
-from .._core.answers import about
+from .._core.answers import about, having
 from .._core.decoding import UNPARSED, decode
+from .._core.job_options import JobOptions, job_fields
 from .._core.requests import Listing, Operation, Request
 from .._core.values import Fields, Span, Time, path
 from ..errors import ChrononError, NotScheduledError
-from ..models import CatchUp, Event, EventDetail, Receipt, State
+from ..models import Cancellation, CatchUp, Event, EventDetail, Outcome, Overlap, Receipt, Stage, State
 from .schedules import recurrence
+
+OUTCOME_WAIT_SECONDS_MAX = 60
 
 
 def publish(
@@ -26,6 +30,7 @@ def publish(
     key: str | None = None,
     meta: Mapping[str, str] | None = None,
     ttl: Span | None = None,
+    **job: Unpack[JobOptions],
 ) -> Operation[Receipt]:
     """Publishes an event that is due now, after `delay`, or `at` a time.
 
@@ -33,7 +38,7 @@ def publish(
     "duplicate"; the default is random. Ordered groups get the events of one `key` in order. The
     event expires `ttl` after it is due. `zone` applies to time strings and to delays in days.
     """
-    body = values.content(payload, key, meta, ttl) | values.timing(delay, at, zone)
+    body = values.content(payload, key, meta, ttl) | values.timing(delay, at, zone) | job_fields(job)
     return _submit(path("topics", topic, "events"), body, id, topic=topic)
 
 
@@ -57,6 +62,12 @@ def webhook(
     grace: Span | None = None,
     replace: bool = False,
     debounce: bool = False,
+    max_wait: Span | None = None,
+    overlap: Overlap | None = None,
+    tenant: str | None = None,
+    method: str | None = None,
+    secret: str | None = None,
+    **job: Unpack[JobOptions],
 ) -> Operation[Receipt]:
     """Has the cluster post `body` to `url`, once or repeatedly. It needs no topic or endpoint.
 
@@ -65,6 +76,9 @@ def webhook(
     With `replace` it takes the place of the scheduled webhook of this `id`; if the last one has fallen
     due, the status is "duplicate". With `debounce` it is scheduled even then, so the client does not
     retry once an attempt may have taken effect. Neither goes with `cron` or `every`.
+
+    The id, the rights and the signing secrets belong to the `tenant`, if there is one. A `secret` signs only
+    this webhook.
     """
     if id is None and (replace or debounce):
         raise ValueError("replace= and debounce= need id=, which names the webhook to replace")
@@ -74,6 +88,8 @@ def webhook(
     fields |= values.payload("body", body) | values.timing(delay, at, zone)
     fields |= recurrence(cron, every, zone, start, end, count, jitter, catch_up, grace)
     fields |= values.present({"replace": replace or None, "debounce": debounce or None})
+    fields |= values.present({"max_wait": values.span("max_wait", max_wait), "overlap": overlap})
+    fields |= values.present({"tenant": tenant, "method": method, "secret": secret}) | job_fields(job)
     return _submit(path("webhooks"), fields, id, repeatable=not debounce)
 
 
@@ -86,9 +102,40 @@ def get(topic: str, id: str, *, partition_key: str | None = None) -> Operation[E
     return decode(EventDetail, answer)
 
 
-def list_events(topic: str, *, state: State = "scheduled", group: str | None = None) -> Listing[Event]:
-    """Iterates over the events in a state, which is that in `group` if one is given."""
-    return Listing(Event, topic, path("topics", topic, "events"), "events", {"state": state, "group": group})
+def outcome(
+    topic: str,
+    id: str,
+    *,
+    wait: Span | None = None,
+    group: str | None = None,
+    partition_key: str | None = None,
+) -> Operation[Outcome]:
+    """Returns the results and the attempts of an event.
+
+    It waits up to `wait`, at most a minute, until `group` or else every group has `finished` with the event.
+    """
+    query = {"wait": values.span("wait", wait), "group": group, "partition_key": partition_key}
+    seconds = OUTCOME_WAIT_SECONDS_MAX if isinstance(wait, str) else (wait or timedelta()).total_seconds()
+    route = path("topics", topic, "events", id, "outcome")
+    answer = yield Request("GET", route, query=query, wait=seconds, is_own=about(topic=topic, id=id))
+    return decode(Outcome, answer)
+
+
+def list_events(
+    topic: str,
+    *,
+    state: State = "scheduled",
+    group: str | None = None,
+    key: str | None = None,
+    flow: str | None = None,
+    meta: Mapping[str, str] | None = None,
+    due_from: Time | None = None,
+    due_before: Time | None = None,
+) -> Listing[Event]:
+    """Iterates over the matching events in a state, which is that in `group` if one is given."""
+    pairs = [f"{name}={value}" for name, value in (meta or {}).items()]
+    query = {"state": state, "group": group} | _filter(key, flow, pairs, due_from, due_before)
+    return Listing(Event, topic, path("topics", topic, "events"), "events", query)
 
 
 def move(
@@ -122,13 +169,17 @@ def replace(
     meta: Mapping[str, str] | None = None,
     ttl: Span | None = None,
     debounce: bool = False,
+    max_wait: Span | None = None,
+    **job: Unpack[JobOptions],
 ) -> Operation[Receipt]:
     """Publishes an event in place of the scheduled one of this id. Keep the same `key`.
 
     If the last event has fallen due, the status is "duplicate". With `debounce` it is published even
-    then, so the client does not retry once an attempt may have taken effect.
+    then, so the client does not retry once an attempt may have taken effect. A series of replacements is
+    due at most `max_wait` after its first was accepted.
     """
     body = values.content(payload, key, meta, ttl) | values.timing(delay, at, zone) | {"debounce": debounce}
+    body |= job_fields(job) | values.present({"max_wait": values.span("max_wait", max_wait)})
     answer = yield Request(
         "PUT",
         path("topics", topic, "events", id),
@@ -141,24 +192,37 @@ def replace(
 
 def cancel(topic: str, id: str, *, partition_key: str | None = None) -> Operation[None]:
     """Cancels a scheduled event. Raises `NotScheduledError` if it is due or was cancelled before."""
-    try:
-        yield Request(
-            "DELETE",
-            path("topics", topic, "events", id),
-            query={"partition_key": partition_key},
-            is_own=about(topic=topic, id=id),
-        )
-    except NotScheduledError as error:
-        if not error.maybe_applied:
-            raise
-        # Either an earlier attempt has cancelled the event, or it has fallen due.
-        try:
-            event = yield from get(topic, id, partition_key=partition_key)
-        except ChrononError as cause:
-            raise error from cause
-        if event.state != "cancelled":
-            error.maybe_applied = False
-            raise
+    yield from _cancel(topic, id, partition_key, only="scheduled")
+
+
+def cancel_unfinished(topic: str, id: str, *, partition_key: str | None = None) -> Operation[Stage | None]:
+    """Cancels an event that is scheduled, waiting or running. Raises `NotScheduledError` if it has ended.
+
+    Returns the stage that the event had, or None if the answer with it was lost. A running handler learns of
+    the cancel at its next renewal, and may finish its work before that.
+    """
+    return _cancel(topic, id, partition_key, only=None)
+
+
+def cancel_matching(
+    topic: str,
+    *,
+    key: str | None = None,
+    flow: str | None = None,
+    meta: Mapping[str, str] | None = None,
+    due_from: Time | None = None,
+    due_before: Time | None = None,
+    all: bool = False,
+    dry_run: bool = False,
+) -> Operation[Cancellation]:
+    """Cancels the unfinished events that match every criterion. Without one, `all` must be true."""
+    body = _filter(key, flow, meta, due_from, due_before) | {"all": all, "dry_run": dry_run}
+    route = path("topics", topic, "cancel")
+    # A retry would cancel the events that were published since.
+    answer = yield Request(
+        "POST", route, body, repeatable=dry_run, wait=None, is_job=True, is_own=having("scanned")
+    )
+    return decode(Cancellation, answer)
 
 
 def new_id() -> str:
@@ -185,3 +249,39 @@ def _submit(
     except ChrononError as error:
         error.event_id = body["id"]
         raise
+
+
+def _cancel(topic: str, id: str, partition_key: str | None, only: Stage | None) -> Operation[Stage | None]:
+    try:
+        answer = yield Request(
+            "DELETE",
+            path("topics", topic, "events", id),
+            query={"partition_key": partition_key, "only": only},
+            newer_parameter="only",
+            is_own=about(topic=topic, id=id),
+        )
+    except NotScheduledError as error:
+        if not error.maybe_applied:
+            raise
+        # Either an earlier attempt has cancelled the event, or it is too late.
+        try:
+            event = yield from get(topic, id, partition_key=partition_key)
+        except ChrononError as cause:
+            raise error from cause
+        if event.state != "cancelled":
+            error.maybe_applied = False
+            raise
+        return None
+    # Nodes before version 0.3.0 cancel only scheduled events.
+    stage: Stage = answer.get("was") or "scheduled"
+    return stage
+
+
+def _filter(
+    key: str | None, flow: str | None, meta: object, due_from: Time | None, due_before: Time | None
+) -> Fields:
+    times = {
+        "due_from": values.time("due_from", due_from),
+        "due_before": values.time("due_before", due_before),
+    }
+    return values.present({"key": key, "flow": flow, "meta": meta or None} | times)

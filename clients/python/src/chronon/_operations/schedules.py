@@ -1,14 +1,16 @@
 """Manages recurring schedules."""
 
 from collections.abc import Mapping
+from typing import Unpack
 
 from .._core import values
 from .._core.answers import about, having, rows
 from .._core.decoding import decode, decode_list
+from .._core.job_options import JobOptions, job_fields
 from .._core.requests import Operation, Request
 from .._core.values import Fields, Span, Time, content, path, present, span, time
 from ..errors import NotFoundError
-from ..models import Backfill, CatchUp, Schedule
+from ..models import Backfill, CatchUp, Overlap, Run, Schedule
 
 
 def set_schedule(
@@ -28,11 +30,16 @@ def set_schedule(
     key: str | None = None,
     meta: Mapping[str, str] | None = None,
     ttl: Span | None = None,
+    overlap: Overlap | None = None,
+    **job: Unpack[JobOptions],
 ) -> Operation[Schedule]:
-    """Declares a schedule, by `cron` in `zone` or `every` span. Declaring it again changes nothing."""
+    """Declares a schedule, by `cron` in `zone` or `every` span. Declaring it again changes nothing.
+
+    With `overlap="skip"`, an occurrence is skipped if the last one is unfinished.
+    """
     if (cron is None) == (every is None):
         raise ValueError("give either cron= or every=")
-    body = content(payload, key, meta, ttl)
+    body = content(payload, key, meta, ttl) | job_fields(job) | present({"overlap": overlap})
     body |= recurrence(cron, every, zone, start, end, count, jitter, catch_up, grace)
     return (yield from _request("PUT", topic, name, body=body))
 
@@ -54,9 +61,11 @@ def update(
     key: str | None = None,
     meta: Mapping[str, str] | None = None,
     ttl: Span | None = None,
+    overlap: Overlap | None = None,
+    **job: Unpack[JobOptions],
 ) -> Operation[Schedule]:
     """Changes the given fields, and keeps the others. A payload of `None` is JSON's null."""
-    body = present({"key": key, "meta": meta, "ttl": span("ttl", ttl)})
+    body = present({"key": key, "meta": meta, "ttl": span("ttl", ttl), "overlap": overlap}) | job_fields(job)
     body |= recurrence(cron, every, zone, start, end, count, jitter, catch_up, grace)
     if payload is not ...:
         body |= values.payload("payload", payload)
@@ -77,6 +86,14 @@ def list_schedules(topic: str) -> Operation[list[Schedule]]:
         is_aggregate=True,
     )
     return decode_list(Schedule, answer, "schedules")
+
+
+def runs(topic: str, name: str) -> Operation[list[Run]]:
+    """Returns the recent occurrences of a schedule, the newest first."""
+    answer = yield Request(
+        "GET", _path(topic, name, "runs"), is_own=rows("runs", having("id")), is_aggregate=True
+    )
+    return decode_list(Run, answer, "runs")
 
 
 def pause(topic: str, name: str) -> Operation[Schedule]:

@@ -1,6 +1,7 @@
 """The blocking client. Its methods are the functions of `_operations`."""
 
 import ssl
+from functools import partial
 from typing import Self, Unpack
 
 import httpx
@@ -16,6 +17,7 @@ from .._operations import (
     endpoints,
     events,
     groups,
+    limits,
     schedules,
     topics,
     transactions,
@@ -53,8 +55,10 @@ class Chronon(Resource):
         allow_partial: bool = False,
     ) -> None:
         cluster = Cluster(urls, token, timeout, retry_for, allow_partial)
-        transport = Transport(cluster, lambda: httpx.Client(**cluster.http_options(tls, trust_env)))
+        http_options = partial(cluster.http_options, tls, trust_env)
+        transport = Transport(cluster, lambda: httpx.Client(**http_options()))
         super().__init__(transport)
+        self._http_options = http_options
         self.events = Events(transport)
         self.schedules = Schedules(transport)
         self.topics = Topics(transport)
@@ -95,6 +99,9 @@ class Events(Resource):
     move = method(events.move)
     replace = method(events.replace)
     cancel = method(events.cancel)
+    cancel_unfinished = method(events.cancel_unfinished)
+    cancel_matching = method(events.cancel_matching)
+    outcome = method(events.outcome)
 
 
 class Schedules(Resource):
@@ -102,6 +109,7 @@ class Schedules(Resource):
     update = method(schedules.update)
     get = method(schedules.get)
     list = method(schedules.list_schedules)
+    runs = method(schedules.runs)
     pause = method(schedules.pause)
     resume = method(schedules.resume)
     trigger = method(schedules.trigger)
@@ -123,6 +131,9 @@ class Groups(Resource):
     get = method(groups.get)
     list = method(groups.list_groups)
     update = method(groups.update)
+    get_limits = method(limits.of_group)
+    set_limits = method(limits.set_of_group)
+    workers = method(limits.workers)
     pause = method(groups.pause)
     resume = method(groups.resume)
     delete = method(groups.delete)
@@ -132,6 +143,8 @@ class Endpoints(Resource):
     set = method(endpoints.set_endpoint)
     get = method(endpoints.get)
     list = method(endpoints.list_endpoints)
+    get_limits = method(limits.of_endpoint)
+    set_limits = method(limits.set_of_endpoint)
     delete = method(endpoints.delete)
 
 

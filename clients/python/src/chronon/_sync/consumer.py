@@ -1,22 +1,25 @@
 """Consumes events with blocking I/O. A thread renews the leases."""
 
 import inspect
+import queue
 import threading
 import time
 from collections.abc import Callable, Iterator
-from concurrent import futures
-from contextlib import ExitStack, contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Self
 
 from .._core.cluster import log
 from .._core.decoding import decode
-from .._core.delivery import BaseDelivery, fail, settle
+from .._core.delivery import BaseDelivery, ack, fail, settle
 from .._core.failures import ends_worker, is_interrupt
 from .._core.forks import PerProcess, current_process, exit_child
 from .._core.leases import Leases, log_failure
+from .._core.settlements import Settlement
 from .._core.subscription import POLL_SECONDS, Claimed, Subscription, check_concurrency
 from .._core.values import Span
+from .settler import Settler
 from .transport import Transport
 
 
@@ -26,17 +29,52 @@ class Delivery(BaseDelivery):
 
     _transport: Transport = field(repr=False, compare=False)
 
-    def ack(self) -> None:
-        """Marks the event as processed. Raises `LeaseLostError` if it is too late."""
-        self._transport.run(settle(self, "ack"))
+    def ack(self, result: object = ...) -> None:
+        """Marks the event as processed. Raises `LeaseLostError` if it is too late.
 
-    def fail(self, reason: str | None = None, *, retry_in: Span | None = None, give_up: bool = False) -> None:
+        `events.outcome` returns the `result`, which is `str`, `bytes` or a JSON value of up to 64 KiB.
+        """
+        self._transport.run(ack(self, result))
+
+    def fail(
+        self,
+        reason: str | None = None,
+        *,
+        retry_in: Span | None = None,
+        give_up: bool = False,
+        stack: str | None = None,
+    ) -> None:
         """Has the event retried after the backoff or `retry_in`, or with `give_up` dead-lettered."""
-        self._transport.run(fail(self, reason, retry_in, give_up))
+        self._transport.run(fail(self, reason, retry_in, give_up, stack))
 
     def release(self) -> None:
         """Gives the event back without using an attempt."""
         self._transport.run(settle(self, "release"))
+
+    def wait_lost(self, seconds: float | None = None) -> bool:
+        """Sleeps until the lease is lost or the time has passed, and returns `lease_lost`."""
+        return self._lease.wait_lost(seconds)
+
+
+Handler = Callable[[Delivery], object]
+
+
+class _Progress:
+    """Counts the deliveries that the threads of one `run` have not settled."""
+
+    def __init__(self) -> None:
+        self.open_count = 0
+        self.reports: queue.SimpleQueue[int | BaseException] = queue.SimpleQueue()
+        """Each is a number of settled deliveries, or an exception that ends the run."""
+
+    def wait(self, seconds: float | None) -> None:
+        """Waits for one report, and reads all."""
+        with suppress(queue.Empty):
+            report = self.reports.get(timeout=seconds)
+            while isinstance(report, int):
+                self.open_count -= report
+                report = self.reports.get_nowait()
+            raise report
 
 
 @dataclass
@@ -45,6 +83,7 @@ class _Session:
 
     leases: Leases = field(default_factory=Leases)
     wake: threading.Event = field(default_factory=threading.Event)
+    claiming: threading.Lock = field(default_factory=threading.Lock)
     stack: ExitStack = field(default_factory=ExitStack)
     is_active: bool = False
     current: Delivery | None = None
@@ -68,25 +107,11 @@ class Consumer:
         `sys.exit`, which then ends the call.
         """
         check_concurrency(concurrency)
-        with self._renewing(), futures.ThreadPoolExecutor(concurrency, "chronon-handler") as pool:
-            running: set[futures.Future[None]] = set()
-            while not self._subscription.is_stopped:
-                claimed = self._claim(concurrency - len(running))
-                # A handler that has finished during the claim still counts: it may have made an event ready.
-                if claimed.is_idle and not running:
-                    break
-                for delivery in claimed.deliveries:
-                    if concurrency == 1:
-                        self._handle(handler, delivery)
-                    else:
-                        running.add(pool.submit(self._handle, handler, delivery))
-                seconds = POLL_SECONDS if claimed.is_idle else 0
-                is_full = len(running) == concurrency
-                done, running = futures.wait(running, None if is_full else seconds, futures.FIRST_COMPLETED)
-                for future in done:
-                    future.result()
-            for future in running:
-                future.result()
+        with self._renewing():
+            if concurrency == 1:
+                self._run_in_turn(handler)
+            else:
+                self._run_in_threads(handler, concurrency)
 
     def stop(self) -> None:
         """Ends `run` or the loop after the current deliveries. Any thread or signal handler may call it."""
@@ -123,6 +148,10 @@ class Consumer:
         return self._sessions.get()
 
     def _claim(self, count: int) -> Claimed[Delivery]:
+        with self._session.claiming:
+            return Claimed([]) if self._subscription.is_stopped else self._claim_and_hold(count)
+
+    def _claim_and_hold(self, count: int) -> Claimed[Delivery]:
         claim = self._subscription.claim(count, lambda row: decode(Delivery, row, _transport=self._transport))
         claimed = self._transport.run(claim)
         if claimed.pause:
@@ -136,27 +165,74 @@ class Consumer:
         self._session.wake.set()
         return claimed
 
-    def _handle(self, handler: Callable[[Delivery], object], delivery: Delivery) -> None:
+    def _run_in_turn(self, handler: Handler) -> None:
+        while not self._subscription.is_stopped:
+            claimed = self._claim(1)
+            if claimed.is_idle:
+                break
+            for delivery in claimed.deliveries:
+                settlement, fatal_error = self._handle(handler, delivery)
+                if settlement is not None:
+                    self._transport.run(self._session.leases.send([settlement]))
+                if fatal_error is not None:
+                    raise fatal_error
+
+    def _run_in_threads(self, handler: Handler, concurrency: int) -> None:
+        progress = _Progress()
+        settler = Settler(self._transport, self._session.leases, progress.reports.put)
+
+        def work(delivery: Delivery) -> None:
+            try:
+                settlement, fatal_error = self._handle(handler, delivery)
+                if fatal_error is not None:
+                    progress.reports.put(fatal_error)
+                if settlement is None:
+                    progress.reports.put(1)
+                else:
+                    settler.submit(settlement)
+            except BaseException as error:  # noqa: BLE001
+                progress.reports.put(error)
+
+        with ThreadPoolExecutor(concurrency, "chronon-handler") as pool:
+            while not self._subscription.is_stopped:
+                claimed = self._claim(concurrency - progress.open_count)
+                # A handler that has finished during the claim still counts: it may have made an event ready.
+                if claimed.is_idle and not progress.open_count:
+                    break
+                progress.open_count += len(claimed.deliveries)
+                for delivery in claimed.deliveries:
+                    pool.submit(work, delivery)
+                seconds = POLL_SECONDS if claimed.is_idle else 0
+                progress.wait(None if progress.open_count == concurrency else seconds)
+        progress.wait(0)
+
+    def _handle(self, handler: Handler, delivery: Delivery) -> tuple[Settlement | None, BaseException | None]:
+        """Returns the settlement to send, and the exception that then ends `run`."""
         process = current_process()
+        leases = self._session.leases
         try:
             result = handler(delivery)
-        except BaseException as error:
+        except BaseException as error:  # noqa: BLE001
             if current_process() != process:
                 exit_child(error)
             is_shutdown = is_interrupt(error)
-            self._transport.run(self._session.leases.finish(delivery, error, is_shutdown=is_shutdown))
             if not is_shutdown:
                 log_failure(delivery, error)
-            if is_shutdown or ends_worker(error):
-                raise
-            return
+            fatal_error = error if is_shutdown or ends_worker(error) else None
+            return leases.conclude(delivery, error, is_shutdown=is_shutdown), fatal_error
         if current_process() != process:
             exit_child(None)
         if inspect.iscoroutine(result):
             result.close()
-            self._transport.run(self._session.leases.release(delivery))
-            raise TypeError("the handler is async, so it has not run; use AsyncChronon")
-        self._transport.run(self._session.leases.finish(delivery, None, is_shutdown=False))
+            misuse = TypeError("the handler is async, so it has not run; use AsyncChronon")
+            return leases.conclude(delivery, None, is_shutdown=True), misuse
+        return leases.conclude(delivery, None, is_shutdown=False), None
+
+    def _abandon(self) -> None:
+        """After `stop`, gives back the deliveries of the running handlers, and waits for all settlements."""
+        with self._session.claiming:
+            self._transport.run(self._session.leases.release_all())
+        self._session.leases.wait_answered()
 
     def _finish_current(self, error: BaseException | None) -> None:
         delivery = self._session.current

@@ -43,7 +43,7 @@ class Parameters:
         self._bind(args, kwargs)
         given = dict(zip(self._signature.parameters, args, strict=False)) | dict(kwargs)
         arguments = {
-            name: _copy(value, f"task {self._task_name!r}: {name}", 1) for name, value in given.items()
+            name: copy_json(value, f"task {self._task_name!r}: {name}") for name, value in given.items()
         }
         self.check(arguments)
         return arguments
@@ -81,7 +81,7 @@ class Parameters:
         return self._hints[name]
 
 
-def _copy(value: object, place: str, depth: int) -> object:
+def copy_json(value: object, place: str, depth: int = 1) -> object:
     """Copies a JSON value. Refuses the values that a worker would get as something else, except tuples."""
     if depth > NESTING_MAX:
         raise ValueError(f"{place} has more than {NESTING_MAX} levels, or contains itself")
@@ -90,12 +90,12 @@ def _copy(value: object, place: str, depth: int) -> object:
     if isinstance(value, str | int | float | None) and not isinstance(value, Enum):
         return value
     if isinstance(value, list | tuple):
-        return [_copy(item, f"{place}[{index}]", depth + 1) for index, item in enumerate(value)]
+        return [copy_json(item, f"{place}[{index}]", depth + 1) for index, item in enumerate(value)]
     if isinstance(value, Mapping):
         for key in value:
             if not isinstance(key, str):
                 raise TypeError(f"{place} has the key {key!r}, but the keys of JSON are strings")
-        return {key: _copy(item, f"{place}[{key!r}]", depth + 1) for key, item in value.items()}
+        return {key: copy_json(item, f"{place}[{key!r}]", depth + 1) for key, item in value.items()}
     raise TypeError(
         f"{place} has the type {type(value).__name__}, which is not JSON; convert it, or pass an id"
     )

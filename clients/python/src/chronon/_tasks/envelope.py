@@ -7,6 +7,8 @@ from .._core.values import Fields
 from ..errors import GiveUpError
 from ..models import Event
 
+GROUP = "workers"
+
 _META_KEY = "task"
 # The name is also that of the task's schedule, which has at most 80 bytes.
 _NAME = re.compile(r"[A-Za-z0-9_.:-]{1,80}")

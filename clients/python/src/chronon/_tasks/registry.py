@@ -2,11 +2,13 @@
 
 import inspect
 from collections.abc import Callable
-from typing import Any, ParamSpec, Protocol, TypeVar, overload
+from typing import Any, ParamSpec, Protocol, TypeVar, Unpack, overload
 
+from .._core.job_options import JobOptions, job_fields
 from .._core.values import Span
 from .._operations.groups import group_options
 from .._sync.client import Chronon
+from ..models import Overlap
 from . import envelope
 from .task import Task
 from .worker import Cron, Declarations, GroupSettings, Worker
@@ -58,7 +60,14 @@ class Tasks:
 
     @overload
     def task(
-        self, /, *, name: str | None = None, cron: str | None = None, zone: str | None = None
+        self,
+        /,
+        *,
+        name: str | None = None,
+        cron: str | None = None,
+        zone: str | None = None,
+        overlap: Overlap | None = None,
+        **job: Unpack[JobOptions],
     ) -> Decorator: ...
 
     def task(
@@ -69,16 +78,23 @@ class Tasks:
         name: str | None = None,
         cron: str | None = None,
         zone: str | None = None,
+        overlap: Overlap | None = None,
+        **job: Unpack[JobOptions],
     ) -> Task[..., Any] | Decorator:
         """Declares a function, sync or async, as a task. The default `name` is the function's.
 
         With `cron`, each worker declares a schedule of that name, which calls the task without arguments.
+        `overlap="skip"` skips a run while the last is unfinished. The `JobOptions` apply to every call.
         """
-        if zone is not None and cron is None:
-            raise ValueError("zone= needs cron=")
+        if cron is None and (zone is not None or overlap is not None):
+            raise ValueError(f"{'overlap' if zone is None else 'zone'}= needs cron=")
+        # A bad name or span is refused here, and not first by a call.
+        job_fields(job)
 
         def declare(function: Callable[P, R], /) -> Task[P, R]:
-            return self._declare(function, name, None if cron is None else Cron(cron, zone))
+            return self._declare(
+                function, name, None if cron is None else Cron(cron, zone, overlap, job), job
+            )
 
         return declare if function is None else declare(function)
 
@@ -89,7 +105,9 @@ class Tasks:
         """
         return Worker(self.client, self.topic, self._declarations, until_idle=True).drain()
 
-    def _declare(self, function: Callable[P, R], name: str | None, cron: Cron | None) -> Task[P, R]:
+    def _declare(
+        self, function: Callable[P, R], name: str | None, cron: Cron | None, job: JobOptions
+    ) -> Task[P, R]:
         if not callable(function):
             raise TypeError(f"{function!r} is not a function; give the name of a task as name=")
         if name is None:
@@ -99,7 +117,7 @@ class Tasks:
             raise ValueError(f"topic {self.topic!r} already has a task {name!r}; give another name=")
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise TypeError(f"task {name!r} is a generator, so a call would not run its body")
-        task = Task(self, name, function)
+        task = Task(self, name, function, job)
         if cron is not None:
             try:
                 task._parameters.check({})

@@ -1,6 +1,7 @@
-"""Runs the functions of tasks apart from the consumer, which can so give up on them at a deadline.
+"""Runs the functions of tasks.
 
-Sync functions run in a pool of threads. Async ones share one event loop, and so their connection pools.
+A sync function runs in the thread that asks for it. Async ones share one event loop, and so their
+connection pools.
 """
 
 import asyncio
@@ -8,7 +9,7 @@ import contextvars
 import inspect
 import threading
 from collections.abc import Awaitable, Callable
-from concurrent.futures import Future, ThreadPoolExecutor
+from typing import NamedTuple
 
 from .._core.cluster import log
 from .._core.forks import current_process, exit_child
@@ -25,48 +26,56 @@ def current_delivery() -> Delivery:
     return delivery
 
 
+class Ending(NamedTuple):
+    """The value or the exception of a function. A raised `SystemExit` would stop the event loop."""
+
+    value: object = None
+    error: BaseException | None = None
+
+
 class Runner:
-    def __init__(self, concurrency: int) -> None:
+    def __init__(self) -> None:
         self._process = current_process()
-        self._pool = ThreadPoolExecutor(concurrency, "chronon-task")
         self._loop = asyncio.new_event_loop()
         self._closing: asyncio.Future[None] = self._loop.create_future()
         self._loop_thread = threading.Thread(target=self._serve, name="chronon-task-loop", daemon=True)
         self._loop_thread.start()
 
-    def start(self, function: Callable[[], object], delivery: Delivery) -> Future[BaseException | None]:
-        """Returns a future of the function's exception, or of None if it returns."""
+    def run(self, function: Callable[[], object], delivery: Delivery) -> Ending:
+        """Returns once the function has ended. The loss of the lease cancels an async one."""
         context = contextvars.Context()
         context.run(_delivery.set, delivery)
-        return self._pool.submit(context.run, self._call, function)
+        return context.run(self._call, function, delivery)
 
     def close(self) -> None:
-        """Waits for the running functions, and cancels what they have left on the event loop."""
-        self._pool.shutdown()
+        """Cancels what the functions have left on the event loop."""
         self._loop.call_soon_threadsafe(self._closing.set_result, None)
         self._loop_thread.join()
 
-    def _call(self, function: Callable[[], object]) -> BaseException | None:
+    def _call(self, function: Callable[[], object], delivery: Delivery) -> Ending:
         try:
-            result = function()
-            # The result tells, because a decorator may hide that a function is async.
-            if inspect.isawaitable(result):
-                return asyncio.run_coroutine_threadsafe(self._wait_for(result), self._loop).result()
+            value = function()
+            # The value tells, because a decorator may hide that a function is async.
+            if inspect.isawaitable(value):
+                return asyncio.run_coroutine_threadsafe(self._wait_for(value, delivery), self._loop).result()
         except BaseException as error:  # noqa: BLE001
-            return self._leave(error)
-        return self._leave(None)
+            return self._leave(Ending(error=error))
+        return self._leave(Ending(value))
 
-    async def _wait_for(self, result: Awaitable[object]) -> BaseException | None:
+    async def _wait_for(self, awaitable: Awaitable[object], delivery: Delivery) -> Ending:
+        task = asyncio.current_task()
+        assert task is not None
+        delivery._lease.watch(lambda: self._loop.call_soon_threadsafe(task.cancel))
         try:
-            await result
+            value = await awaitable
         except BaseException as error:  # noqa: BLE001
-            return self._leave(error)
-        return self._leave(None)
+            return self._leave(Ending(error=error))
+        return self._leave(Ending(value))
 
-    def _leave(self, error: BaseException | None) -> BaseException | None:
+    def _leave(self, ending: Ending) -> Ending:
         if current_process() != self._process:
-            exit_child(error)
-        return error
+            exit_child(ending.error)
+        return ending
 
     def _serve(self) -> None:
         with asyncio.Runner(loop_factory=lambda: self._loop):

@@ -43,11 +43,17 @@ def supervise(worker: Worker, concurrency: int, grace_seconds: float) -> int:
         notice = _wait(notices, grace_seconds)
     if notice in (_Notice.FINISHED, _Notice.FAILED):
         return 0 if notice is _Notice.FINISHED else 1
-    worker.abandon()
+    # The run does not end while a call hangs, and no node may answer the releases.
+    threading.Thread(target=lambda: notices.put(_abandon(worker)), name="chronon-abandon").start()
     notice = _wait(notices, SETTLEMENT_SECONDS_MAX)
     if notice is not _Notice.FINISHED:
         log.error("exiting before all calls are settled; they come again when their leases end")
     _exit_now(0 if notice is _Notice.FINISHED else 1)
+
+
+def _abandon(worker: Worker) -> _Notice:
+    worker.abandon()
+    return _Notice.FINISHED
 
 
 def _run(worker: Worker, concurrency: int) -> _Notice:

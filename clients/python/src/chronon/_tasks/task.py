@@ -3,20 +3,21 @@
 import asyncio
 import functools
 from collections.abc import Callable
-from typing import Generic, ParamSpec, Protocol, TypedDict, TypeVar, Unpack
+from typing import Generic, ParamSpec, Protocol, TypeVar, Unpack, cast
 
+from .._core.job_options import JobOptions
 from .._core.values import Fields, Span, Time
 from .._sync.client import Chronon
-from ..models import Receipt
 from . import envelope
 from .arguments import Parameters
+from .call import Call
 
 P = ParamSpec("P")
 R = TypeVar("R")
 
 
-class CallOptions(TypedDict, total=False):
-    """The options of one call. They mean the same as in `publish`."""
+class CallOptions(JobOptions, total=False):
+    """The options of one call. They mean the same as in `publish`, and override those of the task."""
 
     delay: Span
     at: Time
@@ -30,7 +31,7 @@ class Destination(Protocol):
     client: Chronon
 
 
-class Caller(Generic[P]):
+class Caller(Generic[P, R]):
     """Enqueues calls of one task, with the same options."""
 
     def __init__(
@@ -41,34 +42,35 @@ class Caller(Generic[P]):
         self._parameters = parameters
         self._options = options
 
-    def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Receipt:
+    def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Call[R]:
         """Stores a call for a worker. Raises `TypeError` or `ValueError` for bad arguments."""
         return self._publish(self._parameters.encode(args, kwargs))
 
-    async def enqueue_async(self, /, *args: P.args, **kwargs: P.kwargs) -> Receipt:
+    async def enqueue_async(self, /, *args: P.args, **kwargs: P.kwargs) -> Call[R]:
         """Does as `enqueue`, without blocking the event loop."""
         # A thread serves every event loop, while an `AsyncChronon` is bound to one.
         return await asyncio.to_thread(self._publish, self._parameters.encode(args, kwargs))
 
-    def options(self, **options: Unpack[CallOptions]) -> "Caller[P]":
+    def options(self, **options: Unpack[CallOptions]) -> "Caller[P, R]":
         """Returns a caller with these options, as in `send.options(delay="1h").enqueue(...)`."""
         if unknown := options.keys() - CallOptions.__optional_keys__:
             raise TypeError(f"options() got an unexpected keyword argument {min(unknown)!r}")
         return Caller(self._destination, self.name, self._parameters, self._options | options)
 
-    def _publish(self, arguments: Fields) -> Receipt:
-        topic = self._destination.topic
-        return self._destination.client.publish(
-            topic, arguments, meta=envelope.meta_of(self.name), **self._options
-        )
+    def _publish(self, arguments: Fields) -> Call[R]:
+        client = self._destination.client
+        meta = envelope.meta_of(self.name)
+        return Call(client.publish(self._destination.topic, arguments, meta=meta, **self._options), client)
 
 
-class Task(Caller[P], Generic[P, R]):
+class Task(Caller[P, R]):
     """A function that workers can run. Calling it directly runs it here, without a node."""
 
-    def __init__(self, destination: Destination, name: str, function: Callable[P, R]) -> None:
+    def __init__(
+        self, destination: Destination, name: str, function: Callable[P, R], job: JobOptions
+    ) -> None:
         functools.update_wrapper(self, function, updated=())
-        super().__init__(destination, name, Parameters(name, function), {})
+        super().__init__(destination, name, Parameters(name, function), cast(CallOptions, job))
         self._function = function
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:

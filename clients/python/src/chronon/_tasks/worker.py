@@ -1,27 +1,34 @@
 """Prepares a topic for its tasks, and dispatches the deliveries of its consumer by name."""
 
+import asyncio
+import os
+import socket
 from collections.abc import Callable
-from concurrent import futures
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
-from datetime import timedelta
 from functools import partial
 from typing import Any, NamedTuple, TypedDict
 
 from .._core.cluster import log
+from .._core.exact_json import dumps
 from .._core.failures import reason_of
-from .._core.values import Span
+from .._core.job_options import JobOptions
+from .._core.values import Fields, Span
 from .._sync.client import Chronon
 from .._sync.consumer import Delivery
 from ..errors import ConflictError, GiveUpError, InvalidRequestError, NotFoundError
+from ..models import Overlap
 from . import envelope
-from .runner import Runner
+from .arguments import copy_json
+from .envelope import GROUP
+from .runner import Ending, Runner
 from .task import Task
 
-GROUP = "workers"
 # Workers of two versions that start together may each change the group's settings.
 GROUP_UPDATES_MAX = 3
 POSTPONEMENT_SECONDS_FIRST = 15
 POSTPONEMENT_SECONDS_MAX = 3600
+RESULT_BYTES_MAX = 64 << 10
 
 
 class GroupSettings(TypedDict):
@@ -34,6 +41,8 @@ class GroupSettings(TypedDict):
 class Cron(NamedTuple):
     expression: str
     zone: str | None
+    overlap: Overlap | None
+    job: JobOptions
 
 
 @dataclass(frozen=True)
@@ -56,34 +65,40 @@ class Worker:
         self._client = client
         self._topic = topic
         self._declarations = declarations
-        self._consumer = client.consume(topic, GROUP, until_idle=until_idle, **declarations.settings)
-        self._deadline: futures.Future[BaseException | None] = futures.Future()
+        name = f"{socket.gethostname()}:{os.getpid()}"
+        self._consumer = client.consume(
+            topic, GROUP, until_idle=until_idle, worker=name, **declarations.settings
+        )
 
     def run(self, concurrency: int) -> None:
-        """Runs calls until `stop`. After `abandon`, their functions go on until the process exits."""
-        runner = Runner(concurrency)
+        """Runs calls until `stop`."""
+        runner = Runner()
         try:
-            self._consume(partial(self._handle, runner), concurrency)
+            self._consume(partial(self._handle, runner.run), concurrency)
         finally:
-            if not self._deadline.done():
-                runner.close()
+            runner.close()
 
     def drain(self) -> int:
-        runner = Runner(1)
+        runner = Runner()
         call_count = 0
         first_failure: Exception | None = None
+
+        def run_apart(function: Callable[[], object], delivery: Delivery) -> Ending:
+            # The thread of a test may have a running event loop, which that of a worker has not.
+            return pool.submit(runner.run, function, delivery).result()
 
         def handle(delivery: Delivery) -> None:
             nonlocal call_count, first_failure
             call_count += 1
             try:
-                self._handle(runner, delivery)
+                self._handle(run_apart, delivery)
             except Exception as error:
                 first_failure = first_failure or error
                 raise
 
         try:
-            self._consume(handle, 1)
+            with ThreadPoolExecutor(1, "chronon-task") as pool:
+                self._consume(handle, 1)
         finally:
             runner.close()
         if first_failure is not None:
@@ -96,7 +111,7 @@ class Worker:
 
     def abandon(self) -> None:
         """Gives the running calls back. The process must then exit, or they would run twice at once."""
-        self._deadline.set_result(None)
+        self._consumer._abandon()
 
     def _consume(self, handler: Callable[[Delivery], None], concurrency: int) -> None:
         self._declare()
@@ -115,7 +130,16 @@ class Worker:
             self._client.topics.create(self._topic)
         for name, cron in self._declarations.crons.items():
             meta = envelope.meta_of(name)
-            self._client.schedules.set(self._topic, name, {}, cron=cron.expression, zone=cron.zone, meta=meta)
+            self._client.schedules.set(
+                self._topic,
+                name,
+                {},
+                cron=cron.expression,
+                zone=cron.zone,
+                meta=meta,
+                overlap=cron.overlap,
+                **cron.job,
+            )
 
     def _update_group(self, refusal: Exception) -> None:
         try:
@@ -124,21 +148,22 @@ class Worker:
             raise refusal from cause
         log.info("changed the settings of consumer group %r to %s", GROUP, self._declarations.settings)
 
-    def _handle(self, runner: Runner, delivery: Delivery) -> None:
-        """Raises each failure, also one that it has settled, so that the consumer logs it."""
+    def _handle(self, run: Callable[[Callable[[], object], Delivery], Ending], delivery: Delivery) -> None:
+        """Tells the consumer how to settle the delivery, and raises the call's failure."""
         try:
-            outcome = runner.start(self._resolve(delivery), delivery)
-            futures.wait([outcome, self._deadline], return_when=futures.FIRST_COMPLETED)
-            if not outcome.done():
-                log.warning("giving back event %r, which has not finished in time", delivery.id)
-                delivery.release()
-            elif (failure := outcome.result()) is not None:
-                raise failure
-        except GiveUpError as error:
-            delivery.fail(reason_of(error), give_up=True)
+            value, error = run(self._resolve(delivery), delivery)
+            if isinstance(error, asyncio.CancelledError) and delivery.lease_lost:
+                # The renewal has logged the cause, and nothing is left to settle.
+                delivery._lease.is_settled = True
+            elif error is not None:
+                raise error
+            else:
+                delivery._lease.result = _result_fields(delivery, value)
+        except GiveUpError:
+            delivery._lease.retry = {"give_up": True}
             raise
-        except UnknownCallError as error:
-            delivery.fail(reason_of(error), retry_in=_postponement(delivery.attempt))
+        except UnknownCallError:
+            delivery._lease.retry = {"retry_in": _postponement(delivery.attempt)}
             raise
 
     def _resolve(self, delivery: Delivery) -> Callable[[], object]:
@@ -154,7 +179,20 @@ class Worker:
         return partial(task, **arguments)
 
 
-def _postponement(attempt: int) -> timedelta:
+def _result_fields(delivery: Delivery, value: object) -> Fields:
+    """Encodes a result, or leaves it out: the work is done, and must not run again for its result."""
+    try:
+        result = copy_json(value, "the result")
+        if result is not None and (size := len(dumps(result))) > RESULT_BYTES_MAX:
+            raise ValueError(f"the result has {size} bytes, and the limit is {RESULT_BYTES_MAX}")
+    except Exception as error:  # noqa: BLE001
+        # A mapping of the program may raise anything.
+        log.warning("call %r has succeeded, but its result is not stored: %s", delivery.id, reason_of(error))
+        return {}
+    return {"result": result}
+
+
+def _postponement(attempt: int) -> str:
     """Returns a wait that outlasts a deployment within the attempts, however short the group's backoff is."""
     doublings = min(attempt - 1, POSTPONEMENT_SECONDS_MAX.bit_length())
-    return timedelta(seconds=min(POSTPONEMENT_SECONDS_FIRST << doublings, POSTPONEMENT_SECONDS_MAX))
+    return f"{min(POSTPONEMENT_SECONDS_FIRST << doublings, POSTPONEMENT_SECONDS_MAX)}s"

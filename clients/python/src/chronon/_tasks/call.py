@@ -1,0 +1,101 @@
+"""A stored call of a task, by which its caller waits for the result or cancels it."""
+
+import asyncio
+import time
+from collections.abc import Coroutine
+from datetime import timedelta
+from typing import Any, Generic, TypeVar, overload
+
+import httpx
+
+from .._async.transport import Transport as AsyncTransport
+from .._core.requests import Operation
+from .._operations import events
+from .._sync.client import Chronon
+from ..errors import CallFailedError, MissingResultError
+from ..models import Outcome, Receipt, Stage
+from .envelope import GROUP
+
+R_co = TypeVar("R_co", covariant=True)
+T = TypeVar("T")
+
+# Well below the timeouts of proxies.
+POLL_SECONDS_MAX = 20.0
+
+
+class Call(Receipt, Generic[R_co]):
+    """The receipt of a call. The client does not check the result against its type."""
+
+    # Not a field, so that a web framework can serialize the receipt.
+    _client: Chronon
+
+    def __init__(self, receipt: Receipt, client: Chronon) -> None:
+        super().__init__(**vars(receipt))
+        self._client = client
+
+    @overload
+    def result(self: "Call[Coroutine[Any, Any, T]]", timeout: float | None = None) -> T: ...
+
+    @overload
+    def result(self, timeout: float | None = None) -> R_co: ...
+
+    def result(self, timeout: float | None = None) -> Any:
+        """Waits through all attempts, and returns what the task has returned.
+
+        Raises `CallFailedError` if the call has ended otherwise, `MissingResultError` if its result is not
+        stored, and `TimeoutError` after `timeout` seconds. The call then goes on.
+        """
+        return self._client._transport.run(self._await_result(timeout))
+
+    @overload
+    async def result_async(self: "Call[Coroutine[Any, Any, T]]", timeout: float | None = None) -> T: ...
+
+    @overload
+    async def result_async(self, timeout: float | None = None) -> R_co: ...
+
+    async def result_async(self, timeout: float | None = None) -> Any:
+        """Does as `result`, without blocking the event loop."""
+        # Long waits would use up the threads of `asyncio.to_thread`, and could not be cancelled.
+        async with httpx.AsyncClient(**self._client._http_options()) as http:
+            transport = AsyncTransport(self._client._transport.cluster, lambda: http)
+            return await transport.run(self._await_result(timeout))
+
+    def cancel(self) -> Stage | None:
+        """Cancels the call, as `events.cancel_unfinished` does. Raises `NotScheduledError` if it has ended."""
+        return self._client.events.cancel_unfinished(self.topic, self.id)
+
+    async def cancel_async(self) -> Stage | None:
+        """Does as `cancel`, without blocking the event loop."""
+        return await asyncio.to_thread(self.cancel)
+
+    def _await_result(self, timeout: float | None) -> Operation[Any]:
+        if timeout is not None and not timeout >= 0:
+            raise ValueError(f"{timeout=} must be zero or more seconds, or None")
+        deadline = time.monotonic() + (float("inf") if timeout is None else timeout)
+        while True:
+            wait = timedelta(seconds=min(max(0, deadline - time.monotonic()), POLL_SECONDS_MAX))
+            outcome = yield from events.outcome(self.topic, self.id, group=GROUP, wait=wait)
+            if outcome.finished:
+                return _result_of(self.id, outcome)
+            if time.monotonic() >= deadline:
+                raise TimeoutError(f"call {self.id!r} is still {outcome.status} after {timeout:g} s")
+
+
+def _result_of(id: str, outcome: Outcome) -> Any:
+    if outcome.results:
+        result = outcome.results[-1].result
+        # A node shows a string with many control characters as bytes.
+        return result.decode(errors="replace") if isinstance(result, bytes) else result
+    delivery = next((each for each in outcome.deliveries if each.group == GROUP), None)
+    state = delivery.status if delivery else outcome.status
+    if state == "processed":
+        cause = "newer results have displaced it" if outcome.may_lack_results else "see the worker's log"
+        raise MissingResultError(f"call {id!r} has succeeded, but its result is not stored; {cause}")
+    failures = [each for each in delivery.attempts if each.outcome == "failed"] if delivery else []
+    reason = f"; its last failure was {failures[-1].reason}" if failures else ""
+    error = CallFailedError(f"call {id!r} is {state}{reason}")
+    error.state = state
+    if failures and failures[-1].stack:
+        error.stack = failures[-1].stack
+        error.add_note(f"In the worker:\n{error.stack}")
+    raise error
