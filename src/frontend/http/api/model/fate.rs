@@ -1,6 +1,6 @@
 //! The history of an event: its state, its deliveries and their attempts.
 
-use chronon_core::events::{DeliveryAttempt, FateReport};
+use chronon_core::events::{DeliveryAttempt, EventState, FateReport};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -23,6 +23,8 @@ pub(crate) struct EventFate {
     due: Option<DateTime>,
     partition: i32,
     offset: Uint64,
+    /// Its position in the order of falling due, while it is retained. Its dead letters are `PARTITION:SEQ`.
+    seq: Option<Uint64>,
     deliveries: Vec<DeliveryStatus>,
     /// The last attempts of each delivery that have ended, oldest first.
     attempts: Vec<Attempt>,
@@ -98,6 +100,7 @@ impl EventFate {
             due: view.open.map(|(due_ms, _)| DateTime(due_ms)),
             partition: fate.partition.shown_id,
             offset: Uint64(view.offset),
+            seq: if let EventState::Ready { seq } = view.state { Some(Uint64(seq)) } else { None },
             deliveries: deliveries.collect(),
             attempts,
         }

@@ -1,5 +1,6 @@
 //! Hands events to consumers, by a long poll or a stream.
 
+use chronon_core::events::internal::PRIORITY_LOWEST;
 use chronon_core::events::{CLAIM_MAX, CREDITS_MAX};
 use chronon_core::types::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -100,7 +101,7 @@ struct Delivery {
 
 #[derive(Serialize, ToSchema)]
 struct Claimed {
-    /// Empty if the wait has ended without an event.
+    /// The most urgent first. Empty if the wait has ended without an event.
     deliveries: Vec<Delivery>,
     /// True if the claim ended empty before it had seen all ready events, as behind a filter. Claim again.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -148,7 +149,11 @@ async fn long_poll(
     call: impl Call<Reply = chronon_broker::api::internal::Claimed>,
     encoding: Encoding,
 ) -> Result<Json<Claimed>, Problem> {
-    let claimed = cx.long_poll(call).await?;
+    let mut claimed = cx.long_poll(call).await?;
+    // The partitions choose the events by priority, but hand them over by age.
+    claimed.deliveries.sort_by_key(|delivered| {
+        delivered.event.job().and_then(|job| job.priority).unwrap_or(PRIORITY_DEFAULT)
+    });
     Ok(Json(Claimed {
         more: claimed.more,
         deliveries: claimed
@@ -205,6 +210,7 @@ fn within(field: &str, count: u32, max: u32) -> Result<u32, Problem> {
     (1..=max).contains(&count).then_some(count).ok_or_else(invalid)
 }
 
+const PRIORITY_DEFAULT: u8 = PRIORITY_LOWEST.div_ceil(2);
 const CREDITS_DEFAULT: u32 = 100;
 /// Each name is a member of the group for a while, so a random default would pile members up.
 const WORKER_DEFAULT: &str = "http";

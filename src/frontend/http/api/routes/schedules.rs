@@ -87,6 +87,12 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct GetQuery {
+    encoding: Option<Encoding>,
+}
+
 /// A recurring schedule.
 #[derive(Serialize, ToSchema)]
 struct Schedule {
@@ -178,9 +184,10 @@ async fn list(cx: Context, query: ListQuery, _: Nothing) -> Result<Json<Schedule
     Ok(Json(ScheduleList { schedules, next_page }))
 }
 
-async fn get(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Schedule>, Problem> {
+async fn get(cx: Context, query: GetQuery, _: Nothing) -> Result<Json<Schedule>, Problem> {
     let (schedule, template) = cx.call(GetSchedule { topic: cx.topic(), name: cx.path("name") }).await?;
-    let Shown { encoding, payload, payload_base64 } = Shown::of(&template, Encoding::default());
+    let Shown { encoding, payload, payload_base64 } =
+        Shown::of(&template, query.encoding.unwrap_or_default());
     let ttl = if let Some(Expires::After(ms)) = template.expires { Some(format_span_ms(ms)) } else { None };
     Ok(Json(Schedule {
         overlap: Some(Overlap::of(template.job())),
