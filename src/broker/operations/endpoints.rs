@@ -61,7 +61,12 @@ pub(crate) fn set(
     if topics::find(cx, &request.topic)?.is_none() {
         // An invalid call must not create the topic.
         let target = resolve_target(request, None)?;
+        let serves_many = Hosts::of_target(&target).is_some_and(Hosts::are_many);
         check(&SetEndpoint { target, ..request.clone() })?;
+        // A tenant gets its secrets and its hosts before its first webhook.
+        if serves_many && !topics::create_for_webhooks(cx, &request.topic)? {
+            return Err(topics::too_many_tenants().into());
+        }
     }
     change(cx, request, Some(filter), &|before| resolve_target(request, before))
 }

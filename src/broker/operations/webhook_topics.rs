@@ -10,12 +10,12 @@ use chronon_core::types::Hash;
 use super::{access, endpoints, ids};
 use crate::access::Viewer;
 use crate::api::internal::{
-    Field, Hosts, KnownTopic, Refused, SendWebhook, SetEndpoint, WEBHOOK_ENDPOINT, WEBHOOK_OVERFLOW_TOPIC,
-    WEBHOOK_TENANT_PREFIX, WEBHOOK_TOPIC_PREFIX, WEBHOOK_URL_KEY, WebhookTiming, WebhookUrl,
+    Hosts, KnownTopic, Refused, SendWebhook, SetEndpoint, WEBHOOK_ENDPOINT, WEBHOOK_OVERFLOW_TOPIC,
+    WEBHOOK_TENANT_PREFIX, WEBHOOK_URL_KEY, WebhookTiming, WebhookUrl,
 };
 use crate::scheduler::id_of;
 use crate::task::{Context, Step};
-use crate::topics;
+use crate::topics::{self, too_many_origins, too_many_tenants};
 
 /// The topic of a webhook, and the scope of its id there.
 #[derive(Clone)]
@@ -37,10 +37,8 @@ pub(super) fn choose(
     (url, id): (&WebhookUrl, &str),
 ) -> Step<Home> {
     if !request.tenant.is_empty() {
-        let topic = prepare(cx, &format!("{WEBHOOK_TENANT_PREFIX}{}", request.tenant))?.ok_or_else(|| {
-            let why = format!("the limit of {TENANTS_MAX} tenants of webhooks has been reached; delete a topic whose name begins with {WEBHOOK_TENANT_PREFIX}");
-            Refused::invalid_field(Field::Named("tenant"), why)
-        })?;
+        let topic = prepare(cx, &format!("{WEBHOOK_TENANT_PREFIX}{}", request.tenant))?
+            .ok_or_else(too_many_tenants)?;
         return Ok(Home { topic, partition_key: String::new() });
     }
     // The name of a schedule has no scope.
@@ -138,8 +136,8 @@ fn prepare(cx: &mut Context<'_>, name: &str) -> Step<Option<Arc<KnownTopic>>> {
             .into());
         }
         Some(_) => {}
-        None if !has_room_for(cx, name)? => return Ok(None),
-        None => drop(topics::create(cx, name, 1, cx.config().policy.config.clone())?),
+        None if topics::create_for_webhooks(cx, name)? => {}
+        None => return Ok(None),
     }
     let request = SetEndpoint {
         topic: name.to_owned(),
@@ -156,32 +154,3 @@ fn prepare(cx: &mut Context<'_>, name: &str) -> Step<Option<Arc<KnownTopic>>> {
     })?;
     topics::existing(cx, name).map(Some)
 }
-
-fn has_room_for(cx: &mut Context<'_>, name: &str) -> Step<bool> {
-    if name == WEBHOOK_OVERFLOW_TOPIC {
-        return Ok(true);
-    }
-    let is_tenant = Hosts::are_many_in(name);
-    let is_alike = |known: &&Arc<KnownTopic>| {
-        known.name.starts_with(WEBHOOK_TOPIC_PREFIX) && Hosts::are_many_in(&known.name) == is_tenant
-    };
-    let most = if is_tenant { TENANTS_MAX } else { ORIGINS_MAX };
-    // Each webhook to a further origin comes here, and a listing of the catalog is too slow for that.
-    let is_overflowing = cx.once(|shared| {
-        !is_tenant
-            && shared.catalog.get(WEBHOOK_OVERFLOW_TOPIC).is_some()
-            && shared.catalog.topics().filter(is_alike).count() >= most
-    })?;
-    Ok(!is_overflowing && topics::list(cx)?.iter().filter(is_alike).count() < most)
-}
-
-fn too_many_origins(other_remedy: &str) -> Refused {
-    Refused::invalid(format!(
-        "the limit of {ORIGINS_MAX} origins of scheduled webhooks has been reached; give a tenant, delete a topic whose name \
-         begins with {WEBHOOK_TOPIC_PREFIX}{other_remedy}"
-    ))
-}
-
-/// Each such topic keeps a member in its consumer group. Concurrent calls may exceed these limits slightly.
-const ORIGINS_MAX: usize = 256;
-const TENANTS_MAX: usize = 2000;

@@ -18,6 +18,7 @@ mod schema;
 mod selection;
 mod split;
 mod update;
+mod webhooks;
 
 pub(crate) use activation::{
     ask_form, decide_schema, fates_as, form_for, learn_forms, refuse_feature, request_activation,
@@ -58,3 +59,4 @@ pub(crate) use selection::{
 };
 pub(crate) use split::{across_splits, finish_split, settled, take_split_steps};
 pub(crate) use update::update;
+pub(crate) use webhooks::{create_for_webhooks, too_many_origins, too_many_tenants};

@@ -10,18 +10,20 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, Args, Subcommand};
 use serde_json::{Value, json};
 
+use super::pairs::{self, pair};
 use super::webhook::{HeaderArg, read_headers};
 use super::{ServerArgs, block_on, connect, lists};
 use crate::args::Timeout;
 use crate::output::Answer;
 use crate::output::{counted, table, warn};
 use crate::times::{fixed_span, span_ms_or_unset};
-use chronon_client::events::{Coverage, Events, EventsError};
+use chronon_client::events::{Coverage, Events, EventsError, internal};
+use chronon_wire::internal::ext::EndpointDefinition;
+use chronon_wire::internal::ext::webhook_service_client::WebhookServiceClient;
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::effect_service_client::EffectServiceClient;
 use chronon_wire::proto::ext::endpoint_breaker::State;
 use chronon_wire::proto::ext::group_service_client::GroupServiceClient;
-use chronon_wire::proto::ext::webhook_service_client::WebhookServiceClient;
 
 /// Post a topic's events to a webhook URL, or forward them to another topic.
 #[derive(Args, Debug)]
@@ -57,7 +59,8 @@ enum EndpointVerb {
         /// The endpoint's name, unique within the topic.
         name: String,
         /// A URL, which the nodes' --webhooks setting must allow, or `topic:NAME`. Only a new endpoint
-        /// needs it.
+        /// needs it. For the endpoint `origin` of a tenant's webhooks, `origin:public` allows any public host, and
+        /// `origin:listed` ends that.
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         target: Option<String>,
         /// Post at most this many events of a partition at once [default: 8].
@@ -100,6 +103,9 @@ enum EndpointVerb {
         /// Remove all custom headers.
         #[arg(long, conflicts_with = "headers")]
         no_headers: bool,
+        /// Post only the events whose metadata has this pair; may be repeated. It is fixed once the endpoint exists.
+        #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
+        filter: Vec<(String, String)>,
     },
     /// Remove an endpoint; unposted events stay in its consumer group, `endpoint:NAME`.
     #[command(after_help = "chronon endpoint remove orders shop")]
@@ -162,6 +168,7 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                 secrets,
                 headers,
                 no_headers,
+                filter,
             } => {
                 let headers =
                     (*no_headers || !headers.is_empty()).then(|| read_headers(headers)).transpose()?;
@@ -181,8 +188,13 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                     forbidden: false,
                 };
                 let request = ext::SetEndpointRequest { endpoint: Some(endpoint), secrets: secrets.clone() };
+                let definition = EndpointDefinition {
+                    endpoint: Some(request),
+                    headers: headers.map(|headers| ext::HttpHeaders { headers }),
+                    filter: pairs::filter(filter)?,
+                };
                 let events = events.await?;
-                let set = set(&events, request, headers).await.map_err(with_secret_hint)?;
+                let set = set(&events, definition).await.map_err(with_secret_hint)?;
                 warn_if_forbidden(&set);
                 if paused_groups(&events, topic).await.is_some_and(|paused| is_paused(&set, &paused)) {
                     warn_of_pause(&set);
@@ -208,19 +220,15 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
     })
 }
 
-/// Sets an endpoint. Without headers it uses the method that every release has.
-async fn set(
-    events: &Events,
-    request: ext::SetEndpointRequest,
-    headers: Option<Vec<ext::HttpHeader>>,
-) -> Result<ext::Endpoint, EventsError> {
-    let Some(headers) = headers else {
+/// Sets an endpoint. Without headers and a filter it uses the method that every release has.
+async fn set(events: &Events, request: EndpointDefinition) -> Result<ext::Endpoint, EventsError> {
+    if !request.filter.is_empty() {
+        internal::require_jobs(events).await?;
+    } else if request.headers.is_none() {
         let ask =
             |channel, request| async move { EffectServiceClient::new(channel).set_endpoint(request).await };
-        return events.call(request, ask).await;
-    };
-    let request =
-        ext::EndpointDefinition { endpoint: Some(request), headers: Some(ext::HttpHeaders { headers }) };
+        return events.call(request.endpoint.unwrap_or_default(), ask).await;
+    }
     let ask =
         |channel, request| async move { WebhookServiceClient::new(channel).set_endpoint(request).await };
     Ok(events.call(request, ask).await?.endpoint.unwrap_or_default())

@@ -88,7 +88,15 @@ impl Gateways {
 
     /// Fails if an event has options of a job and the node is older than they are, so that it would drop them.
     pub(super) async fn check_options(&self, events: &[Event]) -> Result<(), EventsError> {
-        if self.0.knows_jobs.load(Ordering::Relaxed) || events.iter().all(|event| event.job.is_none()) {
+        if events.iter().all(|event| event.job.is_none()) {
+            return Ok(());
+        }
+        self.require_jobs().await
+    }
+
+    /// Fails if the node is older than the features for jobs.
+    pub(super) async fn require_jobs(&self) -> Result<(), EventsError> {
+        if self.0.knows_jobs.load(Ordering::Relaxed) {
             return Ok(());
         }
         // This method is as old as the options, and an empty call needs no right and changes nothing.

@@ -27,3 +27,8 @@ pub fn job_of(delivered: &Delivered) -> Option<&JobOptions> {
 pub async fn check_options(client: &Events, events: &[Event]) -> Result<(), EventsError> {
     client.gateways.check_options(events).await
 }
+
+/// Fails if the node would ignore the fields for jobs and for the webhooks of tenants.
+pub async fn require_jobs(client: &Events) -> Result<(), EventsError> {
+    client.gateways.require_jobs().await
+}

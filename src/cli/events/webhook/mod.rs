@@ -10,17 +10,19 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 
+use super::jobs::options::{JobArgs, Subject};
 use super::publish::{every_ms, read_payload};
 use super::recurring::{self, OptionsArgs};
 use super::{ServerArgs, block_on, connect, dev, time};
 use crate::output::Answer;
 use crate::times::{ZoneArgs, fixed_length, since_1970, span_ms, span_ms_or_unset};
-use chronon_client::events::{Due, draw_name};
-use chronon_wire::proto::cronos_db::PublishStatus;
-use chronon_wire::proto::ext;
-use chronon_wire::proto::ext::schedule_webhook_request::Timing;
-use chronon_wire::proto::ext::scheduled_webhook::Outcome;
-use chronon_wire::proto::ext::webhook_service_client::WebhookServiceClient;
+use chronon_broker::api::internal::{WEBHOOK_METHODS, WEBHOOK_OVERFLOW_TOPIC};
+use chronon_client::events::{Due, draw_name, internal};
+use chronon_wire::internal::cronos_db::PublishStatus;
+use chronon_wire::internal::ext;
+use chronon_wire::internal::ext::schedule_webhook_request::Timing;
+use chronon_wire::internal::ext::scheduled_webhook::Outcome;
+use chronon_wire::internal::ext::webhook_service_client::WebhookServiceClient;
 pub(super) use headers::{HeaderArg, read_headers};
 
 /// Post to a URL now, after a delay, at a time, or on a cron schedule.
@@ -39,7 +41,7 @@ pub(super) use headers::{HeaderArg, read_headers};
     --header 'Content-Type: application/json'\n\
     chronon webhook http://127.0.0.1:8000/report --id nightly --cron \"30 2 * * *\"")]
 pub(crate) struct WebhookArgs {
-    /// The URL, which the nodes' --webhooks setting must allow.
+    /// The URL, which the nodes' --webhooks setting must allow, unless the tenant may post to any public host.
     url: String,
     /// The body; `-` reads it from standard input [default: empty].
     body: Option<String>,
@@ -47,6 +49,15 @@ pub(crate) struct WebhookArgs {
     /// each line, which keeps secrets off the command line.
     #[arg(long = "header", value_name = "HEADER")]
     headers: Vec<HeaderArg>,
+    /// The request's method [default: POST].
+    #[arg(long, ignore_case = true, value_parser = WEBHOOK_METHODS)]
+    method: Option<String>,
+    /// Send it through this tenant's topic, which has its own ids, rights and secrets for all hosts.
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    tenant: Option<String>,
+    /// Sign it with this secret, in place of its endpoint's. `chronon endpoint secret` generates one.
+    #[arg(long, env = "CHRONON_WEBHOOK_SECRET", hide_env_values = true, value_parser = NonEmptyStringValueParser::new())]
+    secret: Option<String>,
     /// The message id, or the name of the recurring schedule. A known id is a duplicate and is not
     /// posted again; a known name changes its schedule [default: random].
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
@@ -78,6 +89,8 @@ pub(crate) struct WebhookArgs {
     #[command(flatten)]
     options: OptionsArgs,
     #[command(flatten)]
+    job: JobArgs,
+    #[command(flatten)]
     server: ServerArgs,
 }
 
@@ -89,6 +102,13 @@ pub(crate) fn webhook(args: &WebhookArgs) -> anyhow::Result<Answer> {
     let ttl_ms: i64 = span_ms_or_unset("--ttl", args.ttl.map(fixed_length))?;
     let is_recurring = args.cron.is_some() || args.every.is_some();
     let options = args.options.resolve(is_recurring, &args.zone)?;
+    let job = args.job.resolve(match (is_recurring, args.replace) {
+        (true, _) => Subject::Schedule,
+        (false, true) => Subject::Replacement,
+        (false, false) => Subject::Event,
+    })?;
+    let has_new_fields =
+        job.is_some() || [&args.tenant, &args.method, &args.secret].iter().any(|flag| flag.is_some());
     let mut request = ext::ScheduleWebhookRequest {
         url: args.url.clone(),
         body: body.into(),
@@ -99,6 +119,10 @@ pub(crate) fn webhook(args: &WebhookArgs) -> anyhow::Result<Answer> {
         ttl_ms: ttl_ms.unsigned_abs(),
         replace: args.replace,
         rearm: args.rearm,
+        tenant: args.tenant.clone().unwrap_or_default(),
+        method: args.method.clone().unwrap_or_default(),
+        secret: args.secret.clone().unwrap_or_default(),
+        job,
     };
     if is_recurring {
         let every_ms = args
@@ -117,6 +141,9 @@ pub(crate) fn webhook(args: &WebhookArgs) -> anyhow::Result<Answer> {
     let due = is_later.then(|| args.zone.due(args.after, args.at.as_ref(), SystemTime::now())).transpose()?;
     block_on(async {
         let events = connect(&args.server).await?;
+        if has_new_fields {
+            internal::require_jobs(&events).await?;
+        }
         if let Some(due) = due {
             let due = dev::due_by_cluster(&events, due, (args.after, args.at.is_some()), &args.zone).await?;
             request.timing = Some(match due {
@@ -135,7 +162,7 @@ pub(crate) fn webhook(args: &WebhookArgs) -> anyhow::Result<Answer> {
 }
 
 fn answer(
-    ext::ScheduledWebhook { topic, id, outcome, replaced }: ext::ScheduledWebhook,
+    ext::ScheduledWebhook { topic, id, outcome, replaced, partition_key }: ext::ScheduledWebhook,
 ) -> anyhow::Result<Answer> {
     let published = match outcome.context("the node's answer has no outcome")? {
         Outcome::Published(published) => published,
@@ -156,7 +183,16 @@ fn answer(
     };
     let json = json!({
         "topic": topic, "id": id, "status": if is_new { "accepted" } else { "duplicate" }, "due": published.schedule_ts,
-        "replaced": replaced,
+        "replaced": replaced, "partition_key": partition_key,
     });
-    Ok(Answer::line(format!("{id} {state}; follow it with `chronon event show {topic} {id}`"), json))
+    // In an origin's own topic, the id alone finds the caller's webhook.
+    let key_flag = if topic == WEBHOOK_OVERFLOW_TOPIC {
+        format!(" --partition-key {partition_key}")
+    } else {
+        String::new()
+    };
+    Ok(Answer::line(
+        format!("{id} {state}; follow it with `chronon event show {topic} {id}{key_flag}`"),
+        json,
+    ))
 }

@@ -7,11 +7,12 @@ use tonic::{Request, Response, Status};
 
 use super::{Api, given, recurring, status};
 use crate::grpc::pages::Pager;
+use crate::shared::job_options::{self, Role};
 use crate::shared::timestamps::{check_millis, now_ms};
 use crate::shared::{convert, settings};
 use chronon_broker::api::internal::{
-    Header, IfKnown, ListEndpoints, Refused, Replaced, ScheduleWebhook, ScheduledWebhook, SetEndpoint,
-    WebhookOutcome, WebhookTiming, error_text,
+    Header, IfKnown, ListEndpoints, Refused, Replaced, ScheduleWebhook, ScheduledWebhook, SendWebhook,
+    SentWebhook, SetEndpoint, SetFilteredEndpoint, WebhookOutcome, WebhookTerms, WebhookTiming, error_text,
 };
 use chronon_wire::internal::ext;
 use chronon_wire::internal::ext::schedule_webhook_request::Timing;
@@ -25,9 +26,10 @@ impl WebhookService for Api {
         request: Request<ext::ScheduleWebhookRequest>,
     ) -> Result<Response<ext::ScheduledWebhook>, Status> {
         let call = read(request.into_inner()).map_err(|error| status(&error))?;
-        let explain = self.0.webhook_refusal(&call.url);
-        let ScheduledWebhook { topic, id, outcome } =
+        let explain = self.0.webhook_refusal(&call.webhook.url);
+        let SentWebhook { scheduled, partition_key } =
             self.call(call).await.map_err(|error| status(&explain(error)))?;
+        let ScheduledWebhook { topic, id, outcome } = scheduled;
         let (outcome, replaced) = match outcome {
             WebhookOutcome::Once(Replaced { receipt, count }) => {
                 if let Published::Refused(why) = &receipt.published {
@@ -37,18 +39,25 @@ impl WebhookService for Api {
             }
             WebhookOutcome::Recurring(schedule) => (Outcome::Schedule(recurring::to_detail(schedule)), 0),
         };
-        Ok(Response::new(ext::ScheduledWebhook { topic, id, outcome: Some(outcome), replaced }))
+        Ok(Response::new(ext::ScheduledWebhook {
+            topic,
+            id,
+            outcome: Some(outcome),
+            replaced,
+            partition_key,
+        }))
     }
 
     async fn set_endpoint(
         &self,
         request: Request<ext::EndpointDefinition>,
     ) -> Result<Response<ext::EndpointDetail>, Status> {
-        let ext::EndpointDefinition { endpoint, headers } = request.into_inner();
+        let ext::EndpointDefinition { endpoint, headers, filter } = request.into_inner();
         let call = settings::read_endpoint(endpoint.unwrap_or_default()).map_err(|error| status(&error))?;
         let call = SetEndpoint { headers: headers.map(|all| read_headers(all.headers)), ..call };
         let topic = call.topic.clone();
-        let endpoint = self.ask(call).await?;
+        let endpoint =
+            self.ask(SetFilteredEndpoint { endpoint: call, filter: filter.into_iter().collect() }).await?;
         Ok(Response::new(detail(self.endpoint_message(topic, &endpoint), &endpoint)))
     }
 
@@ -67,8 +76,21 @@ impl WebhookService for Api {
     }
 }
 
-fn read(request: ext::ScheduleWebhookRequest) -> Result<ScheduleWebhook, Refused> {
-    let ext::ScheduleWebhookRequest { url, body, headers, id, timing, ttl_ms, replace, rearm } = request;
+fn read(request: ext::ScheduleWebhookRequest) -> Result<SendWebhook, Refused> {
+    let ext::ScheduleWebhookRequest {
+        url,
+        body,
+        headers,
+        id,
+        timing,
+        ttl_ms,
+        replace,
+        rearm,
+        tenant,
+        method,
+        secret,
+        job,
+    } = request;
     if rearm && !replace {
         return Err(Refused::invalid("rearm needs replace".to_owned()));
     }
@@ -84,8 +106,21 @@ fn read(request: ext::ScheduleWebhookRequest) -> Result<ScheduleWebhook, Refused
             WebhookTiming::Recurring { cron, zone, every_ms, options: recurring::read_options(options)? }
         }
     };
-    let (headers, expires) = (read_headers(headers), (ttl_ms > 0).then_some(Expires::After(ttl_ms)));
-    Ok(ScheduleWebhook { url, body: Blob(body), headers, id, timing, expires, if_known, is_allowed: false })
+    let role = match &timing {
+        WebhookTiming::Recurring { .. } => Role::Template(&id),
+        WebhookTiming::Once(_) if replace => Role::Replacement,
+        WebhookTiming::Once(_) => Role::Publish,
+    };
+    if id.is_empty() && job.as_ref().is_some_and(|job| !job.overlap.is_empty()) {
+        return Err(Refused::invalid("overlap needs an id and a recurrence".to_owned()));
+    }
+    let job = job.map(|job| job_options::read(job, role)).transpose()?.unwrap_or_default();
+    let headers = read_headers(headers);
+    let expires = (ttl_ms > 0).then_some(Expires::After(ttl_ms));
+    let webhook =
+        ScheduleWebhook { url, body: Blob(body), headers, id, timing, expires, if_known, is_allowed: false };
+    let terms = WebhookTerms { method: method.to_ascii_uppercase(), secret };
+    Ok(SendWebhook { webhook, tenant, terms, job })
 }
 
 fn read_headers(headers: Vec<ext::HttpHeader>) -> Vec<Header> {
