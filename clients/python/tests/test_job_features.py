@@ -128,21 +128,21 @@ def test_a_schedule_lists_the_runs_that_it_has_skipped(chronon_node, chronon_cli
     assert runs[0].at > runs[-1].at
 
 
-def test_handlers_share_a_request_and_retry_only_its_unanswered_part(client, topic, proxy, proxied):
-    client.topics.delete(topic)
-    client.topics.create(topic, partitions=1)
+def test_handlers_share_a_request_and_retry_only_its_unanswered_part(client, proxy, proxied):
+    topic = client.topics.create("one-partition", partitions=1).name
     client.publish_batch(topic, [NewEvent() for _ in range(20)])
     ended = []
     sizes = []
 
     def answer(request):
-        if request.path.endswith("/ack"):
+        if not request.path.endswith("/claim"):
             wait_for(lambda: len(ended) == 20)
         if request.path != "/v1/settlements":
             return proxy.forward(request)
         first, *rest = json.loads(request.body)["settlements"]
-        sizes.append(1 + len(rest))
-        if len(sizes) > 1:
+        if sizes or rest[1:]:
+            sizes.append(1 + len(rest))
+        if len(sizes) != 1:
             return proxy.forward(request)
         request.body = json.dumps({"settlements": [first]}).encode()
         results = json.loads(proxy.forward(request)[2])["results"]

@@ -101,8 +101,7 @@ export class Lease<T = unknown> {
   constructor(transport: Transport, row: unknown) {
     const settle = (action: Action, body?: Fields | string) =>
       this.settle(() => transport.send(settlementCall(this.delivery.deliveryId, action, body)));
-    this.delivery = {
-      ...decode<Delivery<T>>(row),
+    const controls: Pick<Delivery, "signal" | Action> = {
       signal: this.loss.signal,
       ack: async (options?: AckOptions) => {
         // A result that is not JSON is refused before the delivery counts as settled.
@@ -112,6 +111,7 @@ export class Lease<T = unknown> {
       release: () => settle("release"),
       fail: async (reason, options) => settle("fail", failureFields(reason, options)),
     };
+    this.delivery = Object.assign(decode<Delivery<T>>(row), controls);
     this.periodMs = this.delivery.leaseMs / RENEWALS_PER_LEASE;
     this.renewAt = performance.now() + this.periodMs;
     leases.set(this.loss.signal, this);

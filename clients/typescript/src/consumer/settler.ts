@@ -46,7 +46,14 @@ export class Settler {
         new Promise<void>((resolve, reject) => {
           // Nodes that send no delivery key take no report.
           const report = lease.delivery.deliveryKey === undefined ? undefined : settlement.report;
-          const entry = { ...settlement, report, lease, resolve, reject };
+          const entry = {
+            action: settlement.action,
+            fields: settlement.fields,
+            report,
+            lease,
+            resolve,
+            reject,
+          };
           const waiting = this.#waiting.get(partition);
           if (waiting) {
             waiting.push(entry);

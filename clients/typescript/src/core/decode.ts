@@ -10,6 +10,10 @@ const TIMES = new Set("due expires accepted at time died start end next lease_ex
 /** The fields whose keys belong to the user. */
 const VERBATIM = new Set(["meta", "filter", "result"]);
 const CONTENT = new Set(["encoding", "payload", "payload_base64", "result_base64"]);
+const CAMEL_NAMES_MAX = 1000;
+
+/** Renaming its fields is otherwise the largest cost of a delivery. */
+const camelNames = new Map<string, string>();
 
 export function decode<T>(body: unknown): T {
   return convert("", body) as T;
@@ -20,11 +24,19 @@ function convert(name: string, value: unknown): unknown {
   if (typeof value !== "object" || value === null || VERBATIM.has(name)) return value;
   if (Array.isArray(value)) return value.map((item) => convert(name, item));
   const model: Fields = {};
-  for (const [key, field] of Object.entries(value)) {
-    if (CONTENT.has(key)) continue;
-    model[key.replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase())] = convert(key, field);
+  for (const key of Object.keys(value)) {
+    if (!CONTENT.has(key)) model[camelCase(key)] = convert(key, (value as Fields)[key]);
   }
   return (value as Fields).encoding ? Object.assign(model, content(value as Fields)) : model;
+}
+
+function camelCase(field: string): string {
+  let name = camelNames.get(field);
+  if (name === undefined) {
+    name = field.replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase());
+    if (camelNames.size < CAMEL_NAMES_MAX) camelNames.set(field, name);
+  }
+  return name;
 }
 
 function content(row: Fields): Fields {

@@ -5,6 +5,7 @@ so nothing waits for a timer, and a partition that is down holds up no other.
 """
 
 import threading
+import time
 from collections import deque
 from collections.abc import Callable
 
@@ -29,12 +30,16 @@ class Settler:
             if partition in self._waiting:
                 self._waiting[partition].append(settlement)
                 return
-            self._waiting[partition] = deque()
-        batch = [settlement]
-        while batch:
+            self._waiting[partition] = deque([settlement])
+        # This lets the other handlers that are ready run first, and so join the request.
+        time.sleep(0)
+        while batch := self._take(partition):
             self._transport.run(self._leases.send(batch))
             self._on_settled(len(batch))
-            with self._lock:
-                batch = take_batch(self._waiting[partition])
-                if not batch:
-                    del self._waiting[partition]
+
+    def _take(self, partition: tuple[str, int]) -> list[Settlement]:
+        with self._lock:
+            batch = take_batch(self._waiting[partition])
+            if not batch:
+                del self._waiting[partition]
+            return batch
