@@ -16,10 +16,16 @@ CLIENTS = test_pages.ROOT / "target/clients"
 
 class ClientPages(unittest.TestCase):
     def test_tasks(self) -> None:
+        self.run_page("docs/guides/tasks.md")
+
+    def test_jobs(self) -> None:
+        self.run_page("docs/guides/jobs.md")
+
+    def run_page(self, name: str) -> None:
         path = os.pathsep.join([str(CLIENTS / "python/fresh/bin"), os.environ["PATH"]])
         links = {"node_modules": CLIENTS / "typescript/fresh/node_modules"}
         with mock.patch.dict(os.environ, PATH=path):
-            test_pages.Commands().run_page("docs/guides/tasks.md", test_pages.DEFAULT_PORTS, links)
+            test_pages.Commands().run_page(name, test_pages.DEFAULT_PORTS, links)
 
 
 if __name__ == "__main__":

@@ -106,9 +106,9 @@ class Wheels(Installation):
         cls.python = cls.commands / "python"
         install = (sys.executable, "-m", "pip", "--python", cls.python, "install", "--no-compile")
         pins = built.ROOT / "clients/python/requirements-dev.txt"
-        libraries = built.attempt(*install, "--constraint", pins, "httpx", "pytest", env=cls.env)
+        libraries = built.attempt(*install, "--constraint", pins, "httpx", "pytest", "fastapi", env=cls.env)
         if libraries.returncode != 0:
-            raise unittest.SkipTest(f"httpx and pytest are unavailable: {libraries.stderr}")
+            raise unittest.SkipTest(f"httpx, pytest and fastapi are unavailable: {libraries.stderr}")
         cls.output(*install, "--no-index", built.programs("wheel"), built.client("python"))
 
     def test_the_commands_are_the_programs_themselves(self) -> None:
@@ -123,6 +123,10 @@ class Wheels(Installation):
     def test_a_pytest_advances_the_clock_and_receives_a_webhook(self) -> None:
         test = shutil.copy(PROJECT / "test_reminder.py", self.home)
         self.assertIn("1 passed", self.output(self.python, "-m", "pytest", test))
+
+    def test_the_example_service_passes_its_test(self) -> None:
+        example = shutil.copytree(built.ROOT / "clients/python/example", self.home / "example")
+        self.assertIn("1 passed", self.output(self.python, "-m", "pytest", example))
 
     def test_the_fixture_tries_the_variable_then_the_package_then_the_path(self) -> None:
         (package,) = self.home.glob("venv/lib/*/site-packages/chronon_bin-*.dist-info")
