@@ -30,6 +30,8 @@ ROWS = {
     "replaceEvent": ("not publish", {"in": "1s"}),
     "moveEvent": ("not publish", {"in": "1s"}),
     "cancelEvent": ("not publish", None),
+    "cancelEvents": ("not manage", {"all": True}),
+    "getOutcome": ("not read", None),
     "listEvents": ("not read", None),
     "getEvent": ("not read", None),
     "findEvents": (FILTERED, "id=x"),
@@ -39,6 +41,7 @@ ROWS = {
     "watchEvent": ("not read", None),
     "listSchedules": ("not read", None),
     "getSchedule": ("not read", None),
+    "listRuns": ("not read", None),
     "setSchedule": ("not manage", {"every": "1h"}),
     "updateSchedule": ("not manage", {"every": "1h"}),
     "deleteSchedule": ("not manage", None),
@@ -65,6 +68,9 @@ ROWS = {
     "pauseGroup": ("not manage", None),
     "resumeGroup": ("not manage", None),
     "seekGroup": ("not manage", {"to": "latest"}),
+    "getGroupLimits": ("not read", None),
+    "setGroupLimits": ("not manage", None),
+    "listWorkers": ("not read", None),
     "listKafkaGroups": (FILTERED, None),
     "getKafkaGroup": ("stranger", None),
     "deleteKafkaGroup": ("not manage", None),
@@ -86,6 +92,8 @@ ROWS = {
     "getEndpoint": ("stranger", None),
     "setEndpoint": ("not manage", {"target": "topic:other"}),
     "deleteEndpoint": ("not manage", None),
+    "getEndpointLimits": ("not read", None),
+    "setEndpointLimits": ("not manage", None),
     "getCluster": ("not read", None),
     "transferLeader": ("not admin", {"to": 1}),
     "addNode": ("not admin", {"address": "127.0.0.1:1"}),
@@ -158,6 +166,29 @@ class Access(unittest.TestCase):
         self.assertEqual(clients["stranger"].get("/v1/stats")["counters"]["published_total"], 0)
         for path in ["/v1/due", "/v1/events?id=x"]:
             self.assertEqual(clients["not read"].get(path)["events"], [])
+
+    def test_the_calls_about_jobs_work_with_the_least_rights(self):
+        publisher, consumer, reader, manager = (
+            self.admin.using(self.token(f"jobs-{action}", (action, "jobs"))["token"])
+            for action in ("publish", "consume", "read", "manage")
+        )
+        topic = "/v1/topics/jobs"
+        limits = f"{topic}/groups/g/limits"
+        manager.put(topic)
+        publisher.post(f"{topic}/events", {"id": "a", "flow": "f"}, 201)
+        [delivery] = consumer.post(f"{topic}/groups/g/claim", {"wait": "15s"})["deliveries"]
+        consumer.post(f"/v1/deliveries/{escaped(delivery['delivery_id'])}/ack", {"result": 1}, 204)
+        self.assertEqual(reader.get(f"{topic}/events/a/outcome")["results"][0]["result"], 1)
+        self.assertEqual(len(reader.get(f"{topic}/events?state=processed&flow=f")["events"]), 1)
+        publisher.get(f"{topic}/events?flow=f", 403)
+        publisher.post(f"{topic}/events", {"id": "b"}, 201)
+        publisher.delete(f"{topic}/events/b")
+        manager.post(f"{topic}/cancel", {"all": True})
+        manager.put(f"{topic}/schedules/s", {"every": "1h"})
+        manager.patch(f"{topic}/schedules/s", {"priority": 1})
+        manager.put(limits, {"concurrency": 1})
+        self.assertEqual(manager.put(limits, {"failure_topic": "vault"}, 403)["code"], "denied")
+        self.assertEqual(reader.get(limits)["concurrency"], 1)
 
     def test_a_request_is_refused_before_its_body(self):
         head = "POST /v1/topics/t/events HTTP/1.1\r\nContent-Length: 1000\r\nExpect: 100-continue"

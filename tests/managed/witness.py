@@ -106,7 +106,7 @@ class Producer:
         id = self.publish(self.orders, "cancel", draw_due())
         path = f"/topics/orders/events/{id}"
         begin = time.time()
-        answer = self.api.call("DELETE", path, refusal="not_scheduled")
+        answer = self.api.call("DELETE", f"{path}?only=scheduled", refusal="not_scheduled")
         # The refusal may follow an attempt that has succeeded without an answer.
         if "code" not in answer or self.api.call("GET", path)["state"] == "cancelled":
             self.orders.cancels[id] = Span(begin, time.time())

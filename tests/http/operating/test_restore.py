@@ -106,18 +106,32 @@ class Restore(test_issuers.CommandTest):
         )
 
         api = self.target.api
-        self.assertEqual(
-            api.post("/v1/restore", download(source.api))["warning"],
-            "the prepared transaction acks is left out, because it acknowledges deliveries, which come again",
-        )
+        self.assertIsNone(api.post("/v1/restore", download(source.api)).get("warning"))
+        self.assertEqual(api.post("/v1/topics/a/groups/g/claim", {"wait": "200ms"})["deliveries"], [])
         api.get("/v1/topics/b/events/commits", 404)
         self.assertTrue(step(self.target, "Commit", "commits"))
         self.assertTrue(step(self.target, "Abort", "aborts"))
-        self.assertFalse(step(self.target, "Commit", "acks"))
-        for path, status in ("commits", 200), ("aborts", 404), ("acks", 404):
+        for _ in range(2):
+            self.assertTrue(step(self.target, "Commit", "acks"))
+        for path, status in ("commits", 200), ("aborts", 404), ("acks", 200):
             api.get(f"/v1/topics/a/events/{path}", status)
             api.get(f"/v1/topics/b/events/{path}", status)
-        self.assertEqual(api.get("/v1/topics/a/events/input")["state"], "ready")
+        self.assertEqual(api.get("/v1/topics/a/events/input")["state"], "processed")
+        self.assertEqual(api.get("/v1/topics/b")["counters"]["due_total"], 2)
+        self.assertEqual(api.get("/v1/topics/a/groups/g")["lag"], 2)
+
+    def test_the_abort_of_a_restored_transaction_delivers_its_input_again(self) -> None:
+        source = self.source
+        source.api.post("/v1/topics/a/events", {"id": "input"}, 201)
+        [delivery] = source.api.post("/v1/topics/a/groups/g/claim", {"wait": "15s"})["deliveries"]
+        self.assertTrue(step(source, "Begin", "x"))
+        self.assertTrue(succeeds(source, "EventService/Ack", {2: delivery["delivery_id"].encode(), 3: True}, "x"))
+        self.assertTrue(step(source, "Prepare", "x"))
+        api = self.target.api
+        api.post("/v1/restore", download(source.api))
+        self.assertTrue(step(self.target, "Abort", "x"))
+        [again] = api.post("/v1/topics/a/groups/g/claim", {"wait": "15s"})["deliveries"]
+        self.assertEqual(again["id"], "input")
 
     def test_a_restore_resumes_after_any_record_and_keeps_what_clients_have_published(self) -> None:
         source = self.source.api

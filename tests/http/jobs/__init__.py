@@ -1,0 +1,1 @@
+"""Tests of events as jobs: cancels, turns, limits, retries and outcomes."""
