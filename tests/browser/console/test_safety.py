@@ -54,6 +54,16 @@ class Safety(ConsoleTest):
         route = f"/v1/topics/{escaped(topic)}"
         content = {"payload": f"</pre><script>alert(2)</script>{'w' * 300}", "meta": {MARKUP: MARKUP}}
         self.dead_letters(escaped(topic), escaped(group), [MARKUP], MARKUP, **content)
+        self.api.put(f"{route}/groups/{escaped(group)}/limits", {"concurrency": 9})
+        for id, report in (
+            ("failed", {"action": "fail", "stack": MARKUP * 9, "retry_in": "1h"}),
+            ("done", {"action": "ack", "result": MARKUP}),
+        ):
+            self.api.post(f"{route}/events", {"id": id, "flow": f"f{MARKUP}"}, 201)
+            claim = {"wait": "30s", "worker": f"w{MARKUP}"}
+            [delivery] = self.api.post(f"{route}/groups/{escaped(group)}/claim", claim)["deliveries"]
+            settlement = {"delivery_id": delivery["delivery_id"], **report}
+            self.api.post("/v1/settlements", {"settlements": [settlement]})
         self.api.post(f"{route}/events", {"id": "..", "in": "1h", "payload_base64": "/wA="}, 201)
         self.api.post(f"{route}/events", {"id": schedule, "every": "1d", "payload": {MARKUP: MARKUP}}, 201)
         target = f"{Receiver(self.addCleanup).url}/in"
@@ -67,6 +77,11 @@ class Safety(ConsoleTest):
             ("topic", {"topic": topic}, ["Deduplication", topic, group]),
             ("groups", {}, ["2 groups", group]),
             ("schedules", {}, ["1 schedule", schedule]),
+            ("schedule", {"topic": topic, "name": schedule}, ["Recent runs", schedule, "<img src=x"]),
+            ("group", {"topic": topic, "group": group}, ["Concurrency", group, f"w{MARKUP}", f"f{MARKUP}"]),
+            ("event", {"topic": topic, "id": "failed"}, [MARKUP * 9, f"w{MARKUP}", f"f{MARKUP}"]),
+            ("event", {"topic": topic, "id": "done"}, [f"Result of {group}"]),
+            ("search", {"topic": topic, "group": group, "state": "resting", "flow": f"f{MARKUP}"}, ["failed", f"f{MARKUP}"]),
             ("endpoints", {}, ["1 endpoint", topic]),
             ("endpoint", {"topic": topic, "name": "hook"}, ["Concurrency", topic]),
             ("dead-letters", {"topic": topic, "group": group}, ["1 dead letter", group, "<script>alert(2)"]),
@@ -121,6 +136,11 @@ class Safety(ConsoleTest):
             self.open(page)
             self.shows(text)
             expect(self.main).not_to_contain_text("secrets")
+        self.open("group", topic="orders", group="mailer", key="k")
+        self.shows("Workers", "No event matches")
+        expect(self.button("Cancel matching")).to_be_disabled()
+        self.open("event", topic="orders", id="lost")
+        expect(self.button("Redrive")).to_be_disabled()
         self.expected_failures.append("403")
         self.open("event", topic="secrets", id="hidden")
         self.shows("Not allowed", "`read`")

@@ -99,15 +99,50 @@ declare namespace Api {
     open: number;
     resting: number;
     dead: number;
+    ordered: boolean;
+    max_attempts: number;
+    lease: string;
+    backoff: string;
+    max_backoff: string;
   }
 
-  interface Content {
-    key: string | null;
-    ttl: string | null;
-    meta: Record<string, string> | null;
+  interface Limits {
+    concurrency: number | null;
+    rate: string | null;
+    flow_concurrency: number | null;
+    flow_rate: string | null;
+    timeout: string | null;
+    backoff_jitter: number | null;
+    max_lost_leases: number | null;
+    failure_topic: string | null;
+  }
+
+  interface Worker {
+    name: string;
+    open: number;
+  }
+
+  interface JobOptions {
+    priority?: number;
+    flow?: string;
+    max_attempts?: number;
+    backoff?: string;
+    max_backoff?: string;
+    backoff_jitter?: number;
+    timeout?: string;
+    max_wait?: string;
+  }
+
+  interface Payload {
     encoding: "text" | "base64" | null;
     payload?: string;
     payload_base64?: string;
+  }
+
+  interface Content extends Payload, JobOptions {
+    key: string | null;
+    ttl: string | null;
+    meta: Record<string, string> | null;
   }
 
   interface Event extends Content {
@@ -116,12 +151,14 @@ declare namespace Api {
     due: string | null;
     partition: number;
     offset: string;
+    seq?: string | null;
     delivery?: Delivery | null;
   }
 
   interface DeadLetter extends Event {
     letter: string;
-    attempts: number;
+    /** A search does not give it. */
+    attempts: number | null;
     died: string;
     reason: string;
   }
@@ -140,6 +177,15 @@ declare namespace Api {
     outcome: string;
     status: number | null;
     reason: string | null;
+    worker?: string;
+    duration_ms?: number;
+    stack?: string;
+  }
+
+  interface Outcome {
+    results: { group: string; encoding: "text" | "base64"; result?: string; result_base64?: string }[];
+    may_lack_results: boolean;
+    deliveries: { attempts: Attempt[] }[];
   }
 
   interface Fate {
@@ -151,6 +197,7 @@ declare namespace Api {
     due: string | null;
     partition: number;
     offset: string;
+    seq: string | null;
     deliveries: Delivery[];
     attempts: Attempt[];
   }
@@ -178,6 +225,16 @@ declare namespace Api {
     catch_up: string;
     paused: boolean;
     next: string[];
+  }
+
+  interface ScheduleDetail extends Schedule, Content {
+    overlap: "allow" | "skip";
+  }
+
+  interface Run {
+    id: string;
+    at: string;
+    status: string;
   }
 
   interface Endpoint {

@@ -6,11 +6,13 @@ import { deadLetters } from "./pages/dead-letters.js";
 import { endpoint } from "./pages/endpoint.js";
 import { endpoints } from "./pages/endpoints.js";
 import { event } from "./pages/event.js";
+import { group } from "./pages/group.js";
 import { groups } from "./pages/groups.js";
 import { kafkaGroup } from "./pages/kafka-group.js";
 import { kafkaGroups } from "./pages/kafka-groups.js";
 import { overview } from "./pages/overview.js";
 import { publish } from "./pages/publish.js";
+import { schedule } from "./pages/schedule.js";
 import { schedules } from "./pages/schedules.js";
 import { search } from "./pages/search.js";
 import { timeline } from "./pages/timeline.js";
@@ -24,11 +26,11 @@ const PAGES = new Map(Object.entries({
   "dead-letters": deadLetters,
   "kafka-group": kafkaGroup,
   "kafka-groups": kafkaGroups,
-  cluster, endpoint, endpoints, event, groups, publish, schedules, search, timeline, topic, topics,
+  cluster, endpoint, endpoints, event, group, groups, publish, schedule, schedules, search, timeline, topic, topics,
 }));
 const PARENTS = new Map([
-  ["event", "search"], ["topic", "topics"], ["endpoint", "endpoints"],
-  ["kafka-group", "groups"], ["kafka-groups", "groups"],
+  ["event", "search"], ["topic", "topics"], ["endpoint", "endpoints"], ["schedule", "schedules"],
+  ["group", "groups"], ["kafka-group", "groups"], ["kafka-groups", "groups"],
 ]);
 
 export function route() {

@@ -9,6 +9,8 @@ import { redraw } from "../lib/signals.js";
 import { ask, button, perform } from "../ui/actions.js";
 import { card, empty, heading, link, moment, name, topicLink } from "../ui/blocks.js";
 import { ID, PAYLOAD, TOPIC, deadAmount, excerpt, groupKey, groupLink } from "../ui/columns.js";
+import { letterOf, redrive } from "../ui/event-actions.js";
+import { filterForm, hasFilter, searchEvents } from "../ui/event-filter.js";
 import { PAGE_ROWS, cursorPager, filterInput, pagedTable, table } from "../ui/table.js";
 
 const EXPLANATION = "An event becomes a dead letter when a consumer gives up on it, or after its last attempt.";
@@ -77,18 +79,18 @@ function lettersOf(topic, groupName) {
   };
 
   return async (signal) => {
-    /** @type {[Api.Group, {rows: Api.DeadLetter[], next: string | null}]} */
-    const [group, { rows, next }] = await Promise.all([
-      get(route, signal),
-      getPage(`${route}/dead-letters`, "dead_letters", signal, { page, limit: PAGE_ROWS, encoding: "text" }),
+    const [group, { rows, next, problem }] = await Promise.all([
+      /** @type {Promise<Api.Group>} */ (get(route, signal)),
+      loadLetters(topic, groupName, page, signal),
     ]);
     for (const letter of selected) if (!rows.some((row) => row.letter === letter)) selected.delete(letter);
     return () => [
       heading("Dead letters", ["Of the group ", groupLink(topic, groupName), " in ", topicLink(topic)],
         group.dead > 0 && redriveAllButton(group)),
       card(plural(group.dead, "dead letter"), [
+        (group.dead > 0 || hasFilter()) && filterForm(problem),
         rows.length === 0
-          ? empty("check", page ? "No further dead letters" : "No dead letters", EXPLANATION)
+          ? !problem && nothing(page, next)
           : table(rows, ({ letter }) => [letter], [
             {
               title: "Select", kind: "select", header: checkbox("Select all on this page", rows),
@@ -97,13 +99,22 @@ function lettersOf(topic, groupName) {
             ID,
             { title: "Last failure", cell: ({ reason }) => excerpt(failureReason(reason)) },
             PAYLOAD,
-            { title: "Attempts", kind: "number", cell: ({ attempts }) => count(attempts) },
+            { title: "Attempts", kind: "number", cell: ({ attempts }) => (attempts === null ? "–" : count(attempts)) },
             { title: "Given up", kind: "tight", cell: ({ died }) => moment(died) },
           ]),
         cursorPager(page, next),
       ], rows.length > 0 && selectionButtons([...selected])),
     ];
   };
+}
+
+/**
+ * @param {string} page
+ * @param {string | null} next
+ */
+function nothing(page, next) {
+  if (!hasFilter()) return empty("check", page ? "No further dead letters" : "No dead letters", EXPLANATION);
+  return h("p.blank", {}, next ? "None so far. The next page searches further letters." : "No dead letter matches.");
 }
 
 /** @param {Api.Group} group */
@@ -117,11 +128,28 @@ function redriveAllButton({ topic, name: group, dead }) {
 }
 
 /**
+ * Reads a page of the dead letters that match the filter, newest first.
  * @param {string} topic
  * @param {string} group
- * @param {{all: true} | {letters: string[]}} choice
+ * @param {string} page
+ * @param {AbortSignal} signal
+ * @returns {Promise<{rows: Api.DeadLetter[], next: string | null, problem?: string}>}
  */
-async function redrive(topic, group, choice) {
-  const { redriven } = await send("POST", path`v1/topics/${topic}/groups/${group}/redrive`, choice);
-  return `Redrove ${plural(redriven, "dead letter")}.`;
+async function loadLetters(topic, group, page, signal) {
+  const query = { page, limit: PAGE_ROWS, encoding: "text" };
+  const found = hasFilter()
+    ? await searchEvents(topic, signal, { ...query, state: "dead", group })
+    : await getPage(path`v1/topics/${topic}/groups/${group}/dead-letters`, "dead_letters", signal, query);
+  const rows = hasFilter() ? found.rows.map(asLetter) : found.rows;
+  return { ...found, rows: rows.sort((one, other) => Date.parse(other.died) - Date.parse(one.died)) };
+}
+
+/**
+ * @param {Api.Event} event
+ * @returns {Api.DeadLetter}
+ */
+function asLetter(event) {
+  const { delivery } = event;
+  const died = delivery?.time ?? "";
+  return { ...event, letter: letterOf(event), attempts: null, died, reason: delivery?.reason ?? "" };
 }

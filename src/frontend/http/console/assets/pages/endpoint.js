@@ -6,7 +6,8 @@ import { count, plural, span } from "../lib/format.js";
 import { href, parameter, setParameters } from "../lib/router.js";
 import { card, facts, heading, name, notice, tiles, topicLink } from "../ui/blocks.js";
 import { pauseGroupButton } from "../ui/columns.js";
-import { loadEventList } from "../ui/event-list.js";
+import { firstState, groupCounts, loadEventList } from "../ui/event-list.js";
+import { limitsCard } from "../ui/job-facts.js";
 import { breakerBadge, consumerBadge } from "../ui/states.js";
 import { targetOf } from "./endpoints.js";
 
@@ -24,6 +25,8 @@ export function endpoint() {
       const group = await get(path`v1/topics/${topic}/groups/${found.group}`, signal);
       if (!parameter("state") && !signal.aborted) setParameters({ state: firstState(group) });
       const events = await loadEventList(topic, found.group, STATES, signal, { withAttempts: true });
+      /** @type {Api.Limits} */
+      const limits = await get(path`v1/topics/${topic}/endpoints/${endpointName}/limits`, signal);
       const deadLetters = href("dead-letters", { topic, group: found.group });
       return () => [
         heading([name(endpointName), consumerBadge(group, found)],
@@ -36,19 +39,12 @@ export function endpoint() {
           { label: "Failures", value: found.breaker?.failures ?? 0, note: "In a row", tone: "warn" },
           { label: "Dead letters", value: group.dead, note: "Given up", tone: "bad", address: deadLetters },
         ]),
-        card("Deliveries", events()),
+        card("Deliveries", events(groupCounts(group))),
         settings(found),
+        limitsCard(limits),
       ];
     },
   };
-}
-
-/**
- * Chooses the tab that most needs attention.
- * @param {Api.Group} group
- */
-function firstState({ resting, open, lag, dead }) {
-  return resting > 0 ? "resting" : open > 0 ? "open" : lag > 0 ? "buffered" : dead > 0 ? "dead" : "processed";
 }
 
 /** @param {Api.Endpoint} found */

@@ -1,4 +1,4 @@
-// One event, with its content and its history.
+// One event, with its content, its history and its results.
 
 import { get, path, send } from "../lib/api.js";
 import { h } from "../lib/dom.js";
@@ -9,9 +9,11 @@ import { href, parameter, queryString } from "../lib/router.js";
 import { ask, button } from "../ui/actions.js";
 import { card, facts, heading, link, moment, name, topicLink } from "../ui/blocks.js";
 import { DUE, groupLink, webhookUrl } from "../ui/columns.js";
+import { cancelButton, redriveButton } from "../ui/event-actions.js";
 import { history, stages } from "../ui/history.js";
+import { contentFacts } from "../ui/job-facts.js";
 import { payloadCard } from "../ui/payload.js";
-import { stateBadge } from "../ui/states.js";
+import { isUnfinished, stateBadge } from "../ui/states.js";
 import { table } from "../ui/table.js";
 
 /** @returns {Page} */
@@ -24,15 +26,24 @@ export function event() {
     async load(signal) {
       /** @type {Api.EventDetail} */
       const detail = await get(route, signal, { partition_key, encoding: "text" });
+      /** @type {Api.Outcome | undefined} */
+      const outcome = detail.state === "scheduled"
+        ? undefined
+        : await get(`${route}/outcome`, signal, { partition_key, encoding: "text" });
+      const attempts = outcome?.deliveries.flatMap((delivery) => delivery.attempts) ?? [];
       const url = webhookUrl(detail);
       return () => [
         heading([name(id), stateBadge(detail.state)],
           url ? ["Webhook to ", h("code", {}, name(url))] : ["Event in ", topicLink(topic)],
-          detail.state === "scheduled" && changes(detail, route + queryString({ partition_key }))),
+          [
+            detail.state === "scheduled" && moves(detail, route + queryString({ partition_key })),
+            isUnfinished(detail.state) && cancelButton("Cancel event", { topic, id, partition_key }),
+            redriveOfOnlyLetter(detail),
+          ]),
         stages(detail),
         h("div.split", {},
-          h("div", {}, card("History", history(detail)), deliveries(detail), others(detail.others)),
-          h("div", {}, payloadCard(detail), details(detail))),
+          h("div", {}, card("History", history({ ...detail, attempts })), deliveries(detail), others(detail.others)),
+          h("div", {}, outcome && results(detail, outcome), payloadCard(detail), details(detail))),
       ];
     },
   };
@@ -42,7 +53,7 @@ export function event() {
  * @param {Api.EventDetail} detail
  * @param {string} url
  */
-function changes({ topic, id }, url) {
+function moves({ topic, id }, url) {
   const options = { refusal: refusal("publish", topic) };
   const move = async (/** @type {object} */ timing) => {
     const { due } = await send("PATCH", url, timing);
@@ -62,39 +73,55 @@ function changes({ topic, id }, url) {
       verb: "Reschedule",
       change: (value) => move({ [/[-:]/.test(value) ? "at" : "in"]: value, zone: zone() }),
     }), options),
-    button("Cancel event", () => ask({
-      title: "Cancel this event?",
-      text: [name(id), " will not be delivered."],
-      verb: "Cancel event",
-      isDestructive: true,
-      change: () => send("DELETE", url).then(() => "The event is cancelled."),
-    }), options),
   ];
 }
 
+/**
+ * With several dead letters, the table of deliveries has a button for each.
+ * @param {Api.EventDetail} detail
+ */
+function redriveOfOnlyLetter(detail) {
+  const dead = detail.deliveries.filter(({ state }) => state === "dead");
+  return dead.length === 1 && redriveButton(detail, dead[0].group);
+}
+
+/**
+ * @param {Api.EventDetail} detail
+ * @param {Api.Outcome} outcome
+ */
+function results({ state }, outcome) {
+  if (outcome.results.length === 0) {
+    return state === "processed" && outcome.may_lack_results
+      && card("Result", h("p.blank", {}, "If it had one, newer results have displaced it."));
+  }
+  return outcome.results.map(({ group, encoding, result, result_base64 }) =>
+    payloadCard({ encoding, payload: result, payload_base64: result_base64 }, `Result of ${group}`));
+}
+
 /** @param {Api.EventDetail} detail */
-function details({ topic, reason, due, key, ttl, meta, partition, offset }) {
-  /** @type {[Child, Child][]} */
-  const pairs = Object.entries(meta ?? {}).map(([term, value]) => [h("code", {}, name(term)), name(value)]);
+function details(detail) {
+  const { topic, reason, due, partition, offset } = detail;
   return card("Details", facts([
     ["Topic", topicLink(topic)],
     ["State", sentence(reason)],
     ["Due", due && `${dateTime(due)} ${zone()}`],
-    ["Ordering key", key && name(key)],
-    ["Time to live", ttl],
     ["Position", `Partition ${partition}, offset ${offset}`],
-    ...pairs,
+    ...contentFacts(detail),
   ]));
 }
 
 /** @param {Api.EventDetail} detail */
-function deliveries({ topic, deliveries: rows }) {
+function deliveries(detail) {
+  const { topic, deliveries: rows } = detail;
+  const hasSeveralLetters = rows.filter(({ state }) => state === "dead").length > 1;
   return rows.length > 0 && card("Deliveries", table(rows, ({ group }) => [group], [
     { title: "Group", cell: ({ group }) => groupLink(topic, group) },
     { title: "State", cell: ({ state }) => stateBadge(state) },
     {
       title: "Actions", kind: "buttons",
-      cell: ({ group, state }) => state === "dead" && link(href("dead-letters", { topic, group }), "Dead letters"),
+      cell: ({ group, state }) => state === "dead" && h("div.actions", {},
+        link(href("dead-letters", { topic, group }), "Dead letters"),
+        hasSeveralLetters && redriveButton(detail, group)),
     },
   ]));
 }

@@ -6,7 +6,7 @@ import { dateTime, plural } from "../lib/format.js";
 import { refusal, refusalEverywhere } from "../lib/rights.js";
 import { go, href, parameter } from "../lib/router.js";
 import { ask, button, perform } from "../ui/actions.js";
-import { badge, card, empty, heading, moment, name, refused, stacked, topicLink } from "../ui/blocks.js";
+import { badge, card, empty, heading, link, moment, name, refused, stacked, topicLink } from "../ui/blocks.js";
 import { examples } from "../ui/examples.js";
 import { pauseBadge } from "../ui/states.js";
 import { cursorPager, filterInput, pagedTable } from "../ui/table.js";
@@ -15,12 +15,12 @@ const PAGE_TOPICS = 25;
 
 /** @type {import("../ui/table.js").Column<Api.Schedule>[]} */
 const COLUMNS = [
-  { title: "Schedule", cell: (each) => stacked(h("strong", {}, name(each.name)), topicLink(each.topic)) },
+  { title: "Schedule", cell: (each) => stacked(scheduleLink(each), topicLink(each.topic)) },
   { title: "Repeats", cell: rule },
-  { title: "Status", cell: ({ paused, next }) => (paused || next[0] ? pauseBadge(paused) : badge("plain", "Ended")) },
+  { title: "Status", cell: scheduleBadge },
   { title: "Next", kind: "tight", cell: ({ next }) => moment(next[0] ?? null) },
   { title: "Then", kind: "tight", cell: ({ next }) => next.slice(1, 3).map((at) => h("small.row", {}, dateTime(at))) },
-  { title: "Actions", kind: "buttons", cell: changes },
+  { title: "Actions", kind: "buttons", cell: (each) => scheduleButtons(each) },
 ];
 
 /** @returns {Page} */
@@ -65,7 +65,17 @@ function topicChoice(topics, chosen) {
 }
 
 /** @param {Api.Schedule} schedule */
-function rule({ cron, every, zone, start, end, count, jitter, catch_up }) {
+function scheduleLink(schedule) {
+  return link(href("schedule", { topic: schedule.topic, name: schedule.name }), schedule.name);
+}
+
+/** @param {Api.Schedule} schedule */
+export function scheduleBadge({ paused, next }) {
+  return paused || next[0] ? pauseBadge(paused) : badge("plain", "Ended");
+}
+
+/** @param {Api.Schedule} schedule */
+export function rule({ cron, every, zone, start, end, count, jitter, catch_up }) {
   const options = [
     cron && zone,
     start && `from ${dateTime(start)}`,
@@ -77,8 +87,11 @@ function rule({ cron, every, zone, start, end, count, jitter, catch_up }) {
   return stacked(h("code", {}, cron ?? `every ${every}`), options.filter(Boolean).join(" · "));
 }
 
-/** @param {Api.Schedule} schedule */
-function changes({ topic, name: schedule, paused }) {
+/**
+ * @param {Api.Schedule} schedule
+ * @param {() => void} [afterDeletion]
+ */
+export function scheduleButtons({ topic, name: schedule, paused }, afterDeletion) {
   const route = path`v1/topics/${topic}/schedules/${schedule}`;
   const options = { refusal: refusal("manage", topic) };
   return [
@@ -99,7 +112,7 @@ function changes({ topic, name: schedule, paused }) {
       text: [name(schedule), " will not occur again."],
       verb: "Delete",
       isDestructive: true,
-      change: () => send("DELETE", route).then(() => `Deleted ${schedule}.`),
+      change: () => send("DELETE", route).then(afterDeletion).then(() => `Deleted ${schedule}.`),
     }), options),
   ];
 }

@@ -8,6 +8,7 @@ import { parameter } from "../lib/router.js";
 import { card, empty, heading, refused } from "../ui/blocks.js";
 import { DUE, ID, PAYLOAD, TOPIC, eventKey } from "../ui/columns.js";
 import { dueChart } from "../ui/due-chart.js";
+import { CANCEL } from "../ui/event-actions.js";
 import { examples } from "../ui/examples.js";
 import { cursorPager, table } from "../ui/table.js";
 
@@ -26,7 +27,7 @@ export function timeline() {
         heading("Timeline", "The events that fall due next, in all topics."),
         rows.length > 0 && card("Time until due", dueChart(rows), h("small", {}, `${scope} · logarithmic scale`)),
         card("Scheduled events", [
-          rows.length > 0 ? table(rows, eventKey, [DUE, ID, TOPIC, PAYLOAD])
+          rows.length > 0 ? table(rows, eventKey, [DUE, ID, TOPIC, PAYLOAD, CANCEL])
             : reason ? refused(reason)
             : empty("timeline", page ? "No further events" : "Nothing is scheduled",
               "An event waits here until it falls due.", examples.webhook()),

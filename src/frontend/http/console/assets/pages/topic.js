@@ -8,7 +8,7 @@ import { go, href, parameter } from "../lib/router.js";
 import { button, perform } from "../ui/actions.js";
 import { card, empty, facts, heading, name, tiles } from "../ui/blocks.js";
 import { GROUP_COLUMNS, TOPIC, groupKey, loadGroups } from "../ui/columns.js";
-import { GROUP_STATES, TOPIC_STATES, loadEventList } from "../ui/event-list.js";
+import { GROUP_STATES, TOPIC_STATES, groupChoice, groupCounts, loadEventList } from "../ui/event-list.js";
 import { examples } from "../ui/examples.js";
 import { pauseBadge } from "../ui/states.js";
 import { pagedTable } from "../ui/table.js";
@@ -20,12 +20,14 @@ export function topic() {
   return {
     title: topicName,
     async load(signal) {
-      /** @type {[Api.Topic, Api.Group[], View]} */
       const [{ counters, settings }, groups, events] = await Promise.all([
-        get(route, signal),
+        /** @type {Promise<Api.Topic>} */ (get(route, signal)),
         loadGroups(route, signal),
         loadEventList(topicName, group, group ? GROUP_STATES : TOPIC_STATES, signal),
       ]);
+      const counts = group
+        ? groupCounts(groups.find((each) => each.name === group))
+        : { scheduled: counters.scheduled };
       const pause = async () => {
         await send("POST", `${route}/${settings.paused ? "resume" : "pause"}`);
         return `${settings.paused ? "Resumed" : "Paused"} ${topicName}.`;
@@ -48,7 +50,7 @@ export function topic() {
         card("Consumer groups", groups.length > 0
           ? pagedTable(groups, groupKey, GROUP_COLUMNS.filter((column) => column !== TOPIC))
           : empty("groups", "No consumer groups", "The first claim creates a group.", examples.claim(topicName))),
-        card("Events", events(), groupChoice(topicName, groups, group)),
+        card("Events", events(counts), groupChoice(groups)),
         card("Settings", h("div.wide-facts", {}, facts([
           ["Deduplication", settings.dedup_window],
           ["Largest payload", bytes(settings.max_payload_bytes)],
@@ -60,17 +62,4 @@ export function topic() {
       ];
     },
   };
-}
-
-/**
- * @param {string} topicName
- * @param {Api.Group[]} groups
- * @param {string} chosen
- */
-function groupChoice(topicName, groups, chosen) {
-  const oninput = (/** @type {{target: HTMLSelectElement}} */ { target }) =>
-    go(href("topic", { topic: topicName, group: target.value }));
-  return groups.length > 0 && h("select", { "aria-label": "Consumer group", oninput },
-    h("option", { value: "" }, "The whole topic"),
-    groups.map((group) => h("option", { value: group.name, selected: group.name === chosen }, group.name)));
 }

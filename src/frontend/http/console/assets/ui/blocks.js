@@ -147,7 +147,7 @@ export function copyButton(text) {
 /**
  * Shows links of which one is current.
  * @param {string} label
- * @param {{text: string, address: string, isCurrent: boolean}[]} items
+ * @param {{text: Child, address: string, isCurrent: boolean}[]} items
  */
 export function tabs(label, items) {
   return h("nav.tabs", { "aria-label": label }, items.map(({ text, address, isCurrent }) =>

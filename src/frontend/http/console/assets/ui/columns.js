@@ -69,14 +69,14 @@ export const LAST_FAILURE = {
 };
 
 /**
- * Links to a consumer group's deliveries, or to its endpoint.
+ * Links to a consumer group, or to its endpoint.
  * @param {string} topic
  * @param {string} group
  */
 export function groupLink(topic, group) {
   const isEndpoint = group.startsWith(ENDPOINT_PREFIX) && !refusal("manage", topic);
   const endpoint = href("endpoint", { topic, name: group.slice(ENDPOINT_PREFIX.length) });
-  return link(isEndpoint ? endpoint : href("topic", { topic, group, state: "buffered" }), group);
+  return link(isEndpoint ? endpoint : href("group", { topic, group }), group);
 }
 
 /** @param {Api.Group} group */

@@ -1,14 +1,16 @@
 // The events of a topic or of one of its consumer groups, with a tab for each state.
 
-import { Problem, get, getPage, path } from "../lib/api.js";
+import { Problem, get, path } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { dateTime, failureReason } from "../lib/format.js";
+import { count, dateTime, failureReason } from "../lib/format.js";
 import { refusal } from "../lib/rights.js";
-import { hrefWith, parameter } from "../lib/router.js";
-import { empty, moment, refused, tabs } from "./blocks.js";
+import { go, hrefWith, parameter } from "../lib/router.js";
+import { empty, moment, name, refused, tabs } from "./blocks.js";
 import { DUE, ID, LAST_FAILURE, PAYLOAD, eventKey, excerpt } from "./columns.js";
+import { CANCEL, REDRIVE, cancelMatchingButton } from "./event-actions.js";
+import { filterForm, hasFilter, searchEvents } from "./event-filter.js";
 import { examples } from "./examples.js";
-import { describeState, outcomeTone } from "./states.js";
+import { describeState, isUnfinished, outcomeTone } from "./states.js";
 import { cursorPager, table } from "./table.js";
 
 export const TOPIC_STATES = ["scheduled", "ready", "processed", "expired"];
@@ -19,6 +21,7 @@ const PAGE_EVENTS = 25;
 const PAGE_EVENTS_WITH_ATTEMPTS = 10;
 
 /** @typedef {Api.Event & {attempts: Api.Attempt[]}} AttemptedEvent */
+/** @typedef {Record<string, number>} StateCounts The events in those states that the node counts. */
 
 /** @type {import("./table.js").Column<AttemptedEvent>[]} */
 const ATTEMPT_COLUMNS = [
@@ -38,37 +41,80 @@ const ATTEMPT_COLUMNS = [
 ];
 
 /** @type {import("./table.js").Column<Api.Event>} */
+const FLOW = { title: "Flow", cell: ({ flow }) => (flow ? name(flow) : "–") };
+
+/** @type {import("./table.js").Column<Api.Event>} */
 const NEXT_ATTEMPT = { title: "Next attempt", kind: "tight", cell: ({ delivery }) => moment(delivery?.time ?? null) };
 
 /**
- * Loads the state and the page that the address names.
+ * Loads the state, the filter and the page that the address names.
  * @param {string} topic
  * @param {string} group Empty for the whole topic.
  * @param {string[]} states The first is the default.
  * @param {AbortSignal} signal
  * @param {{withAttempts?: boolean}} [options]
- * @returns {Promise<View>}
+ * @returns {Promise<(counts?: StateCounts) => Child>}
  */
 export async function loadEventList(topic, group, states, signal, { withAttempts = false } = {}) {
   const reason = refusal("read", topic, group || undefined);
   if (reason) return () => refused(reason);
   const [state, page] = [states.find((each) => each === parameter("state")) ?? states[0], parameter("page")];
-  const query = { state, group, page, limit: withAttempts ? PAGE_EVENTS_WITH_ATTEMPTS : PAGE_EVENTS, encoding: "text" };
-  const { rows, next } = await getPage(path`v1/topics/${topic}/events`, "events", signal, query);
+  const query = { state, group, page, limit: withAttempts ? PAGE_EVENTS_WITH_ATTEMPTS : PAGE_EVENTS };
+  const { rows, next, problem } = await searchEvents(topic, signal, query);
   if (withAttempts) for (const row of rows) row.attempts = await attemptsOf(row, group, signal);
-  const middle = withAttempts ? ATTEMPT_COLUMNS : [state === "resting" || state === "dead" ? LAST_FAILURE : PAYLOAD];
-  const columns = [ID, DUE, ...middle, ...(state === "resting" ? [NEXT_ATTEMPT] : [])];
-  return () => [
+  const isFiltered = hasFilter();
+  const columns = [
+    ID,
+    ...(rows.some(({ flow }) => flow) ? [FLOW] : []),
+    DUE,
+    ...(withAttempts ? ATTEMPT_COLUMNS : [state === "resting" || state === "dead" ? LAST_FAILURE : PAYLOAD]),
+    ...(state === "resting" ? [NEXT_ATTEMPT] : []),
+    ...(state === "dead" ? [REDRIVE] : isUnfinished(state) ? [CANCEL] : []),
+  ];
+  const nothing = () => next ? h("p.blank", {}, "None so far. The next page searches further events.")
+    : state === "scheduled" && !page && !isFiltered
+      ? empty("timeline", "Nothing is scheduled", "An event waits here until it falls due.", examples.event(topic))
+      : h("p.blank", {}, `No ${page ? "further " : ""}event ${isFiltered ? "matches" : "is"} in this state.`);
+  return (counts = {}) => [
     tabs("State", states.map((each) => ({
-      text: describeState(each)[1], address: hrefWith({ state: each, page: null }), isCurrent: each === state,
+      text: [describeState(each)[1], !isFiltered && each in counts && h("small", {}, count(counts[each]))],
+      address: hrefWith({ state: each, page: null }),
+      isCurrent: each === state,
     }))),
-    rows.length > 0 ? table(rows, eventKey, columns)
-      : next ? h("p.blank", {}, "None so far. The next page searches further events.")
-      : state === "scheduled" && !page
-        ? empty("timeline", "Nothing is scheduled", "An event waits here until it falls due.", examples.event(topic))
-        : h("p.blank", {}, `No ${page ? "further " : ""}event is in this state.`),
+    filterForm(problem, isFiltered && !problem && cancelMatchingButton(topic)),
+    rows.length > 0 ? table(rows, eventKey, columns) : !problem && nothing(),
     cursorPager(page, next),
   ];
+}
+
+/**
+ * @param {Api.Group | undefined} group
+ * @returns {StateCounts}
+ */
+export function groupCounts(group) {
+  if (!group) return {};
+  const { lag, open, resting, dead } = group;
+  return { buffered: Math.max(0, lag - open - resting), open, resting, dead };
+}
+
+/**
+ * Chooses the tab that most needs attention.
+ * @param {Api.Group} group
+ */
+export function firstState({ resting, open, lag, dead }) {
+  return resting > 0 ? "resting" : open > 0 ? "open" : lag > 0 ? "buffered" : dead > 0 ? "dead" : "processed";
+}
+
+/**
+ * Chooses between a whole topic and one of its consumer groups, and keeps the filter.
+ * @param {Api.Group[]} groups
+ */
+export function groupChoice(groups) {
+  const oninput = (/** @type {{target: HTMLSelectElement}} */ { target }) =>
+    go(hrefWith({ group: target.value, state: null, page: null }));
+  return groups.length > 0 && h("select", { "aria-label": "Consumer group", oninput },
+    h("option", { value: "" }, "The whole topic"),
+    groups.map((group) => h("option", { value: group.name, selected: group.name === parameter("group") }, group.name)));
 }
 
 /**

@@ -1,7 +1,7 @@
 // The life of an event: its three stages at a glance, and every step in order.
 
 import { h } from "../lib/dom.js";
-import { dateTime, failureReason, plural, relative, sentence, span } from "../lib/format.js";
+import { dateTime, failureReason, plural, relative, span } from "../lib/format.js";
 import { badge, name } from "./blocks.js";
 import { groupLink } from "./columns.js";
 import { icon } from "./icons.js";
@@ -19,7 +19,7 @@ export function stages(fate) {
   const steps = [
     { tone: "good", symbol: "check", title: "Accepted", time: fate.accepted, text: relative(fate.accepted) },
     fate.state === "cancelled"
-      ? { tone: "plain", symbol: "cross", title: "Cancelled", time: null, text: "Before it was due" }
+      ? { tone: "plain", symbol: "cross", title: "Cancelled", time: null, text: "Before it had finished" }
       : {
         tone: isWaiting ? "info" : "good", symbol: isWaiting ? "clock" : "check", time: fate.due,
         title: isWaiting ? "Waiting" : "Due", text: fate.due && `${isWaiting ? "Due " : ""}${relative(fate.due)}`,
@@ -37,7 +37,7 @@ export function stages(fate) {
  */
 function deliveryStage({ state, deliveries, attempts, due }) {
   if (state === "scheduled" || state === "cancelled") {
-    const text = state === "scheduled" ? "Not started" : "None";
+    const text = state === "scheduled" ? "Not started" : "Will not be attempted";
     return { tone: "plain", symbol: "publish", title: "Delivery", text, time: null, isAhead: true };
   }
   const success = attempts.findLast(({ outcome }) => outcome === "succeeded");
@@ -65,7 +65,7 @@ export function history(fate) {
   if (state === "scheduled") {
     steps.push({ tone: "info", symbol: "clock", title: "Falls due", time: due, text: null, isAhead: true });
   } else if (state === "cancelled") {
-    steps.push({ tone: "plain", symbol: "cross", title: "Cancelled", time: null, text: sentence(fate.reason) });
+    steps.push({ tone: "plain", symbol: "cross", title: "Cancelled", time: null, text: null });
   } else {
     steps.push({ tone: "info", symbol: "clock", title: "Fell due", time: due, text: wait && `It waited ${wait}.` });
   }
@@ -88,13 +88,19 @@ export function history(fate) {
  * @param {Api.Attempt} attempt
  * @returns {Step}
  */
-function attemptStep(topic, { group, number, at, outcome, status, reason }) {
+function attemptStep(topic, { group, number, at, outcome, status, reason, worker, duration_ms, stack }) {
   const tone = outcomeTone(outcome);
   return {
     tone,
     symbol: tone === "good" ? "check" : tone === "bad" ? "cross" : "retry",
     title: [`Attempt ${number} ${outcome} `, status !== null && badge(tone, `HTTP ${status}`)],
-    text: [groupLink(topic, group), reason && h("pre.reason", {}, name(failureReason(reason)))],
+    text: [
+      groupLink(topic, group),
+      worker && [" · on ", name(worker)],
+      duration_ms !== undefined && ` · took ${span(duration_ms)}`,
+      reason && h("pre.reason", {}, name(failureReason(reason))),
+      stack && h("pre.reason.stack", { tabindex: 0, "aria-label": "Stack trace" }, stack),
+    ],
     time: at,
   };
 }

@@ -8,17 +8,18 @@ const SHOWN_LENGTH_MAX = 20_000;
 const INDENT_DEPTH_MAX = 20;
 const TOKEN = /"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:"]+/g;
 
-/** @param {Api.Content} content */
-export function payloadCard({ encoding, payload, payload_base64 }) {
+/**
+ * @param {Api.Payload} content
+ * @param {string} [title]
+ */
+export function payloadCard({ encoding, payload, payload_base64 }, title = "Payload") {
   const text = payload ?? payload_base64;
-  if (!text) {
-    return card("Payload", h("p.blank", {}, encoding ? "The payload is empty." : "The payload is no longer retained."));
-  }
+  if (!text) return card(title, h("p.blank", {}, encoding ? "It is empty." : "It is no longer retained."));
   const isCut = text.length > SHOWN_LENGTH_MAX;
   const isIndented = encoding === "text" && !isCut && isJson(text);
   const kind = encoding === "base64" ? "Binary, as base64" : isIndented ? "JSON" : "Text";
   const size = encoding === "base64" ? Math.floor(text.replace(/=+$/, "").length * 0.75) : new Blob([text]).size;
-  return card("Payload", [
+  return card(title, [
     h("pre.payload", { tabindex: 0 }, isIndented ? indent(text) : text.slice(0, SHOWN_LENGTH_MAX)),
     isCut && h("p.note", {}, `These are the first ${count(SHOWN_LENGTH_MAX)} characters.`),
   ], [h("small", {}, `${kind} · ${bytes(size)}`), copyButton(text)]);

@@ -28,6 +28,11 @@ export function describeState(state) {
 }
 
 /** @param {string} state */
+export function isUnfinished(state) {
+  return ["scheduled", "ready", "buffered", "open", "resting"].includes(state);
+}
+
+/** @param {string} state */
 export function stateBadge(state) {
   return badge(...describeState(state));
 }
