@@ -67,8 +67,7 @@ def test_a_cancel_drops_its_parameter_only_for_the_node_that_refuses_it(client, 
     client.publish(topic, id="a")
     proxy.reply(400, problem(400, "invalid", "never", field="only"))
     proxy.reply(503, problem(503, "unavailable", "elsewhere"))
-    with pytest.raises(NotScheduledError):
-        proxied.events.cancel(topic, "a")
+    assert proxied.events.cancel_unfinished(topic, "a") == "waiting"
     assert ["only=" in each.path for each in proxy.requests if each.method == "DELETE"] == [True, False, True]
 
 

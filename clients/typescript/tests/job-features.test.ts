@@ -46,12 +46,12 @@ test("only the new cancel takes an event that is due, even beside an older node"
   const topic = await newTopic(client);
   const proxy = await faultyProxy(t, node.url);
   await client.publish(topic, "", { id: "a" });
+  await assert.rejects(client.events.cancel(topic, "a"), { name: "NotScheduledError" });
   proxy.reply(400, { ...problem(400, "invalid", "never"), field: "only" });
   proxy.reply(503, problem(503, "unavailable", "elsewhere"));
-  await assert.rejects(proxy.client.events.cancel(topic, "a"), { name: "NotScheduledError" });
+  assert.equal(await proxy.client.events.cancelUnfinished(topic, "a"), "waiting");
   const asked = proxy.requests.slice(0, 3).map(({ path }) => path.includes("only="));
   assert.deepEqual(asked, [true, false, true]);
-  assert.equal(await client.events.cancelUnfinished(topic, "a"), "waiting");
 });
 
 test("a filter finds and cancels events", async () => {

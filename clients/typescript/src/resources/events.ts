@@ -79,7 +79,7 @@ export class Events extends Resource {
 
   /** Cancels a scheduled event. Throws `NotScheduledError` if it is due or was cancelled before. */
   async cancel(topic: string, id: string, options: EventLookup = {}): Promise<void> {
-    await this.cancelOne(topic, id, options, "scheduled");
+    await this.cancelOne(topic, id, options, undefined);
   }
 
   /**
@@ -89,7 +89,7 @@ export class Events extends Resource {
    * learns of the cancel at its next renewal, and may finish its work before that.
    */
   async cancelUnfinished(topic: string, id: string, options: EventLookup = {}): Promise<Stage | undefined> {
-    return this.cancelOne(topic, id, options, undefined);
+    return this.cancelOne(topic, id, options, "unfinished");
   }
 
   /** Cancels the unfinished events that match every criterion. */
@@ -107,11 +107,12 @@ export class Events extends Resource {
     });
   }
 
+  /** Without `only`, a node of any version cancels only a scheduled event for this library. */
   private async cancelOne(
     topic: string,
     id: string,
     options: EventLookup,
-    only: Stage | undefined,
+    only: "unfinished" | undefined,
   ): Promise<Stage | undefined> {
     try {
       const { was } = await this.transport.call<{ was?: Stage }>({

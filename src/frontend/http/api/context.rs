@@ -37,6 +37,7 @@ struct Request {
     idempotency_key: Option<String>,
     trace: TraceHeaders,
     has_body: bool,
+    is_from_library: bool,
     _open: watch::Receiver<()>,
     _permit: Option<Permit>,
 }
@@ -71,6 +72,9 @@ impl Context {
             last_event_id,
             idempotency_key: idempotency_key(headers),
             trace: TraceHeaders::of(headers),
+            is_from_library: headers
+                .get("user-agent")
+                .is_some_and(|agent| LIBRARIES.iter().any(|name| agent == name)),
             has_body: !json::is_blank(body),
             _open: open,
             _permit: permit,
@@ -116,6 +120,11 @@ impl Context {
 
     pub(super) fn group(&self) -> String {
         self.path("group")
+    }
+
+    /// Returns true if the Python or the TypeScript client has sent the request.
+    pub(super) fn is_from_library(&self) -> bool {
+        self.0.is_from_library
     }
 
     pub(super) fn last_event_id(&self) -> Option<&HeaderValue> {
@@ -207,3 +216,5 @@ fn idempotency_key(headers: &HeaderMap) -> Option<String> {
 
 /// Leaves room in an id for the event's index in a batch.
 const VERBATIM_KEY_BYTES_MAX: usize = 120;
+
+const LIBRARIES: [&str; 2] = ["chronon-python", "chronon-typescript"];

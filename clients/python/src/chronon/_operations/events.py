@@ -192,7 +192,7 @@ def replace(
 
 def cancel(topic: str, id: str, *, partition_key: str | None = None) -> Operation[None]:
     """Cancels a scheduled event. Raises `NotScheduledError` if it is due or was cancelled before."""
-    yield from _cancel(topic, id, partition_key, only="scheduled")
+    yield from _cancel(topic, id, partition_key, only=None)
 
 
 def cancel_unfinished(topic: str, id: str, *, partition_key: str | None = None) -> Operation[Stage | None]:
@@ -201,7 +201,7 @@ def cancel_unfinished(topic: str, id: str, *, partition_key: str | None = None) 
     Returns the stage that the event had, or None if the answer with it was lost. A running handler learns of
     the cancel at its next renewal, and may finish its work before that.
     """
-    return _cancel(topic, id, partition_key, only=None)
+    return _cancel(topic, id, partition_key, only="unfinished")
 
 
 def cancel_matching(
@@ -251,7 +251,8 @@ def _submit(
         raise
 
 
-def _cancel(topic: str, id: str, partition_key: str | None, only: Stage | None) -> Operation[Stage | None]:
+def _cancel(topic: str, id: str, partition_key: str | None, only: str | None) -> Operation[Stage | None]:
+    """Without `only`, a node of any version cancels only a scheduled event for this library."""
     try:
         answer = yield Request(
             "DELETE",

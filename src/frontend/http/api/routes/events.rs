@@ -138,11 +138,13 @@ struct CancelQuery {
     only: Option<CancelOnly>,
 }
 
-/// `scheduled` refuses to cancel an event that has fallen due.
+/// `scheduled` refuses to cancel an event that has fallen due. It is the default for the Python and TypeScript
+/// clients, and `unfinished` for all others.
 #[derive(Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 enum CancelOnly {
     Scheduled,
+    Unfinished,
 }
 
 /// The unfinished events that match every given criterion. Without one, `all` must be true. The criteria may have
@@ -376,12 +378,14 @@ async fn reschedule(cx: Context, query: IdQuery, input: MoveInput) -> Result<Jso
 
 async fn cancel(cx: Context, query: CancelQuery, _: Nothing) -> Result<Json<ChangedEvent>, Problem> {
     let event = IdQuery { partition_key: query.partition_key }.name(&cx);
-    let was = match query.only {
-        Some(CancelOnly::Scheduled) => {
+    // Programs rely on the libraries' `cancel` to tell them that it is too late.
+    let default = if cx.is_from_library() { CancelOnly::Scheduled } else { CancelOnly::Unfinished };
+    let was = match query.only.unwrap_or(default) {
+        CancelOnly::Scheduled => {
             cx.call(CancelEvents { topic: cx.topic(), event }).await?;
             CancelledState::Scheduled
         }
-        None => match cx.call(CancelUnfinished { topic: cx.topic(), event }).await? {
+        CancelOnly::Unfinished => match cx.call(CancelUnfinished { topic: cx.topic(), event }).await? {
             Cancelled { running: 1.., .. } => CancelledState::Running,
             Cancelled { waiting: 1.., .. } => CancelledState::Waiting,
             Cancelled { .. } => CancelledState::Scheduled,
