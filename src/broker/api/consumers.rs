@@ -6,7 +6,7 @@ use std::time::Duration;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::Disposition;
-use chronon_core::events::internal::{AttemptReport, RESULT_BYTES_MAX, TRACE_BYTES_MAX};
+use chronon_core::events::internal::{AttemptReport, PRIORITY_LOWEST, RESULT_BYTES_MAX, TRACE_BYTES_MAX};
 use chronon_core::events::internal::{EventData, EventOrigin};
 use chronon_core::events::{
     DeadLetter, Delivery, GroupChange, GroupOptions, MemberId, Mode, Settled, Settlement, Start,
@@ -174,6 +174,16 @@ pub struct Claimed {
     pub deliveries: Vec<Delivered>,
     /// True if there are no deliveries although the group may have some, so the worker is not idle.
     pub more: bool,
+}
+
+impl Claimed {
+    /// Returns the deliveries, the most urgent first. The partitions choose them by priority, but hand them over by age.
+    pub fn by_priority(mut self) -> Vec<Delivered> {
+        let default = PRIORITY_LOWEST.div_ceil(2);
+        self.deliveries
+            .sort_by_key(|delivered| delivered.event.job().and_then(|job| job.priority).unwrap_or(default));
+        self.deliveries
+    }
 }
 
 /// A member of a consumer group in one partition.

@@ -118,7 +118,9 @@ fn reason(status: EventStatus, deliveries: &[EventStatus]) -> &'static str {
         }
         EventStatus::Processed => "every consumer group that it applies to has settled it",
         EventStatus::Filtered => "it was filtered out: no consumer group's filter matches it",
-        EventStatus::Skipped if deliveries.is_empty() => "it was skipped: no consumer acknowledged it",
+        EventStatus::Skipped if deliveries.is_empty() => {
+            "it was skipped: no consumer acknowledged it, or the last run of its schedule was unfinished"
+        }
         EventStatus::Skipped => {
             "it was skipped: every consumer group starts after it; `chronon consumers seek` moves a group back"
         }

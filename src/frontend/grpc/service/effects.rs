@@ -74,7 +74,7 @@ impl EffectService for Api {
 
     async fn claim(&self, request: Request<ClaimRequest>) -> Result<Response<ClaimResponse>, Status> {
         let claimed = self.ask(pull::claim_call(request.into_inner())).await?;
-        let deliveries = claimed.deliveries.into_iter().map(convert::delivery).collect();
+        let deliveries = claimed.by_priority().into_iter().map(convert::delivery).collect();
         Ok(Response::new(ClaimResponse { deliveries }))
     }
 

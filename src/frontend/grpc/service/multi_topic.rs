@@ -30,7 +30,7 @@ impl MultiTopicService for Api {
         }
         let claimed = self.ask(ClaimTopics { topics, group, options, worker, count, wait }).await?;
         Ok(Response::new(ClaimResponse {
-            deliveries: claimed.deliveries.into_iter().map(convert::delivery).collect(),
+            deliveries: claimed.by_priority().into_iter().map(convert::delivery).collect(),
         }))
     }
 }

@@ -1,6 +1,5 @@
 //! Hands events to consumers, by a long poll or a stream.
 
-use chronon_core::events::internal::PRIORITY_LOWEST;
 use chronon_core::events::{CLAIM_MAX, CREDITS_MAX};
 use chronon_core::types::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -149,15 +148,11 @@ async fn long_poll(
     call: impl Call<Reply = chronon_broker::api::internal::Claimed>,
     encoding: Encoding,
 ) -> Result<Json<Claimed>, Problem> {
-    let mut claimed = cx.long_poll(call).await?;
-    // The partitions choose the events by priority, but hand them over by age.
-    claimed.deliveries.sort_by_key(|delivered| {
-        delivered.event.job().and_then(|job| job.priority).unwrap_or(PRIORITY_DEFAULT)
-    });
+    let claimed = cx.long_poll(call).await?;
     Ok(Json(Claimed {
         more: claimed.more,
         deliveries: claimed
-            .deliveries
+            .by_priority()
             .into_iter()
             .map(|delivered| Delivery::of(delivered, encoding))
             .collect(),
@@ -210,7 +205,6 @@ fn within(field: &str, count: u32, max: u32) -> Result<u32, Problem> {
     (1..=max).contains(&count).then_some(count).ok_or_else(invalid)
 }
 
-const PRIORITY_DEFAULT: u8 = PRIORITY_LOWEST.div_ceil(2);
 const CREDITS_DEFAULT: u32 = 100;
 /// Each name is a member of the group for a while, so a random default would pile members up.
 const WORKER_DEFAULT: &str = "http";
