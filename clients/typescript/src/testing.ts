@@ -22,7 +22,7 @@ export interface DevNode extends AsyncDisposable {
   url: string;
   client: Chronon;
   /** Moves the time forward. Returns it once all that falls due has happened. */
-  advance: (by: Span) => Promise<Date>;
+  advance: (by: Span, options?: { patience?: Span }) => Promise<Date>;
   /** Returns the node's time. */
   now: () => Promise<Date>;
   /** Returns the node's log so far. */
@@ -60,7 +60,7 @@ export async function startNode(options: DevNodeOptions = {}): Promise<DevNode> 
     const client = new Chronon({ urls: url, token: "", retryForMs: START_MS_MAX });
     // This call is retried until the node serves.
     await client.topics.list();
-    const advance = (by: Span) => client.clock.advance(by);
+    const advance = (by: Span, options?: { patience?: Span }) => client.clock.advance(by, options);
     return { url, client, advance, now: () => client.clock.now(), log, stop, [Symbol.asyncDispose]: stop };
   } catch (error) {
     await stop();

@@ -23,7 +23,7 @@ pub(super) fn get_clock(_: &mut Scene<'_>) -> Option<GetClock> {
 }
 
 pub(super) fn advance_clock(scene: &mut Scene<'_>) -> Option<AdvanceClock> {
-    Some(AdvanceClock { by: Duration::from_secs(scene.draw.below(3)) })
+    Some(AdvanceClock { by: Duration::from_secs(scene.draw.below(3)), patience: None })
 }
 
 pub(super) fn status(_: &mut Scene<'_>) -> Option<ClusterStatus> {

@@ -45,7 +45,7 @@ impl Customer {
             (at(0), create(FIXED_TOPIC, 0, 100)),
             (at(0), create(&format!("{FEEDS}early"), 0, 100)),
             (at(1), subscribe.into()),
-            (at(2), AdvanceClock { by: Duration::from_secs(3600) }.into()),
+            (at(2), AdvanceClock { by: Duration::from_secs(3600), patience: None }.into()),
             (at(4), create(&format!("{FEEDS}late"), 1, 100)),
         ];
         planned.retain(|_| setup.customer);

@@ -15,6 +15,8 @@ pub struct GetClock;
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct AdvanceClock {
     pub by: Duration,
+    /// The time that a consumer gets to settle or take its next delivery, if it is not the default.
+    pub patience: Option<Duration>,
 }
 
 /// The time by a node's clock.

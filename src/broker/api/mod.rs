@@ -31,17 +31,17 @@ mod webhooks;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 
 pub use crate::released::{
-    AccessDescription, BackedUpEvent, BackupRecord, Call, CreateToken, Delivered, Inspected, Item, Letter,
-    ListedEvent, LogDirectory, LogError, Publish, PublishBatch, Refused, ReplaceEvent, Request, Response,
-    Restore, SetIdentity, SetJwtIssuer, SetSchedule, Settle, Settlements, Stage, StoredEvent, Transact,
-    delivery_bytes, event_bytes, read_state_name, routing_key,
+    AccessDescription, AdvanceClock, BackedUpEvent, BackupRecord, Call, CreateToken, Delivered, Inspected,
+    Item, Letter, ListedEvent, LogDirectory, LogError, Publish, PublishBatch, Refused, ReplaceEvent, Request,
+    Response, Restore, SetIdentity, SetJwtIssuer, SetSchedule, Settle, Settlements, Stage, StoredEvent,
+    Transact, delivery_bytes, event_bytes, read_state_name, routing_key,
 };
 pub use internal::{
-    Acknowledgement, AddToTransaction, Administer, AdvanceClock, AdvertiseKafka, AlterGroup, AlterTopic,
-    Authorize, Backfill, Backfilled, Backup, BeginTransaction, CancelEvents, CatchUp, ChangeNodes,
-    ChangePlacement, Claim, ClaimTopics, Claims, ClusterState, ClusterStatus, ClusterTime, CommitOffsets,
-    ConfigureLog, ConnectionId, CreateGroup, CreateLog, CreateTopic, CreatedLog, Credential, Dedicated,
-    DeleteGroup, DeleteIdentity, DeleteKafkaGroup, DeleteSchedule, DeleteTopic, DeletedCounts, DeletedGroup,
+    Acknowledgement, AddToTransaction, Administer, AdvertiseKafka, AlterGroup, AlterTopic, Authorize,
+    Backfill, Backfilled, Backup, BeginTransaction, CancelEvents, CatchUp, ChangeNodes, ChangePlacement,
+    Claim, ClaimTopics, Claims, ClusterState, ClusterStatus, ClusterTime, CommitOffsets, ConfigureLog,
+    ConnectionId, CreateGroup, CreateLog, CreateTopic, CreatedLog, Credential, Dedicated, DeleteGroup,
+    DeleteIdentity, DeleteKafkaGroup, DeleteSchedule, DeleteTopic, DeletedCounts, DeletedGroup,
     DescribeAccess, DescribeEvents, DescribeKafkaGroup, DescribeLogs, DescribePartitions, DescribePlacement,
     DescribeTopics, Described, DisableAccess, EnableAccess, EndKafkaTransaction, EndTransaction,
     EndpointState, Fate, Fetch, FetchFrom, Fetched, FindEvents, GetClock, GetDead, GetJwtIssuer,

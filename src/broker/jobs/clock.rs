@@ -8,6 +8,7 @@
 //! longer stops at its timeouts and backoffs. The leases of members expire at each long jump, and
 //! their brokers attach them again.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use chronon_core::events::{Activity, FateQuery, FateView};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Timestamp};
 
-use crate::api::internal::{AdvanceClock, ClusterTime, Refused, topic_of};
+use crate::api::internal::{AdvanceClock, ClusterTime, Field, Refused, topic_of};
 use crate::shared::Shared;
 use crate::task::{Context, Next, Step};
 use crate::units::duration;
@@ -49,8 +50,16 @@ pub(crate) fn cluster_time(cx: &mut Context<'_>) -> Step<ClusterTime> {
     })
 }
 
-pub(crate) fn advance_clock(cx: &mut Context<'_>, AdvanceClock { by }: &AdvanceClock) -> Step<ClusterTime> {
+pub(crate) fn advance_clock(
+    cx: &mut Context<'_>,
+    AdvanceClock { by, patience }: &AdvanceClock,
+) -> Step<ClusterTime> {
     cx.once(|shared| check(shared, *by))??;
+    let patience = patience.unwrap_or(CONSUMER_PATIENCE);
+    if !PATIENCES.contains(&patience) {
+        let why = "patience must be 100 ms to 10 minutes".to_owned();
+        return Err(Refused::invalid_field(Field::Named("patience"), why).into());
+    }
     let (groups, now) = (cx.once(|shared| shared.event_groups())?, cx.now()?);
     let start = Advance { remaining: *by, jumped_at: now, changed_at: now, ..Advance::default() };
     cx.repeat(start, |cx, advance| {
@@ -58,7 +67,7 @@ pub(crate) fn advance_clock(cx: &mut Context<'_>, AdvanceClock { by }: &AdvanceC
         let query = FateQuery::Activity { ignored };
         let seen = cx.each(&groups, |cx, group| read(cx, *group, &query))?;
         let (now, wall, served) =
-            cx.once(|shared| (shared.now(), shared.scheduler.wall, served(shared, &seen)))?;
+            cx.once(|shared| (shared.now(), shared.scheduler.wall, served(shared, &seen, patience)))?;
         advance.served.extend(served);
         advance.changed_at = advance.changed_at.max(cx.once(|shared| shared.dev_clock.planned_at)?);
         // The groups are read in turn, so an event may pass between them during one reading.
@@ -76,7 +85,7 @@ pub(crate) fn advance_clock(cx: &mut Context<'_>, AdvanceClock { by }: &AdvanceC
             cx.once(|shared| shared.scheduler.advance(jump))?;
             (advance.remaining, advance.jumps) = (advance.remaining - jump, advance.jumps + 1);
             (advance.seen, advance.jumped_at) = (Arc::default(), now);
-        } else if now >= advance.jumped_at + STOP_MAX {
+        } else if now >= advance.jumped_at + STOP_MAX + patience.saturating_sub(CONSUMER_PATIENCE) {
             return Err(stopped(cx, "a minute in which the cluster did not become idle")?.into());
         } else {
             cx.sleep(PAUSE)?;
@@ -129,15 +138,15 @@ fn read(cx: &mut Context<'_>, group: GroupId, query: &FateQuery) -> Step<Activit
 }
 
 /// Returns the consumer groups that have an endpoint, a subscriber or a waiting worker.
-fn served(shared: &Shared, seen: &[Activity]) -> Vec<(Consumers, Duration)> {
+fn served(shared: &Shared, seen: &[Activity], patience: Duration) -> Vec<(Consumers, Duration)> {
     let claims = shared.dev_clock.claims.iter().filter(|(call, _)| shared.responses.is_open(**call));
-    let claimed = claims.flat_map(|(_, groups)| groups).map(|of| (of.clone(), CONSUMER_PATIENCE));
+    let claimed = claims.flat_map(|(_, groups)| groups).map(|of| (of.clone(), patience));
     let pushed = seen.iter().flat_map(|of| &of.groups).filter_map(|of| {
         let mut endpoints =
             shared.catalog.get(topic_of(&of.topic)).into_iter().flat_map(|known| &known.topic.endpoints);
         let posting = endpoints.find(|endpoint| endpoint.group() == of.group).map(|it| duration(it.timeout));
-        let patience = posting.or(of.has_subscriber.then_some(Duration::ZERO))? + CONSUMER_PATIENCE;
-        Some(((of.topic.clone(), of.group.clone()), patience))
+        let work = posting.or(of.has_subscriber.then_some(Duration::ZERO))?;
+        Some(((of.topic.clone(), of.group.clone()), work + patience))
     });
     claimed.chain(pushed).collect()
 }
@@ -153,8 +162,9 @@ fn since_1970(at: Timestamp) -> Duration {
 
 const AHEAD_MAX: Duration = Duration::from_secs(36_525 * 24 * 3600);
 const JUMPS_MAX: u32 = 100_000;
-/// The time that a consumer gets to settle or take its next delivery.
+/// The time that a consumer gets to settle or take its next delivery, by default.
 const CONSUMER_PATIENCE: Duration = Duration::from_secs(2);
-/// The longest wait at one timer.
+const PATIENCES: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(600);
+/// The longest wait at one timer, with the default patience.
 const STOP_MAX: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(1);

@@ -5,12 +5,14 @@
 
 mod access;
 mod backup;
+mod clock;
 mod errors;
 mod events;
 mod table;
 
 pub use access::{AccessDescription, CreateToken, SetIdentity, SetJwtIssuer};
 pub use backup::{BackedUpEvent, BackupRecord, Restore};
+pub use clock::AdvanceClock;
 pub use errors::{LogDirectory, LogError, Refused};
 pub use events::{
     Delivered, Inspected, Letter, ListedEvent, Publish, PublishBatch, ReplaceEvent, SetSchedule, Settle,

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::{ServerArgs, block_on, connect, time};
 use crate::output::Answer;
-use crate::times::ZoneArgs;
+use crate::times::{ZoneArgs, fixed_span};
 use chronon_client::events::{Due, Events};
 use chronon_wire::proto::ext;
 
@@ -36,6 +36,9 @@ enum DevVerb {
     Advance {
         /// The span, as in 90s, 30d or 1mo. Months and years count in UTC.
         span: Span,
+        /// The real time that a consumer gets to settle or take its next delivery, up to 10m [default: 2s].
+        #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
+        patience: Option<Duration>,
     },
     /// Show the cluster's time, and how far it has been advanced.
     #[command(after_help = "chronon dev clock")]
@@ -46,9 +49,14 @@ pub(crate) fn dev(args: &DevArgs) -> anyhow::Result<Answer> {
     block_on(async {
         let events = connect(&args.server).await?;
         let before = events.clock().await?.context("the node's release has no clock calls; upgrade it")?;
-        let DevVerb::Advance { span } = args.verb else { return Ok(answer(&before)) };
+        let DevVerb::Advance { span, patience } = args.verb else { return Ok(answer(&before)) };
         let now = SystemTime::UNIX_EPOCH + Duration::from_millis(before.now_ts.unsigned_abs());
-        Ok(answer(&events.advance_clock(span.length_from(now, &TimeZone::UTC)?).await?))
+        let by = span.length_from(now, &TimeZone::UTC)?;
+        let after = match patience {
+            Some(patience) => events.advance_clock_patiently(by, patience).await?,
+            None => events.advance_clock(by).await?,
+        };
+        Ok(answer(&after))
     })
 }
 

@@ -5,8 +5,9 @@ use std::time::Duration;
 use tonic::{Code, Response};
 
 use super::{Events, EventsError};
+use chronon_wire::internal::ext::AdvanceClockRequest;
+use chronon_wire::internal::ext::clock_service_client::ClockServiceClient;
 use chronon_wire::proto::ext;
-use chronon_wire::proto::ext::clock_service_client::ClockServiceClient;
 
 impl Events {
     /// Returns the time from which a delay counts, or `None` if the node runs a release without this
@@ -30,7 +31,29 @@ impl Events {
     /// # Errors
     /// [`EventsError::Refused`] on any other node.
     pub async fn advance_clock(&self, by: Duration) -> Result<ext::ClusterTime, EventsError> {
-        let request = ext::AdvanceClockRequest { by_ms: super::event::millis(by).unsigned_abs() };
+        self.advance(by, None).await
+    }
+
+    /// Like [`Events::advance_clock`]. A consumer gets `patience`, and not 2 seconds, to settle or take its next delivery.
+    ///
+    /// # Errors
+    /// [`EventsError::Refused`] also if `patience` is not 100 ms to 10 minutes.
+    pub async fn advance_clock_patiently(
+        &self,
+        by: Duration,
+        patience: Duration,
+    ) -> Result<ext::ClusterTime, EventsError> {
+        self.gateways.require_jobs().await?;
+        self.advance(by, Some(patience)).await
+    }
+
+    async fn advance(
+        &self,
+        by: Duration,
+        patience: Option<Duration>,
+    ) -> Result<ext::ClusterTime, EventsError> {
+        let millis = |span| super::event::millis(span).unsigned_abs();
+        let request = AdvanceClockRequest { by_ms: millis(by), patience_ms: patience.map(millis) };
         let answer = ClockServiceClient::new(self.channel().await?).advance(request).await;
         answer.map(Response::into_inner).map_err(|status| EventsError::of(&status))
     }

@@ -1,9 +1,12 @@
 """Webhooks, endpoints, recurring schedules and the development clock."""
 
 import json
+import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta
 
+from api_client import escaped
 from nodes import Node, Receiver, SharedNodeTest, until
 
 
@@ -59,7 +62,9 @@ class Webhooks(SharedNodeTest):
         self.assertIn("delete the topic instead", refused["detail"])
 
     def test_a_reason_hides_the_path_of_an_endpoint(self):
-        self.api.put(f"{self.topic}/endpoints/shop", {"target": f"{self.receiver.url}/500/hidden-path?key=k3y"})
+        self.api.put(
+            f"{self.topic}/endpoints/shop", {"target": f"{self.receiver.url}/500/hidden-path?key=k3y"}
+        )
         self.publish("a")
         reason = until(lambda: self.api.get(f"{self.topic}/events/a")["attempts"])[0]["reason"]
         self.assertIn("Cannot POST (hidden)", reason)
@@ -122,6 +127,25 @@ class Clock(unittest.TestCase):
         ahead = datetime.fromisoformat(times[0]) - datetime.fromisoformat(api.get("/v1/clock")["time"])
         api.post("/v1/dev/clock", {"advance": f"{int(ahead.total_seconds()) + 3600}s"})
         self.assertEqual(api.put(schedule, wanted | {"payload": "corrected"})["next"], times[1:])
+
+    def test_a_patient_advance_waits_for_a_slow_handler(self):
+        api = Node(self.addCleanup).api
+        api.post("/v1/topics/t/events", {"id": "a", "in": "1h"}, 201)
+        self.assertEqual(
+            api.post("/v1/dev/clock", {"advance": "1s", "patience": "1h"}, 400)["field"], "patience"
+        )
+        with (
+            api.stream("/v1/groups/g/subscribe", {"topics": ["t"]}) as deliveries,
+            ThreadPoolExecutor() as pool,
+        ):
+            advance = pool.submit(api.post, "/v1/dev/clock", {"advance": "1d", "patience": "1m"})
+            delivery = next(deliveries)[2]
+            time.sleep(3)
+            api.post(f"/v1/deliveries/{escaped(delivery['delivery_id'])}/ack", None, 204)
+            advance.result()
+        self.assertEqual(
+            [each["outcome"] for each in api.get("/v1/topics/t/events/a")["attempts"]], ["succeeded"]
+        )
 
     def test_an_advance_fires_what_falls_due_in_order_and_the_allow_list_applies(self):
         receiver = Receiver(self.addCleanup)

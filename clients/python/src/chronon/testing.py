@@ -58,9 +58,9 @@ class DevNode:
         """Returns a new asyncio client of this node, for `async with`."""
         return AsyncChronon(self.url, token="", trust_env=False)
 
-    def advance(self, by: Span) -> datetime:
+    def advance(self, by: Span, *, patience: Span | None = None) -> datetime:
         """Moves the time forward. Returns it once all that falls due has happened."""
-        return self.client.clock.advance(by)
+        return self.client.clock.advance(by, patience=patience)
 
     def now(self) -> datetime:
         """Returns the node's time."""

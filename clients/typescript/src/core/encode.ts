@@ -10,7 +10,7 @@ export const BINARY = "application/octet-stream";
 
 const SPANS = new Set([
   ..."in every ttl jitter grace lease backoff maxBackoff timeout".split(" "),
-  ..."dedupWindow retainAge retryIn advance wait maxWait".split(" "),
+  ..."dedupWindow retainAge retryIn advance patience wait maxWait".split(" "),
 ]);
 const TIMES = new Set("at start end from to diedFrom diedBefore dueFrom dueBefore".split(" "));
 const UNITS = {

@@ -11,9 +11,13 @@ export class Clock extends Resource {
     return (await this.transport.call<{ time: Date }>(call)).time;
   }
 
-  /** Moves the time of a `--dev` node forward. Returns it once all that falls due has happened. */
-  async advance(by: Span): Promise<Date> {
-    const body = encode({ advance: by });
+  /**
+   * Moves the time of a `--dev` node forward. Returns it once all that falls due has happened.
+   *
+   * A consumer gets `patience`, by default 2 seconds of real time, to settle or take its next delivery.
+   */
+  async advance(by: Span, options: { patience?: Span } = {}): Promise<Date> {
+    const body = encode({ ...options, advance: by });
     const call = {
       method: "POST",
       path: path("dev", "clock"),

@@ -19,8 +19,12 @@ impl ClockService for Api {
         &self,
         request: Request<ext::AdvanceClockRequest>,
     ) -> Result<Response<ext::ClusterTime>, Status> {
-        let by = Duration::from_millis(request.into_inner().by_ms);
-        respond(self.call(AdvanceClock { by }).await.map(to_message))
+        let ext::AdvanceClockRequest { by_ms, patience_ms } = request.into_inner();
+        let call = AdvanceClock {
+            by: Duration::from_millis(by_ms),
+            patience: patience_ms.map(Duration::from_millis),
+        };
+        respond(self.call(call).await.map(to_message))
     }
 }
 

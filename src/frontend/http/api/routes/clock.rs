@@ -24,6 +24,8 @@ pub(super) fn routes() -> Vec<Route> {
 #[serde(deny_unknown_fields)]
 struct AdvanceInput {
     advance: Span,
+    /// The real time that a consumer gets to settle or take its next delivery: 100 ms to 10 minutes. The default is 2 s.
+    patience: Option<Span>,
 }
 
 /// The cluster's time, as this node knows it.
@@ -41,12 +43,12 @@ async fn get(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Clock>, Problem
 }
 
 async fn advance(cx: Context, _: Nothing, input: AdvanceInput) -> Result<Json<Clock>, Problem> {
-    let by = input
-        .advance
-        .0
-        .length_from(cx.now(), &TimeZone::UTC)
-        .map_err(|why| Problem::invalid("advance", why))?;
-    Ok(clock(cx.call(AdvanceClock { by }).await?))
+    let length = |field, span: Span| {
+        span.0.length_from(cx.now(), &TimeZone::UTC).map_err(|why| Problem::invalid(field, why))
+    };
+    let by = length("advance", input.advance)?;
+    let patience = input.patience.map(|span| length("patience", span)).transpose()?;
+    Ok(clock(cx.call(AdvanceClock { by, patience }).await?))
 }
 
 fn clock(ClusterTime { now_ms, ahead, can_advance }: ClusterTime) -> Json<Clock> {
