@@ -9,6 +9,7 @@ use bytes::Bytes;
 use chronon_core::types::ClusterId;
 use http::header::{self, HeaderMap, HeaderValue};
 
+use super::Manner;
 use super::{BYTES, Post, Posted, Poster, Receivers, retry_after};
 use crate::allowed::{Allowed, Networks, Proxy};
 
@@ -66,6 +67,25 @@ fn a_bypassed_host_sees_no_proxy_password() {
 }
 
 #[test]
+fn a_host_that_is_not_listed_is_reached_only_at_a_public_address() {
+    let manner = Manner { method: "PUT", may_be_unlisted: true };
+    let (port, head) = answering(OK);
+    for host in ["customer.test", "localhost", "127.0.0.1", "[::ffff:127.0.0.1]"] {
+        let posted = send(Allowed::default(), &format!("http://{host}:{port}/in"), manner);
+        assert!(why(&posted).contains("`webhook_public_networks`"), "{host}: {posted:?}");
+    }
+    let target = format!("http://customer.test:{port}/in");
+    let widened = || Allowed::default().with_public(Networks::parse("loopback").unwrap());
+    assert!(why(&post(widened(), &target)).contains("`webhooks`"));
+    assert!(
+        why(&send(widened().within(Networks::parse("public").unwrap()), &target, manner))
+            .contains("`webhook_networks`")
+    );
+    assert_eq!(send(widened(), &target, manner), Posted::Done(Vec::new()));
+    assert!(head.join().unwrap().starts_with("put /in "));
+}
+
+#[test]
 fn retry_after_is_seconds_or_a_date() {
     let now = httpdate::parse_http_date("Sun, 22 Nov 2026 20:00:00 GMT").unwrap();
     let rest = |text: &'static str| {
@@ -87,6 +107,10 @@ fn within(networks: &str) -> Allowed {
 
 /// Posts an empty body. Every name resolves to 127.0.0.1.
 fn post(allowed: Allowed, target: &str) -> Posted {
+    send(allowed, target, Manner { method: "POST", may_be_unlisted: false })
+}
+
+fn send(allowed: Allowed, target: &str, manner: Manner) -> Posted {
     let lookup = |_: &str| Ok(vec![IpAddr::from(Ipv4Addr::LOCALHOST)]);
     let poster = Poster::resolving_with(ClusterId::new(1), Receivers::new(allowed), lookup);
     let (body, timeout) = (Bytes::new(), Duration::from_secs(20));
@@ -100,7 +124,11 @@ fn post(allowed: Allowed, target: &str) -> Posted {
         wants_answer: true,
         timeout,
     };
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(poster.post(post))
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap()
+        .block_on(poster.post_noting(post, manner, &mut None))
 }
 
 fn why(posted: &Posted) -> &str {

@@ -9,7 +9,8 @@ use jiff::Timestamp;
 
 use jiff::tz::TimeZoneDatabase;
 
-use super::{label, zone_name};
+use super::{Series, Terms, label, zone_name};
+use crate::api::internal::ScheduleOptions;
 use crate::io::Zone;
 
 fn zone(name: &str) -> Zone {
@@ -46,4 +47,30 @@ impl Dice {
     fn pick<'a, T>(&mut self, choices: &'a [T]) -> &'a T {
         &choices[self.below(choices.len())]
     }
+}
+
+#[test]
+fn a_count_goes_on_from_a_corrected_time_and_passes_the_instants_that_have_fired() {
+    let rule = Rule::Every { ms: 600_000 };
+    let zone = zone("UTC");
+    let options = ScheduleOptions { count: Some(5), ..ScheduleOptions::default() };
+    let terms = Terms::resolve(options, &rule, &zone, ms("2030-01-01T12:25:00Z")).unwrap();
+    let series = Series { topic: "t", name: "s", rule: &rule, zone: &zone, terms };
+    let now_ms = ms("2030-01-01T12:05:00Z");
+    assert!(terms.counts_from_wrong_time(now_ms));
+
+    let fired = &series.counted_instants().unwrap()[..2];
+    let terms = series.recounted(fired, now_ms).unwrap();
+    assert!(!terms.counts_from_wrong_time(now_ms));
+    let mut rest = Series { terms, ..series }.instants(now_ms, 10).unwrap();
+    rest.retain(|at| !fired.contains(at));
+    assert_eq!(rest, ["12:10", "12:20", "12:50"].map(|time| ms(&format!("2030-01-01T{time}:00Z"))));
+}
+
+#[test]
+fn the_last_instants_end_at_the_given_time() {
+    let rule = cron("0 9 * * 1", "UTC");
+    let series = Series { topic: "t", name: "s", rule: &rule, zone: &zone("UTC"), terms: Terms::default() };
+    let last = series.last_instants(ms("2030-01-14T09:00:00Z"), 2).unwrap();
+    assert_eq!(last, [ms("2030-01-07T09:00:00Z"), ms("2030-01-14T09:00:00Z")]);
 }

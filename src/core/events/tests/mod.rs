@@ -4,6 +4,7 @@ mod administration;
 mod fields;
 mod forms;
 mod forwarding;
+mod jobs;
 mod late;
 mod limits;
 mod logs;

@@ -1,0 +1,376 @@
+//! Tests of events as jobs: cancels, turns, limits, timeouts and outcomes.
+
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec;
+use alloc::vec::Vec;
+
+use super::{Fixture, LEASE, event, nack, name, options, settlement};
+use crate::events::internal::{
+    AttemptReport, CancelledStage, Encoding, FamilyAnswer, FieldTable, GroupLimits, JobAnswer, JobCommand,
+    JobOptions, JobQuery, JobView, OptionalFields, Rate, Share,
+};
+use crate::events::{
+    Disposition, Due, EventState, EventStatus, EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand,
+    FateQuery, FateView, GroupOptions, MemberId, Mode, Published, Settled, Settlement, TopicConfig, snapshot,
+};
+use crate::model::Form;
+use crate::types::{Blob, Nanos, TimeReset, Timestamp};
+
+impl Fixture {
+    /// Returns a partition of the newest schema with the group `g`.
+    fn for_jobs(options: GroupOptions) -> Self {
+        let mut fixture = Self::keeping(100, TopicConfig::default());
+        fixture.upgrade();
+        fixture
+            .ask(EventsCommand::MakeGroup { topic: "t".to_string(), group: "g".to_string(), options })
+            .unwrap();
+        fixture
+    }
+
+    fn run_body<A: FamilyAnswer>(&mut self, body: &Blob) -> A {
+        let moment = self.moment();
+        A::from_body(&self.state.apply(body.as_slice(), 0, moment).unwrap()).unwrap()
+    }
+
+    fn publish_job(&mut self, id: &str, key: &str, due: Due, job: JobOptions) {
+        let publish = EventsCommand::Publish { topic: "t".to_string(), events: vec![event(id, key, due)] };
+        let answer = self.run_body(&TAGGED.encode_with(publish, fields(job)));
+        assert!(
+            matches!(&answer, EventsAnswer::Published(results) if matches!(results[0], Published::Accepted { .. }))
+        );
+    }
+
+    fn job_command(&mut self, command: JobCommand) -> JobAnswer {
+        let command = ExtendedCommand::Job { topic: "t".to_string(), command };
+        let ExtendedAnswer::Job(answer) = self.run_body(&TAGGED.encode(command)) else {
+            panic!("another answer")
+        };
+        answer
+    }
+
+    fn limit(&mut self, limits: GroupLimits) {
+        self.job_command(JobCommand::Limit {
+            group: "g".to_string(),
+            limits,
+            share: Share { position: 0, count: 1 },
+            is_copy: false,
+        });
+    }
+
+    /// Claims as the worker `w`, and returns the sequence numbers.
+    fn claim_seqs(&mut self, count: u32) -> Vec<u64> {
+        let claim = EventsCommand::Claim {
+            topic: "t".to_string(),
+            group: "g".to_string(),
+            options: options(Mode::Shared),
+            insists: false,
+            member: MemberId(1),
+            count,
+            lease: LEASE,
+        };
+        let EventsAnswer::Claimed { granted, .. } = self.run_body(&TAGGED.encode_for_worker(claim, "w"))
+        else {
+            panic!("another answer")
+        };
+        granted.deliveries.iter().map(|delivery| delivery.grant.seq).collect()
+    }
+
+    /// Claims and acknowledges one event after the other.
+    fn work(&mut self, count: usize) -> Vec<u64> {
+        let mut order = Vec::new();
+        for _ in 0..count {
+            let [seq] = self.claim_seqs(1)[..] else { break };
+            assert_eq!(self.end_attempt(seq, 1, Disposition::Ack), Settled::Done);
+            order.push(seq);
+        }
+        order
+    }
+
+    fn end_attempt(&mut self, seq: u64, attempt: u32, disposition: Disposition) -> Settled {
+        self.settle("g", 1, vec![settlement(seq, attempt, disposition)]).unwrap().remove(0)
+    }
+
+    fn status_of(&self, id: &str) -> EventStatus {
+        let query = FateQuery::Named { topic: "t".to_string(), event: name(id) };
+        let FateView::Named(named) = self.state.fates(&query) else { panic!("another answer") };
+        named.events[0].statuses.event
+    }
+
+    fn job_view(&self, query: JobQuery) -> JobView {
+        let FateView::Jobs(view) = self.state.fates(&FateQuery::Jobs(query)) else {
+            panic!("another answer")
+        };
+        view
+    }
+
+    /// A reset by nothing passes the state through its snapshot rows.
+    fn assert_survives_a_snapshot(&self) {
+        let far = Timestamp::from_nanos(u64::MAX / 2);
+        let mut restored = self.state.clone();
+        restored.reset_time(TimeReset { from: far, to: far });
+        assert!(restored == self.state && snapshot::resumes_anywhere(&self.state));
+    }
+}
+
+const TAGGED: Encoding = Encoding { form: Form::Tagged, topic_id: None, guard: None, revision_max: None };
+
+fn fields(job: JobOptions) -> FieldTable {
+    let mut table = FieldTable::default();
+    table.push(0, Box::new(OptionalFields { job: Some(job), ..OptionalFields::default() }));
+    table
+}
+
+fn in_flow(flow: &str) -> JobOptions {
+    JobOptions { flow: flow.to_string(), ..JobOptions::default() }
+}
+
+fn with_priority(priority: u8) -> JobOptions {
+    JobOptions { priority: Some(priority), ..JobOptions::default() }
+}
+
+fn with_flows(flows: &str) -> Fixture {
+    let mut fixture = Fixture::for_jobs(options(Mode::Shared));
+    for (index, flow) in flows.chars().enumerate() {
+        fixture.publish_job(&format!("e{index}"), "", Due::In(0), in_flow(&String::from(flow)));
+    }
+    fixture
+}
+
+#[test]
+fn an_event_is_cancelled_in_each_unfinished_state() {
+    let mut fixture = Fixture::for_jobs(options(Mode::Shared));
+    for id in ["done", "resting", "running", "buffered"] {
+        fixture.publish(id, "", Due::In(0));
+    }
+    fixture.publish("scheduled", "", Due::In(5000));
+    assert_eq!(fixture.claim_seqs(3), [0, 1, 2]);
+    fixture.end_attempt(0, 1, Disposition::Ack);
+    fixture.end_attempt(1, 1, nack());
+    let stages = ["done", "resting", "running", "buffered", "scheduled"].map(|id| {
+        let JobAnswer::Cancelled(events) = fixture.job_command(JobCommand::CancelNamed(name(id))) else {
+            panic!("another answer")
+        };
+        events.first().map(|event| event.stage)
+    });
+    use CancelledStage::{Running, Scheduled, Waiting};
+    assert_eq!(stages, [None, Some(Waiting), Some(Running), Some(Waiting), Some(Scheduled)]);
+    assert_ne!(fixture.end_attempt(2, 1, Disposition::InProgress), Settled::Done);
+    assert_eq!(
+        fixture.job_view(JobQuery::Revoked { topic: "t".to_string(), seqs: vec![1, 2] }),
+        JobView::Revoked(vec![2])
+    );
+    fixture.assert_survives_a_snapshot();
+    fixture.pass(6000);
+    assert_eq!(fixture.claim_seqs(10), []);
+    assert_eq!(fixture.event("running").state, EventState::Cancelled);
+    let later = fixture.attach("later", 2, 10, options(Mode::Shared));
+    assert_eq!(Vec::from_iter(later.iter().map(|delivery| delivery.offset)), [0]);
+}
+
+#[test]
+fn flows_take_turns() {
+    let mut fixture = with_flows("aaaabbc");
+    fixture.assert_survives_a_snapshot();
+    assert_eq!(fixture.work(7), [0, 4, 6, 1, 5, 2, 3]);
+}
+
+#[test]
+fn a_new_group_reaches_a_flow_behind_a_long_backlog_at_once() {
+    let mut fixture = Fixture::keeping(100, TopicConfig::default());
+    fixture.upgrade();
+    for batch in 0..10 {
+        let events = (0..4000).map(|index| event(&format!("{batch}-{index}"), "", Due::In(0))).collect();
+        fixture.ask(EventsCommand::Publish { topic: "t".to_string(), events }).unwrap();
+    }
+    fixture.publish_job("other", "", Due::In(0), in_flow("other"));
+    assert_eq!(fixture.claim_seqs(2), []);
+    fixture.pass(1);
+    assert_eq!(fixture.claim_seqs(2), [0, 40_000]);
+}
+
+#[test]
+fn an_urgent_priority_goes_first_but_starves_no_other() {
+    let mut fixture = Fixture::for_jobs(options(Mode::Shared));
+    fixture.publish_job("low", "", Due::In(0), with_priority(5));
+    for index in 0..10 {
+        fixture.publish_job(&format!("high{index}"), "", Due::In(0), with_priority(1));
+    }
+    assert_eq!(fixture.work(11), [1, 2, 3, 4, 5, 6, 7, 8, 0, 9, 10]);
+}
+
+#[test]
+fn no_priority_breaks_the_order_of_a_key() {
+    let mut fixture = Fixture::for_jobs(options(Mode::Ordered));
+    fixture.publish_job("first", "k", Due::In(0), with_priority(5));
+    fixture.publish_job("second", "k", Due::In(0), with_priority(1));
+    fixture.publish_job("other", "o", Due::In(0), with_priority(2));
+    assert_eq!(fixture.work(3), [2, 0, 1]);
+}
+
+#[test]
+fn the_limit_of_a_flow_and_the_total_hold_together_also_for_retries() {
+    let mut fixture = with_flows("aabbc");
+    fixture.limit(GroupLimits { concurrency: Some(2), flow_concurrency: Some(1), ..GroupLimits::default() });
+    assert_eq!(fixture.claim_seqs(5), [0, 2]);
+    fixture.end_attempt(0, 1, nack());
+    fixture.end_attempt(2, 1, Disposition::Ack);
+    assert_eq!(fixture.claim_seqs(5), [1, 4]);
+    fixture.end_attempt(4, 1, Disposition::Ack);
+    fixture.pass(150);
+    fixture.assert_survives_a_snapshot();
+    assert_eq!(fixture.claim_seqs(5), [3]);
+    fixture.end_attempt(1, 1, Disposition::Ack);
+    assert_eq!(fixture.claim_seqs(5), [0]);
+    assert_eq!(fixture.end_attempt(0, 2, Disposition::Ack), Settled::Done);
+}
+
+#[test]
+fn a_rate_spaces_each_flow_and_refunds_a_release() {
+    let mut fixture = with_flows("aab");
+    let flow_rate = Some(Rate { count: 10, period: Nanos::from_secs(60) });
+    fixture.limit(GroupLimits { flow_rate, ..GroupLimits::default() });
+    assert_eq!(fixture.claim_seqs(5), [0, 2]);
+    fixture.end_attempt(2, 1, Disposition::Ack);
+    fixture.end_attempt(0, 1, Disposition::Release);
+    fixture.pass(1);
+    assert_eq!(fixture.work(5), [0]);
+    fixture.assert_survives_a_snapshot();
+    fixture.pass(5990);
+    assert_eq!(fixture.claim_seqs(5), []);
+    fixture.pass(20);
+    assert_eq!(fixture.work(5), [1]);
+}
+
+#[test]
+fn renewals_do_not_extend_a_timeout_and_its_ack_comes_too_late() {
+    let mut fixture = Fixture::for_jobs(options(Mode::Shared));
+    let job =
+        JobOptions { timeout: Some(Nanos::from_secs(1)), attempts_max: Some(1), ..JobOptions::default() };
+    fixture.publish_job("slow", "", Due::In(0), job);
+    fixture.claim_seqs(1);
+    let granted = fixture.deliveries("g", 1)[0].grant.op;
+    for _ in 0..3 {
+        fixture.pass(300);
+        assert_eq!(fixture.end_attempt(0, 1, Disposition::InProgress), Settled::Done);
+    }
+    fixture.assert_survives_a_snapshot();
+    fixture.pass(110);
+    let late = Settlement { granted, ..settlement(0, 1, Disposition::Ack) };
+    assert_ne!(fixture.settle("g", 1, vec![late]).unwrap(), [Settled::Done]);
+    assert_eq!(fixture.status_of("slow"), EventStatus::Dead);
+}
+
+#[test]
+fn lost_leases_have_their_own_limit_and_a_dead_letter_gets_a_notice() {
+    let mut fixture = Fixture::for_jobs(GroupOptions { attempts_max: 1, ..options(Mode::Shared) });
+    fixture.limit(GroupLimits {
+        lost_leases_max: Some(1),
+        failure_topic: "failures".to_string(),
+        ..GroupLimits::default()
+    });
+    fixture.publish("lost", "", Due::In(0));
+    for status in [EventStatus::Ready, EventStatus::Dead] {
+        assert_eq!(fixture.claim_seqs(1), [0]);
+        fixture.pass(1000);
+        assert_eq!(fixture.status_of("lost"), status);
+        fixture.assert_survives_a_snapshot();
+    }
+    let JobView::Notices(Some(page)) = fixture.job_view(JobQuery::Notices { after: 0 }) else {
+        panic!("no notice")
+    };
+    assert_eq!(page.rows.len(), 1);
+    fixture.job_command(JobCommand::Noticed(vec![page.rows[0].0]));
+    assert_eq!(fixture.job_view(JobQuery::Notices { after: 0 }), JobView::Notices(None));
+}
+
+#[test]
+fn a_debounce_fires_after_its_longest_wait() {
+    let mut fixture = Fixture::for_jobs(options(Mode::Shared));
+    let job = JobOptions { wait_max: Some(Nanos::from_millis(1000)), ..JobOptions::default() };
+    for _ in 0..3 {
+        assert_eq!(fixture.claim_seqs(1), []);
+        let replace = ExtendedCommand::Replace {
+            topic: "t".to_string(),
+            event: event("d", "", Due::In(600)),
+            rearms: true,
+        };
+        fixture.run_body::<ExtendedAnswer>(&TAGGED.encode_with(replace, fields(job.clone())));
+        fixture.pass(340);
+    }
+    assert_eq!(fixture.claim_seqs(2), [0]);
+}
+
+#[test]
+fn a_run_is_skipped_while_the_last_is_unfinished() {
+    let mut fixture = Fixture::for_jobs(options(Mode::Shared));
+    for (id, delay_ms) in [("first", 100), ("second", 200), ("third", 300)] {
+        fixture.publish_job(
+            id,
+            "",
+            Due::In(delay_ms),
+            JobOptions { singleton: "s".to_string(), ..JobOptions::default() },
+        );
+    }
+    fixture.pass(250);
+    fixture.assert_survives_a_snapshot();
+    assert_eq!(fixture.work(3), [0]);
+    fixture.pass(100);
+    assert_eq!(fixture.work(3), [1]);
+    assert_eq!(
+        ["second", "third"].map(|id| fixture.status_of(id)),
+        [EventStatus::Skipped, EventStatus::Processed]
+    );
+}
+
+#[test]
+fn an_outcome_has_the_result_and_each_attempts_worker_duration_and_trace() {
+    let mut fixture = with_flows("a");
+    let result = Blob::from(b"42".to_vec());
+    let failure = AttemptReport { trace: "line 7".to_string(), ..AttemptReport::default() };
+    let success = AttemptReport { result: Some(result.clone()), ..AttemptReport::default() };
+    for (attempt, disposition, report) in [(1, nack(), failure), (2, Disposition::Ack, success)] {
+        fixture.claim_seqs(1);
+        fixture.pass(50);
+        let granted = fixture.deliveries("g", 1)[0].grant.op;
+        let settlements = vec![(Settlement { granted, ..settlement(0, attempt, disposition) }, false)];
+        let settle = ExtendedCommand::Settle {
+            topic: "t".to_string(),
+            group: "g".to_string(),
+            member: MemberId(1),
+            settlements,
+            statuses: Vec::new(),
+            after: None,
+        };
+        fixture.run_body::<ExtendedAnswer>(&TAGGED.encode_with_reports(settle, vec![report]));
+        fixture.pass(200);
+    }
+    fixture.assert_survives_a_snapshot();
+    let JobView::Outcome(outcome) = fixture.job_view(JobQuery::Outcome { topic: "t".to_string(), offset: 0 })
+    else {
+        panic!("another answer")
+    };
+    assert_eq!(outcome.results, [("g".to_string(), result)]);
+    let attempts = outcome.attempts.iter().map(|detail| {
+        (
+            detail.worker.as_str(),
+            detail.duration.map(|span| span.as_nanos() / 1_000_000),
+            detail.trace.as_str(),
+        )
+    });
+    assert_eq!(Vec::from_iter(attempts), [("w", Some(50), "line 7"), ("w", Some(50), "")]);
+}
+
+#[test]
+fn a_reservation_takes_only_its_events_and_none_that_another_member_holds() {
+    let mut fixture = Fixture::for_jobs(options(Mode::Shared));
+    for id in ["a", "b", "c", "d"] {
+        fixture.publish(id, "", Due::In(0));
+    }
+    assert_eq!(fixture.claim_seqs(1), [0]);
+    let reserve = JobCommand::Reserve { group: "g".to_string(), member: MemberId(9), offsets: vec![0, 2] };
+    let JobAnswer::Reserved(held) = fixture.job_command(reserve) else { panic!("another answer") };
+    assert_eq!(Vec::from_iter(held.iter().map(|delivery| delivery.offset)), [2]);
+    assert_eq!(fixture.claim_seqs(5), [1, 3]);
+}
