@@ -153,7 +153,7 @@ class PublicHosts(unittest.TestCase):
         self.shop.post("/v1/webhooks", wanted, 400)
         event = f"/v1/topics/{later['topic']}/events/{later['id']}"
         self.shop.patch(event, {"in": "2s"})
-        self.assertIn("may not post", self.first_failure(event))
+        self.assertIn("key `webhooks`", self.first_failure(event))
         self.assertTrue(self.receiver.requests.empty())
 
     def test_an_address_that_is_not_public_is_never_dialled(self):
