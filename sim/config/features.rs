@@ -42,7 +42,7 @@ impl Feature {
             // A change needs most nodes at once, so many end only after the faults.
             Self::NodeChanges => 60,
             // Only the seeds with the generator can use it.
-            Self::Jobs => 0,
+            Self::Jobs => 70,
             // The user who takes backups also restores one.
             Self::Restore => 0,
             // These add to the faults that every seed draws.

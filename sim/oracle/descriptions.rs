@@ -311,7 +311,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     (
         "CreditUsed",
-        "no event waits while a consumer has a free credit, unless a pause or its ordering key holds it back",
+        "no event waits while a consumer has a free credit, unless a pause, a limit or its ordering key holds it back",
     ),
     (
         "RetriesTakeTurns",
@@ -529,6 +529,38 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "EnrolmentHolds",
         "an enrolled node has an unused id, dismisses the node that it replaces, and brings a small cluster towards three replicas",
     ),
+    (
+        "GroupLimitsHold",
+        "a consumer group and each of its flows keep to their limits of concurrency and rate in each partition",
+    ),
+    ("FlowsTakeTurns", "the flows of one priority take turns, and each delivers its oldest event first"),
+    (
+        "PriorityHolds",
+        "a more urgent priority goes first, but at most 8 times in a row while a later one waits",
+    ),
+    (
+        "JobTimeoutHolds",
+        "an attempt fails at its timeout whatever its renewals, and cannot be acknowledged afterwards",
+    ),
+    (
+        "SingletonHolds",
+        "an event is skipped exactly if the last one with its singleton key is unfinished when it falls due",
+    ),
+    (
+        "NoticeQueued",
+        "a partition queues one notice of each dead letter for its failure topic. `NoticeOnce` checks the publishing",
+    ),
+    (
+        "NoticeOnce",
+        "a broker publishes each queued notice once, and drops none before. `NoticeQueued` checks the queue",
+    ),
+    (
+        "OutcomeKept",
+        "a partition keeps the result, worker, duration and stack trace of each settlement that took effect",
+    ),
+    ("AcksRestored", "a restored transaction acknowledges the restored events that it had acknowledged"),
+    ("LimitsDivided", "a split gives every partition its share of each consumer group's limits"),
+    ("SnapshotRestores", "a snapshot of a group of events restores exactly the state that it was taken from"),
 ];
 
 #[cfg(test)]

@@ -101,7 +101,10 @@ pub(super) fn settle(scene: &mut Scene<'_>) -> Option<Settle> {
     let mut settlements = Vec::new();
     for delivered in deliveries {
         let reason = scene.text(&["no paper", "no ink"]);
-        let disposition = match scene.draw.below(10) {
+        // Dead letters would otherwise seldom meet a failure topic.
+        let is_limited =
+            scene.memory.limited.as_ref().is_some_and(|limited| limited.group == first.membership.group);
+        let disposition = match scene.draw.below(if is_limited { 7 } else { 10 }) {
             0 => Disposition::Nack { rest: scene.maybe_span(2, &BACKOFFS_MS), why: reason },
             1 | 2 => Disposition::Term { why: reason },
             3 => Disposition::Release,

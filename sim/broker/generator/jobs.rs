@@ -128,8 +128,9 @@ pub(super) fn reports(scene: &mut Scene<'_>, settlements: &[Settlement]) -> Vec<
     }
     for (index, settlement) in (0..).zip(settlements) {
         let has_result = settlement.disposition == Disposition::Ack || scene.one_in(40);
-        if scene.draw.coin() {
-            let trace = if has_result { String::new() } else { format!("trace-{}", scene.serial()) };
+        let has_trace = matches!(settlement.disposition, Disposition::Nack { .. } | Disposition::Term { .. });
+        if (has_result || has_trace) && scene.draw.coin() {
+            let trace = if has_trace { format!("trace-{}", scene.serial()) } else { String::new() };
             reports.push(AttemptReport { index, trace, result: has_result.then(|| scene.payload()) });
         }
     }

@@ -3,9 +3,10 @@
 use std::collections::VecDeque;
 
 use chronon_broker::api::internal::{
-    BackupRecord, CallId, Claimed, Delivered, Item, Publish, Request, Response, TransactionEnd,
-    TransactionRecord,
+    BackupRecord, CallId, Claimed, Delivered, Item, Publish, Request, Response, SetGroupLimits,
+    TransactionEnd, TransactionRecord,
 };
+use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{Link, MemberRef, ProducerEpoch, TopicPartition};
 use chronon_core::events::{Disposition, Due, EventName, Published, Settlement};
@@ -38,6 +39,8 @@ pub(super) struct Memory {
     pub has_jobs: bool,
     /// The topic and the name of the last event whose settlement had a report.
     pub reported: Option<(String, EventName)>,
+    /// The last consumer group that has got limits, unless it is an endpoint's.
+    pub limited: Option<SetGroupLimits>,
     pub tokens: Vec<u64>,
     pub member: Option<MemberRef>,
     pub link: Link,
@@ -138,7 +141,10 @@ impl Memory {
             (Request::EndTransaction(call), _) if self.has_jobs && call.end == TransactionEnd::Prepare => {
                 return self.continue_with(&["Backup"], focus);
             }
-            (_, Response::SetGroupLimits(())) => {
+            (Request::SetGroupLimits(call), _) => {
+                if !call.group.starts_with(ENDPOINT_GROUP_PREFIX) {
+                    self.limited = Some(call.clone());
+                }
                 return self.continue_with(&["PublishBatch", *draw.pick(&["Claim", "Subscribe"])], focus);
             }
             (_, Response::BeginTransaction(())) => &["Stage", "Stage", "EndTransaction"],

@@ -42,10 +42,12 @@ impl Scene<'_> {
         if self.draw.coin() { self.topic() } else { self.text(&MIX_TOPICS) }
     }
 
-    /// Returns another of the generator's topics.
+    /// Returns another of the generator's topics. Most of those exist.
     pub(super) fn other_topic(&mut self) -> String {
-        let others: Vec<&str> = MIX_TOPICS.into_iter().filter(|topic| *topic != self.focus).collect();
-        self.text(&others)
+        let mut others: Vec<&str> = MIX_TOPICS.into_iter().filter(|topic| *topic != self.focus).collect();
+        self.draw.shuffle(&mut others);
+        let existing = others.iter().find(|topic| self.logs.catalog().topic(topic).is_some());
+        (*existing.unwrap_or(&others[0])).to_owned()
     }
 
     /// Returns a topic to read, which may be that of any user.
@@ -80,6 +82,11 @@ impl Scene<'_> {
     pub(super) fn group(&mut self) -> String {
         if self.is_splitting() && !self.one_in(4) {
             return self.text(&["late", "later", "latest"]);
+        }
+        if let Some(limited) = self.memory.limited.as_ref().filter(|limited| limited.topic == self.focus)
+            && self.draw.below(3) > 0
+        {
+            return limited.group.clone();
         }
         self.text(&["red", "red", "green", "blue"])
     }

@@ -174,7 +174,7 @@ pub(super) fn check_split_limits(
                     .iter()
                     .filter(|known| known.partition_id == place.id && known.group == name);
                 let count = logged.map(|known| known.share.count as usize).max();
-                findings.check("LimitsHold", count >= Some(places.len()), || {
+                findings.check("LimitsDivided", count >= Some(places.len()), || {
                     format!(
                         "expected partition {} to have one of {} shares of the limits of group {name} after a split, but its count is {count:?}",
                         place.id,

@@ -16,7 +16,6 @@ pub(crate) struct JobFields {
     /// The options of events, each with the event's index.
     options: Vec<(u32, JobOptions)>,
     /// The name of the member that claims.
-    #[expect(dead_code)]
     pub worker: Option<String>,
     pub reports: Vec<AttemptReport>,
 }

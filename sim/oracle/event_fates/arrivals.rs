@@ -1,6 +1,7 @@
 //! Checks the acceptance of events: their offsets, due times, expiry times and message ids.
 
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::events::internal::JobOptions;
 use chronon_core::events::{
     Due, EventName, EventsAnswer, EventsCommand, Expires, NameHash, NewEvent, PastName, Published,
     RestoredEvent, Stored, ordering_hash,
@@ -78,7 +79,7 @@ impl Topic {
     pub(super) fn published(
         &mut self,
         (event, result): (&NewEvent, &Published),
-        stored: Stored,
+        (stored, job): (Stored, Option<&JobOptions>),
         now: u64,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
@@ -89,6 +90,7 @@ impl Topic {
                 self.take_offset(offset)?;
                 let arrival = Arrival::of(event, (offset, due_ms), stored, now)?;
                 self.check_new(event, now)?;
+                self.keep_options(offset, &event.name, job);
                 self.admit(arrival, now, compared);
                 Ok(())
             }
@@ -101,11 +103,15 @@ impl Topic {
     pub(super) fn restored(
         &mut self,
         (restored, result): (&RestoredEvent, &Published),
-        stored: Stored,
+        (stored, job): (Stored, Option<&JobOptions>),
         now: u64,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
-        self.published((&restored.event, result), stored, now, compared)?;
+        // The old cluster may have begun to deliver an event that is due, so that is never skipped.
+        if let Some(job) = job.filter(|_| nanos(due_ms(restored.event.due, now)) <= now) {
+            self.order.singletons.spare(&job.singleton);
+        }
+        self.published((&restored.event, result), (stored, job), now, compared)?;
         // No consumer group can have settled an event that is still scheduled.
         if let Published::Accepted { offset, .. } = result
             && !self.waited.contains(offset)

@@ -16,6 +16,7 @@ use chronon_core::types::Op;
 
 use super::Compared;
 use super::broken::Broken;
+use super::jobs::Timing;
 use super::times::Times;
 use crate::oracle::time_step::StepBack;
 
@@ -49,6 +50,7 @@ struct Attempt {
     number: u32,
     granted: Op,
     deadline: u64,
+    timing: Timing,
     state: State,
     /// True if the attempt was seen open under schema 2, so that its end is on record.
     is_tracked: bool,
@@ -62,7 +64,7 @@ enum State {
     /// Ended by the ack timeout or by the member's lease.
     Overdue,
     Released,
-    /// Ended for good: by a settlement, a detach, a redrive or a discard.
+    /// Ended for good: by a settlement, a detach, a timeout, a redrive or a discard.
     Closed,
     /// Ended, but the log does not show how.
     Unknown,
@@ -83,8 +85,18 @@ impl Attempts {
     }
 
     /// Returns the deadline of an attempt that is renewed at `now`.
-    pub(super) fn deadline_from(&self, now: u64) -> u64 {
-        now + self.limits.map_or(0, |limits| limits.ack_timeout)
+    pub(super) fn deadline_from(&self, now: u64, timing: Timing) -> u64 {
+        timing.cutoff.min(now + self.limits.map_or(0, |limits| limits.ack_timeout) + timing.extension)
+    }
+
+    /// Records that lost leases use no attempt, so that the number of an attempt does not show if it is the last.
+    pub(super) fn lose_count(&mut self) {
+        self.limits.iter_mut().for_each(|limits| limits.last_attempt = u32::MAX);
+    }
+
+    /// Forgets the attempts of a cancelled event.
+    pub(super) fn forget(&mut self, seq: u64) {
+        self.events.remove(&seq);
     }
 
     /// Forgets every attempt, after a seek.
@@ -94,7 +106,12 @@ impl Attempts {
 
     /// Records a delivery that a reply lists as open. Checks that it does not replace an attempt
     /// whose acknowledgement came in time.
-    pub(super) fn granted(&mut self, member: MemberId, open: &Delivery, times: Times) -> Result<(), Broken> {
+    pub(super) fn granted(
+        &mut self,
+        member: MemberId,
+        (open, timing): (&Delivery, Timing),
+        times: Times,
+    ) -> Result<(), Broken> {
         let GrantId { op: granted, seq } = open.grant;
         let precedes = |earlier: &Attempt| earlier.number + 1 == open.attempt;
         let previous = self.recent(seq, times).and_then(|Recent { latest, previous }| {
@@ -119,7 +136,8 @@ impl Attempts {
             number: open.attempt,
             granted,
             deadline: open.until.as_nanos(),
-            state: State::Open,
+            timing,
+            state: if timing.is_sure { State::Open } else { State::Unknown },
             is_tracked: times.schema.has(Feature::LateAcks),
             refused: None,
         };
@@ -148,7 +166,7 @@ impl Attempts {
             return false;
         };
         let is_past_grace = self.limits.is_some_and(|limits| {
-            attempt.number >= limits.last_attempt && attempt.grace_until(limits.ack_timeout_max) <= times.now
+            attempt.is_last(limits.last_attempt) && attempt.grace_until(limits.ack_timeout_max) <= times.now
         });
         times.schema.has(Feature::LateAcks)
             && settlement.disposition == Disposition::Ack
@@ -180,7 +198,7 @@ impl Attempts {
                 return Err(Broken::new("LateAckHolds", what));
             }
             match disposition {
-                Disposition::InProgress => latest.deadline = self.deadline_from(times.now),
+                Disposition::InProgress => latest.deadline = self.deadline_from(times.now, latest.timing),
                 Disposition::Release => latest.release(times),
                 _ => latest.state = State::Closed,
             }
@@ -257,11 +275,12 @@ impl Attempts {
         Ok(())
     }
 
-    /// Records that a member's lease has ended.
-    pub(super) fn lost(&mut self, member: MemberId) {
+    /// Records that a member's lease has ended at `until`.
+    pub(super) fn lost(&mut self, member: MemberId, until: u64) {
         for Recent { latest, .. } in self.events.values_mut() {
             if latest.member == member && latest.state == State::Open {
-                latest.state = State::Overdue;
+                latest.state =
+                    if latest.deadline <= until { latest.state_after_deadline() } else { State::Overdue };
             }
         }
     }
@@ -292,7 +311,7 @@ impl Attempts {
             let Some(mut recent) = self.recent(*seq, times) else { continue };
             recent.excuse();
             for attempt in recent.attempts().filter(|attempt| attempt.state == State::Overdue) {
-                attempt.state = if attempt.number >= last_attempt { State::Closed } else { State::Unknown };
+                attempt.state = if attempt.is_last(last_attempt) { State::Closed } else { State::Unknown };
             }
             self.events.insert(*seq, recent);
         }
@@ -302,7 +321,7 @@ impl Attempts {
     fn recent(&self, seq: u64, times: Times) -> Option<Recent> {
         let mut recent = *self.events.get(&seq)?;
         if recent.latest.state == State::Open && recent.latest.deadline <= times.woken {
-            recent.latest.state = State::Overdue;
+            recent.latest.state = recent.latest.state_after_deadline();
         }
         Some(recent)
     }
@@ -311,6 +330,7 @@ impl Attempts {
         for recent in self.events.values_mut() {
             for attempt in recent.previous.iter_mut().chain([&mut recent.latest]) {
                 step.shift(&mut attempt.deadline);
+                step.shift(&mut attempt.timing.cutoff);
                 attempt.refused.iter_mut().for_each(|(_, at)| step.shift(at));
             }
         }
@@ -331,6 +351,16 @@ impl Recent {
 impl Attempt {
     fn is_named(&self, member: MemberId, settlement: &Settlement) -> bool {
         (self.member, self.number, self.granted) == (member, settlement.attempt, settlement.granted)
+    }
+
+    /// An attempt that has reached its timeout cannot be acknowledged late.
+    fn state_after_deadline(&self) -> State {
+        if self.timing.cutoff <= self.deadline { State::Closed } else { State::Overdue }
+    }
+
+    /// Returns true if the attempt was the event's last, whether the group's limit applies or the event's.
+    fn is_last(&self, of_group: u32) -> bool {
+        self.number >= of_group && self.timing.attempts_max.is_none_or(|own| (1..=self.number).contains(&own))
     }
 
     fn may_be_released(&self) -> bool {

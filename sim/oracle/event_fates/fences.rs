@@ -1,6 +1,7 @@
 //! Checks that the parent of a split passes on exactly the events whose keys it has given away.
 
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::events::internal::JobOptions;
 use chronon_core::events::{
     EventName, EventStatus, EventsAnswer, EventsCommand, EventsState, ExtendedCommand, FateQuery, FateView,
     KeyHalf, MovedEvent, NameHash, NewEvent, Published,
@@ -12,12 +13,13 @@ use super::Compared;
 use super::arrivals::{IdUse, results};
 use super::broken::Broken;
 use super::topic::{Topic, ordering_key};
+use crate::oracle::decode::events::JobFields;
 
 /// Checks the results of a command against its topic's fences, before the model records them.
 pub(super) fn check(
     topics: &SortedMap<String, Topic>,
     (command, answer): (&EventsCommand, &EventsAnswer),
-    extended: Option<&ExtendedCommand>,
+    (extended, fields): (Option<&ExtendedCommand>, &JobFields),
     now: u64,
     compared: &mut Compared,
 ) -> Result<(), Broken> {
@@ -25,19 +27,24 @@ pub(super) fn check(
         return Ok(());
     };
     let Some(topic) = topics.get(topic) else { return Ok(()) };
-    let mut results = results(command, answer).into_iter();
-    results.try_for_each(|published| check_event(topic, published, extended.is_some(), now, compared))
+    // A forward has no result for an event that has arrived before.
+    let has_result =
+        |item: &u32| !matches!(answer, EventsAnswer::Forwarded(all) if all[*item as usize].is_none());
+    for (published, item) in results(command, answer).into_iter().zip((0..).filter(has_result)) {
+        check_event(topic, published, (fields.get(item), extended.is_some()), now, compared)?;
+    }
+    Ok(())
 }
 
 /// Checks the result for one event that was routed to the topic by its key.
 pub(super) fn check_event(
     topic: &Topic,
     (event, result): (&NewEvent, &Published),
-    is_replacement: bool,
+    (job, is_replacement): (Option<&JobOptions>, bool),
     now: u64,
     compared: &mut Compared,
 ) -> Result<(), Broken> {
-    let is_fenced = topic.fences.iter().any(|half| contains(*half, event));
+    let is_fenced = topic.fences.iter().any(|half| contains(*half, event, job));
     let id_use = || topic.id_use(&event.name, now);
     compared.dedup += u64::from(is_fenced);
     let (invariant, expected) = match PublishOutcome::from(result) {
@@ -86,8 +93,11 @@ pub(super) fn audit(
     Ok(())
 }
 
-fn contains(half: KeyHalf, event: &NewEvent) -> bool {
+fn contains(half: KeyHalf, event: &NewEvent, job: Option<&JobOptions>) -> bool {
     let has_key = !event.ordering_key.is_empty() || !event.name.partition_key.is_empty();
-    let byte = Hash::of(ordering_key(event).as_bytes()).as_bytes()[30 + usize::from(half.bit / 8)];
+    // A flow moves as a whole, and with every split.
+    let flow = job.map(|job| job.flow.as_str()).filter(|flow| !has_key && !flow.is_empty());
+    let byte =
+        Hash::of(flow.unwrap_or(ordering_key(event)).as_bytes()).as_bytes()[30 + usize::from(half.bit / 8)];
     (half.moves_keys || !has_key) && byte & (1 << (half.bit % 8)) != 0
 }

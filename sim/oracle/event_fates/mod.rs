@@ -15,6 +15,7 @@ mod consumers;
 mod crowding;
 mod fate;
 mod fences;
+mod jobs;
 mod kept;
 mod logs;
 pub(crate) mod mixes;
@@ -30,6 +31,7 @@ mod tests;
 mod times;
 mod topic;
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 
 use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
@@ -51,7 +53,7 @@ use chronon_core::types::{
 
 use super::{Counts, Kind, Observed, Oracle, Violation};
 use crate::oracle::decode::archive;
-use crate::oracle::decode::events::{is_extended, open, open_log};
+use crate::oracle::decode::events::{JobFields, is_extended, open, open_log};
 use crate::oracle::summary;
 use crate::oracle::time_step::StepBack;
 use crate::record::tally::Tally;
@@ -59,6 +61,7 @@ use crate::time::WorldTime;
 use crate::workload::variant_name;
 use broken::Broken;
 pub use fate::EventFate;
+use jobs::States;
 use logs::Logged;
 use model::Model;
 use steps::{Step, Steps};
@@ -106,10 +109,31 @@ pub(crate) struct Compared {
     pub credits_used: u64,
     pub turns: u64,
     pub polls: u64,
+    pub limits: u64,
+    pub flows: u64,
+    pub priorities: u64,
+    pub timeouts: u64,
+    pub singletons: u64,
+    pub notices: u64,
+    pub outcomes: u64,
+    pub snapshots: u64,
     fates: SortedMap<EventFate, u64>,
 }
 
 impl Compared {
+    /// Returns the invariants about jobs, each with the number of its checks.
+    pub(crate) fn of_jobs(&self) -> [(&'static str, u64); 7] {
+        [
+            ("GroupLimitsHold", self.limits),
+            ("FlowsTakeTurns", self.flows),
+            ("PriorityHolds", self.priorities),
+            ("JobTimeoutHolds", self.timeouts),
+            ("SingletonHolds", self.singletons),
+            ("NoticeQueued", self.notices),
+            ("OutcomeKept", self.outcomes),
+        ]
+    }
+
     fn fate(&mut self, fate: EventFate) {
         *self.fates.entry(fate).or_default() += 1;
     }
@@ -257,6 +281,13 @@ impl Oracle for EventFates {
             "CreditUsed",
             "RetriesTakeTurns",
             "SettingsHold",
+            "GroupLimitsHold",
+            "FlowsTakeTurns",
+            "PriorityHolds",
+            "JobTimeoutHolds",
+            "SingletonHolds",
+            "NoticeQueued",
+            "OutcomeKept",
         ]
     }
 
@@ -287,6 +318,7 @@ impl Oracle for EventFates {
         counts.add("CreditUsed", compared.credits_used);
         counts.add("RetriesTakeTurns", compared.turns);
         counts.add("SettingsHold", compared.settings);
+        compared.of_jobs().into_iter().for_each(|(invariant, count)| counts.add(invariant, count));
         counts.add("RefusalJustified", compared.refusals);
         counts.add("LeaseHolds", compared.leases);
         counts.add("BackoffHolds", compared.backoffs);
@@ -364,6 +396,10 @@ impl Ledger {
             return Ok(());
         }
         self.model.entry(entry.op(), now, kind == EntryKind::Wakeup, compared);
+        if let BuiltinState::Events(after) = self.executor.state() {
+            let before = self.states.back().map(|(_, state)| state.clone()).unwrap_or_default();
+            self.model.show(States { before, after: after.clone() });
+        }
         if kind == EntryKind::Activation {
             self.model.activated();
             self.schema = codec::decode(entry.payload()).expect("the executor has decoded the activation");
@@ -375,6 +411,7 @@ impl Ledger {
                 continue;
             }
             known.push((done.op, done.outcome.clone()));
+            self.model.fields = JobFields::of(command.body.as_slice());
             if let Some((command, field_sizes)) = about_logs {
                 let holder_after = &|batch: usize, name: &EventName| {
                     let before = (executor_before.as_ref()?, &head_before);
@@ -386,6 +423,7 @@ impl Ledger {
             }
             let (body, field_sizes) = open(command.body.as_slice());
             let outcome = folded_outcome(&body, done.outcome)?;
+            let body = self.model.with_longest_wait(&body, &outcome).map_or(body, Cow::Owned);
             self.steps.command(&body, &field_sizes, &outcome);
             self.model.command(index, &body, &outcome, compared)?;
         }
@@ -394,6 +432,7 @@ impl Ledger {
             if self.states.len() > STATES_KEPT {
                 self.states.pop_front();
             }
+            self.model.check_endings(state, compared)?;
         }
         if step_back.is_some() {
             return self.audit(compared);
@@ -421,6 +460,14 @@ impl Ledger {
             ask: &|question| ask(after, question),
             is_ready: &|question| Events.is_query_ready(after, &question),
             log_start: &|log| read_log(after, log, 0).start,
+            ask_jobs: &|question| {
+                if let FateView::Jobs(view) = after.fates(&FateQuery::Jobs(question)) {
+                    Some(view)
+                } else {
+                    None
+                }
+            },
+            topics: &self.model.topics,
         };
         self.steps.entry(&step, compared)?;
         self.steps.ids().for_each(|(topic, ids)| self.model.counted_ids(topic, ids));
@@ -518,6 +565,7 @@ impl Ledger {
         let read = |log| read_log(state, log, u32::MAX);
         self.model.audit_logs(|question| ask(executor, question), read, compared)?;
         fences::audit(&self.model.topics, state, compared)?;
+        self.model.audit_results(state, compared)?;
         self.model.audit_fates(|question| state.fates(question), compared)
     }
 

@@ -3,13 +3,15 @@
 //!
 //! Periodic audits compare the model with the states that the application reports.
 
+use std::sync::Arc;
+
 use chronon_core::builtin::BuiltinError;
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::internal::Declaration;
 use chronon_core::events::{
     Carried, EventName, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, ExtendedAnswer,
-    ExtendedCommand, FateQuery, FateView, Forwarded, Holder, KeptFrom, LogId, LogPage, Stored,
+    ExtendedCommand, FateQuery, FateView, Forwarded, Holder, KeptFrom, LogId, LogPage, Settlement, Stored,
 };
 use chronon_core::kernel::{Outcome, Schema};
 use chronon_core::model::Feature;
@@ -20,13 +22,15 @@ use super::broken::Broken;
 use super::consumers::{Consumers, count};
 use super::fate::EventFate;
 use super::fences;
+use super::jobs::States;
 use super::logs::{Execution, Logged, Logs};
 use super::plans::Plans;
 use super::reports::History;
 use super::sources::Rewinds;
 use super::steps::Act;
-use super::times::Times;
+use super::times::{OpTimes, Times};
 use super::topic::{Topic, check_due, nanos};
+use crate::oracle::decode::events::JobFields;
 use crate::oracle::time_step::StepBack;
 use crate::workload::extended::as_base;
 use crate::workload::variant_name;
@@ -40,14 +44,17 @@ pub(super) struct Model {
     pub rewinds: Rewinds,
     /// The rewinds of the last entry, until the oracle has passed them on.
     pub new_rewinds: Vec<(String, Op)>,
-    plans: Plans,
-    histories: SortedMap<String, History>,
+    /// The fields about jobs that the current command has.
+    pub fields: JobFields,
+    /// The states around the current entry.
+    states: Option<Arc<States>>,
+    pub plans: Plans,
+    pub histories: SortedMap<String, History>,
     /// A lower bound on the active schema.
     schema: Schema,
     /// The id of the last deleted topic of each name, and true if the name is in use again.
     closed: SortedMap<String, (u32, bool)>,
-    /// Consensus time, by op.
-    times: SortedMap<Op, u64>,
+    pub times: OpTimes,
     now: u64,
     op: Op,
     /// Time up to which all timers have fired.
@@ -63,6 +70,17 @@ impl Model {
         if wakes && self.now >= before.saturating_add(QUIET_NS) {
             compared.fate(EventFate::Quiet);
         }
+    }
+
+    /// Shows the model the states around the current entry, and forgets the notes on the previous one.
+    pub(super) fn show(&mut self, states: States) {
+        let states = Arc::new(states);
+        for (name, topic) in &mut self.topics {
+            topic.order.singletons.states = Some((name.clone(), Arc::clone(&states)));
+            topic.order.singletons.overlaps.clear();
+            topic.jobs.filtered.clear();
+        }
+        self.states = Some(states);
     }
 
     pub(super) fn activated(&mut self) {
@@ -136,8 +154,8 @@ impl Model {
         compared: &mut Compared,
     ) -> Result<Vec<(String, Act)>, Broken> {
         let times = self.at();
-        let Self { logs, topics, histories, .. } = self;
-        Execution { logged, logs, topics, histories, times, compared, acts: Vec::new() }.run()
+        let Self { logs, topics, histories, fields, .. } = self;
+        Execution { logged, fields, logs, topics, histories, times, compared, acts: Vec::new() }.run()
     }
 
     /// Makes the due events ready at a wake-up. `below` returns the position at which a topic stops,
@@ -224,6 +242,17 @@ impl Model {
             }
             _ => None,
         };
+        match (command, answer) {
+            (ExtendedCommand::Job { topic, command }, ExtendedAnswer::Job(answer)) => {
+                return self.job_command(topic, (command, answer), compared);
+            }
+            (ExtendedCommand::Settle { topic, group, settlements, .. }, _) => {
+                let filtered = settlements.iter().filter(|(_, is_filtered)| *is_filtered);
+                let filtered = filtered.map(|(settlement, _)| (group.clone(), settlement.seq));
+                self.topics.entry(topic.clone()).or_default().jobs.filtered.extend(filtered);
+            }
+            _ => {}
+        }
         for base in as_base(command.clone(), answer.clone()) {
             self.executed(index, base, Some(command), compared)?;
         }
@@ -283,11 +312,13 @@ impl Model {
         }
         let times = self.at();
         let stored = |item| Stored { op: times.op, index, item };
+        let fields = &self.fields;
+        let with_job = |item| (stored(item), fields.get(item));
         if let Some(topic) = topic_of(&command) {
             let history = self.histories.entry(topic.clone()).or_default();
             history.record((&command, &answer), extended, (times.now, self.schema.has(Feature::Fates)));
         }
-        fences::check(&self.topics, (&command, &answer), extended, times.now, compared)?;
+        fences::check(&self.topics, (&command, &answer), (extended, fields), times.now, compared)?;
         self.plans.told(&command, &answer, times.now, compared)?;
         match (command, answer) {
             (EventsCommand::Open { topic, config, id }, _) => {
@@ -302,7 +333,9 @@ impl Model {
                     }
                     *is_open = true;
                 }
-                let known = self.topics.entry(topic).or_insert_with(|| Topic::new(id, config.clone()));
+                let known =
+                    self.topics.entry(topic.clone()).or_insert_with(|| Topic::new(id, config.clone()));
+                known.order.singletons.states = self.states.clone().map(|states| (topic, states));
                 if known.config.revision < config.revision {
                     known.configure(config, times.now);
                 }
@@ -332,14 +365,14 @@ impl Model {
             ) => {
                 let topic = self.topics.entry(topic).or_default();
                 for (item, published) in (0..).zip(events.iter().zip(&results)) {
-                    topic.published(published, stored(item), times.now, compared)?;
+                    topic.published(published, with_job(item), times.now, compared)?;
                 }
                 Ok(())
             }
             (EventsCommand::Restore { topic, events }, EventsAnswer::Published(results)) => {
                 let topic = self.topics.entry(topic).or_default();
                 for (item, restored) in (0..).zip(events.iter().zip(&results)) {
-                    topic.restored(restored, stored(item), times.now, compared)?;
+                    topic.restored(restored, with_job(item), times.now, compared)?;
                 }
                 Ok(())
             }
@@ -356,7 +389,7 @@ impl Model {
                     let Forwarded { grant, event } = forwarded;
                     topic.sources.came(&source, settled, *grant, result.as_ref(), &self.rewinds, compared)?;
                     let Some(result) = result else { continue };
-                    topic.published((event, result), stored(item), times.now, compared)?;
+                    topic.published((event, result), with_job(item), times.now, compared)?;
                 }
                 Ok(())
             }
@@ -459,17 +492,26 @@ impl Model {
                 let topic = self.topics.entry(topic).or_default();
                 let known = topic.groups.entry(group.clone()).or_default();
                 known.claimed(&options, (member, asked, lease), count(&granted), times, compared)?;
+                if let Some(worker) = &self.fields.worker {
+                    known.named(member, worker, times.op);
+                }
                 topic.told((&group, member), &granted, (&self.times, times), compared)
             }
             (
-                EventsCommand::Settle { topic, group, member, settlements, .. },
+                EventsCommand::Settle { topic: name, group, member, settlements, .. },
                 EventsAnswer::Settled { results, granted, in_hand, .. },
             ) => {
-                let topic = self.topics.entry(topic).or_default();
+                let topic = self.topics.entry(name.clone()).or_default();
+                let timing = |settlement: &Settlement| {
+                    topic.timing(&group, topic.job_at(settlement.seq), settlement.granted, &self.times)
+                };
+                let timings: Vec<_> = settlements.iter().map(timing).collect();
                 let known = topic.groups.entry(group.clone()).or_default();
-                known.settled(member, (&settlements, &results), times, compared)?;
+                let workers = known.settled(member, (&settlements, &results), &timings, times, compared)?;
                 known.says(in_hand);
-                topic.told((&group, member), &granted, (&self.times, times), compared)
+                topic.told((&group, member), &granted, (&self.times, times), compared)?;
+                self.note_reports((&name, &group), (&settlements, &results), &workers);
+                Ok(())
             }
             (EventsCommand::Detach { topic, group, member, begun }, EventsAnswer::Detached) => {
                 let known = self.topics.entry(topic).or_default().groups.entry(group).or_default();
@@ -518,7 +560,7 @@ impl Model {
         }
     }
 
-    fn at(&self) -> Times {
+    pub(super) fn at(&self) -> Times {
         Times { now: self.now, op: self.op, woken: self.woken, audited: self.audited, schema: self.schema }
     }
 
@@ -627,6 +669,7 @@ impl Model {
             topic.step_back(step);
             self.histories.get_mut(name).into_iter().for_each(|history| history.step_back(step, topic));
         }
+        self.times.step_back(self.op, step);
         self.logs.step_back(step);
         self.plans.step_back(step);
         step.shift(&mut self.woken);

@@ -120,7 +120,7 @@ impl Plans {
             }
             // A user may cancel or move a single occurrence.
             (EventsCommand::Cancel { topic, .. }, EventsAnswer::Cancelled { offset }) => {
-                self.of_topic(topic).for_each(|known| _ = known.planned.remove(offset));
+                self.cancelled(topic, *offset);
                 Ok(())
             }
             (EventsCommand::Reschedule { topic, .. }, EventsAnswer::Rescheduled { offset, due_ms }) => {
@@ -130,6 +130,10 @@ impl Plans {
             }
             _ => Ok(()),
         }
+    }
+
+    pub(super) fn cancelled(&mut self, topic: &str, offset: u64) {
+        self.of_topic(topic).for_each(|known| _ = known.planned.remove(&offset));
     }
 
     fn of_topic(&mut self, topic: &str) -> impl Iterator<Item = &mut Schedule> {

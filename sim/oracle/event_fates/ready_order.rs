@@ -3,6 +3,8 @@
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 
+use super::jobs::Singletons;
+
 /// The expected ready sequence of one topic.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ReadyOrder {
@@ -15,6 +17,7 @@ pub(super) struct ReadyOrder {
     skipped: u64,
     /// The positions and offsets that `take_new` has not returned yet.
     new: Vec<(u64, u64)>,
+    pub(super) singletons: Singletons,
 }
 
 impl ReadyOrder {
@@ -47,6 +50,11 @@ impl ReadyOrder {
         self.scheduled.len() as u64
     }
 
+    /// Returns the due time of an event that is still scheduled.
+    pub(super) fn due_of(&self, offset: u64) -> Option<u64> {
+        self.due.get(&offset).copied()
+    }
+
     /// Removes an event from the schedule, if it is there.
     pub(super) fn remove(&mut self, offset: u64) {
         if let Some(due) = self.due.remove(&offset) {
@@ -70,6 +78,9 @@ impl ReadyOrder {
     }
 
     fn make_ready(&mut self, offset: u64) {
+        if self.singletons.skips(offset, self.next_seq) {
+            return;
+        }
         self.new.push((self.next_seq, offset));
         self.next_seq += 1;
     }

@@ -93,9 +93,7 @@ impl History {
                     accept(&restored.event, result, endings.collect());
                 }
             }
-            (_, EventsAnswer::Cancelled { offset }) => {
-                self.events.entry(*offset).and_modify(|event| event.is_cancelled = true);
-            }
+            (_, EventsAnswer::Cancelled { offset }) => self.cancel(*offset),
             (_, EventsAnswer::Rescheduled { offset, due_ms }) => {
                 self.events.entry(*offset).and_modify(|event| event.due = nanos(*due_ms));
             }
@@ -117,6 +115,15 @@ impl History {
         let event =
             Event { accepted_at: now, due: nanos(due_ms), is_cancelled: false, is_tracked: true, restored };
         self.insert(name, offset, event);
+    }
+
+    pub(super) fn cancel(&mut self, offset: u64) {
+        self.events.entry(offset).and_modify(|event| event.is_cancelled = true);
+    }
+
+    /// Returns the offset and the time of acceptance of each event of a name.
+    pub(super) fn acceptances(&self, name: &EventName) -> impl Iterator<Item = (u64, u64)> {
+        self.of(name).map(|(offset, event)| (offset, event.accepted_at))
     }
 
     /// Records that a ready event has given up its message id.
@@ -375,7 +382,7 @@ impl History {
     pub(super) fn step_back(&mut self, step: StepBack, topic: &Topic) {
         for (offset, event) in &mut self.events {
             step.clamp(&mut event.accepted_at);
-            if topic.seqs.contains_key(offset) {
+            if topic.seqs.contains_key(offset) || topic.order.singletons.skipped.contains(offset) {
                 step.clamp(&mut event.due);
             }
         }

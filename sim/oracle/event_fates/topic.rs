@@ -7,17 +7,17 @@ use chronon_core::events::{
     Deliveries, DeliveryState, Due, Ending, EventName, EventState, EventView, KeyHalf, MemberId, NameHash,
     NewEvent, PartitionView, Stored, TopicConfig,
 };
-use chronon_core::types::Op;
 
 use super::Compared;
 use super::broken::Broken;
 use super::consumers::{Consumers, check_keys, is_held, is_in_progress};
 use super::crowding::Crowding;
 use super::fate::EventFate;
+use super::jobs::Jobs;
 use super::pauses::Pauses;
 use super::ready_order::ReadyOrder;
 use super::sources::Sources;
-use super::times::Times;
+use super::times::{OpTimes, Times};
 use crate::oracle::time_step::StepBack;
 
 #[derive(Clone, Debug, Default)]
@@ -70,6 +70,7 @@ pub(super) struct Topic {
     pub(super) fences: Vec<KeyHalf>,
     /// The number of its events before the first split.
     pub(super) fenced_below: Option<u64>,
+    pub(super) jobs: Jobs,
 }
 
 /// The parts of an event that key compaction reads.
@@ -142,14 +143,14 @@ impl Topic {
         &mut self,
         (group, member): (&str, MemberId),
         open: &Deliveries,
-        (times, at): (&SortedMap<Op, u64>, Times),
+        (times, at): (&OpTimes, Times),
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         for delivery in &open.deliveries {
             let (seq, offset) = (delivery.grant.seq, delivery.offset);
             compared.never_early += 1;
             let due = self.due.get(&offset).copied().unwrap_or(u64::MAX);
-            let granted = times.get(&delivery.grant.op).copied().unwrap_or_default();
+            let granted = times.get(delivery.grant.op);
             if granted < due {
                 let what = format!(
                     "expected event {offset} to wait until its due time {due}, but it was delivered at time {granted}"
@@ -165,7 +166,8 @@ impl Topic {
                 return Err(Broken::new("ExpiryHolds", what));
             }
             compared.paused += 1;
-            if self.pauses.hold(delivery.grant.op) {
+            let is_reserved = self.groups.get(group).is_some_and(|group| group.is_reserved(delivery.grant));
+            if self.pauses.hold(delivery.grant.op) && !is_reserved {
                 let what = format!(
                     "expected no delivery while the topic is paused, but event {offset} was delivered \
                      at op {}, during a pause",
@@ -175,8 +177,9 @@ impl Topic {
             }
             self.check_not_cancelled(offset, compared)?;
             self.note_ready(seq, offset, compared)?;
+            let timing = self.timing(group, self.jobs.options.get(&offset), delivery.grant.op, times);
             if let Some(group) = self.groups.get_mut(group) {
-                group.told(member, delivery, at, compared)?;
+                group.told(member, (delivery, timing), at, compared)?;
             }
         }
         Ok(())
@@ -184,6 +187,12 @@ impl Topic {
 
     fn check_not_cancelled(&self, offset: u64, compared: &mut Compared) -> Result<(), Broken> {
         compared.cancel_wins += 1;
+        if self.jobs.revoked.contains(&offset) {
+            let what = format!(
+                "expected cancelled event {offset} to leave the partition, but it is ready or delivered"
+            );
+            return Err(Broken::new("CancelWins", what));
+        }
         if self.cancelled.contains(&offset) {
             return Err(Broken::new(
                 "CancelWins",
@@ -331,12 +340,13 @@ impl Topic {
         }
         let ready = partition.next_seq.saturating_sub(self.order.skipped());
         let cancelled = self.cancelled.len() as u64;
-        let counted = self.unadmitted + ready + cancelled + partition.scheduled;
+        let skipped = self.order.singletons.skipped.len() as u64;
+        let counted = self.unadmitted + ready + cancelled + skipped + partition.scheduled;
         if partition.next_offset != self.accepted || counted != self.accepted {
             let what = format!(
                 "expected each accepted event of the topic to be counted exactly once, but the counts do \
                  not add up: of {} accepted (next offset {}), {} are staged, aborted or \
-                 restored message ids, {ready} became ready, {cancelled} were cancelled and {} are scheduled",
+                 restored message ids, {ready} became ready, {cancelled} were cancelled, {skipped} were skipped and {} are scheduled",
                 self.accepted, partition.next_offset, self.unadmitted, partition.scheduled
             );
             return Err(Broken::new("NeverSilent", what));
@@ -358,6 +368,7 @@ impl Topic {
         let is_due = due <= now;
         compared.owner_only += 1;
         let may_be = match view.state {
+            state if self.jobs.revoked.contains(&known.offset) => state == EventState::Cancelled,
             EventState::Scheduled => matches!(known.state, None | Some(EventState::Scheduled)),
             EventState::Ready { seq } => {
                 compared.never_early += 1;
@@ -503,7 +514,7 @@ impl Topic {
         }
         self.past.values_mut().for_each(|(_, accepted_at)| step.clamp(accepted_at));
         // An event that is ready stays so, and so does one that has expired.
-        for offset in self.seqs.keys() {
+        for offset in self.seqs.keys().chain(&self.order.singletons.skipped) {
             self.waited.remove(offset);
             self.due.get_mut(offset).into_iter().for_each(|due| step.clamp(due));
             self.expires
@@ -513,6 +524,7 @@ impl Topic {
                 .for_each(|expires| step.shift(expires));
         }
         self.groups.values_mut().for_each(|group| group.step_back(step));
+        self.jobs.step_back(step);
     }
 }
 

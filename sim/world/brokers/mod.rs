@@ -326,8 +326,18 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         for index in 0..self.config.broker.as_ref().map_or(0, |setup| setup.mixes) {
             let seed =
                 Randomness::new(self.config.seed, 0).draw(Purpose::Config, index.into(), &[MIXES]).word();
-            match event_fates::mixes::run_mix(seed).and_then(|()| coordinator::run_mix(seed)) {
-                Ok(count) => brokers.users.history.findings.counts.add(coordinator::INVARIANT, count),
+            match event_fates::mixes::run_mix(seed)
+                .and_then(|compared| Ok((compared, coordinator::run_mix(seed)?)))
+            {
+                Ok((compared, count)) => {
+                    let counts = &mut brokers.users.history.findings.counts;
+                    compared
+                        .of_jobs()
+                        .into_iter()
+                        .for_each(|(invariant, count)| counts.add(invariant, count));
+                    counts.add("SnapshotRestores", compared.snapshots);
+                    counts.add(coordinator::INVARIANT, count);
+                }
                 Err(violation) => return self.oracles.report(violation),
             }
         }

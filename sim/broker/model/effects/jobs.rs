@@ -47,7 +47,10 @@ impl Effects<'_> {
 
     /// Returns the options with which the current command has logged an event.
     pub(super) fn job_of(&self, event: &NewEvent) -> Option<&JobOptions> {
-        self.jobs.iter().find(|(payload, _)| *payload == event.payload).map(|(_, job)| job)
+        self.jobs
+            .iter()
+            .find(|((name, payload), _)| *name == event.name && *payload == event.payload)
+            .map(|(_, job)| job)
     }
 
     /// Checks that a published or staged event has the options that its publisher gave.

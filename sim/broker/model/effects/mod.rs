@@ -12,7 +12,8 @@ use chronon_broker::api::internal::{Request, topic_of};
 use chronon_core::codec;
 use chronon_core::events::internal::{AttemptReport, Command, FamilyAnswer, FieldTable, JobOptions};
 use chronon_core::events::{
-    EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand, LogAnswer, LogCommand, PublishedEvents,
+    EventName, EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand, LogAnswer, LogCommand,
+    PublishedEvents,
 };
 use chronon_core::types::{Blob, GroupId};
 
@@ -39,8 +40,8 @@ pub(super) struct Effects<'a> {
     pub intents: &'a mut Intents,
     pub ledger: &'a mut Ledger,
     pub findings: &'a mut Findings,
-    /// The options of the current command's events, by payload.
-    pub jobs: Vec<(Blob, JobOptions)>,
+    /// The options of the current command's events, by name and payload.
+    pub jobs: Vec<((EventName, Blob), JobOptions)>,
 }
 
 impl Effects<'_> {
@@ -48,12 +49,17 @@ impl Effects<'_> {
         // The registration of a session is no command of the application.
         let Ok((mut command, fields)) = Command::decode_with_fields(executed.body.as_slice()) else { return };
         let job_fields = JobFields::of(executed.body.as_slice());
-        let payloads: Vec<Blob> = match PublishedEvents::of(&executed.body.0) {
-            Some(events) => (0..).map_while(|item| events.event(item)).map(|event| event.payload).collect(),
-            None => command.owned_events().into_iter().map(|event| event.payload.clone()).collect(),
+        let keys: Vec<(EventName, Blob)> = match PublishedEvents::of(&executed.body.0) {
+            Some(events) => {
+                (0..).map_while(|item| events.event(item)).map(|event| (event.name, event.payload)).collect()
+            }
+            None => command
+                .owned_events()
+                .into_iter()
+                .map(|event| (event.name.clone(), event.payload.clone()))
+                .collect(),
         };
-        let jobs =
-            (0..).zip(payloads).filter_map(|(item, payload)| Some((payload, job_fields.get(item)?.clone())));
+        let jobs = (0..).zip(keys).filter_map(|(item, key)| Some((key, job_fields.get(item)?.clone())));
         self.jobs = jobs.collect();
         let answer = executed.answer.as_slice();
         match command {

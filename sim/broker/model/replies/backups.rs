@@ -113,12 +113,12 @@ impl Judge<'_> {
                 matches!(record, BackupRecord::Event(saved) if saved.event.payload.as_slice() == payload && saved.expires_ms.is_some())
             });
             let is_staged = self.ledger.restored_acks.contains(&(group.clone(), payload.to_vec()));
-            self.expect(is_staged || may_expire || self.call.has_rival, || {
-                format!(
-                    "transaction {id} to acknowledge {:?} for group {group}",
-                    String::from_utf8_lossy(payload)
-                )
+            if is_staged || !may_expire && !self.call.has_rival {
+                self.findings.check("AcksRestored", is_staged, || {
+                let payload = String::from_utf8_lossy(payload);
+                format!("expected the restored transaction {id} to acknowledge {payload:?} for group {group}, but it does not")
             });
+            }
         }
     }
 

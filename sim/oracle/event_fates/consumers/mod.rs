@@ -1,5 +1,6 @@
 //! A reference model of one consumer group: its members, their deliveries and their settlements.
 
+mod jobs;
 mod staged;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
@@ -15,9 +16,11 @@ use super::attempts::Attempts;
 use super::broken::Broken;
 use super::claims::Claims;
 use super::fate::EventFate;
+use super::jobs::Timing;
 use super::pauses::Pauses;
 use super::times::Times;
 use crate::oracle::time_step::StepBack;
+pub(super) use jobs::Worker;
 
 /// The model of one consumer group.
 #[derive(Clone, Debug, Default)]
@@ -60,6 +63,14 @@ pub(super) struct Consumers {
     /// The progress that the group has reported to the forwarder of its events.
     said: Claims,
     pub attempts: Attempts,
+    /// The timeout of each version of its limits, with the op that set it.
+    timeouts: Vec<(Op, u64)>,
+    /// The most leases that an event may have lost without using an attempt.
+    lost_leases_max: u32,
+    /// The positions of the events that were cancelled after they had become ready.
+    cancelled: SortedSet<u64>,
+    /// The grants that a restore has made for its transactions.
+    reservations: SortedSet<GrantId>,
 }
 
 #[derive(Clone, Debug)]
@@ -73,6 +84,8 @@ struct Member {
     /// Time at which the member joined.
     since: u64,
     lease: u64,
+    /// The name of its worker, with the op that gave it.
+    name: Option<(String, Op)>,
 }
 
 impl Consumers {
@@ -131,8 +144,18 @@ impl Consumers {
         compared: &mut Compared,
     ) -> &mut Member {
         self.exists(options);
+        self.renew(member, lease, times, compared)
+    }
+
+    fn renew(
+        &mut self,
+        member: MemberId,
+        lease: Nanos,
+        times: Times,
+        compared: &mut Compared,
+    ) -> &mut Member {
         self.lose(times.woken, compared);
-        let fresh = Member { credits: 0, open_max: 0, lease: 0, until: 0, since: times.now };
+        let fresh = Member { credits: 0, open_max: 0, lease: 0, until: 0, since: times.now, name: None };
         let known = self.members.entry(member).or_insert(fresh);
         known.lease = lease.as_nanos();
         known.until = times.now.saturating_add(known.lease);
@@ -216,9 +239,9 @@ impl Consumers {
     /// Removes the members whose leases expired by `woken`.
     pub(super) fn lose(&mut self, woken: u64, compared: &mut Compared) {
         let lost = self.members.iter().filter(|(_, known)| known.until <= woken);
-        for member in lost.map(|(member, _)| *member).collect::<Vec<_>>() {
+        for (member, until) in lost.map(|(member, known)| (*member, known.until)).collect::<Vec<_>>() {
             self.members.remove(&member);
-            self.attempts.lost(member);
+            self.attempts.lost(member, until);
             compared.fate(EventFate::Lost);
         }
     }
@@ -246,7 +269,7 @@ impl Consumers {
     pub(super) fn told(
         &mut self,
         member: MemberId,
-        delivery: &Delivery,
+        (delivery, timing): (&Delivery, Timing),
         times: Times,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
@@ -254,7 +277,7 @@ impl Consumers {
         compared.terminal_stays += 1;
         let seq = grant.seq;
         compared.paused += 1;
-        if self.pauses.hold(grant.op) {
+        if self.pauses.hold(grant.op) && !self.is_reserved(grant) {
             let what = format!(
                 "expected no delivery while the consumer group is paused, but event {seq} was \
                  delivered at op {}, during a pause",
@@ -278,7 +301,7 @@ impl Consumers {
             );
             return Err(Broken::new("TerminalStays", what));
         }
-        if let Some(most) = self.attempts_max.filter(|most| *most > 0 && attempt > *most) {
+        if let Some(most) = self.last_attempt(timing).filter(|most| attempt > *most) {
             let what = format!(
                 "expected deliveries of event {seq} to stop at attempt {most}, but attempt {attempt} \
                  was delivered"
@@ -304,24 +327,27 @@ impl Consumers {
                 compared.fate(EventFate::Retried);
             }
         }
-        self.attempts.granted(member, delivery, times)
+        self.attempts.granted(member, (delivery, timing), times)
     }
 
-    /// Records and checks a member's settlements and their results.
+    /// Records and checks a member's settlements and their results. Returns the worker of each.
     pub(super) fn settled(
         &mut self,
         member: MemberId,
         (settlements, results): (&[Settlement], &[Settled]),
+        timings: &[Timing],
         times: Times,
         compared: &mut Compared,
-    ) -> Result<(), Broken> {
+    ) -> Result<Vec<Option<Worker>>, Broken> {
         // A former member may settle late, which does not renew its lease.
         self.lose(times.woken, compared);
         if let Some(known) = self.members.get_mut(&member) {
             known.until = times.now.saturating_add(known.lease);
         }
-        for (settlement, result) in settlements.iter().zip(results) {
+        let mut workers = Vec::new();
+        for ((settlement, result), timing) in settlements.iter().zip(results).zip(timings) {
             if *result != Settled::Done {
+                workers.push(None);
                 self.attempts.refused(member, settlement, times, compared);
                 compared.fate(EventFate::Stale);
                 continue;
@@ -333,9 +359,10 @@ impl Consumers {
             if !is_late {
                 self.check_open(member, settlement, compared)?;
             }
+            workers.push(self.worker(member, settlement, is_late));
             self.attempts.accepted(member, settlement, times, compared)?;
             if *disposition == Disposition::InProgress {
-                self.renewed.insert((*seq, *attempt), self.attempts.deadline_from(times.now));
+                self.renewed.insert((*seq, *attempt), self.attempts.deadline_from(times.now, *timing));
                 continue;
             }
             if *disposition == Disposition::Release {
@@ -353,7 +380,7 @@ impl Consumers {
                 compared.fate(EventFate::Acknowledged);
             }
         }
-        Ok(())
+        Ok(workers)
     }
 
     /// Records that a member no longer holds an open delivery.
@@ -414,6 +441,12 @@ impl Consumers {
                 self.since
             );
             return Err(Broken::new("GenerationHolds", what));
+        }
+        if self.cancelled.contains(&seq) {
+            let what = format!(
+                "expected a settlement of the cancelled event {seq} to be stale, but it was accepted"
+            );
+            return Err(Broken::new("CancelWins", what));
         }
         if let Some((transaction, _)) = self.held.get(&seq) {
             let what = format!(

@@ -29,6 +29,7 @@ use super::reports::History;
 use super::steps::{Act, Effect};
 use super::times::Times;
 use super::topic::Topic;
+use crate::oracle::decode::events::JobFields;
 use crate::oracle::time_step::StepBack;
 use crate::workload::variant_name;
 use producers::Producers;
@@ -65,6 +66,7 @@ pub(super) struct Logged<'a> {
 /// The models on which one command acts.
 pub(super) struct Execution<'a> {
     pub logged: &'a Logged<'a>,
+    pub fields: &'a JobFields,
     pub logs: &'a mut Logs,
     pub topics: &'a mut SortedMap<String, Topic>,
     pub histories: &'a mut SortedMap<String, History>,
@@ -237,12 +239,18 @@ impl Execution<'_> {
         let topic = self.topics.get_mut(&log.topic).expect("the command's topics exist");
         self.logs.check_staged_ids((&log.topic, topic), &command, &answer)?;
         let first = self.first_item();
+        let fields = self.fields;
         self.act_on(log, |target| {
             let Target { topic, history, times, compared, effects, .. } = target;
             history.record((&command, &answer), Some(&extended), (times.now, true));
             for (item, (placed, result)) in (0..).zip(events.iter().zip(results)) {
                 topic.order.skip_to(placed.seq);
-                topic.restored((&placed.restored, result), Stored { item, ..first }, times.now, compared)?;
+                topic.restored(
+                    (&placed.restored, result),
+                    (Stored { item, ..first }, fields.get(item)),
+                    times.now,
+                    compared,
+                )?;
                 // The id of such a record was made up. It is free again once the record is ready.
                 if let Published::Accepted { offset, .. } = result
                     && !placed.is_named

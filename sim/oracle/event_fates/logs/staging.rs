@@ -2,6 +2,7 @@
 
 use std::mem::discriminant;
 
+use chronon_core::events::internal::JobOptions;
 use chronon_core::events::{
     LogAnswer, LogId, NewEvent, Published, STAGED_MAX, Settled, StagedAck, StagedPart, Stored,
 };
@@ -48,6 +49,7 @@ impl Execution<'_> {
         let is_void = transaction.is_none() && has_refusal;
         let number = transaction.unwrap_or(AT_ONCE);
         let field_sizes = self.logged.field_sizes;
+        let job_fields = self.fields;
         let mut stored = self.first_item();
         for (index, (part, (published, settled))) in parts.iter().zip(results).enumerate() {
             let follows_retention = logs().take(index).any(|log| *log == part.log);
@@ -55,7 +57,12 @@ impl Execution<'_> {
                 for (event, result) in part.events.iter().zip(published) {
                     let fields = field_sizes.iter().find(|(item, _)| *item == stored.item as usize);
                     let bytes = event_bytes(event) + fields.map_or(0, |(_, bytes)| *bytes);
-                    target.stage_event(number, (event, result), stored, bytes)?;
+                    target.stage_event(
+                        number,
+                        (event, result),
+                        (stored, job_fields.get(stored.item)),
+                        bytes,
+                    )?;
                     stored.item += 1;
                 }
                 for (ack, result) in part.acks.iter().zip(settled) {
@@ -143,13 +150,13 @@ impl Target<'_> {
         &mut self,
         transaction: u64,
         (event, result): (&NewEvent, &Published),
-        stored: Stored,
+        (stored, job): (Stored, Option<&JobOptions>),
         bytes: u64,
     ) -> Result<(), Broken> {
         let now = self.times.now;
         self.compared.dedup += 1;
         self.compared.refusals += 1;
-        fences::check_event(self.topic, (event, result), false, now, self.compared)?;
+        fences::check_event(self.topic, (event, result), (job, false), now, self.compared)?;
         if !self.is_justified(transaction, event, result) {
             let what = format!(
                 "expected event {:?} to be staged exactly if it breaks no limit of {:?}, with {} events scheduled and {} staged, but the result is {result:?}",
@@ -177,6 +184,7 @@ impl Target<'_> {
                     );
                     return Err(Broken::new("DedupHolds", what));
                 }
+                self.topic.keep_options(offset, &event.name, job);
                 self.hold(transaction, Arrival::of(event, (offset, due_ms), stored, now)?, bytes);
                 Ok(())
             }
@@ -246,6 +254,7 @@ impl Target<'_> {
         let count = self.log.staged.remove_where(|(stager, _), _| *stager == AT_ONCE).len() as u64;
         self.topic.accepted -= count;
         self.topic.unadmitted -= count;
+        self.topic.roll_back_options();
     }
 }
 

@@ -107,7 +107,7 @@ impl Users {
     pub(super) fn note_deliveries(&mut self) {
         let op = self.run.scripted.executor.applied();
         let after = GrantId { op: op.previous().unwrap_or_default(), seq: u64::MAX };
-        for group in GROUPS {
+        for group in self.groups {
             for member in [ANNE, BERT] {
                 let topic = self.topic.clone();
                 let question = EventsQuery::Deliveries { topic, group: group.to_owned(), member, after };
@@ -128,7 +128,8 @@ impl Users {
     }
 
     pub(super) fn group(&mut self) -> String {
-        self.pick(&GROUPS).to_owned()
+        let groups = self.groups;
+        self.pick(&groups).to_owned()
     }
 
     pub(super) fn options(&mut self) -> GroupOptions {
@@ -155,5 +156,4 @@ impl Users {
     }
 }
 
-const GROUPS: [&str; 2] = ["g", "h"];
 const DELIVERIES_KEPT: usize = 8;

@@ -4,6 +4,7 @@
 //! and their timers fire late. The report of a failure has a shrunken history.
 
 mod consumers;
+mod jobs;
 mod logs;
 mod publishers;
 pub(super) mod run;
@@ -16,16 +17,28 @@ use std::fmt::Write as _;
 
 use chronon_core::builtin::Builtin;
 use chronon_core::events::internal::FamilyAnswer;
-use chronon_core::events::{Delivery, EventsAnswer, EventsCommand, LogAnswer, MemberId, ProducerSequence};
+use chronon_core::events::{
+    Delivery, EventsAnswer, EventsCommand, ExtendedAnswer, LogAnswer, MemberId, ProducerSequence,
+};
 use chronon_core::kernel::{ChrApplication, Outcome};
 use chronon_core::model::{Form, PartitionName};
 
+use self::jobs::Theme;
 use self::run::{Line, Order, Run};
 use self::samples::MS;
+use super::Compared;
 use super::broken::Broken;
 use crate::oracle::Violation;
 use crate::random::{Draw, Purpose, Randomness};
 use crate::workload::scripted::START_NS;
+
+/// The choices that make a mix.
+#[derive(Clone, Copy)]
+struct Mix {
+    seed: u64,
+    /// `None` for a mix without the features of jobs.
+    theme: Option<Theme>,
+}
 
 /// The users of one topic, with what they remember.
 struct Users {
@@ -51,17 +64,19 @@ struct Users {
     first_open: u64,
     /// The next position at the source of forwarded events.
     source_seq: u64,
+    theme: Option<Theme>,
+    groups: [&'static str; 2],
 }
 
 /// Draws a command, unless the state has nothing for it to act on.
 type Action = fn(&mut Users) -> Option<Order>;
 
 impl Users {
-    fn new(seed: u64) -> Self {
+    fn new(mix @ Mix { seed, theme }: Mix) -> Self {
         let mut draw = Randomness::new(seed, 0).draw(Purpose::Workload, 0, &[]);
         let position = draw.coin().then_some(1);
         Self {
-            run: Run::new(form_of(seed)),
+            run: Run::new(mix.form()),
             draw,
             clock: Randomness::new(seed, 0).draw(Purpose::Workload, 1, &[]),
             at_ns: 0,
@@ -75,6 +90,8 @@ impl Users {
             batches: Vec::new(),
             first_open: 1,
             source_seq: 0,
+            theme,
+            groups: ["g", if theme.is_some() && seed.is_multiple_of(7) { "endpoint:h" } else { "h" }],
         }
     }
 
@@ -85,6 +102,10 @@ impl Users {
             return Line { at_ns: self.at_ns, orders: Vec::new() };
         }
         self.at_ns += if self.one_in(2000) { DAY_NS } else { self.draw.between(1, 30 * MS) };
+        // The shortest timeout is a second.
+        if self.theme.is_some() && self.one_in(25) {
+            self.at_ns += self.draw.between(1, 700 * MS);
+        }
         let wakeup = Builtin.next_wakeup(self.run.scripted.executor.state());
         let mut orders = Vec::new();
         if !self.has_topic() {
@@ -92,7 +113,10 @@ impl Users {
         } else if wakeup.is_none_or(|at| at.as_nanos() > START_NS + self.at_ns) || self.one_in(3) {
             for _ in 0..*self.draw.pick(&[1, 1, 1, 1, 2, 3]) {
                 let action = *self.draw.pick(actions);
-                orders.extend(action(self));
+                let order = action(self);
+                orders.extend(
+                    order.map(|order| if self.theme.is_some() { self.with_job_fields(order) } else { order }),
+                );
             }
         }
         Line { at_ns: self.at_ns, orders }
@@ -116,14 +140,28 @@ impl Users {
     }
 }
 
-fn form_of(seed: u64) -> Form {
-    if seed.is_multiple_of(4) { Form::Folded } else { Form::Tagged }
+impl Mix {
+    fn form(self) -> Form {
+        if self.seed.is_multiple_of(4) && self.theme.is_none() { Form::Folded } else { Form::Tagged }
+    }
+
+    /// Returns the commands with their weights.
+    fn actions(self) -> impl Iterator<Item = &'static (usize, Action)> {
+        let lists = match self.theme {
+            None => [ACTIONS, &[]],
+            Some(Theme::Everything) => [ACTIONS, JOB_ACTIONS],
+            Some(Theme::Turns | Theme::Limits | Theme::Retries) => [CONSUMING_ACTIONS, JOB_ACTIONS],
+        };
+        lists.into_iter().flatten()
+    }
 }
 
 /// Applies one entry, and returns its outcomes.
 fn apply(run: &mut Run, line: &Line, audits: bool) -> Result<Vec<Outcome>, Violation> {
     let (entry, outcomes) = run.execute(line);
-    run.judge(&entry).and_then(|()| if audits { run.audit() } else { Ok(()) }).map_err(Broken::violation)?;
+    run.judge(&entry)
+        .and_then(|()| if audits { run.audit().and_then(|()| run.check_snapshot()) } else { Ok(()) })
+        .map_err(Broken::violation)?;
     Ok(outcomes)
 }
 
@@ -132,24 +170,31 @@ fn audits(seed: u64, index: usize) -> bool {
     seed.is_multiple_of(3) || index + 1 == ENTRIES
 }
 
-pub(crate) fn run_mix(seed: u64) -> Result<(), Violation> {
-    run_observed(seed, &mut |_| {})
+/// Runs a mix without the features of jobs, and one with them. Returns the checks of the second.
+pub(crate) fn run_mix(seed: u64) -> Result<Compared, Violation> {
+    run_observed(Mix { seed, theme: None }, &mut |_| {})?;
+    run_with_jobs(seed)
+}
+
+fn run_with_jobs(seed: u64) -> Result<Compared, Violation> {
+    let theme = Theme::ALL[(seed % Theme::ALL.len() as u64) as usize];
+    run_observed(Mix { seed, theme: Some(theme) }, &mut |_| {})
 }
 
 /// Runs a mix, and shows `observe` the answers about logs.
-fn run_observed(seed: u64, observe: &mut dyn FnMut(&LogAnswer)) -> Result<(), Violation> {
-    let mut users = Users::new(seed);
+fn run_observed(mix: Mix, observe: &mut dyn FnMut(&LogAnswer)) -> Result<Compared, Violation> {
+    let mut users = Users::new(mix);
     // Each seed leaves out some commands, so that the others go deep.
     let mut actions = vec![Users::publish as Action];
-    for (weight, action) in ACTIONS {
-        if !users.one_in(4) {
+    for (weight, action) in mix.actions() {
+        if !users.one_in(4) || mix.theme.is_some() && *weight > 4 {
             actions.extend(std::iter::repeat_n(*action, *weight));
         }
     }
     let mut history = Vec::new();
     for index in 0..ENTRIES {
         let line = users.next_line(&actions);
-        let applied = apply(&mut users.run, &line, audits(seed, index));
+        let applied = apply(&mut users.run, &line, audits(mix.seed, index));
         for (order, outcome) in line.orders.iter().zip(applied.iter().flatten()) {
             if let (Order::Log(command), Outcome::Done(answer)) = (order, outcome) {
                 let answer = LogAnswer::from_body(answer.as_slice()).expect("the oracle has decoded it");
@@ -159,19 +204,19 @@ fn run_observed(seed: u64, observe: &mut dyn FnMut(&LogAnswer)) -> Result<(), Vi
         }
         history.push(line);
         if let Err(violation) = applied {
-            return Err(shrink(seed, violation, history));
+            return Err(shrink(mix, violation, history));
         }
         users.note_deliveries();
     }
-    Ok(())
+    Ok(users.run.compared)
 }
 
 /// Replays a history. Returns its failure, with a text of its commands and answers if it `describes`.
-fn replay(seed: u64, history: &[Line], describes: bool) -> Option<Violation> {
-    let mut run = Run::new(form_of(seed));
+fn replay(mix: Mix, history: &[Line], describes: bool) -> Option<Violation> {
+    let mut run = Run::new(mix.form());
     let mut text = String::new();
     for (index, line) in history.iter().enumerate() {
-        let applied = apply(&mut run, line, audits(seed, index) || index + 1 == history.len());
+        let applied = apply(&mut run, line, audits(mix.seed, index) || index + 1 == history.len());
         if describes && !is_filler(line) {
             let answers: Vec<String> = applied.iter().flatten().map(describe).collect();
             let op = run.scripted.executor.applied();
@@ -189,15 +234,16 @@ fn replay(seed: u64, history: &[Line], describes: bool) -> Option<Violation> {
 fn describe(outcome: &Outcome) -> String {
     let Outcome::Done(answer) = outcome else { return "refused".to_owned() };
     let base = EventsAnswer::from_body(answer.as_slice()).map(|answer| format!("{answer:?}"));
-    base.or_else(|_| LogAnswer::from_body(answer.as_slice()).map(|answer| format!("{answer:?}")))
+    base.or_else(|_| ExtendedAnswer::from_body(answer.as_slice()).map(|answer| format!("{answer:?}")))
+        .or_else(|_| LogAnswer::from_body(answer.as_slice()).map(|answer| format!("{answer:?}")))
         .unwrap_or_default()
 }
 
 /// Blanks the entries and commands that the failure does not need. The others keep their ops.
-fn shrink(seed: u64, violation: Violation, mut history: Vec<Line>) -> Violation {
+fn shrink(mix: Mix, violation: Violation, mut history: Vec<Line>) -> Violation {
     let fails =
-        |history: &[Line]| replay(seed, history, false).is_some_and(|found| found.site == violation.site);
-    for span in [16, 4, 1] {
+        |history: &[Line]| replay(mix, history, false).is_some_and(|found| found.site == violation.site);
+    for span in [64, 16, 4, 1] {
         for from in (0..history.len()).step_by(span).rev() {
             let mut shorter = history.clone();
             let lines = shorter.iter_mut().skip(from).take(span).filter(|line| !is_filler(line));
@@ -215,7 +261,7 @@ fn shrink(seed: u64, violation: Violation, mut history: Vec<Line>) -> Violation 
             }
         }
     }
-    replay(seed, &history, true).unwrap_or(violation)
+    replay(mix, &history, true).unwrap_or(violation)
 }
 
 /// Returns a command without an effect.
@@ -253,6 +299,22 @@ const ACTIONS: &[(usize, Action)] = &[
     (1, Users::truncate),
     (3, Users::compact),
     (1, Users::restore_log),
+];
+/// The commands of the mixes with jobs.
+const JOB_ACTIONS: &[(usize, Action)] =
+    &[(5, Users::limit), (2, Users::cancel_unfinished), (1, Users::notice), (1, Users::reserve)];
+/// The commands of the mixes that concentrate on deliveries.
+const CONSUMING_ACTIONS: &[(usize, Action)] = &[
+    (6, Users::publish_many),
+    (3, Users::publish),
+    (3, Users::replace),
+    (10, Users::join),
+    (40, Users::settle),
+    (1, Users::detach),
+    (1, Users::revive),
+    (1, Users::administer_group),
+    (1, Users::stage),
+    (1, Users::resolve),
 ];
 const ENTRIES: usize = 200;
 const DAY_NS: u64 = 24 * 3_600_000 * MS;

@@ -174,7 +174,7 @@ impl Users {
         self.ids.truncate(IDS_REUSED);
     }
 
-    fn used_name(&mut self) -> Option<EventName> {
+    pub(super) fn used_name(&mut self) -> Option<EventName> {
         (!self.ids.is_empty()).then(|| name(self.draw.pick(&self.ids).as_str()))
     }
 }

@@ -1,8 +1,11 @@
 //! Drives the real executor and the oracle with the same entries, without a cluster.
 
-use chronon_core::events::internal::Encoding;
-use chronon_core::events::{EventsCommand, EventsQuery, EventsView, ExtendedCommand, LogCommand};
-use chronon_core::kernel::{Outcome, Schema};
+use chronon_core::builtin::BuiltinState;
+use chronon_core::events::internal::{AttemptReport, Encoding, FieldTable, JobOptions, OptionalFields};
+use chronon_core::events::{
+    Events, EventsCommand, EventsQuery, EventsState, EventsView, ExtendedCommand, LogCommand,
+};
+use chronon_core::kernel::{ChrApplication, Cursor, Outcome, Schema};
 use chronon_core::model::{Feature, Form};
 use chronon_core::types::{Blob, Entry};
 
@@ -16,6 +19,12 @@ pub(in super::super) enum Order {
     Base(EventsCommand),
     Extended(ExtendedCommand),
     Log(LogCommand),
+    /// A command with the options of each of its events.
+    WithJobs(Box<Self>, Vec<JobOptions>),
+    /// A claim with the name of its worker.
+    Named(EventsCommand, &'static str),
+    /// Settlements with their reports.
+    Reported(ExtendedCommand, Vec<AttemptReport>),
 }
 
 /// A log entry. Without commands, it is a wake-up.
@@ -57,7 +66,7 @@ impl Run {
         if line.orders.is_empty() || self.scripted.is_past(line.at_ns) {
             return (self.scripted.wake(line.at_ns), Vec::new());
         }
-        let bodies = line.orders.iter().map(|order| order.body(self.form)).collect();
+        let bodies = line.orders.iter().map(|order| order.body(self.form, FieldTable::default())).collect();
         self.scripted.execute_all(line.at_ns, bodies)
     }
 
@@ -69,18 +78,50 @@ impl Run {
         self.ledger.audit(&mut self.compared)
     }
 
+    /// Checks that a snapshot restores exactly the state.
+    pub(super) fn check_snapshot(&mut self) -> Result<(), Broken> {
+        self.compared.snapshots += 1;
+        let executor = &self.scripted.executor;
+        let BuiltinState::Events(state) = executor.state() else { unreachable!("the group has events") };
+        let mut restored = EventsState::default();
+        let mut next = Some(Cursor::START);
+        while let Some(cursor) = next {
+            let mut slice = Vec::new();
+            next = Events.snapshot(state, cursor, &mut slice);
+            Events.restore(&mut restored, executor.schema(), &slice).expect("a build reads its own snapshot");
+        }
+        if restored != *state {
+            let what = format!(
+                "expected a snapshot to restore the state after op {}, but it differs",
+                executor.applied()
+            );
+            return Err(Broken::new("SnapshotRestores", what));
+        }
+        Ok(())
+    }
+
     pub(in super::super) fn ask(&self, question: EventsQuery) -> EventsView {
         ask(&self.scripted.executor, question)
     }
 }
 
 impl Order {
-    fn body(&self, form: Form) -> Blob {
+    fn body(&self, form: Form, mut fields: FieldTable) -> Blob {
         let encoding = Encoding::from(form);
         match self.clone() {
-            Self::Base(command) => encoding.encode(command),
-            Self::Extended(command) => encoding.encode(command),
-            Self::Log(command) => encoding.encode(command),
+            Self::Base(command) => encoding.encode_with(command, fields),
+            Self::Extended(command) => encoding.encode_with(command, fields),
+            Self::Log(command) => encoding.encode_with(command, fields),
+            Self::WithJobs(order, jobs) => {
+                for (item, job) in (0..).zip(jobs).filter(|(_, job)| *job != JobOptions::default()) {
+                    let mut row = Box::<OptionalFields>::default();
+                    row.job = Some(job);
+                    fields.push(item, row);
+                }
+                order.body(form, fields)
+            }
+            Self::Named(command, worker) => encoding.encode_for_worker(command, worker),
+            Self::Reported(command, reports) => encoding.encode_with_reports(command, reports),
         }
     }
 }

@@ -7,10 +7,23 @@ use chronon_core::events::{AppendError, LogAnswer, Settled};
 fn the_oracle_accepts_every_mix_of_commands_on_one_topic() {
     let mut answers = SortedSet::new();
     for seed in 0..100 {
-        let result = super::run_observed(seed, &mut |answer| answers.extend(cases(answer)));
+        let result = super::run_observed(super::Mix { seed, theme: None }, &mut |answer| {
+            answers.extend(cases(answer))
+        });
         result.unwrap_or_else(|violation| panic!("seed {seed}: {}", violation.what));
     }
     assert_eq!(answers.len(), CASES, "every kind of answer occurs: {answers:?}");
+}
+
+#[test]
+fn the_oracle_accepts_the_mixes_with_jobs_and_checks_each_of_their_rules() {
+    let mut totals = [0; 7];
+    for seed in 0..60 {
+        let compared =
+            super::run_with_jobs(seed).unwrap_or_else(|violation| panic!("seed {seed}: {}", violation.what));
+        totals.iter_mut().zip(compared.of_jobs()).for_each(|(total, (_, count))| *total += count);
+    }
+    assert!(totals.iter().all(|total| *total >= 20), "every rule is checked: {totals:?}");
 }
 
 /// Names the cases that an answer shows, of [`CASES`] in all.

@@ -8,6 +8,7 @@ use chronon_core::model::Retention;
 use chronon_core::types::Timestamp;
 
 use super::Users;
+use super::jobs::Theme;
 use super::run::Order;
 use super::samples::new_event;
 
@@ -30,10 +31,20 @@ impl Users {
         };
         let retentions = [Retention::Queue(0), Retention::Queue(3), Retention::Log, Retention::Log];
         config.set_retention(self.pick(&retentions));
-        if self.is_full_log {
+        // Narrow limits would leave few events to take turns.
+        if self.theme.is_some_and(|theme| theme != Theme::Everything) {
+            config = TopicConfig {
+                revision: self.revision,
+                dead_max: config.dead_max,
+                kept_max: 3,
+                ..TopicConfig::default()
+            };
+        } else if self.is_full_log {
             config.set_retention(Retention::Log);
             config.retain_bytes = Some(self.pick(&[60, 150]));
             config.expires_unsettled = true;
+        } else if self.theme.is_some() {
+            config.retain_bytes = None;
         }
         self.revision += 1;
         Some(Order::Base(EventsCommand::Open { topic: self.topic.clone(), config, id: self.topic_id }))

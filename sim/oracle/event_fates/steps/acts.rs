@@ -1,5 +1,6 @@
 //! The parts of a log entry that concern one topic.
 
+use chronon_core::events::internal::{JobAnswer, JobCommand};
 use chronon_core::events::{EventsAnswer, EventsCommand, EventsError, StagedAck};
 
 use crate::oracle::event_fates::arrivals::Arrival;
@@ -12,6 +13,7 @@ pub(in crate::oracle::event_fates) enum Act {
     Said(Box<Said>),
     /// One step of a command about logs or transactions.
     Log(Vec<Effect>),
+    Job(Box<(JobCommand, JobAnswer)>),
 }
 
 /// A change that a command about logs or transactions must make.
@@ -55,13 +57,17 @@ impl Act {
     pub(super) fn said(&self) -> Option<&Said> {
         match self {
             Self::Said(said) => Some(said),
-            Self::Log(_) => None,
+            Self::Log(_) | Self::Job(_) => None,
         }
+    }
+
+    pub(super) fn job(&self) -> Option<&(JobCommand, JobAnswer)> {
+        if let Self::Job(job) = self { Some(job) } else { None }
     }
 
     pub(super) fn effects(&self) -> &[Effect] {
         match self {
-            Self::Said(_) => &[],
+            Self::Said(_) | Self::Job(_) => &[],
             Self::Log(effects) => effects,
         }
     }
@@ -82,6 +88,7 @@ impl Act {
                     | C::Claim { .. }
                     | C::Settle { .. }
             ),
+            Self::Job(job) => matches!(job.0, JobCommand::Noticed(_) | JobCommand::NoticePause { .. }),
             Self::Log(effects) => !effects.iter().any(|effect| {
                 matches!(effect, Effect::Truncated { .. } | Effect::Compacted { .. } | Effect::Placed)
             }),

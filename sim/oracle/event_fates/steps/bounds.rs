@@ -21,6 +21,11 @@ impl Bounds {
         Self { start, has_holes: false }
     }
 
+    /// Records that a log keeps its start although a cancel removes an event.
+    pub(super) fn pin(&mut self) {
+        self.has_holes = true;
+    }
+
     /// Checks an entry after which the log begins at `start`.
     pub(super) fn check(
         &mut self,
@@ -47,6 +52,7 @@ impl Bounds {
         } else if let Some(first) = change.before.and_then(|before| before.rows.first())
             && change.after.row(first.seq).is_none()
             && !change.acts.iter().any(is_carry)
+            && !change.has_cancelled(first)
         {
             least = least.max(first.seq + 1);
         }

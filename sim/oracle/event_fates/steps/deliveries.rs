@@ -1,14 +1,16 @@
 //! An exact model of one consumer group: its options, leases, ack deadlines, backoffs and attempts.
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::events::internal::JobCommand;
 use chronon_core::events::{
-    DeliveryState, Disposition, EventsAnswer, EventsCommand, EventsError, EventsQuery, GrantId, GroupChange,
-    GroupOptions, GroupView, MemberId, Mode, Settled, Settlement, Start,
+    DeliveryState, Disposition, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, GrantId,
+    GroupChange, GroupOptions, GroupView, MemberId, Mode, Settled, Settlement, Start,
 };
 use chronon_core::model::Feature;
 use chronon_core::types::{Nanos, Op};
 
 use super::acts::{Effect, Said};
+use super::jobs::{Failure, GroupJobs, Seen};
 use super::picture::{Change, Picture, Step};
 use super::turns::{Grants, Turns};
 use crate::oracle::event_fates::Compared;
@@ -40,6 +42,9 @@ pub(super) struct Group {
     /// frees is used by the next command.
     may_idle: bool,
     turns: Turns,
+    pub jobs: GroupJobs,
+    /// An event whose attempt the current entry has acknowledged after its timeout.
+    acked_too_late: Option<u64>,
 }
 
 #[derive(Clone, Copy)]
@@ -100,7 +105,7 @@ pub(super) fn command(
     };
     if let (C::MakeGroup { options, .. } | C::Attach { options, .. } | C::Claim { options, .. }, Ok(_)) = said
     {
-        groups.entry(name.clone()).or_insert_with(|| Group::new(options, before));
+        groups.entry(name.clone()).or_insert_with(|| Group::new(name, options, before));
     }
     let Some(group) = groups.get_mut(name) else { return Ok(()) };
     compared.refusals += 1;
@@ -138,14 +143,16 @@ pub(super) fn effect(groups: &mut SortedMap<String, Group>, effect: &Effect, now
         }
         // An abort uses the attempt.
         (Effect::AckResolved { commits: false, .. }, Some(Stage::Held { attempt })) => {
-            group.stages.insert(seq, failed(&group.options, attempt, None, now));
+            group
+                .stages
+                .insert(seq, failed((&mut group.jobs, &group.options), (seq, attempt), Failure::Abort, now));
         }
         _ => {}
     }
 }
 
 impl Group {
-    fn new(options: &GroupOptions, before: Option<&Picture>) -> Self {
+    fn new(name: &str, options: &GroupOptions, before: Option<&Picture>) -> Self {
         Self {
             options: options.clone(),
             is_paused: false,
@@ -159,7 +166,31 @@ impl Group {
             expired: 0,
             may_idle: false,
             turns: Turns::default(),
+            jobs: GroupJobs::new(name),
+            acked_too_late: None,
         }
+    }
+
+    /// Applies a command about jobs. `is_alone` is true if its entry has no other act in the topic.
+    pub(super) fn job_command(&mut self, command: &JobCommand, is_alone: bool, now: u64) {
+        match command {
+            JobCommand::Limit { limits, share, is_copy, .. } => {
+                self.jobs.limit(limits, *share, *is_copy, is_alone)
+            }
+            JobCommand::NoticePause { .. } if !self.is_paused => self.jobs.note_death(None, true),
+            JobCommand::Reserve { member, offsets, .. } => {
+                let lease = RESERVATION_LEASE.as_nanos();
+                self.members.insert(*member, Member { credits: 0, lease, until: now + lease });
+                self.jobs.reserve(offsets.len(), now);
+                // It also takes an event that is backing off.
+                self.fresh_from = None;
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn cancel(&mut self, seq: u64) {
+        self.stages.remove(&seq);
     }
 
     /// Returns the broken rule if a command was wrongly accepted or refused.
@@ -247,6 +278,7 @@ impl Group {
 
     fn seek(&mut self, to: Start, before: Option<&Picture>) {
         self.stages.retain(|_, stage| matches!(stage, Stage::Dead { .. }));
+        self.jobs.seek();
         (self.fresh_from, self.is_placed) = (before.map(|before| before.first_from(to)), true);
     }
 
@@ -256,6 +288,9 @@ impl Group {
             // `LateAckHolds` checks that a late acknowledgement may be accepted.
             if is_done {
                 self.stages.remove(&seq);
+                if self.jobs.has_timed_out(seq, settlement.granted) {
+                    self.acked_too_late = Some(seq);
+                }
             }
             return;
         };
@@ -265,16 +300,29 @@ impl Group {
             }
             return;
         }
-        let until = now.saturating_add(self.options.ack_timeout.as_nanos());
         let next = match &settlement.disposition {
             Disposition::Ack => {
                 self.stages.remove(&seq);
                 return;
             }
-            Disposition::Nack { rest, .. } => failed(&self.options, attempt, *rest, now),
-            Disposition::Term { .. } => Stage::Dead { attempts: attempt },
-            Disposition::InProgress => Stage::Open { member, attempt, granted, until },
-            Disposition::Release => Stage::Waiting { attempts: Some(attempt - 1) },
+            Disposition::Nack { rest, .. } => {
+                failed((&mut self.jobs, &self.options), (seq, attempt), Failure::Nack(*rest), now)
+            }
+            Disposition::Term { .. } => {
+                self.jobs.note_death(Some((seq, attempt)), true);
+                Stage::Dead { attempts: attempt }
+            }
+            Disposition::InProgress => {
+                let Some(until) = self.jobs.lease_end(&self.options, seq, now) else {
+                    self.fresh_from = None;
+                    return;
+                };
+                Stage::Open { member, attempt, granted, until }
+            }
+            Disposition::Release => {
+                self.jobs.release(seq);
+                Stage::Waiting { attempts: Some(attempt - 1) }
+            }
         };
         self.stages.insert(seq, next);
     }
@@ -284,11 +332,18 @@ impl Group {
         for (seq, stage) in &mut self.stages {
             match *stage {
                 Stage::Open { member, .. } if member != leaves => {}
-                Stage::Open { granted: None, .. } => self.fresh_from = None,
+                Stage::Open { granted: None, .. } => {
+                    self.jobs.lose_track(*seq);
+                    self.fresh_from = None;
+                }
                 Stage::Open { attempt, granted: Some(op), .. } if (GrantId { op, seq: *seq }) > begun => {
+                    self.jobs.release(*seq);
                     *stage = Stage::Waiting { attempts: Some(attempt - 1) };
                 }
-                Stage::Open { attempt, .. } => *stage = failed(&self.options, attempt, Some(AT_ONCE), now),
+                Stage::Open { attempt, .. } => {
+                    *stage =
+                        failed((&mut self.jobs, &self.options), (*seq, attempt), Failure::MemberGone, now)
+                }
                 _ => {}
             }
         }
@@ -302,7 +357,9 @@ impl Group {
                 Stage::Open { member, attempt, until, .. } => {
                     let lease = self.members.get(&member).map_or(u64::MAX, |known| known.until);
                     if until.min(lease) <= now {
-                        *stage = failed(&self.options, attempt, (lease < until).then_some(AT_ONCE), now);
+                        let failure =
+                            if lease < until { Failure::MemberGone } else { Failure::Deadline(until) };
+                        *stage = failed((&mut self.jobs, &self.options), (*seq, attempt), failure, now);
                         ended.push(*seq);
                         self.ever_late.insert(member);
                     }
@@ -337,7 +394,11 @@ impl Group {
         self.check_view(view, change, compared)?;
         let states = after.states.get(index).map_or(&[][..], Vec::as_slice);
         let restores = change.said().any(|said| matches!(said.0, EventsCommand::Restore { .. }));
-        let fresh_from = self.fresh_from.filter(|_| change.before.is_some() && !restores);
+        let fresh_from =
+            self.fresh_from.filter(|_| change.before.is_some() && !restores && !self.jobs.is_unsure());
+        if self.jobs.is_used(change) {
+            self.check_jobs((view, states), change, &key, compared)?;
+        }
         let mut expected = std::mem::take(&mut self.stages);
         let letters = expected.values().filter(|stage| matches!(stage, Stage::Dead { .. })).count();
         let mut dropped = None;
@@ -347,7 +408,11 @@ impl Group {
             let stage =
                 expected.remove(&row.seq).or(is_fresh.then_some(Stage::Waiting { attempts: Some(0) }));
             let mut seen = stage_of(state);
+            if let Some(Stage::Open { granted, .. }) = &mut seen {
+                *granted = self.jobs.granted(row.seq);
+            }
             if fresh_from.is_some() {
+                compared.timeouts += u64::from(self.jobs.has_timeout(row.seq));
                 compared.leases += u64::from(matches!(stage, Some(Stage::Open { .. })));
                 compared.backoffs += u64::from(matches!(stage, Some(Stage::Resting { .. })));
                 seen = self.compare((&view.name, row.seq), stage, state, step)?;
@@ -369,7 +434,11 @@ impl Group {
             expected.retain(|seq, _| !may_expire.contains(seq));
             self.check_losses((&view.name, letters), (dropped, &expected), change)?;
         }
-        if fresh_from.is_some() && !self.is_placed && self.options.mode == Mode::Shared {
+        if fresh_from.is_some()
+            && !self.is_placed
+            && self.options.mode == Mode::Shared
+            && !self.jobs.has_limited_flows
+        {
             compared.turns += self.turns.check(&view.name, &grants)? as u64;
         } else {
             self.turns = Turns::default();
@@ -387,6 +456,49 @@ impl Group {
         (self.is_placed, self.claim_has_room) = (false, false);
         self.refused.clear();
         Ok(())
+    }
+
+    fn check_jobs(
+        &mut self,
+        (view, states): (&GroupView, &[DeliveryState]),
+        change: &Change<'_>,
+        key: impl Fn(u64) -> Option<u64>,
+        compared: &mut Compared,
+    ) -> Result<(), Broken> {
+        let name = &view.name;
+        if let Some(seq) = self.acked_too_late {
+            let what = format!(
+                "expected consumer group {name} to refuse the ack of event {seq} after its timeout, but it was accepted"
+            );
+            return Err(Broken::new("JobTimeoutHolds", what));
+        }
+        let op = change.step.op;
+        let after = GrantId { op: op.previous().unwrap_or_default(), seq: u64::MAX };
+        let mut granted = SortedSet::new();
+        for &member in self.members.keys() {
+            let query = EventsQuery::Deliveries {
+                topic: change.topic.to_owned(),
+                group: name.clone(),
+                member,
+                after,
+            };
+            if let EventsView::Deliveries(open) = (change.step.ask)(query) {
+                granted.extend(open.deliveries.iter().map(|delivery| delivery.grant.seq));
+            }
+        }
+        let ends_own_grant = change.said().any(|(command, _)| {
+            matches!(command, EventsCommand::Settle { settlements, .. } if settlements.iter().any(|one| one.granted == op))
+        });
+        let hides_grants =
+            change.before.is_none() || self.is_placed || view.expired != self.expired || ends_own_grant;
+        let rows = change
+            .after
+            .rows
+            .iter()
+            .zip(states)
+            .map(|(row, state)| (row.seq, key(row.offset), state))
+            .collect();
+        self.jobs.check(&Seen { name, options: &self.options, rows, granted, hides_grants }, change, compared)
     }
 
     fn check_view(
@@ -424,20 +536,21 @@ impl Group {
 
     /// Compares one delivery with its expected stage. Returns its next stage.
     fn compare(
-        &self,
+        &mut self,
         (name, seq): (&str, u64),
         expected: Option<Stage>,
         state: &DeliveryState,
         step: &Step<'_>,
     ) -> Result<Option<Stage>, Broken> {
-        let deadline = step.now.saturating_add(self.options.ack_timeout.as_nanos());
+        let deadline = self.jobs.lease_end(&self.options, seq, step.now);
         let invariant = match (expected, stage_of(state)) {
             // `ExpiryHolds` checks expiry, and `check_losses` dropped letters.
             (_, _) if *state == DeliveryState::Expired => return Ok(None),
             (None | Some(Stage::Dead { .. }), None) => return Ok(None),
             (Some(Stage::Waiting { .. }), Some(Stage::Waiting { .. })) => return Ok(expected),
             (Some(Stage::Waiting { attempts }), Some(Stage::Open { member, attempt, until, .. }))
-                if attempts.is_none_or(|attempts| attempt == attempts + 1) && until == deadline =>
+                if attempts.is_none_or(|attempts| attempt == attempts + 1)
+                    && deadline.is_none_or(|deadline| until == deadline) =>
             {
                 return Ok(Some(Stage::Open { member, attempt, granted: Some(step.op), until }));
             }
@@ -447,12 +560,22 @@ impl Group {
                 );
                 return Err(Broken::new("RefusalJustified", what));
             }
+            (
+                Some(Stage::Resting { attempts, until: latest }),
+                seen @ Some(Stage::Resting { attempts: told, until }),
+            ) if attempts == told && self.jobs.has_jitter(seq) => {
+                if self.jobs.accepts_jitter(seq, latest, until) {
+                    return Ok(seen);
+                }
+                "BackoffHolds"
+            }
             (Some(stage), Some(seen)) if stage.without_grant() == seen => return Ok(expected),
             _ if self.is_placed => "SettingsHold",
             (Some(Stage::Held { .. }), _) | (_, Some(Stage::Held { .. })) => "OwnerOnly",
             (Some(Stage::Resting { .. }), _) | (_, Some(Stage::Resting { .. } | Stage::Dead { .. })) => {
                 "BackoffHolds"
             }
+            _ if self.jobs.has_timeout(seq) => "JobTimeoutHolds",
             _ => "LeaseHolds",
         };
         let expected =
@@ -516,22 +639,26 @@ impl Group {
                 .iter()
                 .filter(|member| has_room(*member))
                 .all(|(id, _)| self.ever_late.contains(id));
-        let has_room = !is_paused && (self.claim_has_room || self.members.iter().any(has_room));
+        let has_room = !is_paused
+            && !self.jobs.may_hold_all()
+            && (self.claim_has_room || self.members.iter().any(has_room));
         let key = |seq: &u64| change.after.row(*seq).and_then(|row| key(row.offset));
         let is_held_repeat =
             |stage: &Stage| holds_repeats && matches!(stage, Stage::Waiting { attempts: None | Some(2..) });
         let is_free = |seq: &u64| {
             let busy = |(other, stage): (&u64, &Stage)| {
                 (matches!(stage, Stage::Open { .. } | Stage::Held { .. } | Stage::Resting { .. })
-                    || is_held_repeat(stage))
+                    || is_held_repeat(stage)
+                    || matches!(stage, Stage::Waiting { .. }) && self.jobs.may_hold(*other, change))
                     && key(other) == key(seq)
             };
             self.options.mode == Mode::Shared || !self.stages.iter().any(busy)
         };
-        let mut waiting = self
-            .stages
-            .iter()
-            .filter(|(_, stage)| matches!(stage, Stage::Waiting { .. }) && !is_held_repeat(stage));
+        let mut waiting = self.stages.iter().filter(|(seq, stage)| {
+            matches!(stage, Stage::Waiting { .. })
+                && !is_held_repeat(stage)
+                && !self.jobs.may_hold(**seq, change)
+        });
         compared.credits_used += u64::from(has_room);
         match has_room.then(|| waiting.find(|(seq, _)| is_free(seq))).flatten() {
             None => self.may_idle = false,
@@ -585,6 +712,7 @@ impl Group {
             }
         }
         self.turns.step_back(step);
+        self.jobs.step_back(step);
     }
 }
 
@@ -597,14 +725,15 @@ impl Stage {
     }
 }
 
-/// Returns the stage after a failed attempt. `rest` replaces the group's backoff.
-fn failed(options: &GroupOptions, attempts: u32, rest: Option<Nanos>, now: u64) -> Stage {
-    if (1..=attempts).contains(&options.attempts_max) {
-        return Stage::Dead { attempts };
-    }
-    let doubled = options.rest.as_nanos().saturating_mul(2_u64.saturating_pow(attempts - 1));
-    let rest = rest.map_or(doubled.min(options.rest_max.as_nanos()), Nanos::as_nanos);
-    Stage::Resting { attempts, until: now.saturating_add(rest.max(1)) }
+/// Returns the stage after a failed attempt.
+fn failed(
+    (jobs, options): (&mut GroupJobs, &GroupOptions),
+    (seq, attempts): (u64, u32),
+    failure: Failure,
+    now: u64,
+) -> Stage {
+    let until = jobs.fail(options, (seq, attempts), failure, now);
+    until.map_or(Stage::Dead { attempts }, |until| Stage::Resting { attempts, until })
 }
 
 fn stage_of(state: &DeliveryState) -> Option<Stage> {
@@ -627,5 +756,5 @@ fn stage_of(state: &DeliveryState) -> Option<Stage> {
     })
 }
 
-/// The backoff of a delivery whose member has left or fallen silent.
-const AT_ONCE: Nanos = Nanos::from_nanos(0);
+/// The lease of the member that a restore reserves events for.
+const RESERVATION_LEASE: Nanos = Nanos::from_secs(30);

@@ -43,6 +43,11 @@ impl Limits {
         self.events.get(&offset).map(|event| event.key)
     }
 
+    /// Returns true if an event certainly holds this message id.
+    pub(super) fn is_holder(&self, offset: u64, name: &EventName) -> bool {
+        self.events.get(&offset).is_some_and(|event| event.holds.as_ref() == Some(name))
+    }
+
     /// Records a record or a committed event.
     pub(super) fn admit(&mut self, arrival: &Arrival, bytes: u64) {
         let holds = arrival.name.clone().filter(|_| !arrival.shares_name && arrival.expires.is_none());
@@ -150,7 +155,8 @@ impl Limits {
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         let (after, config, now) = (change.after, change.config, change.step.now);
-        let removed: Vec<&KeptView> = before.rows.iter().filter(|row| after.row(row.seq).is_none()).collect();
+        let is_removed = |row: &&KeptView| after.row(row.seq).is_none() && !change.has_cancelled(row);
+        let removed: Vec<&KeptView> = before.rows.iter().filter(is_removed).collect();
         let bytes = |row: &&KeptView| self.events.get(&row.offset).map_or(0, |event| event.bytes);
         let kept_bytes: u64 = after.rows.iter().map(|row| bytes(&row)).sum();
         // An event can be removed by the entry that makes it ready, and no listing shows its size.
@@ -258,7 +264,10 @@ fn check_oldest_first(before: &Picture, change: &Change<'_>) -> Result<(), Broke
     let first = change.after.rows.first().filter(|_| is_log && !compacts && is_first_unprotected(change));
     let Some(first) = first else { return Ok(()) };
     let mut later = before.rows.iter().filter(|row| row.seq > first.seq);
-    let Some(row) = later.find(|row| change.after.row(row.seq).is_none()) else { return Ok(()) };
+    let Some(row) = later.find(|row| change.after.row(row.seq).is_none() && !change.has_cancelled(row))
+    else {
+        return Ok(());
+    };
     let what =
         format!("expected a log to remove event {} before event {}, but it remains", first.seq, row.seq);
     Err(Broken::new("RetentionHolds", what))

@@ -7,6 +7,7 @@
 mod acts;
 mod bounds;
 mod deliveries;
+mod jobs;
 mod limits;
 mod picture;
 pub(super) mod ranges;
@@ -15,7 +16,9 @@ mod turns;
 use chronon_core::builtin::BuiltinError;
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{EventsCommand, EventsQuery, EventsView, ExtendedCommand, LogId, TopicConfig};
+use chronon_core::events::{
+    EventsCommand, EventsQuery, EventsView, ExtendedAnswer, ExtendedCommand, LogId, TopicConfig,
+};
 use chronon_core::kernel::Outcome;
 use chronon_core::types::Timestamp;
 
@@ -27,6 +30,7 @@ use acts::Said;
 pub(super) use acts::{Act, Effect};
 use bounds::Bounds;
 use deliveries::Group;
+use jobs::Notices;
 use limits::Limits;
 pub(super) use limits::{event_bytes, refusal};
 use picture::Picture;
@@ -53,6 +57,9 @@ struct Topic {
     /// The highest position below which its log was truncated.
     floor: u64,
     bounds: Option<Bounds>,
+    notices: Notices,
+    /// A deleted consumer group may have finished an event that no present one has.
+    has_had_groups: bool,
     before: Option<Picture>,
 }
 
@@ -60,6 +67,12 @@ impl Steps {
     /// Records a command of the current entry.
     pub(super) fn command(&mut self, body: &[u8], field_sizes: &[(usize, u64)], outcome: &Outcome) {
         let said: Vec<Said> = match (ExtendedCommand::read(body), outcome) {
+            (Some(Ok(ExtendedCommand::Job { topic, command })), Outcome::Done(answer)) => {
+                if let Ok(ExtendedAnswer::Job(answer)) = codec::decode(answer.as_slice()) {
+                    self.record(vec![(topic, Act::Job(Box::new((command, answer))))], &[]);
+                }
+                return;
+            }
             (Some(Ok(command)), Outcome::Done(answer)) => {
                 let base = codec::decode(answer.as_slice()).map(|answer| as_base(command, answer));
                 base.into_iter().flatten().map(|(command, answer)| (command, Ok(answer))).collect()
@@ -110,8 +123,9 @@ impl Steps {
             let Some(topic) = self.topics.get_mut(name) else { continue };
             let Some(after) = Picture::take(name, step.ask) else { continue };
             topic.limits.field_bytes = field_bytes.remove(name).unwrap_or_default();
+            let previous = topic.before.take();
             if !self.is_blind {
-                topic.check(name, (acts, &after), step, compared)?;
+                topic.check(name, acts, (previous.as_ref(), &after), step, compared)?;
             }
             topic.before = Some(after);
         }
@@ -152,19 +166,23 @@ impl Topic {
     fn check(
         &mut self,
         name: &str,
-        (acts, after): (&[Act], &Picture),
+        acts: &[Act],
+        (previous, after): (Option<&Picture>, &Picture),
         step: &Step<'_>,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         // The states between the commands of an entry are not visible, and after an operator's
         // command they matter.
         let is_clear = acts.len() <= 1 || acts.iter().all(Act::is_routine);
-        let before = self.before.as_ref().filter(|before| is_clear && before.is_whole && after.is_whole);
-        let scheduled = self.before.as_ref().filter(|_| acts.len() == 1).map(|before| before.view.scheduled);
+        let before = previous.filter(|before| is_clear && before.is_whole && after.is_whole);
+        let scheduled = previous.filter(|_| acts.len() == 1).map(|before| before.view.scheduled);
         for act in acts {
             let Some(said) = act.said() else {
-                let first_seq = self.before.as_ref().map_or(0, |before| before.view.first_seq);
+                let first_seq = previous.map_or(0, |before| before.view.first_seq);
                 self.bounds.get_or_insert(Bounds::new(first_seq));
+                if let Some(job) = act.job() {
+                    self.job_command(job, (&step.topics[name], acts.len() == 1), step.now);
+                }
                 for effect in act.effects() {
                     match effect {
                         Effect::Admitted { arrival, bytes } => self.limits.admit(arrival, *bytes),
@@ -199,19 +217,13 @@ impl Topic {
             );
             return Err(Broken::new("SettingsHold", what));
         }
-        let change = picture::Change {
-            topic: name,
-            config: &self.config,
-            floor: self.floor,
-            acts,
-            before,
-            after,
-            step,
-        };
+        let config = &self.config.clone();
+        let change = picture::Change { topic: name, config, floor: self.floor, acts, before, after, step };
         for (index, view) in after.view.groups.iter().enumerate() {
             let Some(group) = self.groups.get_mut(&view.name) else { continue };
             group.check(index, &change, |offset| self.limits.key(offset), compared)?;
         }
+        self.check_jobs(&change, compared)?;
         self.limits.check(&change, compared)?;
         let Some(bounds) = &mut self.bounds else { return Ok(()) };
         bounds.check((step.log_start)(LogId { topic: name.to_owned(), id: self.id }), &change, compared)

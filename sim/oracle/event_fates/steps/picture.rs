@@ -1,5 +1,7 @@
 //! The state of a topic between two log entries, as its queries report it.
 
+use chronon_core::collections::sorted::SortedMap;
+use chronon_core::events::internal::{JobQuery, JobView};
 use chronon_core::events::{
     DeliveryState, EventsQuery, EventsView, KeptFrom, KeptView, LogId, PartitionView, Start, TopicConfig,
 };
@@ -8,6 +10,7 @@ use chronon_core::types::Op;
 
 use super::Ask;
 use super::acts::{Act, Effect, Said};
+use crate::oracle::event_fates::topic::Topic;
 
 /// One log entry, and the states around it.
 pub(in crate::oracle::event_fates) struct Step<'a> {
@@ -27,6 +30,10 @@ pub(in crate::oracle::event_fates) struct Step<'a> {
     pub is_ready: &'a dyn Fn(EventsQuery) -> bool,
     /// Returns the start of a log after the entry.
     pub log_start: &'a dyn Fn(LogId) -> u64,
+    /// Asks the state after the entry about jobs.
+    pub ask_jobs: &'a dyn Fn(JobQuery) -> Option<JobView>,
+    /// The history of each topic, with the entry.
+    pub topics: &'a SortedMap<String, Topic>,
 }
 
 /// The effect of one entry on one topic.
@@ -57,6 +64,16 @@ pub(super) struct Picture {
 impl Change<'_> {
     pub(super) fn said(&self) -> impl Iterator<Item = &Said> {
         self.acts.iter().filter_map(Act::said)
+    }
+
+    /// Returns the topic's history, with the entry.
+    pub(super) fn history(&self) -> &Topic {
+        &self.step.topics[self.topic]
+    }
+
+    /// Returns true if the entry has cancelled this ready event.
+    pub(super) fn has_cancelled(&self, row: &KeptView) -> bool {
+        self.history().jobs.revoked.contains(&row.offset)
     }
 
     pub(super) fn effects(&self) -> impl Iterator<Item = &Effect> {

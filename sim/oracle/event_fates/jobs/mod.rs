@@ -1,0 +1,172 @@
+//! The part of the reference model that follows events as jobs: their options, their cancels in any state, and the
+//! longest wait of a replacement. `steps/jobs` has the exact rules of their deliveries.
+
+mod cancels;
+mod outcomes;
+mod singletons;
+
+use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
+use chronon_core::codec;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::events::internal::{JobAnswer, JobCommand, JobOptions};
+use chronon_core::events::{Due, EventName, ExtendedAnswer, ExtendedCommand, Published};
+use chronon_core::kernel::Outcome;
+use chronon_core::types::{Blob, Nanos, Op};
+
+use super::Compared;
+use super::arrivals::due_ms;
+use super::broken::Broken;
+use super::model::Model;
+use super::times::OpTimes;
+use super::topic::Topic;
+use crate::oracle::time_step::StepBack;
+use crate::time::MILLISECOND;
+pub(super) use singletons::{Overlap, Singletons, States};
+
+/// The jobs of one topic.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Jobs {
+    /// By offset.
+    pub options: SortedMap<u64, JobOptions>,
+    /// The offsets of the events that were cancelled after they had become ready.
+    pub revoked: SortedSet<u64>,
+    /// The consumer group and the position of each acknowledgement by which the current entry has filtered.
+    pub filtered: Vec<(String, u64)>,
+    /// The start of each replacement's longest wait, by offset.
+    debounced_since: SortedMap<u64, u64>,
+    /// The results of each event that has had a report, with their consumer groups.
+    results: SortedMap<u64, Vec<(String, Blob)>>,
+    /// The attempts that the current entry has ended with a worker or a stack trace.
+    endings: Vec<outcomes::Ending>,
+}
+
+/// The effect of an event's options and its consumer group's timeout on one attempt.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Timing {
+    /// The earliest time at which its timeout may end it.
+    pub cutoff: u64,
+    /// False if the entry that granted it has also changed the group's timeout.
+    pub is_sure: bool,
+    /// The time by which each lease of an endpoint's attempt exceeds the ack timeout.
+    pub extension: u64,
+    /// The event's own limit. Zero means none.
+    pub attempts_max: Option<u32>,
+    pub is_endpoint: bool,
+}
+
+impl Jobs {
+    pub(super) fn step_back(&mut self, step: StepBack) {
+        self.debounced_since.values_mut().for_each(|since| step.clamp(since));
+    }
+}
+
+impl Topic {
+    /// Records the options of an accepted event, before it is scheduled or ready.
+    pub(super) fn keep_options(&mut self, offset: u64, name: &EventName, job: Option<&JobOptions>) {
+        let Some(job) = job else { return };
+        self.jobs.options.insert(offset, job.clone());
+        if !job.singleton.is_empty() {
+            self.order.singletons.add(offset, name, &job.singleton);
+        }
+    }
+
+    /// Forgets the options of the events whose offsets a rollback has freed.
+    pub(super) fn roll_back_options(&mut self) {
+        let accepted = self.accepted;
+        self.jobs.options.retain(|offset, _| *offset < accepted);
+        self.order.singletons.roll_back(accepted);
+    }
+
+    /// Returns the options of the event at a position of the ready sequence.
+    pub(super) fn job_at(&self, seq: u64) -> Option<&JobOptions> {
+        self.jobs.options.get(self.ready.get(&seq)?)
+    }
+
+    pub(super) fn timing(
+        &self,
+        group: &str,
+        job: Option<&JobOptions>,
+        granted: Op,
+        times: &OpTimes,
+    ) -> Timing {
+        let own = job.and_then(|job| job.timeout).map(Nanos::as_nanos);
+        let is_endpoint = group.starts_with(ENDPOINT_GROUP_PREFIX);
+        let timeouts = match (own, self.groups.get(group)) {
+            _ if is_endpoint => vec![u64::MAX],
+            (None, Some(consumers)) => consumers.timeouts_at(granted),
+            (own, _) => vec![own.unwrap_or(u64::MAX)],
+        };
+        let shortest = timeouts.iter().copied().min().unwrap_or(u64::MAX);
+        Timing {
+            cutoff: times.shifted(granted).saturating_add(shortest),
+            is_sure: timeouts.iter().all(|timeout| *timeout == shortest),
+            extension: own.filter(|_| is_endpoint).unwrap_or(0),
+            attempts_max: job.and_then(|job| job.attempts_max),
+            is_endpoint,
+        }
+    }
+}
+
+impl Model {
+    /// Returns a replacement with the due time that its longest wait leaves it, so that the other checks expect that.
+    pub(super) fn with_longest_wait(&mut self, body: &[u8], outcome: &Outcome) -> Option<Vec<u8>> {
+        let wait_max = self.fields.get(0)?.wait_max?;
+        let Ok(ExtendedCommand::Replace { topic: name, mut event, rearms }) = ExtendedCommand::read(body)?
+        else {
+            return None;
+        };
+        let now = self.at().now;
+        let topic = self.topics.get_mut(&name)?;
+        let replaced =
+            self.histories.get(&name).into_iter().flat_map(|history| history.acceptances(&event.name));
+        let starts = replaced.filter(|(offset, _)| topic.order.due_of(*offset).is_some()).map(
+            |(offset, accepted_at)| topic.jobs.debounced_since.get(&offset).copied().unwrap_or(accepted_at),
+        );
+        let since = starts.fold(now, u64::min);
+        let latest_ms = due_ms(Due::In(wait_max.as_nanos() / MILLISECOND), since);
+        event.due = Due::At(due_ms(event.due, now).min(latest_ms));
+        if let Outcome::Done(answer) = outcome
+            && let Ok(ExtendedAnswer::Replaced { published: Published::Accepted { offset, .. }, .. }) =
+                codec::decode(answer.as_slice())
+        {
+            topic.jobs.debounced_since.insert(offset, since);
+        }
+        Some(ExtendedCommand::Replace { topic: name, event, rearms }.body())
+    }
+
+    /// Records and checks a command about jobs.
+    pub(super) fn job_command(
+        &mut self,
+        name: &str,
+        (command, answer): (&JobCommand, &JobAnswer),
+        compared: &mut Compared,
+    ) -> Result<(), Broken> {
+        // The command may concern an event that an earlier one of its entry has made ready.
+        self.note_new_ready(compared)?;
+        let times = self.at();
+        let topic = self.topics.entry(name.to_owned()).or_default();
+        match (command, answer) {
+            (JobCommand::CancelNamed(_) | JobCommand::CancelAt(_), JobAnswer::Cancelled(events)) => {
+                return self.cancelled(name, command, events, compared);
+            }
+            (JobCommand::Limit { group, limits, is_copy, .. }, _) => {
+                topic.groups.entry(group.clone()).or_default().limited(times.op, limits, *is_copy);
+            }
+            (JobCommand::Reserve { group, member, offsets }, JobAnswer::Reserved(deliveries)) => {
+                if let Some(stray) = deliveries.iter().find(|delivery| !offsets.contains(&delivery.offset)) {
+                    let what =
+                        format!("expected a reservation of the events {offsets:?}, but it has {stray:?}");
+                    return Err(Broken::new("OwnerOnly", what));
+                }
+                let timed = deliveries.iter().map(|delivery| {
+                    let job = topic.jobs.options.get(&delivery.offset);
+                    (delivery, topic.timing(group, job, delivery.grant.op, &self.times))
+                });
+                let timed: Vec<_> = timed.collect();
+                topic.groups.entry(group.clone()).or_default().reserved(*member, &timed, times, compared)?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,200 @@
+//! The options of jobs, the reports of settlements, and the commands about jobs.
+
+use chronon_core::builtin::BuiltinState;
+use chronon_core::events::internal::{
+    AttemptReport, EventPlace, GroupLimits, JobCommand, JobOptions, JobQuery, JobView, Rate, Share,
+};
+use chronon_core::events::{
+    Disposition, Due, EventsCommand, EventsQuery, EventsView, ExtendedCommand, FateQuery, FateView, KeptFrom,
+    KeptView, LogCommand, MemberId, Mode, NewEvent,
+};
+use chronon_core::types::Nanos;
+
+use super::Users;
+use super::run::Order;
+use super::samples::ANNE;
+
+/// The options that the events and groups of one mix have. Few at a time let turns and limits go deep.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Theme {
+    Turns,
+    Limits,
+    Retries,
+    Everything,
+}
+
+impl Theme {
+    pub(super) const ALL: [Self; 4] = [Self::Turns, Self::Limits, Self::Retries, Self::Everything];
+}
+
+impl Users {
+    /// Gives a command the fields about jobs that it can have.
+    pub(super) fn with_job_fields(&mut self, order: Order) -> Order {
+        let event_count = match &order {
+            Order::Base(EventsCommand::Publish { events, .. } | EventsCommand::Occur { events, .. }) => {
+                events.len()
+            }
+            Order::Base(EventsCommand::Forward { events, .. }) => events.len(),
+            Order::Base(EventsCommand::Restore { events, .. }) => events.len(),
+            Order::Extended(ExtendedCommand::Replace { .. }) => 1,
+            Order::Log(LogCommand::Stage { parts, .. }) => parts.iter().map(|part| part.events.len()).sum(),
+            Order::Log(LogCommand::Restore { events, .. }) => events.len(),
+            Order::Base(command @ EventsCommand::Claim { .. }) if !self.one_in(4) => {
+                return Order::Named(command.clone(), self.pick(&["first", "second"]));
+            }
+            Order::Base(EventsCommand::Settle { topic, group, member, settlements, after })
+                if self.draw.coin() =>
+            {
+                let report = self.report(&settlements[0].disposition);
+                let command = ExtendedCommand::Settle {
+                    topic: topic.clone(),
+                    group: group.clone(),
+                    member: *member,
+                    settlements: vec![(settlements[0].clone(), false)],
+                    statuses: Vec::new(),
+                    after: *after,
+                };
+                return Order::Reported(command, Vec::from_iter(report));
+            }
+            _ => return order,
+        };
+        let jobs = (0..event_count).map(|_| self.job_options()).collect();
+        Order::WithJobs(Box::new(order), jobs)
+    }
+
+    /// Publishes enough events that several lanes wait.
+    pub(super) fn publish_many(&mut self) -> Option<Order> {
+        let events = self.some(10, |users| NewEvent { due: Due::In(0), expires: None, ..users.event() });
+        let has_room = self.kept_rows().len() < WAITING_MAX;
+        has_room.then(|| Order::Base(EventsCommand::Publish { topic: self.topic.clone(), events }))
+    }
+
+    pub(super) fn limit(&mut self) -> Option<Order> {
+        let mut limits = GroupLimits::default();
+        let rates = [20, 50, 3].map(|count| Rate { count, period: Nanos::from_secs(1) });
+        if self.has_theme(Theme::Limits) {
+            limits.concurrency = self.maybe(&[1, 2, 3, 7]);
+            limits.rate = self.maybe(&rates);
+            limits.flow_concurrency = self.maybe(&[1, 2]);
+            limits.flow_rate = self.maybe(&rates);
+        }
+        if self.has_theme(Theme::Retries) {
+            limits.timeout = self.maybe(&TIMEOUTS);
+            limits.jitter_percent = self.maybe(&[0, 50, 100]);
+            limits.lost_leases_max = self.maybe(&[0, 1, 2]);
+        }
+        limits.failure_topic = self.pick(&["", "failures", "failures", "alarms"]).to_owned();
+        let count = self.pick(&[1, 1, 1, 2, 3]);
+        let share = Share { position: self.draw.below(count.into()) as u32, count };
+        let command = JobCommand::Limit { group: self.group(), limits, share, is_copy: self.one_in(6) };
+        self.job_order(command)
+    }
+
+    pub(super) fn cancel_unfinished(&mut self) -> Option<Order> {
+        if self.draw.coin() {
+            let name = self.used_name()?;
+            return self.job_order(JobCommand::CancelNamed(name));
+        }
+        let mut places = self.some(2, |users| EventPlace::Ready(users.seq()));
+        places.extend(self.delivery().map(|(.., delivery)| EventPlace::Ready(delivery.grant.seq)));
+        if let EventsView::Scheduled(rows) =
+            self.run.ask(EventsQuery::Scheduled { topic: self.topic.clone(), after: None })
+            && let Some(row) = rows.last()
+        {
+            places.push(EventPlace::Scheduled {
+                due_ms: row.due_ms + self.pick(&[0, 0, 1]),
+                offset: row.offset,
+            });
+        }
+        self.job_order(JobCommand::CancelAt(places))
+    }
+
+    /// Removes the oldest notices, or seldom queues that of a pause.
+    pub(super) fn notice(&mut self) -> Option<Order> {
+        if self.one_in(4) {
+            let command = JobCommand::NoticePause { group: self.group(), why: "gone".to_owned() };
+            return self.job_order(command);
+        }
+        let BuiltinState::Events(state) = self.run.scripted.executor.state() else { return None };
+        let FateView::Jobs(JobView::Notices(page)) =
+            state.fates(&FateQuery::Jobs(JobQuery::Notices { after: 0 }))
+        else {
+            return None;
+        };
+        self.job_order(JobCommand::Noticed(page?.rows.iter().take(2).map(|(number, ..)| *number).collect()))
+    }
+
+    /// Reserves an event as a restore does. An open delivery of an ordered group was the first of its key.
+    pub(super) fn reserve(&mut self) -> Option<Order> {
+        let group = self.group();
+        let EventsView::Partition(view) = self.run.ask(EventsQuery::Partition { topic: self.topic.clone() })
+        else {
+            return None;
+        };
+        let known = view.groups.iter().find(|known| known.name == group)?;
+        let seq = if known.options.mode == Mode::Ordered { known.floor } else { self.seq() };
+        let offsets = vec![self.kept_rows().iter().find(|row| row.seq == seq)?.offset];
+        let member = self.pick(&[ANNE, MemberId(3)]);
+        self.job_order(JobCommand::Reserve { group, member, offsets })
+    }
+
+    fn job_options(&mut self) -> JobOptions {
+        let mut job = JobOptions::default();
+        if self.one_in(5) {
+            return job;
+        }
+        if self.theme != Some(Theme::Retries) {
+            job.priority = self.pick(&[None, None, Some(1), Some(1), Some(5)]);
+            job.flow = self.pick(&["", "x", "x", "x", "y"]).to_owned();
+        }
+        if self.has_theme(Theme::Retries) {
+            job.attempts_max = self.maybe(&[0, 1, 3]);
+            job.backoff = self.maybe(&[0, 20, 300]).map(Nanos::from_millis);
+            job.backoff_max = self.maybe(&[300, 500]).map(Nanos::from_millis);
+            job.jitter_percent = self.maybe(&[0, 50, 100]);
+            job.timeout = self.maybe(&TIMEOUTS);
+            job.wait_max = self.draw.coin().then(|| self.span(&[0, 60, 400]));
+            // The oracle cannot always tell a skip from an event that a limit of bytes removes in its own entry.
+            if !self.is_full_log && self.one_in(3) {
+                job.singleton = "alone".to_owned();
+            }
+        }
+        job
+    }
+
+    fn report(&mut self, disposition: &Disposition) -> Option<AttemptReport> {
+        let text = format!("report-{}", self.at_ns);
+        match disposition {
+            Disposition::Ack => {
+                Some(AttemptReport { result: Some(text.into_bytes().into()), ..AttemptReport::default() })
+            }
+            Disposition::Nack { .. } | Disposition::Term { .. } => {
+                let trace = if self.one_in(20) { "é".repeat(5000) } else { text };
+                Some(AttemptReport { trace, ..AttemptReport::default() })
+            }
+            Disposition::InProgress | Disposition::Release => None,
+        }
+    }
+
+    fn kept_rows(&self) -> Vec<KeptView> {
+        let query =
+            EventsQuery::Kept { topic: self.topic.clone(), group: String::new(), from: KeptFrom::Seq(0) };
+        if let EventsView::Kept { rows, .. } = self.run.ask(query) { rows } else { Vec::new() }
+    }
+
+    fn job_order(&self, command: JobCommand) -> Option<Order> {
+        Some(Order::Extended(ExtendedCommand::Job { topic: self.topic.clone(), command }))
+    }
+
+    fn has_theme(&self, theme: Theme) -> bool {
+        self.theme.is_some_and(|own| own == theme || own == Theme::Everything)
+    }
+
+    fn maybe<T: Clone>(&mut self, choices: &[T]) -> Option<T> {
+        self.one_in(3).then(|| self.pick(choices))
+    }
+}
+
+const TIMEOUTS: [Nanos; 2] = [Nanos::from_secs(1), Nanos::from_millis(1300)];
+/// The oracle checks each entry only while a topic has few events.
+const WAITING_MAX: usize = 80;
