@@ -6,10 +6,12 @@
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    AdvanceClock, Backup, BackupRecord, ChangeNodes, ChangePlacement, ClusterStatus, DescribePlacement,
-    GetClock, KafkaRecord, NodeChange, Restore, RestoreProgress, TokenMark, TransactionRecord,
-    TransferLeader,
+    AdvanceClock, Backup, BackupRecord, ChangeNodes, ChangePlacement, ClusterStatus, CreateGroup,
+    DescribePlacement, GetClock, KafkaRecord, NodeChange, Restore, RestoreProgress, SavedAck, TokenMark,
+    TransactionRecord, TransferLeader,
 };
+use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
+use chronon_core::events::Mode;
 use chronon_core::events::internal::EventData;
 use chronon_core::placement::Change;
 use chronon_core::types::{NodeId, Protocol};
@@ -100,8 +102,9 @@ pub(super) fn restore(scene: &mut Scene<'_>) -> Option<Restore> {
     if scene.memory.has_jobs {
         rename_transactions(scene, &mut records);
     }
-    if scene.one_in(3) {
-        records.extend(prepared_transaction(scene).into_iter().map(BackupRecord::Transaction));
+    let acks = if scene.memory.has_jobs { open_deliveries(scene, &records) } else { Vec::new() };
+    if scene.one_in(3) || !acks.is_empty() {
+        records.extend(prepared_transaction(scene, acks).into_iter().map(BackupRecord::Transaction));
     }
     records.extend(access::saved(scene).into_iter().map(BackupRecord::Access));
     Some(Restore { progress: RestoreProgress::default(), records, is_last: true })
@@ -123,8 +126,36 @@ fn rename_transactions(scene: &mut Scene<'_>, records: &mut [BackupRecord]) {
     }
 }
 
+/// Draws up to two deliveries that may have been open at the time of a backup.
+fn open_deliveries(scene: &mut Scene<'_>, records: &[BackupRecord]) -> Vec<SavedAck> {
+    let mut acks = Vec::new();
+    for record in records {
+        let BackupRecord::Group(CreateGroup { group, options, .. }) = record else { continue };
+        // In an ordered group, only the first event of a key is open.
+        if options.mode == Some(Mode::Ordered) || group.starts_with(ENDPOINT_GROUP_PREFIX) {
+            continue;
+        }
+        for record in records {
+            if let BackupRecord::Event(saved) = record
+                && saved.due_ms < scene.wall_ms
+                && saved.planned_by.is_empty()
+                && saved.endings.iter().all(|(ending, _)| ending.group != *group)
+            {
+                acks.push(SavedAck {
+                    group: group.clone(),
+                    partition_id: saved.partition_id,
+                    offset: saved.offset,
+                });
+            }
+        }
+    }
+    scene.draw.shuffle(&mut acks);
+    acks.truncate(scene.draw.below(3) as usize);
+    acks
+}
+
 /// Draws a transaction that the cluster of a backup had prepared.
-fn prepared_transaction(scene: &mut Scene<'_>) -> Vec<TransactionRecord> {
+fn prepared_transaction(scene: &mut Scene<'_>, acks: Vec<SavedAck>) -> Vec<TransactionRecord> {
     let id = format!("{MIX_PREFIX}{}", scene.serial());
     scene.memory.transaction = Some(id.clone());
     let mut records = Vec::new();
@@ -132,6 +163,7 @@ fn prepared_transaction(scene: &mut Scene<'_>) -> Vec<TransactionRecord> {
         let event = EventData { expires: None, ..scene.valid_event() };
         records.push(TransactionRecord::Event { id: id.clone(), topic: scene.topic(), event });
     }
+    records.extend(acks.into_iter().map(|ack| TransactionRecord::Ack { id: id.clone(), ack }));
     let owner = scene.draw.coin().then(|| access::name(scene));
     records.push(TransactionRecord::Prepared { id, owner });
     records

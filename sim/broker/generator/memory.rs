@@ -83,8 +83,8 @@ impl Memory {
                 Response::Claim(Claimed { deliveries, .. })
                 | Response::ClaimTopics(Claimed { deliveries, .. }),
             ) => {
-                if self.has_jobs && self.held.is_empty() && !deliveries.is_empty() && draw.below(4) == 0 {
-                    self.held.extend(deliveries.iter().cloned());
+                if self.has_jobs && !deliveries.is_empty() && draw.below(4) == 0 {
+                    deliveries.iter().for_each(|delivered| self.held.push_front(delivered.clone()));
                     self.prepares = true;
                     return self.continue_with(&["BeginTransaction"], focus);
                 }
@@ -108,7 +108,8 @@ impl Memory {
                 self.backups.remove(focus);
                 self.has_restored |= matches!(response, Response::Restore(_));
                 self.continue_with(&["PublishBatch", "Publish", "Claim"], focus);
-                if !self.has_restored && draw.coin() {
+                let has_acks = matches!(request, Request::Restore(call) if call.records.iter().any(is_ack));
+                if (!self.has_restored || has_acks) && draw.coin() {
                     self.continue_with(&["Backup"], focus);
                 }
                 return;
@@ -126,7 +127,11 @@ impl Memory {
             }
             (Request::Backup(call), _)
                 if call.topics == [focus]
-                    && (!self.has_restored || items.iter().any(is_saved_ack) || draw.coin()) =>
+                    && (!self.has_restored
+                        || items
+                            .iter()
+                            .any(|item| matches!(item, Item::Record(record) if is_ack(record)))
+                        || draw.coin()) =>
             {
                 let record = |item| if let Item::Record(record) = item { Some(*record) } else { None };
                 self.backups.insert(focus, items.into_iter().filter_map(record).collect());
@@ -187,6 +192,6 @@ fn gives_up(settlement: &Settlement) -> bool {
     matches!(settlement.disposition, Disposition::Term { .. })
 }
 
-fn is_saved_ack(item: &Item) -> bool {
-    matches!(item, Item::Record(record) if matches!(**record, BackupRecord::Transaction(TransactionRecord::Ack { .. })))
+fn is_ack(record: &BackupRecord) -> bool {
+    matches!(record, BackupRecord::Transaction(TransactionRecord::Ack { .. }))
 }

@@ -25,7 +25,7 @@ use super::fences;
 use super::jobs::States;
 use super::logs::{Execution, Logged, Logs};
 use super::plans::Plans;
-use super::reports::History;
+use super::reports::{History, topic_of};
 use super::sources::Rewinds;
 use super::steps::Act;
 use super::times::{OpTimes, Times};
@@ -674,27 +674,6 @@ impl Model {
         self.plans.step_back(step);
         step.shift(&mut self.woken);
         step.shift(&mut self.audited);
-    }
-}
-
-/// Returns the topic of a command that can change an event's status.
-fn topic_of(command: &EventsCommand) -> Option<&String> {
-    use EventsCommand as C;
-    match command {
-        C::Publish { topic, .. }
-        | C::Occur { topic, .. }
-        | C::Forward { topic, .. }
-        | C::Restore { topic, .. }
-        | C::Cancel { topic, .. }
-        | C::Reschedule { topic, .. }
-        | C::Recur { topic, .. }
-        | C::Pause { topic, .. }
-        | C::Forget { topic, .. }
-        | C::Settle { topic, .. }
-        | C::Discard { topic, .. }
-        | C::Seek { topic, .. }
-        | C::DeleteGroup { topic, .. } => Some(topic),
-        _ => None,
     }
 }
 

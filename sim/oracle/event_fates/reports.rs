@@ -407,6 +407,27 @@ impl Delivery {
     }
 }
 
+/// Returns the topic of a command that can change an event's status.
+pub(super) fn topic_of(command: &EventsCommand) -> Option<&String> {
+    use EventsCommand as C;
+    match command {
+        C::Publish { topic, .. }
+        | C::Occur { topic, .. }
+        | C::Forward { topic, .. }
+        | C::Restore { topic, .. }
+        | C::Cancel { topic, .. }
+        | C::Reschedule { topic, .. }
+        | C::Recur { topic, .. }
+        | C::Pause { topic, .. }
+        | C::Forget { topic, .. }
+        | C::Settle { topic, .. }
+        | C::Discard { topic, .. }
+        | C::Seek { topic, .. }
+        | C::DeleteGroup { topic, .. } => Some(topic),
+        _ => None,
+    }
+}
+
 #[track_caller]
 fn untrue(what: String) -> Broken {
     Broken::new("FateIsTrue", what)

@@ -6,7 +6,7 @@ use chronon_broker::api::internal::{
     Settlements,
 };
 use chronon_core::events::internal::{CancelledStage, EventOutcome, JobQuery, JobView};
-use chronon_core::events::{EventName, EventStatus, EventsAnswer, Settled};
+use chronon_core::events::{Disposition, EventName, EventStatus, EventsAnswer, Settled};
 
 use super::super::effects::{instant_ms, period_of};
 use super::super::jobs::admits;
@@ -152,7 +152,10 @@ impl Judge<'_> {
                     && outcomes()
                         .any(|(other, result)| other.seq == settlement.seq && *result != Settled::Done)
             } else {
-                may_have_timed_out || revoked.is_none_or(|known| known.at >= self.call.asked_at)
+                // A release comes from no handler that could be told to stop.
+                may_have_timed_out
+                    || settlement.disposition == Disposition::Release
+                    || revoked.is_none_or(|known| known.at >= self.call.asked_at)
             };
             self.expect(is_true, || {
                 format!(

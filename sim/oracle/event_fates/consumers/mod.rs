@@ -1,6 +1,7 @@
 //! A reference model of one consumer group: its members, their deliveries and their settlements.
 
 mod jobs;
+mod keys;
 mod staged;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
@@ -21,6 +22,7 @@ use super::pauses::Pauses;
 use super::times::Times;
 use crate::oracle::time_step::StepBack;
 pub(super) use jobs::Worker;
+pub(super) use keys::check_keys;
 
 /// The model of one consumer group.
 #[derive(Clone, Debug, Default)]
@@ -635,32 +637,6 @@ impl Consumers {
         self.renewed.values_mut().for_each(|deadline| step.shift(deadline));
         self.attempts.step_back(step);
     }
-}
-
-/// Checks that each ordering key has at most one delivery in progress, with no earlier event
-/// waiting. `keys` is sorted by key, then by ready sequence.
-pub(super) fn check_keys(
-    group: &str,
-    keys: &SortedMap<(u64, u64), &DeliveryState>,
-    compared: &mut Compared,
-) -> Result<(), Broken> {
-    let mut waiting: SortedMap<u64, u64> = SortedMap::new();
-    for ((key, seq), state) in keys {
-        compared.key_order += 1;
-        if is_in_progress(state)
-            && let Some(earlier) = waiting.get(key)
-        {
-            let what = format!(
-                "expected event {earlier} to be finished first in consumer group \
-                 {group}, but the later event {seq} of its key is already being delivered (state {state:?})"
-            );
-            return Err(Broken::new("KeyOrder", what));
-        }
-        if is_in_progress(state) || **state == DeliveryState::Buffered {
-            waiting.insert(*key, *seq);
-        }
-    }
-    Ok(())
 }
 
 /// Returns the number of listed deliveries. A member with more open deliveries than one reply lists

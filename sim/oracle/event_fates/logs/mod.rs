@@ -99,22 +99,26 @@ impl Logs {
 
     /// Checks a command outside transactions against the message ids that they have staged.
     pub(super) fn check_staged_ids(
-        &self,
+        &mut self,
         (name, topic): (&str, &mut Topic),
         command: &EventsCommand,
         answer: &EventsAnswer,
     ) -> Result<(), Broken> {
-        let staged = || self.logs.get(name).into_iter().flat_map(|log| log.staged.values());
         if let (EventsCommand::Remember { names, .. }, EventsAnswer::Remembered(taken)) = (command, answer) {
             // A backup may bring an id that is staged. The staged event then shares it.
             for (past, _) in names.iter().zip(taken).filter(|(_, offset)| offset.is_some()) {
-                let ids = staged().filter_map(|(arrival, _)| arrival.name.as_ref());
-                for id in ids.filter(|id| NameHash::of(id) == past.name) {
-                    topic.names.remove(id);
-                    topic.unsure.insert(id.clone());
+                for (arrival, _) in
+                    self.logs.get_mut(name).into_iter().flat_map(|log| log.staged.values_mut())
+                {
+                    if let Some(id) = arrival.name.as_ref().filter(|id| NameHash::of(id) == past.name) {
+                        topic.names.remove(id);
+                        topic.unsure.insert(id.clone());
+                        arrival.shares_name = true;
+                    }
                 }
             }
         }
+        let staged = || self.logs.get(name).into_iter().flat_map(|log| log.staged.values());
         for (event, result) in results(command, answer) {
             let mut namesakes = staged().filter(|(arrival, _)| arrival.name.as_ref() == Some(&event.name));
             let (invariant, expected) = match (PublishOutcome::from(result), namesakes.next()) {

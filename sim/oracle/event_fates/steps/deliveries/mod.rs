@@ -1,16 +1,19 @@
 //! An exact model of one consumer group: its options, leases, ack deadlines, backoffs and attempts.
 
+mod credits;
+mod jobs;
+
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::JobCommand;
+
 use chronon_core::events::{
-    DeliveryState, Disposition, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, GrantId,
-    GroupChange, GroupOptions, GroupView, MemberId, Mode, Settled, Settlement, Start,
+    DeliveryState, Disposition, EventsAnswer, EventsCommand, EventsError, GrantId, GroupChange, GroupOptions,
+    GroupView, MemberId, Mode, Settled, Settlement, Start,
 };
 use chronon_core::model::Feature;
 use chronon_core::types::{Nanos, Op};
 
 use super::acts::{Effect, Said};
-use super::jobs::{Failure, GroupJobs, Seen};
+use super::jobs::{Failure, GroupJobs};
 use super::picture::{Change, Picture, Step};
 use super::turns::{Grants, Turns};
 use crate::oracle::event_fates::Compared;
@@ -169,28 +172,6 @@ impl Group {
             jobs: GroupJobs::new(name),
             acked_too_late: None,
         }
-    }
-
-    /// Applies a command about jobs. `is_alone` is true if its entry has no other act in the topic.
-    pub(super) fn job_command(&mut self, command: &JobCommand, is_alone: bool, now: u64) {
-        match command {
-            JobCommand::Limit { limits, share, is_copy, .. } => {
-                self.jobs.limit(limits, *share, *is_copy, is_alone)
-            }
-            JobCommand::NoticePause { .. } if !self.is_paused => self.jobs.note_death(None, true),
-            JobCommand::Reserve { member, offsets, .. } => {
-                let lease = RESERVATION_LEASE.as_nanos();
-                self.members.insert(*member, Member { credits: 0, lease, until: now + lease });
-                self.jobs.reserve(offsets.len(), now);
-                // It also takes an event that is backing off.
-                self.fresh_from = None;
-            }
-            _ => {}
-        }
-    }
-
-    pub(super) fn cancel(&mut self, seq: u64) {
-        self.stages.remove(&seq);
     }
 
     /// Returns the broken rule if a command was wrongly accepted or refused.
@@ -458,49 +439,6 @@ impl Group {
         Ok(())
     }
 
-    fn check_jobs(
-        &mut self,
-        (view, states): (&GroupView, &[DeliveryState]),
-        change: &Change<'_>,
-        key: impl Fn(u64) -> Option<u64>,
-        compared: &mut Compared,
-    ) -> Result<(), Broken> {
-        let name = &view.name;
-        if let Some(seq) = self.acked_too_late {
-            let what = format!(
-                "expected consumer group {name} to refuse the ack of event {seq} after its timeout, but it was accepted"
-            );
-            return Err(Broken::new("JobTimeoutHolds", what));
-        }
-        let op = change.step.op;
-        let after = GrantId { op: op.previous().unwrap_or_default(), seq: u64::MAX };
-        let mut granted = SortedSet::new();
-        for &member in self.members.keys() {
-            let query = EventsQuery::Deliveries {
-                topic: change.topic.to_owned(),
-                group: name.clone(),
-                member,
-                after,
-            };
-            if let EventsView::Deliveries(open) = (change.step.ask)(query) {
-                granted.extend(open.deliveries.iter().map(|delivery| delivery.grant.seq));
-            }
-        }
-        let ends_own_grant = change.said().any(|(command, _)| {
-            matches!(command, EventsCommand::Settle { settlements, .. } if settlements.iter().any(|one| one.granted == op))
-        });
-        let hides_grants =
-            change.before.is_none() || self.is_placed || view.expired != self.expired || ends_own_grant;
-        let rows = change
-            .after
-            .rows
-            .iter()
-            .zip(states)
-            .map(|(row, state)| (row.seq, key(row.offset), state))
-            .collect();
-        self.jobs.check(&Seen { name, options: &self.options, rows, granted, hides_grants }, change, compared)
-    }
-
     fn check_view(
         &self,
         view: &GroupView,
@@ -619,91 +557,6 @@ impl Group {
         Ok(())
     }
 
-    fn check_credits_used(
-        &mut self,
-        name: &str,
-        change: &Change<'_>,
-        key: impl Fn(u64) -> Option<u64>,
-        compared: &mut Compared,
-    ) -> Result<(), Broken> {
-        let has_room =
-            |(id, member): (&MemberId, &Member)| self.held_by(*id).count() < member.credits as usize;
-        let is_paused = self.is_paused || change.config.is_paused;
-        let has_credits = |(id, member): (&MemberId, &Member)| member.credits > 0 && !has_room((id, member));
-        // A repeated retry waits for a busy member, if all that have room may be hung.
-        let holds_repeats = change.step.schema.has(Feature::FairRetries)
-            && !self.claim_has_room
-            && self.members.iter().any(has_credits)
-            && self
-                .members
-                .iter()
-                .filter(|member| has_room(*member))
-                .all(|(id, _)| self.ever_late.contains(id));
-        let has_room = !is_paused
-            && !self.jobs.may_hold_all()
-            && (self.claim_has_room || self.members.iter().any(has_room));
-        let key = |seq: &u64| change.after.row(*seq).and_then(|row| key(row.offset));
-        let is_held_repeat =
-            |stage: &Stage| holds_repeats && matches!(stage, Stage::Waiting { attempts: None | Some(2..) });
-        let is_free = |seq: &u64| {
-            let busy = |(other, stage): (&u64, &Stage)| {
-                (matches!(stage, Stage::Open { .. } | Stage::Held { .. } | Stage::Resting { .. })
-                    || is_held_repeat(stage)
-                    || matches!(stage, Stage::Waiting { .. }) && self.jobs.may_hold(*other, change))
-                    && key(other) == key(seq)
-            };
-            self.options.mode == Mode::Shared || !self.stages.iter().any(busy)
-        };
-        let mut waiting = self.stages.iter().filter(|(seq, stage)| {
-            matches!(stage, Stage::Waiting { .. })
-                && !is_held_repeat(stage)
-                && !self.jobs.may_hold(**seq, change)
-        });
-        compared.credits_used += u64::from(has_room);
-        match has_room.then(|| waiting.find(|(seq, _)| is_free(seq))).flatten() {
-            None => self.may_idle = false,
-            // Granting stops at an event whose expiry timer is due.
-            Some(_) if self.may_idle || change.step.is_timer_due => {}
-            Some((seq, _)) => {
-                let what = format!(
-                    "expected event {seq} to be delivered, because a member of consumer group {name} has a free credit, but it still waits after op {}",
-                    change.step.op
-                );
-                return Err(Broken::new("CreditUsed", what));
-            }
-        }
-        Ok(())
-    }
-
-    /// Checks that the long poll of one member ends exactly if it has a delivery that it has not seen.
-    fn check_polls(&self, name: &str, change: &Change<'_>, compared: &mut Compared) -> Result<(), Broken> {
-        let turn = change.step.op.get() as usize % self.members.len().max(1);
-        let Some(member) = self.members.keys().nth(turn).copied() else { return Ok(()) };
-        let Some(grants) = self.held_by(member).collect::<Option<Vec<_>>>() else { return Ok(()) };
-        let last = grants.iter().copied().max().unwrap_or_default();
-        for (after, expected) in [(GrantId::default(), !grants.is_empty()), (last, false)] {
-            compared.polls += 1;
-            let (topic, group) = (change.topic.to_owned(), name.to_owned());
-            if (change.step.is_ready)(EventsQuery::Deliveries { topic, group, member, after }) != expected {
-                let what = format!(
-                    "expected the long poll of {member:?} in consumer group {name} to end exactly if it has a grant after {after:?}, but it does not; its grants are {grants:?}"
-                );
-                return Err(Broken::new("QueryTimely", what));
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the grants that a member holds, if they are known.
-    fn held_by(&self, holder: MemberId) -> impl Iterator<Item = Option<GrantId>> {
-        self.stages.iter().filter_map(move |(seq, stage)| match *stage {
-            Stage::Open { member, granted, .. } if member == holder => {
-                Some(granted.map(|op| GrantId { op, seq: *seq }))
-            }
-            _ => None,
-        })
-    }
-
     pub(super) fn step_back(&mut self, step: StepBack) {
         self.members.values_mut().for_each(|member| step.shift(&mut member.until));
         for stage in self.stages.values_mut() {
@@ -755,6 +608,3 @@ fn stage_of(state: &DeliveryState) -> Option<Stage> {
         }
     })
 }
-
-/// The lease of the member that a restore reserves events for.
-const RESERVATION_LEASE: Nanos = Nanos::from_secs(30);
