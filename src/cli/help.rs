@@ -110,7 +110,10 @@ const HEADINGS: [(&str, &[Section]); 3] = [
         "schedule",
         &[
             ("Scheduled events", &["list", "show", "reschedule", "run-now", "cancel"]),
-            ("Recurring schedules", &["recurring", "pause", "resume", "trigger", "backfill", "delete"]),
+            (
+                "Recurring schedules",
+                &["recurring", "runs", "pause", "resume", "trigger", "backfill", "delete"],
+            ),
         ],
     ),
     (

@@ -11,12 +11,13 @@ use super::jobs::cancel::{CancelArgs, cancel};
 use super::jobs::filter::FilterArgs;
 use super::jobs::options;
 use super::jobs::outcome::{WaitArgs, wait};
+use super::name::NameArgs;
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, if_implemented, pages, time};
 use crate::output::counted;
 use crate::output::rows;
 use crate::output::{Answer, Format, print};
+use chronon_client::events::Events;
 use chronon_client::events::internal::explained;
-use chronon_client::events::{Coverage, EventId, Events};
 use chronon_wire::internal::ext;
 use chronon_wire::internal::ext::job_service_client::JobServiceClient;
 use chronon_wire::internal::ext::lifecycle_service_client::LifecycleServiceClient;
@@ -75,18 +76,6 @@ enum EventVerb {
         #[command(flatten)]
         filter: FilterArgs,
     },
-}
-
-/// The arguments that identify an event.
-#[derive(Args, Debug)]
-pub(super) struct NameArgs {
-    /// The topic.
-    pub(super) topic: String,
-    /// The event's message id.
-    pub(super) id: String,
-    /// The event's `partition_key` metadata, if it was published with one.
-    #[arg(long, value_name = "KEY")]
-    pub(super) partition_key: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
@@ -266,42 +255,6 @@ fn row(listed: &ext::ListedEvent) -> Value {
     });
     options::put(event.job.as_deref(), &mut row);
     row
-}
-
-impl NameArgs {
-    pub(super) fn event(&self) -> EventId {
-        EventId::from(self.id.as_str()).with_partition_key(self.partition_key.clone().unwrap_or_default())
-    }
-
-    /// Lists the events that a change would apply to. Without `--partition-key`, refuses an id that
-    /// is scheduled under a partition key too: the user may mean either.
-    pub(super) async fn unambiguous(&self, events: &Events) -> anyhow::Result<ext::IdDescription> {
-        // A partition that is down may have the id under another key.
-        let coverage = if self.partition_key.is_some() { Coverage::Partial } else { Coverage::Whole };
-        let description =
-            events.with_coverage(coverage).describe(&self.topic, self.event()).await?.unwrap_or_default();
-        let keys = &description.other_partition_keys;
-        anyhow::ensure!(
-            self.partition_key.is_some() || keys.is_empty(),
-            "{} is scheduled under a partition key; nothing was changed: choose {}{}",
-            escape_line(&self.id),
-            key_flags(keys),
-            if description.events.is_empty() {
-                ""
-            } else {
-                ", or --partition-key \"\" for the event without one"
-            }
-        );
-        Ok(description)
-    }
-
-    pub(super) fn request(&self) -> ext::GetEventRequest {
-        ext::GetEventRequest {
-            topic: self.topic.clone(),
-            message_id: self.id.clone(),
-            partition_key: self.partition_key.clone().unwrap_or_default(),
-        }
-    }
 }
 
 impl State {

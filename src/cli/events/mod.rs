@@ -15,6 +15,7 @@ mod jobs;
 mod layout;
 mod letters;
 mod lists;
+mod name;
 mod pairs;
 
 mod publish;

@@ -6,8 +6,8 @@ use chronon_text::{Span, Time, escape_line};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::event::NameArgs;
 use super::jobs::options;
+use super::name::NameArgs;
 use super::recurring::{self, RecurringVerb};
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, contents, pages, put_payload, time};
 use crate::output::Answer;

@@ -4,7 +4,7 @@ use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 
 use super::filter::FilterArgs;
-use crate::events::event::NameArgs;
+use crate::events::name::NameArgs;
 use crate::events::{ServerArgs, block_on, connect};
 use crate::output::{Answer, counted, progress};
 use chronon_client::events::{Coverage, Events};

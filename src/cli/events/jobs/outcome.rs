@@ -7,7 +7,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 
-use crate::events::event::NameArgs;
+use crate::events::name::NameArgs;
 use crate::events::{ServerArgs, block_on, connect, fate, time};
 use crate::output::{Answer, Format, print_and_exit, table};
 use crate::times::fixed_span;
