@@ -9,6 +9,7 @@ mod cron;
 mod dev;
 mod fates;
 mod flow_control;
+mod jobs;
 mod limits;
 mod renewal;
 mod split;
