@@ -64,3 +64,9 @@ pub mod validate;
 
 pub use broker::{Broker, NoEventGroups};
 pub use format::hide_headers_in;
+
+/// Unstable: the checks of a schedule's rule, for the command line's dry run.
+#[doc(hidden)]
+pub mod rules {
+    pub use crate::recurrence::{check, rule, zone_name};
+}

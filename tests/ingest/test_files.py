@@ -58,6 +58,27 @@ class Files(nodes.SharedNodeTest):
         self.assertEqual(self.load(content)[:2], (0, counts(accepted=2100)))
         self.assertEqual(self.event(2099)["state"], "scheduled")
 
+    def test_rows_with_rules_declare_schedules_and_the_last_of_a_name_counts(self):
+        rows = [f"s{number};0 9 * * MON,THU;;x" for number in range(70)]
+        bad = ["b;61 * * * *;;x", "c;;;x", "d;@daily;1h;x", "e;;1mo;x"]
+        content = "\n".join(["ID;Cron;Every;Payload", *rows, "s69;;90m;y", *bad])
+        status, answer, log = self.load(content, "--dry-run")
+        self.assertEqual((status, answer["schedules"], answer["refused"]), (1, 71, 4), log)
+        for _ in range(2):
+            status, answer, log = self.load(content, "--zone", "Europe/Berlin")
+            self.assertEqual((status, answer), (1, counts(refused=4) | {"schedules": 71}), log)
+        self.assertRegex(log, "73: `cron`.*\n.*74: the rule is empty.*\n.*75: give either.*\n.*76: `every`")
+        self.assertEqual(len(self.api.get(f"{self.topic}/schedules")["schedules"]), 70)
+        self.assertEqual(self.api.get(f"{self.topic}/schedules/s0")["zone"], "Europe/Berlin")
+        self.assertEqual(self.api.get(f"{self.topic}/schedules/s69")["payload"], "y")
+
+    def test_only_json_lines_mix_events_and_schedules(self):
+        mixed = '{"id": "a", "in": "1h"}\n{"id": "b", "every": "1h", "ttl": "5m", "payload": {"n": 1}}\n'
+        self.assertEqual(self.load(mixed)[:2], (0, counts(accepted=1) | {"schedules": 1}))
+        status, answer, log = self.load("id,in,cron,payload\nc,1h,@daily,x\n")
+        self.assertEqual((status, answer), (0, counts(accepted=1)))
+        self.assertIn("the column `cron` is not imported", log)
+
     def test_a_pipe_is_published_without_waiting_for_its_end(self):
         process = start(self, "publish", self.name, "--server", self.node.grpc, "--file", "-")
         process.stdin.write(b'{"id": 7, "in": "1h", "payload": {"n": 1}, "meta": {"k": "v"}}\n')

@@ -38,7 +38,7 @@ impl Table {
             );
             for reader in &mut readers {
                 let Split::Cells(names) = split(reader, &line.text) else { continue };
-                let known: Vec<Column> = names.iter().filter_map(|name| Column::named(name)).collect();
+                let known: Vec<Column> = columns_of(&names).flatten().collect();
                 match (known.contains(&Column::Id), known.len()) {
                     (true, 2..) => return Self::new(std::mem::take(reader), &names, &line),
                     (true, _) | (false, 2..) => without_id = without_id.or(Some(line.number)),
@@ -61,21 +61,18 @@ impl Table {
         ensure!(line.is_valid, "line {number}: {NOT_UNICODE}");
         let width = names.iter().rposition(|name| !name.trim().is_empty()).map_or(0, |last| last + 1);
         let columns: Vec<_> =
-            names[..width].iter().map(|name| (name.trim().to_owned(), Column::named(name))).collect();
+            names[..width].iter().map(|name| name.trim().to_owned()).zip(columns_of(names)).collect();
         for (index, (name, column)) in columns.iter().enumerate() {
             let is_repeated = column.is_some() && columns[..index].iter().any(|(_, other)| other == column);
             ensure!(!is_repeated, "line {number}: there are two columns {}; remove one", quoted(name));
         }
         // A misspelled `at` would otherwise make every event due at once.
         if let Some((unknown, _)) = columns.iter().find(|(_, column)| column.is_none()) {
-            for (name, kinds) in
-                [("at", [Column::At, Column::In]), ("payload", [Column::Payload, Column::Base64])]
-            {
+            let known = || columns.iter().filter_map(|(_, column)| column.as_ref());
+            let has_payload = known().any(|column| matches!(column, Column::Payload | Column::Base64));
+            for (name, is_present) in [("at", known().any(Column::is_timing)), ("payload", has_payload)] {
                 ensure!(
-                    columns
-                        .iter()
-                        .filter_map(|(_, column)| column.as_ref())
-                        .any(|column| kinds.contains(column)),
+                    is_present,
                     "line {number}: the column {} is unknown, and there is no column `{name}`; rename or remove it",
                     quoted(unknown)
                 );
@@ -95,7 +92,11 @@ impl Table {
     pub(super) fn notes(&self) -> Vec<String> {
         let unknown = self.columns.iter().filter(|(name, column)| column.is_none() && !name.is_empty());
         let note = |name| {
-            format!("the column {} is not imported; to keep it, start its name with `meta.`", quoted(name))
+            let remedy = match Column::of_rule(name) {
+                Some(_) => "a file of recurring schedules has no column `at` or `in`",
+                None => "to keep it, start its name with `meta.`",
+            };
+            format!("the column {} is not imported; {remedy}", quoted(name))
         };
         unknown.map(|(name, _)| note(name)).collect()
     }
@@ -151,6 +152,12 @@ impl Table {
         }
         Ok(row)
     }
+}
+
+/// Returns the meaning of each name. A table with a time has no rules, so it may have a column `cron` of its own.
+fn columns_of(names: &[String]) -> impl Iterator<Item = Option<Column>> {
+    let has_time = names.iter().any(|name| matches!(Column::named(name), Some(Column::At | Column::In)));
+    names.iter().map(move |name| Column::named(name).or_else(|| Column::of_rule(name).filter(|_| !has_time)))
 }
 
 /// Appends lines up to one that can close the open cell. Returns false if one has invalid bytes.

@@ -25,9 +25,9 @@ pub(super) fn row(line: &str) -> Result<Row, String> {
             }
             continue;
         }
-        let column = Column::named(&name).or_else(|| Column::named(&format!("job.{name}"))).ok_or_else(|| {
+        let column = Column::named(&name).or_else(|| Column::of_rule(&name)).or_else(|| Column::named(&format!("job.{name}"))).ok_or_else(|| {
             format!(
-                "the field {} is unknown; the fields are id, at, in, zone, payload, payload_base64, key, ttl, priority, flow and meta",
+                "the field {} is unknown; the fields are id, at, in, cron, every, zone, payload, payload_base64, key, ttl, priority, flow and meta",
                 quoted(&name)
             )
         })?;

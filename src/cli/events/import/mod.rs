@@ -18,6 +18,7 @@ mod lines;
 mod past;
 mod row;
 mod rows;
+mod schedules;
 mod source;
 mod summary;
 #[cfg(test)]
@@ -46,6 +47,7 @@ use lines::Lines;
 use past::Past;
 use row::{Event, Immediate, Reading};
 use rows::Rows;
+use schedules::Declarations;
 pub(crate) use source::{SourceVerb, source};
 use summary::Summary;
 
@@ -53,7 +55,8 @@ use summary::Summary;
 #[derive(Args, Debug)]
 pub(super) struct ImportArgs {
     /// Import the events of a CSV or JSON Lines file with the columns id, at and payload; `-` is
-    /// standard input. Running it again adds nothing twice, while the topic remembers the ids.
+    /// standard input. Running it again adds nothing twice, while the topic remembers the ids. With the column
+    /// cron or every, each row declares a recurring schedule.
     #[arg(long, value_name = "FILE", conflicts_with_all = OF_ONE_EVENT, help_heading = HEADING)]
     file: Option<PathBuf>,
     /// Check the file and show its first events, without contacting a node.
@@ -153,12 +156,22 @@ impl Import<'_> {
     /// Reads all rows, and publishes them unless `events` is `None`.
     async fn run(&mut self, rows: &mut Rows, events: Option<&Events>) -> anyhow::Result<()> {
         let mut batch = Batch::new(self.reading.topic);
+        let mut declarations = Declarations::default();
         loop {
             let next = rows.next();
             let is_last = !matches!(next, Ok(Some(_)));
             let mut failure = None;
             match next {
                 Ok(Some((line, row))) => match row.and_then(|row| self.reading.event(row)) {
+                    Ok(Event { message, rule: Some(rule), .. }) => {
+                        self.summary.read_schedule(line, &message, &rule);
+                        if let Some(events) = events {
+                            if declarations.must_precede(&message.message_id) {
+                                self.declare(&mut declarations, events).await?;
+                            }
+                            declarations.push(line, message, rule);
+                        }
+                    }
                     Ok(event) => {
                         if self.admit(line, &event, events).await? {
                             self.summary.read(line, &event);
@@ -180,11 +193,22 @@ impl Import<'_> {
                         Err(why) => self.refuse(line, &why),
                     }
                 }
+                self.declare(&mut declarations, events).await?;
             }
             if is_last {
                 return failure.map_or(Ok(()), Err);
             }
         }
+    }
+
+    async fn declare(&mut self, declarations: &mut Declarations, events: &Events) -> anyhow::Result<()> {
+        for (line, result) in declarations.send(events).await? {
+            match result {
+                Ok(()) => self.summary.declared += 1,
+                Err(why) => self.refuse(line, &why),
+            }
+        }
+        Ok(())
     }
 
     /// Returns true if the event is to be published. Otherwise counts it as skipped or refused.

@@ -9,6 +9,7 @@ use base64::prelude::BASE64_STANDARD;
 use chronon_text::{Span, TimeZone};
 
 use super::dates::{DateOrder, Dates};
+use super::schedules::Rule;
 use chronon_client::events::{Due, NewEvent, internal};
 use chronon_core::events::internal::JobOptions;
 use chronon_frontend::shared::validate::{Draft, Field, InvalidEvent};
@@ -26,6 +27,8 @@ pub(super) enum Column {
     Ttl,
     Priority,
     Flow,
+    Cron,
+    Every,
     Meta(String),
 }
 
@@ -37,6 +40,8 @@ pub(super) struct Row {
     after: String,
     /// True if the row has `at` or `in`, even an empty one.
     has_time_column: bool,
+    /// Likewise for `cron` and `every`.
+    has_rule_column: bool,
     /// The part of the delay `in` that has passed before the row was read.
     pub age: Duration,
     zone: String,
@@ -46,6 +51,8 @@ pub(super) struct Row {
     ttl: String,
     priority: String,
     flow: String,
+    cron: String,
+    every: String,
     pub meta: Vec<(String, String)>,
 }
 
@@ -56,6 +63,8 @@ pub(super) struct Event {
     /// The due time by this machine's clock, or `None` if it has come.
     pub due: Option<SystemTime>,
     pub immediate: Option<Immediate>,
+    /// If the row has one, the event is the template of a recurring schedule, and has no due time.
+    pub rule: Option<Rule>,
 }
 
 /// The reason why a row without a delay is due at once.
@@ -105,12 +114,24 @@ impl Column {
             }
         })
     }
+
+    /// Reads the name of a column that makes a row a recurring schedule.
+    pub(super) fn of_rule(name: &str) -> Option<Self> {
+        [("cron", Self::Cron), ("every", Self::Every)]
+            .into_iter()
+            .find_map(|(known, column)| name.trim().eq_ignore_ascii_case(known).then_some(column))
+    }
+
+    pub(super) fn is_timing(&self) -> bool {
+        matches!(self, Self::At | Self::In | Self::Cron | Self::Every)
+    }
 }
 
 impl Row {
     /// Sets a value. Only a payload keeps the blanks around it.
     pub(super) fn set(&mut self, column: &Column, text: String) -> Result<(), String> {
         self.has_time_column |= matches!(column, Column::At | Column::In);
+        self.has_rule_column |= matches!(column, Column::Cron | Column::Every);
         let field = match column {
             _ if text.is_empty() => return Ok(()),
             Column::Payload | Column::Base64 if !self.payload.is_empty() => {
@@ -137,6 +158,8 @@ impl Row {
             Column::Ttl => &mut self.ttl,
             Column::Priority => &mut self.priority,
             Column::Flow => &mut self.flow,
+            Column::Cron => &mut self.cron,
+            Column::Every => &mut self.every,
         };
         text.trim().clone_into(field);
         Ok(())
@@ -149,7 +172,11 @@ impl Row {
     }
 
     pub(super) fn is_bare(&self) -> bool {
-        self.at.is_empty() && self.after.is_empty() && self.payload.is_empty()
+        self.at.is_empty() && self.after.is_empty() && self.payload.is_empty() && !self.has_rule()
+    }
+
+    fn has_rule(&self) -> bool {
+        !self.cron.is_empty() || !self.every.is_empty()
     }
 }
 
@@ -167,6 +194,7 @@ impl<'a> Reading<'a> {
     /// Converts a row. Checks the limits that hold for every topic, so that a dry run finds them.
     pub(super) fn event(&mut self, row: Row) -> Result<Event, String> {
         check_id(&row.id)?;
+        let rule = self.rule(&row)?;
         let due = self.due(&row)?;
         let job = self.job_of(&row)?;
         let due_at = match due {
@@ -189,6 +217,7 @@ impl<'a> Reading<'a> {
             internal::into_message(internal::with_job(event, job)).map_err(|why| why.to_string())?;
         message.meta.extend(meta);
         let immediate = match due {
+            _ if rule.is_some() => None,
             Due::At(at) if at > self.now => None,
             Due::At(at) if at < SystemTime::UNIX_EPOCH + PLACEHOLDERS_END => Some(Immediate::Placeholder),
             Due::At(_) => Some(Immediate::Passed),
@@ -196,7 +225,7 @@ impl<'a> Reading<'a> {
             Due::In(_) if row.has_time_column => Some(Immediate::EmptyTime),
             Due::In(_) => Some(Immediate::NoTime),
         };
-        Ok(Event { message, due: Some(due_at).filter(|at| *at > self.now), immediate })
+        Ok(Event { message, due: Some(due_at).filter(|at| *at > self.now), immediate, rule })
     }
 
     /// Returns the flags that were given although no row so far has needed them.
@@ -220,6 +249,28 @@ impl<'a> Reading<'a> {
             job.flow = given.flow;
         }
         Ok(Some(job))
+    }
+
+    fn rule(&mut self, row: &Row) -> Result<Option<Rule>, String> {
+        let has_time = !row.at.is_empty() || !row.after.is_empty();
+        match (row.has_rule(), has_time) {
+            (false, false) if row.has_rule_column => {
+                Err("the rule is empty; give `cron` or `every`".to_owned())
+            }
+            (false, _) => Ok(None),
+            (true, true) => Err("give either a time or a rule, and not both".to_owned()),
+            (true, false) => {
+                let default = self.zone.as_ref().filter(|_| row.zone.is_empty());
+                self.is_zone_used |= default.is_some() && !row.cron.is_empty();
+                let zone = match default {
+                    Some(zone) => zone
+                        .iana_name()
+                        .ok_or("a rule needs the name of a zone, as in --zone Europe/Berlin")?,
+                    None => &row.zone,
+                };
+                Rule::read(&row.cron, &row.every, zone, self.now).map(Some)
+            }
+        }
     }
 
     fn due(&mut self, row: &Row) -> Result<Due, String> {

@@ -2,12 +2,14 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use chronon_text::format_time_ms;
+use chronon_text::{format_span_ms, format_time_ms};
 use serde_json::{Value, json};
 
 use super::batch::Stored;
 use super::row::Event;
+use super::schedules::Rule;
 use crate::output::{Answer, counted, table, text_or_hex};
+use chronon_wire::internal::cronos_db as pb;
 
 #[derive(Default)]
 pub(super) struct Summary {
@@ -15,6 +17,9 @@ pub(super) struct Summary {
     accepted: u64,
     duplicates: u64,
     pub refused: u64,
+    /// The valid rows that are recurring schedules, and those of them that are stored.
+    schedules: u64,
+    pub declared: u64,
     /// The rows that `--past skip` has left out. `None` without that option.
     pub skipped: Option<u64>,
     /// The entries that Redis removed before they were read.
@@ -31,6 +36,7 @@ struct Shown {
     line: u64,
     id: String,
     due_ms: Option<i64>,
+    rule: Option<String>,
     /// The start of the payload.
     payload: String,
 }
@@ -49,12 +55,26 @@ impl Summary {
             }
             None => self.due_now += 1,
         }
+        self.show(line, message, due_ms, None);
+    }
+
+    pub(super) fn read_schedule(&mut self, line: u64, template: &pb::Event, rule: &Rule) {
+        self.valid += 1;
+        self.schedules += 1;
+        let rule = match rule {
+            Rule { every_ms: 0, cron, zone } => format!("{cron} {zone}").trim_end().to_owned(),
+            Rule { every_ms, .. } => format!("every {}", format_span_ms(*every_ms)),
+        };
+        self.show(line, template, None, Some(rule));
+    }
+
+    fn show(&mut self, line: u64, message: &pb::Event, due_ms: Option<i64>, rule: Option<String>) {
         if let Some(preview) = self.preview.as_mut().filter(|preview| preview.len() < PREVIEW_ROWS) {
             let mut payload = text_or_hex(&message.payload);
             if let Some((end, _)) = payload.char_indices().nth(PREVIEW_CHARS) {
                 payload = format!("{}...", &payload[..end]);
             }
-            preview.push(Shown { line, id: message.message_id.clone(), due_ms, payload });
+            preview.push(Shown { line, id: message.message_id.clone(), due_ms, rule, payload });
         }
     }
 
@@ -75,11 +95,17 @@ impl Summary {
     }
 
     pub(super) fn stored(&self) -> u64 {
-        self.accepted + self.duplicates
+        self.accepted + self.duplicates + self.declared
     }
 
     pub(super) fn answer(&self) -> Answer {
         let mut answer = self.counts();
+        if self.schedules > 0 {
+            let count = if self.preview.is_some() { self.schedules } else { self.declared };
+            let outcome = if self.preview.is_some() { "would be declared" } else { "declared" };
+            answer.text = format!("{}; {} {outcome}", answer.text, counted(count, "schedule"));
+            answer.json["schedules"] = count.into();
+        }
         if let Some(skipped) = self.skipped {
             answer.text = format!("{}; {skipped} skipped", answer.text);
             answer.json["skipped"] = skipped.into();
@@ -102,18 +128,24 @@ impl Summary {
             );
         };
         let cells = |shown: &Shown| {
-            let due = shown.due_ms.map_or_else(|| "at once".to_owned(), format_time_ms);
+            let due = shown.due_ms.map(format_time_ms).or_else(|| shown.rule.clone());
+            let due = due.unwrap_or_else(|| "at once".to_owned());
             [shown.line.to_string(), shown.id.clone(), due, shown.payload.clone()]
         };
         let mut lines = Vec::from_iter(
             (valid > 0).then(|| table(["line", "id", "due", "payload"], preview.iter().map(cells))),
         );
         let later = range.map(|(first, last)| {
-            format!(", {} from {} to {}", valid - due_now, format_time_ms(first), format_time_ms(last))
+            format!(
+                ", {} from {} to {}",
+                valid - due_now - self.schedules,
+                format_time_ms(first),
+                format_time_ms(last)
+            )
         });
         lines.push(format!("due: {due_now} at once{}", later.unwrap_or_default()));
         lines.push(format!("{valid} valid, {refused} refused; nothing was published"));
-        let row = |shown: &Shown| json!({ "line": shown.line, "id": shown.id, "due": shown.due_ms, "payload": shown.payload });
+        let row = |shown: &Shown| json!({ "line": shown.line, "id": shown.id, "due": shown.due_ms, "rule": shown.rule, "payload": shown.payload });
         let json = json!({
             "dry_run": true, "valid": valid, "refused": refused, "due_at_once": due_now,
             "first_due": range.map(|range| range.0), "last_due": range.map(|range| range.1),
