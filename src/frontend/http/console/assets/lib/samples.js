@@ -14,6 +14,8 @@ import { buckets, getMetrics, nodeOf, quantile, total } from "./metrics.js";
  * @typedef {{at: number, stats: Api.Stats, metrics: Metrics}} Reading
  */
 
+/** The history outlasts a reload of the tab. */
+const HISTORY_KEY = "chronon.samples";
 const HISTORY_MS = 600_000;
 /** Readings further apart than this have a gap between them. */
 export const GAP_MS = 30_000;
@@ -26,7 +28,7 @@ const SCRAPES_MAX = 16;
 const NODE_COUNTERS = /^(deliveries_total|endpoint_posts_total|delivery_lateness_seconds_bucket)/;
 
 /** @type {Sample[]} */
-let history = [];
+let history = JSON.parse(sessionStorage.getItem(HISTORY_KEY) ?? "[]");
 /** @type {Reading | undefined} */
 let last;
 /** @type {{at: number, message: string} | undefined} */
@@ -57,6 +59,7 @@ export function samplingFailure() {
 /** Forgets the history, which depends on the caller's rights. */
 export function clearSamples() {
   [history, last, failure] = [[], undefined, undefined];
+  sessionStorage.removeItem(HISTORY_KEY);
   nodes.clear();
   areMetricsDenied = false;
 }
@@ -75,6 +78,7 @@ export async function sample(signal) {
   const isComparable = String(last?.stats.unavailable_partitions) === String(stats.unavailable_partitions);
   const previous = last && isComparable && reading.at - last.at < GAP_MS ? last : undefined;
   history = [...history.filter(({ at }) => reading.at - at < HISTORY_MS), sampleOf(previous, reading)];
+  sessionStorage.setItem(HISTORY_KEY, JSON.stringify(history));
   last = reading;
   return reading;
 }
