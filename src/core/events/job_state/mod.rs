@@ -13,8 +13,11 @@ pub(in crate::events) use job::{Job, Lane, Terms};
 pub(in crate::events) use journal::JobResult;
 pub(in crate::events) use saved::{JobRow, JobRowKey, Rows, rows_after};
 
+use core::cmp::Reverse;
+
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
+use crate::events::api::command::GrantId;
 use crate::events::api::job_calls::AttemptDetail;
 use journal::Journal;
 use notices::Notices;
@@ -42,6 +45,8 @@ pub(in crate::events) struct JobHead {
     pub has_lanes: bool,
     /// The highest offset of an event whose result was displaced.
     pub results_lost_to: Option<u64>,
+    /// Of the cancelled deliveries with the latest grant, the one with the lowest sequence number.
+    pub last_revoked: Option<GrantId>,
 }
 
 impl JobState {
@@ -76,11 +81,13 @@ impl JobState {
         }
     }
 
-    pub(in crate::events) fn note_revoked(&mut self, seq: u64) {
+    pub(in crate::events) fn note_revoked(&mut self, grant: GrantId) {
+        let candidates = self.head.last_revoked.into_iter().chain([grant]);
+        self.head.last_revoked = candidates.max_by_key(|grant| (grant.op, Reverse(grant.seq)));
         if self.revoked.len() >= REVOKED_MAX {
             self.revoked.pop_first();
         }
-        self.revoked.insert(seq, ());
+        self.revoked.insert(grant.seq, ());
     }
 
     pub(in crate::events) fn is_revoked(&self, seq: u64) -> bool {

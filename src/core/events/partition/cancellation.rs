@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use super::Partition;
 use crate::events::BATCH_MAX;
 use crate::events::agenda::{Agenda, Alarm};
+use crate::events::api::command::GrantId;
 use crate::events::api::job_calls::{CancelledEvent, CancelledStage, EventPlace};
 use crate::events::group::GroupKey;
 use crate::events::ids::{Fate, Named};
@@ -56,9 +57,9 @@ impl Partition {
         for (number, group) in
             self.groups.iter_mut().filter(|(_, group)| group.is_for(seq) && !group.retiring())
         {
-            if group.open(seq).is_some() {
+            if let Some(open) = group.open(seq) {
                 stage = CancelledStage::Running;
-                self.jobs.note_revoked(seq);
+                self.jobs.note_revoked(GrantId { op: open.granted, seq });
             }
             let ended = group.cancel(GroupKey { topic, group: *number }, seq, ready.record.key, agenda);
             ended_count += u32::from(ended.is_some());

@@ -105,6 +105,9 @@ impl Partition {
         let group = self.groups.get_mut(&number);
         let (floor, in_hand) =
             group.map_or((0, 0), |group| (group.head.floor, group.advance_watermark(moment.now)));
+        // A grant that this op has both made and cancelled may be in an answer, and the watermark does not cover its op.
+        let revoked = self.jobs.head.last_revoked.filter(|grant| grant.op == moment.op);
+        let in_hand = revoked.map_or(in_hand, |grant| in_hand.min(grant.seq));
         // A later command in this op may grant an event again, so the watermark names the previous
         // op.
         let in_hand = GrantId { op: moment.op.previous().unwrap_or_default(), seq: in_hand };

@@ -192,6 +192,8 @@ proptest! {
                         Some(Came::Refused) => Disposition::Term { why: "no".to_string() },
                         None => nack(),
                     };
+                    // Nobody learns of a grant before its entry is complete.
+                    source.stays &= delivery.grant.op != Op::new(source.op);
                     let is_acked = disposition == Disposition::Ack;
                     let (is_done, in_hand) = source.forwarded(delivery, disposition);
                     let is_lost = is_done && is_acked && !arrived.contains(&delivery.grant.seq);

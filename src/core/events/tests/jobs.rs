@@ -170,6 +170,28 @@ fn an_event_is_cancelled_in_each_unfinished_state() {
 }
 
 #[test]
+fn a_watermark_stays_below_a_grant_that_its_own_entry_has_cancelled() {
+    let mut fixture = Fixture::for_jobs(options(Mode::Shared));
+    fixture.publish("a", "", Due::In(0));
+    assert_eq!(fixture.claim_seqs(1), [0]);
+    fixture.stay();
+    fixture.job_command(JobCommand::CancelNamed(name("a")));
+    fixture.stay();
+    let watermarks = [(); 2].map(|()| {
+        let settle = EventsCommand::Settle {
+            topic: "t".to_string(),
+            group: "g".to_string(),
+            member: MemberId(1),
+            settlements: Vec::new(),
+            after: None,
+        };
+        let Ok(EventsAnswer::Settled { in_hand, .. }) = fixture.ask(settle) else { panic!("another answer") };
+        in_hand.seq
+    });
+    assert_eq!(watermarks, [0, 1]);
+}
+
+#[test]
 fn flows_take_turns() {
     let mut fixture = with_flows("aaaabbc");
     fixture.assert_survives_a_snapshot();
