@@ -114,6 +114,10 @@ pub(super) fn restore(scene: &mut Scene<'_>) -> Option<Restore> {
 fn rename_transactions(scene: &mut Scene<'_>, records: &mut [BackupRecord]) {
     let serial = scene.serial();
     for record in records {
+        // The model tells two restores of one backup apart by the payloads of their transactions.
+        if let BackupRecord::Transaction(TransactionRecord::Event { event, .. }) = record {
+            event.payload = scene.payload();
+        }
         if let BackupRecord::Transaction(
             TransactionRecord::Event { id, .. }
             | TransactionRecord::Ack { id, .. }

@@ -157,8 +157,12 @@ impl Topic {
                 );
                 return Err(Broken::new("NeverEarly", what));
             }
+            // No consumer sees a grant that a restore makes for its transaction.
+            let is_reserved = self.groups.get(group).is_some_and(|group| group.is_reserved(delivery.grant));
             compared.expiry += 1;
-            if let Some(expires) = self.expires.get(&offset).filter(|expires| **expires <= granted) {
+            if let Some(expires) =
+                self.expires.get(&offset).filter(|expires| **expires <= granted && !is_reserved)
+            {
                 let what = format!(
                     "expected no delivery of event {offset} after its expiry at {expires}, but it was \
                      delivered at {granted}"
@@ -166,7 +170,7 @@ impl Topic {
                 return Err(Broken::new("ExpiryHolds", what));
             }
             compared.paused += 1;
-            let is_reserved = self.groups.get(group).is_some_and(|group| group.is_reserved(delivery.grant));
+
             if self.pauses.hold(delivery.grant.op) && !is_reserved {
                 let what = format!(
                     "expected no delivery while the topic is paused, but event {offset} was delivered \
