@@ -160,6 +160,8 @@ impl Topic {
             // No consumer sees a grant that a restore makes for its transaction.
             let is_reserved = self.groups.get(group).is_some_and(|group| group.is_reserved(delivery.grant));
             compared.expiry += 1;
+            // A step back of the time moves an expiry that has passed, and the grants before it.
+            let granted = times.shifted(delivery.grant.op);
             if let Some(expires) =
                 self.expires.get(&offset).filter(|expires| **expires <= granted && !is_reserved)
             {
