@@ -153,6 +153,7 @@ static DEFAULT_ENDPOINT: Endpoint = Endpoint {
     rate: 0,
     failures_max: 5,
 };
+const MANY_HOSTS_CONCURRENCY: u32 = 128;
 
 #[cfg(test)]
 mod tests {
@@ -173,4 +174,3 @@ mod tests {
         }
     }
 }
-const MANY_HOSTS_CONCURRENCY: u32 = 128;

@@ -335,6 +335,8 @@ const ROWS_DEFAULT: usize = 100;
 const PARTITIONS_AT_ONCE: usize = 16;
 /// The number of reads with rows for one page. The page then ends with what was found.
 const READS_MAX: usize = 32;
+/// Likewise, if a filter makes the call read the event of each row.
+const FILTERED_READS_MAX: usize = 8;
 
 #[cfg(test)]
 mod tests {
@@ -359,5 +361,3 @@ mod tests {
         assert_eq!(continued, [(50, u64::MAX), (50, 7), (49, u64::MAX)]);
     }
 }
-/// Likewise, if a filter makes the call read the event of each row.
-const FILTERED_READS_MAX: usize = 8;
