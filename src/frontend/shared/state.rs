@@ -60,7 +60,9 @@ impl Gateway {
             Some(format!("this node may not post to that URL of {}: {objection}", url.origin))
         });
         move |refusal| match (refusal, explanation) {
-            (refusal, Some(explanation)) if refusal.field() == Some(Field::Url) => Refused::invalid_field(Field::Url, explanation),
+            (refusal, Some(explanation)) if refusal.field() == Some(Field::Url) => {
+                Refused::invalid_field(Field::Url, explanation)
+            }
             (refusal, _) => refusal,
         }
     }

@@ -79,7 +79,7 @@ export class Events extends Resource {
 
   /** Cancels a scheduled event. Throws `NotScheduledError` if it is due or was cancelled before. */
   async cancel(topic: string, id: string, options: EventLookup = {}): Promise<void> {
-    await this.cancelOne(topic, id, options, undefined);
+    await this.cancelOne(topic, id, options, "scheduled");
   }
 
   /**
@@ -107,12 +107,12 @@ export class Events extends Resource {
     });
   }
 
-  /** Without `only`, a node of any version cancels only a scheduled event for this library. */
+  /** An older node refuses `only`. Without it, every version cancels only a scheduled event for this library. */
   private async cancelOne(
     topic: string,
     id: string,
     options: EventLookup,
-    only: "unfinished" | undefined,
+    only: "scheduled" | "unfinished",
   ): Promise<Stage | undefined> {
     try {
       const { was } = await this.transport.call<{ was?: Stage }>({

@@ -192,7 +192,7 @@ def replace(
 
 def cancel(topic: str, id: str, *, partition_key: str | None = None) -> Operation[None]:
     """Cancels a scheduled event. Raises `NotScheduledError` if it is due or was cancelled before."""
-    yield from _cancel(topic, id, partition_key, only=None)
+    yield from _cancel(topic, id, partition_key, only="scheduled")
 
 
 def cancel_unfinished(topic: str, id: str, *, partition_key: str | None = None) -> Operation[Stage | None]:
@@ -251,8 +251,8 @@ def _submit(
         raise
 
 
-def _cancel(topic: str, id: str, partition_key: str | None, only: str | None) -> Operation[Stage | None]:
-    """Without `only`, a node of any version cancels only a scheduled event for this library."""
+def _cancel(topic: str, id: str, partition_key: str | None, only: str) -> Operation[Stage | None]:
+    """An older node refuses `only`. Without it, every version cancels only a scheduled event for this library."""
     try:
         answer = yield Request(
             "DELETE",
