@@ -85,6 +85,12 @@ pub(super) const MIX_RECEIVER: &str = "http://mix-receiver.invalid:8";
 pub(super) const MIX_ORIGIN: &str = "http://mix-hooks.invalid:8";
 /// The topic of [`MIX_ORIGIN`].
 pub(super) const MIX_HOOK_TOPIC: &str = "webhook.http.mix-hooks.invalid.8";
+/// The tenant of webhooks, its topic, and the hosts that only it posts to.
+pub(super) const MIX_TENANT: &str = "mix";
+pub(super) const MIX_TENANT_TOPIC: &str = "webhook.tenant.mix";
+pub(super) const MIX_TENANT_ORIGINS: [&str; 2] =
+    ["http://mix-shop-a.invalid:8", "http://mix-shop-b.invalid:8"];
+pub(super) const MIX_HOOK_TOPICS: [&str; 2] = [MIX_HOOK_TOPIC, MIX_TENANT_TOPIC];
 /// The generator's custom header, and the keys of its meta.
 pub(super) const MIX_HEADER: &str = "X-Mix";
 pub(super) const MIX_META_KEYS: [&str; 2] = ["color", "content-type"];
@@ -120,7 +126,17 @@ pub(super) fn is_operated(topic: &str) -> bool {
 
 /// Returns true for the topics that the generator changes.
 pub(super) fn is_generated(topic: &str) -> bool {
-    topic.starts_with(MIX_PREFIX) || topic == MIX_HOOK_TOPIC
+    topic.starts_with(MIX_PREFIX) || MIX_HOOK_TOPICS.contains(&topic)
+}
+
+/// Returns the origin of a URL if it is one of the tenant's.
+pub(super) fn tenant_origin(url: &str) -> Option<&'static str> {
+    MIX_TENANT_ORIGINS.into_iter().find(|origin| url.starts_with(origin))
+}
+
+/// Returns the topic of a generated webhook.
+pub(super) fn hook_topic(url: &str) -> &'static str {
+    if tenant_origin(url).is_some() { MIX_TENANT_TOPIC } else { MIX_HOOK_TOPIC }
 }
 
 /// Returns the topic and name of each consumer group that has a working consumer.

@@ -1,16 +1,17 @@
-//! Draws the options of jobs, the limits of consumer groups, the reports of settlements, and the calls about them.
+//! Draws the limits of consumer groups, the reports of settlements, and the calls about jobs.
 
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
     AttemptReport, AwaitOutcome, CancelMatching, CancelUnfinished, DescribeGroupJobs, EventFilter,
-    GroupLimits, JobOptions, ListRuns, Rate, SearchEvents, SetGroupLimits,
+    GroupLimits, ListRuns, Rate, SearchEvents, SetGroupLimits,
 };
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::events::{Disposition, EventName, Settlement};
 use chronon_core::types::Nanos;
 
 use super::scene::Scene;
+use super::scene::job_options::{FLOWS, JITTERS_PERCENT, TIMEOUTS_MS};
 use super::{events, schedules};
 
 pub(super) fn cancel(scene: &mut Scene<'_>) -> Option<CancelUnfinished> {
@@ -78,48 +79,6 @@ pub(super) fn list_runs(scene: &mut Scene<'_>) -> Option<ListRuns> {
     Some(ListRuns { topic: scene.topic_or_hooks(), name: scene.text(&schedules::NAMES) })
 }
 
-/// Draws valid options. A third of the events have none.
-pub(super) fn options(scene: &mut Scene<'_>) -> JobOptions {
-    let mut job = JobOptions::default();
-    if !scene.memory.has_jobs || scene.one_in(3) {
-        return job;
-    }
-    job.priority = scene.maybe(3, &[1, 2, 3, 4, 5]);
-    job.flow = scene.text(&FLOWS);
-    job.attempts_max = scene.maybe(4, &[0, 1, 2, 2]);
-    job.backoff = scene.maybe_span(4, &[0, 100, 400]);
-    job.backoff_max = scene.maybe_span(4, &[400, 1500]);
-    job.jitter_percent = scene.maybe(4, &JITTERS_PERCENT);
-    job.timeout = scene.maybe_span(4, &TIMEOUTS_MS);
-    job.wait_max = scene.maybe_span(3, &[0, 500, 3000]);
-    job.singleton = scene.text(&["", "", "", "", "", "alone"]);
-    job
-}
-
-/// Seldom puts one option out of its range.
-pub(super) fn spoil(scene: &mut Scene<'_>, job: &mut JobOptions) {
-    if !scene.memory.has_jobs {
-        return;
-    }
-    let too_long = Some(Nanos::from_secs(366 * 24 * 3600));
-    match scene.draw.below(400) {
-        0 => job.priority = Some(0),
-        1 => job.priority = Some(6),
-        2 => job.flow = "f".repeat(256),
-        3 => job.singleton = "s".repeat(256),
-        4 => job.attempts_max = Some(1_000_001),
-        5 => job.backoff = too_long,
-        6 => {
-            job.backoff = Some(Nanos::from_secs(2));
-            job.backoff_max = Some(Nanos::from_secs(1));
-        }
-        7 => job.jitter_percent = Some(101),
-        8 => job.timeout = Some(Nanos::from_millis(999)),
-        9 => job.wait_max = too_long,
-        _ => {}
-    }
-}
-
 /// Draws results and stack traces. Few are invalid, and the valid ones fit the commands of a simulated node.
 pub(super) fn reports(scene: &mut Scene<'_>, settlements: &[Settlement]) -> Vec<AttemptReport> {
     let mut reports = Vec::new();
@@ -165,9 +124,6 @@ fn filter(scene: &mut Scene<'_>) -> EventFilter {
     }
 }
 
-const FLOWS: [&str; 4] = ["", "f0", "f0", "f1"];
-const TIMEOUTS_MS: [u64; 2] = [1000, 2500];
-const JITTERS_PERCENT: [u8; 3] = [0, 30, 100];
 const RATES: [Rate; 3] = [
     Rate { count: 3, period: Nanos::from_secs(1) },
     Rate { count: 50, period: Nanos::from_secs(1) },

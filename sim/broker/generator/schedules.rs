@@ -9,8 +9,7 @@ use chronon_core::events::internal::EventData;
 use chronon_core::events::{EventName, Expires};
 
 use super::super::names::{BAD_RULES, DISTANT_RULES, MIX_HEADER, MIX_ORIGIN};
-use super::jobs;
-use super::scene::Scene;
+use super::scene::{Scene, job_options};
 use crate::config::SimZone;
 
 pub(super) fn set(scene: &mut Scene<'_>) -> Option<SetSchedule> {
@@ -60,8 +59,8 @@ pub(super) fn update(scene: &mut Scene<'_>) -> Option<UpdateSchedule> {
         ttl_ms: scene.maybe(4, &[500, 5000]),
         options: Box::new(options),
         job: (scene.memory.has_jobs && scene.one_in(3)).then(|| {
-            let mut job = jobs::options(scene);
-            jobs::spoil(scene, &mut job);
+            let mut job = job_options::options(scene);
+            job_options::spoil(scene, &mut job);
             Box::new(job)
         }),
     })

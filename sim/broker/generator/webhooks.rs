@@ -1,22 +1,26 @@
-//! Draws the webhooks that have options of their own, and the endpoints that have a filter. No webhook has a tenant.
+//! Draws the webhooks that have options of their own or a tenant, and the endpoints that have a filter.
 
 use chronon_broker::api::internal::{
     IfKnown, SendWebhook, SetFilteredEndpoint, WEBHOOK_METHODS, WebhookTerms, WebhookTiming,
 };
 
-use super::super::names::BAD_METHOD;
-use super::scene::Scene;
-use super::{jobs, schedules, topics};
+use super::super::names::{BAD_METHOD, MIX_ORIGIN, MIX_TENANT, MIX_TENANT_ORIGINS};
+use super::scene::{Scene, job_options};
+use super::{schedules, topics};
 
 pub(super) fn send(scene: &mut Scene<'_>) -> Option<SendWebhook> {
     let mut webhook = schedules::webhook(scene)?;
     webhook.timing = WebhookTiming::Once(scene.due());
-    // Such an id belongs to its caller. The model does not follow that, so no other call names one.
-    if !webhook.id.is_empty() {
+    let mut tenant = String::new();
+    if scene.draw.coin() {
+        MIX_TENANT.clone_into(&mut tenant);
+        webhook.url = webhook.url.replace(MIX_ORIGIN, &scene.text(&MIX_TENANT_ORIGINS));
+    } else if !webhook.id.is_empty() {
+        // Such an id belongs to its caller. The model does not follow that, so no other call names one.
         webhook.id = format!("own-{}", scene.draw.below(2));
     }
-    let mut job = jobs::options(scene);
-    jobs::spoil(scene, &mut job);
+    let mut job = job_options::options(scene);
+    job_options::spoil(scene, &mut job);
     job.wait_max = job.wait_max.filter(|_| webhook.if_known != IfKnown::Duplicate || scene.one_in(8));
     let terms = WebhookTerms {
         method: match scene.draw.below(20) {
@@ -26,7 +30,7 @@ pub(super) fn send(scene: &mut Scene<'_>) -> Option<SendWebhook> {
         },
         secret: if scene.one_in(3) { format!("whsec_{:032}", scene.serial()) } else { String::new() },
     };
-    Some(SendWebhook { webhook, tenant: String::new(), terms, job })
+    Some(SendWebhook { webhook, tenant, terms, job })
 }
 
 pub(super) fn set_filtered_endpoint(scene: &mut Scene<'_>) -> Option<SetFilteredEndpoint> {

@@ -10,7 +10,7 @@ use chronon_core::events::{NewEvent, TopicConfig};
 use chronon_core::model::Form;
 use chronon_core::types::Blob;
 
-use super::super::names::{MIX_HOOK_TOPIC, MIX_META_KEYS};
+use super::super::names::{MIX_META_KEYS, hook_topic, tenant_origin};
 
 #[derive(Clone, Default)]
 pub(super) struct Intents(Vec<Intent>);
@@ -88,7 +88,11 @@ impl Intents {
     pub(super) fn job_of(&self, payload: &Blob) -> Option<Option<JobOptions>> {
         self.requests().find_map(|request| match request {
             Request::SendWebhook(call) if call.webhook.body == *payload => {
-                Some(Some(call.job.clone()).filter(|job| *job != JobOptions::default()))
+                let mut job = call.job.clone();
+                if job.flow.is_empty() {
+                    tenant_origin(&call.webhook.url).unwrap_or_default().clone_into(&mut job.flow);
+                }
+                Some(Some(job).filter(|job| *job != JobOptions::default()))
             }
             _ => events_of(request)
                 .into_iter()
@@ -154,7 +158,7 @@ pub(super) fn own_meta(meta: &[(String, String)]) -> Vec<&(String, String)> {
 
 fn carries(request: &Request, topic: &str, logged: &NewEvent) -> bool {
     if let Request::ScheduleWebhook(call) = request {
-        return topic == MIX_HOOK_TOPIC
+        return topic == hook_topic(&call.url)
             && call.body == logged.payload
             && call.expires == logged.expires
             && (call.id.is_empty() || call.id == logged.name.message_id)

@@ -9,7 +9,7 @@ use chronon_core::events::{
     EventName, EventStatus, EventsQuery, EventsView, FateReport, GrantId, GroupOptions, Start,
 };
 
-use super::super::names::{BAD_PAGE, BAD_RULES, MIX_HOOK_TOPIC, MIX_TOPICS};
+use super::super::names::{BAD_PAGE, BAD_RULES, MIX_HOOK_TOPICS, MIX_TOPICS, hook_topic};
 use super::intents::{plain_form, restores};
 use super::jobs::has_bad_option;
 use super::logs::{Content, Place};
@@ -166,7 +166,7 @@ pub(super) fn lacks_its_object(request: &Request, window: Window<'_>) -> bool {
         R::Backfill(call) => lacks_schedule(window, &call.topic, &call.name),
         R::ScheduleWebhook(call) => {
             matches!(call.timing, WebhookTiming::Recurring { .. })
-                && lacks_schedule(window, MIX_HOOK_TOPIC, &call.id)
+                && lacks_schedule(window, hook_topic(&call.url), &call.id)
         }
         R::Produce(call) => lacks_position(&call.partition),
         R::TruncateLog(call) => lacks_position(&call.partition),
@@ -240,7 +240,8 @@ pub(super) fn conflicts(request: &Request, window: Window<'_>) -> bool {
                 .places(&call.topic)
                 .into_iter()
                 .flat_map(|place| window.named(&place, &call.event.name));
-            call.topic == MIX_HOOK_TOPIC || named.any(|events| !events.under_other_keys.is_empty())
+            MIX_HOOK_TOPICS.contains(&call.topic.as_str())
+                || named.any(|events| !events.under_other_keys.is_empty())
         }
         R::CreateGroup(call) => {
             let is_unconstrained =
@@ -273,7 +274,9 @@ pub(super) fn conflicts(request: &Request, window: Window<'_>) -> bool {
             is_endpoints(&call.group) || !call.force && views.any(|view| view.members > 0)
         }
         R::SetSchedule(call) => {
-            call.topic == MIX_HOOK_TOPIC || has_small_limits(&call.topic) || may_have_ended(&call.options)
+            MIX_HOOK_TOPICS.contains(&call.topic.as_str())
+                || has_small_limits(&call.topic)
+                || may_have_ended(&call.options)
         }
         // The merged declaration may be invalid.
         R::UpdateSchedule(_) => true,
@@ -281,7 +284,7 @@ pub(super) fn conflicts(request: &Request, window: Window<'_>) -> bool {
         R::ScheduleWebhook(call) => {
             let has_ended =
                 matches!(&call.timing, WebhookTiming::Recurring { options, .. } if may_have_ended(options));
-            has_ended || has_small_limits(MIX_HOOK_TOPIC)
+            has_ended || has_small_limits(hook_topic(&call.url))
         }
         R::SetEndpoint(call) => {
             let group = format!("{ENDPOINT_GROUP_PREFIX}{}", call.name);

@@ -11,7 +11,7 @@ use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, TOPIC_SCHEME};
 use chronon_core::events::EventStatus;
 use chronon_core::types::Timestamp;
 
-use super::super::names::MIX_HOOK_TOPIC;
+use super::super::names::hook_topic;
 use super::logs::Logs;
 use crate::time::MILLISECOND;
 
@@ -194,9 +194,11 @@ pub(super) fn needs(request: &Request) -> Vec<Need<'_>> {
         R::ScheduleWebhook(call) | R::SendWebhook(SendWebhook { webhook: call, .. })
             if matches!(call.timing, WebhookTiming::Once(_)) =>
         {
-            topic(Publish, MIX_HOOK_TOPIC)
+            topic(Publish, hook_topic(&call.url))
         }
-        R::ScheduleWebhook(_) | R::SendWebhook(_) => topic(Manage, MIX_HOOK_TOPIC),
+        R::ScheduleWebhook(call) | R::SendWebhook(SendWebhook { webhook: call, .. }) => {
+            topic(Manage, hook_topic(&call.url))
+        }
 
         R::GetScheduled(call) => topic(Read, &call.topic),
         R::ListScheduled(call) => topic(Read, &call.topic),

@@ -11,7 +11,7 @@ use chronon_core::events::TopicConfig;
 use chronon_core::types::Nanos;
 
 use super::super::history::Findings;
-use super::super::names::{MIX_HOOK_TOPIC, MIX_PREFIX, is_generated};
+use super::super::names::{MIX_PREFIX, hook_topic, is_generated};
 use super::intents::{Intents, restores};
 use super::logs::Catalog;
 use crate::time::SECOND;
@@ -69,7 +69,7 @@ impl Change<'_> {
                 matches!(record, BackupRecord::Topic { topic, dedicated: dedicated @ Some(_), .. }
                     if *topic == entry.name && *dedicated == entry.layout.dedicated)
             }),
-            Request::ScheduleWebhook(_) => entry.name == MIX_HOOK_TOPIC,
+            Request::ScheduleWebhook(call) => entry.name == hook_topic(&call.url),
             _ => false,
         });
         self.require(is_caused, || format!("the catalog has created {entry:?}"));
@@ -177,7 +177,9 @@ impl Change<'_> {
                 has_endpoint_settings(after, call)
                     && bases.iter().any(|base| keeps_the_rest(*base, after, call))
             }
-            Request::ScheduleWebhook(_) => topic == MIX_HOOK_TOPIC && after.name == WEBHOOK_ENDPOINT,
+            Request::ScheduleWebhook(call) => {
+                topic == hook_topic(&call.url) && after.name == WEBHOOK_ENDPOINT
+            }
             _ => false,
         });
         self.require(is_caused, || {

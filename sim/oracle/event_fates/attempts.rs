@@ -16,7 +16,7 @@ use chronon_core::types::Op;
 
 use super::Compared;
 use super::broken::Broken;
-use super::jobs::Timing;
+use super::job_state::Timing;
 use super::times::Times;
 use crate::oracle::time_step::StepBack;
 

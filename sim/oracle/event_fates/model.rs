@@ -22,7 +22,7 @@ use super::broken::Broken;
 use super::consumers::{Consumers, count};
 use super::fate::EventFate;
 use super::fences;
-use super::jobs::States;
+use super::job_state::States;
 use super::logs::{Execution, Logged, Logs};
 use super::plans::Plans;
 use super::reports::{History, topic_of};

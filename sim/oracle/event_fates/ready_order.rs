@@ -3,7 +3,7 @@
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 
-use super::jobs::Singletons;
+use super::job_state::Singletons;
 
 /// The expected ready sequence of one topic.
 #[derive(Clone, Debug, Default)]

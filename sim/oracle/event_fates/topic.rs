@@ -13,7 +13,7 @@ use super::broken::Broken;
 use super::consumers::{Consumers, check_keys, is_held, is_in_progress};
 use super::crowding::Crowding;
 use super::fate::EventFate;
-use super::jobs::Jobs;
+use super::job_state::Jobs;
 use super::pauses::Pauses;
 use super::ready_order::ReadyOrder;
 use super::sources::Sources;

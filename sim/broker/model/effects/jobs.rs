@@ -11,6 +11,7 @@ use chronon_core::events::{Delivery, MemberId, NewEvent, Settled, Settlement};
 use chronon_core::types::Nanos;
 use serde_json::{Value, json};
 
+use super::super::super::names::MIX_TENANT_TOPIC;
 use super::super::jobs::admits;
 use super::super::ledger::{Cancellation, Limit};
 use super::super::logs::{Content, Place, number_of};
@@ -169,7 +170,7 @@ impl Effects<'_> {
             })
     }
 
-    /// Records limits. Returns true if a call has asked for them, or a split copies them.
+    /// Records limits. Returns true if a call has asked for them, a split copies them, or they are a tenant's defaults.
     fn limited(
         &mut self,
         place: &Place,
@@ -177,7 +178,12 @@ impl Effects<'_> {
         share: Share,
         is_copy: bool,
     ) -> bool {
-        let is_caused = if is_copy {
+        let mut of_tenant = GroupLimits::default();
+        of_tenant.flow_concurrency = Some(8);
+        of_tenant.jitter_percent = Some(20);
+        let is_caused = if is_copy && place.topic == MIX_TENANT_TOPIC && *limits == of_tenant {
+            group == "endpoint:origin"
+        } else if is_copy {
             let mut earlier = self.ledger.limits.iter();
             earlier
                 .any(|known| number_of(known.partition_id) == number_of(place.id) && known.is(group, limits))

@@ -9,7 +9,7 @@ use chronon_broker::format::unfold;
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{EventsCommand, RecurringView};
 
-use super::super::super::names::MIX_HOOK_TOPIC;
+use super::super::super::names::hook_topic;
 use super::super::effects::{distant_instants, has_parts, period_of, rule_of};
 use super::super::logs::{Content, Place};
 use super::Judge;
@@ -96,7 +96,7 @@ impl Judge<'_> {
 
     pub(super) fn schedule_webhook(&mut self, call: &ScheduleWebhook, scheduled: &ScheduledWebhook) {
         let is_named = !scheduled.id.is_empty() && (call.id.is_empty() || call.id == scheduled.id);
-        self.expect(scheduled.topic == MIX_HOOK_TOPIC && is_named, || {
+        self.expect(scheduled.topic == hook_topic(&call.url) && is_named, || {
             format!("its topic and id, not {scheduled:?}")
         });
         match (&call.timing, &scheduled.outcome) {
@@ -104,7 +104,7 @@ impl Judge<'_> {
                 self.logged_verdict(call.body.as_slice(), &replaced.receipt);
             }
             (WebhookTiming::Recurring { .. }, WebhookOutcome::Recurring(schedule)) => {
-                self.schedule(MIX_HOOK_TOPIC, &scheduled.id, schedule);
+                self.schedule(hook_topic(&call.url), &scheduled.id, schedule);
             }
             _ => self.expect(false, || format!("an outcome of its kind, not {scheduled:?}")),
         }

@@ -7,7 +7,7 @@ use chronon_core::types::{Nanos, Op};
 use super::Consumers;
 use crate::oracle::event_fates::Compared;
 use crate::oracle::event_fates::broken::Broken;
-use crate::oracle::event_fates::jobs::Timing;
+use crate::oracle::event_fates::job_state::Timing;
 use crate::oracle::event_fates::times::Times;
 
 /// The named sender of a settlement.

@@ -17,7 +17,7 @@ use super::attempts::Attempts;
 use super::broken::Broken;
 use super::claims::Claims;
 use super::fate::EventFate;
-use super::jobs::Timing;
+use super::job_state::Timing;
 use super::pauses::Pauses;
 use super::times::Times;
 use crate::oracle::time_step::StepBack;

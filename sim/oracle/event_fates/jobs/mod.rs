@@ -3,62 +3,22 @@
 
 mod cancels;
 mod outcomes;
-mod singletons;
 
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::codec;
-use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::internal::{JobAnswer, JobCommand, JobOptions};
 use chronon_core::events::{Due, EventName, ExtendedAnswer, ExtendedCommand, Published};
 use chronon_core::kernel::Outcome;
-use chronon_core::types::{Blob, Nanos, Op};
+use chronon_core::types::{Nanos, Op};
 
 use super::Compared;
 use super::arrivals::due_ms;
 use super::broken::Broken;
+use super::job_state::Timing;
 use super::model::Model;
 use super::times::OpTimes;
 use super::topic::Topic;
-use crate::oracle::time_step::StepBack;
 use crate::time::MILLISECOND;
-pub(super) use singletons::{Overlap, Singletons, States};
-
-/// The jobs of one topic.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Jobs {
-    /// By offset.
-    pub options: SortedMap<u64, JobOptions>,
-    /// The offsets of the events that were cancelled after they had become ready.
-    pub revoked: SortedSet<u64>,
-    /// The consumer group and the position of each acknowledgement by which the current entry has filtered.
-    pub filtered: Vec<(String, u64)>,
-    /// The start of each replacement's longest wait, by offset.
-    debounced_since: SortedMap<u64, u64>,
-    /// The results of each event that has had a report, with their consumer groups.
-    results: SortedMap<u64, Vec<(String, Blob)>>,
-    /// The attempts that the current entry has ended with a worker or a stack trace.
-    endings: Vec<outcomes::Ending>,
-}
-
-/// The effect of an event's options and its consumer group's timeout on one attempt.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Timing {
-    /// The earliest time at which its timeout may end it.
-    pub cutoff: u64,
-    /// False if the entry that granted it has also changed the group's timeout.
-    pub is_sure: bool,
-    /// The time by which each lease of an endpoint's attempt exceeds the ack timeout.
-    pub extension: u64,
-    /// The event's own limit. Zero means none.
-    pub attempts_max: Option<u32>,
-    pub is_endpoint: bool,
-}
-
-impl Jobs {
-    pub(super) fn step_back(&mut self, step: StepBack) {
-        self.debounced_since.values_mut().for_each(|since| step.clamp(since));
-    }
-}
 
 impl Topic {
     /// Records the options of an accepted event, before it is scheduled or ready.

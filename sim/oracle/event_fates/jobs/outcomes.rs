@@ -7,19 +7,8 @@ use chronon_core::events::{Disposition, EventsState, FateQuery, FateView, Settle
 use crate::oracle::event_fates::Compared;
 use crate::oracle::event_fates::broken::Broken;
 use crate::oracle::event_fates::consumers::Worker;
+use crate::oracle::event_fates::job_state::Ending;
 use crate::oracle::event_fates::model::Model;
-
-/// An attempt that a settlement has ended.
-#[derive(Clone, Debug)]
-pub(super) struct Ending {
-    offset: u64,
-    group: String,
-    worker: String,
-    trace: String,
-    duration: u64,
-    /// True if the attempt was open, and its member had a name at the grant.
-    is_timed: bool,
-}
 
 impl Model {
     /// Records the reports of a command's settlements. `workers` has the sender of each, if that has a name.

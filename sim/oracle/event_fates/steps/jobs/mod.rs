@@ -21,7 +21,7 @@ use super::picture::{Change, Picture};
 use crate::oracle::event_fates::Compared;
 use crate::oracle::event_fates::broken::Broken;
 use crate::oracle::event_fates::consumers::is_in_progress;
-use crate::oracle::event_fates::jobs::Overlap;
+use crate::oracle::event_fates::job_state::Overlap;
 use crate::oracle::event_fates::topic;
 pub(super) use group::{Failure, GroupJobs, Seen};
 pub(super) use notices::Notices;

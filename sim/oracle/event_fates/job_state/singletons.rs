@@ -42,11 +42,11 @@ pub(in crate::oracle::event_fates) struct States {
 }
 
 impl Singletons {
-    pub(super) fn add(&mut self, offset: u64, name: &EventName, key: &str) {
+    pub(in crate::oracle::event_fates) fn add(&mut self, offset: u64, name: &EventName, key: &str) {
         self.keys.insert(offset, (name.clone(), key.to_owned()));
     }
 
-    pub(super) fn roll_back(&mut self, accepted: u64) {
+    pub(in crate::oracle::event_fates) fn roll_back(&mut self, accepted: u64) {
         self.keys.retain(|offset, _| *offset < accepted);
     }
 

@@ -1,5 +1,7 @@
 //! The surroundings of one draw, and the draws of the arguments that many calls share.
 
+pub(super) mod job_options;
+
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::coordinator::TopicPartition;
 use chronon_core::events::internal::EventData;
@@ -7,8 +9,7 @@ use chronon_core::events::{Due, EventName, Expires, GroupView};
 use chronon_core::types::{Blob, Nanos, NodeId, Timestamp};
 
 use super::super::model::{Logs, Place, Window};
-use super::super::names::{BAD_PAGE, MIX_HOOK_TOPIC, MIX_TOPICS, NEVER_MS};
-use super::jobs;
+use super::super::names::{BAD_PAGE, MIX_HOOK_TOPICS, MIX_TOPICS, NEVER_MS};
 use super::memory::Memory;
 use crate::random::Draw;
 use crate::time::MILLISECOND;
@@ -32,9 +33,9 @@ impl Scene<'_> {
         self.focus.to_owned()
     }
 
-    /// Like [`Self::topic`], but seldom the topic of the scheduled webhooks.
+    /// Like [`Self::topic`], but seldom a topic of scheduled webhooks.
     pub(super) fn topic_or_hooks(&mut self) -> String {
-        if self.one_in(12) { MIX_HOOK_TOPIC.to_owned() } else { self.topic() }
+        if self.one_in(12) { self.text(&MIX_HOOK_TOPICS) } else { self.topic() }
     }
 
     /// Like [`Self::topic`], but half of the time another one.
@@ -149,7 +150,7 @@ impl Scene<'_> {
     /// Like [`Self::valid_event`], but seldom with an option out of its range.
     pub(super) fn event(&mut self) -> EventData {
         let mut event = self.valid_event();
-        event.edit_job(|job| jobs::spoil(self, job));
+        event.edit_job(|job| job_options::spoil(self, job));
         event
     }
 
@@ -166,7 +167,7 @@ impl Scene<'_> {
             allow_duplicate: self.one_in(10),
             fields: None,
         };
-        event.edit_job(|job| *job = jobs::options(self));
+        event.edit_job(|job| *job = job_options::options(self));
         event
     }
 
