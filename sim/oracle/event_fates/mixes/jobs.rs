@@ -12,7 +12,7 @@ use chronon_core::types::Nanos;
 
 use super::Users;
 use super::run::Order;
-use super::samples::ANNE;
+use super::samples::{ANNE, name};
 
 /// The options that the events and groups of one mix have. Few at a time let turns and limits go deep.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -69,6 +69,12 @@ impl Users {
         has_room.then(|| Order::Base(EventsCommand::Publish { topic: self.topic.clone(), events }))
     }
 
+    /// Replaces one event again and again before it is due.
+    pub(super) fn debounce(&mut self) -> Option<Order> {
+        let event = NewEvent { name: name("debounced"), due: Due::In(500), ..self.event() };
+        Some(Order::Extended(ExtendedCommand::Replace { topic: self.topic.clone(), event, rearms: true }))
+    }
+
     pub(super) fn limit(&mut self) -> Option<Order> {
         let mut limits = GroupLimits::default();
         let rates = [20, 50, 3].map(|count| Rate { count, period: Nanos::from_secs(1) });
@@ -92,8 +98,8 @@ impl Users {
 
     pub(super) fn cancel_unfinished(&mut self) -> Option<Order> {
         if self.draw.coin() {
-            let name = self.used_name()?;
-            return self.job_order(JobCommand::CancelNamed(name));
+            let event = self.used_name()?;
+            return self.job_order(JobCommand::CancelNamed(event));
         }
         let mut places = self.some(2, |users| EventPlace::Ready(users.seq()));
         places.extend(self.delivery().map(|(.., delivery)| EventPlace::Ready(delivery.grant.seq)));

@@ -301,8 +301,13 @@ const ACTIONS: &[(usize, Action)] = &[
     (1, Users::restore_log),
 ];
 /// The commands of the mixes with jobs.
-const JOB_ACTIONS: &[(usize, Action)] =
-    &[(5, Users::limit), (2, Users::cancel_unfinished), (1, Users::notice), (1, Users::reserve)];
+const JOB_ACTIONS: &[(usize, Action)] = &[
+    (5, Users::limit),
+    (2, Users::cancel_unfinished),
+    (3, Users::debounce),
+    (1, Users::notice),
+    (1, Users::reserve),
+];
 /// The commands of the mixes that concentrate on deliveries.
 const CONSUMING_ACTIONS: &[(usize, Action)] = &[
     (6, Users::publish_many),
