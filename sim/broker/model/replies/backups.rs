@@ -6,6 +6,7 @@ use chronon_broker::api::internal::{
 use chronon_core::catalog::access::{Identity, SavedAccess, Token};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, Phase, TransactionKey};
+use chronon_core::events::Expires;
 use chronon_core::events::internal::{JobQuery, JobView};
 
 use super::super::effects::saved_acks;
@@ -141,7 +142,9 @@ impl Judge<'_> {
                 }
                 BackupRecord::Transaction(TransactionRecord::Event { id, event, .. }) => {
                     let is_staged = self.ledger.verdicts.get(event.payload.as_slice()).is_some();
-                    (is_staged, format!("transaction {id} "))
+                    let has_expired =
+                        matches!(event.expires, Some(Expires::At(ms)) if ms <= *self.wall_ms.end());
+                    (is_staged || has_expired, format!("transaction {id} "))
                 }
                 BackupRecord::Transaction(TransactionRecord::Prepared { id, owner }) => {
                     let first =
