@@ -54,6 +54,7 @@ impl Redacted {
     }
 }
 
+#[inline(always)]
 fn check_event(event: &EventData) -> Verdict {
     check_meta_keys(&event.meta)?;
     check_job(event.job())

@@ -165,6 +165,7 @@ impl Group {
     }
 
     /// Returns true if an event below `end` waits to be granted, and the group's limits allow that.
+    #[inline(always)]
     pub(in crate::events) fn has_buffered(&self, end: u64) -> bool {
         self.buffered(end) > 0 && self.room_in_limits() > 0
     }
@@ -276,6 +277,7 @@ impl Group {
     }
 
     /// Takes one of the member's credits. Returns the delivery for [`Self::open_deliveries`].
+    #[inline(always)]
     fn assign(&mut self, (seq, attempts, key): (u64, u32, u64), member: MemberId, moment: Moment) -> Open {
         let (attempt, granted) = (attempts.saturating_add(1), moment.op);
         let until = moment.after(self.head.options.ack_timeout);
