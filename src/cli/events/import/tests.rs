@@ -121,7 +121,12 @@ fn every_argument_of_publish_applies_to_an_import_or_is_refused() {
         !refused.contains(arg) && !arg.is_global_set() && arg.get_help_heading() != Some(super::HEADING)
     });
     let others: Vec<_> = others.map(|arg| arg.get_id().as_str()).collect();
-    assert_eq!(others, ["topic", "meta", "zone", "help"], "add the others to `OF_ONE_EVENT`");
+    let of_jobs = "priority flow max_attempts backoff max_backoff backoff_jitter attempt_timeout";
+    assert_eq!(
+        others.join(" "),
+        format!("topic meta {of_jobs} zone help"),
+        "add the others to `OF_ONE_EVENT`"
+    );
 }
 
 proptest! {
