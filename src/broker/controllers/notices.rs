@@ -9,7 +9,7 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::internal::{
     EventData, JobCommand, JobQuery, JobView, Notice, NoticePage, NoticeSubject,
 };
-use chronon_core::events::{Due, EventName, FateQuery, Published, Stored};
+use chronon_core::events::{Due, EventName, FateQuery, Published, Refusal, Stored};
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
@@ -19,7 +19,7 @@ use crate::api::internal::{Partition, Refused, error_text, topic_of};
 use crate::recurrence::label;
 use crate::task::{Context, Next, Step};
 use crate::topics;
-use crate::units::millis;
+use crate::units::{millis, usize_of};
 
 type Row = (u64, Notice, Option<Stored>);
 
@@ -66,6 +66,11 @@ fn publish_page(cx: &mut Context<'_>, group: GroupId, page: &NoticePage) -> Step
 fn publish(cx: &mut Context<'_>, source: &Partition, rows: &[Row]) -> Step<()> {
     let target = topics::existing(cx, &rows[0].1.target)?;
     let events = cx.each(rows, |cx, row| event_of(cx, source, row))?;
+    // A refusal in the log would cost a write at each try, until somebody raises the limit.
+    let max = target.topic.config.payload_bytes_max;
+    if events.iter().flatten().any(|event| event.payload.as_slice().len() > usize_of(max)) {
+        return Err(refused(&target.name, &Refusal::PayloadTooLong { max }).into());
+    }
     let mut by_partition: SortedMap<i32, (Partition, Vec<EventData>)> = SortedMap::new();
     for event in events.iter().flatten() {
         let partition = cx.placement().partition_for(&target, event);
@@ -78,18 +83,17 @@ fn publish(cx: &mut Context<'_>, source: &Partition, rows: &[Row]) -> Step<()> {
     cx.each(&Vec::from_iter(by_partition.into_values()), |cx, (partition, events)| {
         for receipt in topics::publish_all(cx, partition, events.clone())? {
             if let Published::Refused(refusal) = receipt.published {
-                return Err(Refused::invalid(format!(
-                    "topic {} refuses a notice: {}",
-                    target.name,
-                    error_text::of_refusal(&refusal)
-                ))
-                .into());
+                return Err(refused(&target.name, &refusal).into());
             }
         }
         Ok(())
     })?;
     topics::job_command(cx, source, &JobCommand::Noticed(rows.iter().map(|(number, ..)| *number).collect()))
         .map(drop)
+}
+
+fn refused(topic: &str, refusal: &Refusal) -> Refused {
+    Refused::invalid(format!("topic {topic} refuses a notice: {}", error_text::of_refusal(refusal)))
 }
 
 /// Returns `None` for the failure of a notice, which must not cause another.
