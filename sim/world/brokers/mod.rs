@@ -261,9 +261,14 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if !healing_ns.is_multiple_of(SECOND) {
             return false;
         }
-        if let Some(Brokers { calm: Some(calm), delay_ns, .. }) = &mut self.brokers {
-            *delay_ns += SECOND;
+        if let Some(Brokers { calm: Some(calm), delay_ns, copying_ns, .. }) = &mut self.brokers {
             if !calm.is_over() {
+                *delay_ns += SECOND;
+                return false;
+            }
+            // A trial's last topics may have made placement found a group, which only brokers can start.
+            let is_late = healing_ns >= *delay_ns + *copying_ns + self.config.heal_ns / 4 * 3;
+            if !is_late && !self.owed_by_placement().violations.is_empty() {
                 return false;
             }
             self.stop_brokers();
