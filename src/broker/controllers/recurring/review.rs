@@ -21,6 +21,7 @@ use crate::recurrence::{self, Terms, Timetable, instant_of};
 use crate::report::ScheduleNotice;
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics::{self, Definition, Revised};
+use crate::units::u32_of;
 
 /// The progress of the periodic review of one group.
 #[derive(Clone, Default)]
@@ -31,6 +32,8 @@ pub(super) struct Review {
     reviewed: usize,
     /// An op of the group that `schedules` reflects.
     listed_at: Option<Op>,
+    /// A long list serves until this time, unless the zone table changes from this one.
+    list_lasts: Option<(Duration, Arc<str>)>,
     /// Schedules that need no further review, by topic and name, with the version and the zone table
     /// for which that holds. This keeps the primary from replacing a plan again and again when the
     /// partition refuses one of its occurrences. Each review carries over those that still exist.
@@ -65,19 +68,31 @@ impl Review {
     /// Makes the next review due at once, as it is when this node starts to lead the group.
     pub(super) fn restart(&mut self) {
         (self.due, self.reviewed) = (Duration::ZERO, self.schedules.len());
+        self.list_lasts = None;
     }
 
     /// Reviews a few schedules if a review is due or in progress. Returns true if more remain.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>, group: GroupId) -> Step<bool> {
         let (now, table) = cx.once(|shared| (shared.now(), Arc::clone(&shared.zones.table)))?;
-        if self.reviewed == self.schedules.len() && now >= self.due {
+        let is_resting = self.list_lasts.as_ref().is_some_and(|(until, of)| now < *until && *of == table);
+        if self.reviewed == self.schedules.len() && now >= self.due && !is_resting {
             self.due = now + cx.config().timeouts.review;
             let current = |cx: &mut Context<'_>| {
                 let op = Some(topics::applied_op(cx, group)?);
-                Ok((op, if op == self.listed_at { Arc::clone(&self.schedules) } else { list(cx, group)? }))
+                Ok((
+                    op,
+                    if op == self.listed_at {
+                        (Arc::clone(&self.schedules), u32_of(self.schedules.len()))
+                    } else {
+                        list(cx, group)?
+                    },
+                ))
             };
-            if let Some((op, schedules)) = cx.attempt("list recurring schedules for a review", current)? {
+            if let Some((op, (schedules, row_count))) =
+                cx.attempt("list recurring schedules for a review", current)?
+            {
                 (self.listed_at, self.schedules, self.reviewed) = (op, schedules, 0);
+                self.list_lasts = Some((now + REST_OF_ROW * row_count, Arc::clone(&table)));
                 self.settled_before = std::mem::take(&mut self.settled);
             }
         }
@@ -98,20 +113,22 @@ impl Review {
     }
 }
 
-fn list(cx: &mut Context<'_>, group: GroupId) -> Step<Arc<Vec<RecurringView>>> {
+/// Returns the cron schedules, and the number of all schedules that it has read.
+fn list(cx: &mut Context<'_>, group: GroupId) -> Step<(Arc<Vec<RecurringView>>, u32)> {
     let (_, view) = topics::read(cx, group, Freshness::Stale, EventsQuery::Topics)?;
     let EventsView::Topics(names) = &*view else { return Err(Refused::unexpected(&view).into()) };
-    let (_, schedules) = cx.collect(0, |cx, index, schedules| {
+    let ((_, row_count), schedules) = cx.collect((0, 0), |cx, (index, row_count), schedules| {
         let Some(topic) = names.get(*index).cloned() else { return Ok(Next::Done) };
         if let EventsView::Recurring(rows) =
             &*topics::read(cx, group, Freshness::Stale, EventsQuery::Recurring { topic })?.1
         {
+            *row_count += u32_of(rows.len());
             schedules.extend(rows.iter().filter(|row| matches!(row.rule, Rule::Cron { .. })).cloned());
         }
         *index += 1;
         Ok(Next::Again)
     })?;
-    Ok(schedules)
+    Ok((schedules, row_count))
 }
 
 /// Returns the schedule's version if that needs no further review.
@@ -233,3 +250,5 @@ fn planned(schedule: &RecurringView) -> Vec<i64> {
 
 /// The number of schedules that are reviewed before plans are extended again.
 const STEP_SCHEDULES: usize = 32;
+/// Reviews of many schedules are this much further apart for each, so that their share of the processor stays the same.
+const REST_OF_ROW: Duration = Duration::from_millis(20);
