@@ -359,8 +359,10 @@ impl Attempt {
     }
 
     /// Returns true if the attempt was the event's last, whether the group's limit applies or the event's.
-    fn is_last(&self, of_group: u32) -> bool {
-        self.number >= of_group && self.timing.attempts_max.is_none_or(|own| (1..=self.number).contains(&own))
+    fn is_last(&self, group_limit: u32) -> bool {
+        let is_at_event_limit =
+            self.timing.attempts_max.is_none_or(|limit| (1..=self.number).contains(&limit));
+        self.number >= group_limit && is_at_event_limit
     }
 
     fn may_be_released(&self) -> bool {

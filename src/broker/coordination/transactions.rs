@@ -137,7 +137,7 @@ pub(crate) fn stage_restored(
         });
         let is_stale = staged.acks.iter().any(|settled| *settled != Settled::Done);
         Ok(refusal
-            .map(|why| format!("one of its events was refused ({why})"))
+            .map(|reason| format!("one of its events was refused ({reason})"))
             .or(is_stale.then(|| INPUT_TAKEN.to_owned())))
     };
     let mut obstacle = cx.each(parts, stage)?.iter().flatten().next().cloned();

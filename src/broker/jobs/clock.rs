@@ -140,7 +140,7 @@ fn read(cx: &mut Context<'_>, group: GroupId, query: &FateQuery) -> Step<Activit
 /// Returns the consumer groups that have an endpoint, a subscriber or a waiting worker.
 fn served(shared: &Shared, seen: &[Activity], patience: Duration) -> Vec<(Consumers, Duration)> {
     let claims = shared.dev_clock.claims.iter().filter(|(call, _)| shared.responses.is_open(**call));
-    let claimed = claims.flat_map(|(_, groups)| groups).map(|of| (of.clone(), patience));
+    let claimed = claims.flat_map(|(_, groups)| groups).map(|consumers| (consumers.clone(), patience));
     let pushed = seen.iter().flat_map(|of| &of.groups).filter_map(|of| {
         let mut endpoints =
             shared.catalog.get(topic_of(&of.topic)).into_iter().flat_map(|known| &known.topic.endpoints);

@@ -207,7 +207,9 @@ impl Effects<'_> {
                 ExtendedAnswer::Base(answer),
             ) => {
                 let settlements: Vec<_> = settlements.into_iter().map(|(settlement, _)| settlement).collect();
-                if let (Some(place), EventsAnswer::Settled { results, .. }) = (self.place(&topic), &answer) {
+                if let Some(place) = self.place(&topic)
+                    && let EventsAnswer::Settled { results, .. } = &answer
+                {
                     self.reported(&place, (&settlements, results), reports);
                 }
                 self.base(EventsCommand::Settle { topic, group, member, settlements, after }, answer, fields);

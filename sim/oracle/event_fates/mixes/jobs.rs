@@ -193,7 +193,7 @@ impl Users {
     }
 
     fn has_theme(&self, theme: Theme) -> bool {
-        self.theme.is_some_and(|own| own == theme || own == Theme::Everything)
+        self.theme.is_some_and(|mix_theme| mix_theme == theme || mix_theme == Theme::Everything)
     }
 
     fn maybe<T: Clone>(&mut self, choices: &[T]) -> Option<T> {

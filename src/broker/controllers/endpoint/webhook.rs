@@ -99,7 +99,10 @@ pub(super) fn request(
             .map_or_else(|| headers::content_type(event).to_owned(), |header| header.value),
         body: event.payload.0.clone(),
         timeout: duration(
-            event.job().and_then(|job| job.timeout).map_or(endpoint.timeout, |own| own.min(POST_TIMEOUT_MAX)),
+            event
+                .job()
+                .and_then(|job| job.timeout)
+                .map_or(endpoint.timeout, |timeout| timeout.min(POST_TIMEOUT_MAX)),
         ),
     };
     custom.extend(paths);

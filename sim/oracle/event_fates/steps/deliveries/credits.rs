@@ -78,7 +78,8 @@ impl Group {
         let last = grants.iter().copied().max().unwrap_or_default();
         for (after, expected) in [(GrantId::default(), !grants.is_empty()), (last, false)] {
             compared.polls += 1;
-            let (topic, group) = (change.topic.to_owned(), name.to_owned());
+            let topic = change.topic.to_owned();
+            let group = name.to_owned();
             if (change.step.is_ready)(EventsQuery::Deliveries { topic, group, member, after }) != expected {
                 let what = format!(
                     "expected the long poll of {member:?} in consumer group {name} to end exactly if it has a grant after {after:?}, but it does not; its grants are {grants:?}"

@@ -63,7 +63,8 @@ impl Group {
             }
         }
         let ends_own_grant = change.said().any(|(command, _)| {
-            matches!(command, EventsCommand::Settle { settlements, .. } if settlements.iter().any(|one| one.granted == op))
+            let EventsCommand::Settle { settlements, .. } = command else { return false };
+            settlements.iter().any(|settlement| settlement.granted == op)
         });
         let hides_grants =
             change.before.is_none() || self.is_placed || view.expired != self.expired || ends_own_grant;

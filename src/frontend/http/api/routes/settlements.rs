@@ -146,7 +146,7 @@ struct Batch {
     reports: Vec<AttemptReport>,
 }
 
-/// What the answer to a settlement needs to know of it.
+/// The facts of one settlement from which the handler builds its answer.
 struct Place {
     /// Its index in the request.
     index: usize,
