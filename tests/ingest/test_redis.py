@@ -102,6 +102,16 @@ class Redis(nodes.SharedNodeTest):
         self.assertIn(b"retrying", log)
         self.assertNotIn(PASSWORD.encode(), log)
 
+    def test_it_outlasts_a_restart_of_redis_while_it_joins_its_group(self):
+        self.redis("CLIENT PAUSE 600000 WRITE")
+        start(self, *self.source())
+        nodes.until(lambda: "cmd=xreadgroup" in self.redis("CLIENT LIST"))
+        self.server.kill()
+        self.server.wait()
+        self.serve()
+        self.redis("XADD s 1 payload x")
+        self.assertEqual(nodes.until(lambda: self.event(1))["payload"], "x")
+
     def test_no_error_shows_the_password(self):
         for url, cause in [
             (self.url.replace(PASSWORD, f"{PASSWORD}2"), "WRONGPASS"),

@@ -130,10 +130,11 @@ impl Source<'_> {
     async fn run(&mut self, server: &Server) -> anyhow::Result<()> {
         let RedisArgs { stream: key, group, consumer: name, batch, claim_after, .. } = self.args;
         let consumer = Consumer { key, group, name, count: *batch, claim_after: *claim_after };
-        let mut joined = Ok(Stream::join(server, consumer, &mut self.prefixes)?);
+        let mut connection = Ok(server.connect()?);
         let mut pause = PAUSE_MIN;
         loop {
             let started = Instant::now();
+            let joined = connection.and_then(|open| Stream::join(server, open, consumer, &mut self.prefixes));
             let result = match joined {
                 Ok(stream) => self.consume(stream).await,
                 Err(error) => Err(error),
@@ -149,7 +150,7 @@ impl Source<'_> {
             if self.is_stopping.load(Ordering::Relaxed) {
                 return Ok(());
             }
-            joined = Stream::join(server, consumer, &mut self.prefixes);
+            connection = server.connect();
         }
     }
 

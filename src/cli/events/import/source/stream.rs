@@ -46,10 +46,10 @@ impl<'a> Stream<'a> {
     /// Creates the stream and the group, unless they exist.
     pub(super) fn join(
         server: &'a Server,
+        mut connection: Connection,
         consumer: Consumer<'a>,
         prefixes: &mut Prefixes,
     ) -> anyhow::Result<Self> {
-        let mut connection = server.connect()?;
         let is_new = create_group(&mut connection, consumer)?;
         prefixes.load(&mut connection, consumer.key)?;
         let losses = Some(Losses::new(consumer.key, consumer.group));
