@@ -218,6 +218,22 @@ impl Packer {
         true
     }
 
+    /// Unstable: like [`Self::push`], but the item gets a frame of its own.
+    #[doc(hidden)]
+    pub fn push_alone<T: Encode>(&mut self, item: &T, out: &mut Vec<u8>) -> bool {
+        self.finish(out);
+        let start = out.len();
+        out.extend_from_slice(&[0; FRAME_HEADER_BYTES]);
+        out.extend_from_slice(&1_u64.to_le_bytes());
+        codec::encode_to(item, out);
+        if out.len() - start - FRAME_HEADER_BYTES > BODY_BYTES_MAX {
+            out.truncate(start);
+            return false;
+        }
+        seal_frame(self.version, self.kind, &mut out[start..]);
+        true
+    }
+
     /// Returns the number of buffered bytes.
     pub fn bytes(&self) -> usize {
         if self.items == 0 { 0 } else { self.frame.len() - FRAME_HEADER_BYTES }

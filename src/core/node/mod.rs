@@ -35,7 +35,7 @@ mod work;
 /// Unstable: the typed interface, for Chronon's own crates.
 #[doc(hidden)]
 pub mod internal {
-    pub use super::format::{LinkFeature, PeerProtocol, decode_frame, for_frame};
+    pub use super::format::{LinkFeature, LoneEntry, PeerProtocol, decode_frame, for_frame};
     pub use super::format::{decode_packet, decode_single, encode_packet, encode_single};
     pub use super::io::{NodeEffect, NodeEffects, NodeInput, PeerMessage};
     pub use super::io::{NodeFacts, RepairAnswer, RepairRequest, ReplicaFacts};

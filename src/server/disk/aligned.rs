@@ -19,6 +19,15 @@ impl AlignedBuffer {
         Self { room, start, bytes }
     }
 
+    /// Copies `data`, without zeroing its place first.
+    pub(crate) fn copy_of(data: &[u8]) -> Self {
+        let mut room = Vec::<u8>::with_capacity(data.len() + BLOCK_BYTES);
+        let start = room.as_ptr().align_offset(BLOCK_BYTES);
+        room.resize(start, 0);
+        room.extend_from_slice(data);
+        Self { room, start, bytes: data.len() }
+    }
+
     pub fn as_slice(&self) -> &[u8] {
         &self.room[self.start..self.start + self.bytes]
     }
@@ -45,9 +54,7 @@ pub fn align_pieces(data: Gather) -> Gather {
         if is_aligned(piece) {
             return piece.clone();
         }
-        let mut copy = AlignedBuffer::new(piece.len());
-        copy.as_mut_slice().copy_from_slice(piece);
-        copy.into_bytes()
+        AlignedBuffer::copy_of(piece).into_bytes()
     };
     if data.whole().is_some() { data } else { data.pieces().map(aligned).collect() }
 }

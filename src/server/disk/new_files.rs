@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::PoisonError;
+use std::sync::{LazyLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use chronon_core::engine::{DiskOp, FileId, Removal};
@@ -58,8 +58,7 @@ impl DataDirectory {
             if !fills && let Some(reserved) = create_reserved(unfinished, bytes)? {
                 return Ok(reserved);
             }
-            let zeros = AlignedBuffer::new(LATE_PIECE_BYTES);
-            write_whole(unfinished, bytes, pace, |_, most| &zeros.as_slice()[..most.min(LATE_PIECE_BYTES)])
+            write_whole(unfinished, bytes, pace, |_, most| &ZEROS.as_slice()[..most.min(LATE_PIECE_BYTES)])
         })?;
         self.finish(&[begun]).into_iter().collect()
     }
@@ -71,13 +70,8 @@ impl DataDirectory {
 
     /// Starts to replace `file` with `data`. [`DataDirectory::finish`] completes the replacement.
     pub(crate) fn begin_put(&self, file: FileId, data: &[u8], pace: Pace) -> io::Result<Unfinished> {
-        let mut copy = AlignedBuffer::new(if is_aligned(data) { 0 } else { data.len() });
-        let data = if is_aligned(data) {
-            data
-        } else {
-            copy.as_mut_slice().copy_from_slice(data);
-            copy.as_slice()
-        };
+        let copy = (!is_aligned(data)).then(|| AlignedBuffer::copy_of(data));
+        let data = copy.as_ref().map_or(data, AlignedBuffer::as_slice);
         self.begin(self.path_of(file), |unfinished| {
             if matches!(file, FileId::Archive { .. }) {
                 // Overwriting allocated blocks takes a third of the time. If there is no spare, a
@@ -237,6 +231,7 @@ const LONG_PIECE_BYTES: usize = 8 << 20;
 const YIELDING_BYTES_A_MS: usize = 128 << 10;
 /// Size of one write while a file is behind that rate. Also the largest write of zeros.
 const LATE_PIECE_BYTES: usize = 1 << 20;
+static ZEROS: LazyLock<AlignedBuffer> = LazyLock::new(|| AlignedBuffer::new(LATE_PIECE_BYTES));
 
 #[cfg(test)]
 mod tests {

@@ -12,6 +12,7 @@ use chronon_wire::protocol::{CLIENTS, REFUSAL};
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
 
+use super::bulk::{BulkReader, PeerFrame};
 use super::tls::{Layer, TlsFailure};
 use crate::platform::read_appending;
 
@@ -42,6 +43,7 @@ pub(crate) struct Connection {
     stream: TcpStream,
     layer: Layer,
     incoming: BytesMut,
+    bulk: BulkReader,
     pub(crate) outgoing: Vec<u8>,
     written: usize,
     readable: bool,
@@ -84,6 +86,7 @@ impl Connection {
             stream,
             layer,
             incoming: BytesMut::new(),
+            bulk: BulkReader::default(),
             outgoing: Vec::new(),
             written: 0,
             readable: connected,
@@ -129,41 +132,59 @@ impl Connection {
     /// Reads what has arrived, up to a bound, so that one connection cannot keep the others
     /// waiting.
     pub(crate) fn receive(&mut self, scratch: &mut [u8]) -> Result<(), ConnectionError> {
-        self.receive_through(Some(scratch))
-    }
-
-    /// Like [`Self::receive`], with one copy less. The connection then keeps a large buffer, so use it only for peers.
-    pub(crate) fn receive_bulk(&mut self, scratch: &mut [u8]) -> Result<(), ConnectionError> {
-        let is_plain = matches!(self.layer, Layer::Plain);
-        self.receive_through((!is_plain).then_some(scratch))
-    }
-
-    fn receive_through(&mut self, mut scratch: Option<&mut [u8]>) -> Result<(), ConnectionError> {
-        let room = scratch.as_ref().map_or(SCRATCH_BYTES, |scratch| scratch.len());
         let mut budget = READ_BYTES_MAX;
         while self.readable && budget > 0 {
-            let read = match &mut scratch {
-                Some(scratch) => self.stream.read(scratch),
-                None => self.stream.try_io(|| read_appending(&self.stream, &mut self.incoming, room)),
-            };
-            match read {
-                Ok(0) => return Err(ConnectionError::Closed),
-                Ok(count) => {
-                    budget = budget.saturating_sub(count);
-                    // A short read has drained the socket. Later data raises a new event.
-                    self.readable = count == room;
-                    if let Some(scratch) = &scratch
-                        && let Err(failure) = self.layer.take(&scratch[..count], &mut self.incoming)
-                    {
-                        return Err(self.refuse(failure));
-                    }
-                }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.readable = false,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error.into()),
+            let read = self.stream.read(scratch);
+            let count = self.note_read(read, scratch.len())?;
+            budget = budget.saturating_sub(count);
+            if count > 0
+                && let Err(failure) = self.layer.take(&scratch[..count], &mut self.incoming)
+            {
+                return Err(self.refuse(failure));
             }
         }
         Ok(())
+    }
+
+    /// Like [`Self::receive`], and passes each frame to `take`. Without TLS it copies less, but reserves the
+    /// length that a frame announces, so use it only for peers.
+    pub(crate) fn receive_frames(
+        &mut self,
+        scratch: &mut [u8],
+        mut take: impl FnMut(PeerFrame) -> Result<(), ConnectionError>,
+    ) -> Result<(), ConnectionError> {
+        let is_plain = matches!(self.layer, Layer::Plain);
+        let decrypted = if is_plain { Ok(()) } else { self.receive(scratch) };
+        let mut budget = READ_BYTES_MAX;
+        loop {
+            while let Some(frame) = self.bulk.next_frame(&mut self.incoming)? {
+                take(frame)?;
+            }
+            if !is_plain || !self.readable || budget == 0 {
+                return decrypted;
+            }
+            let (buffer, room) = self.bulk.room(&mut self.incoming);
+            let read = self.stream.try_io(|| read_appending(&self.stream, buffer, room));
+            budget = budget.saturating_sub(self.note_read(read, room)?);
+        }
+    }
+
+    /// Handles the result of a read of up to `room` bytes, and returns their number.
+    fn note_read(&mut self, read: io::Result<usize>, room: usize) -> Result<usize, ConnectionError> {
+        match read {
+            Ok(0) => Err(ConnectionError::Closed),
+            Ok(count) => {
+                // A short read has drained the socket. Later data raises a new event.
+                self.readable = count == room;
+                Ok(count)
+            }
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                self.readable = false;
+                Ok(0)
+            }
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(0),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Tells the other side why it gets no further, with an alert or a refusal.

@@ -1,6 +1,7 @@
 //! TCP connections to peers and clients.
 
 pub mod address_book;
+mod bulk;
 pub(super) mod clients;
 pub(crate) mod connection;
 pub(crate) mod gate;

@@ -19,13 +19,16 @@ use std::time::{Duration, Instant};
 
 use chronon_core::codec;
 use chronon_core::codec::frame::ProtocolVersion;
-use chronon_core::node::internal::{LinkFeature, PeerMessage, PeerProtocol, decode_frame, for_frame};
+use chronon_core::node::internal::{
+    LinkFeature, LoneEntry, PeerMessage, PeerProtocol, decode_frame, for_frame,
+};
 use chronon_core::types::{ClusterId, NodeId};
 use mio::event::Event;
 use mio::net::TcpStream;
 use mio::{Registry, Token};
 
 use super::address_book::AddressBook;
+use super::bulk::PeerFrame;
 use super::connection::{Connection, ConnectionError, set_user_timeout};
 use super::hello::{HelloError, is_hangup, read_hello, take_frame};
 use super::log_limit::LogLimit;
@@ -601,27 +604,33 @@ impl Link {
     ) -> Result<(), HelloError> {
         self.shake_hands(own, peer, scratch, now)?;
         let LinkState::Up { protocol, connection } = &mut self.state else { return Ok(()) };
-        let received = connection.receive_bulk(scratch);
-        while let Some(frame) = connection.next_frame()? {
+        let peer_ip = connection.address().ip();
+        let received = connection.receive_frames(scratch, |PeerFrame { frame, lone_entry }| {
             let layout = match frame.kind {
                 MESSAGES => frame.version.into(),
-                TAGGED_MESSAGES if protocol.has(LinkFeature::TaggedMessages) => *protocol,
+                TAGGED_MESSAGES if protocol.has(LinkFeature::TaggedMessages) => {
+                    if let Some(message) = lone_entry.and_then(|entry| entry.into_message(&frame.body)) {
+                        messages.push((peer, message));
+                        return Ok(());
+                    }
+                    *protocol
+                }
                 LISTENING => {
-                    let said: Listening = codec::decode(&frame.body).map_err(ConnectionError::from)?;
-                    own.book.note(peer, said.address(), connection.address().ip());
-                    continue;
+                    let said: Listening = codec::decode(&frame.body)?;
+                    own.book.note(peer, said.address(), peer_ip);
+                    return Ok(());
                 }
                 NODE_TOKEN
                     if codec::decode::<String>(&frame.body)
                         .is_ok_and(|token| own.book.tokens().note(peer, &token)) =>
                 {
-                    continue;
+                    return Ok(());
                 }
-                kind => return Err(ConnectionError::Kind { kind }.into()),
+                kind => return Err(ConnectionError::Kind { kind }),
             };
-            let batch = decode_frame(layout, &frame.body).map_err(ConnectionError::from)?;
-            messages.extend(batch.into_iter().map(|message| (peer, message)));
-        }
+            messages.extend(decode_frame(layout, &frame.body)?.into_iter().map(|message| (peer, message)));
+            Ok(())
+        });
         let received =
             if connection.has_ended() { received.and(Err(ConnectionError::Closed)) } else { received };
         Ok(received.inspect_err(|error| self.was_closed |= is_close(error))?)
@@ -635,8 +644,9 @@ impl Link {
             LinkState::Up { protocol, connection } => {
                 while connection.backlog() + packer.bytes() < OUTGOING_BYTES_MAX {
                     let Some(message) = messages.pop_front() else { break };
+                    let push = if LoneEntry::is_in(&message) { Packer::push_alone } else { Packer::push };
                     let Some(item) = for_frame(*protocol, message) else { continue };
-                    if !packer.push(&item, &mut connection.outgoing) {
+                    if !push(packer, &item, &mut connection.outgoing) {
                         tracing::error!(
                             "a message to a peer exceeds the maximum frame size and was dropped, so the \
                              peer will not receive it"

@@ -1,6 +1,7 @@
 //! The bytes of a [`PeerMessage`]. Transports use only these functions, so a new peer protocol
 //! chooses its layout here.
 
+mod lone_entry;
 mod protocol;
 mod repairs;
 mod tagged;
@@ -10,6 +11,7 @@ pub mod versions;
 
 use alloc::vec::Vec;
 
+pub use lone_entry::LoneEntry;
 pub use protocol::{LinkFeature, PeerProtocol};
 use tagged::Tagged;
 use versions::{Worded, read_message, read_messages};

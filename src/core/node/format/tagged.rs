@@ -79,11 +79,11 @@ impl Decode<()> for Tagged {
 }
 
 const HEARTBEAT: u8 = 0;
-const VSR: u8 = 1;
+pub(super) const VSR: u8 = 1;
 const REQUEST_SNAPSHOT: u8 = 2;
 const SNAPSHOT_CHUNK: u8 = 3;
 const REQUEST_CHUNK: u8 = 4;
 const CHUNK_PIECE: u8 = 5;
 const CHUNK_GONE: u8 = 6;
 const DIGESTS: u8 = 7;
-const RAFT: u8 = 8;
+pub(super) const RAFT: u8 = 8;

@@ -4,7 +4,7 @@ use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::{LinkFeature, PeerProtocol, decode_frame, decode_packet, encode_packet, for_frame};
+use super::{LinkFeature, LoneEntry, PeerProtocol, decode_frame, decode_packet, encode_packet, for_frame};
 use crate::codec::{CodecError, encode, fields};
 use crate::consensus::GroupMessage;
 use crate::node::Message;
@@ -120,6 +120,11 @@ fn a_damaged_frame_is_an_error_or_the_encoding_of_other_messages() {
             for _ in 0..=prng.below(3) {
                 let index = below(&mut prng, frame.len());
                 frame[index] ^= 1 << prng.below(8);
+            }
+            if let Some(sliced) =
+                LoneEntry::read(&frame).and_then(|head| head.into_message(&frame.clone().into()))
+            {
+                assert_eq!(read(&frame), Ok(vec![sliced.into()]));
             }
             let Ok(decoded) = decode_frame(NEWEST, &frame) else { continue };
             let items: Vec<_> = decoded.into_iter().filter_map(|other| for_frame(NEWEST, other)).collect();
