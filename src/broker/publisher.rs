@@ -5,22 +5,24 @@
 //! request timeout, so that publishes to the other groups go on.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::EventData;
+use chronon_core::events::internal::{EventData, PackedEvents};
 use chronon_core::types::GroupId;
 
 use crate::api::internal::{
-    CallId, KnownTopic, Partition, Publish, PublishBatch, Receipt, Refused, Response, WhenFull, event_bytes,
+    CallId, KnownTopic, Partition, Publish, PublishBatch, Receipt, Refused, Response, TopicRun, WhenFull,
+    event_bytes, packed_bytes,
 };
 use crate::batches::Batches;
 use crate::io::Effect;
 use crate::report::Holdings;
 use crate::router::stall_reason;
 use crate::scheduler::{Outcome, Owner, Waiter};
-use crate::shared::Shared;
+use crate::shared::{Placement, Shared};
 use crate::task::{Catch, Tasks};
 use crate::topics::{self, PublishCommand};
 use crate::units::usize_of;
@@ -64,7 +66,8 @@ struct Lane {
 #[derive(Clone)]
 struct Batch {
     /// The events, until their topics are known.
-    events: Vec<(String, EventData)>,
+    events: PackedEvents,
+    runs: Vec<TopicRun>,
     results: Vec<Result<Receipt, Refused>>,
     /// The indexes of the events of each partition that has not answered.
     parts: SortedMap<i32, Vec<usize>>,
@@ -72,6 +75,8 @@ struct Batch {
     bytes: usize,
 }
 
+/// The indexes of a batch's events for each partition, by its topic's number and its position.
+type Parts = SortedMap<(u32, u32), (Partition, Vec<usize>)>;
 type Found = Result<Arc<KnownTopic>, Refused>;
 
 #[derive(Clone)]
@@ -128,14 +133,20 @@ impl Publisher {
         call: CallId,
         PublishBatch { events }: PublishBatch,
     ) {
-        let bytes = events.iter().map(|(_, event)| event_bytes(event)).sum::<usize>() + CALL_BYTES;
+        let bytes = events.bytes() + CALL_BYTES;
         if let Err(full) = shared.admit_publish(bytes) {
             return respond(shared, call, Err(full));
         }
-        let names: SortedSet<&String> =
-            events.chunk_by(|one, next| one.0 == next.0).map(|run| &run[0].0).collect();
+        let names: SortedSet<&String> = events.runs.iter().map(|run| &run.topic).collect();
         let names: Vec<String> = names.into_iter().cloned().collect();
-        let batch = Batch { events, results: Vec::new(), parts: SortedMap::new(), failure: None, bytes };
+        let batch = Batch {
+            events: events.packed,
+            runs: events.runs,
+            results: Vec::new(),
+            parts: SortedMap::new(),
+            failure: None,
+            bytes,
+        };
         self.batches.insert(call, batch);
         self.tasks.spawn(
             shared,
@@ -349,33 +360,26 @@ impl Publisher {
         found: Result<SortedMap<String, Found>, Refused>,
     ) {
         let Some(batch) = self.batches.get_mut(&call) else { return };
-        let mut parts: SortedMap<i32, (Partition, Vec<usize>, Vec<EventData>)> = SortedMap::new();
+        let mut events = std::mem::take(&mut batch.events);
+        let mut parts = Parts::new();
         match found {
             Ok(found) => {
-                batch.results = vec![Err(Refused::invalid(String::new())); batch.events.len()];
-                let only = found.values().next().filter(|_| found.len() == 1);
-                let topic_share = batch.events.len() / found.len().max(1);
-                for (index, (topic, event)) in std::mem::take(&mut batch.events).into_iter().enumerate() {
-                    match only.unwrap_or_else(|| &found[&topic]) {
-                        Ok(topic) => {
-                            let partition = shared.placement.partition_for(topic, &event);
-                            let (_, indexes, events) = parts.entry(partition.id).or_insert_with(|| {
-                                let share = topic_share / usize_of(topic.topic.partitions).max(1);
-                                (partition, Vec::with_capacity(share), Vec::with_capacity(share))
-                            });
-                            indexes.push(index);
-                            events.push(event);
-                        }
-                        Err(error) => batch.results[index] = Err(error.clone()),
+                batch.results.resize_with(events.len(), || Err(Refused::invalid(String::new())));
+                PublishCommand::prepare(shared, &mut events);
+                for TopicRun { topic, indexes } in std::mem::take(&mut batch.runs) {
+                    match &found[&topic] {
+                        Ok(topic) => route_run(&shared.placement, topic, &events, indexes, &mut parts),
+                        Err(error) => batch.results[indexes].fill(Err(error.clone())),
                     }
                 }
             }
             Err(error) => batch.failure = Some(error),
         }
-        for (id, (partition, indexes, events)) in parts {
+        for (_, (partition, indexes)) in parts {
+            let id = partition.id;
+            let bytes = packed_bytes(&events, indexes.iter().copied());
+            let commands = PublishCommand::of_packed(shared, &partition, &events, &indexes);
             batch.parts.insert(id, indexes);
-            let bytes = events.iter().map(event_bytes).sum();
-            let commands = PublishCommand::of(shared, &partition, events);
             self.tasks.spawn(
                 shared,
                 move |cx| topics::publish(cx, &partition, &commands),
@@ -457,6 +461,28 @@ impl Lane {
         self.queued_bytes = kept_bytes;
         self.queues.retain(|_, (_, queue)| !queue.is_empty());
         self.turns.retain(|partition| self.queues.contains_key(partition));
+    }
+}
+
+/// Adds consecutive events of one topic to the parts of their batch.
+fn route_run(
+    placement: &Placement,
+    topic: &Arc<KnownTopic>,
+    events: &PackedEvents,
+    indexes: Range<usize>,
+    parts: &mut Parts,
+) {
+    let partition_count = usize_of(topic.topic.partitions).max(1);
+    let share = indexes.len() / partition_count;
+    let mut assign = |position: u32, assigned: Range<usize>| {
+        let empty_part = || (placement.nth(topic, position), Vec::with_capacity(share));
+        parts.entry((topic.topic.number, position)).or_insert_with(empty_part).1.extend(assigned);
+    };
+    if partition_count == 1 && topic.layout.splits.is_empty() {
+        return assign(0, indexes);
+    }
+    for index in indexes {
+        assign(placement.position_for(topic, &events.get(index), events.key_hash(index)), index..index + 1);
     }
 }
 

@@ -2,7 +2,7 @@
 //! Events of a sampled trace are logged with its ids, and webhooks receive the context as headers.
 
 use chronon_core::codec::wire::EncodeDerive as Encode;
-use chronon_core::events::internal::EventData;
+use chronon_core::events::internal::{EventData, EventRef};
 
 /// An event of a sampled trace.
 #[derive(Clone, Debug, Eq, PartialEq, Encode)]
@@ -18,11 +18,11 @@ pub struct Traced {
 
 impl Traced {
     /// Returns `None` if the event has no trace context or the trace is not sampled.
-    pub(crate) fn of(event: &EventData) -> Option<Self> {
-        let parent = event.meta.iter().find(|(key, _)| key == TRACEPARENT)?;
-        let (trace_id, parent_id) = sampled(&parent.1)?;
-        let message_id = event.name.message_id.clone();
-        let state = event.meta.iter().find(|(key, _)| key == TRACESTATE);
+    pub(crate) fn of(event: &EventRef<'_>) -> Option<Self> {
+        let parent = event.meta.iter().find(|(key, _)| *key == TRACEPARENT)?;
+        let (trace_id, parent_id) = sampled(parent.1)?;
+        let message_id = event.message_id.to_owned();
+        let state = event.meta.iter().find(|(key, _)| *key == TRACESTATE);
         let state = state.map_or("", |(_, state)| bounded_state(state)).to_owned();
         Some(Self { trace_id: trace_id.to_owned(), parent_id: parent_id.to_owned(), message_id, state })
     }

@@ -9,6 +9,7 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
+use prost_build::{Config, Service, ServiceGenerator};
 use protox::prost::Message as _;
 use protox::prost_reflect::prost_types::{DescriptorProto, FileDescriptorSet};
 
@@ -33,7 +34,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         }
     }
     let unexported = &used_by_services(&whole) - &used_by_services(&exported);
-    generate(exported, &unexported, &out_dir)?;
+    builder(&unexported, &out_dir).compile_fds(exported)?;
 
     grown.extend(unexported);
     generate_internal(whole, grown, &out_dir.join("internal"))
@@ -83,11 +84,40 @@ fn generate_internal(
     }
     let shared = contents.into_keys().filter(|name| !grown.contains(name)).collect();
     fs::create_dir_all(out_dir)?;
-    generate(files, &shared, out_dir)
+    let builder = builder(&shared, out_dir);
+    let mut config = Config::new();
+    config.service_generator(Box::new(InternalServices {
+        clients: builder.clone().build_server(false).service_generator(),
+        servers: builder.clone().build_client(false).service_generator(),
+    }));
+    Ok(builder.build_client(false).build_server(false).compile_fds_with_config(files, config)?)
 }
 
-/// Generates the code of all but the `omitted` types, for which it refers to the exported ones.
-fn generate(files: FileDescriptorSet, omitted: &Names, out_dir: &Path) -> Result<(), Box<dyn Error>> {
+/// Generates services whose servers get and give the [`ENCODED`] messages as bytes.
+struct InternalServices {
+    clients: Box<dyn ServiceGenerator>,
+    servers: Box<dyn ServiceGenerator>,
+}
+
+impl ServiceGenerator for InternalServices {
+    fn generate(&mut self, mut service: Service, code: &mut String) {
+        self.clients.generate(service.clone(), code);
+        let types =
+            service.methods.iter_mut().flat_map(|method| [&mut method.input_type, &mut method.output_type]);
+        for name in types.filter(|name| ENCODED.contains(&name.as_str())) {
+            "crate::batches::Encoded".clone_into(name);
+        }
+        self.servers.generate(service, code);
+    }
+
+    fn finalize(&mut self, code: &mut String) {
+        self.clients.finalize(code);
+        self.servers.finalize(code);
+    }
+}
+
+/// Returns a generator of all but the `omitted` types, for which it refers to the exported ones.
+fn builder(omitted: &Names, out_dir: &Path) -> tonic_prost_build::Builder {
     let mut builder =
         tonic_prost_build::configure().bytes(".").codec_path("crate::grpc_codec::Codec").out_dir(out_dir);
     // Most events have no options, and must not pay for their size.
@@ -97,7 +127,7 @@ fn generate(files: FileDescriptorSet, omitted: &Names, out_dir: &Path) -> Result
         let path = name.replace('.', "::").replace("WAL", "Wal");
         builder = builder.extern_path(name, format!("crate::proto{path}"));
     }
-    Ok(builder.compile_fds(files)?)
+    builder
 }
 
 /// Returns each top-level message and enum, with the types of its fields.
@@ -136,3 +166,5 @@ fn used_by_services(files: &FileDescriptorSet) -> Names {
 const FIRST_UNEXPORTED: i32 = 200;
 /// The server always has its own copy of this message, so that its first new field changes no import.
 const EVENT: &str = ".cronos_db.Event";
+/// The messages that the server reads or writes in place.
+const ENCODED: [&str; 2] = ["PublishBatchRequest", "DeliveryBatch"];

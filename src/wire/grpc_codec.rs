@@ -3,7 +3,6 @@
 //! tonic's own buffers take each byte of a number by a call that is not inlined, which doubles the cost of a
 //! small message.
 
-use std::any::Any;
 use std::marker::PhantomData;
 
 use prost::Message;
@@ -11,7 +10,7 @@ use prost::bytes::{Buf as _, BufMut as _};
 use tonic::Status;
 use tonic::codec::{self, DecodeBuf, EncodeBuf};
 
-use crate::batch_decoder;
+use crate::batches::Encoded;
 
 /// Sends messages of type `T`, and receives those of type `U`. It is its own encoder and decoder.
 pub(crate) struct Codec<T, U> {
@@ -25,7 +24,11 @@ impl<T, U> Default for Codec<T, U> {
     }
 }
 
-impl<T: Message + 'static, U: Message + Default + 'static> codec::Codec for Codec<T, U> {
+impl<T: Send + 'static, U: Send + 'static> codec::Codec for Codec<T, U>
+where
+    Codec<T, ()>: codec::Encoder<Item = T, Error = Status>,
+    Codec<(), U>: codec::Decoder<Item = U, Error = Status>,
+{
     type Encode = T;
     type Decode = U;
     type Encoder = Codec<T, ()>;
@@ -57,21 +60,31 @@ impl<T: Message> codec::Encoder for Codec<T, ()> {
     }
 }
 
-impl<U: Message + Default + 'static> codec::Decoder for Codec<(), U> {
+impl codec::Encoder for Codec<Encoded, ()> {
+    type Item = Encoded;
+    type Error = Status;
+
+    fn encode(&mut self, Encoded(bytes): Encoded, out: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        out.put_slice(&bytes);
+        Ok(())
+    }
+}
+
+impl<U: Message + Default> codec::Decoder for Codec<(), U> {
     type Item = U;
     type Error = Status;
 
     fn decode(&mut self, bytes: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
-        let bytes = bytes.copy_to_bytes(bytes.remaining());
-        let mut message: Option<U> = None;
-        if let Some(batch) = <dyn Any>::downcast_mut(&mut message) {
-            *batch = batch_decoder::decode(&bytes);
-        }
-        // The code that gRPC prescribes for a message that cannot be parsed.
-        message
-            .map_or_else(|| U::decode(bytes), Ok)
-            .map(Some)
-            .map_err(|error| Status::internal(error.to_string()))
+        Encoded(bytes.copy_to_bytes(bytes.remaining())).decode().map(Some)
+    }
+}
+
+impl codec::Decoder for Codec<(), Encoded> {
+    type Item = Encoded;
+    type Error = Status;
+
+    fn decode(&mut self, bytes: &mut DecodeBuf<'_>) -> Result<Option<Encoded>, Status> {
+        Ok(Some(Encoded(bytes.copy_to_bytes(bytes.remaining()))))
     }
 }
 

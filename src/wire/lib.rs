@@ -1,6 +1,7 @@
 //! Types that clients and servers share: the node protocol, status reports and the gRPC messages.
 
-mod batch_decoder;
+#[doc(hidden)]
+pub mod batches;
 pub mod causes;
 mod grpc_codec;
 pub mod handshake;

@@ -222,7 +222,7 @@ impl Access {
             Request::Authorize(_) | Request::ListTopics(_) => true,
             Request::Publish(call) => is_held((Action::Publish, &call.topic, None)),
             Request::PublishBatch(call) => {
-                call.events.iter().all(|(topic, _)| is_held((Action::Publish, topic, None)))
+                call.events.listed().iter().all(|(topic, _)| is_held((Action::Publish, topic, None)))
             }
             Request::Subscribe(call) => is_held((Action::Consume, &call.topic, Some(&call.group))),
             Request::Claim(call) => is_held((Action::Consume, &call.topic, Some(&call.group))),

@@ -110,7 +110,7 @@ impl Topic {
                 self.publish(&asked.event, Some(receipt), call)
             }
             (Request::PublishBatch(asked), Response::PublishBatch(receipts)) => {
-                for (index, (_, event)) in asked.events.iter().enumerate() {
+                for (index, (_, event)) in asked.events.listed().iter().enumerate() {
                     self.publish(event, receipts.get(index).and_then(|of| of.as_ref().ok()), call);
                 }
             }

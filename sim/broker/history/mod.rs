@@ -348,7 +348,7 @@ impl History {
 fn topic_of(request: &Request) -> Option<&str> {
     Some(match request {
         Request::Publish(call) => &call.topic,
-        Request::PublishBatch(call) => &call.events.first()?.0,
+        Request::PublishBatch(call) => &call.events.listed().first()?.0,
         Request::ReplaceEvent(call) => &call.topic,
         Request::CancelEvents(call) => &call.topic,
         Request::RescheduleEvents(call) => &call.topic,

@@ -480,7 +480,7 @@ fn check_batch_order(receipts: &[Result<Receipt, Refused>], findings: &mut Findi
 fn events_of(request: &Request) -> Vec<&EventData> {
     match request {
         Request::Publish(call) => vec![&call.event],
-        Request::PublishBatch(call) => call.events.iter().map(|(_, event)| event).collect(),
+        Request::PublishBatch(call) => call.events.listed().iter().map(|(_, event)| event).collect(),
         Request::ReplaceEvent(call) => vec![&call.event],
         _ => Vec::new(),
     }

@@ -129,7 +129,7 @@ pub(super) fn events_of(request: &Request) -> Vec<(&String, &EventData)> {
     let events = match request {
         Request::Publish(call) => return vec![(&call.topic, &call.event)],
         Request::ReplaceEvent(call) => return vec![(&call.topic, &call.event)],
-        Request::PublishBatch(call) => &call.events,
+        Request::PublishBatch(call) => call.events.listed(),
         Request::Transact(call) => &call.events,
         Request::Stage(call) => &call.work.events,
         _ => return Vec::new(),

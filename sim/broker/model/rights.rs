@@ -186,6 +186,7 @@ pub(super) fn needs(request: &Request) -> Vec<Need<'_>> {
         R::PublishBatch(call) => {
             return call
                 .events
+                .listed()
                 .iter()
                 .map(|(name, _)| topic(Publish, name))
                 .chain([Need::Credential])

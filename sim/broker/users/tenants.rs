@@ -53,7 +53,7 @@ impl Tenants {
             1 | 12 => {
                 let mut events = TENANT_TOPICS.map(|topic| (topic.to_owned(), self.next_event(turn)));
                 events.rotate_left(usize::from(topic != TENANT_TOPICS[0]));
-                PublishBatch { events: events.into() }.into()
+                PublishBatch { events: events.into_iter().collect() }.into()
             }
             2..=4 => {
                 let (subscription_id, credits, deliveries_max) = (String::new(), 100, u64::MAX);

@@ -127,7 +127,7 @@ impl CallLog {
     fn subjects(&self, request: &Request) -> Vec<String> {
         match request {
             Request::PublishBatch(call) => {
-                call.events.iter().map(|(topic, event)| publish(topic, &event.name)).collect()
+                call.events.listed().iter().map(|(topic, event)| publish(topic, &event.name)).collect()
             }
             Request::Produce(call) => {
                 let (topic, partition) = &call.partition;

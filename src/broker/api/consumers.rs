@@ -6,8 +6,8 @@ use std::time::Duration;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::Disposition;
+use chronon_core::events::internal::EventOrigin;
 use chronon_core::events::internal::{AttemptReport, PRIORITY_LOWEST, RESULT_BYTES_MAX, TRACE_BYTES_MAX};
-use chronon_core::events::internal::{EventData, EventOrigin};
 use chronon_core::events::{
     DeadLetter, Delivery, GroupChange, GroupOptions, MemberId, Mode, Settled, Settlement, Start,
 };
@@ -16,6 +16,7 @@ use chronon_core::types::{Nanos, Timestamp};
 use super::CallId;
 use super::error::Refused;
 use super::events::StoredEvent;
+use super::packed::DeliveredEvent;
 use super::topics::Partition;
 use crate::units::usize_of;
 use crate::validate::Field;
@@ -207,7 +208,7 @@ pub struct Delivered {
     pub ack_timeout: Nanos,
     /// The time at which this cluster accepted the event.
     pub accepted: Timestamp,
-    pub event: EventData,
+    pub event: DeliveredEvent,
 }
 
 impl Delivered {
@@ -224,7 +225,7 @@ impl Delivered {
     /// Returns the first acceptance of the event.
     #[inline]
     pub fn origin(&self) -> EventOrigin {
-        self.partition.origin_of(self.delivery.offset, self.accepted, &self.event)
+        self.partition.origin_by_fields(self.delivery.offset, self.accepted, self.event.optional_fields())
     }
 }
 

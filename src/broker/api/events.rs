@@ -1,10 +1,11 @@
 //! Calls that publish, change and read events.
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::events::internal::{EventData, OptionalFields};
+use chronon_core::events::internal::{EventData, EventRef, OptionalFields, PackedEvents};
 use chronon_core::events::{DeliveryState, Due, EventName, EventStatus, FateReport, KeptFrom, Published};
 use chronon_core::types::Timestamp;
 
+use super::packed::{DeliveredEvent, EventBatch};
 use super::topics::Partition;
 
 /// Publishes an event, batched with concurrent ones.
@@ -32,7 +33,7 @@ pub enum WhenFull {
 #[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct PublishBatch {
-    pub events: Vec<(String, EventData)>,
+    pub events: EventBatch,
 }
 
 /// The result of publishing an event.
@@ -233,12 +234,11 @@ pub struct SyncPartition {
 }
 
 /// Returns the key that determines an event's partition.
-pub fn routing_key(event: &EventData) -> &str {
-    let EventData { ordering_key, name, .. } = event;
-    [ordering_key, &name.partition_key, event.flow()]
+pub fn routing_key<'a>(event: &EventRef<'a>) -> &'a str {
+    [event.ordering_key, event.partition_key, event.flow()]
         .into_iter()
         .find(|key| !key.is_empty())
-        .unwrap_or(&name.message_id)
+        .unwrap_or(event.message_id)
 }
 
 /// Returns the encoded size of an event in a command, or more if it has optional fields.
@@ -250,6 +250,34 @@ pub fn event_bytes(event: &EventData) -> usize {
     event.payload.as_slice().len() + names + meta + fixed + event.fields.as_deref().map_or(0, field_bytes)
 }
 
+/// Returns the sum of [`event_bytes`] for some events of a list.
+pub(crate) fn packed_bytes(events: &PackedEvents, indexes: impl IntoIterator<Item = usize>) -> usize {
+    indexes
+        .into_iter()
+        .map(|index| events.encoded(index).len() + events.fields(index).map_or(0, field_bytes))
+        .sum()
+}
+
+impl EventBatch {
+    /// Returns the sum of [`event_bytes`].
+    pub(crate) fn bytes(&self) -> usize {
+        packed_bytes(&self.packed, 0..self.packed.len())
+    }
+}
+
+impl DeliveredEvent {
+    /// See [`event_bytes`].
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        self.packed().map_or_else(|| event_bytes(self), |packed| packed.encoded().len())
+    }
+
+    /// See [`delivery_bytes`].
+    pub(crate) fn delivery_bytes(&self, topic: &str) -> usize {
+        self.bytes() + topic.len() + DELIVERY_BYTES
+    }
+}
+
 /// Returns an upper bound on the size of optional fields in any stored form. Older forms are text.
 fn field_bytes(fields: &OptionalFields) -> usize {
     /// Keys, lengths and decimal numbers.
@@ -259,7 +287,8 @@ fn field_bytes(fields: &OptionalFields) -> usize {
 
 /// Returns an upper bound on the size of an event in a response, without its group's name.
 pub fn delivery_bytes(topic: &str, event: &EventData) -> usize {
-    /// Tags, lengths, times, counters, and the numbers in a delivery id, and the delivery key.
-    const FIXED_BYTES: usize = 228;
-    event_bytes(event) + topic.len() + FIXED_BYTES
+    event_bytes(event) + topic.len() + DELIVERY_BYTES
 }
+
+/// Tags, lengths, times, counters, and the numbers in a delivery id, and the delivery key.
+const DELIVERY_BYTES: usize = 228;

@@ -20,6 +20,7 @@ mod jobs;
 mod kafka_groups;
 mod log_settings;
 mod logs;
+mod packed;
 mod placement;
 mod schedules;
 mod search;
@@ -79,6 +80,8 @@ pub mod internal {
     pub use super::kafka_groups::*;
     pub use super::log_settings::*;
     pub use super::logs::*;
+    pub(crate) use super::packed::TopicRun;
+    pub use super::packed::{DeliveredEvent, EventBatch};
     pub use super::placement::*;
     pub use super::schedules::*;
     pub use super::search::*;

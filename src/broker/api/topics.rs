@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chronon_core::catalog::{Layout, PARTITIONS_MAX, RestoreMark, Topic};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::events::internal::{EventData, EventOrigin};
+use chronon_core::events::internal::{EventData, EventOrigin, OptionalFields};
 use chronon_core::events::{PartitionView, TopicConfig};
 use chronon_core::model::PartitionName;
 use chronon_core::types::{GroupId, Nanos, Op, Protocol, Timestamp};
@@ -226,7 +226,18 @@ impl Partition {
 
     /// Returns the first acceptance of an event that this partition has accepted, which may precede a restore.
     pub(crate) fn origin_of(&self, offset: u64, accepted_at: Timestamp, event: &EventData) -> EventOrigin {
-        let restored = event.fields.as_ref().and_then(|fields| fields.origin);
+        self.origin_by_fields(offset, accepted_at, event.fields.as_deref())
+    }
+
+    /// Like [`Self::origin_of`], given the event's optional fields.
+    #[inline]
+    pub(crate) fn origin_by_fields(
+        &self,
+        offset: u64,
+        accepted_at: Timestamp,
+        fields: Option<&OptionalFields>,
+    ) -> EventOrigin {
+        let restored = fields.and_then(|fields| fields.origin);
         restored.unwrap_or(EventOrigin { partition_id: self.id, offset, accepted_at })
     }
 

@@ -185,7 +185,7 @@ fn claim_until(
     }
     cx.once(|shared| {
         for Delivered { partition, delivery, accepted, event, .. } in claimed.iter() {
-            shared.report_delivery((partition, &request.group), delivery, *accepted, event);
+            shared.report_delivery((partition, &request.group), delivery, *accepted, event.traced());
         }
     })?;
     Ok(Claimed { deliveries: claimed.to_vec(), more: search.more })
@@ -489,6 +489,7 @@ fn take(
     (answer.count, answer.bytes) = (answer.count + 1, answer.bytes + bytes);
     let (partition, membership, delivery) = (partition.clone(), Arc::clone(membership), delivery.clone());
     let ack_timeout = options.ack_timeout;
+    let event = event.into();
     Ok(Taken::Shown(Box::new(Delivered { partition, membership, delivery, ack_timeout, accepted, event })))
 }
 

@@ -9,14 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::EventData;
 use chronon_core::events::{Delivery, EventsView, GrantId, GroupOptions, Start, Stored};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Op, Timestamp};
 
 use super::check::Check;
 use super::joining::Join;
-use crate::api::internal::Refused;
+use crate::api::internal::{DeliveredEvent, Refused};
 use crate::report::{Holdings, Report};
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::{CachedEntry, Shared, UPCOMING_MAX};
@@ -234,13 +233,13 @@ impl<K: Clone> Feeds<K> {
         shared: &mut Shared,
         id: FeedId,
         last: &mut Option<Arc<CachedEntry>>,
-    ) -> Option<(Timestamp, EventData)> {
+    ) -> Option<(Timestamp, DeliveredEvent)> {
         let feed = self.feeds.get_mut(&id)?;
         let delivery = &feed.grants.front()?.delivery;
         if !last.as_ref().is_some_and(|last| last.holds(delivery.stored)) {
             *last = shared.payloads.holder(feed.join.partition.group, delivery.stored).cloned();
         }
-        let cached = last.as_ref().and_then(|holder| holder.event(delivery.stored));
+        let cached = last.as_ref().and_then(|holder| holder.delivered_event(delivery.stored));
         if cached.is_none() && feed.read.is_none() {
             let (join, delivery, grant) = (Arc::clone(&feed.join), delivery.clone(), delivery.grant);
             let upcoming: Vec<Stored> =

@@ -144,7 +144,8 @@ mod tests {
                 meta: Vec::new(),
                 allow_duplicate: false,
                 fields: None,
-            },
+            }
+            .into(),
         };
         Leased {
             deliveries: vec![delivered(0), delivered(1)],

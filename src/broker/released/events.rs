@@ -186,7 +186,7 @@ impl From<Publish> for internal::Publish {
 
 impl From<PublishBatch> for internal::PublishBatch {
     fn from(PublishBatch { events }: PublishBatch) -> Self {
-        Self { events: with_topics(events) }
+        Self { events: with_topics(events).into() }
     }
 }
 
@@ -249,7 +249,7 @@ impl From<internal::Inspected> for Inspected {
 impl From<internal::Delivered> for Delivered {
     fn from(delivered: internal::Delivered) -> Self {
         let internal::Delivered { partition, membership, delivery, ack_timeout, accepted, event } = delivered;
-        Self { partition, membership, delivery, ack_timeout, accepted, event: folded(event) }
+        Self { partition, membership, delivery, ack_timeout, accepted, event: folded(event.into_data()) }
     }
 }
 

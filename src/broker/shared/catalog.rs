@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chronon_core::catalog::{PARTITIONS_MAX, Topic, TopicEntry};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::EventData;
+use chronon_core::events::internal::{EventData, EventRef};
 use chronon_core::model::PartitionName;
 use chronon_core::types::{GroupId, Op};
 
@@ -149,24 +149,32 @@ impl Placement {
 
     /// Returns the partition that takes a new event.
     pub(crate) fn partition_for(&self, topic: &Arc<KnownTopic>, event: &EventData) -> Partition {
-        let original = self.partition_of(topic, routing_key(event));
-        if topic.layout.splits.is_empty() {
-            return original;
+        self.nth(topic, self.position_for(topic, &event.borrowed(), None))
+    }
+
+    /// Returns the position of an event's partition. `ordering_hash` is the hash of its key, if that is known.
+    pub(crate) fn position_for(
+        &self,
+        topic: &KnownTopic,
+        event: &EventRef<'_>,
+        ordering_hash: Option<u64>,
+    ) -> u32 {
+        let known_hash =
+            ordering_hash.filter(|_| self.key_hash == KeyHash::Blake3 && event.flow().is_empty());
+        let mut position =
+            original_position(topic, || known_hash.unwrap_or_else(|| self.key_hash.of(routing_key(event))));
+        if !topic.layout.splits.is_empty() {
+            let key = event.split_key();
+            while let Some(child) = topic.layout.child_with(position, key) {
+                position = child;
+            }
         }
-        let (key, mut position) = (event.split_key(), original.position());
-        while let Some(child) = topic.layout.child_with(position, key) {
-            position = child;
-        }
-        self.nth(topic, position)
+        position
     }
 
     /// Returns the original partition of a routing key, or the home of a recurring schedule's name.
     pub(crate) fn partition_of(&self, topic: &Arc<KnownTopic>, key: &str) -> Partition {
-        let position = match topic.layout.original_count(topic.topic.partitions) {
-            0 | 1 => 0,
-            count => self.key_hash.of(key) % u64::from(count),
-        };
-        self.nth(topic, u32::try_from(position).unwrap_or_default())
+        self.nth(topic, original_position(topic, || self.key_hash.of(key)))
     }
 
     /// Returns the topic's partition that `group` knows by this name, if it has one.
@@ -199,6 +207,15 @@ impl Placement {
 
         Partition { topic: Arc::clone(topic), id, shown_id, group, is_first_in_group }
     }
+}
+
+/// Chooses among the partitions that a topic had before its splits.
+fn original_position(topic: &KnownTopic, key_hash: impl FnOnce() -> u64) -> u32 {
+    let position = match topic.layout.original_count(topic.topic.partitions) {
+        0 | 1 => 0,
+        count => key_hash() % u64::from(count),
+    };
+    u32::try_from(position).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -15,7 +15,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::EventData;
 use chronon_core::events::{Delivery, Published};
 use chronon_core::kernel::Schema;
 use chronon_core::model::{Feature, Form};
@@ -216,7 +215,7 @@ impl Shared {
         (partition, group): (&Partition, &str),
         delivery: &Delivery,
         accepted: Timestamp,
-        event: &EventData,
+        traced: Option<Traced>,
     ) {
         let due = Duration::from_millis(u64::try_from(delivery.due_ms).unwrap_or_default());
         let late = self.scheduler.wall.saturating_sub(due.max(Duration::from_nanos(accepted.as_nanos())));
@@ -229,7 +228,7 @@ impl Shared {
             }
             _ => self.scheduler.report(Report::Delivered { attempt, late, count: 1 }),
         }
-        if let Some(traced) = Traced::of(event).map(Box::new) {
+        if let Some(traced) = traced.map(Box::new) {
             let (partition, group) = (partition.clone(), group.to_owned());
             self.scheduler.report(Report::TracedDelivery { traced, partition, group, attempt });
         }

@@ -11,7 +11,7 @@ use chronon_core::kernel::commands;
 use chronon_core::types::slices::{EXCERPT_RUNS_MAX, Excerpt, ItemPlace, ItemRun};
 use chronon_core::types::{Blob, Entry, GroupId, Op, Timestamp};
 
-use crate::api::internal::Refused;
+use crate::api::internal::{DeliveredEvent, Refused};
 use crate::format;
 use crate::records::{self, Record, Records, UNNAMED_PREFIX};
 use crate::scheduler::LogData;
@@ -234,8 +234,7 @@ impl CachedEntry {
             Events::Published(events, first_accepted) => {
                 let mut event = events.event(usize_of(stored.item))?;
                 format::unfold(&mut event);
-                let position = stored.item - self.run.map_or(0, |run| run.first.item);
-                Some((first_accepted.get(usize_of(position)).copied().unwrap_or(self.at), event))
+                Some((self.accepted_at(stored, first_accepted), event))
             }
             Events::Others(events) => events.get(usize_of(stored.item)).cloned(),
             Events::Batches(_) => {
@@ -257,6 +256,21 @@ impl CachedEntry {
                 Some((self.at, records::event_of(&cached.record(stored)?, mark, unnamed)))
             }
         }
+    }
+
+    /// Like [`Self::event`], but leaves the event in its encoding if it can.
+    pub(crate) fn delivered_event(&self, stored: Stored) -> Option<(Timestamp, DeliveredEvent)> {
+        if let Events::Published(events, first_accepted) = self.events(stored)?
+            && let Some(packed) = events.packed(usize_of(stored.item))
+        {
+            return Some((self.accepted_at(stored, first_accepted), packed.into()));
+        }
+        self.event(stored).map(|(accepted, event)| (accepted, event.into()))
+    }
+
+    fn accepted_at(&self, stored: Stored, first_accepted: &[Timestamp]) -> Timestamp {
+        let position = stored.item - self.run.map_or(0, |run| run.first.item);
+        first_accepted.get(usize_of(position)).copied().unwrap_or(self.at)
     }
 
     fn events(&self, stored: Stored) -> Option<&Events> {

@@ -4,7 +4,9 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::internal::{Encoding, Envelope, EventData, ScheduleGuard};
+use chronon_core::events::internal::{
+    Encoding, Envelope, EventData, OptionalFields, PackedEvents, ScheduleGuard,
+};
 use chronon_core::events::{
     BATCH_MAX, EventsAnswer, EventsCommand, FateQuery, FateView, MovedEvent, NAME_BYTES_MAX, NameHash,
     Published, PublishedEvents, RestoredEvent, SplitKey,
@@ -17,7 +19,7 @@ use super::activation::{ask_form, form_for, require_jobs};
 use super::partition::{addressed_to, execute};
 use super::routing::{Routed, may_know, partly_stored, route};
 use super::schema::fates;
-use crate::api::internal::{Partition, Receipt, Refused, event_bytes};
+use crate::api::internal::{Partition, Receipt, Refused, packed_bytes};
 use crate::format;
 use crate::shared::Shared;
 use crate::task::{Catch, Context, Step};
@@ -41,16 +43,48 @@ pub(crate) struct PublishCommand {
 impl PublishCommand {
     /// Encodes events in their order, in as few commands as hold them.
     pub(crate) fn of(shared: &mut Shared, partition: &Partition, events: Vec<EventData>) -> Vec<Self> {
-        split(events).into_iter().map(|events| Self::new(shared, partition, events)).collect()
+        let mut packed = PackedEvents::of(&events);
+        Self::prepare(shared, &mut packed);
+        Self::of_packed(shared, partition, &packed, &Vec::from_iter(0..events.len()))
     }
 
-    fn new(shared: &mut Shared, partition: &Partition, events: Vec<EventData>) -> Self {
-        let traced = events.iter().enumerate().filter_map(|(index, event)| Some((index, Traced::of(event)?)));
-        let has_fields = events.iter().any(|event| event.fields.is_some());
-        let has_jobs = has_fields && events.iter().any(|event| event.needs_tagged_form());
+    /// Hashes events once for all replicas. On a lone node, that would only make the log longer.
+    pub(crate) fn prepare(shared: &Shared, events: &mut PackedEvents) {
+        if shared.status.nodes.len() > 1 {
+            events.hash_all();
+        }
+    }
+
+    /// Like [`Self::of`], for some events of a list.
+    pub(crate) fn of_packed(
+        shared: &mut Shared,
+        partition: &Partition,
+        events: &PackedEvents,
+        indexes: &[usize],
+    ) -> Vec<Self> {
+        split(events, indexes).into_iter().map(|run| Self::new(shared, partition, events, run)).collect()
+    }
+
+    fn new(shared: &mut Shared, partition: &Partition, events: &PackedEvents, indexes: &[usize]) -> Self {
+        let mut traced = Vec::new();
+        if events.has_meta() {
+            let items = indexes.iter().enumerate();
+            traced.extend(items.filter_map(|(item, index)| Some((item, Traced::of(&events.get(*index))?))));
+        }
+        let fields = || indexes.iter().filter_map(|index| events.fields(*index));
+        let has_fields = events.has_fields() && fields().next().is_some();
+        let has_jobs = has_fields && fields().any(OptionalFields::need_tagged_form);
         let form = if has_fields { Form::Tagged } else { shared.form(partition.group) };
-        let body = EventData::publish_body(addressed_to(partition, form.into()), partition.name(), &events);
-        Self { body, form, count: events.len(), has_fields, has_jobs, traced: traced.collect() }
+        let encoding = addressed_to(partition, form.into());
+        // Every node takes a command of the size of a batch, so the hashes make none too long.
+        let body = events.publish_body(encoding, partition.name(), indexes, shared.config.limits.batch_bytes);
+        Self { body, form, count: indexes.len(), has_fields, has_jobs, traced }
+    }
+
+    /// Returns a command with some of the events.
+    fn part(&self, shared: &mut Shared, partition: &Partition, subset: &[usize]) -> Self {
+        let events = PackedEvents::of(&Vec::from_iter(self.events(subset.iter().copied())));
+        Self::new(shared, partition, &events, &Vec::from_iter(0..subset.len()))
     }
 
     fn body(&self, partition: &Partition, encoding: Encoding) -> Blob {
@@ -96,11 +130,7 @@ impl Routed for PublishCommand {
         to: &Partition,
         subset: Option<&[usize]>,
     ) -> Step<Vec<Option<Receipt>>> {
-        let part = subset
-            .map(|subset| {
-                cx.once(|shared| Self::new(shared, to, self.events(subset.iter().copied()).collect()))
-            })
-            .transpose()?;
+        let part = subset.map(|subset| cx.once(|shared| self.part(shared, to, subset))).transpose()?;
         publish_one(cx, to, part.as_ref().unwrap_or(self), None)
     }
 }
@@ -234,26 +264,21 @@ fn cancelled_duplicates(
 }
 
 /// Splits events into runs that each fit into one command.
-fn split(events: Vec<EventData>) -> Vec<Vec<EventData>> {
-    if u64_of(events.len()) <= BATCH_MAX
-        && events.iter().map(event_bytes).sum::<usize>() <= events_bytes_max()
-    {
-        return vec![events];
-    }
-    let (mut runs, mut bytes) = (Vec::<Vec<EventData>>::new(), 0);
-    for event in events {
-        let size = event_bytes(&event);
-        match runs.last_mut() {
-            Some(last) if u64_of(last.len()) < BATCH_MAX && bytes + size <= events_bytes_max() => {
-                bytes += size;
-                last.push(event);
-            }
-            _ => {
-                bytes = size;
-                runs.push(vec![event]);
-            }
+fn split<'a>(events: &PackedEvents, indexes: &'a [usize]) -> Vec<&'a [usize]> {
+    let mut runs = Vec::new();
+    let mut start = 0;
+    let mut run_bytes = 0;
+    for (position, index) in indexes.iter().enumerate() {
+        let bytes = packed_bytes(events, [*index]);
+        let is_full = u64_of(position - start) == BATCH_MAX || run_bytes + bytes > events_bytes_max();
+        if is_full && position > start {
+            runs.push(&indexes[start..position]);
+            start = position;
+            run_bytes = 0;
         }
+        run_bytes += bytes;
     }
+    runs.push(&indexes[start..]);
     runs
 }
 
@@ -269,7 +294,15 @@ mod tests {
     use chronon_core::events::{Due, EventName, Expires};
     use chronon_core::model::{Form, PartitionName};
 
-    use super::{Encoding, EventData, NAME_BYTES_MAX, event_bytes, events_bytes_max, split, usize_of};
+    use super::{Encoding, EventData, NAME_BYTES_MAX, PackedEvents, events_bytes_max, split, usize_of};
+    use crate::api::internal::event_bytes;
+
+    fn lengths(events: Vec<EventData>) -> Vec<usize> {
+        split(&PackedEvents::of(&events), &Vec::from_iter(0..events.len()))
+            .iter()
+            .map(|run| run.len())
+            .collect()
+    }
 
     fn event(payload: usize) -> EventData {
         EventData {
@@ -288,8 +321,9 @@ mod tests {
     fn the_fullest_command_is_as_long_as_a_node_allows() {
         let expiring = EventData { expires: Some(Expires::After(1)), ..event(1) };
         let rest = events_bytes_max() - event_bytes(&expiring) - event_bytes(&event(0));
-        assert_eq!(split(vec![expiring.clone(), event(rest + 1)]).len(), 2);
-        let [events] = split(vec![expiring, event(rest)]).try_into().unwrap();
+        assert_eq!(lengths(vec![expiring.clone(), event(rest + 1)]), [1, 1]);
+        let events = vec![expiring, event(rest)];
+        assert_eq!(lengths(events.clone()), [2]);
         let topic = &"t".repeat(usize_of(NAME_BYTES_MAX));
         let encoding = Encoding { form: Form::Tagged, topic_id: Some(1), guard: None, revision_max: None };
         let body = EventData::publish_body(encoding, PartitionName { topic, position: Some(3) }, &events);
@@ -298,7 +332,6 @@ mod tests {
 
     #[test]
     fn a_batch_is_split_by_bytes_and_by_count() {
-        let lengths = |events| split(events).iter().map(Vec::len).collect::<Vec<_>>();
         assert_eq!(lengths(vec![event(1 << 20); 9]), [4, 4, 1]);
         assert_eq!(lengths(vec![event(1); 5000]), [4096, 904]);
     }

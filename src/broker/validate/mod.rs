@@ -7,6 +7,8 @@ mod field;
 #[cfg(test)]
 mod tests;
 
+use std::ops::Deref;
+
 use chronon_core::events::internal::EventData;
 use chronon_core::events::internal::{BadOption, JobOptions};
 use chronon_core::events::{KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX};
@@ -15,14 +17,22 @@ use crate::units::usize_of;
 pub use field::Field;
 
 /// The parts of an event that have rules.
-#[derive(Clone, Copy, Debug)]
-pub struct Draft<'a> {
+#[derive(Debug)]
+pub struct Draft<'a, Text = String> {
     pub message_id: &'a str,
     pub ordering_key: &'a str,
     pub payload: &'a [u8],
     /// The pairs, with the partition key among them.
-    pub meta: &'a [(String, String)],
+    pub meta: &'a [(Text, Text)],
 }
+
+impl<Text> Clone for Draft<'_, Text> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<Text> Copy for Draft<'_, Text> {}
 
 /// The source of an event.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -64,12 +74,14 @@ impl<'a> Draft<'a> {
             meta: &event.meta,
         }
     }
+}
 
+impl<Text: Deref<Target = str>> Draft<'_, Text> {
     /// Returns the first rule that the event breaks.
     pub fn check(&self, origin: Origin) -> Result<(), InvalidEvent> {
         check_message_id(self.message_id)?;
         for (key, value) in self.meta {
-            if key == "partition_key" {
+            if &**key == "partition_key" {
                 check_length(Field::PartitionKey, value.len(), usize_of(KEY_BYTES_MAX))?;
             }
         }
@@ -102,6 +114,7 @@ impl<'a> Draft<'a> {
     }
 }
 
+#[inline]
 pub(crate) fn check_message_id(id: &str) -> Result<(), InvalidEvent> {
     if id.is_empty() {
         let cause = format!("has 0 bytes, and must have 1 to {MESSAGE_ID_BYTES_MAX}");
@@ -110,6 +123,7 @@ pub(crate) fn check_message_id(id: &str) -> Result<(), InvalidEvent> {
     check_length(Field::MessageId, id.len(), usize_of(MESSAGE_ID_BYTES_MAX))
 }
 
+#[inline]
 pub fn check_ordering_key(key: &str) -> Result<(), InvalidEvent> {
     check_length(Field::OrderingKey, key.len(), usize_of(KEY_BYTES_MAX))
 }
@@ -125,7 +139,7 @@ pub fn check_job(job: Option<&JobOptions>) -> Result<(), InvalidEvent> {
 }
 
 /// Refuses the keys under which older formats store optional fields.
-pub fn check_meta_keys(meta: &[(String, String)]) -> Result<(), InvalidEvent> {
+pub fn check_meta_keys<Text: Deref<Target = str>>(meta: &[(Text, Text)]) -> Result<(), InvalidEvent> {
     meta.iter().try_for_each(|(key, _)| check_meta_key(key.as_bytes()))
 }
 
@@ -160,6 +174,7 @@ pub fn check_millis(value: i64, now_ms: i64) -> Result<(), InvalidEvent> {
     }
 }
 
+#[inline]
 fn check_length(field: Field, bytes: usize, max: usize) -> Result<(), InvalidEvent> {
     if bytes > max { Err(too_long(field, bytes, max)) } else { Ok(()) }
 }

@@ -37,6 +37,21 @@ pub struct EventData {
     pub fields: Option<Box<OptionalFields>>,
 }
 
+/// An [`EventData`] that borrows its parts.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[allow(missing_docs, reason = "the fields are those of the owned type")]
+pub struct EventRef<'a> {
+    pub partition_key: &'a str,
+    pub message_id: &'a str,
+    pub ordering_key: &'a str,
+    pub due: Due,
+    pub expires: Option<Expires>,
+    pub payload: &'a [u8],
+    pub meta: Vec<(&'a str, &'a str)>,
+    pub allow_duplicate: bool,
+    pub fields: Option<&'a OptionalFields>,
+}
+
 /// The fields that most events lack.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
@@ -126,7 +141,45 @@ pub struct FieldRow {
     pub fields: Box<OptionalFields>,
 }
 
+impl<'a> EventRef<'a> {
+    /// Returns the event's options as a job.
+    #[inline]
+    pub fn job(&self) -> Option<&'a JobOptions> {
+        self.fields?.job.as_ref()
+    }
+
+    /// Returns the key of the event's flow, which may be empty.
+    #[inline]
+    pub fn flow(&self) -> &'a str {
+        self.job().map_or("", |job| &job.flow)
+    }
+}
+
+impl OptionalFields {
+    /// Returns true if the folded form would drop a field, although that decides the event's fate.
+    #[inline]
+    pub fn need_tagged_form(&self) -> bool {
+        self.job.is_some() || self.webhook_terms.is_some()
+    }
+}
+
 impl EventData {
+    /// Borrows the parts.
+    #[inline]
+    pub fn borrowed(&self) -> EventRef<'_> {
+        EventRef {
+            partition_key: &self.name.partition_key,
+            message_id: &self.name.message_id,
+            ordering_key: &self.ordering_key,
+            due: self.due,
+            expires: self.expires,
+            payload: self.payload.as_slice(),
+            meta: self.meta.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect(),
+            allow_duplicate: self.allow_duplicate,
+            fields: self.fields.as_deref(),
+        }
+    }
+
     /// Reverses [`Self::into_parts`].
     #[inline]
     pub fn from_parts(event: NewEvent, fields: Option<Box<OptionalFields>>) -> Self {
@@ -152,10 +205,10 @@ impl EventData {
         self.fields.as_ref()?.job.as_ref()
     }
 
-    /// Returns true if the event has a field that the folded form would drop, although it decides the event's fate.
+    /// See [`OptionalFields::need_tagged_form`].
     #[inline]
     pub fn needs_tagged_form(&self) -> bool {
-        self.fields.as_ref().is_some_and(|fields| fields.job.is_some() || fields.webhook_terms.is_some())
+        self.fields.as_deref().is_some_and(OptionalFields::need_tagged_form)
     }
 
     /// Changes the event's options as a job. If none is left, the event has no such field.

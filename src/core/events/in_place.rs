@@ -10,9 +10,8 @@ use alloc::vec::Vec;
 use crate::codec::wire::{self, BorrowDecodeDerive as BorrowDecode};
 use crate::events::api::command::{Due, Expires, NewEvent};
 use crate::events::api::jobs::JobOptions;
-use crate::events::event::FieldRow;
-use crate::events::event::FieldTable;
-use crate::events::name::{EventName, NameHash};
+use crate::events::event::{EventRef, FieldRow, FieldTable, OptionalFields};
+use crate::events::name::{EventHashes, EventName, NameHash, ordering_hash};
 use crate::types::usize_of;
 
 /// A borrowed [`NewEvent`] with the same encoding.
@@ -69,7 +68,43 @@ pub struct PublishInPlace<'a> {
     pub(in crate::events) events: Vec<EventInPlace<'a>>,
 }
 
-impl EventInPlace<'_> {
+impl<'a> EventInPlace<'a> {
+    #[inline]
+    pub(in crate::events) fn with_fields(self, fields: Option<&'a OptionalFields>) -> EventRef<'a> {
+        let Self {
+            partition_key,
+            message_id,
+            ordering_key,
+            due,
+            expires,
+            payload,
+            meta,
+            allow_duplicate,
+            ..
+        } = self;
+        EventRef {
+            partition_key,
+            message_id,
+            ordering_key,
+            due,
+            expires,
+            payload,
+            meta,
+            allow_duplicate,
+            fields,
+        }
+    }
+
+    pub(in crate::events) fn hashes(&self) -> EventHashes {
+        EventHashes { name: self.name(), key: self.key_hash() }
+    }
+
+    /// Hashes the ordering key. It defaults to the partition key, and then to the message id.
+    pub(in crate::events) fn key_hash(&self) -> u64 {
+        let key = [self.ordering_key, self.partition_key].into_iter().find(|key| !key.is_empty());
+        ordering_hash(key.unwrap_or(self.message_id).as_bytes())
+    }
+
     pub(in crate::events) fn name(&self) -> NameHash {
         NameHash::new(self.partition_key, self.message_id)
     }

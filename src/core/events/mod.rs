@@ -99,6 +99,7 @@ use ids::PREFETCH_MAX;
 use in_place::{EventInPlace, PublishInPlace};
 use log_state::Participants;
 use model::Command;
+use name::EventHashes;
 pub use name::{EventName, NameHash, ordering_hash};
 use partition::Partition;
 use partition::table::Partitions;
@@ -129,10 +130,13 @@ pub mod internal {
         Transfer, UnplannedPage,
     };
     pub use super::event::{
-        EventData, EventOrigin, FieldRow, FieldTable, OptionalFields, RecordParts, WebhookTerms,
+        EventData, EventOrigin, EventRef, FieldRow, FieldTable, OptionalFields, RecordParts, WebhookTerms,
     };
     pub use super::fates::{StagedPage, StagedRow};
-    pub use super::format::{Carriers, Compressed, Encoding, Envelope, ExcerptContent, Family, FamilyAnswer};
+    pub use super::format::{
+        Carriers, Compressed, Encoding, Envelope, ExcerptContent, Family, FamilyAnswer, PackedEvent,
+        PackedEvents,
+    };
     pub use super::model::{AppendOutcome, Command, CommandAnswer};
     pub use super::rebuild::{Inventory, PartitionFacts};
 }
@@ -276,7 +280,7 @@ impl EventsState {
         let fields = envelope.events;
         Ok(match command {
             Command::Publish(PublishInPlace { topic, events }) => {
-                form.published(self.publish(&topic, &events, index, moment)?)
+                form.published(self.publish(&topic, &events, envelope.hashes, index, moment)?)
             }
             Command::Base(command) => {
                 if self.schema.has(Feature::ScheduleContinuity) {
@@ -305,7 +309,7 @@ impl EventsState {
             EventsCommand::Publish { topic, events } => {
                 let events: Vec<EventInPlace<'_>> =
                     (0..).zip(&events).map(|(item, event)| fields.in_place(event, item)).collect();
-                let outcomes = self.publish(&topic, &events, index, moment)?;
+                let outcomes = self.publish(&topic, &events, Vec::new(), index, moment)?;
                 Ok(EventsAnswer::Published(outcomes.into_iter().map(Published::from).collect()))
             }
             EventsCommand::Forward { topic, source, settled, events } => {
@@ -523,20 +527,24 @@ impl EventsState {
         &mut self,
         topic: &str,
         events: &[EventInPlace<'_>],
+        mut hashes: Vec<EventHashes>,
         index: u32,
         moment: Moment,
     ) -> Result<Vec<PublishOutcome>, EventsError> {
         check_range("events", u64_of(events.len()), 1, BATCH_MAX)?;
         let (partition, agenda) = self.partition(topic)?;
-        let names: Vec<NameHash> = events.iter().map(EventInPlace::name).collect();
+        if hashes.is_empty() {
+            hashes.extend(events.iter().map(EventInPlace::hashes));
+        }
+        let names: Vec<NameHash> = hashes.iter().map(|hashes| hashes.name).collect();
         let mut results = Vec::with_capacity(events.len());
-        for ((item, event), &name) in (0..).zip(events).zip(&names) {
+        for ((item, event), hashes) in (0..).zip(events).zip(hashes) {
             if results.len().is_multiple_of(PREFETCH_MAX) {
                 let next = results.len()..events.len().min(results.len() + PREFETCH_MAX);
                 partition.prefetch(&events[next.clone()], &names[next], moment);
             }
             let stored = Stored { op: moment.op, index, item };
-            results.push(partition.publish_routed((event, name), stored, moment, agenda));
+            results.push(partition.publish_routed((event, hashes), stored, moment, agenda));
         }
         partition.grant(None, moment, agenda);
         Ok(results)

@@ -27,6 +27,20 @@ pub struct NameHash(u128);
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) struct NameTag(u64);
 
+/// The hashes that a partition stores for an event.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) struct EventHashes {
+    pub name: NameHash,
+    /// The [`ordering_hash`] of its key.
+    pub key: u64,
+}
+
+impl EventHashes {
+    /// The encoded size.
+    pub(in crate::events) const BYTES: usize = 24;
+}
+
 impl NameHash {
     /// Hashes a name.
     pub fn of(name: &EventName) -> Self {

@@ -7,7 +7,7 @@ use alloc::string::String;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::command::{GrantId, GroupOptions, NewEvent};
-use crate::events::event::EventData;
+use crate::events::event::{EventData, EventRef};
 use crate::events::name::NameHash;
 use crate::types::Hash;
 
@@ -75,7 +75,14 @@ impl SplitKey {
 impl EventData {
     /// Returns the part that decides whether a split moves the event.
     pub fn split_key(&self) -> SplitKey {
-        SplitKey::new(&self.ordering_key, &self.name.partition_key, self.flow(), &self.name.message_id)
+        self.borrowed().split_key()
+    }
+}
+
+impl EventRef<'_> {
+    /// See [`EventData::split_key`].
+    pub fn split_key(&self) -> SplitKey {
+        SplitKey::new(self.ordering_key, self.partition_key, self.flow(), self.message_id)
     }
 }
 

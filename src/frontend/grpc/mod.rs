@@ -2,6 +2,7 @@
 
 mod admission;
 mod health;
+mod packing;
 mod pages;
 mod server;
 mod service;

@@ -1,6 +1,7 @@
 //! Converts between protobuf messages and the types of `chronon-core`.
 
 use std::collections::HashMap;
+use std::ops::Deref;
 
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{
@@ -13,6 +14,7 @@ use super::job_options::{self, Role};
 use super::timestamps::check_event;
 use chronon_broker::api::internal::{Delivered, GroupRequest, Receipt, Refused, StoredEvent, error_text};
 use chronon_broker::validate::{Code, Draft, Field, InvalidEvent, Origin};
+use chronon_wire::batches::Timing;
 use chronon_wire::internal::cronos_db::{Delivery, Event, GroupMode, PublishResponse, PublishStatus};
 use chronon_wire::limits::PAYLOAD_BYTES_MAX;
 
@@ -23,18 +25,8 @@ pub(crate) fn published(
     now_ms: i64,
 ) -> Result<(String, EventData), Refused> {
     let mut event = event.ok_or_else(|| Refused::invalid("event is required".to_owned()))?;
-    take_published(&mut event, allow_duplicate, now_ms)
-}
-
-/// Like [`published`], for an event that stays in its batch.
-#[inline]
-pub(crate) fn take_published(
-    event: &mut Event,
-    allow_duplicate: bool,
-    now_ms: i64,
-) -> Result<(String, EventData), Refused> {
-    check_event(event, now_ms)?;
-    Ok((std::mem::take(&mut event.topic), take_event(event, allow_duplicate, Origin::User)?))
+    check_event(&event, now_ms)?;
+    Ok((std::mem::take(&mut event.topic), read_event(event, allow_duplicate, Origin::User)?))
 }
 
 /// Validates and converts an event.
@@ -43,11 +35,6 @@ pub(crate) fn read_event(
     allow_duplicate: bool,
     origin: Origin,
 ) -> Result<EventData, Refused> {
-    take_event(&mut event, allow_duplicate, origin)
-}
-
-#[inline]
-fn take_event(event: &mut Event, allow_duplicate: bool, origin: Origin) -> Result<EventData, Refused> {
     let mut meta: Vec<(String, String)> = Vec::new();
     if !event.meta.is_empty() {
         meta.extend(event.meta.drain());
@@ -59,29 +46,8 @@ fn take_event(event: &mut Event, allow_duplicate: bool, origin: Origin) -> Resul
         payload: &event.payload,
         meta: &meta,
     };
-    draft.check(origin).map_err(|error| Refused::invalid_event(&error, error_text_of(&error, &draft)))?;
-
-    let invalid = |field: &'static str, cause: &str| {
-        Err(Refused::invalid_field(Field::Named(field), format!("{field} {cause}")))
-    };
-    let due = match (event.delay_ms, event.schedule_ts) {
-        (None, 0) => return invalid("schedule_ts", "is required"),
-        // A client that sets a time may also send an explicit delay of 0.
-        (None | Some(0), at @ (..=-1 | 1..)) => Due::At(at),
-        (Some(delay), _) => match u64::try_from(delay) {
-            Ok(delay) => Due::In(delay),
-            Err(_) => return invalid("delay_ms", "must not be negative"),
-        },
-    };
-    let expires = match (event.ttl_ms, event.expires_ts) {
-        (0, 0) => None,
-        (0, at) => Some(Expires::At(at)),
-        (useful, _) => match u64::try_from(useful) {
-            Ok(useful) => Some(Expires::After(useful)),
-            Err(_) => return invalid("ttl_ms", "must not be negative"),
-        },
-    };
-    let partition_key = meta.iter().find(|(key, _)| key == "partition_key");
+    let (due, expires) = checked_times(&draft, Timing::of(&event), origin)?;
+    let partition_key = meta.iter().find(|(key, _)| key == PARTITION_KEY);
     let partition_key = partition_key.map(|(_, value)| value.clone()).unwrap_or_default();
     let mut data = EventData {
         name: EventName { partition_key, message_id: std::mem::take(&mut event.message_id) },
@@ -97,8 +63,40 @@ fn take_event(event: &mut Event, allow_duplicate: bool, origin: Origin) -> Resul
     Ok(data)
 }
 
+/// Validates an event, and returns its due time and its expiry.
+#[inline]
+pub(crate) fn checked_times<Text: Deref<Target = str>>(
+    draft: &Draft<'_, Text>,
+    timing: Timing,
+    origin: Origin,
+) -> Result<(Due, Option<Expires>), Refused> {
+    draft.check(origin).map_err(|error| Refused::invalid_event(&error, error_text_of(&error, draft)))?;
+
+    let invalid = |field: &'static str, cause: &str| {
+        Err(Refused::invalid_field(Field::Named(field), format!("{field} {cause}")))
+    };
+    let due = match (timing.delay_ms, timing.schedule_ts) {
+        (None, 0) => return invalid("schedule_ts", "is required"),
+        // A client that sets a time may also send an explicit delay of 0.
+        (None | Some(0), at @ (..=-1 | 1..)) => Due::At(at),
+        (Some(delay), _) => match u64::try_from(delay) {
+            Ok(delay) => Due::In(delay),
+            Err(_) => return invalid("delay_ms", "must not be negative"),
+        },
+    };
+    let expires = match (timing.ttl_ms, timing.expires_ts) {
+        (0, 0) => None,
+        (0, at) => Some(Expires::At(at)),
+        (useful, _) => match u64::try_from(useful) {
+            Ok(useful) => Some(Expires::After(useful)),
+            Err(_) => return invalid("ttl_ms", "must not be negative"),
+        },
+    };
+    Ok((due, expires))
+}
+
 /// Words an error as ChronosDB does, if it has the rule.
-fn error_text_of(error: &InvalidEvent, draft: &Draft<'_>) -> String {
+fn error_text_of<Text>(error: &InvalidEvent, draft: &Draft<'_, Text>) -> String {
     let field = error.field.name();
     match (error.code, error.field) {
         (Code::Missing, _) => format!("{field} is required"),
@@ -194,6 +192,7 @@ pub(crate) fn delivery(delivered: Delivered) -> Delivery {
     let delivery_key = delivered.delivery_key();
     let Delivered { partition, membership, delivery, ack_timeout, accepted, event: published, .. } =
         delivered;
+    let published = published.into_data();
     let expires_ts = expires_ts(published.expires, delivery.due_ms.max(millis(accepted)));
     Delivery {
         delivery_id: delivery_id(&membership, delivery.grant, delivery.attempt),
@@ -278,6 +277,8 @@ pub(crate) fn signed(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
+/// The key of the meta that holds an event's partition key.
+pub(crate) const PARTITION_KEY: &str = "partition_key";
 const NANOS_PER_MS: u64 = 1_000_000;
 
 #[cfg(test)]

@@ -91,7 +91,7 @@ pub(crate) fn whole_ms(span: Nanos) -> u64 {
     span.as_nanos() / NANOS_PER_MS
 }
 
-fn message(job: &JobOptions) -> Box<pb::JobOptions> {
+pub(crate) fn message(job: &JobOptions) -> Box<pb::JobOptions> {
     Box::new(pb::JobOptions {
         priority: job.priority.map(u32::from),
         flow: job.flow.clone(),

@@ -4,6 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use chronon_broker::api::internal::{Field, Refused};
 use chronon_broker::validate;
+use chronon_wire::batches::Timing;
 use chronon_wire::internal::cronos_db::Event;
 
 /// Returns this machine's time in milliseconds since the Unix epoch.
@@ -23,11 +24,16 @@ pub(crate) fn check_millis(field: &'static str, value: i64, now_ms: i64) -> Resu
 
 /// Checks the absolute times of an event that take effect, which excludes one that a span replaces.
 pub(crate) fn check_event(event: &Event, now_ms: i64) -> Result<(), Refused> {
-    if event.delay_ms.unwrap_or_default() == 0 {
-        check_millis("schedule_ts", event.schedule_ts, now_ms)?;
+    check_timing(Timing::of(event), now_ms)
+}
+
+/// Like [`check_event`], given only the times.
+pub(crate) fn check_timing(timing: Timing, now_ms: i64) -> Result<(), Refused> {
+    if timing.delay_ms.unwrap_or_default() == 0 {
+        check_millis("schedule_ts", timing.schedule_ts, now_ms)?;
     }
-    if event.ttl_ms == 0 {
-        check_millis("expires_ts", event.expires_ts, now_ms)?;
+    if timing.ttl_ms == 0 {
+        check_millis("expires_ts", timing.expires_ts, now_ms)?;
     }
     Ok(())
 }

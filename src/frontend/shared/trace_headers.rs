@@ -3,6 +3,8 @@
 //! Libraries add these headers unasked. A context that is malformed, or for which an event has no room,
 //! is therefore left out, and the event is still accepted.
 
+use std::ops::Deref;
+
 use axum::http::HeaderMap;
 use chronon_broker::api::internal::{TRANSACT_BYTES_MAX, Transact};
 use chronon_broker::trace_context::{TRACEPARENT, TRACESTATE, bounded_state, is_parent};
@@ -37,14 +39,19 @@ impl TraceHeaders {
 
     /// Adds the context to an event that has none of its own.
     pub(crate) fn add_to(&self, event: &mut EventData) {
-        if self.0.is_empty() || event.meta.iter().any(|(key, _)| key == TRACEPARENT || key == TRACESTATE) {
-            return;
-        }
-        let has_meta_room = text_bytes(&event.meta) + text_bytes(&self.0) <= META_BYTES_MAX as usize;
-        if has_meta_room && Draft::of(event).content_bytes() + self.encoded_bytes() <= CONTENT_BYTES_MAX {
+        if self.applies_to(&Draft::of(event)) {
             event.meta.extend_from_slice(&self.0);
             event.meta.sort();
         }
+    }
+
+    /// Returns true if there is a context, and the event has room for it and none of its own.
+    pub(crate) fn applies_to<Text: Deref<Target = str>>(&self, event: &Draft<'_, Text>) -> bool {
+        if self.0.is_empty() || event.meta.iter().any(|(key, _)| matches!(&**key, TRACEPARENT | TRACESTATE)) {
+            return false;
+        }
+        let has_meta_room = text_bytes(event.meta) + text_bytes(&self.0) <= META_BYTES_MAX as usize;
+        has_meta_room && event.content_bytes() + self.encoded_bytes() <= CONTENT_BYTES_MAX
     }
 
     /// Like [`Self::add_to`], for an event with its topic.
@@ -66,7 +73,7 @@ impl TraceHeaders {
     }
 }
 
-fn text_bytes(meta: &[(String, String)]) -> usize {
+fn text_bytes<Text: Deref<Target = str>>(meta: &[(Text, Text)]) -> usize {
     meta.iter().map(|(key, value)| key.len() + value.len()).sum()
 }
 

@@ -56,7 +56,12 @@ impl Tenant {
             events.push((self.topic.clone(), event));
         }
         for batch in events.chunks(trouble.ballast_batch()) {
-            turn.call(self.index, self.publishes_at, Aim::Check, PublishBatch { events: batch.to_vec() });
+            turn.call(
+                self.index,
+                self.publishes_at,
+                Aim::Check,
+                PublishBatch { events: batch.to_vec().into() },
+            );
         }
         if trouble == Trouble::FullTopic {
             for _ in 0..4 {
@@ -89,7 +94,7 @@ impl Tenant {
         let event = self.event(label, lane.key, delay_ms);
         let request: Request = match self.habits.intake {
             Intake::Publish => Publish { topic, event, when_full: WhenFull::Refuse }.into(),
-            Intake::Batch => PublishBatch { events: vec![(topic, event)] }.into(),
+            Intake::Batch => PublishBatch { events: vec![(topic, event)].into() }.into(),
             Intake::Replace => ReplaceEvent { topic, event, rearms: turn.draw.coin() }.into(),
             Intake::Transact => Transact { acks: Vec::new(), events: vec![(topic, event)] }.into(),
             Intake::Produce => self.record(label, lane, turn.now).into(),
@@ -321,7 +326,7 @@ impl Tenant {
             choice if resource == Resource::Partitions => add_partition(topic, serial, choice),
             0 => Publish { topic, event, when_full: WhenFull::Refuse }.into(),
             1 => Publish { topic, event, when_full: WhenFull::Wait }.into(),
-            2 => PublishBatch { events: vec![(topic, event)] }.into(),
+            2 => PublishBatch { events: vec![(topic, event)].into() }.into(),
             3 => ReplaceEvent { topic, event, rearms: false }.into(),
             _ => Transact { acks: Vec::new(), events: vec![(topic, event)] }.into(),
         };

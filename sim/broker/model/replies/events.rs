@@ -39,11 +39,11 @@ impl Judge<'_> {
     }
 
     pub(super) fn publish_batch(&mut self, call: &PublishBatch, results: &[Result<Receipt, Refused>]) {
-        self.expect(results.len() == call.events.len(), || {
+        self.expect(results.len() == call.events.listed().len(), || {
             format!("a result for each event, not {results:?}")
         });
         let mut accepted = Vec::new();
-        for ((topic, event), result) in call.events.iter().zip(results) {
+        for ((topic, event), result) in call.events.listed().iter().zip(results) {
             match result {
                 Ok(receipt) => {
                     self.receipt(event, receipt);

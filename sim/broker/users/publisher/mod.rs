@@ -121,12 +121,12 @@ impl Publisher {
                 .iter_mut()
                 .step_by(2)
                 .for_each(|(_, event)| event.meta.push((RED.0.to_owned(), RED.1.to_owned())));
-            return turn.call(Caller::Publisher, PublishBatch { events });
+            return turn.call(Caller::Publisher, PublishBatch { events: events.into() });
         }
         let count = *turn.draw.pick(&[1, 1, 1, 2, 5]);
         let events: Vec<_> = (0..count).map(|_| (ORDERS.to_owned(), self.next_event(due_ms, turn))).collect();
         if count > 1 && turn.draw.coin() {
-            return turn.call(Caller::Publisher, PublishBatch { events });
+            return turn.call(Caller::Publisher, PublishBatch { events: events.into() });
         }
         for (topic, mut event) in events {
             match turn.draw.below(8) {

@@ -73,7 +73,7 @@ impl Publish {
 
 impl PublishBatch {
     pub(super) fn budget(&self) -> Budget {
-        Budget::Events(self.events.iter().map(|(_, event)| event_bytes(event)).sum())
+        Budget::Events(self.events.bytes())
     }
 }
 

@@ -87,7 +87,14 @@ impl HasMeta for UpdateSchedule {
 
 impl HasMeta for PublishBatch {
     fn check_meta(&self) -> Verdict {
-        self.events.iter().try_for_each(|(_, event)| check_event(event))
+        let events = &self.events.packed;
+        if events.has_meta() || events.has_fields() {
+            for event in (0..events.len()).map(|index| events.get(index)) {
+                check_meta_keys(&event.meta)?;
+                check_job(event.job())?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -129,7 +136,7 @@ impl HasEvents for Inspected {
 
 impl HasEvents for Claimed {
     fn redact(&mut self, hide: Hide) {
-        self.deliveries.iter_mut().for_each(|delivered| hide(&mut delivered.event));
+        self.deliveries.iter_mut().for_each(|delivered| delivered.event.edit_fields(hide));
     }
 }
 

@@ -93,8 +93,7 @@ impl DescribePartitions {
 
 impl PublishBatch {
     pub(super) fn needs(&self) -> impl IntoIterator<Item = Need<'_>> {
-        let runs = self.events.chunk_by(|(name, _), (next, _)| name == next);
-        runs.map(|run| topic(Publish, &run[0].0)).chain([Need::Identity])
+        self.events.runs.iter().map(|run| topic(Publish, &run.topic)).chain([Need::Identity])
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Event, Subscription, Subscriptions, ack_timeout};
-use crate::api::internal::{CallId, Delivered, Item, delivery_bytes};
+use crate::api::internal::{CallId, Delivered, Item};
 use crate::consumer::feeds::Grant;
 use crate::consumer::feeds::{Feed, FeedId, Validity};
 use crate::consumer::joining::Join;
@@ -169,11 +169,11 @@ impl Subscriptions {
             };
             let feed = self.feeds.get(id);
             let Some(mut grant) = feed.grants.pop_front() else { return Halt::Idle };
-            if !event.matches(&options.filter) {
+            if !options.filter.is_empty() && !event.matches(&options.filter) {
                 self.settler.filter_out(shared, membership, &grant.delivery);
                 continue;
             }
-            let bytes = delivery_bytes(&partition.topic.name, &event) + membership.group.len();
+            let bytes = event.delivery_bytes(&partition.topic.name) + membership.group.len();
             if !window.has_slot() || !shared.responses.try_reserve(call, bytes) {
                 grant.is_wanted = true;
                 feed.grants.push_front(grant);
@@ -185,7 +185,7 @@ impl Subscriptions {
             let delivery = grant.delivery;
             feed.shown = delivery.grant;
             window.enter((partition.id, delivery.grant), grant.received, Some(delivery.until));
-            shared.report_delivery((partition, &membership.group), &delivery, accepted, &event);
+            shared.report_delivery((partition, &membership.group), &delivery, accepted, event.traced());
             let (partition, membership, ack_timeout) =
                 (partition.clone(), Arc::clone(membership), options.ack_timeout);
             deliveries.push(Delivered { partition, membership, delivery, ack_timeout, accepted, event });

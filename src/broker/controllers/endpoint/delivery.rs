@@ -21,6 +21,7 @@ use crate::report::{EndpointChange, Report};
 use crate::shared::Shared;
 use crate::task::Context;
 use crate::topics;
+use crate::trace_context::Traced;
 use crate::units::duration;
 
 /// A delivery that occupies a slot.
@@ -130,7 +131,12 @@ impl Endpoints {
         let id = PostId(shared.scheduler.number());
         let now = shared.now();
         self.started.insert((membership.member, delivery.grant));
-        shared.report_delivery((partition, &membership.group), delivery, accepted, &event);
+        shared.report_delivery(
+            (partition, &membership.group),
+            delivery,
+            accepted,
+            Traced::of(&event.borrowed()),
+        );
         let own_headers = event.take_field(|fields| &mut fields.webhook_headers).unwrap_or_default();
         let own_headers = own_headers.into_iter().map(|(name, value)| Header { name, value }).collect();
         let mut sent = Sent::default();

@@ -209,7 +209,7 @@ impl Partition {
         }
         let debounced_since = self.limit_wait(&mut event, name, moment);
         // Publishing comes first: a refused event must leave the scheduled one in place.
-        let published = self.publish((&event, name), stored, moment, agenda);
+        let published = self.publish((&event, event.hashes()), stored, moment, agenda);
         let PublishOutcome::Accepted { offset, .. } = published else { return (published, Vec::new()) };
         self.ids.give_name_to(name, offset);
         if let Some((job, since)) = self.jobs.pending.get_mut(&offset).zip(debounced_since) {

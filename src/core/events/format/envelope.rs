@@ -17,6 +17,7 @@ use crate::codec::{self, CodecError};
 use crate::events::api::jobs::AttemptReport;
 use crate::events::api::planning::ScheduleGuard;
 use crate::events::event::FieldTable;
+use crate::events::name::EventHashes;
 use crate::events::topic::TopicConfig;
 use crate::format::fields::{fold_position, lift_position};
 use crate::format::tags;
@@ -32,6 +33,8 @@ const SCHEDULE_GUARD: u8 = 10;
 const REVISION_MAX: u8 = 12;
 const WORKER: u8 = 14;
 const REPORTS: u8 = 16;
+/// This tag is odd, because a replica can compute the hashes itself.
+const HASHES: u8 = 17;
 
 /// The tagged fields of a command.
 #[derive(Clone, Debug, Default)]
@@ -52,6 +55,8 @@ pub struct Envelope {
     pub worker: Option<String>,
     /// The reports that go with the settlements of an `ExtendedCommand::Settle`.
     pub reports: Vec<AttemptReport>,
+    /// Empty, or the hashes of each event of a publish.
+    pub(in crate::events) hashes: Vec<EventHashes>,
 }
 
 /// The values of a command into which the folded form puts the fields of an [`Envelope`].
@@ -62,7 +67,7 @@ pub struct Carriers<'a> {
 }
 
 impl Envelope {
-    /// The size of the envelope of a publish, without its events' optional fields.
+    /// The size of the envelope of a publish, without its events' optional fields and hashes.
     pub const PUBLISH_BYTES_MAX: usize = 4 + 8 + (5 + 8 + 5) + (5 + 4);
 
     /// Splits a body into its envelope, which is empty in the folded form, and its positional command.
@@ -124,8 +129,8 @@ impl Envelope {
         self.is_log || !self.positions.is_empty()
     }
 
-    fn to_bytes(&self) -> Vec<u8> {
-        let Self { positions, is_log, events, topic_id, guard, revision_max, worker, reports } = self;
+    pub(super) fn to_bytes(&self) -> Vec<u8> {
+        let Self { positions, is_log, events, topic_id, guard, revision_max, worker, reports, hashes } = self;
         let mut bytes = Vec::new();
         if !positions.is_empty() {
             put(&mut bytes, POSITIONS, positions);
@@ -151,6 +156,9 @@ impl Envelope {
         if !reports.is_empty() {
             put(&mut bytes, REPORTS, reports);
         }
+        if !hashes.is_empty() {
+            put(&mut bytes, HASHES, hashes);
+        }
         bytes
     }
 
@@ -164,6 +172,7 @@ impl Envelope {
         let revision_max = reader.take(REVISION_MAX)?;
         let worker = reader.take(WORKER)?;
         let reports = reader.take(REPORTS)?.unwrap_or_default();
+        let hashes = reader.take(HASHES)?.unwrap_or_default();
         reader.finish()?;
         Ok(Self {
             positions,
@@ -174,6 +183,7 @@ impl Envelope {
             revision_max,
             worker,
             reports,
+            hashes,
         })
     }
 }

@@ -14,7 +14,7 @@ use crate::codec::wire::error::{DecodeError, EncodeError};
 use crate::codec::wire::{self, Decode, Decoder, Encode, Encoder};
 use crate::codec::{self, CodecError};
 use crate::events::event::{FieldRow, FieldTable, OptionalFields};
-use crate::types::{Blob, u64_of};
+use crate::types::{Blob, u64_of, usize_of};
 
 // The tags are even, because a build that skipped one of these fields would mishandle the event.
 const WEBHOOK_HEADERS: u8 = 2;
@@ -114,6 +114,15 @@ impl FieldRow {
         // A topic at its limit of bytes would lose events in a restore if their origins counted.
         let counted_bytes = stored_bytes - fields.origin.map_or(0, |_| ORIGIN_BYTES);
         Self { item, bytes: u32::try_from(counted_bytes).unwrap_or(u32::MAX), fields }
+    }
+
+    /// Returns a copy for the event with another index.
+    pub(super) fn moved_to(&self, item: u32) -> Self {
+        Self { item, ..self.clone() }
+    }
+
+    pub(super) fn stored_bytes_max(&self) -> usize {
+        size_of::<u32>() + size_of::<u64>() + usize_of(u64::from(self.bytes)) + ORIGIN_BYTES
     }
 }
 

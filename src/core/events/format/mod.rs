@@ -5,6 +5,7 @@ mod compressed;
 mod envelope;
 mod families;
 mod fields;
+mod packed;
 mod positional;
 mod published;
 mod slices;
@@ -29,6 +30,7 @@ pub use answers::FamilyAnswer;
 pub use compressed::Compressed;
 pub use envelope::{Carriers, Envelope};
 pub use families::{Encoding, Family};
+pub use packed::{PackedEvent, PackedEvents};
 pub use published::PublishedEvents;
 pub use slices::ExcerptContent;
 
@@ -63,6 +65,11 @@ impl<'a> Command<'a> {
         let mut command = Self::decode_positional(body)?;
         if envelope.has_lifted_values() {
             envelope.fold(command.carriers())?;
+        }
+        let hash_count = envelope.hashes.len();
+        if hash_count > 0 && !matches!(&command, Self::Publish(publish) if publish.events.len() == hash_count)
+        {
+            return Err(CodecError::Malformed("the hashes do not match the events".into()));
         }
         let fields = &envelope.events;
         let Some(last) = fields.0.last() else { return Ok((command, envelope)) };

@@ -1,11 +1,13 @@
-//! Reads the encoding of `NewEvent` directly. It is on the path of every event, and takes a third of the time of
-//! the derived decoder. A test compares the two.
+//! Reads and writes the encoding of `NewEvent` directly. It is on the path of every event, and takes a third of the
+//! time of the derived code. A test compares the two.
 
 use alloc::vec::Vec;
 
+use crate::events::event::EventRef;
 use crate::events::in_place::JobField;
 use crate::events::in_place::{EventInPlace, FieldBytes, PublishInPlace};
 use crate::events::{Due, Expires};
+use crate::types::u64_of;
 
 /// Decodes a `Publish` command after its tag.
 pub(super) fn publish(mut rest: &[u8]) -> Option<PublishInPlace<'_>> {
@@ -32,6 +34,43 @@ pub(super) fn take_event<'a>(rest: &mut &'a [u8]) -> Option<EventInPlace<'a>> {
         field_bytes: FieldBytes(0),
         job: JobField(None),
     })
+}
+
+/// Reverses [`take_event`].
+#[inline]
+pub(super) fn put_event(event: &EventRef<'_>, out: &mut Vec<u8>) {
+    put_bytes(event.partition_key.as_bytes(), out);
+    put_bytes(event.message_id.as_bytes(), out);
+    put_bytes(event.ordering_key.as_bytes(), out);
+    match event.due {
+        Due::At(at) => put_time(ABSOLUTE, at.cast_unsigned(), out),
+        Due::In(delay) => put_time(RELATIVE, delay, out),
+    }
+    out.push(event.expires.is_some().into());
+    match event.expires {
+        None => {}
+        Some(Expires::At(at)) => put_time(ABSOLUTE, at.cast_unsigned(), out),
+        Some(Expires::After(span)) => put_time(RELATIVE, span, out),
+    }
+    put_bytes(event.payload, out);
+    out.extend_from_slice(&u64_of(event.meta.len()).to_le_bytes());
+    for (key, value) in &event.meta {
+        put_bytes(key.as_bytes(), out);
+        put_bytes(value.as_bytes(), out);
+    }
+    out.push(event.allow_duplicate.into());
+}
+
+#[inline]
+fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
+    out.extend_from_slice(&u64_of(bytes.len()).to_le_bytes());
+    out.extend_from_slice(bytes);
+}
+
+#[inline]
+fn put_time(variant: u32, ms: u64, out: &mut Vec<u8>) {
+    out.extend_from_slice(&variant.to_le_bytes());
+    out.extend_from_slice(&ms.to_le_bytes());
 }
 
 /// Like [`take_event`], but checks only the lengths.
@@ -68,8 +107,8 @@ fn take_meta<'a>(rest: &mut &'a [u8]) -> Option<Vec<(&'a str, &'a str)>> {
 #[inline]
 fn take_time<T>(rest: &mut &[u8], absolute: fn(i64) -> T, relative: fn(u64) -> T) -> Option<T> {
     match u32::from_le_bytes(take_array(rest)?) {
-        0 => Some(absolute(i64::from_le_bytes(take_array(rest)?))),
-        1 => Some(relative(u64::from_le_bytes(take_array(rest)?))),
+        ABSOLUTE => Some(absolute(i64::from_le_bytes(take_array(rest)?))),
+        RELATIVE => Some(relative(u64::from_le_bytes(take_array(rest)?))),
         _ => None,
     }
 }
@@ -112,6 +151,9 @@ pub(super) fn skip(rest: &mut &[u8], bytes: usize) -> Option<()> {
     Some(())
 }
 
+// The variants of `Due` and of `Expires`.
+const ABSOLUTE: u32 = 0;
+const RELATIVE: u32 = 1;
 /// A `Due` or an `Expires`.
 const TIME_BYTES: usize = 12;
 const EVENT_BYTES_MIN: usize = 54;

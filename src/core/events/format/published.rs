@@ -1,22 +1,16 @@
-//! Encodes a `Publish` command, and reads single events from it.
+//! Reads single events from a `Publish` command.
 
-use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
 use super::envelope::Envelope;
-use super::families::Encoding;
+use super::packed::{PackedEvent, owned};
 use super::positional::take_event;
 use crate::codec;
-use crate::codec::wire::error::EncodeError;
-use crate::codec::wire::{Encode, Encoder};
 use crate::events::api::command::NewEvent;
 use crate::events::event::{EventData, FieldTable};
-use crate::events::name::EventName;
 use crate::format::tags;
-use crate::model::{Form, PartitionName};
-use crate::types::Blob;
 
 /// An index of the events in an encoded `Publish` command. It stores only the start of each event.
 #[derive(Debug)]
@@ -26,47 +20,6 @@ pub struct PublishedEvents {
     pub(super) first: u32,
     pub(super) starts: Vec<usize>,
     pub(super) fields: FieldTable,
-}
-
-/// Encodes as a list of [`NewEvent`], without building one.
-struct Positional<'a>(&'a [EventData]);
-
-impl Encode for Positional<'_> {
-    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        self.0.len().encode(encoder)?;
-        for EventData { name, ordering_key, due, expires, payload, meta, allow_duplicate, fields: _ } in
-            self.0
-        {
-            (name, ordering_key, due, expires, payload, meta, allow_duplicate).encode(encoder)?;
-        }
-        Ok(())
-    }
-}
-
-impl EventData {
-    /// Returns the body of a command that publishes events.
-    ///
-    /// # Panics
-    /// If an event has optional fields, and the form is not [`Form::Tagged`].
-    pub fn publish_body(encoding: Encoding, partition: PartitionName<'_>, events: &[Self]) -> Blob {
-        let mut envelope = Envelope {
-            topic_id: encoding.topic_id,
-            guard: encoding.guard,
-            revision_max: encoding.revision_max,
-            ..Envelope::default()
-        };
-        for (item, event) in (0..).zip(events) {
-            if let Some(fields) = &event.fields {
-                envelope.events.push(item, fields.clone());
-            }
-        }
-        if encoding.form == Form::Folded {
-            assert!(envelope.events.0.is_empty(), "only the tagged form has optional fields");
-            return codec::encode(&(tags::PUBLISH, partition.encode(), Positional(events))).into();
-        }
-        envelope.positions.extend(partition.position.map(Some));
-        codec::encode(&(tags::TAGGED, &envelope, tags::PUBLISH, partition.topic, Positional(events))).into()
-    }
 }
 
 impl PublishedEvents {
@@ -92,32 +45,35 @@ impl PublishedEvents {
     #[inline]
     pub fn event(&self, item: usize) -> Option<EventData> {
         let fields = self.fields.get(u32::try_from(item).ok()?);
-        Some(EventData::from_parts(self.get(item)?, fields))
+        let event = take_event(&mut &self.body[self.start(item)?..])?.with_fields(None);
+        Some(EventData { fields, ..owned(&event, |payload| self.body.slice_ref(payload)) })
     }
 
     /// Decodes the event at this index, without copying its payload.
     pub fn get(&self, item: usize) -> Option<NewEvent> {
-        let start = *self.starts.get(item.checked_sub(usize::try_from(self.first).ok()?)?)?;
-        let event = take_event(&mut &self.body[start..])?;
-        Some(NewEvent {
-            name: EventName {
-                partition_key: owned(event.partition_key),
-                message_id: event.message_id.to_string(),
-            },
-            ordering_key: owned(event.ordering_key),
-            due: event.due,
-            expires: event.expires,
-            payload: Blob(self.body.slice_ref(event.payload)),
-            meta: event.meta.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect(),
-            allow_duplicate: event.allow_duplicate,
+        Some(self.event(item)?.into_parts().0)
+    }
+
+    /// Unstable: returns an event in its encoding, unless it has optional fields in any form.
+    #[doc(hidden)]
+    pub fn packed(&self, item: usize) -> Option<PackedEvent> {
+        let start = self.start(item)?;
+        let mut rest = &self.body[start..];
+        let meta = take_event(&mut rest)?.meta;
+        let has_folded_fields = meta.iter().any(|(key, _)| key.starts_with('\0'));
+        if has_folded_fields || self.fields.row(u32::try_from(item).ok()?).is_some() {
+            return None;
+        }
+        Some(PackedEvent {
+            bytes: self.body.slice(start..self.body.len() - rest.len()),
+            has_meta: !meta.is_empty(),
         })
     }
-}
 
-/// Most keys are empty, and `to_string` is slow even then.
-#[inline]
-fn owned(text: &str) -> String {
-    if text.is_empty() { String::new() } else { text.to_string() }
+    #[inline]
+    fn start(&self, item: usize) -> Option<usize> {
+        self.starts.get(item.checked_sub(usize::try_from(self.first).ok()?)?).copied()
+    }
 }
 
 #[cfg(test)]
@@ -126,10 +82,12 @@ mod tests {
     use alloc::vec;
     use alloc::vec::Vec;
 
-    use super::{FieldTable, PublishedEvents};
+    use super::{EventData, FieldTable, PublishedEvents};
     use crate::codec;
+    use crate::events::format::PackedEvents;
     use crate::events::model::Command;
     use crate::events::{Due, EventName, EventsCommand, Expires, NewEvent};
+    use crate::model::{Form, PartitionName};
     use crate::types::Blob;
 
     fn event(message_id: &str) -> NewEvent {
@@ -155,6 +113,46 @@ mod tests {
         );
         let published = PublishedEvents::of(&body.into()).expect("it publishes");
         assert!((0..).map_while(|item| published.get(item)).eq(events));
+    }
+
+    const PARTITION: PartitionName<'_> = PartitionName { topic: "t", position: None };
+
+    #[test]
+    fn packed_events_have_the_derived_encoding() {
+        let plain = NewEvent {
+            due: Due::In(3),
+            expires: None,
+            meta: Vec::new(),
+            allow_duplicate: false,
+            ..event("b")
+        };
+        let events = vec![event("a"), plain, NewEvent { expires: Some(Expires::At(-2)), ..event("c") }];
+        let working: Vec<_> = events.iter().map(|event| EventData::from_parts(event.clone(), None)).collect();
+        let body = EventData::publish_body(Form::Folded.into(), PARTITION, &working);
+        assert_eq!(
+            body.as_slice(),
+            codec::encode(&EventsCommand::Publish { topic: "t".to_string(), events })
+        );
+        let published = PublishedEvents::of(&body.0).expect("it publishes");
+        assert!((0..).map_while(|item| published.packed(item)).map(|event| event.decode()).eq(working));
+    }
+
+    #[test]
+    fn a_command_has_the_fields_and_hashes_of_its_own_events() {
+        let mut events = ["a", "b", "c"].map(|id| EventData::from_parts(event(id), None));
+        events[2].edit_job(|job| job.priority = Some(1));
+        let mut packed = PackedEvents::of(&events);
+        packed.hash_all();
+        for (bytes_max, hash_count) in [(1000, 2), (200, 0)] {
+            let body = packed.publish_body(Form::Tagged.into(), PARTITION, &[0, 2], bytes_max);
+            let Ok((Command::Publish(read), envelope)) = Command::decode_with_envelope(&body.0) else {
+                panic!("it publishes")
+            };
+            assert!(read.events.iter().map(|event| event.hashes()).take(hash_count).eq(envelope.hashes));
+            let published = PublishedEvents::of(&body.0).expect("it publishes");
+            assert_eq!(published.event(1).as_ref(), Some(&events[2]));
+            assert!(published.packed(0).is_some() && published.packed(1).is_none());
+        }
     }
 
     #[test]

@@ -55,7 +55,7 @@ impl Partition {
             return known;
         }
         let event = fields.in_place(event, stored.item);
-        let published = self.publish_routed((&event, event.name()), stored, moment, agenda);
+        let published = self.publish_routed((&event, event.hashes()), stored, moment, agenda);
         let refused = match &published {
             PublishOutcome::Accepted { .. } | PublishOutcome::Duplicate { .. } => None,
             PublishOutcome::Refused(rejection) => Some(rejection.clone()),

@@ -37,7 +37,7 @@ use crate::events::ids::{Fate, IdLimits, Ids, Named, PREFETCH_MAX};
 use crate::events::in_place::EventInPlace;
 use crate::events::job_state::JobState;
 use crate::events::log_state::LogState;
-use crate::events::name::{EventName, NameHash, ordering_hash};
+use crate::events::name::{EventHashes, EventName, NameHash};
 use crate::events::recurring::Recurring;
 use crate::events::references::References;
 use crate::events::schedule::{self, Record, Schedule, Slot, at_ms};
@@ -143,7 +143,7 @@ impl Partition {
     /// Accepts an event, or returns the reason for not accepting it.
     pub(in crate::events) fn publish(
         &mut self,
-        (event, name): (&EventInPlace<'_>, NameHash),
+        (event, EventHashes { name, key }): (&EventInPlace<'_>, EventHashes),
         stored: Stored,
         moment: Moment,
         agenda: &mut Agenda,
@@ -165,7 +165,7 @@ impl Partition {
         }
         let due_ms = due_ms(event.due, moment);
         let (offset, bytes) = (self.next_offset, u32::try_from(event.bytes()).unwrap_or(u32::MAX));
-        let record = Record { offset, due_ms, stored, name: name.tag(), key: key_of(event), bytes };
+        let record = Record { offset, due_ms, stored, name: name.tag(), key, bytes };
         let expires = expires_ms(event.expires, record.due().max(moment.now));
         if expires.is_some_and(|expires| at_ms(expires) <= record.due().max(moment.now)) {
             return PublishOutcome::Refused(Rejection::ExpiresTooEarly);
@@ -224,7 +224,7 @@ impl Partition {
         let seq = self.backlog.next_seq();
         let event = fields.in_place(&restored.event, stored.item);
         self.spare_restored(&event, moment);
-        let published = self.publish((&event, event.name()), stored, moment, agenda);
+        let published = self.publish((&event, event.hashes()), stored, moment, agenda);
         self.note_moved_ids(moment.now);
         // An event that is still scheduled, or was not accepted, has no deliveries.
         if self.backlog.next_seq() > seq {
@@ -603,14 +603,6 @@ pub(in crate::events) fn due_ms(due: Due, moment: Moment) -> i64 {
             i64::try_from(at.saturating_add(u64::from(delay > 0))).unwrap_or(i64::MAX)
         }
     }
-}
-
-/// Hashes the ordering key. It defaults to the partition key, and then to the message id.
-fn key_of(event: &EventInPlace<'_>) -> u64 {
-    let EventInPlace { ordering_key, partition_key, message_id, .. } = event;
-    let keys = [ordering_key, partition_key, message_id];
-    let key = keys.into_iter().find(|key| !key.is_empty());
-    ordering_hash(key.map_or(&[], |key| key.as_bytes()))
 }
 
 pub(in crate::events) fn check_options(options: &GroupOptions) -> Result<(), EventsError> {

@@ -151,7 +151,7 @@ impl Partition {
         let (mut planned, mut dues) = (Vec::new(), Vec::new());
         for (item, event) in (0..).zip(events) {
             let in_place = fields.in_place(event, item);
-            let result = self.publish((&in_place, in_place.name()), stored(item), moment, agenda);
+            let result = self.publish((&in_place, in_place.hashes()), stored(item), moment, agenda);
             if let PublishOutcome::Accepted { due_ms, .. } = result {
                 planned.push(event.name.clone());
                 dues.push(due_ms);

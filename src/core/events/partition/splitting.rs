@@ -13,7 +13,7 @@ use crate::events::api::command::{Source, Stored};
 use crate::events::api::error::EventsError;
 use crate::events::group::Moment;
 use crate::events::in_place::EventInPlace;
-use crate::events::name::NameHash;
+use crate::events::name::EventHashes;
 use crate::events::partition::{IDS_FORGOTTEN_AT_ONCE, Partition};
 use crate::events::split::{InheritedGroup, KeyHalf, MovedEvent, SplitKey};
 use crate::model::{PublishOutcome, Rejection};
@@ -68,12 +68,14 @@ impl Partition {
     /// Like [`Self::publish`], for an event that was routed here by its key.
     pub(in crate::events) fn publish_routed(
         &mut self,
-        (event, name): (&EventInPlace<'_>, NameHash),
+        (event, hashes): (&EventInPlace<'_>, EventHashes),
         stored: Stored,
         moment: Moment,
         agenda: &mut Agenda,
     ) -> PublishOutcome {
-        let (window, older) = (self.config.dedup_window, self.ids.older);
+        let name = hashes.name;
+        let window = self.config.dedup_window;
+        let older = self.ids.older;
         // A restore adds ids to a parent that has none at first, so the window must pass too.
         self.splits.holds_moved_since.take_if(|since| older.is_empty() && moment.now.since(*since) >= window);
         if self.log.staged_count() > 0
@@ -83,7 +85,7 @@ impl Partition {
             return PublishOutcome::Refused(Rejection::IdInTransaction);
         }
         if !self.has_moved(event) {
-            return self.publish((event, name), stored, moment, agenda);
+            return self.publish((event, hashes), stored, moment, agenda);
         }
         self.ids.forget_old(moment.now, window, IDS_FORGOTTEN_AT_ONCE);
         let original = self.holder_of(name, moment.now).filter(|_| !event.allow_duplicate);

@@ -11,7 +11,7 @@ use crate::events::ids::{Fate, Named};
 use crate::events::in_place::EventInPlace;
 use crate::events::log_state::Incoming;
 use crate::events::name::NameHash;
-use crate::events::partition::{IDS_FORGOTTEN_AT_ONCE, Partition, due_ms, expires_ms, key_of};
+use crate::events::partition::{IDS_FORGOTTEN_AT_ONCE, Partition, due_ms, expires_ms};
 use crate::events::schedule::{Record, at_ms};
 use crate::model::{PublishOutcome, Rejection};
 use crate::types::{Op, Timestamp, u64_of};
@@ -171,7 +171,7 @@ impl Partition {
         }
         self.check_room(1, u64::from(due > moment.now))?;
         let (offset, bytes) = (self.take_offset(stored.op), u32::try_from(event.bytes()).unwrap_or(u32::MAX));
-        let record = Record { offset, due_ms, stored, name: name.tag(), key: key_of(event), bytes };
+        let record = Record { offset, due_ms, stored, name: name.tag(), key: event.key_hash(), bytes };
         self.keep_job(offset, event);
         let bare_id = (!event.partition_key.is_empty()).then(|| NameHash::new("", event.message_id).tag());
         self.log

@@ -7,10 +7,10 @@ use chronon_broker::api::internal::{Delivered, Item, Membership, Refused, Settle
 use chronon_broker::drain::ServingState;
 use chronon_core::events::internal::EventOrigin;
 use chronon_core::events::{Disposition, Settled, Settlement};
+use chronon_wire::batches::{Encoded, OutgoingEvent, put_run};
 use chronon_wire::internal::ext::batch_service_server::BatchService;
 use chronon_wire::internal::ext::{
-    AckFailure, AckRange, AckRangesRequest, AckRangesResponse, BatchedEvent, DeliveryBatch, DeliveryRun,
-    SubscribeTopicsRequest,
+    AckFailure, AckRange, AckRangesRequest, AckRangesResponse, DeliveryRun, SubscribeTopicsRequest,
 };
 use chronon_wire::limits::ACKS_MAX;
 use futures_util::{StreamExt as _, stream};
@@ -30,7 +30,7 @@ struct MemberAcks {
 
 #[tonic::async_trait]
 impl BatchService for Api {
-    type SubscribeStream = Answers<DeliveryBatch>;
+    type SubscribeStream = Answers<Encoded>;
 
     async fn subscribe(
         &self,
@@ -44,7 +44,7 @@ impl BatchService for Api {
         };
         let messages = results(items).flat_map(|item| {
             stream::iter(match item {
-                Ok(Item::Deliveries(deliveries)) => batches(deliveries).into_iter().map(Ok).collect(),
+                Ok(Item::Deliveries(deliveries)) => batches(&deliveries).into_iter().map(Ok).collect(),
                 Ok(_) => vec![Err(wrong_item())],
                 Err(error) => vec![Err(status(&error))],
             })
@@ -144,11 +144,20 @@ fn by_member(ranges: &[AckRange]) -> Result<BTreeMap<Membership, MemberAcks>, St
 }
 
 /// Packs deliveries into messages. A large event gets one of its own, which a client's default limit allows.
-fn batches(mut deliveries: Vec<Delivered>) -> Vec<DeliveryBatch> {
-    let is_small = |delivered: &Delivered| delivered.event.payload.0.len() < ALONE_BYTES;
-    let batch =
-        |some: &mut [Delivered]| DeliveryBatch { runs: some.chunk_by_mut(is_continued).map(run).collect() };
-    deliveries.chunk_by_mut(|one, next| is_small(one) && is_small(next)).map(batch).collect()
+fn batches(deliveries: &[Delivered]) -> Vec<Encoded> {
+    let is_small = |delivered: &Delivered| delivered.event.bytes() < ALONE_BYTES;
+    deliveries.chunk_by(|one, next| is_small(one) && is_small(next)).map(batch).collect()
+}
+
+/// Encodes a `DeliveryBatch`.
+fn batch(deliveries: &[Delivered]) -> Encoded {
+    let mut bytes = Vec::new();
+    for run in deliveries.chunk_by(is_continued) {
+        let origin = run[0].origin();
+        let events: Vec<_> = run.iter().map(|delivered| event(delivered, origin)).collect();
+        put_run(&run_head(&run[0]), &events, &mut bytes);
+    }
+    Encoded(bytes.into())
 }
 
 fn is_continued(one: &Delivered, next: &Delivered) -> bool {
@@ -160,13 +169,11 @@ fn is_continued(one: &Delivered, next: &Delivered) -> bool {
         && terms(one) == terms(next)
 }
 
-/// Takes the contents out of the deliveries.
-fn run(deliveries: &mut [Delivered]) -> DeliveryRun {
-    let first = &deliveries[0];
+/// Returns the run that begins with this delivery, without its events.
+fn run_head(first: &Delivered) -> DeliveryRun {
     let [id_prefix, id_suffix] =
         delivery_id_ends(&first.membership, first.delivery.grant.op, first.delivery.attempt);
-    let origin = first.origin();
-    let [key_prefix, key_suffix] = origin.text_ends();
+    let [key_prefix, key_suffix] = first.origin().text_ends();
     DeliveryRun {
         topic: first.partition.topic.name.clone(),
         partition_id: first.partition.shown_id,
@@ -179,23 +186,24 @@ fn run(deliveries: &mut [Delivered]) -> DeliveryRun {
         id_suffix,
         key_prefix,
         key_suffix,
-        events: deliveries.iter_mut().map(|delivered| event(delivered, origin)).collect(),
+        events: Vec::new(),
     }
 }
 
-fn event(delivered: &mut Delivered, run_origin: EventOrigin) -> BatchedEvent {
+fn event(delivered: &Delivered, run_origin: EventOrigin) -> OutgoingEvent<'_> {
     let origin = delivered.origin();
     let Delivered { delivery, accepted, event, .. } = delivered;
     let is_usual = origin == EventOrigin { offset: delivery.offset, ..run_origin };
-    BatchedEvent {
-        job: job_options::write(event),
-        message_id: std::mem::take(&mut event.name.message_id),
+    let event = event.borrowed();
+    OutgoingEvent {
+        job: event.job().map(job_options::message),
+        message_id: event.message_id,
         schedule_ts: delivery.due_ms,
-        payload: std::mem::take(&mut event.payload.0),
-        meta: event.meta.drain(..).collect(),
+        payload: event.payload,
+        meta: event.meta,
         offset: convert::signed(delivery.offset),
         expires_ts: convert::expires_ts(event.expires, delivery.due_ms.max(convert::millis(*accepted))),
-        ordering_key: std::mem::take(&mut event.ordering_key),
+        ordering_key: event.ordering_key,
         delivery_key: if is_usual { String::new() } else { origin.to_string() },
     }
 }

@@ -10,6 +10,7 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{Answers, Api, results, status, wrong_item};
+use crate::grpc::packing::{Packed, pack, require_payload};
 use crate::shared::convert::{self, Wanted};
 use crate::shared::timestamps::now_ms;
 use crate::shared::trace_headers::TraceHeaders;
@@ -19,6 +20,7 @@ use chronon_broker::api::internal::{
 };
 use chronon_server::broker::internal::Items;
 use chronon_server::net::idle::IDLE_TIMEOUT;
+use chronon_wire::batches::Encoded;
 use chronon_wire::internal::cronos_db as pb;
 use chronon_wire::internal::cronos_db::event_service_server::EventService;
 use chronon_wire::limits::{ANSWER_BYTES_MAX, shorten};
@@ -30,24 +32,12 @@ impl Api {
     }
 
     /// Publishes the valid events of a batch.
-    async fn publish_batch_of(
+    async fn publish_packed(
         &self,
-        mut events: Vec<pb::Event>,
-        allow_duplicate: bool,
-        trace: &TraceHeaders,
+        Packed { valid, invalid }: Packed,
     ) -> Result<Vec<pb::PublishResponse>, Refused> {
-        let (now_ms, count) = (now_ms(), events.len());
-        let (mut valid, mut invalid) = (Vec::with_capacity(count), Vec::new());
-        for (index, event) in events.iter_mut().enumerate() {
-            match convert::take_published(event, allow_duplicate, now_ms) {
-                Ok((_, event)) if event.payload.0.is_empty() => invalid.push((index, NO_PAYLOAD.to_owned())),
-                Ok(event) => valid.push(event),
-                Err(why) => invalid.push((index, why.to_string())),
-            }
-        }
-        drop(events);
-        valid.iter_mut().for_each(|(_, event)| trace.add_to(event));
         let receipts = self.call(PublishBatch { events: valid }).await?;
+        let count = receipts.len() + invalid.len();
         let mut receipts = receipts.into_iter().map(|receipt| receipt.map_err(|error| error.to_string()));
         let mut invalid = invalid.into_iter().peekable();
         let result = |index| {
@@ -89,19 +79,19 @@ impl EventService for Api {
 
     async fn publish_batch(
         &self,
-        request: Request<pb::PublishBatchRequest>,
+        request: Request<Encoded>,
     ) -> Result<Response<pb::PublishBatchResponse>, Status> {
         let transaction = transaction_id(request.metadata())?;
         let trace = TraceHeaders::of(request.metadata().as_ref());
-        let pb::PublishBatchRequest { events, allow_duplicate } = request.into_inner();
         let asked_at = Instant::now();
         let results = if let Some(id) = transaction {
+            let pb::PublishBatchRequest { events, allow_duplicate } = request.into_inner().decode()?;
             let decode =
                 |event| convert::published(Some(event), allow_duplicate, now_ms()).and_then(with_payload);
             let events = events.into_iter().map(|event| decode(event).map(|event| trace.added(event)));
             self.stage_events(id, events.collect()).await?
         } else {
-            self.publish_batch_of(events, allow_duplicate, &trace).await.map_err(|error| status(&error))?
+            self.publish_packed(pack(request.into_inner(), &trace)?).await.map_err(|error| status(&error))?
         };
         let count = |status: pb::PublishStatus| {
             let count = results.iter().filter(|result| result.status() == status).count();
@@ -188,15 +178,10 @@ pub(super) fn publish_response(result: Result<Receipt, Refused>) -> Result<pb::P
     }
 }
 
-/// Refuses an empty payload, as ChronosDB does. Chronon's own calls accept one.
 fn with_payload((topic, event): (String, EventData)) -> Result<(String, EventData), Refused> {
-    if event.payload.as_slice().is_empty() {
-        return Err(Refused::invalid(NO_PAYLOAD.to_owned()));
-    }
+    require_payload(event.payload.as_slice())?;
     Ok((topic, event))
 }
-
-const NO_PAYLOAD: &str = "payload is required";
 
 pub(super) fn subscribe_call(wanted: pb::SubscribeRequest) -> Result<Subscribe, Status> {
     let options = Wanted {

@@ -184,7 +184,12 @@ impl Delivery {
         let cut = ack_timeout.as_nanos() - lease.as_nanos();
         Self {
             event: Event::of(
-                StoredEvent { partition, offset: delivery.offset, due_ms: delivery.due_ms, event },
+                StoredEvent {
+                    partition,
+                    offset: delivery.offset,
+                    due_ms: delivery.due_ms,
+                    event: event.into_data(),
+                },
                 encoding,
             ),
             delivery_id: delivery_id(&membership, delivery.grant, delivery.attempt),

@@ -16,7 +16,7 @@ use crate::http::api::model::times::Calendar;
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::{Json, Stored};
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::internal::{Publish, PublishBatch, ReplaceEvent, SetSchedule, WhenFull};
+use chronon_broker::api::internal::{EventBatch, Publish, PublishBatch, ReplaceEvent, SetSchedule, WhenFull};
 
 pub(super) fn routes() -> Vec<Route> {
     let routes = [
@@ -122,16 +122,17 @@ async fn batch(cx: Context, _: Nothing, input: BatchInput) -> Result<Json<BatchR
     let (topic, started) = (cx.topic(), Instant::now());
     let mut ids = Ids::of_list(cx.idempotency_key());
     let mut calendar = Calendar::new(cx.now());
-    let (mut events, mut decoded) =
-        (Vec::with_capacity(input.events.len()), Vec::with_capacity(input.events.len()));
+    let mut events = EventBatch::default();
+    let mut decoded = Vec::with_capacity(input.events.len());
     for mut input in input.events {
         let id = ids.or_new(input.id.take())?;
         let event = input
             .take_content(id.clone())
             .and_then(|event| timed(event, input.timing(), input.ttl, &mut calendar));
         match event {
-            Ok(event) => {
-                events.push(cx.trace().added((topic.clone(), event)));
+            Ok(mut event) => {
+                cx.trace().add_to(&mut event);
+                events.push(&topic, &event.borrowed());
                 decoded.push(Ok(id));
             }
             Err(problem) => decoded.push(Err(problem)),
