@@ -43,7 +43,7 @@ impl EventsState {
                 let number = partition.group_named(&group)?;
                 let place = partition.place(number);
                 let group = partition.groups.get_mut(&number).expect("the group was just found");
-                group.set_limits(place, limits, share, is_copy, agenda);
+                group.set_limits(place, limits, share, is_copy, moment, agenda);
                 partition.grant(Some(number), moment, agenda);
                 Ok(JobAnswer::Done)
             }

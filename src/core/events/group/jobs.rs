@@ -1,7 +1,7 @@
 //! The deliveries of a consumer group as jobs: their timeouts, retries, lost leases and workers.
 //!
-//! Invariant: an open delivery has a [`Running`] if, at its grant, its event had options, its group limits, or its
-//! member a name. Other deliveries pay nothing for this file.
+//! Invariant: an open delivery has a [`Running`] if its event has options, its group has limits, or its member
+//! had a name at its grant. Other deliveries pay nothing for this file.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -44,7 +44,8 @@ pub(super) struct Jobs {
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) struct Running {
     pub job: Job,
-    pub started: Timestamp,
+    /// `None` if the delivery is older than its group's first limits.
+    pub started: Option<Timestamp>,
     /// The time beyond which no renewal extends the attempt.
     pub deadline: Option<Timestamp>,
 }
@@ -78,8 +79,18 @@ impl Group {
             if !self.jobs.running.contains_key(&grant.seq) {
                 self.jobs.insert_running(
                     grant.seq,
-                    Running { job: Job::default(), started: moment.now, deadline: None },
+                    Running { job: Job::default(), started: Some(moment.now), deadline: None },
                 );
+            }
+        }
+    }
+
+    /// Makes the open deliveries of events without options count for their flow.
+    pub(super) fn track_open_deliveries(&mut self, moment: Moment) {
+        for (seq, open) in self.open.from(0) {
+            if !self.jobs.running.contains_key(&seq) {
+                let started = (open.granted == moment.op).then_some(moment.now);
+                self.jobs.insert_running(seq, Running { job: Job::default(), started, deadline: None });
             }
         }
     }
@@ -104,7 +115,7 @@ impl Group {
         now: Timestamp,
     ) -> Option<AttemptDetail> {
         let worker = self.jobs.workers.get(&member)?.clone();
-        let duration = self.jobs.running.get(&seq).map(|running| now.since(running.started));
+        let duration = self.jobs.running.get(&seq).and_then(|running| Some(now.since(running.started?)));
         Some(AttemptDetail { group: self.head.name.clone(), at: now, worker, duration, trace: String::new() })
     }
 
@@ -130,7 +141,7 @@ impl Group {
         let flow = job.lane.flow;
         let timeout = job.terms().timeout.or(self.limits().and_then(|limits| limits.timeout));
         let deadline = timeout.filter(|_| !self.is_endpoint()).map(|timeout| moment.after(timeout));
-        self.jobs.insert_running(seq, Running { job, started: moment.now, deadline });
+        self.jobs.insert_running(seq, Running { job, started: Some(moment.now), deadline });
         self.charge(place, flow, moment, agenda);
         if self.is_at_limit(flow) {
             self.jobs.flows.park(flow);

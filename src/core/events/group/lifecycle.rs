@@ -62,6 +62,7 @@ impl Group {
             }
         }
         group.raise_floor();
+        self.move_paces((place, anew), &mut group, agenda);
         group.members = self.move_members(place, anew, agenda);
         self.retire(Retirement::Sought, place, agenda);
         group

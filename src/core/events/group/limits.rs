@@ -65,9 +65,13 @@ impl Group {
         limits: GroupLimits,
         share: Share,
         is_copy: bool,
+        moment: Moment,
         agenda: &mut Agenda,
     ) {
         let before = self.jobs.allowance.take();
+        if before.is_none() {
+            self.track_open_deliveries(moment);
+        }
         let count = before.as_ref().map_or(1, |before| before.share.count).max(share.count);
         let before = before.map(|before| before.limits);
         let limits = before.clone().filter(|_| is_copy).unwrap_or(limits);
@@ -147,6 +151,21 @@ impl Group {
                 let until = Timestamp::from_nanos(pace.until.as_nanos().saturating_sub(interval.as_nanos()));
                 self.put_pace(place, scope, Pace { until, ..pace }, agenda);
             }
+        }
+    }
+
+    /// Passes the paces on to the group that a seek creates, so that no seek exceeds a rate.
+    pub(super) fn move_paces(
+        &mut self,
+        (place, anew): (GroupKey, GroupKey),
+        successor: &mut Self,
+        agenda: &mut Agenda,
+    ) {
+        let flow_paces = core::mem::take(&mut self.jobs.flow_paces);
+        let total = self.jobs.pace.take().map(|pace| (None, pace));
+        for (scope, pace) in flow_paces.iter().map(|(flow, pace)| (Some(*flow), *pace)).chain(total) {
+            agenda.clear(pace.until, alarm(place, scope));
+            successor.put_pace(anew, scope, pace, agenda);
         }
     }
 

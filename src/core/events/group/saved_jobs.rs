@@ -56,7 +56,7 @@ impl JobsRow {
             Self::Head(head) => head.pace.iter_mut().for_each(|pace| reset.shift(&mut pace.until)),
             Self::Pace(_, pace) => reset.shift(&mut pace.until),
             Self::Running(_, running) => {
-                reset.shift(&mut running.started);
+                running.started.iter_mut().for_each(|started| reset.shift(started));
                 running.deadline.iter_mut().for_each(|deadline| reset.shift(deadline));
             }
             Self::Place(..) | Self::LostLeases(..) | Self::Turn(..) => {}

@@ -13,7 +13,8 @@ use crate::events::internal::{
 };
 use crate::events::{
     Disposition, Due, EventState, EventStatus, EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand,
-    FateQuery, FateView, GroupOptions, MemberId, Mode, Published, Settled, Settlement, TopicConfig, snapshot,
+    FateQuery, FateView, GroupOptions, MemberId, Mode, Published, Settled, Settlement, Start, TopicConfig,
+    snapshot,
 };
 use crate::model::Form;
 use crate::types::{Blob, Nanos, TimeReset, Timestamp};
@@ -263,6 +264,40 @@ fn a_rate_spaces_each_flow_and_refunds_a_release() {
     assert_eq!(fixture.claim_seqs(5), []);
     fixture.pass(20);
     assert_eq!(fixture.work(5), [1]);
+}
+
+#[test]
+fn a_seek_keeps_to_the_rates() {
+    let rate = Some(Rate { count: 10, period: Nanos::from_secs(60) });
+    for limits in [
+        GroupLimits { rate, ..GroupLimits::default() },
+        GroupLimits { flow_rate: rate, ..GroupLimits::default() },
+    ] {
+        let mut fixture = with_flows("aa");
+        fixture.limit(limits);
+        assert_eq!(fixture.claim_seqs(5), [0]);
+        fixture
+            .ask(EventsCommand::Seek { topic: "t".to_string(), group: "g".to_string(), to: Start::Earliest })
+            .unwrap();
+        fixture.pass(5990);
+        assert_eq!(fixture.claim_seqs(5), []);
+        fixture.assert_survives_a_snapshot();
+        fixture.pass(20);
+        assert_eq!(fixture.claim_seqs(5), [0]);
+    }
+}
+
+#[test]
+fn a_delivery_from_before_the_first_limits_counts_for_its_flow() {
+    let mut fixture = Fixture::for_jobs(options(Mode::Shared));
+    let events = ["a", "b"].map(|id| event(id, "", Due::In(0))).into();
+    fixture.ask(EventsCommand::Publish { topic: "t".to_string(), events }).unwrap();
+    assert_eq!(fixture.attach("g", 1, 1, options(Mode::Shared)).len(), 1);
+    fixture.limit(GroupLimits { flow_concurrency: Some(1), ..GroupLimits::default() });
+    assert_eq!(fixture.attach("g", 2, 1, options(Mode::Shared)), []);
+    fixture.assert_survives_a_snapshot();
+    fixture.end_attempt(0, 1, Disposition::Ack);
+    assert_eq!(fixture.deliveries("g", 2).len(), 1);
 }
 
 #[test]

@@ -150,13 +150,11 @@ impl GroupJobs {
         self.flow_rates.lose_sight(count as u64, now);
     }
 
-    /// Forgets the deliveries. The limits stay.
+    /// Forgets the deliveries. The limits and their paces stay.
     pub(in super::super) fn seek(&mut self) {
         self.running.clear();
         self.lost_leases.clear();
         self.tried.clear();
-        self.rate.restart();
-        self.flow_rates.restart();
         // A grant of the same entry may precede the new start.
         self.entry.has_two_limits = true;
     }
@@ -421,11 +419,9 @@ impl GroupJobs {
         let open_count = seen.rows.iter().filter(|(.., state)| is_open(state)).count();
         for Grant { seq, lane, .. } in grants {
             compared.limits += 1;
-            // A delivery from before the first limits may not count for its flow.
-            let is_of_flow = |running: &&Running| {
-                running.job.flow == lane.flow && running.granted.is_some() && running.deadline.is_some()
-            };
-            let flow_count = self.running.values().filter(is_of_flow).count();
+            let open_rows = seen.rows.iter().filter(|(.., state)| is_open(state));
+            let flow_count =
+                open_rows.filter(|(other, ..)| lane_at(*other, change).flow == lane.flow).count();
             let broken = if self.concurrency().is_some_and(|most| open_count > most) {
                 "concurrency"
             } else if self.flow_concurrency().is_some_and(|most| flow_count > most) {

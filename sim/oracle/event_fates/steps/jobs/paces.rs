@@ -42,7 +42,7 @@ impl Paces {
         self.all_held_until = latest.max(now + BURST_NS + interval) + count * interval;
     }
 
-    /// Forgets the grants so far, as a seek or a new rate does.
+    /// Forgets the grants so far, as a new rate does.
     pub(super) fn restart(&mut self) {
         *self = Self { interval: self.interval, ..Self::default() };
     }
