@@ -55,6 +55,7 @@ pub(super) fn subscribe(scene: &mut Scene<'_>) -> Option<Subscribe> {
         subscription_id: scene.text(&["", "", "first"]),
         credits: credits(scene),
         deliveries_max: *scene.draw.pick(&[1, 5, u64::MAX, u64::MAX]),
+        worker: scene.text(&["", "streamer"]),
     })
 }
 
@@ -67,6 +68,7 @@ pub(super) fn subscribe_topics(scene: &mut Scene<'_>) -> Option<SubscribeTopics>
         subscription_id: scene.text(&["", "", "first"]),
         credits: credits(scene),
         deliveries_max: *scene.draw.pick(&[1, 5, u64::MAX, u64::MAX]),
+        worker: scene.text(&["", "streamer"]),
     })
 }
 

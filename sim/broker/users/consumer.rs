@@ -148,6 +148,7 @@ impl Consumer {
             subscription_id: if turn.draw.coin() { name } else { String::new() },
             credits: self.credits,
             deliveries_max: self.remaining,
+            worker: String::new(),
         };
         let patience_ns = if is_brief { turn.draw.below(3 * SECOND) } else { u64::MAX };
         let machine = turn.some_machine();

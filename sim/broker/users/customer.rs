@@ -39,6 +39,7 @@ impl Customer {
             subscription_id: "customer".to_owned(),
             credits: 16,
             deliveries_max: u64::MAX,
+            worker: String::new(),
         };
         let at = |seconds| WorldTime::ZERO.after(seconds * SECOND);
         let mut planned = vec![

@@ -65,6 +65,7 @@ impl Tenants {
                     subscription_id,
                     credits,
                     deliveries_max,
+                    worker: String::new(),
                 }
                 .into()
             }

@@ -15,7 +15,7 @@ pub(crate) type FieldSizes = Vec<(usize, u64)>;
 pub(crate) struct JobFields {
     /// The options of events, each with the event's index.
     options: Vec<(u32, JobOptions)>,
-    /// The name of the member that claims.
+    /// The name of the member that claims or attaches.
     pub worker: Option<String>,
     pub reports: Vec<AttemptReport>,
 }

@@ -216,6 +216,7 @@ impl Site {
                 subscription_id: String::new(),
                 credits: 10,
                 deliveries_max: u64::MAX,
+                worker: String::new(),
             };
             let node = *self.cluster.draw.pick(&self.gateways);
             let call = self.begin_call(node, subscribe.into());

@@ -483,6 +483,9 @@ impl Model {
                 let known = topic.groups.entry(group.clone()).or_default();
                 let count = count(&open);
                 known.attached(&options, (member, credits, lease), count, times, compared);
+                if let Some(worker) = &self.fields.worker {
+                    known.named(member, worker, times.op);
+                }
                 topic.told((&group, member), &open, (&self.times, times), compared)
             }
             (

@@ -118,6 +118,8 @@ pub struct Subscribe {
     pub credits: u32,
     /// The stream gets at most this many deliveries.
     pub deliveries_max: u64,
+    /// The name under which its attempts are recorded. Empty records none.
+    pub worker: String,
 }
 
 /// Like [`Subscribe`], for all partitions of several topics, with one window. A topic that is
@@ -132,6 +134,7 @@ pub struct SubscribeTopics {
     pub subscription_id: String,
     pub credits: u32,
     pub deliveries_max: u64,
+    pub worker: String,
 }
 
 /// Changes the credits of a subscription. Open deliveries stay.

@@ -35,7 +35,7 @@ pub use crate::released::{
     AccessDescription, AdvanceClock, BackedUpEvent, BackupRecord, Call, CreateToken, Delivered, Inspected,
     Item, Letter, ListedEvent, LogDirectory, LogError, Publish, PublishBatch, Refused, ReplaceEvent, Request,
     Response, Restore, SetIdentity, SetJwtIssuer, SetSchedule, Settle, Settlements, Stage, StoredEvent,
-    Transact, delivery_bytes, event_bytes, read_state_name, routing_key,
+    Subscribe, SubscribeTopics, Transact, delivery_bytes, event_bytes, read_state_name, routing_key,
 };
 pub use internal::{
     Acknowledgement, AddToTransaction, Administer, AdvertiseKafka, AlterGroup, AlterTopic, Authorize,
@@ -56,10 +56,10 @@ pub use internal::{
     Resolution, ResolveDead, RestoreProgress, Retained, RevokeToken, RunRetention, Schedule, ScheduleOptions,
     ScheduleWebhook, ScheduledWebhook, SeekGroup, SelectPartition, Selected, SelectedState, SetCredits,
     SetEndpoint, SetScramKeys, SettingType, Sought, SoughtOffset, SplitTopic, StageOffsets, Staged,
-    Subscribe, SubscribeTopics, SyncKafkaGroup, SyncPartition, TRANSACT_BYTES_MAX, Tail, TopicSplit,
-    TopicState, TransactionEnd, TransferLeader, TriggerSchedule, TruncateLog, Verdict, WEBHOOK_ENDPOINT,
-    WEBHOOK_TOPIC_PREFIX, WEBHOOK_URL_KEY, WORKER_LEASE_MAX, WatchCredential, WatchEvent, WebhookOutcome,
-    WebhookTiming, WebhookUrl, WhenFull, signing_key, topic_of,
+    SyncKafkaGroup, SyncPartition, TRANSACT_BYTES_MAX, Tail, TopicSplit, TopicState, TransactionEnd,
+    TransferLeader, TriggerSchedule, TruncateLog, Verdict, WEBHOOK_ENDPOINT, WEBHOOK_TOPIC_PREFIX,
+    WEBHOOK_URL_KEY, WORKER_LEASE_MAX, WatchCredential, WatchEvent, WebhookOutcome, WebhookTiming,
+    WebhookUrl, WhenFull, signing_key, topic_of,
 };
 
 /// Unstable: the working API.

@@ -17,7 +17,7 @@ pub(super) fn added_joins<'a>(shared: &Shared, joins: impl Iterator<Item = &'a J
         }
     }
     let mut added = Vec::new();
-    for Join { partition, membership, options } in lasts.into_values() {
+    for Join { partition, membership, options, .. } in lasts.into_values() {
         let Some(grown) = shared.catalog.grown(&partition.topic) else { continue };
         // The child lacks a group that was created during the split, and may already have events for it.
         let options = GroupOptions { start: Start::Earliest, ..options.clone() };

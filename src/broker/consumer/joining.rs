@@ -21,12 +21,18 @@ pub(crate) struct Join {
     pub membership: Arc<Membership>,
     /// The options with which the group is created if it does not exist.
     pub options: GroupOptions,
+    /// The name under which a subscription attaches, or empty.
+    pub worker: String,
 }
 
 impl Join {
     pub(crate) fn new(partition: Partition, group: String, member: MemberId, options: GroupOptions) -> Self {
         let membership = Arc::new(Membership { partition: partition.id, group, member });
-        Self { partition, membership, options }
+        Self { partition, membership, options, worker: String::new() }
+    }
+
+    pub(super) fn named(self, worker: &str) -> Self {
+        Self { worker: worker.to_owned(), ..self }
     }
 
     /// Returns the partition, the group and the member, as commands and queries need them.
@@ -53,7 +59,9 @@ impl Join {
         };
         // The answer's deliveries are not used: a later command of the same entry may add grants
         // with lower ids, which a poll after these would miss.
-        match topics::command(cx, &self.partition, &attach)? {
+        match topics::execute(cx, &self.partition, |encoding| {
+            encoding.encode_for_worker(attach.clone(), &self.worker)
+        })? {
             (op, EventsAnswer::Attached { options, .. }) => Ok((op, options)),
             (_, other) => Err(Refused::unexpected(&other).into()),
         }

@@ -1,6 +1,7 @@
 //! Validates the request of a subscription, and finds the partitions that it joins.
 
 use chronon_core::collections::sorted::SortedSet;
+use chronon_core::events::internal::WORKER_BYTES_MAX;
 use chronon_core::events::{CREDITS_MAX, MemberId, Start};
 
 use super::joining::{Join, member_id, resolve_options, whole_topic_joins};
@@ -72,6 +73,10 @@ pub(super) fn await_matches(
 pub(super) fn check(request: &Subscribe) -> Result<(), Refused> {
     if request.group.is_empty() {
         return Err(Refused::invalid_field(Field::Group, "consumer_group is required".to_owned()));
+    }
+    if request.worker.len() > WORKER_BYTES_MAX {
+        let why = format!("worker has {} bytes; the limit is {WORKER_BYTES_MAX}", request.worker.len());
+        return Err(Refused::invalid_field(Field::Worker, why));
     }
     check_credits(request.credits).map(drop)
 }

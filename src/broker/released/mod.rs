@@ -8,6 +8,7 @@ mod backup;
 mod clock;
 mod errors;
 mod events;
+mod subscriptions;
 mod table;
 
 pub use access::{AccessDescription, CreateToken, SetIdentity, SetJwtIssuer};
@@ -18,4 +19,5 @@ pub use events::{
     Delivered, Inspected, Letter, ListedEvent, Publish, PublishBatch, ReplaceEvent, SetSchedule, Settle,
     Settlements, Stage, StoredEvent, Transact, delivery_bytes, event_bytes, read_state_name, routing_key,
 };
+pub use subscriptions::{Subscribe, SubscribeTopics};
 pub use table::{Call, Item, Request, Response};

@@ -15,6 +15,7 @@ use super::events::{
     Delivered, Inspected, Letter, ListedEvent, Publish, PublishBatch, ReplaceEvent, SetSchedule, Settle,
     Settlements, Stage, StoredEvent, Transact,
 };
+use super::subscriptions::{Subscribe, SubscribeTopics};
 use crate::api::internal::{self, *};
 use crate::drain::CallClass;
 

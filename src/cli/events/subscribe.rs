@@ -40,6 +40,9 @@ pub(crate) struct SubscribeArgs {
     /// Allow this many unacknowledged deliveries at once.
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(i32).range(1..=10_000))]
     credits: i32,
+    /// Record each attempt under this name, and show it in the list of workers.
+    #[arg(long, value_name = "NAME")]
+    worker: Option<String>,
     /// Exit after this many deliveries.
     #[arg(long, value_name = "N")]
     count: Option<u64>,
@@ -83,7 +86,7 @@ pub(crate) fn subscribe(args: &SubscribeArgs, output: Format) -> anyhow::Result<
         } else {
             Subscribe::to_topics(&topics, &args.group)
         };
-        let wanted = wanted.credits(args.credits);
+        let wanted = wanted.credits(args.credits).worker(args.worker.as_deref().unwrap_or_default());
         let wanted = if args.ordered { wanted.ordered(true) } else { wanted };
         let wanted = if args.latest { wanted.latest() } else { wanted };
         let wanted = if args.max_deliver > 0 { wanted.max_deliver(args.max_deliver) } else { wanted };

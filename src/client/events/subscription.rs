@@ -23,12 +23,12 @@ use super::event::draw_name;
 use super::exchange::Requester;
 use super::held::Held;
 use super::renewal::{Buffered, Renewal};
+use chronon_wire::internal::cronos_db as pb;
 use chronon_wire::internal::cronos_db::Delivery;
 use chronon_wire::internal::cronos_db::event_service_client::EventServiceClient;
 use chronon_wire::internal::ext::batch_service_client::BatchServiceClient;
 use chronon_wire::internal::ext::multi_topic_service_client::MultiTopicServiceClient;
 use chronon_wire::internal::ext::{DeliveryBatch, SubscribeTopicsRequest};
-use chronon_wire::proto::cronos_db as pb;
 
 /// A builder for a subscription. The consumer group is created if it does not exist.
 #[derive(Clone, Debug)]
@@ -72,6 +72,13 @@ impl Subscribe {
     #[must_use]
     pub fn named(mut self, member: impl Into<String>) -> Self {
         self.request.subscription_id = member.into();
+        self
+    }
+
+    /// Lists the member as a worker of this name. Each of its attempts then records the name and its duration.
+    #[must_use]
+    pub fn worker(mut self, name: impl Into<String>) -> Self {
+        self.request.worker = name.into();
         self
     }
 

@@ -137,6 +137,7 @@ impl Tenant {
                     subscription_id,
                     credits,
                     deliveries_max: u64::MAX,
+                    worker: String::new(),
                 }
                 .into()
             }

@@ -42,6 +42,9 @@ impl Users {
             Order::Base(command @ EventsCommand::Claim { .. }) if !self.one_in(4) => {
                 return Order::Named(command.clone(), self.pick(&["first", "second"]));
             }
+            Order::Base(command @ EventsCommand::Attach { .. }) if self.one_in(3) => {
+                return Order::Named(command.clone(), "streamer");
+            }
             Order::Base(EventsCommand::Settle { topic, group, member, settlements, after })
                 if self.draw.coin() =>
             {

@@ -21,7 +21,7 @@ pub(in super::super) enum Order {
     Log(LogCommand),
     /// A command with the options of each of its events.
     WithJobs(Box<Self>, Vec<JobOptions>),
-    /// A claim with the name of its worker.
+    /// A claim or an attach with the name of its worker.
     Named(EventsCommand, &'static str),
     /// Settlements with their reports.
     Reported(ExtendedCommand, Vec<AttemptReport>),

@@ -57,6 +57,7 @@ pub(crate) struct Subscriptions {
 
 #[derive(Clone)]
 struct Subscription {
+    worker: String,
     feeds: Vec<FeedId>,
     /// The feeds that have grants. Only these are pumped, because a topic may have 1,000 partitions.
     waiting: Vec<FeedId>,
@@ -141,7 +142,7 @@ impl Subscriptions {
 
     pub(crate) fn subscribe_topics(&mut self, shared: &mut Shared, call: CallId, request: SubscribeTopics) {
         shared.responses.open(call);
-        let SubscribeTopics { group, options, subscription_id, credits, deliveries_max, .. } =
+        let SubscribeTopics { group, options, subscription_id, credits, deliveries_max, worker, .. } =
             request.clone();
         let terms = Subscribe {
             topic: String::new(),
@@ -151,6 +152,7 @@ impl Subscriptions {
             subscription_id,
             credits,
             deliveries_max,
+            worker,
         };
         let (terms, request) = (Arc::new(terms), Arc::new(request));
         self.opening.insert(call, Arc::clone(&terms));
@@ -348,7 +350,11 @@ impl Subscriptions {
         self.take_over(shared, call, &joins);
         let terms = (share, request.options.constrains());
         let subscription = Subscription {
-            feeds: joins.into_iter().map(|join| self.feeds.open(shared, call, join, terms)).collect(),
+            worker: request.worker.clone(),
+            feeds: joins
+                .into_iter()
+                .map(|join| self.feeds.open(shared, call, join.named(&request.worker), terms))
+                .collect(),
             waiting: Vec::new(),
             share: Some(share),
             granted_size: window.size(),
@@ -460,7 +466,11 @@ impl Subscriptions {
         let Some(subscription) = self.open.get_mut(&call) else { return Ok(()) };
         // The next pump gives every feed its share of the credits.
         let terms = (0, requires_same_options);
-        subscription.feeds.extend(joins.into_iter().map(|join| self.feeds.open(shared, call, join, terms)));
+        subscription.feeds.extend(
+            joins
+                .into_iter()
+                .map(|join| self.feeds.open(shared, call, join.named(&subscription.worker), terms)),
+        );
         (subscription.granted_size, subscription.share) = (0, None);
         Ok(())
     }

@@ -74,7 +74,9 @@ impl EventsState {
         worker: &str,
         moment: Moment,
     ) -> Result<EventsAnswer, EventsError> {
-        let EventsCommand::Claim { topic, group, member, .. } = &command else {
+        let (EventsCommand::Claim { topic, group, member, .. }
+        | EventsCommand::Attach { topic, group, member, .. }) = &command
+        else {
             return Err(EventsError::Malformed);
         };
         let names = (topic.clone(), group.clone(), *member);

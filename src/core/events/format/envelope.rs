@@ -51,7 +51,7 @@ pub struct Envelope {
     pub(in crate::events) guard: Option<ScheduleGuard>,
     /// The highest revision that the partition's configuration may have.
     pub(in crate::events) revision_max: Option<u64>,
-    /// The name of the member that claims.
+    /// The name of the member that claims or attaches.
     pub worker: Option<String>,
     /// The reports that go with the settlements of an `ExtendedCommand::Settle`.
     pub reports: Vec<AttemptReport>,

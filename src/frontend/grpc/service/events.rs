@@ -199,6 +199,7 @@ pub(super) fn subscribe_call(wanted: pb::SubscribeRequest) -> Result<Subscribe, 
         partition_id: wanted.partition_id,
         options: options.into(),
         subscription_id: wanted.subscription_id,
+        worker: wanted.worker,
         credits: credits(wanted.max_buffer_size)?.unwrap_or(CREDITS),
         deliveries_max: if wanted.max_events == 0 { u64::MAX } else { wanted.max_events },
     })

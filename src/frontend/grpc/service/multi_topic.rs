@@ -38,12 +38,12 @@ impl MultiTopicService for Api {
 pub(super) fn subscribe_call(
     SubscribeTopicsRequest { topics, subscription }: SubscribeTopicsRequest,
 ) -> Result<SubscribeTopics, Status> {
-    let Subscribe { topic, group, partition_id, options, subscription_id, credits, deliveries_max } =
+    let Subscribe { topic, group, partition_id, options, subscription_id, credits, deliveries_max, worker } =
         events::subscribe_call(subscription.unwrap_or_default())?;
     if !topic.is_empty() || partition_id > 0 {
         return Err(Status::invalid_argument(
             "subscription must have no topic and no partition_id; list the topics in topics",
         ));
     }
-    Ok(SubscribeTopics { topics, group, options, subscription_id, credits, deliveries_max })
+    Ok(SubscribeTopics { topics, group, options, subscription_id, credits, deliveries_max, worker })
 }

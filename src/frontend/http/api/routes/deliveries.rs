@@ -72,6 +72,8 @@ struct SubscribeInput {
     credits: Option<u32>,
     /// A later subscription with the same id takes over the open deliveries.
     subscription_id: Option<String>,
+    /// The name under which its attempts are recorded and listed. Without one, they are not.
+    worker: Option<String>,
     options: Option<GroupOptions>,
     encoding: Option<Encoding>,
 }
@@ -132,6 +134,7 @@ async fn subscribe(cx: Context, _: Nothing, input: SubscribeInput) -> Result<Eve
         group: cx.group(),
         options: input.options.unwrap_or_default().into_request(&mut Calendar::new(cx.now()))?,
         subscription_id: input.subscription_id.unwrap_or_default(),
+        worker: input.worker.unwrap_or_default(),
         credits: within("credits", input.credits.unwrap_or(CREDITS_DEFAULT), CREDITS_MAX)?,
         deliveries_max: u64::MAX,
     };
