@@ -244,6 +244,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "a group that is rebuilt keeps every commit that a survivor holds, and its survivors agree and go on",
     ),
     (
+        "WebhooksApart",
+        "the id of a webhook belongs to its identity and origin, or to its tenant, also beyond the limit of origins; only \
+         an administrator allows public hosts",
+    ),
+    (
         "RebuildServes",
         "after a rebuild, each new event arrives once under a new number and a higher token, whatever the groups have \
          lost; before it, answers name exactly the partitions that are down",

@@ -81,6 +81,7 @@ pub(crate) const OF_THE_WORLD: &[&str] = &[
     "ReadsInOrder",
     "RebuildKeeps",
     "RebuildServes",
+    "WebhooksApart",
     "RecallHolds",
     "RecordIntact",
     "RecordOnce",

@@ -1,13 +1,14 @@
 //! Drills of disasters, each on a small cluster of its own with a lossy network and restarts.
 //!
 //! A rebuild loses commits on purpose, which the oracles of a whole run must never allow. A held clock jump needs
-//! clocks whose every move is known.
+//! clocks whose every move is known, and the limit of webhook origins needs more topics than a whole run can afford.
 
 mod clocks;
 mod cluster;
 mod lost_majority;
 mod rebuild;
 mod site;
+mod webhook_owners;
 mod wrong_boot;
 
 use self::cluster::Cluster;
@@ -17,6 +18,7 @@ use super::Violation;
 pub(crate) fn run(seed: u64) -> Result<&'static str, Violation> {
     let (invariant, result) = match seed % 5 {
         0 => ("RebuildKeeps", rebuild::run(&mut Cluster::new(seed, &[3, 3, 4, 5], &["catalog"]))),
+        1 if seed.is_multiple_of(2) => ("WebhooksApart", webhook_owners::run(seed)),
         1 => ("JumpWaits", clocks::run(&mut Cluster::new(seed, &[1, 3], &["catalog"]))),
         2 => ("JumpWaits", wrong_boot::run(seed)),
         _ => ("RebuildServes", lost_majority::run(seed)),

@@ -10,7 +10,7 @@ use chronon_broker::api::internal::{
     Response, Retry, Settle, Subscribe, WhenFull,
 };
 use chronon_broker::config::{Config, TopicPolicy};
-use chronon_broker::io::{Effect, Input, LocalStatus, NodeReply, NodeRequest, RequestId};
+use chronon_broker::io::{Effect, Input, LocalStatus, NodeReply, NodeRequest, Post, PostOutcome, RequestId};
 use chronon_core::builtin::Builtin;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::internal::EventData;
@@ -32,6 +32,10 @@ pub(super) struct Site {
     pub deliveries: Vec<(u64, Delivered)>,
     /// The nodes that clients call.
     pub gateways: Vec<NodeId>,
+    /// The credential of the next calls.
+    pub credential: Credential,
+    /// The webhooks that were posted, by their idempotency keys. The receiver accepts each.
+    pub posts: SortedMap<String, Post>,
     brokers: SortedMap<NodeId, Broker>,
     inputs: VecDeque<(NodeId, Input)>,
     /// The origin of each request that a node has yet to answer, by its route.
@@ -55,6 +59,8 @@ impl Site {
             gateways: cluster.nodes(),
             cluster,
             deliveries: Vec::new(),
+            credential: Credential::None,
+            posts: SortedMap::new(),
             brokers: SortedMap::new(),
             inputs: VecDeque::new(),
             askers: SortedMap::new(),
@@ -126,17 +132,27 @@ impl Site {
         let (_unknown, _) = self.try_call(request, PATIENCE_NS);
     }
 
-    /// Repeats a call for as long as its refusals ask for that.
+    /// Like [`Self::decided`], for a call that must succeed.
     pub(super) fn call<C: Call + Clone>(&mut self, request: &C) -> Result<C::Reply, String> {
         let name = request.clone().into().name();
+        self.decided(request)?.map_err(|refusal| format!("{name} to succeed, but got: {refusal}"))
+    }
+
+    /// Repeats a call for as long as its refusals ask for that, and returns its final result.
+    pub(super) fn decided<C: Call + Clone>(
+        &mut self,
+        request: &C,
+    ) -> Result<Result<C::Reply, Refused>, String> {
         let deadline_ns = self.cluster.true_time_ns() + RECOVERY_NS;
         loop {
             match self.try_call(request.clone(), 10 * SECOND).0 {
-                Ok(response) => return Ok(C::reply(response).expect("a reply fits its call")),
-                Err(refusal)
-                    if refusal.retry() == Retry::Never || self.cluster.true_time_ns() > deadline_ns =>
-                {
-                    return Err(format!("{name} to succeed, but got: {refusal}"));
+                Ok(response) => return Ok(Ok(C::reply(response).expect("a reply fits its call"))),
+                Err(refusal) if refusal.retry() == Retry::Never => return Ok(Err(refusal)),
+                Err(refusal) if self.cluster.true_time_ns() > deadline_ns => {
+                    return Err(format!(
+                        "{} to be served, but got: {refusal}",
+                        request.clone().into().name()
+                    ));
                 }
                 Err(_) => self.run_for(200 * MILLISECOND),
             }
@@ -227,7 +243,7 @@ impl Site {
     fn begin_call(&mut self, node: NodeId, request: Request) -> CallId {
         self.last_number += 1;
         let call = CallId(self.last_number);
-        self.inputs.push_back((node, Input::Call { call, credential: Credential::None, request }));
+        self.inputs.push_back((node, Input::Call { call, credential: self.credential.clone(), request }));
         call
     }
 
@@ -275,7 +291,12 @@ impl Site {
                 self.inputs.push_back((node, Input::Zone { name, zone: Ok(TimeZone::UTC) }))
             }
             Effect::Item { .. } | Effect::Serving(_) | Effect::Report(_) => {}
-            Effect::Disconnect { .. } | Effect::Post { .. } | Effect::SetClockAhead(_) | Effect::Drained => {
+            Effect::Post { id, post } => {
+                self.posts.insert(post.key.clone(), *post);
+                self.inputs
+                    .push_back((node, Input::Posted { id, outcome: PostOutcome::Accepted { status: 200 } }));
+            }
+            Effect::Disconnect { .. } | Effect::SetClockAhead(_) | Effect::Drained => {
                 panic!("no call of a drill causes {effect:?}")
             }
         }
