@@ -61,8 +61,7 @@ pub(super) fn choose(
         return Ok(Home { topic, partition_key: String::new() });
     }
     // An earlier call with this id may have gone to the shared topic, before the origin got its own.
-    let older = cx.once(|shared| shared.catalog.get(WEBHOOK_OVERFLOW_TOPIC).cloned())?;
-    if let Some(older) = older.filter(|older| older.topic.number < topic.topic.number) {
+    if let Some(older) = shared_topic_before(cx, &topic)? {
         let name = EventName { partition_key: shared_key, message_id: id.to_owned() };
         if !ids::find(cx, None, &older.name, &name)?.events.is_empty() {
             return Ok(Home { topic: older, partition_key: name.partition_key });
@@ -70,6 +69,17 @@ pub(super) fn choose(
     }
     let is_scoped = !identity.is_empty() && !continues_unscoped(cx, &topic, url, id)?;
     Ok(Home { topic, partition_key: if is_scoped { identity.to_owned() } else { String::new() } })
+}
+
+/// Returns the shared topic, if it is older than that of an origin.
+fn shared_topic_before(cx: &mut Context<'_>, own: &KnownTopic) -> Step<Option<Arc<KnownTopic>>> {
+    // A broker that has just started, or has missed the last changes, would otherwise accept an id a second time.
+    let shared_topic = if cx.once(|shared| shared.catalog.has_all_older_than(own))? {
+        cx.once(|shared| shared.catalog.get(WEBHOOK_OVERFLOW_TOPIC).cloned())?
+    } else {
+        topics::find(cx, WEBHOOK_OVERFLOW_TOPIC)?
+    };
+    Ok(shared_topic.filter(|older| older.topic.number < own.topic.number))
 }
 
 /// Returns true if an administrator has allowed a tenant to post to any public host.

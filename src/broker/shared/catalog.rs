@@ -21,6 +21,8 @@ pub(crate) struct Catalog {
     by_number: SortedMap<u32, Arc<KnownTopic>>,
     /// The op of the last complete listing.
     listed_at: Op,
+    /// The highest topic number in that listing.
+    listed_number: Option<u32>,
     /// The split partitions that have forgotten all ids of moved keys, by topic number and position, with
     /// the topic's partition count for which that holds.
     drained: SortedMap<(u32, u32), u32>,
@@ -55,6 +57,11 @@ impl Catalog {
     /// Returns a number that grows when a listing has brought changes.
     pub(crate) fn version(&self) -> u64 {
         self.listed_at.get()
+    }
+
+    /// Returns true if the cache has every topic that was created before this one.
+    pub(crate) fn has_all_older_than(&self, known: &KnownTopic) -> bool {
+        self.listed_number >= Some(known.topic.number)
     }
 
     /// Returns the cached state of a topic if it has been split since `known` was read.
@@ -103,6 +110,7 @@ impl Catalog {
         self.by_number = topics.map(|known| (known.topic.number, Arc::clone(known))).collect();
         self.drained.retain(|(number, _), _| self.by_number.contains_key(number));
         self.listed_at = op;
+        self.listed_number = listed.iter().map(|known| known.topic.number).max();
     }
 }
 
