@@ -402,7 +402,7 @@ pub(crate) fn kinds_of(setup: &GeneratorSetup) -> Vec<&'static Kind> {
 
 fn theme_of(setup: &GeneratorSetup) -> &'static [&'static str] {
     let mix = setup.mix as usize;
-    match JOB_THEMES.get(mix / THEMES.len() % (3 * JOB_THEMES.len())) {
+    match JOB_THEMES.get(mix / THEMES.len() % THEMES.len()) {
         Some(theme) if setup.jobs && mix > 0 => theme,
         _ => THEMES[mix % THEMES.len()],
     }
@@ -515,11 +515,19 @@ const THEMES: [&[&str]; 9] = [
         "ListDue",
     ],
 ];
-/// A third of the runs with jobs have one of these themes instead.
-const JOB_THEMES: [&[&str]; 3] = [
+/// Four in nine runs with jobs have one of these themes instead.
+const JOB_THEMES: [&[&str]; 4] = [
     &["PublishBatch", "PublishBatch", "SetGroupLimits", "Claim", "Claim", "Subscribe", "SplitTopic"],
     &["PublishBatch", "Claim", "CancelUnfinished", "CancelMatching", "AwaitOutcome", "SearchEvents"],
     &["Publish", "Claim", "Claim", "BeginTransaction", "Stage", "EndTransaction", "SetGroupLimits"],
+    &[
+        "SetFilteredEndpoint",
+        "PublishBatch",
+        "PublishBatch",
+        "SendWebhook",
+        "SetGroupLimits",
+        "CancelUnfinished",
+    ],
 ];
 const OPEN_MAX: usize = 10;
 const PAGES_MAX: u32 = 12;

@@ -16,6 +16,8 @@ use super::logs::{Catalog, Logs};
 use super::window::Window;
 use crate::time::WorldTime;
 
+type Filter = Vec<(String, String)>;
+
 #[derive(Clone, Default)]
 pub(super) struct Ledger {
     /// The number of the topic that each partition of a group belongs to.
@@ -42,6 +44,8 @@ pub(super) struct Ledger {
     pub forwarded: SortedSet<(i32, String, u64)>,
     /// The topic, endpoint and body of each post that its receiver has accepted.
     pub posted: SortedSet<(String, String, Vec<u8>)>,
+    /// The filters that members have found in each consumer group, by topic and name.
+    pub filters: SortedMap<(String, String), SortedSet<Filter>>,
     /// The versions of each schedule, by topic and name.
     pub schedules: SortedMap<(String, String), Vec<Declared>>,
     /// The partition and offset of each occurrence that has not been withdrawn, by topic number and id.

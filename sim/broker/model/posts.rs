@@ -2,7 +2,7 @@
 
 use chronon_broker::api::internal::SendWebhook;
 use chronon_broker::io::Post;
-use chronon_core::catalog::Endpoint;
+use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint};
 use chronon_core::events::NewEvent;
 
 use super::super::fields::header;
@@ -44,6 +44,14 @@ pub(super) fn check(
     findings.check("PostTrue", is_events, || {
         format!("expected the content of an event of its topic, but a broker sent {post:?}")
     });
+
+    let is_shown =
+        |(key, value): &(String, String)| header(post, &format!("Chronon-Meta-{key}")) == Some(value);
+    let filters = ledger.filters.get(&(topic.to_owned(), format!("{ENDPOINT_GROUP_PREFIX}{name}")));
+    let is_wanted = filters.is_some_and(|filters| filters.iter().any(|filter| filter.iter().all(is_shown)));
+    findings.check("PostTrue", is_wanted, || {
+        format!("expected an event that passes its endpoint's filter, one of {filters:?}, but a broker sent {post:?}")
+    });
     (topic.to_owned(), name.to_owned())
 }
 
@@ -70,6 +78,7 @@ fn is_sent_by(post: &Post, endpoint: &Endpoint, webhook: Option<&SendWebhook>) -
     }
     post.target == *target
         && post.method == method
+        && post.may_be_unlisted == (endpoint.target == "origin:public")
         && post.secrets == secrets.signing
         && header(post, MIX_HEADER) == custom
 }

@@ -116,8 +116,12 @@ impl Effects<'_> {
                 self.granted(&place, *member, granted);
                 return self.settled(&place, (group, *member), settlements, results);
             }
-            (C::Attach { member, .. }, EventsAnswer::Attached { open: granted, .. })
-            | (C::Claim { member, .. }, EventsAnswer::Claimed { granted, .. }) => {
+            (C::Attach { group, member, .. }, EventsAnswer::Attached { open: granted, options }) => {
+                let filters = self.ledger.filters.entry((place.topic.clone(), group.clone())).or_default();
+                filters.insert(options.filter.clone());
+                return self.granted(&place, *member, granted);
+            }
+            (C::Claim { member, .. }, EventsAnswer::Claimed { granted, .. }) => {
                 return self.granted(&place, *member, granted);
             }
             (C::Forget { schedule, .. }, _) if !self.is_idle_schedule(&place, schedule) => {
