@@ -76,8 +76,9 @@ const LOOK_AHEAD_BYTES: usize = 16 << 10;
 #[cfg(test)]
 mod tests {
     use chronon_core::codec;
+    use chronon_core::consensus::VsrMessage;
     use chronon_core::consensus::internal::GroupMessage;
-    use chronon_core::consensus::{RaftMessage, VsrMessage};
+    use chronon_core::consensus::raft::RaftMessage;
     use chronon_core::node::internal::{PeerMessage, PeerProtocol, decode_frame, for_frame};
     use chronon_core::types::{
         ClusterId, CommitIndex, Entry, EntryKind, GroupId, GroupInit, Hash, Op, Timestamp, View,

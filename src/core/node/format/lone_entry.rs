@@ -9,7 +9,8 @@ use bytes::Bytes;
 
 use super::tagged::{RAFT, VSR};
 use crate::codec::{self, wire};
-use crate::consensus::{GroupMessage, RaftMessage, VsrMessage};
+use crate::consensus::raft::RaftMessage;
+use crate::consensus::{GroupMessage, VsrMessage};
 use crate::node::io::PeerMessage;
 use crate::types::{CommitIndex, Entry, EntryHeader, GroupId, Hash, Op, View};
 
