@@ -249,6 +249,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
          an administrator allows public hosts",
     ),
     (
+        "OutageNamed",
+        "while a consensus group is down, a tail, replay, seek, replacement or backup either serves the other \
+         partitions and names the rest, or changes nothing; a tail then catches up, with each event once",
+    ),
+    (
         "RebuildServes",
         "after a rebuild, each new event arrives once under a new number and a higher token, whatever the groups have \
          lost; before it, answers name exactly the partitions that are down",

@@ -67,6 +67,7 @@ pub(crate) const OF_THE_WORLD: &[&str] = &[
     "OneOwner",
     "OneWebhookKey",
     "OnlyCommittedRead",
+    "OutageNamed",
     "PanicHalts",
     "PartitionsConverge",
     "PatternExact",

@@ -171,7 +171,7 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         DescribePartitions(request) => partitions::describe(cx, viewer, request),
         RunRetention(request) => partitions::run_retention(cx, request),
 
-        ReplaceEvent(request) => ids::replace(cx, request),
+        ReplaceEvent(request) => ids::replace(cx, call, request),
         CancelEvents(request) => ids::cancel(cx, call, request),
         RescheduleEvents(request) => ids::reschedule(cx, call, request),
         GetScheduled(request) => ids::get_scheduled(cx, call, request),
@@ -195,7 +195,7 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         CreateGroup(request) => groups::create(cx, request),
         AlterGroup(request) => groups::alter(cx, request),
         PauseGroup(request) => groups::pause(cx, request),
-        SeekGroup(request) => groups::seek(cx, request),
+        SeekGroup(request) => groups::seek(cx, call, request),
         DeleteGroup(request) => groups::delete(cx, request),
         Claim(request) => consumer::claim(cx, call, request),
         ClaimTopics(request) => consumer::claim_topics(cx, call, request),

@@ -59,3 +59,29 @@ def test_calls_about_one_event_work_whatever_the_option(outage, topic, allow_par
         assert client.events.get(topic, "a").unavailable_partitions == DOWN
         client.events.move(topic, "a", delay="2h")
         client.events.cancel(topic, "a")
+
+
+def test_a_replacement_asks_to_be_partial_only_with_its_option(outage, topic, proxy):
+    wishes = []
+    pretend = proxy.answer
+
+    def answer(request):
+        wishes.append(request.headers["chronon-allow-partial"])
+        return pretend(request)
+
+    proxy.answer = answer
+    with Chronon(outage, allow_partial=True, retry_for=0) as client:
+        client.events.replace(topic, "a", delay="1h")
+        assert client.events.replace(topic, "a", delay="1h", partial=True).unavailable_partitions == DOWN
+    assert wishes == [None, "true"]
+
+
+def test_a_tail_follows_an_outage_only_with_the_option(outage, topic, proxy):
+    with Chronon(outage, retry_for=0) as whole, pytest.raises(chronon.UnavailableError):
+        next(whole.tail(topic))
+    frames = [("ready", {}), ("outage", {"unavailable_partitions": DOWN}), ("end", {})]
+    stream = "".join(f"event: {name}\ndata: {json.dumps(data)}\n\n" for name, data in frames)
+    proxy.answer = lambda _: (200, {"content-type": "text/event-stream"}, stream.encode())
+    with Chronon(outage, allow_partial=True, retry_for=0) as tolerant, tolerant.tail(topic) as tail:
+        assert list(tail) == []
+        assert tail.unavailable_partitions == DOWN

@@ -84,6 +84,8 @@ export type ReplaceOptions = ContentOptions &
   Abortable & {
     /** Publish even if the last event has fallen due. An attempt that may have worked is not retried. */
     debounce?: boolean;
+    /** Do not look for the id in partitions that are down. The id must always have the same key. */
+    partial?: boolean;
     /** A series of replacements is due at most this long after its first was accepted. */
     maxWait?: Span;
   };

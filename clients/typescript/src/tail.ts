@@ -29,6 +29,8 @@ const HEALTHY_MS_MIN = 1000;
 export class Tail<T = unknown> implements AsyncIterable<StoredEvent<T>> {
   /** The position after the last event, for the option `after`. */
   cursor: string | undefined;
+  /** The partitions that are down, with `allowPartial`. Their events follow when they return. */
+  unavailablePartitions: number[] = [];
   private readonly closing = new AbortController();
   private readonly items: AsyncGenerator<StoredEvent<T> | "ready", void>;
   private readonly abort = () => this.closing.abort();
@@ -40,6 +42,7 @@ export class Tail<T = unknown> implements AsyncIterable<StoredEvent<T>> {
       path: path("topics", topic, "tail"),
       query: { ...encode(options), ...UNPARSED },
       isOwn: about({ topic }),
+      isAggregate: true,
     };
     this.items = this.follow(transport, call, options.signal);
   }
@@ -80,9 +83,13 @@ export class Tail<T = unknown> implements AsyncIterable<StoredEvent<T>> {
             if (event === "problem") throw fromProblem(JSON.parse(data ?? "") as Problem);
             if (event === "ready") {
               this.cursor = id ?? this.cursor;
+              this.unavailablePartitions = [];
               call.awaitsToken = true;
               healthyFrom = performance.now() + HEALTHY_MS_MIN;
               yield "ready";
+            } else if (event === "outage") {
+              const outage = JSON.parse(data ?? "") as { unavailable_partitions: number[] };
+              this.unavailablePartitions = outage.unavailable_partitions;
             } else if (event === undefined && data !== undefined) {
               const row: unknown = JSON.parse(data);
               if (call.isOwn?.(row) === false) throw foreignAnswer(attempts.url, call.path);

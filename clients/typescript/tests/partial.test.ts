@@ -57,3 +57,31 @@ test("calls about one event work whatever the option", async (t) => {
     await client.events.cancel("t", "a");
   }
 });
+
+test("a replacement asks to be partial only with its option", async (t) => {
+  const wishes: unknown[] = [];
+  const { url } = await receiver(t, ({ headers }, response) => {
+    wishes.push(headers["chronon-allow-partial"]);
+    return response.end(JSON.stringify({ ...ROW, unavailable_partitions: DOWN }));
+  });
+  const client = new Chronon({ urls: url, allowPartial: true });
+  await client.events.replace("t", "a", "");
+  assert.ok(isPartial(await client.events.replace("t", "a", "", { partial: true })));
+  assert.deepEqual(wishes, [undefined, "true"]);
+});
+
+test("a tail follows an outage only with the option", async (t) => {
+  await assert.rejects((await outage(t)).tail("t"), UnavailableError);
+  const frames = [DOWN, []].map(
+    (ids) => `event: outage\ndata: {"unavailable_partitions":[${ids.join()}]}\n\ndata: {"topic":"t"}\n\n`,
+  );
+  const { url } = await receiver(t, (_, response) =>
+    response
+      .writeHead(200, { "content-type": "text/event-stream" })
+      .end(`event: ready\ndata: {}\n\n${frames.join("")}event: end\ndata: {}\n\n`),
+  );
+  const tail = await new Chronon({ urls: url, allowPartial: true }).tail("t");
+  const seen = [];
+  for await (const event of tail) seen.push([event.topic, ...tail.unavailablePartitions]);
+  assert.deepEqual(seen, [["t", ...DOWN], ["t"]]);
+});

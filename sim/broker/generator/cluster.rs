@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    AdvanceClock, Backup, BackupRecord, ChangeNodes, ChangePlacement, ClusterStatus, CreateGroup,
+    AdvanceClock, Backup, BackupRecord, ChangeNodes, ChangePlacement, ClusterStatus, Coverage, CreateGroup,
     DescribePlacement, GetClock, KafkaRecord, NodeChange, Restore, RestoreProgress, SavedAck, TokenMark,
     TransactionRecord, TransferLeader,
 };
@@ -57,7 +57,8 @@ pub(super) fn backup(scene: &mut Scene<'_>) -> Option<Backup> {
         1 => MIX_TOPICS.map(str::to_owned).into(),
         _ => vec![scene.topic()],
     };
-    Some(Backup { topics })
+    // A drill judges partial backups. The oracle of cuts needs every partition.
+    Some(Backup { topics, coverage: Coverage::Safe })
 }
 
 pub(super) fn restore(scene: &mut Scene<'_>) -> Option<Restore> {

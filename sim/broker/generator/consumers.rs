@@ -37,7 +37,13 @@ pub(super) fn pause(scene: &mut Scene<'_>) -> Option<PauseGroup> {
 pub(super) fn seek(scene: &mut Scene<'_>) -> Option<SeekGroup> {
     let topic = scene.topic();
     let partition_id = scene.one_in(3).then(|| scene.partition_id(&topic));
-    Some(SeekGroup { topic, group: scene.any_group(), to: start(scene), partition_id })
+    Some(SeekGroup {
+        topic,
+        group: scene.any_group(),
+        to: start(scene),
+        partition_id,
+        coverage: scene.coverage(),
+    })
 }
 
 pub(super) fn delete(scene: &mut Scene<'_>) -> Option<DeleteGroup> {

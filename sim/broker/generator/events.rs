@@ -26,10 +26,10 @@ pub(super) fn publish_batch(scene: &mut Scene<'_>) -> Option<PublishBatch> {
 pub(super) fn replace(scene: &mut Scene<'_>) -> Option<ReplaceEvent> {
     // To a broker, this is the retry of a replacement that was interrupted after its first step.
     if let Some(Publish { topic, event, .. }) = scene.memory.namesake.take() {
-        return Some(ReplaceEvent { topic, event, rearms: false });
+        return Some(ReplaceEvent { topic, event, rearms: false, coverage: scene.coverage() });
     }
     let event = EventData { name: scene.known_name(), ..scene.event() };
-    Some(ReplaceEvent { topic: scene.topic(), event, rearms: scene.draw.coin() })
+    Some(ReplaceEvent { topic: scene.topic(), event, rearms: scene.draw.coin(), coverage: scene.coverage() })
 }
 
 pub(super) fn cancel(scene: &mut Scene<'_>) -> Option<CancelEvents> {
@@ -82,6 +82,7 @@ pub(super) fn replay(scene: &mut Scene<'_>) -> Option<Replay> {
         until: scene.one_in(3).then(|| scene.recent_time()),
         count: *scene.draw.pick(&[0, 1, 5, 50, 50]),
         nanos_per_second: *scene.draw.pick(&[0, 0, 50_000_000]),
+        coverage: scene.coverage(),
     })
 }
 
@@ -111,5 +112,5 @@ pub(super) fn tail(scene: &mut Scene<'_>) -> Option<Tail> {
     let topic = scene.any_topic();
     let next_seqs =
         (0..scene.draw.below(2)).map(|_| (scene.partition_id(&topic), scene.draw.below(5))).collect();
-    Some(Tail { topic, since: scene.recent_time(), next_seqs })
+    Some(Tail { topic, since: scene.recent_time(), next_seqs, coverage: scene.coverage() })
 }

@@ -208,6 +208,7 @@ fn request_of(record: &BackupRecord) -> Option<Request> {
         BackupRecord::SchedulePosition { .. }
         | BackupRecord::Transaction(_)
         | BackupRecord::Access(_)
+        | BackupRecord::LeftOut(_)
         | BackupRecord::Event(_)
         | BackupRecord::Ids { .. }
         | BackupRecord::Kafka(KafkaRecord::Offsets { .. }) => return None,

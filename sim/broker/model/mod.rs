@@ -209,7 +209,11 @@ impl Model {
             {
                 call.items.push(item.clone());
             }
-            Item::Opened | Item::Fate(_) | Item::MembershipStep(_) | Item::Record(_) => {}
+            Item::Opened
+            | Item::Unavailable(_)
+            | Item::Fate(_)
+            | Item::MembershipStep(_)
+            | Item::Record(_) => {}
         }
         self.calls.insert(id, call);
     }

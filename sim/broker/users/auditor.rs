@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    Backfill, Claim, Claimed, ClusterStatus, CreateGroup, DeleteGroup, DeleteSchedule, Delivered,
+    Backfill, Claim, Claimed, ClusterStatus, Coverage, CreateGroup, DeleteGroup, DeleteSchedule, Delivered,
     DescribeEvents, GetDead, GetScheduled, GroupRequest, LetterId, ListDead, ListEvents, ListSchedules,
     Publish, PublishBatch, RedriveMatching, Refused, Request, Resolution, ResolveDead, Response, SeekGroup,
     SetSchedule, Settle, TransferLeader, TriggerSchedule, WhenFull,
@@ -199,7 +199,14 @@ fn duties(name: &str, partitions: u32, draw: &mut Draw) -> VecDeque<Request> {
         claim(),
         list(EventStatus::Discarded),
         list(EventStatus::Processed),
-        SeekGroup { topic: topic(), group: group(), to: Start::Earliest, partition_id: None }.into(),
+        SeekGroup {
+            topic: topic(),
+            group: group(),
+            to: Start::Earliest,
+            partition_id: None,
+            coverage: Coverage::Safe,
+        }
+        .into(),
         claim(),
         describe(),
         DeleteGroup { topic: topic(), group: IDLE.to_owned(), force: false }.into(),

@@ -1,6 +1,6 @@
 //! A user who backs up other users' topics during the faults, and reads the start of each backup slowly.
 
-use chronon_broker::api::internal::Backup;
+use chronon_broker::api::internal::{Backup, Coverage};
 
 use super::super::names::{INPUT, MIRROR, ORDERS, OUTPUT};
 use super::calls::{Caller, Turn};
@@ -36,7 +36,7 @@ impl BackupUser {
         }
         let topics = turn.draw.pick(&self.selections).iter().map(|name| (*name).to_owned()).collect();
         self.slow_until = turn.in_about(SECOND);
-        turn.call(Caller::BackupUser, Backup { topics });
+        turn.call(Caller::BackupUser, Backup { topics, coverage: Coverage::Safe });
     }
 
     pub(super) fn is_slow(&self, now: WorldTime) -> bool {

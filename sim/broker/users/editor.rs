@@ -3,7 +3,7 @@
 //! a definite answer.
 
 use chronon_broker::api::internal::{
-    Backfill, CancelEvents, DescribeEvents, PauseSchedule, Publish, Refused, ReplaceEvent, Request,
+    Backfill, CancelEvents, Coverage, DescribeEvents, PauseSchedule, Publish, Refused, ReplaceEvent, Request,
     RescheduleEvents, Response, UpdateSchedule, WatchEvent, WhenFull,
 };
 use chronon_core::events::internal::EventData;
@@ -166,6 +166,7 @@ fn edit(event: &EventData, turn: &mut Turn<'_>) -> Option<Request> {
                 topic,
                 event: with_content(replacement, &format!("{}+", name.message_id), turn),
                 rearms: false,
+                coverage: Coverage::Safe,
             }
             .into()
         }

@@ -7,9 +7,9 @@ use std::error::Error;
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    Backup, BackupRecord, CancelEvents, Claim, Claimed, DeleteTopic, GroupRequest, Item, ListScheduled,
-    PauseTopic, Publish, Refused, ReplaceEvent, Replay, Request, RescheduleEvents, Response, Restore,
-    RestoreProgress, Settle, WhenFull,
+    Backup, BackupRecord, CancelEvents, Claim, Claimed, Coverage, DeleteTopic, GroupRequest, Item,
+    ListScheduled, PauseTopic, Publish, Refused, ReplaceEvent, Replay, Request, RescheduleEvents, Response,
+    Restore, RestoreProgress, Settle, WhenFull,
 };
 use chronon_broker::format::backup::{FileReader, FileWriter, Format, decode, encode};
 use chronon_core::events::internal::EventData;
@@ -177,8 +177,16 @@ impl Keeper {
             0 => ListScheduled { topic, limit: turn.draw.between(3, 9) as u32, page: String::new() }.into(),
             1 => {
                 let from = KeptFrom::Seq(0);
-                Replay { topic, partition_id: -1, from, until: None, count: u64::MAX, nanos_per_second: 0 }
-                    .into()
+                Replay {
+                    topic,
+                    partition_id: -1,
+                    from,
+                    until: None,
+                    count: u64::MAX,
+                    nanos_per_second: 0,
+                    coverage: Coverage::Safe,
+                }
+                .into()
             }
             _ => {
                 // Aim a change at the backup, which must not miss an event that moves meanwhile.
@@ -240,7 +248,13 @@ impl Keeper {
             _ => NEVER_MS - 1000,
         });
         if event.expires.is_none() && turn.draw.coin() {
-            return ReplaceEvent { topic, event: EventData { due, ..event }, rearms: false }.into();
+            return ReplaceEvent {
+                topic,
+                event: EventData { due, ..event },
+                rearms: false,
+                coverage: Coverage::Safe,
+            }
+            .into();
         }
         RescheduleEvents { topic, event: event.name, due }.into()
     }
@@ -295,7 +309,7 @@ fn read_file(file: &[u8]) -> Result<Vec<BackupRecord>, Box<dyn Error>> {
 }
 
 fn backup() -> Request {
-    Backup { topics: vec![VAULT.to_owned()] }.into()
+    Backup { topics: vec![VAULT.to_owned()], coverage: Coverage::Safe }.into()
 }
 
 fn claim() -> Request {

@@ -6,16 +6,16 @@
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    Acknowledgement, BeginTransaction, CancelEvents, ChangePlacement, Claim, CreateGroup, DeleteTopic,
-    DescribeTopics, InitProducer, ListTopics, PauseTopic, Publish, Response, Retry, SetEndpoint, SplitTopic,
-    Stage, Transact, WhenFull,
+    Acknowledgement, BeginTransaction, CancelEvents, Claim, CreateGroup, DeleteTopic, DescribeTopics,
+    InitProducer, ListTopics, PauseTopic, Publish, Response, Retry, SetEndpoint, SplitTopic, Stage, Transact,
+    WhenFull,
 };
 use chronon_core::catalog::TopicChange;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::coordinator::ProducerEpoch;
 use chronon_core::events::Published;
 use chronon_core::node::internal::RepairRequest;
-use chronon_core::placement::{Change, Map};
+use chronon_core::placement::Map;
 use chronon_core::types::{GroupId, Nanos, NodeId};
 
 use super::cluster::RECOVERY_NS;
@@ -34,7 +34,7 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     let mut drill =
         Drill { site: Site::start(seed, &[3, 3, 5, 5])?, owed: Vec::new(), producers: SortedSet::new() };
     if drill.site.gateways.len() == 5 && drill.site.cluster.draw.below(4) > 0 {
-        drill.turn_placement_on()?;
+        drill.site.turn_placement_on()?;
     }
     drill.set_up()?;
     drill.work("before")?;
@@ -65,24 +65,6 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
 }
 
 impl Drill {
-    fn turn_placement_on(&mut self) -> Result<(), String> {
-        let change = Change::Configure {
-            replicas: Some(3),
-            replicas_per_node: Some(2),
-            replace_after: None,
-            move_rate: None,
-            zones: Vec::new(),
-        };
-        self.site.call(&ChangePlacement { change })?;
-        self.site.run_until("placement to settle", |site| {
-            let map = site.map();
-            let is_spread = map.nodes.keys().all(|node| (1..=2).contains(&map.held_by(*node).count()));
-            map.is_enabled() && is_spread && map.groups.values().all(|group| group.holders.len() == 3)
-        })?;
-        self.site.run_for(SECOND);
-        Ok(())
-    }
-
     fn set_up(&mut self) -> Result<(), String> {
         let site = &mut self.site;
         for (topic, partitions) in [(SOURCE, 2), (TARGET, 2), (JOBS, 1), (DOOMED, 2)] {

@@ -6,6 +6,7 @@
 mod clocks;
 mod cluster;
 mod lost_majority;
+mod partial_outage;
 mod rebuild;
 mod site;
 mod webhook_owners;
@@ -21,6 +22,7 @@ pub(crate) fn run(seed: u64) -> Result<&'static str, Violation> {
         1 if seed.is_multiple_of(2) => ("WebhooksApart", webhook_owners::run(seed)),
         1 => ("JumpWaits", clocks::run(&mut Cluster::new(seed, &[1, 3], &["catalog"]))),
         2 => ("JumpWaits", wrong_boot::run(seed)),
+        4 if seed % 2 == 1 => ("OutageNamed", partial_outage::run(seed)),
         _ => ("RebuildServes", lost_majority::run(seed)),
     };
     result

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use chronon_broker::Broker;
 use chronon_broker::api::internal::{
-    Call, CallId, CreateTopic, Credential, Delivered, GroupRequest, Item, Publish, Refused, Request,
-    Response, Retry, Settle, Subscribe, WhenFull,
+    Call, CallId, ChangePlacement, CreateTopic, Credential, Delivered, GroupRequest, Item, Publish, Refused,
+    Request, Response, Retry, Settle, Subscribe, WhenFull,
 };
 use chronon_broker::config::{Config, TopicPolicy};
 use chronon_broker::io::{Effect, Input, LocalStatus, NodeReply, NodeRequest, Post, PostOutcome, RequestId};
@@ -18,7 +18,7 @@ use chronon_core::events::{Disposition, Due, EventName, Published, Settlement, S
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::Route;
 use chronon_core::node::internal::NodeInput;
-use chronon_core::placement::Map;
+use chronon_core::placement::{Change, Map};
 use chronon_core::types::{GroupId, NodeId, Wall};
 use chronon_status::{PeerReport, StatusReport};
 use jiff::tz::TimeZone;
@@ -30,6 +30,8 @@ pub(super) struct Site {
     pub cluster: Cluster,
     /// All that the consumers have received, with the true time.
     pub deliveries: Vec<(u64, Delivered)>,
+    /// The streams that the drill has opened.
+    pub streams: SortedMap<CallId, Stream>,
     /// The nodes that clients call.
     pub gateways: Vec<NodeId>,
     /// The credential of the next calls.
@@ -48,6 +50,13 @@ pub(super) struct Site {
     status_due_ns: u64,
 }
 
+/// The answers to a streaming call so far.
+#[derive(Default)]
+pub(super) struct Stream {
+    pub items: Vec<Item>,
+    pub ending: Option<Ending>,
+}
+
 /// The result of a call, and the partitions that it does not cover.
 pub(super) type Ending = (Result<Response, Refused>, Vec<i32>);
 
@@ -61,6 +70,7 @@ impl Site {
             deliveries: Vec::new(),
             credential: Credential::None,
             posts: SortedMap::new(),
+            streams: SortedMap::new(),
             brokers: SortedMap::new(),
             inputs: VecDeque::new(),
             askers: SortedMap::new(),
@@ -77,6 +87,25 @@ impl Site {
             statuses.all(|status| status.is_some_and(|status| status.schema == Builtin::SCHEMA))
         })?;
         Ok(site)
+    }
+
+    /// Spreads the groups over five nodes, so that no two have the same voters.
+    pub(super) fn turn_placement_on(&mut self) -> Result<(), String> {
+        let change = Change::Configure {
+            replicas: Some(3),
+            replicas_per_node: Some(2),
+            replace_after: None,
+            move_rate: None,
+            zones: Vec::new(),
+        };
+        self.call(&ChangePlacement { change })?;
+        self.run_until("placement to settle", |site| {
+            let map = site.map();
+            let is_spread = map.nodes.keys().all(|node| (1..=2).contains(&map.held_by(*node).count()));
+            map.is_enabled() && is_spread && map.groups.values().all(|group| group.holders.len() == 3)
+        })?;
+        self.run_for(SECOND);
+        Ok(())
     }
 
     pub(super) fn restart(&mut self, node: NodeId) {
@@ -125,6 +154,14 @@ impl Site {
         }
         self.inputs.push_back((node, Input::Cancel { call }));
         (Err(Refused::Unavailable("the client has given up".to_owned())), Vec::new())
+    }
+
+    /// Starts a call through any gateway. Its answers gather in [`Self::streams`].
+    pub(super) fn open(&mut self, request: impl Into<Request>) -> CallId {
+        let node = *self.cluster.draw.pick(&self.gateways);
+        let call = self.begin_call(node, request.into());
+        self.streams.insert(call, Stream::default());
+        call
     }
 
     /// Like [`Self::try_call`], for a call whose outcome the drill does not rely on.
@@ -290,7 +327,12 @@ impl Site {
             Effect::LoadZone { name } => {
                 self.inputs.push_back((node, Input::Zone { name, zone: Ok(TimeZone::UTC) }))
             }
-            Effect::Item { .. } | Effect::Serving(_) | Effect::Report(_) => {}
+            Effect::Item { call, item, .. } => {
+                if let Some(stream) = self.streams.get_mut(&call) {
+                    stream.items.push(item);
+                }
+            }
+            Effect::Serving(_) | Effect::Report(_) => {}
             Effect::Post { id, post } => {
                 self.posts.insert(post.key.clone(), *post);
                 self.inputs
@@ -324,6 +366,8 @@ impl Site {
         }
         if self.awaited.0 == call {
             self.awaited.1 = Some(ending);
+        } else if let Some(stream) = self.streams.get_mut(&call) {
+            stream.ending = Some(ending);
         }
     }
 

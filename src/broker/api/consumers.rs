@@ -17,6 +17,7 @@ use super::CallId;
 use super::error::Refused;
 use super::events::StoredEvent;
 use super::packed::DeliveredEvent;
+use super::placement::Coverage;
 use super::topics::Partition;
 use crate::units::usize_of;
 use crate::validate::Field;
@@ -72,6 +73,8 @@ pub struct SeekGroup {
     pub group: String,
     pub to: Start,
     pub partition_id: Option<i32>,
+    /// Only a partial seek moves anything while one of its partitions is down.
+    pub coverage: Coverage,
 }
 
 /// The result of a seek in one partition.

@@ -6,6 +6,7 @@ use chronon_core::events::{DeliveryState, Due, EventName, EventStatus, FateRepor
 use chronon_core::types::Timestamp;
 
 use super::packed::{DeliveredEvent, EventBatch};
+use super::placement::Coverage;
 use super::topics::Partition;
 
 /// Publishes an event, batched with concurrent ones.
@@ -56,6 +57,8 @@ pub struct ReplaceEvent {
     /// True to publish the event even if the last one of its id has become due, as a debounce needs.
     /// The answer is otherwise a duplicate, so that a retry never causes a second delivery.
     pub rearms: bool,
+    /// A partial replacement takes it on trust that no partition that is down has an event of the id.
+    pub coverage: Coverage,
 }
 
 /// The result of a [`ReplaceEvent`].
@@ -221,6 +224,8 @@ pub struct Replay {
     /// The nanoseconds in which one second of the original timing is replayed. 0 means as fast as
     /// possible.
     pub nanos_per_second: u64,
+    /// A partial replay streams the partitions that are up, and its end names the others.
+    pub coverage: Coverage,
 }
 
 /// Streams pages of a partition's retained events. An empty page is the last.

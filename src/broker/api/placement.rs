@@ -15,3 +15,17 @@ pub struct DescribePlacement;
 pub struct ChangePlacement {
     pub change: Change,
 }
+
+/// The partitions that a call may leave out while their consensus groups are down.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+#[non_exhaustive]
+pub enum Coverage {
+    /// None. The call fails instead.
+    Whole,
+    /// The caller has stated no wish, and may know nothing of outages. The call leaves out partitions only if
+    /// such a caller would neither miss an event nor get one twice.
+    Safe,
+    /// All that are down. The caller reads their ids in the answer.
+    Partial,
+}

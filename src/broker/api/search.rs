@@ -5,6 +5,7 @@ use chronon_core::events::EventName;
 use chronon_core::types::Timestamp;
 
 use super::events::{Fate, StoredEvent};
+use super::placement::Coverage;
 
 /// Reads the fates of the events that have an id, and the content of the first. An unknown id is an
 /// error.
@@ -51,4 +52,6 @@ pub struct Tail {
     pub since: Timestamp,
     /// Partitions by their own ids, each with the first position to read.
     pub next_seqs: Vec<(i32, u64)>,
+    /// Unless it is whole, the tail passes over a partition for as long as that is down.
+    pub coverage: Coverage,
 }

@@ -77,21 +77,28 @@ struct Tally {
 type Ready = (u64, i64, Vec<(Ending, EventStatus)>);
 
 pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> Step<()> {
-    let (states, all) = cut::choose(cx, call, &request.topics)?;
+    let (states, all) = cut::choose(cx, call, request)?;
     let states = &states;
     let committed = kafka_backup::committed_offsets(cx, states, &all)?;
     let numbered = cx.once(|_| Arc::new(kafka_backup::numbered_topics(&all, &committed)))?;
     let is_whole = request.topics.is_empty();
     let access = if is_whole { access_backup::read(cx)? } else { Arc::default() };
     let id = cx.once(|shared| shared.scheduler.random_id())?;
+    cx.scope(|cx| {
+        let left_out = states.left_out(cx.placement(), &all);
+        if left_out.topics.is_empty() {
+            return Ok(());
+        }
+        write(cx, call, BackupRecord::LeftOut(left_out))
+    })?;
     cx.each(&all, |cx, known| write_topic(cx, call, id, states, known))?;
     cx.each(&all, |cx, known| {
-        let partitions = cx.placement().partitions(known);
+        let partitions = states.partitions(cx.placement(), known);
         let groups = write_groups(cx, call, states, &partitions)?;
         cx.scope(|cx| write_group_limits(cx, call, states, &partitions))?;
         write_endpoints(cx, call, known, |endpoint| endpoint.topic().is_none())?;
         let forwards = match states {
-            States::Frozen(_) => forwards_of(cx, known, &groups, &all)?,
+            States::Frozen(_) => forwards_of(cx, states, known, &groups, &all)?,
             States::Live => Arc::default(),
         };
         cx.scope(|cx| write_schedules(cx, call, states, known))?;
@@ -104,7 +111,9 @@ pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> S
     })?;
     // Write message ids after all events, so that restored events are not rejected as duplicates.
     cx.each(&all, |cx, known| {
-        cx.each(&cx.placement().partitions(known), |cx, partition| write_ids(cx, call, states, partition))?;
+        cx.each(&states.partitions(cx.placement(), known), |cx, partition| {
+            write_ids(cx, call, states, partition)
+        })?;
         Ok(())
     })?;
     cx.each(&committed, |cx, record| write(cx, call, BackupRecord::Kafka(record.clone())))?;
@@ -134,6 +143,7 @@ fn write_endpoints(
 /// Returns the forwards from a topic with these consumer groups to any of `all`.
 fn forwards_of(
     cx: &mut Context<'_>,
+    states: &States,
     known: &KnownTopic,
     groups: &SortedSet<String>,
     all: &Topics,
@@ -143,7 +153,7 @@ fn forwards_of(
             let name = endpoint.topic()?;
             let target = all.iter().find(|target| target.name == name)?;
             let group = Some(endpoint.group()).filter(|group| groups.contains(group))?;
-            Some(Forward { group, targets: shared.placement.partitions(target) })
+            Some(Forward { group, targets: states.partitions(&shared.placement, target) })
         };
         Arc::new(known.topic.endpoints.iter().filter_map(forward).collect())
     })
@@ -193,7 +203,7 @@ fn write_topic(
 
 fn token_mark(cx: &mut Context<'_>, states: &States, known: &Arc<KnownTopic>) -> Step<TokenMark> {
     let at_ms = cx.wall_ms()?;
-    let mut partitions = cx.placement().partitions(known);
+    let mut partitions = states.partitions(cx.placement(), known);
     partitions.retain(|partition| partition.is_first_in_group);
     let tokens =
         cx.each(&partitions, |cx, partition| Ok(partition.fencing_token(latest(cx, states, partition)?.0)))?;

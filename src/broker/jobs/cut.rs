@@ -20,10 +20,10 @@ use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, NodeId, Op, Timestamp};
 
-use crate::api::internal::{CallId, KnownTopic, Partition, Refused};
-use crate::shared::Shared;
+use crate::api::internal::{Backup, CallId, KnownTopic, LeftOutPartitions, Partition, Refused};
+use crate::shared::{Placement, Shared};
 use crate::task::{Catch, Context, Next, Step, encoded};
-use crate::topics::ScheduleRecord;
+use crate::topics::{Outage, ScheduleRecord};
 use crate::units::{millis, nanos};
 use crate::{coordination, topics};
 
@@ -42,28 +42,41 @@ pub(super) struct Cut {
     nodes: SortedMap<GroupId, NodeId>,
     /// The consensus time of each group whose clocks agreed.
     times: SortedMap<GroupId, Timestamp>,
+    /// The groups that a partial backup leaves out.
+    pub outage: Outage,
 }
 
 pub(super) type Topics = Arc<Vec<Arc<KnownTopic>>>;
 
-/// Returns the states for a backup of the topics with these names, or of all, and the topics in those states.
-pub(super) fn choose(cx: &mut Context<'_>, call: CallId, names: &[String]) -> Step<(States, Topics)> {
+/// Returns the states for a backup, and its topics in those states.
+pub(super) fn choose(cx: &mut Context<'_>, call: CallId, request: &Backup) -> Step<(States, Topics)> {
+    let names = &request.topics;
     let (_, chosen) = cx.repeat((0, None), |cx, (attempts, chosen)| {
         let current = if names.is_empty() {
             topics::list(cx)?
         } else {
             cx.each(names, |cx, name| topics::existing(cx, name))?
         };
-        let groups: Arc<[GroupId]> = cx.once(|shared| groups_of(shared, &current).into_iter().collect())?;
+        let outage = outage_of(cx, &current)?;
+        outage.require_consent(request.coverage, BACKUP_OFFER)?;
+        let groups: Arc<[GroupId]> =
+            cx.once(|shared| groups_of(shared, &current, &outage).into_iter().collect())?;
         if !can_freeze(cx, &groups)? {
+            outage.refuse().map_err(|refusal| {
+                Refused::Unavailable(format!("{refusal}; a partial backup needs schema 3"))
+            })?;
             *chosen = Some((States::Live, current));
             return Ok(Next::Done);
         }
-        // A group without a quorum fails the backup here, before any other group is paused.
-        let primaries = locate(cx, &groups)?;
         let pause = PAUSES[*attempts];
         *attempts += 1;
-        match take(cx, call, &primaries, pause).and_then(|cut| with_topics(cx, cut, names)).catch()? {
+        // A group that has lost its quorum unnoticed fails here, before any other group is paused.
+        let located = locate(cx, &groups).catch()?;
+        if located.is_err() && *attempts < PAUSES.len() && outage_of(cx, &current)?.exceeds(&outage) {
+            return Ok(Next::Again);
+        }
+        let primaries = located?;
+        match take(cx, call, &primaries, pause, outage).and_then(|cut| with_topics(cx, cut, names)).catch()? {
             Ok(taken) => *chosen = Some(taken),
             Err(Refused::Unavailable(_)) if *attempts < PAUSES.len() => {
                 cx.once(|shared| shared.router.release_frozen(&mut shared.scheduler, call))?;
@@ -78,6 +91,29 @@ pub(super) fn choose(cx: &mut Context<'_>, call: CallId, names: &[String]) -> St
 }
 
 impl States {
+    /// Returns false for a partition that a partial backup leaves out.
+    pub(super) fn covers(&self, partition: &Partition) -> bool {
+        match self {
+            Self::Frozen(cut) => cut.outage.spares(partition),
+            Self::Live => true,
+        }
+    }
+
+    /// Returns the partitions of a topic that the backup reads.
+    pub(super) fn partitions(&self, placement: &Placement, known: &Arc<KnownTopic>) -> Vec<Partition> {
+        let mut partitions = placement.partitions(known);
+        partitions.retain(|partition| self.covers(partition));
+        partitions
+    }
+
+    pub(super) fn left_out(&self, placement: &Placement, topics: &Topics) -> LeftOutPartitions {
+        let rows = topics.iter().map(|known| {
+            let down = placement.partitions(known).into_iter().filter(|partition| !self.covers(partition));
+            (known.name.clone(), Vec::from_iter(down.map(|partition| partition.shown_id)))
+        });
+        LeftOutPartitions { topics: rows.filter(|(_, ids)| !ids.is_empty()).collect() }
+    }
+
     /// Queries a partition. Also returns the op that the answer reflects.
     pub(super) fn view(
         &self,
@@ -135,10 +171,10 @@ impl States {
         known: &Arc<KnownTopic>,
     ) -> Step<Arc<Vec<ScheduleRecord>>> {
         if matches!(self, Self::Live) {
-            return topics::locate_schedules(cx, known, &topics::Outage::default());
+            return topics::locate_schedules(cx, known, &Outage::default());
         }
         cx.scope(|cx| {
-            let partitions = cx.placement().partitions(known);
+            let partitions = self.partitions(cx.placement(), known);
             let records = cx.each(&partitions, |cx, partition| {
                 let (_, view) =
                     self.view(cx, partition, EventsQuery::Recurring { topic: partition.state_name() })?;
@@ -146,8 +182,14 @@ impl States {
                 cx.each(rows, |cx, row| ScheduleRecord::of(cx, partition, row))
             })?;
             let records: Vec<&ScheduleRecord> = records.iter().flat_map(|records| records.iter()).collect();
-            let home_of = |name: &str| cx.placement().partition_of(known, name).position();
-            Ok(Arc::new(topics::defining_records(&records, home_of)))
+            let home_of = |name: &str| cx.placement().partition_of(known, name);
+            let mut defining = topics::defining_records(&records, |name| home_of(name).position());
+            // A schedule goes on running in the partition of its key while its home is down.
+            let homeless = records
+                .into_iter()
+                .filter(|record| record.is_running() && !self.covers(&home_of(&record.view.name)));
+            defining.extend(homeless.cloned());
+            Ok(Arc::new(defining))
         })
     }
 
@@ -235,10 +277,19 @@ impl Cut {
     }
 }
 
-fn groups_of(shared: &Shared, topics: &Topics) -> SortedSet<GroupId> {
+fn outage_of(cx: &mut Context<'_>, topics: &Topics) -> Step<Outage> {
+    cx.scope(|cx| {
+        let partitions = Vec::from_iter(topics.iter().flat_map(|known| cx.placement().partitions(known)));
+        Outage::among(cx, &partitions)
+    })
+}
+
+/// Returns the consensus groups of some topics that are up.
+fn groups_of(shared: &Shared, topics: &Topics, outage: &Outage) -> SortedSet<GroupId> {
     topics
         .iter()
         .flat_map(|known| shared.placement.partitions(known))
+        .filter(|partition| outage.spares(partition))
         .map(|partition| partition.group)
         .collect()
 }
@@ -265,6 +316,7 @@ fn take(
     call: CallId,
     primaries: &Arc<[(GroupId, NodeId)]>,
     pause: Duration,
+    outage: Outage,
 ) -> Step<Cut> {
     let id = cx.once(|shared| {
         let id = FreezeId(shared.scheduler.random_id());
@@ -282,7 +334,7 @@ fn take(
             _ => Err(disturbed()),
         })
     };
-    let mut cut = Cut { id, nodes: primaries.iter().copied().collect(), times: SortedMap::new() };
+    let mut cut = Cut { id, nodes: primaries.iter().copied().collect(), times: SortedMap::new(), outage };
     let (catalog, groups) = primaries.split_at(1);
 
     freeze(cx, catalog)?;
@@ -330,7 +382,9 @@ fn with_topics(cx: &mut Context<'_>, cut: Cut, names: &[String]) -> Step<(States
         })?
     };
     // A topic was created or split after the groups were chosen, and has a partition in another one.
-    if !cx.once(|shared| groups_of(shared, &topics).iter().all(|group| cut.nodes.contains_key(group)))? {
+    if !cx.once(|shared| {
+        groups_of(shared, &topics, &cut.outage).iter().all(|group| cut.nodes.contains_key(group))
+    })? {
         return Err(disturbed().into());
     }
     Ok((States::Frozen(Arc::new(cut)), topics))
@@ -354,3 +408,5 @@ fn disturbed() -> Refused {
 /// The longest pause in each attempt. A healthy group is paused for only a few round trips.
 const PAUSES: [Duration; 4] =
     [Duration::from_millis(500), Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(2)];
+const BACKUP_OFFER: &str = "to back up the other partitions, pass --partial, or ask for format 2 with the header \
+    `chronon-allow-partial: true`";

@@ -29,8 +29,10 @@ pub(super) fn committed_offsets(
     states: &States,
     topics: &[Arc<KnownTopic>],
 ) -> Step<Arc<Vec<KafkaRecord>>> {
-    let is_included = |(name, position): &TopicPartition| {
-        topics.iter().any(|known| known.name == *name && *position < known.topic.partitions)
+    // A partition that is left out begins anew at offset 0, so its old commit would skip new records.
+    let is_included = |cx: &Context<'_>, (name, position): &TopicPartition| {
+        let topic = topics.iter().find(|known| known.name == *name && *position < known.topic.partitions);
+        topic.is_some_and(|known| states.covers(&cx.placement().nth(known, *position)))
     };
     if let States::Frozen(cut) = states {
         let (_, records) = cx.collect(String::new(), |cx, after, records| {
@@ -41,7 +43,7 @@ pub(super) fn committed_offsets(
                 other => return Err(Refused::unexpected(&other).into()),
             };
             after.clone_from(&group);
-            offsets.retain(|(at, _)| is_included(at));
+            offsets.retain(|(at, _)| is_included(cx, at));
             records.extend((!offsets.is_empty()).then_some(KafkaRecord::Offsets { group, offsets }));
             Ok(Next::Again)
         })?;
@@ -54,7 +56,7 @@ pub(super) fn committed_offsets(
             let mut offsets = Vec::from_iter(
                 groups::describe(cx, &Viewer::default(), &call)?.into_iter().flat_map(|of| of.group.offsets),
             );
-            offsets.retain(|(at, _)| is_included(at));
+            offsets.retain(|(at, _)| is_included(cx, at));
             Ok((!offsets.is_empty()).then_some(KafkaRecord::Offsets { group: call.group, offsets }))
         })?;
         Ok(Arc::new(records.iter().flatten().cloned().collect()))

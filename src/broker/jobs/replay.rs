@@ -1,5 +1,8 @@
 //! Streams retained events in the order in which they became ready, without affecting consumer
 //! groups.
+//!
+//! A replay keeps that order, so it never returns to a partition that it has left out. A tail keeps the position of
+//! a partition that is down, and catches up with it later.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,11 +12,11 @@ use chronon_core::events::{EventsQuery, EventsView, KeptFrom, KeptView};
 use chronon_core::types::Timestamp;
 
 use crate::api::internal::{
-    CallId, Item, Partition, Refused, Replay, StoredEvent, SyncPartition, Tail, delivery_bytes,
+    CallId, Coverage, Item, Partition, Refused, Replay, StoredEvent, SyncPartition, Tail, delivery_bytes,
 };
 use crate::operations::page::{Found, PageSize};
-use crate::task::{Context, Next, Step};
-use crate::topics;
+use crate::task::{Catch, Context, Next, Step};
+use crate::topics::{self, Outage};
 use crate::units::{u64_of, usize_of};
 
 /// The read position in one partition.
@@ -23,41 +26,44 @@ struct Cursor {
     from: KeptFrom,
     /// The last page, and the number of its rows that were taken.
     page: Option<(Arc<EventsView>, usize)>,
+    /// True while a tail passes over the partition.
+    is_down: bool,
+}
+
+/// The progress of a replay.
+#[derive(Clone)]
+struct Replaying {
+    cursors: Vec<Cursor>,
+    sent: u64,
+    /// The ready time of the last events that were sent.
+    last_at: Option<Timestamp>,
+}
+
+/// The progress of a tail.
+#[derive(Clone)]
+struct Tailing {
+    cursors: Vec<Cursor>,
+    /// The outage that the client was last told of.
+    outage: Outage,
+    polled_at: Duration,
 }
 
 /// Merges the partitions' events by ready time.
 pub(crate) fn replay(cx: &mut Context<'_>, call: CallId, request: &Replay) -> Step<()> {
     let topic = topics::existing(cx, &request.topic)?;
     let partitions = topics::replayed_partitions(cx, &topic, request.partition_id)?;
+    let cursors = partitions.into_iter().map(|partition| Cursor::new(partition, request.from)).collect();
+    let mut start = Replaying { cursors, sent: 0, last_at: None };
+    start.leave_out_outage(cx, call, request.coverage)?;
     cx.send(call, Item::Opened)?;
-    let cursors: Vec<Cursor> =
-        partitions.into_iter().map(|partition| Cursor::new(partition, request.from)).collect();
-    cx.repeat((cursors, 0, None), |cx, (cursors, sent, last): &mut (_, u64, Option<Timestamp>)| {
-        if *sent == request.count {
-            return Ok(Next::Done);
+    cx.repeat(start, |cx, replaying| {
+        let result = replaying.send_next(cx, call, request).catch()?;
+        if matches!(result, Err(Refused::Unavailable(_)))
+            && replaying.leave_out_outage(cx, call, request.coverage)?
+        {
+            return Ok(Next::Again);
         }
-        refill(cx, cursors)?;
-        let Some((cursor, run)) = next_run(cursors) else { return Ok(Next::Done) };
-        let rows = &cursor.rows()[..run.min(usize_of(request.count - *sent))];
-        let at = rows[0].at;
-        let is_wanted = |row: &KeptView| {
-            request.until.is_none_or(|until| row.at < until)
-                && (request.nanos_per_second == 0 || row.at == at)
-        };
-        let rows = &rows[..rows.partition_point(is_wanted)];
-        if rows.is_empty() {
-            return Ok(Next::Done);
-        }
-        let between = last.replace(at).map_or(0, |last| at.since(last).as_nanos());
-        let pause = u128::from(between) * u128::from(request.nanos_per_second) / 1_000_000_000;
-        if pause > 0 {
-            cx.sleep(Duration::from_nanos(u64::try_from(pause).unwrap_or(u64::MAX)))?;
-        }
-        cursor.prefetch(cx, usize_of(request.count - *sent))?;
-        let count = send_some(cx, call, &cursor.partition, rows)?;
-        cursor.advance(count);
-        *sent += u64_of(count);
-        Ok(Next::Again)
+        Ok(result?)
     })?;
     Ok(())
 }
@@ -75,40 +81,50 @@ pub(crate) fn tail(cx: &mut Context<'_>, call: CallId, request: &Tail) -> Step<(
     if request.next_seqs.iter().any(|(id, _)| partitions.iter().all(|partition| partition.id != *id)) {
         return Err(gone().into());
     }
+    let outage = Outage::among(cx, &partitions)?;
+    if request.coverage == Coverage::Whole {
+        outage.refuse()?;
+    }
     cx.send(call, Item::Opened)?;
-    let start = |partition: Partition| {
+    let first_cursor = |partition: Partition| {
         let next = request.next_seqs.iter().find(|(id, _)| *id == partition.id);
         Cursor::new(partition, next.map_or(KeptFrom::Time(request.since), |(_, seq)| KeptFrom::Seq(*seq)))
     };
-    let (cursors, now): (Vec<_>, _) = (partitions.into_iter().map(start).collect(), cx.now()?);
-    cx.repeat((cursors, now), |cx, (cursors, polled)| {
+    let cursors = partitions.into_iter().map(first_cursor).collect();
+    let mut start = Tailing { cursors, outage: Outage::default(), polled_at: cx.now()? };
+    start.follow(cx, call, request.coverage, outage)?;
+    cx.repeat(start, |cx, tailing| {
         // Idle partitions are polled even while another one has a backlog.
-        let now = cx.now()?;
-        let is_due = now >= *polled + TAIL_INTERVAL;
+        let is_due = cx.now()? >= tailing.polled_at + TAIL_INTERVAL;
         if is_due {
             if let Some(grown) = cx.once(|shared| shared.catalog.grown(&topic).cloned())? {
-                let added = cx.placement().partitions(&grown).into_iter().skip(cursors.len());
-                cursors.extend(added.map(start));
+                let added = cx.placement().partitions(&grown).into_iter().skip(tailing.cursors.len());
+                tailing.cursors.extend(added.map(first_cursor));
             }
-            cursors
-                .iter_mut()
-                .filter(|cursor| cursor.rows().is_empty())
-                .for_each(|cursor| cursor.page = None);
-        }
-        refill(cx, cursors)?;
-        if is_due {
-            *polled = cx.now()?;
-        }
-        let Some((cursor, run)) = next_run(cursors) else {
-            cx.sleep(TAIL_INTERVAL)?;
-            if topics::existing(cx, &request.topic)?.topic.number != topic.topic.number {
-                return Err(gone().into());
+            let outage = outage_of(cx, &tailing.cursors)?;
+            tailing.follow(cx, call, request.coverage, outage)?;
+            for cursor in tailing.cursors.iter_mut().filter(|cursor| cursor.rows().is_empty()) {
+                cursor.page = None;
             }
-            return Ok(Next::Again);
-        };
-        cursor.prefetch(cx, usize::MAX)?;
-        let count = send_some(cx, call, &cursor.partition, &cursor.rows()[..run])?;
-        cursor.advance(count);
+        }
+        match tailing.send_next(cx, call, is_due).catch()? {
+            Ok(Next::Again) => {}
+            Ok(Next::Done) => {
+                cx.sleep(TAIL_INTERVAL)?;
+                if topics::existing(cx, &request.topic)?.topic.number != topic.topic.number {
+                    return Err(gone().into());
+                }
+            }
+            // A consensus group may have gone down during the read.
+            Err(error @ Refused::Unavailable(_)) => {
+                let outage = outage_of(cx, &tailing.cursors)?;
+                if !outage.exceeds(&tailing.outage) {
+                    return Err(error.into());
+                }
+                tailing.follow(cx, call, request.coverage, outage)?;
+            }
+            Err(error) => return Err(error.into()),
+        }
         Ok(Next::Again)
     })?;
     Ok(())
@@ -148,9 +164,85 @@ pub(crate) fn sync(cx: &mut Context<'_>, call: CallId, request: &SyncPartition) 
     Ok(())
 }
 
+impl Replaying {
+    /// Drops the cursors of the partitions that are down. Returns true if there were any.
+    fn leave_out_outage(&mut self, cx: &mut Context<'_>, call: CallId, coverage: Coverage) -> Step<bool> {
+        let outage = outage_of(cx, &self.cursors)?;
+        // A client that stops at its count, or resumes at the time of its last event, would not notice the gap.
+        outage.require_consent(coverage, REPLAY_OFFER)?;
+        outage.name_in_reply(cx, call)?;
+        self.cursors.retain(|cursor| outage.spares(&cursor.partition));
+        Ok(!outage.is_empty())
+    }
+
+    fn send_next(&mut self, cx: &mut Context<'_>, call: CallId, request: &Replay) -> Step<Next> {
+        let room = usize_of(request.count - self.sent);
+        if room == 0 {
+            return Ok(Next::Done);
+        }
+        refill(cx, &mut self.cursors)?;
+        let Some((cursor, run)) = next_run(&mut self.cursors) else { return Ok(Next::Done) };
+        let rows = &cursor.rows()[..run.min(room)];
+        let at = rows[0].at;
+        let is_wanted = |row: &KeptView| {
+            request.until.is_none_or(|until| row.at < until)
+                && (request.nanos_per_second == 0 || row.at == at)
+        };
+        let rows = &rows[..rows.partition_point(is_wanted)];
+        if rows.is_empty() {
+            return Ok(Next::Done);
+        }
+        let between = self.last_at.replace(at).map_or(0, |last| at.since(last).as_nanos());
+        let pause = u128::from(between) * u128::from(request.nanos_per_second) / 1_000_000_000;
+        if pause > 0 {
+            cx.sleep(Duration::from_nanos(u64::try_from(pause).unwrap_or(u64::MAX)))?;
+        }
+        cursor.prefetch(cx, room)?;
+        let count = send_some(cx, call, &cursor.partition, rows)?;
+        cursor.advance(count);
+        self.sent += u64_of(count);
+        Ok(Next::Again)
+    }
+}
+
+impl Tailing {
+    /// Passes over the partitions of `outage` from now on, and tells the client if that is a change.
+    fn follow(&mut self, cx: &mut Context<'_>, call: CallId, coverage: Coverage, outage: Outage) -> Step<()> {
+        if coverage == Coverage::Whole {
+            outage.refuse()?;
+        }
+        let ids = outage.partition_ids();
+        if ids == self.outage.partition_ids() {
+            return Ok(());
+        }
+        cx.emit(call, |_| Ok((Item::Unavailable(ids.to_vec()), size_of_val(ids))))?;
+        for cursor in &mut self.cursors {
+            cursor.is_down = !outage.spares(&cursor.partition);
+            if cursor.is_down {
+                cursor.return_rows();
+            }
+        }
+        self.outage = outage;
+        Ok(())
+    }
+
+    /// Returns `Next::Done` if the tail has caught up with the partitions that are up.
+    fn send_next(&mut self, cx: &mut Context<'_>, call: CallId, is_poll: bool) -> Step<Next> {
+        refill(cx, &mut self.cursors)?;
+        if is_poll {
+            self.polled_at = cx.now()?;
+        }
+        let Some((cursor, run)) = next_run(&mut self.cursors) else { return Ok(Next::Done) };
+        cursor.prefetch(cx, usize::MAX)?;
+        let count = send_some(cx, call, &cursor.partition, &cursor.rows()[..run])?;
+        cursor.advance(count);
+        Ok(Next::Again)
+    }
+}
+
 impl Cursor {
     fn new(partition: Partition, from: KeptFrom) -> Self {
-        Self { partition, from, page: None }
+        Self { partition, from, page: None, is_down: false }
     }
 
     /// Returns the rows that were read and not taken.
@@ -169,12 +261,22 @@ impl Cursor {
         self.page.iter_mut().for_each(|(_, taken)| *taken += count);
     }
 
+    /// Drops the page, so that the next one begins with the rows that were not taken.
+    fn return_rows(&mut self) {
+        self.from = self.rows().first().map_or(self.from, |first| KeptFrom::Seq(first.seq));
+        self.page = None;
+    }
+
     /// Returns true if the last page is used up and more may follow.
     fn needs_page(&self) -> bool {
         let has_more =
             |(view, _): &(Arc<EventsView>, _)| matches!(**view, EventsView::Kept { is_end: false, .. });
-        self.page.as_ref().is_none_or(has_more) && self.rows().is_empty()
+        !self.is_down && self.page.as_ref().is_none_or(has_more) && self.rows().is_empty()
     }
+}
+
+fn outage_of(cx: &mut Context<'_>, cursors: &[Cursor]) -> Step<Outage> {
+    cx.scope(|cx| Outage::among(cx, &Vec::from_iter(cursors.iter().map(|cursor| cursor.partition.clone()))))
 }
 
 /// Reads the next page of each cursor that needs one.
@@ -245,3 +347,4 @@ const TAIL_INTERVAL: Duration = Duration::from_millis(200);
 const ITEM_BYTES: usize = 64 << 10;
 /// The maximum of payload bytes in a page of a sync. A single event may be larger.
 const PAGE_BYTES: usize = 1 << 20;
+const REPLAY_OFFER: &str = "to replay the other partitions, send the header `chronon-allow-partial: true`";

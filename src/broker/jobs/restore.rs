@@ -93,6 +93,11 @@ pub(crate) fn restore(
             BackupRecord::Ids { topic, partition_id, ids } => {
                 remember(cx, progress, (topic, *partition_id), ids)?
             }
+            BackupRecord::LeftOut(partitions) => {
+                if let Some(warning) = partitions.warning() {
+                    progress.notices.add_first(&warning);
+                }
+            }
             BackupRecord::Kafka(record) => kafka_backup::restore(cx, progress, record)?,
             BackupRecord::Transaction(record) => transaction_backup::hold(progress, record),
             BackupRecord::Access(_) => *done += access_backup::restore(cx, progress, rest)? - 1,

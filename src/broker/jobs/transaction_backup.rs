@@ -175,6 +175,14 @@ impl Reading<'_> {
             CoordinatorAnswer::Transaction(view) => Vec::from_iter(view.groups),
             other => return Err(Refused::unexpected(&other).into()),
         };
+        if groups.iter().any(|group| self.cut.outage.has_group(*group)) {
+            return leave_out(
+                cx,
+                self.call,
+                self.transaction,
+                "it has work in a consensus group that was down",
+            );
+        }
         let pages = cx.each(&groups, |cx, group| self.cut.staged(cx, *group, *number, None))?;
         // A backup of all topics lacks only deleted ones, whose work is void.
         if !is_whole {

@@ -9,7 +9,7 @@ use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint};
 use chronon_core::events::{EventsAnswer, EventsCommand, EventsError, GroupOptions, GroupView, Start};
 
 use crate::api::internal::{
-    AlterGroup, CreateGroup, DeleteGroup, DeletedGroup, KnownTopic, Partition, PauseGroup, Refused,
+    AlterGroup, CallId, CreateGroup, DeleteGroup, DeletedGroup, KnownTopic, Partition, PauseGroup, Refused,
     SeekGroup, Sought, WEBHOOK_ENDPOINT, WEBHOOK_TOPIC_PREFIX, error_text,
 };
 use crate::task::{Context, Step};
@@ -35,12 +35,36 @@ pub(crate) fn pause(cx: &mut Context<'_>, PauseGroup { topic, group, pauses }: &
     change_everywhere(cx, &known, group, &pause)
 }
 
-pub(crate) fn seek(cx: &mut Context<'_>, request: &SeekGroup) -> Step<Vec<Sought>> {
-    let SeekGroup { topic, group, to, partition_id } = request;
+/// A client retries a failed seek, and each retry would deliver the events of the healthy partitions again. During an
+/// outage a seek therefore either moves nothing, or succeeds in part on request.
+pub(crate) fn seek(cx: &mut Context<'_>, call: CallId, request: &SeekGroup) -> Step<Vec<Sought>> {
+    let SeekGroup { topic, group, to, partition_id, coverage } = request;
     let known = topics::existing(cx, topic)?;
-    let mut partitions = everywhere(cx, &known, group)?;
-    if let Some(id) = *partition_id {
-        partitions = topics::some_partitions(cx, &known, id)?;
+    let all = cx.placement().partitions(&known);
+    let mut partitions = match *partition_id {
+        Some(id) => topics::some_partitions(cx, &known, id)?,
+        None => all.clone(),
+    };
+    let outage = Outage::among(cx, &all)?;
+    if outage.is_empty() {
+        everywhere(cx, &known, group)?;
+    } else {
+        let spared = outage.spared(&partitions);
+        if spared.is_empty() {
+            outage.refuse()?;
+        }
+        if spared.len() < partitions.len() {
+            outage.require_consent(*coverage, SEEK_OFFER)?;
+            outage.name_in_reply(cx, call)?;
+        }
+        partitions = spared;
+        let views = views_in(cx, outage.spared(&all), group)?;
+        let Some(first) = views.iter().find_map(|(_, view)| view.as_ref()) else {
+            return Err(Refused::partitions_down(outage.partition_ids()).into());
+        };
+        let mut lacking = having(&views, false);
+        lacking.retain(|partition| partitions.iter().any(|sought| sought.id == partition.id));
+        make_or_extend(cx, &lacking, group, &first.options)?;
     }
     let answers = topics::commands(cx, &partitions, |topic| EventsCommand::Seek {
         topic,
@@ -194,10 +218,14 @@ pub(super) fn views(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) 
     cx.scope(|cx| {
         let partitions = cx.placement().partitions(topic);
         Outage::among(cx, &partitions)?.refuse()?;
-        let states = topics::partition_views(cx, &partitions)?.into_iter();
-        let groups = states.map(|state| state?.groups.into_iter().find(|known| known.name == group));
-        Ok(Arc::new(partitions.into_iter().zip(groups).collect()))
+        views_in(cx, partitions, group)
     })
+}
+
+fn views_in(cx: &mut Context<'_>, partitions: Vec<Partition>, group: &str) -> Step<Views> {
+    let states = topics::partition_views(cx, &partitions)?.into_iter();
+    let groups = states.map(|state| state?.groups.into_iter().find(|known| known.name == group));
+    Ok(Arc::new(partitions.into_iter().zip(groups).collect()))
 }
 
 /// Rejects changes to an endpoint's consumer group, whose settings come from the endpoint.
@@ -214,3 +242,6 @@ fn check_no_endpoint(topic: &KnownTopic, group: &str) -> Result<(), Refused> {
 fn unknown(topic: &str, group: &str) -> Refused {
     Refused::NotFound(format!("topic {topic} has no consumer group {group}"))
 }
+
+const SEEK_OFFER: &str = "nothing has moved; to move the other partitions, pass --partial, or send the header \
+    `chronon-allow-partial: true`";

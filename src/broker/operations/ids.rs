@@ -15,8 +15,8 @@ use chronon_core::model::PublishOutcome;
 
 use super::page::Found;
 use crate::api::internal::{
-    CallId, CancelEvents, GetScheduled, KnownTopic, Partition, Receipt, Refused, ReplaceEvent, Replaced,
-    RescheduleEvents, Rescheduled, StoredEvent, error_text,
+    CallId, CancelEvents, Coverage, GetScheduled, KnownTopic, Partition, Receipt, Refused, ReplaceEvent,
+    Replaced, RescheduleEvents, Rescheduled, StoredEvent, error_text,
 };
 use crate::format::{Packer, packed};
 use crate::task::{Catch, Context, Next, Step};
@@ -90,11 +90,24 @@ pub(crate) fn reschedule(
 
 pub(crate) fn replace(
     cx: &mut Context<'_>,
-    ReplaceEvent { topic, event, rearms }: &ReplaceEvent,
+    call: CallId,
+    ReplaceEvent { topic, event, rearms, coverage }: &ReplaceEvent,
 ) -> Step<Replaced> {
     let known = topics::get(cx, topic)?;
     known.check_holds_no_webhooks()?;
-    replace_in(cx, &known, event, *rearms)
+    // The cached topic may lack the children of a split.
+    let current = topics::existing(cx, topic)?;
+    let partitions = cx.placement().partitions(&current);
+    let outage = Outage::among(cx, &partitions)?;
+    if *coverage == Coverage::Whole || !outage.spares(&cx.placement().partition_for(&current, event)) {
+        outage.refuse()?;
+    }
+    let named = find_among(cx, &outage.spared(&partitions), &event.name)?;
+    if !outage.is_empty() && !has_predecessor(cx, &named, event)? {
+        outage.require_consent(*coverage, REPLACE_OFFER)?;
+    }
+    outage.name_in_reply(cx, call)?;
+    replace_named(cx, &known, &named, event, *rearms)
 }
 
 pub(super) fn replace_in(
@@ -103,13 +116,38 @@ pub(super) fn replace_in(
     event: &EventData,
     rearms: bool,
 ) -> Step<Replaced> {
-    let topic = &known.name;
-    let (partition, name) = (cx.placement().partition_for(known, event), &event.name);
-    let named = find(cx, None, topic, name)?;
+    let named = find(cx, None, &known.name, &event.name)?;
+    replace_named(cx, known, &named, event, rearms)
+}
+
+/// Returns true if a lookup has found the event that `event` is to replace. An event with the same content may
+/// instead come from an earlier attempt, which has failed to cancel the real predecessor in a partition that is down.
+fn has_predecessor(cx: &mut Context<'_>, named: &Named, event: &EventData) -> Step<bool> {
+    let scheduled = named.events.iter().filter(|(_, report)| is_scheduled(report));
+    let places = Vec::from_iter(
+        scheduled.filter_map(|(partition, report)| Some((partition.group, report.view.open?.1))),
+    );
+    let repeats = cx.each(&places, |cx, (group, stored)| {
+        let found = cx.event(*group, *stored)?;
+        // Every replacement is logged as an allowed duplicate.
+        Ok(found.allow_duplicate && content(found) == content(event.clone()))
+    })?;
+    Ok(!repeats.is_empty() && !repeats.contains(&true) && !named.more_scheduled)
+}
+
+fn replace_named(
+    cx: &mut Context<'_>,
+    known: &Arc<KnownTopic>,
+    named: &Named,
+    event: &EventData,
+    rearms: bool,
+) -> Step<Replaced> {
+    let partition = cx.placement().partition_for(known, event);
+    let name = &event.name;
     let with_scheduled = named.partitions_with_scheduled();
     if name.partition_key.is_empty()
         && with_scheduled.is_empty()
-        && let Some(key) = other_keys(cx, &named)?.first()
+        && let Some(key) = other_keys(cx, named)?.first()
     {
         return Err(Refused::invalid(format!(
             "the id is scheduled under partition key {key:?}; to replace that event, give the new one the same \
@@ -120,7 +158,7 @@ pub(super) fn replace_in(
     // A backup restores the event as it was logged, perhaps beside another event of its id.
     let mut event = event.clone();
     event.allow_duplicate = true;
-    let replacement = Replacement { event, rearms, named: &named };
+    let replacement = Replacement { event, rearms, named };
     let (partition, published, mut count) = topics::route(cx, &partition, &replacement)?.swap_remove(0);
     let has_replaced = match published {
         Published::Accepted { .. } => true,
@@ -296,9 +334,10 @@ impl Replacement<'_> {
             return Ok(false);
         };
         // The earlier attempt may have committed after the first lookup.
-        let named = find(cx, None, &partition.topic.name, &self.event.name)?;
-        let mut here = named.events.iter().filter(|(holder, _)| holder.id == partition.id);
-        let newer = here
+        let named = find_among(cx, std::slice::from_ref(partition), &self.event.name)?;
+        let newer = named
+            .events
+            .iter()
             .find(|(_, report)| report.view.offset == offset && report.view.accepted_at >= last_scheduled_at);
         let Some((_, stored)) = newer.and_then(|(_, report)| report.view.open) else { return Ok(false) };
         Ok(content(cx.event(partition.group, stored)?) == content(self.event.clone()))
@@ -395,3 +434,5 @@ impl Named {
 
 /// The events of one description. With 256 deliveries each, it stays below 4 MiB.
 pub(super) const DESCRIBED_MAX: usize = 16;
+const REPLACE_OFFER: &str = "one of them may have the id under another key, so this attempt has stored nothing; if the \
+    id always has the same key, pass --partial, or send the header `chronon-allow-partial: true`";

@@ -95,6 +95,7 @@ impl BackupRecord {
             Working::Split { topic, parent, moves_keys } => Self::Split { topic, parent, moves_keys },
             Working::SchedulePosition { .. }
             | Working::GroupLimits(_)
+            | Working::LeftOut(_)
             | Working::Transaction(_)
             | Working::Access(_) => return None,
         })

@@ -192,7 +192,7 @@ impl From<PublishBatch> for internal::PublishBatch {
 
 impl From<ReplaceEvent> for internal::ReplaceEvent {
     fn from(ReplaceEvent { topic, event, rearms }: ReplaceEvent) -> Self {
-        Self { topic, event: working(event), rearms }
+        Self { topic, event: working(event), rearms, coverage: internal::Coverage::Whole }
     }
 }
 

@@ -109,7 +109,9 @@ impl Responses {
     }
 
     pub(crate) fn leave_out(&mut self, call: CallId, partition_ids: &[i32]) {
-        self.accounts.get_mut(&call).into_iter().for_each(|account| account.left_out.extend(partition_ids));
+        if let Some(account) = self.accounts.get_mut(&call) {
+            account.left_out.extend(partition_ids);
+        }
     }
 
     /// Answers a call, unless it was cancelled.
@@ -124,8 +126,9 @@ impl Responses {
             let left_out = self.accounts.get_mut(&call).map(|account| std::mem::take(&mut account.left_out));
             scheduler.effects.push(match (result, left_out.filter(|ids| !ids.is_empty())) {
                 (Ok(response), Some(left_out)) => Effect::RespondInPart { call, response, bytes, left_out },
-                // It may be in a partition that is down.
-                (Err(Refused::NotFound(_)), Some(ids)) => {
+                // A missing object may be in a partition that is down. A client whose token has expired would resume
+                // its stream with a new one, and never learn of the gap.
+                (Err(Refused::NotFound(_) | Refused::Unauthenticated(_)), Some(ids)) => {
                     Effect::Respond { call, result: Err(Refused::partitions_down(&ids)), bytes }
                 }
                 (result, _) => Effect::Respond { call, result, bytes },

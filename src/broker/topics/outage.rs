@@ -10,7 +10,7 @@ use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::EventsQuery;
 use chronon_core::types::GroupId;
 
-use crate::api::internal::{CallId, KnownTopic, Partition, Refused};
+use crate::api::internal::{CallId, Coverage, KnownTopic, Partition, Refused};
 use crate::task::{Context, Patience, Step};
 
 /// The part of a call's partitions that is down. The default has none.
@@ -46,9 +46,7 @@ impl Outage {
     /// Like [`Self::among`], for a call that succeeds without those partitions. Its reply names them.
     pub(crate) fn left_out(cx: &mut Context<'_>, call: CallId, partitions: &[Partition]) -> Step<Self> {
         let outage = Self::among(cx, partitions)?;
-        if !outage.partition_ids.is_empty() {
-            cx.once(|shared| shared.responses.leave_out(call, &outage.partition_ids))?;
-        }
+        outage.name_in_reply(cx, call)?;
         Ok(outage)
     }
 
@@ -62,6 +60,41 @@ impl Outage {
             let partitions = Vec::from_iter(topics.iter().flat_map(|topic| cx.placement().partitions(topic)));
             Self::left_out(cx, call, &partitions).map(Arc::new)
         })
+    }
+
+    pub(crate) fn name_in_reply(&self, cx: &mut Context<'_>, call: CallId) -> Step<()> {
+        if self.is_empty() {
+            return Ok(());
+        }
+        cx.once(|shared| shared.responses.leave_out(call, &self.partition_ids))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.partition_ids.is_empty()
+    }
+
+    pub(crate) fn partition_ids(&self) -> &[i32] {
+        &self.partition_ids
+    }
+
+    pub(crate) fn has_group(&self, group: GroupId) -> bool {
+        self.groups.contains(&group)
+    }
+
+    /// Returns true if a consensus group has gone down since `earlier`.
+    pub(crate) fn exceeds(&self, earlier: &Self) -> bool {
+        self.groups.iter().any(|group| !earlier.has_group(*group))
+    }
+
+    /// Fails if any partition is down, unless the caller has asked for a partial call. `offer` says how to ask.
+    pub(crate) fn require_consent(&self, coverage: Coverage, offer: &str) -> Result<(), Refused> {
+        match coverage {
+            Coverage::Whole => self.refuse(),
+            Coverage::Safe => {
+                self.refuse().map_err(|refusal| Refused::Unavailable(format!("{refusal}; {offer}")))
+            }
+            Coverage::Partial => Ok(()),
+        }
     }
 
     pub(crate) fn spares(&self, partition: &Partition) -> bool {

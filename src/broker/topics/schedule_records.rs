@@ -79,7 +79,7 @@ impl ScheduleRecord {
         Ok(latest.is_some_and(|view| view.revision == self.view.revision))
     }
 
-    pub(super) fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         ScheduleRole::runs(self.role)
     }
 

@@ -86,7 +86,13 @@ fn every_call_that_writes_meta_is_checked() {
         let requests: [Request; 7] = [
             Publish { topic: name(), event: event(), when_full: WhenFull::Refuse }.into(),
             PublishBatch { events: work().events.into() }.into(),
-            ReplaceEvent { topic: name(), event: event(), rearms: false }.into(),
+            ReplaceEvent {
+                topic: name(),
+                event: event(),
+                rearms: false,
+                coverage: crate::api::internal::Coverage::Safe,
+            }
+            .into(),
             work().into(),
             Stage { id: name(), work: work() }.into(),
             schedule.into(),

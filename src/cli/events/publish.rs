@@ -68,6 +68,10 @@ pub(crate) struct PublishArgs {
     /// calls then debounce.
     #[arg(long, requires = "replace", conflicts_with_all = ["cron", "every"])]
     rearm: bool,
+    /// With --replace: do not look for the id in partitions that are down. Use it if the id always has
+    /// the same key.
+    #[arg(long, requires = "replace", conflicts_with_all = ["cron", "every"])]
+    partial: bool,
     /// The ordering key. Ordered consumer groups get events with the same key one at a time.
     #[arg(long, default_value = "", hide_default_value = true)]
     key: String,
@@ -132,10 +136,14 @@ async fn publish_one(
     id: &str,
     args: &PublishArgs,
 ) -> anyhow::Result<Answer> {
-    let (published, replaced) = if args.rearm {
-        events.debounce(event).await.map(|done| (done.published, done.cancelled))?
-    } else if args.replace {
-        events.replace(event).await.map(|done| (done.published, done.cancelled))?
+    let (published, replaced) = if args.replace {
+        let done = match (args.rearm, args.partial) {
+            (false, false) => events.replace(event).await?,
+            (false, true) => events.replace_partial(event).await?,
+            (true, false) => events.debounce(event).await?,
+            (true, true) => events.debounce_partial(event).await?,
+        };
+        (done.published, done.cancelled)
     } else if is_empty {
         // ChronosDB's call refuses an empty payload.
         let publisher = events.publisher();

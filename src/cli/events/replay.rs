@@ -12,12 +12,15 @@ use crate::output::counted;
 use crate::output::hanging;
 use crate::output::{Answer, Format, print};
 use crate::times::ZoneArgs;
+use chronon_client::events::Coverage;
+use chronon_client::events::internal::request_with;
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 
 /// Print a topic's past events without affecting any consumer group.
 ///
 /// Events appear as they were published, in the order in which they became ready.
+/// If some partitions are down, it prints the events of the others, then names those and exits with 1.
 #[derive(Args, Debug)]
 #[command(after_help = "\
     chronon replay orders --count 10\n\
@@ -80,15 +83,21 @@ pub(crate) fn replay(args: &ReplayArgs, output: Format) -> anyhow::Result<Answer
     };
     block_on(async {
         let events = connect(&args.server).await?;
-        let open = |channel, request| async move {
-            EventServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX).replay(request).await
+        let open = async |request: pb::ReplayRequest, wish| {
+            let ask = |channel, request| async move {
+                let mut client = EventServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+                client.replay(request_with(Some(wish), request)).await
+            };
+            events.call(request, ask).await
         };
-        let mut stream = events.call(request.clone(), open).await?;
+        let mut coverage = if args.partition.is_none() { Coverage::Partial } else { Coverage::Whole };
+        let mut stream = open(request.clone(), coverage).await?;
         let mut position = Position::default();
         let mut count = 0;
         let mut count_at_resume = None;
         // A `--chronosdb` node ignores a count of 1 in a time range, as ChronosDB does.
-        while args.count.is_none_or(|most| most == 0 || count < most) {
+        // Only the end of a partial stream names what it has left out, and the node applies the count to it.
+        while coverage == Coverage::Partial || args.count.is_none_or(|most| most == 0 || count < most) {
             match stream.message().await {
                 Ok(Some(replayed)) => {
                     if position.advance(&replayed, start_offset) {
@@ -100,7 +109,11 @@ pub(crate) fn replay(args: &ReplayArgs, output: Format) -> anyhow::Result<Answer
                 // A replay that printed nothing in a token's whole life would start over for ever.
                 Err(status) if status.code() == Code::Unauthenticated && count_at_resume != Some(count) => {
                     count_at_resume = Some(count);
-                    stream = events.call(position.rest_of(&request), open).await?;
+                    // The rest has no count, so this command may stop before its end.
+                    if args.count.is_some() {
+                        coverage = Coverage::Whole;
+                    }
+                    stream = open(position.rest_of(&request), coverage).await?;
                 }
                 Err(status) => anyhow::bail!("{}", status.message()),
             }

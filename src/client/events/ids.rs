@@ -2,7 +2,8 @@
 
 use tonic::{Code, Response};
 
-use super::{EventId, Events, EventsError, NewEvent, Published};
+use super::partial::request_with;
+use super::{Coverage, EventId, Events, EventsError, NewEvent, Published};
 use chronon_wire::internal::ext;
 use chronon_wire::internal::ext::event_id_service_client::EventIdServiceClient;
 
@@ -22,7 +23,7 @@ impl Events {
     /// # Errors
     /// [`EventsError::Refused`] if the event cannot be accepted. Nothing is cancelled then.
     pub async fn replace(&self, event: NewEvent) -> Result<Replaced, EventsError> {
-        self.replace_or_rearm(event, false).await
+        self.replace_or_rearm(event, false, None).await
     }
 
     /// Like [`Events::replace`], but the event is published even if the last one of its id has become
@@ -31,16 +32,42 @@ impl Events {
     /// # Errors
     /// As for [`Events::replace`].
     pub async fn debounce(&self, event: NewEvent) -> Result<Replaced, EventsError> {
-        self.replace_or_rearm(event, true).await
+        self.replace_or_rearm(event, true, None).await
     }
 
-    async fn replace_or_rearm(&self, event: NewEvent, rearm: bool) -> Result<Replaced, EventsError> {
+    /// Like [`Events::replace`], for an id that always has the same key. It needs only the partition of that key.
+    ///
+    /// # Errors
+    /// As for [`Events::replace`].
+    pub async fn replace_partial(&self, event: NewEvent) -> Result<Replaced, EventsError> {
+        self.replace_or_rearm(event, false, Some(Coverage::Partial)).await
+    }
+
+    /// Like [`Events::debounce`], for an id that always has the same key. It needs only the partition of that key.
+    ///
+    /// # Errors
+    /// As for [`Events::replace`].
+    pub async fn debounce_partial(&self, event: NewEvent) -> Result<Replaced, EventsError> {
+        self.replace_or_rearm(event, true, Some(Coverage::Partial)).await
+    }
+
+    async fn replace_or_rearm(
+        &self,
+        event: NewEvent,
+        rearm: bool,
+        wish: Option<Coverage>,
+    ) -> Result<Replaced, EventsError> {
         let event = Some(event.into_whole_message()?);
         self.gateways.check_options(event.as_slice()).await?;
         let request = ext::ReplaceRequest { event, rearm };
-        let ask = |channel, request| async move { EventIdServiceClient::new(channel).replace(request).await };
+        // The node must refuse for a client that needs whole answers, because it is too late once the answer arrives.
+        let wish = wish.or(self.coverage.filter(|coverage| *coverage == Coverage::Whole));
+        let ask = |channel, request| async move {
+            EventIdServiceClient::new(channel).replace(request_with(wish, request)).await
+        };
+        let client = self.with_coverage(Coverage::Partial);
         let answer =
-            if rearm { self.call_once(request, ask).await? } else { self.call(request, ask).await? };
+            if rearm { client.call_once(request, ask).await? } else { client.call(request, ask).await? };
         Ok(Replaced {
             published: Published::of(answer.result.unwrap_or_default())?,
             cancelled: answer.replaced,

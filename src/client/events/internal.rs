@@ -1,8 +1,9 @@
-//! Unstable: the parts of jobs that the command line needs as protobuf messages.
+//! Unstable: the parts of jobs and requests that the command line needs as protobuf messages.
 
 use chronon_wire::internal::cronos_db::{Event, JobOptions};
 
 pub use super::jobs::explained;
+pub use super::partial::request_with;
 use super::{Delivered, Events, EventsError, NewEvent};
 
 /// Replaces the options of an event.

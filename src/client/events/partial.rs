@@ -3,12 +3,12 @@
 //! The closure of [`Events::call`] builds its own request, so the client cannot add `chronon-allow-partial: false`.
 //! It refuses a partial answer when it arrives, which is also all that the node does for that header.
 
-use tonic::metadata::MetadataMap;
+use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::transport::Channel;
-use tonic::{Response, Status};
+use tonic::{Request, Response, Status};
 
 use super::{Events, EventsError};
-use chronon_wire::internal::UNAVAILABLE_PARTITIONS;
+use chronon_wire::internal::{ALLOW_PARTIAL, UNAVAILABLE_PARTITIONS};
 
 /// An answer that may leave out partitions.
 #[derive(Clone, Debug)]
@@ -30,9 +30,22 @@ pub enum Coverage {
     Partial,
 }
 
+/// Wraps the message of a call that leaves out partitions only on request. `None` states no wish.
+pub fn request_with<T>(coverage: Option<Coverage>, message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    let value = match coverage {
+        None => return request,
+        Some(Coverage::Whole) => "false",
+        Some(Coverage::Partial) => "true",
+    };
+    request.metadata_mut().insert(ALLOW_PARTIAL, MetadataValue::from_static(value));
+    request
+}
+
 impl Events {
-    /// Returns a client on the same connection whose calls all have this coverage. By default, a cancel, a move or a
-    /// lookup of one event has [`Coverage::Partial`], and any other call has [`Coverage::Whole`].
+    /// Returns a client on the same connection whose calls all have this coverage. By default, a cancel, a move, a
+    /// replacement or a lookup of one event has [`Coverage::Partial`], and any other call has
+    /// [`Coverage::Whole`].
     #[must_use]
     pub fn with_coverage(&self, coverage: Coverage) -> Self {
         Self { gateways: self.gateways.clone(), coverage: Some(coverage) }

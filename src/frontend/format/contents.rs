@@ -9,7 +9,7 @@ use super::file::Decoder;
 use super::losses::loss_warning;
 use super::records::read_into;
 use chronon_broker::api::internal::{
-    BackupRecord, KafkaRecord, RestoreBatch, RestoreProgress, TransactionRecord,
+    BackupRecord, KafkaRecord, LeftOutPartitions, RestoreBatch, RestoreProgress, TransactionRecord,
 };
 use chronon_broker::format::backup::{FileError, Format};
 use chronon_core::catalog::access::SavedAccess;
@@ -28,6 +28,7 @@ pub struct Contents {
     pub transactions_left_out: BTreeMap<String, String>,
     /// The deliveries that the prepared transactions acknowledge.
     pub prepared_acks: u64,
+    pub partitions_left_out: LeftOutPartitions,
     /// It tells of the data that the file's format has dropped.
     pub warning: Option<String>,
     /// The partitions and offsets so far, in format 1, which may record an event twice.
@@ -115,6 +116,7 @@ impl Contents {
             BackupRecord::Transaction(TransactionRecord::LeftOut { id, reason }) => {
                 self.transactions_left_out.insert(id, reason);
             }
+            BackupRecord::LeftOut(partitions) => self.partitions_left_out = partitions,
             BackupRecord::Split { topic, .. } => self.topic(&topic)?.partitions += 1,
             BackupRecord::Group(group) => self.topic(&group.topic)?.consumer_groups += 1,
             BackupRecord::GroupLimits(limits) => self.topic(&limits.topic)?.limited_groups += 1,

@@ -46,6 +46,7 @@ pub(super) fn write_first(record: BackupRecord) -> Option<What> {
         | BackupRecord::GroupLimits(_) => {
             return None;
         }
+        BackupRecord::LeftOut(_) => unreachable!("a backup of format 1 is never partial"),
         BackupRecord::Event(event) => What::Event(write_event(event)),
         BackupRecord::Kafka(record) => first::write_kafka(&record),
         BackupRecord::Ids { topic, partition_id, ids } => {

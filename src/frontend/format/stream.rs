@@ -1,7 +1,7 @@
 //! Encodes the items of a backup call, and adds the header and the last record, which counts the others.
 
 use super::{losses, records};
-use chronon_broker::api::internal::{Item, Refused};
+use chronon_broker::api::internal::{self as api, Backup, Coverage, Item, Refused};
 use chronon_broker::format::backup::{self, Format};
 use chronon_server::broker::internal::Items;
 use chronon_wire::internal::ext::backup_record::What;
@@ -17,11 +17,29 @@ pub(crate) struct RecordStream {
     held: Option<What>,
     /// The counts of the data that the format has dropped so far.
     losses: BackupEnd,
+    left_out: Vec<i32>,
 }
 
 impl RecordStream {
-    pub(crate) fn new(items: Items, format: Format) -> Self {
-        Self { items: Some(items), format, count: 0, held: None, losses: BackupEnd::default() }
+    /// Starts a backup through `begin`.
+    pub(crate) fn start(mut call: Backup, format: Format, begin: impl FnOnce(Backup) -> Items) -> Self {
+        // Format 1 cannot say that it is partial. During an outage, the broker's refusal names the other format.
+        if format == Format::First && call.coverage == Coverage::Partial {
+            call.coverage = Coverage::Safe;
+        }
+        Self {
+            items: Some(begin(call)),
+            format,
+            count: 0,
+            held: None,
+            losses: BackupEnd::default(),
+            left_out: Vec::new(),
+        }
+    }
+
+    /// Returns the partitions that the backup lacks. They are known after the first message.
+    pub(crate) fn left_out(&self) -> &[i32] {
+        &self.left_out
     }
 
     pub(crate) async fn next(&mut self) -> Option<Result<BackupRecord, Refused>> {
@@ -56,6 +74,9 @@ impl RecordStream {
                     return Some(Ok(What::End(BackupEnd { records: self.count, ..self.losses })));
                 }
             };
+            if let api::BackupRecord::LeftOut(partitions) = &*record {
+                self.left_out = partitions.ids();
+            }
             let what = match self.format {
                 Format::First => {
                     losses::count(&mut self.losses, &record);

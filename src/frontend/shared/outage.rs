@@ -12,7 +12,8 @@ use tokio::sync::Notify;
 pub(crate) fn caller_of(headers: &HeaderMap, hangup: &Arc<Notify>) -> Result<Caller, String> {
     let caller = Caller::new(Arc::clone(hangup));
     match headers.get(ALLOW_PARTIAL).map(HeaderValue::as_bytes) {
-        None | Some(b"true") => Ok(caller.taking_parts()),
+        None => Ok(caller.taking_parts()),
+        Some(b"true") => Ok(caller.asking_for_parts()),
         Some(b"false") => Ok(caller),
         Some(value) => {
             let value = String::from_utf8_lossy(value);

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use chronon_broker::api::internal::{
-    Administer, Call, CallId, ConnectionId, Credential, Item, Publish, Receipt, Refused, Request, Response,
+    Administer, Call, CallId, ConnectionId, Coverage, Credential, Item, Publish, Receipt, Refused, Request,
+    Response,
 };
 use chronon_broker::drain::ServingState;
 use chronon_broker::io::Input;
@@ -36,6 +37,7 @@ pub struct Caller {
     held: Arc<Mutex<Vec<Held>>>,
     /// The partitions that its replies have left out. `None` if it takes only whole replies.
     left_out: Option<Arc<Mutex<BTreeSet<i32>>>>,
+    coverage: Coverage,
     hangup: Arc<Notify>,
 }
 
@@ -263,14 +265,27 @@ impl Verdicts for Items {
 impl Caller {
     /// Creates the caller for one request. The broker notifies `hangup` to have its connection closed.
     pub fn new(hangup: Arc<Notify>) -> Self {
-        Self { held: Arc::default(), left_out: None, hangup }
+        Self { held: Arc::default(), left_out: None, coverage: Coverage::Whole, hangup }
     }
 
     /// Unstable: lets replies leave out the partitions that are down. The front end must pass [`Self::left_out`] on.
     #[doc(hidden)]
     #[must_use]
     pub fn taking_parts(self) -> Self {
-        Self { left_out: Some(Arc::default()), ..self }
+        Self { left_out: Some(Arc::default()), coverage: Coverage::Safe, ..self }
+    }
+
+    /// Unstable: like [`Self::taking_parts`], for a client that has asked for partial answers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn asking_for_parts(self) -> Self {
+        Self { coverage: Coverage::Partial, ..self.taking_parts() }
+    }
+
+    /// Unstable: returns the client's wish for an outage.
+    #[doc(hidden)]
+    pub fn coverage(&self) -> Coverage {
+        self.coverage
     }
 
     /// Unstable: returns the partitions that the replies so far have left out, in ascending order.

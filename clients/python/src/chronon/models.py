@@ -76,6 +76,8 @@ class Receipt:
     """True for a duplicate of a cancelled event, which will not be delivered."""
     partition_key: str | None = None
     """The scope of a webhook's id, if it has one. Other callers name the event with it."""
+    unavailable_partitions: list[int] = field(default_factory=list, hash=False)
+    """The partitions in which a replacement could not look for the id."""
 
 
 @dataclass(frozen=True, kw_only=True)

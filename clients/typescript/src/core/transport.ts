@@ -19,7 +19,7 @@ export interface ClientOptions {
   timeoutMs?: number;
   /** The time during which a call starts further attempts. The default is 30,000. */
   retryForMs?: number;
-  /** True to let lists and counters leave out the partitions that are down. See `isPartial`. */
+  /** True to let lists, counters and tails leave out the partitions that are down. See `isPartial`. */
   allowPartial?: boolean;
   /** Replaces the built-in `fetch`, for example to present a client certificate. */
   fetch?: (url: string, init: RequestInit) => Promise<Response>;
@@ -37,7 +37,9 @@ export interface Call extends RetryRule {
   timeoutMsMax?: number;
   /** True to ask the node to run the request as a job, which is then polled. */
   isJob?: boolean;
-  /** True for a read of a list or of counters, which a program could take for whole when it is partial. */
+  /** True to ask for a call that leaves out the partitions that are down. */
+  isPartial?: boolean;
+  /** True for a read of a list, counters or a tail, which a program could mistake for a whole one. */
   isAggregate?: boolean;
   /** Inspects a successful answer. It may change `body` and throw, to have that sent next. */
   review?: (answer: unknown, wasMaybeApplied: boolean) => void;
@@ -167,6 +169,7 @@ export class Transport implements Cluster {
       this.#lastToken = token;
     }
     if (call.isAggregate && !this.#allowsPartial) headers["chronon-allow-partial"] = "false";
+    if (call.isPartial) headers["chronon-allow-partial"] = "true";
     if (call.isJob) headers.prefer = "respond-async";
     const query = Object.entries(call.query ?? {})
       .flatMap(([name, values]) => [values].flat().map((value) => [name, value] as const))

@@ -66,12 +66,14 @@ export class Events extends Resource {
   /** Publishes an event in place of the scheduled one. If that has fallen due, the status is "duplicate". */
   async replace<T>(topic: string, id: string, payload?: T, options: ReplaceOptions = {}): Promise<Receipt> {
     const { debounce, signal } = options;
-    const body = content(payload, options);
+    const { partial, ...fields } = options;
+    const body = content(payload, fields);
     return this.transport.call({
       method: "PUT",
       path: route(topic, id),
       body,
       repeatable: !debounce,
+      isPartial: partial,
       signal,
       isOwn: about({ topic, id }),
     });

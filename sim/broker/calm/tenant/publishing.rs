@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    Authorize, CatchUp, ConnectionId, CreateLog, Credential, DescribeAccess, DescribeTopics, IfKnown,
-    PauseGroup, PauseTopic, Produce, Publish, PublishBatch, RedriveMatching, Refused, RemoveEndpoint,
-    ReplaceEvent, Request, Response, ScheduleOptions, ScheduleWebhook, SeekGroup, SetSchedule, SplitTopic,
-    Transact, WEBHOOK_ENDPOINT, WEBHOOK_URL_KEY, WebhookTiming, WhenFull,
+    Authorize, CatchUp, ConnectionId, Coverage, CreateLog, Credential, DescribeAccess, DescribeTopics,
+    IfKnown, PauseGroup, PauseTopic, Produce, Publish, PublishBatch, RedriveMatching, Refused,
+    RemoveEndpoint, ReplaceEvent, Request, Response, ScheduleOptions, ScheduleWebhook, SeekGroup,
+    SetSchedule, SplitTopic, Transact, WEBHOOK_ENDPOINT, WEBHOOK_URL_KEY, WebhookTiming, WhenFull,
 };
 use chronon_broker::io::Input;
 use chronon_broker::records::{BatchWriter, Headers, ProducedBatch, Record};
@@ -95,7 +95,9 @@ impl Tenant {
         let request: Request = match self.habits.intake {
             Intake::Publish => Publish { topic, event, when_full: WhenFull::Refuse }.into(),
             Intake::Batch => PublishBatch { events: vec![(topic, event)].into() }.into(),
-            Intake::Replace => ReplaceEvent { topic, event, rearms: turn.draw.coin() }.into(),
+            Intake::Replace => {
+                ReplaceEvent { topic, event, rearms: turn.draw.coin(), coverage: Coverage::Safe }.into()
+            }
             Intake::Transact => Transact { acks: Vec::new(), events: vec![(topic, event)] }.into(),
             Intake::Produce => self.record(label, lane, turn.now).into(),
             Intake::Webhook => self.webhook(label, delay_ms).into(),
@@ -209,7 +211,8 @@ impl Tenant {
             Trouble::Recalled(Recall::PauseGroup) => PauseGroup { topic, group, pauses: true }.into(),
             Trouble::Recalled(Recall::PauseTopic) => PauseTopic { topic, pauses: true }.into(),
             Trouble::Recalled(Recall::Seek) => {
-                SeekGroup { topic, group, to: Start::Latest, partition_id: None }.into()
+                SeekGroup { topic, group, to: Start::Latest, partition_id: None, coverage: Coverage::Safe }
+                    .into()
             }
             Trouble::Recalled(Recall::RemoveEndpoint) => {
                 RemoveEndpoint { topic, name: WEBHOOK_ENDPOINT.to_owned() }.into()
@@ -327,7 +330,7 @@ impl Tenant {
             0 => Publish { topic, event, when_full: WhenFull::Refuse }.into(),
             1 => Publish { topic, event, when_full: WhenFull::Wait }.into(),
             2 => PublishBatch { events: vec![(topic, event)].into() }.into(),
-            3 => ReplaceEvent { topic, event, rearms: false }.into(),
+            3 => ReplaceEvent { topic, event, rearms: false, coverage: Coverage::Safe }.into(),
             _ => Transact { acks: Vec::new(), events: vec![(topic, event)] }.into(),
         };
         let credential = Credential::Certificate(Arc::new(self.name.clone()));

@@ -2,6 +2,7 @@
 
 pub(super) mod job_options;
 
+use chronon_broker::api::internal::Coverage;
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::coordinator::TopicPartition;
 use chronon_core::events::internal::EventData;
@@ -225,6 +226,15 @@ impl Scene<'_> {
 
     pub(super) fn recent_time(&mut self) -> Timestamp {
         Timestamp::from_nanos(self.recent_ms() as u64 * MILLISECOND)
+    }
+
+    pub(super) fn coverage(&self) -> Coverage {
+        self.by_clock(&[Coverage::Whole, Coverage::Safe, Coverage::Partial])
+    }
+
+    /// Chooses without a draw, so that a saved scenario keeps its other calls.
+    pub(super) fn by_clock<T: Copy>(&self, choices: &[T]) -> T {
+        choices[self.wall_ms.unsigned_abs() as usize % choices.len()]
     }
 
     pub(super) fn row_limit(&mut self) -> u32 {

@@ -12,7 +12,7 @@ mod topics;
 
 use std::ops::RangeInclusive;
 
-use chronon_broker::api::internal::{EventFilter, Item, Request, Response};
+use chronon_broker::api::internal::{Coverage, EventFilter, Item, Request, Response};
 
 use super::super::history::Findings;
 use super::call::{Call, Listing};
@@ -198,6 +198,11 @@ impl<'a> Judge<'a> {
         match item {
             Item::Deliveries(deliveries) => self.streamed_deliveries(deliveries),
             Item::Fate(Some(fate)) => self.watched(fate),
+            Item::Unavailable(ids) => {
+                let is_allowed =
+                    matches!(&self.call.request, Request::Tail(call) if call.coverage != Coverage::Whole);
+                self.expect(is_allowed, || format!("a whole stream, not one without partitions {ids:?}"));
+            }
             // The end of the call judges the sequence.
             Item::Opened
             | Item::Fate(None)

@@ -1,6 +1,7 @@
 //! Backups and restores. A backup is the sequence of calls that recreates its topics.
 
 mod batch;
+mod left_out;
 mod notices;
 mod selection;
 #[cfg(test)]
@@ -19,11 +20,13 @@ use chronon_core::types::{Protocol, Timestamp};
 use super::consumers::{CreateGroup, PauseGroup};
 use super::endpoints::SetEndpoint;
 use super::jobs::SetGroupLimits;
+use super::placement::Coverage;
 use super::schedules::{PauseSchedule, SetSchedule};
 use super::topics::{AlterTopic, PauseTopic};
 use crate::config::KeyHash;
 #[doc(hidden)]
 pub use batch::{DamagedBackup, RestoreBatch};
+pub use left_out::LeftOutPartitions;
 use notices::Notices;
 #[doc(hidden)]
 pub use selection::{LatestRecords, RecordChoice, RecordOutline, RecordSelection};
@@ -35,6 +38,8 @@ pub(crate) use tokens::token_base;
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct Backup {
     pub topics: Vec<String>,
+    /// A partial backup begins with [`BackupRecord::LeftOut`] if a partition is down.
+    pub coverage: Coverage,
 }
 
 /// One record of a backup.
@@ -84,6 +89,8 @@ pub enum BackupRecord {
     Transaction(TransactionRecord),
     Access(SavedAccess),
     GroupLimits(SetGroupLimits),
+    /// The first record of a partial backup.
+    LeftOut(LeftOutPartitions),
 }
 
 /// A prepared transaction in a backup.

@@ -9,4 +9,4 @@ mod tests;
 mod values;
 
 pub use file::{FileError, FileReader, FileWriter, Format};
-pub use records::{RecordError, decode, encode, outline};
+pub use records::{RecordError, decode, encode, left_out, outline};

@@ -12,8 +12,9 @@ use chronon_core::types::Blob;
 
 use super::values::{Value, put_fields, tagged, take, text_of};
 use crate::api::internal::{
-    AlterTopic, BackedUpEvent, BackupRecord, CreateGroup, GroupRequest, Header, KafkaRecord, PauseGroup,
-    PauseSchedule, PauseTopic, RecordOutline, SetEndpoint, SetSchedule, TokenMark, TransactionRecord,
+    AlterTopic, BackedUpEvent, BackupRecord, CreateGroup, GroupRequest, Header, KafkaRecord,
+    LeftOutPartitions, PauseGroup, PauseSchedule, PauseTopic, RecordOutline, SetEndpoint, SetSchedule,
+    TokenMark, TransactionRecord,
 };
 use crate::api::internal::{SavedAck, SetGroupLimits};
 use crate::validate::check_job;
@@ -85,6 +86,7 @@ pub fn encode(record: &BackupRecord) -> Vec<u8> {
         BackupRecord::GroupLimits(SetGroupLimits { topic, group, limits }) => {
             of_fields(GROUP_LIMITS, &[(2, topic), (4, group), (6, &Blob::from(codec::encode(limits)))])
         }
+        BackupRecord::LeftOut(partitions) => of_struct(LEFT_OUT, partitions),
         // It has the same form as in the log.
         BackupRecord::Access(part) => of_fields(ACCESS, &[(2, &Blob::from(codec::encode(part)))]),
     }
@@ -102,6 +104,7 @@ pub fn decode(bytes: &[u8]) -> Result<BackupRecord, RecordError> {
         SCHEDULE => BackupRecord::Schedule(Value::read(body)?),
         PAUSED_SCHEDULE => BackupRecord::PausedSchedule(Value::read(body)?),
         EVENT => BackupRecord::Event(Value::read(body)?),
+        LEFT_OUT => BackupRecord::LeftOut(Value::read(body)?),
         other => read_variant(other, Fields::new(body))?,
     };
     match &mut record {
@@ -142,6 +145,11 @@ pub fn outline(bytes: &[u8]) -> Result<RecordOutline<'_>, RecordError> {
         Some((&ACCESS, _)) => Ok(RecordOutline::Access),
         _ => Ok(RecordOutline::Other),
     }
+}
+
+/// Decodes a record only if it names the partitions that its backup lacks.
+pub fn left_out(bytes: &[u8]) -> Result<Option<LeftOutPartitions>, RecordError> {
+    Ok(bytes.strip_prefix(&[LEFT_OUT]).map(Value::read).transpose()?)
 }
 
 /// Reads a record that has no struct of its own.
@@ -227,6 +235,7 @@ fn of_struct(kind: u8, value: &dyn Value) -> Vec<u8> {
     bytes
 }
 
+tagged!(LeftOutPartitions { 2: topics });
 tagged!(TokenMark { 2: highest, 4: at_ms });
 tagged!(AlterTopic {
     2: topic,
@@ -321,5 +330,6 @@ const TRANSACTION_LEFT_OUT: u8 = 18;
 const ACCESS: u8 = 19;
 const STAGED_ACK: u8 = 20;
 const GROUP_LIMITS: u8 = 21;
+const LEFT_OUT: u8 = 22;
 
 const DEDUP_WINDOW_NS_MIN: u64 = 1_000_000;

@@ -14,8 +14,9 @@ use super::file::RECORD_BYTES_MAX;
 use super::values::ELEMENTS_MAX;
 use super::{FileError, FileReader, FileWriter, Format, RecordError, decode, encode, outline};
 use crate::api::internal::{
-    AlterTopic, BackedUpEvent, BackupRecord, CreateGroup, GroupRequest, Header, KafkaRecord, PauseGroup,
-    PauseSchedule, PauseTopic, RecordOutline, ScheduleOptions, SetEndpoint, SetSchedule, TokenMark,
+    AlterTopic, BackedUpEvent, BackupRecord, CreateGroup, GroupRequest, Header, KafkaRecord,
+    LeftOutPartitions, PauseGroup, PauseSchedule, PauseTopic, RecordOutline, ScheduleOptions, SetEndpoint,
+    SetSchedule, TokenMark,
 };
 use crate::config::KeyHash;
 use crate::units::{u32_of, u64_of, usize_of};
@@ -249,6 +250,15 @@ fn every_record_reads_back_and_has_its_outline() {
             (_, other) => assert!(matches!(other, RecordOutline::Other), "{other:?}"),
         }
     }
+}
+
+#[test]
+fn the_partitions_that_a_backup_lacks_round_trip() {
+    let partitions = LeftOutPartitions { topics: vec![("t".to_owned(), vec![0, 1003])] };
+    let record = BackupRecord::LeftOut(partitions.clone());
+    assert_eq!(super::left_out(&encode(&record)), Ok(Some(partitions)));
+    assert_eq!(decode(&encode(&record)), Ok(record));
+    assert!(Draw::new(1).records().iter().all(|other| super::left_out(&encode(other)) == Ok(None)));
 }
 
 /// A round trip cannot notice that a tag or the encoding of a value has changed on both sides.

@@ -16,7 +16,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect};
 use crate::output::Answer;
 use crate::output::{counted, progress, warn};
-use chronon_client::events::Events;
+use chronon_broker::api::internal::LeftOutPartitions;
+use chronon_broker::format::backup;
+use chronon_client::events::internal::request_with;
+use chronon_client::events::{Coverage, Events};
 use chronon_frontend::format::{
     Contents, Decoder, Encoder, FileError, Latest, Restoring, is_event, loss_warning,
 };
@@ -31,11 +34,14 @@ pub(crate) struct BackupArgs {
     /// holds the endpoints' secrets.
     file: PathBuf,
     /// Write nothing: check the existing file without a cluster, and show what it holds.
-    #[arg(long, conflicts_with_all = ["topics", "backup_format"])]
+    #[arg(long, conflicts_with_all = ["topics", "backup_format", "partial"])]
     verify: bool,
     /// Back up only this topic; may be repeated [default: all topics, and access control].
     #[arg(long = "topic", value_name = "TOPIC")]
     topics: Vec<String>,
+    /// Leave out the partitions that are down, instead of failing. The file names them.
+    #[arg(long)]
+    partial: bool,
     /// The backup format. Versions before 0.3.0 write and restore only format 1, which lacks
     /// access control, prepared transactions, dedicated groups, delivery keys, job options, the limits of
     /// consumer groups and the positions of schedules.
@@ -67,19 +73,30 @@ pub(crate) struct RestoreArgs {
     server: ServerArgs,
 }
 
+/// The contents of a backup that has been written.
+struct Written {
+    records: u64,
+    events: u64,
+    left_out: LeftOutPartitions,
+}
+
 pub(crate) fn backup(args: &BackupArgs) -> anyhow::Result<Answer> {
     if args.verify {
         return verify(args);
     }
-    let partial = args.file.with_added_extension("partial");
-    let (records, events) = write(&partial, args).inspect_err(|_| {
-        // A partial backup is useless.
-        let _may_not_be_there = std::fs::remove_file(&partial);
+    if args.partial && args.backup_format == 1 {
+        bail!("format 1 cannot say that a backup is partial; omit --partial or --backup-format");
+    }
+    let unfinished = args.file.with_added_extension("partial");
+    let Written { records, events, left_out } = write(&unfinished, args).inspect_err(|_| {
+        // An unfinished file is useless.
+        let _may_not_be_there = std::fs::remove_file(&unfinished);
     })?;
-    std::fs::rename(&partial, &args.file)
-        .with_context(|| format!("cannot rename {} to {}", partial.display(), args.file.display()))?;
+    std::fs::rename(&unfinished, &args.file)
+        .with_context(|| format!("cannot rename {} to {}", unfinished.display(), args.file.display()))?;
     let text = format!("{} in {}", counted(events, "event"), args.file.display());
-    Ok(Answer::line(text, json!({ "file": args.file, "events": events, "records": records })))
+    let answer = Answer::line(text, json!({ "file": args.file, "events": events, "records": records }));
+    Ok(summary::with_left_out(answer, &left_out))
 }
 
 fn verify(args: &BackupArgs) -> anyhow::Result<Answer> {
@@ -102,23 +119,26 @@ fn verify(args: &BackupArgs) -> anyhow::Result<Answer> {
     Ok(summary::answer(&args.file, key.is_some(), &contents))
 }
 
-fn write(path: &Path, args: &BackupArgs) -> anyhow::Result<(u64, u64)> {
+fn write(path: &Path, args: &BackupArgs) -> anyhow::Result<Written> {
     let cannot = || format!("cannot write {}", path.display());
     let key = args.key_file.as_deref().map(Key::read).transpose()?;
     let mut file = BackupWriter::create(path, key.as_ref()).with_context(cannot)?;
     let progress = progress("events written");
     run_job(&args.server, async |cluster| {
+        let wish = args.partial.then_some(Coverage::Partial);
         let start = |channel, request| async move {
             ClusterServiceClient::new(channel)
                 .max_decoding_message_size(ANSWER_BYTES_MAX)
-                .backup(request)
+                .backup(request_with(wish, request))
                 .await
         };
         let request = BackupRequest { topics: args.topics.clone(), format: args.backup_format };
         let to_error = |status: tonic::Status| anyhow::anyhow!("{}", status.message());
         // Only the start of the stream fails over: another node cannot continue a backup.
         let mut records = cluster.call(request, start).await?;
-        let (mut count, mut events) = (0, Latest::default());
+        let mut count = 0;
+        let mut events = Latest::default();
+        let mut left_out = LeftOutPartitions::default();
         while let Some(record) = records.message().await.map_err(to_error)? {
             if count == 0 && args.backup_format > 1 && !matches!(record.what, Some(What::Header(_))) {
                 eprintln!("warning: the node runs an earlier version, so the backup has format 1");
@@ -127,9 +147,14 @@ fn write(path: &Path, args: &BackupArgs) -> anyhow::Result<(u64, u64)> {
             events.note(&record);
             count += 1;
             warn_of_losses(&record);
+            if let Some(What::Encoded(encoded)) = &record.what
+                && let Some(partitions) = backup::left_out(encoded)?
+            {
+                left_out = partitions;
+            }
             if let Some(What::End(_)) = record.what {
                 file.end().with_context(cannot)?;
-                return Ok((count, events.count()));
+                return Ok(Written { records: count, events: events.count(), left_out });
             }
             progress.set_position(events.count());
         }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use chronon_broker::api::internal::LeftOutPartitions;
 use chronon_frontend::format::Contents;
 use chronon_text::escape_line;
 use serde_json::json;
@@ -79,7 +80,16 @@ pub(super) fn answer(path: &Path, is_encrypted: bool, contents: &Contents) -> An
         "prepared_acks": prepared_acks,
         "transactions_left_out": transactions_left_out,
     });
-    Answer { text, json }
+    with_left_out(Answer { text, json }, &contents.partitions_left_out)
+}
+
+/// Adds the partitions that a backup lacks to a command's answer.
+pub(super) fn with_left_out(mut answer: Answer, left_out: &LeftOutPartitions) -> Answer {
+    if let Some(warning) = left_out.warning() {
+        answer.text += &format!("\n{}", escape_line(&warning));
+    }
+    answer.json["partitions_left_out"] = left_out.topics.iter().cloned().collect();
+    answer
 }
 
 const HEADER: [&str; 8] = [

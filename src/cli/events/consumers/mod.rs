@@ -15,7 +15,9 @@ use super::{ServerArgs, block_on, connect, lists};
 use crate::output::Answer;
 use crate::output::{counted, table};
 use crate::times::{ZoneArgs, fixed_span, refuse_unix_time, span_ms, span_ms_or_unset};
+use chronon_client::events::Coverage;
 use chronon_client::events::Events;
+use chronon_client::events::internal::request_with;
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::GroupMode;
 use chronon_wire::proto::ext;
@@ -93,6 +95,9 @@ enum ConsumersVerb {
         /// Move only the partition with this id [default: all].
         #[arg(long, value_name = "ID")]
         partition: Option<i32>,
+        /// Move the partitions that are up, even if others are down. Move those later with --partition.
+        #[arg(long, conflicts_with = "partition")]
+        partial: bool,
     },
     /// Change a consumer group's retry settings; omitted settings keep their values.
     #[command(override_usage = "chronon consumers alter <OPTIONS> <TOPIC> <GROUP>")]
@@ -223,17 +228,19 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
                 };
                 Ok(settings_answer(&events.call(request(of), resume).await?))
             }
-            ConsumersVerb::Seek { of: GroupName { topic, group }, to, zone, partition } => {
+            ConsumersVerb::Seek { of: GroupName { topic, group }, to, zone, partition, partial } => {
                 let to = match to {
                     Target::Place(place) => zone.find(false).map(|_| Some(*place))?,
                     Target::Time(time) => zone.millis([Some(time)])?[0].map(To::ReadyTs),
                 };
                 let (topic, consumer_group) = (topic.clone(), group.clone());
                 let request = ext::SeekGroupRequest { topic, consumer_group, to, partition_id: *partition };
+                let wish = partial.then_some(Coverage::Partial);
                 let seek = |channel, request| async move {
-                    GroupServiceClient::new(channel).seek_group(request).await
+                    GroupServiceClient::new(channel).seek_group(request_with(wish, request)).await
                 };
-                Ok(seek_answer(group, &events.call(request, seek).await?.partitions))
+                let sought = events.call_partial(request, seek).await?;
+                Ok(seek_answer(group, &sought.answer.partitions, &sought.unavailable_partitions))
             }
             ConsumersVerb::Alter { of, max_deliver, ack_timeout, backoff, backoff_max } => {
                 let ms = |flag, span: &Option<Duration>| span.map(|span| span_ms(flag, span)).transpose();
@@ -387,10 +394,18 @@ fn lag(info: &ext::GroupInfo) -> Answer {
     Answer { text, json: json_of(info) }
 }
 
-fn seek_answer(group: &str, partitions: &[ext::SoughtPartition]) -> Answer {
+fn seek_answer(group: &str, partitions: &[ext::SoughtPartition], unavailable: &[i32]) -> Answer {
     let cells = |row: &ext::SoughtPartition| [i64::from(row.partition_id), row.ready_seq, row.closed];
     let table = table(["partition", "new offset", "closed deliveries"], partitions.iter().map(cells));
     let row = |row: &ext::SoughtPartition| json!({ "partition": row.partition_id, "ready_seq": row.ready_seq, "closed": row.closed });
-    let json = json!({ "group": group, "partitions": partitions.iter().map(row).collect::<Vec<Value>>() });
-    Answer { text: format!("consumer group {} has moved\n{table}", escape_line(group)), json }
+    let mut json =
+        json!({ "group": group, "partitions": partitions.iter().map(row).collect::<Vec<Value>>() });
+    let mut summary = format!("consumer group {} has moved", escape_line(group));
+    if !unavailable.is_empty() {
+        let ids = Vec::from_iter(unavailable.iter().map(i32::to_string)).join(", ");
+        summary +=
+            &format!(", except in the partitions that are down: {ids}; move each later with --partition");
+        json["unavailable_partitions"] = json!(unavailable);
+    }
+    Answer { text: format!("{summary}\n{table}"), json }
 }

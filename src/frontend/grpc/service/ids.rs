@@ -35,7 +35,7 @@ impl EventIdService for Api {
             let job = event.as_mut().and_then(|event| event.job.take());
             let (topic, mut event) = trace.added(convert::published(event, true, now_ms())?);
             job_options::apply(&mut event, job, Role::Replacement)?;
-            self.call(ReplaceEvent { topic, event, rearms: rearm }).await
+            self.call(ReplaceEvent { topic, event, rearms: rearm, coverage: Self::coverage() }).await
         };
         let (result, replaced) = match replaced.await {
             Ok(replaced) => (convert::response(replaced.receipt), replaced.count),

@@ -34,7 +34,9 @@ use crate::shared::Gateway;
 use crate::shared::access::credential;
 use crate::shared::outage;
 use crate::shared::transport::caller;
-use chronon_broker::api::internal::{Call, Credential, ErrorCode, Item, Refused, Retry, WatchCredential};
+use chronon_broker::api::internal::{
+    Call, Coverage, Credential, ErrorCode, Item, Refused, Retry, WatchCredential,
+};
 use chronon_server::broker::internal::{Items, Pending};
 use chronon_wire::internal::cronos_db::consumer_group_service_server::ConsumerGroupServiceServer;
 use chronon_wire::internal::cronos_db::event_service_server::EventServiceServer;
@@ -104,6 +106,10 @@ impl Api {
     /// Like [`Self::call`], with the error as a gRPC status.
     async fn ask<C: Call>(&self, call: C) -> Result<C::Reply, Status> {
         self.call(call).await.map_err(|error| status(&error))
+    }
+
+    fn coverage() -> Coverage {
+        caller().map_or(Coverage::Whole, |caller| caller.coverage())
     }
 
     /// Fails if a reply to the current request has left out a partition.

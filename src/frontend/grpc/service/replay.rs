@@ -7,13 +7,13 @@ use tonic::Status;
 use super::{Answers, Api, answers, status};
 use crate::shared::convert::{self, at_ms, signed};
 use crate::shared::timestamps::{check_millis, now_ms};
-use chronon_broker::api::internal::{Item, Refused, Replay};
+use chronon_broker::api::internal::{Coverage, Item, Refused, Replay};
 use chronon_wire::internal::cronos_db::{ReplayEvent, ReplayRequest};
 
 impl Api {
     pub(super) async fn begin_replay(&self, wanted: ReplayRequest) -> Result<Answers<ReplayEvent>, Status> {
         let wanted = if self.0.config.policy.numbers_from_zero { as_chronosdb_reads(wanted) } else { wanted };
-        let replay = decode(wanted, now_ms()).map_err(|error| status(&error))?;
+        let replay = decode(wanted, now_ms(), Self::coverage()).map_err(|error| status(&error))?;
         let pages = answers(self.open(replay).await?, |item| {
             let Item::Replayed(events) = item else { return None };
             Some(stream::iter(events).map(|(seq, event)| {
@@ -36,7 +36,7 @@ fn as_chronosdb_reads(mut wanted: ReplayRequest) -> ReplayRequest {
     wanted
 }
 
-fn decode(wanted: ReplayRequest, now_ms: i64) -> Result<Replay, Refused> {
+fn decode(wanted: ReplayRequest, now_ms: i64, coverage: Coverage) -> Result<Replay, Refused> {
     let invalid = |why: String| Err(Refused::invalid(why));
     let ReplayRequest { topic, partition_id, start_ts, end_ts, start_offset, count, speed, .. } = wanted;
     for (what, value) in
@@ -69,7 +69,7 @@ fn decode(wanted: ReplayRequest, now_ms: i64) -> Result<Replay, Refused> {
     let count = u64::try_from(count).ok().filter(|count| *count > 0).unwrap_or(u64::MAX);
     // The cast saturates.
     let nanos_per_second = if speed > 0.0 { (1e9 / speed) as u64 } else { 0 };
-    Ok(Replay { topic, partition_id, from, until, count, nanos_per_second })
+    Ok(Replay { topic, partition_id, from, until, count, nanos_per_second, coverage })
 }
 
 /// The largest speed factor. Anything faster would be the same as no limit.
@@ -94,10 +94,10 @@ mod tests {
             (ReplayRequest { speed: f64::NAN, ..ReplayRequest::default() }, "speed"),
         ];
         for (wanted, names) in refused {
-            let why = decode(wanted, NOW_MS).expect_err("it makes no sense").to_string();
+            let why = decode(wanted, NOW_MS, Coverage::Safe).expect_err("it makes no sense").to_string();
             assert!(why.contains(names), "{why}");
         }
-        let all = decode(ReplayRequest::default(), NOW_MS).expect("everything");
+        let all = decode(ReplayRequest::default(), NOW_MS, Coverage::Safe).expect("everything");
         assert_eq!((all.from, all.until, all.count), (KeptFrom::Seq(0), None, u64::MAX));
     }
 }

@@ -15,7 +15,7 @@ use crate::shared::Gateway;
 use crate::shared::access::Permit;
 use crate::shared::outage;
 use crate::shared::trace_headers::TraceHeaders;
-use chronon_broker::api::internal::{Call, Credential, DescribeTopics, Refused, TopicState};
+use chronon_broker::api::internal::{Call, Coverage, Credential, DescribeTopics, Refused, TopicState};
 use chronon_broker::drain::ServingState;
 use chronon_server::broker::internal::{Caller, Held, Items, Pending};
 
@@ -97,6 +97,10 @@ impl Context {
     /// Returns the partitions that the broker's replies have left out.
     pub(super) fn left_out(&self) -> Vec<i32> {
         self.0.caller.left_out()
+    }
+
+    pub(super) fn coverage(&self) -> Coverage {
+        self.0.caller.coverage()
     }
 
     /// Fails if a reply has left out a partition.

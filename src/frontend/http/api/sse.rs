@@ -1,7 +1,8 @@
 //! Streams the items of a call as server-sent events.
 //!
 //! A stream is one `ready` event, unnamed events with one line of JSON each, and then `end` or
-//! `problem`. Users' text appears only inside that JSON, so it cannot start a field or an event.
+//! `problem`. A tail may also have `outage` events.
+//! Users' text appears only inside that JSON, so it cannot start a field or an event.
 
 use std::convert::Infallible;
 use std::marker::PhantomData;
@@ -75,6 +76,15 @@ impl<T: Serialize> Chunk<T> {
     /// Appends an event. Its `id` must not come from a user.
     pub(super) fn push(&mut self, id: Option<&str>, value: &T) {
         self.bytes.append(&mut event(None, id, value));
+    }
+
+    /// Names the partitions that the stream passes over from now on.
+    pub(super) fn push_outage(&mut self, partition_ids: &[i32]) {
+        self.bytes.append(&mut event(
+            Some("outage"),
+            None,
+            &json!({ "unavailable_partitions": partition_ids }),
+        ));
     }
 }
 

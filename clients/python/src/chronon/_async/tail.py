@@ -28,6 +28,11 @@ class AsyncTail:
         """The position after the last event, for `tail(after=...)`."""
         return self._tailing.cursor
 
+    @property
+    def unavailable_partitions(self) -> list[int]:
+        """The partitions that are down, with `allow_partial`. Their events follow when they return."""
+        return self._tailing.unavailable_partitions
+
     async def aclose(self) -> None:
         self._tailing.has_ended = True
         await self._items.get().aclose()

@@ -94,6 +94,8 @@ class Cluster:
             headers["authorization"] = f"Bearer {token}"
         if request.is_aggregate and not self._allow_partial:
             headers["chronon-allow-partial"] = "false"
+        if request.is_partial:
+            headers["chronon-allow-partial"] = "true"
         if request.is_job:
             headers["prefer"] = "respond-async"
         seconds = min(self.timeout, request.timeout_max)

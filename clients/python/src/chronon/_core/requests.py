@@ -36,7 +36,9 @@ class Request:
     is_job: bool = False
     """True to ask the node to run the request as a job, which is then polled."""
     is_aggregate: bool = False
-    """True for a read of a list or of counters, which a program could take for whole when it is partial."""
+    """True for a read of a list, counters or a tail, which a program could mistake for a whole one."""
+    is_partial: bool = False
+    """True to ask for a call that leaves out the partitions that are down."""
     newer_parameter: str | None = None
     """A query parameter that older nodes refuse, and that asks for what they do anyway."""
     was_maybe_applied: bool = False

@@ -23,11 +23,14 @@ HEALTHY_SECONDS_MIN = 1
 class Tailing:
     def __init__(self, cluster: Cluster, topic: str, start: values.Time, after: str | None) -> None:
         self.cursor = after
+        self.unavailable_partitions: list[int] = []
         self.has_begun = self.has_ended = False
         self._cluster = cluster
         query = UNPARSED | {"from": values.time("start", start)}
         path = values.path("topics", topic, "tail")
-        self._request = Request("GET", path, query=query, wait=SILENCE_SECONDS_MAX, is_own=about(topic=topic))
+        self._request = Request(
+            "GET", path, query=query, wait=SILENCE_SECONDS_MAX, is_own=about(topic=topic), is_aggregate=True
+        )
         self._attempts = Attempts(cluster, self._request)
         self._healthy_from = float("inf")
         self._is_retrying = False
@@ -58,10 +61,13 @@ class Tailing:
             fields = {name: value for name, _, value in (line.partition(": ") for line in lines)}
             match fields.get("event"):
                 case "ready":
+                    self.unavailable_partitions = []
                     self.cursor = fields.get("id", self.cursor)
                     self._request.awaits_token = True
                     self._healthy_from = time.monotonic() + HEALTHY_SECONDS_MIN
                     yield None
+                case "outage":
+                    self.unavailable_partitions = json.loads(fields["data"])["unavailable_partitions"]
                 case "end":
                     self.has_ended = True
                 case "problem":

@@ -170,6 +170,7 @@ def replace(
     ttl: Span | None = None,
     debounce: bool = False,
     max_wait: Span | None = None,
+    partial: bool = False,
     **job: Unpack[JobOptions],
 ) -> Operation[Receipt]:
     """Publishes an event in place of the scheduled one of this id. Keep the same `key`.
@@ -177,6 +178,8 @@ def replace(
     If the last event has fallen due, the status is "duplicate". With `debounce` it is published even
     then, so the client does not retry once an attempt may have taken effect. A series of replacements is
     due at most `max_wait` after its first was accepted.
+
+    With `partial` it does not look for the id in partitions that are down. The key must then be the same.
     """
     body = values.content(payload, key, meta, ttl) | values.timing(delay, at, zone) | {"debounce": debounce}
     body |= job_fields(job) | values.present({"max_wait": values.span("max_wait", max_wait)})
@@ -185,6 +188,7 @@ def replace(
         path("topics", topic, "events", id),
         body,
         repeatable=not debounce,
+        is_partial=partial,
         is_own=about(topic=topic, id=id),
     )
     return decode(Receipt, answer)

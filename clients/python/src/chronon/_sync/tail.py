@@ -31,6 +31,11 @@ class Tail:
         """The position after the last event, for `tail(after=...)`."""
         return self._tailing.cursor
 
+    @property
+    def unavailable_partitions(self) -> list[int]:
+        """The partitions that are down, with `allow_partial`. Their events follow when they return."""
+        return self._tailing.unavailable_partitions
+
     def close(self) -> None:
         self._tailing.has_ended = True
         self._items.get().close()

@@ -1,26 +1,41 @@
 //! Streams backups and restores. The last record counts the others, so that a restore can tell a
 //! truncated or damaged backup from a whole one.
 
+use axum::http::HeaderMap;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
+use tonic::metadata::MetadataMap;
 use tonic::{Response, Status, Streaming};
 
 use crate::format::{Format, RecordStream, read_into};
 use crate::grpc::service::{Answers, Api, status};
-use chronon_broker::api::internal::{Backup, DamagedBackup, RestoreBatch, RestoreProgress};
+use crate::shared::outage::name_left_out;
+use chronon_broker::api::internal::{Backup, Coverage, DamagedBackup, RestoreBatch, RestoreProgress};
 use chronon_wire::internal::ext::backup_record::What;
 use chronon_wire::internal::ext::{BackupRecord, BackupRequest, RestoreResponse};
 
 impl Api {
-    pub(super) fn back_up(&self, request: BackupRequest) -> Result<Answers<BackupRecord>, Status> {
+    pub(super) async fn back_up(
+        &self,
+        request: BackupRequest,
+    ) -> Result<Response<Answers<BackupRecord>>, Status> {
         // A released program sends no format, and would drop the fields of the second.
         let format = Format::numbered(request.format.max(1)).map_err(|error| status(&error))?;
-        let records = RecordStream::new(self.stream(Backup { topics: request.topics }), format);
+        let coverage = Self::coverage();
+        let call = Backup { topics: request.topics, coverage };
+        let mut records = RecordStream::start(call, format, |call| self.stream(call));
+        // The head of the response names the partitions that are left out, so it waits for the first record.
+        let first = if coverage == Coverage::Partial { records.next().await } else { None };
+        let first = first.transpose().map_err(|error| status(&error))?;
+        let mut headers = HeaderMap::new();
+        name_left_out(&mut headers, records.left_out());
         let answers = stream::unfold(records, |mut records| async {
             let record = records.next().await?;
             Some((record.map_err(|error| status(&error)), records))
         });
-        Ok(answers.boxed())
+        let mut response = Response::new(stream::iter(first.map(Ok)).chain(answers).boxed());
+        *response.metadata_mut() = MetadataMap::from_headers(headers);
+        Ok(response)
     }
 
     pub(super) async fn restore_all(

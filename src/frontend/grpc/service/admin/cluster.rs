@@ -91,7 +91,7 @@ impl ClusterService for Api {
     }
 
     async fn backup(&self, request: Request<BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
-        self.back_up(request.into_inner()).map(Response::new)
+        self.back_up(request.into_inner()).await
     }
 
     async fn restore(

@@ -69,7 +69,8 @@ impl GroupService for Api {
     ) -> Result<Response<SeekGroupResponse>, Status> {
         let SeekGroupRequest { topic, consumer_group: group, to, partition_id } = request.into_inner();
         let to = place(to).map_err(|error| status(&error))?;
-        let sought = self.ask(SeekGroup { topic, group, to, partition_id }).await?;
+        let sought =
+            self.ask(SeekGroup { topic, group, to, partition_id, coverage: Self::coverage() }).await?;
         let message = |Sought { partition_id, seq, closed }| SoughtPartition {
             partition_id,
             ready_seq: signed(seq),

@@ -16,6 +16,7 @@ use crate::http::api::model::numbers::Count;
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::{self, Json, Reply, Schemas};
 use crate::http::api::route::{Nothing, Route};
+use crate::shared::outage::name_left_out;
 use chronon_broker::api::internal::{Backup, Refused, RestoreBatch, RestoreProgress};
 use chronon_wire::internal::ext::backup_record::What;
 
@@ -70,7 +71,8 @@ struct BackupStream {
 
 async fn back_up(cx: Context, query: BackupQuery, _: Nothing) -> Result<Download, Problem> {
     let format = query.format.map_or(Ok(Format::Second), Format::numbered)?;
-    let records = RecordStream::new(cx.stream(Backup { topics: query.topic.into_iter().collect() }), format);
+    let call = Backup { topics: query.topic.into_iter().collect(), coverage: cx.coverage() };
+    let records = RecordStream::start(call, format, |call| cx.stream(call));
     let mut rest = BackupStream { records, encoder: Encoder::default() };
     let first = rest.next().await.ok_or_else(Problem::unexpected)??;
     Ok(Download { first, rest })
@@ -130,13 +132,17 @@ impl BackupStream {
 impl Reply for Download {
     /// A later error breaks the connection, and the file has no checksum.
     fn respond(self, cx: &Context) -> Response {
+        let left_out = self.rest.records.left_out().to_vec();
         let first = cx.charged(self.first);
         let rest = stream::unfold((self.rest, cx.clone()), |(mut backup, cx)| async {
             let bytes = backup.next().await?.map(|bytes| cx.charged(bytes));
             let bytes = bytes.inspect_err(|error| tracing::warn!(%error, "a backup over HTTP has failed"));
             Some((bytes.map_err(|error| error.to_string()), (backup, cx)))
         });
-        reply::response(StatusCode::OK, reply::FILE, Body::from_stream(stream::iter([Ok(first)]).chain(rest)))
+        let body = Body::from_stream(stream::iter([Ok(first)]).chain(rest));
+        let mut response = reply::response(StatusCode::OK, reply::FILE, body);
+        name_left_out(response.headers_mut(), &left_out);
+        response
     }
 
     fn describe(_: &mut Schemas) -> Value {

@@ -256,7 +256,13 @@ async fn seek(cx: Context, _: Nothing, input: SeekInput) -> Result<Json<Sought>,
         _ => return Err(Problem::invalid("to", "give either `to`, with an optional `zone`, or `seq`")),
     };
     let sought = cx
-        .call(SeekGroup { topic: cx.topic(), group: cx.group(), to, partition_id: input.partition })
+        .call(SeekGroup {
+            topic: cx.topic(),
+            group: cx.group(),
+            to,
+            partition_id: input.partition,
+            coverage: cx.coverage(),
+        })
         .await?;
     Ok(Json(Sought {
         positions: sought

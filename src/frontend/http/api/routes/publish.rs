@@ -112,8 +112,14 @@ async fn replace(cx: Context, _: Nothing, mut input: ReplaceInput) -> Result<Sto
         timed(input.take_content(id.clone())?, input.timing(), input.ttl, &mut Calendar::new(cx.now()))?;
     event.edit_job(|job| job.wait_max = input.max_wait.map(length));
     cx.trace().add_to(&mut event);
-    let done =
-        cx.call(ReplaceEvent { topic: topic.clone(), event, rearms: input.debounce == Some(true) }).await?;
+    let done = cx
+        .call(ReplaceEvent {
+            topic: topic.clone(),
+            event,
+            rearms: input.debounce == Some(true),
+            coverage: cx.coverage(),
+        })
+        .await?;
     let receipt = counted(&cx, started, Receipt::of(topic, id, done.receipt))?;
     Ok(Receipt { replaced: u32::try_from(done.count).unwrap_or(u32::MAX), ..receipt }.stored())
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::UNIX_EPOCH;
 
 use chronon_core::events::{KeptFrom, Start};
 use chronon_core::types::Timestamp;
@@ -93,20 +94,19 @@ async fn tail(cx: Context, query: TailQuery, _: Nothing) -> Result<Events<Listed
         (Some((field, id)), _) => Cursor::read(id)
             .ok_or_else(|| Problem::invalid(field, "it is not the id of an event of a tail"))?,
         (None, Start::Since(since)) => Cursor { since, ..Cursor::default() },
-        (None, Start::Latest) => {
-            let topics = cx.call(DescribeTopics { topic: Some(cx.topic()) }).await?;
-            cx.require_whole()?;
-            let partitions = topics.iter().flat_map(|topic| &topic.partitions);
-            let next_seqs = partitions.filter_map(|of| Some((of.partition.id, of.view.as_ref()?.next_seq)));
-            Cursor { next_seqs: next_seqs.collect(), ..Cursor::default() }
-        }
+        (None, Start::Latest) => Cursor::latest(&cx).await?,
         (None, _) => Cursor::default(),
     };
     let next_seqs = cursor.next_seqs.clone().into_iter().collect();
-    let items = cx.open(Tail { topic: cx.topic(), since: cursor.since, next_seqs }).await?;
+    let items =
+        cx.open(Tail { topic: cx.topic(), since: cursor.since, next_seqs, coverage: cx.coverage() }).await?;
     let (first_id, encoding) = (cursor.to_string(), query.encoding.unwrap_or_default());
     let mut without_id = 0;
     let events = Events::new(items, move |item, chunk| {
+        if let Item::Unavailable(partition_ids) = &item {
+            chunk.push_outage(partition_ids);
+            return Some(());
+        }
         let Item::Replayed(events) = item else { return None };
         for (seq, event) in events {
             cursor.next_seqs.insert(event.partition.id, seq + 1);
@@ -156,6 +156,7 @@ async fn replay(cx: Context, query: ReplayQuery, _: Nothing) -> Result<Events<Li
         until: until_ms.map(|ms| timestamp(ms + 1)),
         count: query.count.map_or(u64::MAX, u64::from),
         nanos_per_second,
+        coverage: cx.coverage(),
     };
     let encoding = query.encoding.unwrap_or_default();
     Ok(Events::new(cx.open(call).await?, move |item, chunk| {
@@ -181,6 +182,26 @@ async fn watch(cx: Context, query: IdQuery, _: Nothing) -> Result<Events<EventFa
 }
 
 impl Cursor {
+    /// Returns the end of the request's topic. A partition that is down cannot tell its end, so it starts at this time.
+    async fn latest(cx: &Context) -> Result<Self, Problem> {
+        let since_epoch = cx.now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let topics = cx.call(DescribeTopics { topic: Some(cx.topic()) }).await?;
+        let left_out = cx.left_out();
+        let mut cursor = Self::default();
+        for state in topics.iter().flat_map(|topic| &topic.partitions) {
+            if left_out.contains(&state.partition.shown_id) {
+                cursor.since =
+                    Timestamp::from_nanos(u64::try_from(since_epoch.as_nanos()).unwrap_or(u64::MAX));
+            } else if let Some(view) = &state.view {
+                cursor.next_seqs.insert(state.partition.id, view.next_seq);
+            } else if !left_out.is_empty() {
+                // The start of an unused partition must not depend on this node's clock.
+                cursor.next_seqs.insert(state.partition.id, 0);
+            }
+        }
+        Ok(cursor)
+    }
+
     fn read(text: &str) -> Option<Self> {
         let mut parts = text.split(',');
         let since = Timestamp::from_nanos(parts.next()?.parse().ok()?);
