@@ -212,7 +212,7 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         PauseSchedule(request) => schedules::pause(cx, request),
         DeleteSchedule(request) => schedules::delete(cx, request),
         TriggerSchedule(request) => schedules::trigger(cx, viewer, request),
-        Backfill(request) => schedules::backfill(cx, viewer, request),
+        Backfill(request) => schedules::backfill(cx, call, viewer, request),
 
         SetEndpoint(request) => endpoints::in_turn(cx, &request.topic, &request.name, |cx| endpoints::set(cx, request, &[])),
         RemoveEndpoint(request) => endpoints::in_turn(cx, &request.topic, &request.name, |cx| endpoints::remove(cx, request)),

@@ -15,6 +15,7 @@ pub(crate) fn hide_in_item(item: &mut Item) {
         | Item::Fate(_)
         | Item::Redriven(_)
         | Item::Cancelling(_)
+        | Item::Backfilling { .. }
         | Item::Unavailable(_)
         | Item::MembershipStep(_)
         | Item::Record(_) => {}

@@ -76,3 +76,18 @@ def test_a_node_without_jobs_answers_the_call_itself(proxy):
     proxy.reply(200, RESULT)
     with Chronon(proxy.url) as client:
         assert client.dead_letters.redrive("t", "g", all=True) == chronon.Redrive(**RESULT)
+
+
+def test_a_backfill_can_run_as_a_job(client, topic, proxy):
+    client.schedules.set(topic, "daily", cron="0 0 * * *")
+    preferences = []
+
+    def answer(request):
+        preferences.append(request.headers["prefer"])
+        return proxy.forward(request)
+
+    proxy.answer = answer
+    with Chronon(proxy.url) as proxied:
+        period = "2020-01-01T00:00:00Z", "2020-01-03T00:00:00Z"
+        assert proxied.schedules.backfill(topic, "daily", *period, as_job=True).accepted == 3
+    assert preferences[0] == "respond-async"

@@ -184,6 +184,7 @@ test("a schedule is declared, paused, triggered and deleted", async () => {
   assert.equal(await client.schedules.trigger(topic, "s"), true);
   const period = { from: new Date("2020-01-01"), to: new Date("2020-01-03") };
   assert.deepEqual(await client.schedules.backfill(topic, "s", period), { accepted: 3, duplicates: 0 });
+  assert.equal((await client.schedules.backfill(topic, "s", period, { asJob: true })).duplicates, 3);
   assert.deepEqual((await client.schedules.pause(topic, "s")).next, []);
   assert.equal((await client.schedules.get(topic, "s")).paused, true);
   assert.equal((await client.schedules.resume(topic, "s")).paused, false);

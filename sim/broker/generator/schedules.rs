@@ -90,7 +90,13 @@ pub(super) fn backfill(scene: &mut Scene<'_>) -> Option<Backfill> {
     // Whole seconds put an instant on each end of the period.
     let to_ms = scene.recent_ms() / 1000 * 1000;
     let from_ms = to_ms - *scene.draw.pick(&[-1, 0, 2000, 4000, 4500]);
-    Some(Backfill { topic: scene.topic_or_hooks(), name: scene.text(&NAMES), from_ms, to_ms })
+    Some(Backfill {
+        topic: scene.topic_or_hooks(),
+        name: scene.text(&NAMES),
+        from_ms,
+        to_ms,
+        is_job: scene.by_clock(&[false, true]),
+    })
 }
 
 pub(super) fn webhook(scene: &mut Scene<'_>) -> Option<ScheduleWebhook> {

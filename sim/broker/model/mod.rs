@@ -201,9 +201,11 @@ impl Model {
         self.judge(now, &call, viewers, findings).item(item);
         match item {
             Item::Deliveries(deliveries) => call.delivery_count += deliveries.len() as u64,
-            Item::Replayed(_) | Item::Synced { .. } | Item::Redriven(_) | Item::Cancelling(_) => {
-                call.items.push(item.clone())
-            }
+            Item::Replayed(_)
+            | Item::Synced { .. }
+            | Item::Redriven(_)
+            | Item::Cancelling(_)
+            | Item::Backfilling { .. } => call.items.push(item.clone()),
             Item::Record(record)
                 if matches!(**record, BackupRecord::Access(_) | BackupRecord::Transaction(_)) =>
             {

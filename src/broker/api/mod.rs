@@ -32,34 +32,34 @@ mod webhooks;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 
 pub use crate::released::{
-    AccessDescription, AdvanceClock, BackedUpEvent, Backup, BackupRecord, Call, CreateToken, Delivered,
-    Inspected, Item, Letter, ListedEvent, LogDirectory, LogError, Publish, PublishBatch, Refused,
+    AccessDescription, AdvanceClock, BackedUpEvent, Backfill, Backup, BackupRecord, Call, CreateToken,
+    Delivered, Inspected, Item, Letter, ListedEvent, LogDirectory, LogError, Publish, PublishBatch, Refused,
     ReplaceEvent, Replay, Request, Response, Restore, SeekGroup, SetIdentity, SetJwtIssuer, SetSchedule,
     Settle, Settlements, Stage, StoredEvent, Subscribe, SubscribeTopics, Tail, Transact, delivery_bytes,
     event_bytes, read_state_name, routing_key,
 };
 pub use internal::{
     Acknowledgement, AddToTransaction, Administer, AdvertiseKafka, AlterGroup, AlterTopic, Authorize,
-    Backfill, Backfilled, BeginTransaction, CancelEvents, CatchUp, ChangeNodes, ChangePlacement, Claim,
-    ClaimTopics, Claims, ClusterState, ClusterStatus, ClusterTime, CommitOffsets, ConfigureLog, ConnectionId,
-    CreateGroup, CreateLog, CreateTopic, CreatedLog, Credential, Dedicated, DeleteGroup, DeleteIdentity,
-    DeleteKafkaGroup, DeleteSchedule, DeleteTopic, DeletedCounts, DeletedGroup, DescribeAccess,
-    DescribeEvents, DescribeKafkaGroup, DescribeLogs, DescribePartitions, DescribePlacement, DescribeTopics,
-    Described, DisableAccess, EnableAccess, EndKafkaTransaction, EndTransaction, EndpointState, Fate, Fetch,
-    FetchFrom, Fetched, FindEvents, GetClock, GetDead, GetJwtIssuer, GetScheduled, GetScramKeys,
-    GroupRequest, GrowLog, Handshake, Header, IfKnown, InitProducer, InspectEvent, JoinKafkaGroup,
-    KafkaGroupState, KafkaHeartbeat, KafkaRecord, KnownTopic, LeaveKafkaGroup, LetterId, ListDead, ListDue,
-    ListEndpoints, ListEvents, ListIdentities, ListKafkaGroups, ListOffset, ListPrepared, ListScheduled,
-    ListSchedules, ListTokens, ListTopics, LogRoutes, LogSetting, LogSettings, Membership, MembershipStep,
-    NodeChange, Obstacle, Page, Partition, PartitionState, PauseGroup, PauseSchedule, PauseTopic,
-    PlacedGroup, PlacedNode, PlacementReport, PlannedMove, Produce, Receipt, RedriveMatching,
-    RedriveProgress, RemoveEndpoint, Replaced, RescheduleEvents, Rescheduled, Resolution, ResolveDead,
-    RestoreProgress, Retained, RevokeToken, RunRetention, Schedule, ScheduleOptions, ScheduleWebhook,
-    ScheduledWebhook, SelectPartition, Selected, SelectedState, SetCredits, SetEndpoint, SetScramKeys,
-    SettingType, Sought, SoughtOffset, SplitTopic, StageOffsets, Staged, SyncKafkaGroup, SyncPartition,
-    TRANSACT_BYTES_MAX, TopicSplit, TopicState, TransactionEnd, TransferLeader, TriggerSchedule, TruncateLog,
-    Verdict, WEBHOOK_ENDPOINT, WEBHOOK_TOPIC_PREFIX, WEBHOOK_URL_KEY, WORKER_LEASE_MAX, WatchCredential,
-    WatchEvent, WebhookOutcome, WebhookTiming, WebhookUrl, WhenFull, signing_key, topic_of,
+    Backfilled, BeginTransaction, CancelEvents, CatchUp, ChangeNodes, ChangePlacement, Claim, ClaimTopics,
+    Claims, ClusterState, ClusterStatus, ClusterTime, CommitOffsets, ConfigureLog, ConnectionId, CreateGroup,
+    CreateLog, CreateTopic, CreatedLog, Credential, Dedicated, DeleteGroup, DeleteIdentity, DeleteKafkaGroup,
+    DeleteSchedule, DeleteTopic, DeletedCounts, DeletedGroup, DescribeAccess, DescribeEvents,
+    DescribeKafkaGroup, DescribeLogs, DescribePartitions, DescribePlacement, DescribeTopics, Described,
+    DisableAccess, EnableAccess, EndKafkaTransaction, EndTransaction, EndpointState, Fate, Fetch, FetchFrom,
+    Fetched, FindEvents, GetClock, GetDead, GetJwtIssuer, GetScheduled, GetScramKeys, GroupRequest, GrowLog,
+    Handshake, Header, IfKnown, InitProducer, InspectEvent, JoinKafkaGroup, KafkaGroupState, KafkaHeartbeat,
+    KafkaRecord, KnownTopic, LeaveKafkaGroup, LetterId, ListDead, ListDue, ListEndpoints, ListEvents,
+    ListIdentities, ListKafkaGroups, ListOffset, ListPrepared, ListScheduled, ListSchedules, ListTokens,
+    ListTopics, LogRoutes, LogSetting, LogSettings, Membership, MembershipStep, NodeChange, Obstacle, Page,
+    Partition, PartitionState, PauseGroup, PauseSchedule, PauseTopic, PlacedGroup, PlacedNode,
+    PlacementReport, PlannedMove, Produce, Receipt, RedriveMatching, RedriveProgress, RemoveEndpoint,
+    Replaced, RescheduleEvents, Rescheduled, Resolution, ResolveDead, RestoreProgress, Retained, RevokeToken,
+    RunRetention, Schedule, ScheduleOptions, ScheduleWebhook, ScheduledWebhook, SelectPartition, Selected,
+    SelectedState, SetCredits, SetEndpoint, SetScramKeys, SettingType, Sought, SoughtOffset, SplitTopic,
+    StageOffsets, Staged, SyncKafkaGroup, SyncPartition, TRANSACT_BYTES_MAX, TopicSplit, TopicState,
+    TransactionEnd, TransferLeader, TriggerSchedule, TruncateLog, Verdict, WEBHOOK_ENDPOINT,
+    WEBHOOK_TOPIC_PREFIX, WEBHOOK_URL_KEY, WORKER_LEASE_MAX, WatchCredential, WatchEvent, WebhookOutcome,
+    WebhookTiming, WebhookUrl, WhenFull, signing_key, topic_of,
 };
 
 /// Unstable: the working API.
@@ -118,6 +118,8 @@ pub mod internal {
         Cancelling(CancelProgress),
         /// The partitions that a [`Tail`] passes over from now on. It is empty once all have returned.
         Unavailable(Vec<i32>),
+        /// The progress of a [`Backfill`] whose period has `total` occurrences.
+        Backfilling { done: Backfilled, total: u32 },
     }
 }
 

@@ -138,6 +138,8 @@ pub struct Backfill {
     pub name: String,
     pub from_ms: i64,
     pub to_ms: i64,
+    /// True to stream its progress, and to stop if it is cancelled. Otherwise it runs to its end.
+    pub is_job: bool,
 }
 
 /// The result of a [`Backfill`].

@@ -76,3 +76,19 @@ impl From<Backup> for internal::Backup {
         Self { topics, coverage: Coverage::Whole }
     }
 }
+
+/// Publishes the occurrences of a past period, including both of its ends.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct Backfill {
+    pub topic: String,
+    pub name: String,
+    pub from_ms: i64,
+    pub to_ms: i64,
+}
+
+impl From<Backfill> for internal::Backfill {
+    fn from(Backfill { topic, name, from_ms, to_ms }: Backfill) -> Self {
+        Self { topic, name, from_ms, to_ms, is_job: false }
+    }
+}

@@ -9,7 +9,7 @@ use chronon_core::coordinator::{Assigned, Generation, KafkaGroup, Link, Prepared
 
 use super::access::{AccessDescription, CreateToken, SetIdentity, SetJwtIssuer};
 use super::backup::{BackupRecord, Restore};
-use super::calls::{Backup, Replay, SeekGroup, Tail};
+use super::calls::{Backfill, Backup, Replay, SeekGroup, Tail};
 use super::clock::AdvanceClock;
 use super::errors::{LogDirectory, LogError, log_result};
 use super::events::{
@@ -281,7 +281,7 @@ impl Item {
             }
             Working::Synced { events, next_seq } => Self::Synced { events: converted(events), next_seq },
             Working::Redriven(progress) => Self::Redriven(progress),
-            Working::Cancelling(_) | Working::Unavailable(_) => return None,
+            Working::Cancelling(_) | Working::Backfilling { .. } | Working::Unavailable(_) => return None,
             Working::MembershipStep(step) => Self::MembershipStep(step),
             Working::Record(record) => Self::Record(Box::new(BackupRecord::from_working(*record)?)),
         })

@@ -33,6 +33,24 @@ class Jobs(SharedNodeTest):
         self.assertEqual(job["progress"]["redriven"], 1)
         self.assertEqual(self.api.post(f"{group}/claim", {"wait": "15s"})["deliveries"][0]["id"], "bad")
 
+    def test_a_backfill_shows_its_progress_and_can_be_stopped(self) -> None:
+        schedule = f"{self.topic}/schedules/minutely"
+        self.api.put(schedule, {"cron": "* * * * *", "start": "2200-01-01T00:00:00Z"})
+        period = {"from": "2020-01-01T00:01:00Z", "to": "2020-01-01T02:00:00Z"}
+        job = self.finish(f"{schedule}/backfill", period)
+        self.assertEqual(job["result"], {"accepted": 120, "duplicates": 0})
+        self.assertEqual(job["progress"], job["result"] | {"total": 120})
+
+        days = {"from": "2021-01-01T00:01:00Z", "to": "2021-01-07T00:00:00Z"}
+        started = self.api.post(f"{schedule}/backfill", days, 202, ASYNC)
+        self.assertEqual(self.api.delete(f"/v1/jobs/{started['id']}")["state"], "cancelled")
+        # Each of these calls takes as long as several commands of the job would.
+        counts = []
+        for _ in range(3):
+            self.assertEqual(self.api.post(f"{schedule}/backfill", period)["duplicates"], 120)
+            counts.append(self.api.get(self.topic)["counters"]["due_total"])
+        self.assertEqual(counts[-2], counts[-1])
+
     def test_a_failed_job_keeps_its_problem(self):
         job = self.finish("/v1/restore", b"no backup")
         self.assertEqual((job["state"], job["result"]["status"]), ("failed", 400))

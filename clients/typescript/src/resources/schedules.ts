@@ -78,16 +78,24 @@ export class Schedules extends Resource {
     return (await this.transport.call<{ accepted: boolean }>(call)).accepted;
   }
 
-  /** Publishes the occurrences of a past period, including both of its ends. */
+  /**
+   * Publishes the occurrences of a past period, including both of its ends.
+   *
+   * With `asJob` no timeout ends the call, but it does not move to another node if its own fails.
+   */
   async backfill(
     topic: string,
     name: string,
     period: { from: Time; to: Time; zone?: string },
+    options: { asJob?: boolean; signal?: AbortSignal } = {},
   ): Promise<Backfill> {
     return this.transport.call({
       method: "POST",
       path: route(topic, name, "backfill"),
       body: encode(period),
+      signal: options.signal,
+      waitMs: options.asJob ? Infinity : 0,
+      isJob: options.asJob,
       isOwn: having("duplicates"),
     });
   }

@@ -210,6 +210,7 @@ impl<'a> Judge<'a> {
             | Item::Synced { .. }
             | Item::Redriven(_)
             | Item::Cancelling(_)
+            | Item::Backfilling { .. }
             | Item::MembershipStep(_)
             | Item::Record(_) => {}
         }

@@ -1,7 +1,7 @@
 //! The replies about recurring schedules and scheduled webhooks.
 
 use chronon_broker::api::internal::{
-    Backfill, Backfilled, DeleteSchedule, GetSchedule, ListSchedules, PauseSchedule, Receipt, Schedule,
+    Backfill, Backfilled, DeleteSchedule, GetSchedule, Item, ListSchedules, PauseSchedule, Receipt, Schedule,
     ScheduleOptions, ScheduleWebhook, ScheduledWebhook, SetSchedule, TriggerSchedule, UpdateSchedule,
     WebhookOutcome, WebhookTiming,
 };
@@ -84,6 +84,15 @@ impl Judge<'_> {
     }
 
     pub(super) fn backfill(&mut self, call: &Backfill, backfilled: Backfilled) {
+        let reports = Vec::from_iter(self.call.items.iter().filter_map(|item| match item {
+            Item::Backfilling { done, total } => Some((done.published, done.duplicates, *total)),
+            _ => None,
+        }));
+        let result =
+            (backfilled.published, backfilled.duplicates, backfilled.published + backfilled.duplicates);
+        self.expect(reports.is_sorted() && reports.last() == call.is_job.then_some(&result), || {
+            format!("only a job to report, and its progress to rise to {backfilled:?}, not {reports:?}")
+        });
         let count = i64::from(backfilled.published + backfilled.duplicates);
         let is_count = |(_, view): &(Place, RecurringView)| {
             count == period_of(&view.rule).map_or(0, |ms| call.to_ms / ms - (call.from_ms - 1) / ms)

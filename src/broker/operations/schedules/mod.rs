@@ -12,9 +12,9 @@ use chronon_core::events::{Due, EventsCommand, META_BYTES_MAX, NAME_BYTES_MAX, P
 
 use crate::access::{self, Viewer};
 use crate::api::internal::{
-    Backfill, Backfilled, CallId, DeleteSchedule, Field, GetSchedule, ListSchedules, PauseSchedule, Receipt,
-    Refused, Schedule, SetSchedule, TriggerSchedule, UpdateSchedule, WEBHOOK_TOPIC_PREFIX, error_text,
-    event_bytes,
+    Backfill, Backfilled, CallId, DeleteSchedule, Field, GetSchedule, Item, ListSchedules, PauseSchedule,
+    Receipt, Refused, Schedule, SetSchedule, TriggerSchedule, UpdateSchedule, WEBHOOK_TOPIC_PREFIX,
+    error_text, event_bytes,
 };
 use crate::recurrence::{self, Series, Terms, occurrence};
 use crate::report::{Report, ScheduleNotice};
@@ -193,8 +193,13 @@ pub(crate) fn trigger(
     Ok(topics::publish_occurrences(cx, &record.partition, None, vec![event])?.swap_remove(0))
 }
 
-pub(crate) fn backfill(cx: &mut Context<'_>, viewer: &Viewer, request: &Backfill) -> Step<Backfilled> {
-    let Backfill { topic, name, from_ms, to_ms } = request;
+pub(crate) fn backfill(
+    cx: &mut Context<'_>,
+    call: CallId,
+    viewer: &Viewer,
+    request: &Backfill,
+) -> Step<Backfilled> {
+    let Backfill { topic, name, from_ms, to_ms, is_job } = request;
     if *from_ms < 1 || to_ms < from_ms || *to_ms > cx.wall_ms()? {
         return Err(Refused::invalid(format!(
             "from_ts {from_ms} and to_ts {to_ms} must name a period in the past: 1 <= from_ts <= to_ts <= now"
@@ -212,6 +217,11 @@ pub(crate) fn backfill(cx: &mut Context<'_>, viewer: &Viewer, request: &Backfill
     cx.once(|shared| access::charge_burst(shared, viewer, all.len(), bytes))??;
     let at_once = cx.config().limits.page_items(BACKFILLED_AT_ONCE);
     let (_, total) = cx.repeat((0, Backfilled::default()), |cx, (index, total)| {
+        if *is_job {
+            // This fails once the job is cancelled, so that it stops between two commands.
+            let progress = Item::Backfilling { done: *total, total: u32_of(all.len()) };
+            cx.emit(call, |_| Ok((progress.clone(), size_of::<Item>())))?;
+        }
         let Some(instants) = all.chunks(at_once).nth(*index) else { return Ok(Next::Done) };
         *index += 1;
         let known = topics::known_occurrences(cx, &others, name, instants)?;

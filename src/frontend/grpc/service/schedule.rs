@@ -91,7 +91,7 @@ impl ScheduleService for Api {
         let BackfillRequest { topic, name, from_ts: from_ms, to_ts: to_ms } = request.into_inner();
         check_millis("from_ts", from_ms, now_ms()).map_err(|error| status(&error))?;
         check_millis("to_ts", to_ms, now_ms()).map_err(|error| status(&error))?;
-        let done = self.ask(Backfill { topic, name, from_ms, to_ms }).await?;
+        let done = self.ask(Backfill { topic, name, from_ms, to_ms, is_job: false }).await?;
         Ok(Response::new(BackfillResponse {
             published_count: done.published.cast_signed(),
             duplicate_count: done.duplicates.cast_signed(),

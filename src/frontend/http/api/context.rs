@@ -37,6 +37,7 @@ struct Request {
     idempotency_key: Option<String>,
     trace: TraceHeaders,
     has_body: bool,
+    prefers_async: bool,
     is_from_library: bool,
     _open: watch::Receiver<()>,
     _permit: Option<Permit>,
@@ -76,6 +77,7 @@ impl Context {
                 .get("user-agent")
                 .is_some_and(|agent| LIBRARIES.iter().any(|name| agent == name)),
             has_body: !json::is_blank(body),
+            prefers_async: prefers_async(headers),
             _open: open,
             _permit: permit,
         }))
@@ -87,6 +89,11 @@ impl Context {
 
     pub(super) fn jobs(&self) -> &Jobs {
         &self.0.jobs
+    }
+
+    /// Returns true if the client wants a long call to run as a job.
+    pub(super) fn prefers_async(&self) -> bool {
+        self.0.prefers_async
     }
 
     /// Returns the progress that the request shows if it runs as a job.
@@ -205,6 +212,13 @@ impl AsRef<[u8]> for Charged {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
+}
+
+fn prefers_async(headers: &HeaderMap) -> bool {
+    let values = headers.get_all("prefer").iter().filter_map(|value| value.to_str().ok());
+    values
+        .flat_map(|value| value.split([',', ';']))
+        .any(|preference| preference.trim().eq_ignore_ascii_case("respond-async"))
 }
 
 /// Reads the key, which may be in quotes. A key that cannot be an id is replaced with its hash.

@@ -194,7 +194,7 @@ impl Api {
             open,
             permit,
         );
-        let job = (route.is_job && prefers_async(&head.headers)).then(|| cx.clone());
+        let job = (route.is_job && cx.prefers_async()).then(|| cx.clone());
         let answer = route.start(cx, head.uri.query().unwrap_or_default(), body)?;
         if let Some(cx) = job {
             let work = async move {
@@ -238,13 +238,6 @@ impl ApiOptions {
 }
 
 /// Returns true if the request has `Prefer: respond-async` (RFC 7240).
-fn prefers_async(headers: &header::HeaderMap) -> bool {
-    let values = headers.get_all("prefer").iter().filter_map(|value| value.to_str().ok());
-    values
-        .flat_map(|value| value.split([',', ';']))
-        .any(|preference| preference.trim().eq_ignore_ascii_case("respond-async"))
-}
-
 fn no_answer() -> Problem {
     let why = format!("this node's broker has not answered within {ANSWER_TIMEOUT:?}; retry on another node");
     Problem::new(Code::Unavailable, why)

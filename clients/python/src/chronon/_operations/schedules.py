@@ -113,11 +113,21 @@ def trigger(topic: str, name: str) -> Operation[bool]:
 
 
 def backfill(
-    topic: str, name: str, start: Time, end: Time, *, zone: str | None = None
+    topic: str, name: str, start: Time, end: Time, *, zone: str | None = None, as_job: bool = False
 ) -> Operation[Backfill]:
-    """Publishes the occurrences of a past period, including both of its ends."""
+    """Publishes the occurrences of a past period, including both of its ends.
+
+    With `as_job` no timeout ends the call, but it does not move to another node if its own fails.
+    """
     body = present({"from": time("start", start, zone), "to": time("end", end, zone), "zone": zone})
-    answer = yield Request("POST", _path(topic, name, "backfill"), body, is_own=having("duplicates"))
+    answer = yield Request(
+        "POST",
+        _path(topic, name, "backfill"),
+        body,
+        wait=None if as_job else 0,
+        is_job=as_job,
+        is_own=having("duplicates"),
+    )
     return decode(Backfill, answer)
 
 

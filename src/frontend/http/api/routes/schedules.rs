@@ -18,8 +18,8 @@ use crate::http::api::problem::Problem;
 use crate::http::api::reply::{Json, Stored};
 use crate::http::api::route::{Nothing, Route};
 use chronon_broker::api::internal::{
-    self as api, Backfill, DeleteSchedule, GetSchedule, ListRuns, ListSchedules, PauseSchedule, SetSchedule,
-    TriggerSchedule,
+    self as api, Backfill, DeleteSchedule, GetSchedule, Item, ListRuns, ListSchedules, PauseSchedule,
+    SetSchedule, TriggerSchedule,
 };
 
 pub(super) fn routes() -> Vec<Route> {
@@ -83,7 +83,8 @@ pub(super) fn routes() -> Vec<Route> {
             "backfillSchedule",
             "Publish the occurrences of a past period",
             backfill,
-        ),
+        )
+        .job(),
     ]
 }
 
@@ -267,8 +268,25 @@ async fn backfill(cx: Context, _: Nothing, input: BackfillInput) -> Result<Json<
     let (mut calendar, zone) = (Calendar::new(cx.now()), input.zone.as_deref());
     let from_ms = calendar.ms("from", Some(&input.from), zone)?.unwrap_or_default();
     let to_ms = calendar.ms("to", Some(&input.to), zone)?.unwrap_or_default();
-    let done = cx.call(Backfill { topic: cx.topic(), name: cx.path("name"), from_ms, to_ms }).await?;
+    let call =
+        Backfill { topic: cx.topic(), name: cx.path("name"), from_ms, to_ms, is_job: cx.prefers_async() };
+    let done = if call.is_job { follow_backfill(&cx, call).await? } else { cx.call(call).await? };
     Ok(Json(Backfilled { accepted: done.published, duplicates: done.duplicates }))
+}
+
+/// Shows each report of a backfill as the job's progress, and returns the last.
+async fn follow_backfill(cx: &Context, call: Backfill) -> Result<api::Backfilled, Problem> {
+    let mut items = cx.stream(call);
+    let mut latest = None;
+    while let Some(item) = items.next().await {
+        let Item::Backfilling { done, total } = item? else { return Err(Problem::unexpected()) };
+        cx.release_items();
+        cx.progress().set(
+            serde_json::json!({ "accepted": done.published, "duplicates": done.duplicates, "total": total }),
+        );
+        latest = Some(done);
+    }
+    latest.ok_or_else(Problem::unexpected)
 }
 
 impl Schedule {
