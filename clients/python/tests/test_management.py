@@ -56,6 +56,8 @@ def test_dead_letters_are_listed_redriven_and_discarded(client, topic):
         client.publish(topic, {"id": id}, id=id)
     client.consume(topic, "g", until_idle=True).run(lambda each: each.fail("no paper", give_up=True))
     a, b = sorted(client.dead_letters.list(topic, "g"), key=lambda letter: letter.id)
+    newer, older = client.dead_letters.list(topic, "g", newest_first=True)
+    assert newer.died >= older.died
     assert (a.payload, a.reason) == ({"id": "a"}, "no paper")
     assert client.dead_letters.get(topic, "g", b.letter) == b
     assert client.dead_letters.discard(topic, "g", []) == 0

@@ -154,6 +154,8 @@ test("dead letters are listed, redriven and discarded", async () => {
   const topic = await topicWith("a", "b");
   await client.consume(topic, "g", { untilIdle: true }).run(({ fail }) => fail("no paper", { giveUp: true }));
   const [first, second] = await collect(client.deadLetters.list(topic, "g"));
+  const newest = await collect(client.deadLetters.list(topic, "g", { newestFirst: true }));
+  assert.ok(newest[0].died >= newest[1].died);
   assert.equal(first.reason, "no paper");
   assert.deepEqual(await client.deadLetters.get(topic, "g", second.letter), second);
   assert.equal(await client.deadLetters.discard(topic, "g", { letters: [] }), 0);

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use chronon_broker::api::internal::{
     Acknowledgement, AlterGroup, BeginTransaction, Claim, ClaimTopics, CreateGroup, DeleteGroup, Delivered,
-    EndTransaction, GetDead, GroupRequest, LetterId, ListDead, ListPrepared, PauseGroup, RedriveMatching,
-    Resolution, ResolveDead, SeekGroup, SetCredits, Settle, Stage, Subscribe, SubscribeTopics, Transact,
-    TransactionEnd,
+    EndTransaction, GetDead, GroupRequest, LetterId, LetterOrder, ListDead, ListPrepared, PauseGroup,
+    RedriveMatching, Resolution, ResolveDead, SeekGroup, SetCredits, Settle, Stage, Subscribe,
+    SubscribeTopics, Transact, TransactionEnd,
 };
 use chronon_core::events::{Disposition, GroupChange, Mode, Start};
 use chronon_core::types::Nanos;
@@ -141,6 +141,7 @@ pub(super) fn list_dead(scene: &mut Scene<'_>) -> Option<ListDead> {
         topic: scene.topic(),
         limit: scene.row_limit(),
         page: scene.first_page(),
+        order: scene.by_clock(&[LetterOrder::Position, LetterOrder::Newest]),
     })
 }
 

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use chronon_broker::api::internal::{
     Backfill, Claim, Claimed, ClusterStatus, Coverage, CreateGroup, DeleteGroup, DeleteSchedule, Delivered,
-    DescribeEvents, GetDead, GetScheduled, GroupRequest, LetterId, ListDead, ListEvents, ListSchedules,
-    Publish, PublishBatch, RedriveMatching, Refused, Request, Resolution, ResolveDead, Response, SeekGroup,
-    SetSchedule, Settle, TransferLeader, TriggerSchedule, WhenFull,
+    DescribeEvents, GetDead, GetScheduled, GroupRequest, LetterId, LetterOrder, ListDead, ListEvents,
+    ListSchedules, Publish, PublishBatch, RedriveMatching, Refused, Request, Resolution, ResolveDead,
+    Response, SeekGroup, SetSchedule, Settle, TransferLeader, TriggerSchedule, WhenFull,
 };
 use chronon_core::events::{Disposition, EventStatus, Settled, Settlement, Start};
 use chronon_core::types::{GroupId, Nanos, NodeId};
@@ -161,7 +161,10 @@ fn duties(name: &str, partitions: u32, draw: &mut Draw) -> VecDeque<Request> {
     let (limit, count) = (draw.between(1, 4) as u32, draw.between(1, 8) as u32);
     let list =
         |status| ListEvents { topic: topic(), status, group: group(), limit, page: String::new() }.into();
-    let list_dead = || ListDead { topic: topic(), group: group(), limit, page: String::new() }.into();
+    let list_dead = || {
+        ListDead { topic: topic(), group: group(), limit, page: String::new(), order: LetterOrder::Position }
+            .into()
+    };
     let claim = || {
         let (options, worker) = (GroupRequest::default(), "auditor".to_owned());
         Claim { topic: topic(), group: group(), options, worker, count, wait: Duration::from_secs(1) }.into()

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    AdvanceClock, CatchUp, Delivered, DescribeEvents, GroupRequest, Header, ListDead, ListScheduled, Publish,
-    Refused, Request, Response, ScheduleOptions, ScheduleWebhook, SetEndpoint, SetSchedule, Settle,
-    SubscribeTopics, WEBHOOK_ENDPOINT, WEBHOOK_URL_KEY, WebhookTiming, WhenFull,
+    AdvanceClock, CatchUp, Delivered, DescribeEvents, GroupRequest, Header, LetterOrder, ListDead,
+    ListScheduled, Publish, Refused, Request, Response, ScheduleOptions, ScheduleWebhook, SetEndpoint,
+    SetSchedule, Settle, SubscribeTopics, WEBHOOK_ENDPOINT, WEBHOOK_URL_KEY, WebhookTiming, WhenFull,
 };
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Disposition, Due, EventName, Settlement};
@@ -80,7 +80,10 @@ impl Customer {
             turn.call(Caller::Customer, ListScheduled { topic: topic(), limit: 2, page });
         } else {
             let group = format!("endpoint:{WEBHOOK_ENDPOINT}");
-            turn.call(Caller::Customer, ListDead { topic: topic(), group, limit: 0, page });
+            turn.call(
+                Caller::Customer,
+                ListDead { topic: topic(), group, limit: 0, page, order: LetterOrder::Position },
+            );
         }
     }
 

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    Administer, AlterTopic, Authorize, Claim, ConnectionId, Credential, Delivered, GroupRequest, ListDead,
-    ListScheduled, ListTokens, ListTopics, Publish, PublishBatch, Request, SetEndpoint, Settle, Subscribe,
-    WhenFull,
+    Administer, AlterTopic, Authorize, Claim, ConnectionId, Credential, Delivered, GroupRequest, LetterOrder,
+    ListDead, ListScheduled, ListTokens, ListTopics, Publish, PublishBatch, Request, SetEndpoint, Settle,
+    Subscribe, WhenFull,
 };
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Disposition, Settlement};
@@ -72,7 +72,9 @@ impl Tenants {
             5 => Claim { topic, group, options, worker: "tenant".to_owned(), count: 1, wait: Duration::ZERO }
                 .into(),
             6 => ListScheduled { topic, limit: 1, page: String::new() }.into(),
-            7 => ListDead { topic, group, limit: 1, page: String::new() }.into(),
+            7 => {
+                ListDead { topic, group, limit: 1, page: String::new(), order: LetterOrder::Position }.into()
+            }
             8 => AlterTopic { topic, dead_max: Some(100), ..AlterTopic::default() }.into(),
             9 => {
                 let (topic, target) = (TENANT_TOPICS[0].to_owned(), format!("topic:{}", TENANT_TOPICS[1]));

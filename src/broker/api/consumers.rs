@@ -287,6 +287,19 @@ pub struct ListDead {
     /// 0 means the default.
     pub limit: u32,
     pub page: String,
+    /// The order of a new listing. A page token continues in the order of its own listing.
+    pub order: LetterOrder,
+}
+
+/// The order of a list of dead letters.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+#[non_exhaustive]
+pub enum LetterOrder {
+    /// By partition, and then by sequence number.
+    Position,
+    /// By the time of death, the latest first.
+    Newest,
 }
 
 /// Reads one dead letter.

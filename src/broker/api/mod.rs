@@ -33,10 +33,10 @@ use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 
 pub use crate::released::{
     AccessDescription, AdvanceClock, BackedUpEvent, Backfill, Backup, BackupRecord, Call, CreateToken,
-    Delivered, Inspected, Item, Letter, ListedEvent, LogDirectory, LogError, Publish, PublishBatch, Refused,
-    ReplaceEvent, Replay, Request, Response, Restore, SeekGroup, SetIdentity, SetJwtIssuer, SetSchedule,
-    Settle, Settlements, Stage, StoredEvent, Subscribe, SubscribeTopics, Tail, Transact, delivery_bytes,
-    event_bytes, read_state_name, routing_key,
+    Delivered, Inspected, Item, Letter, ListDead, ListedEvent, LogDirectory, LogError, Publish, PublishBatch,
+    Refused, ReplaceEvent, Replay, Request, Response, Restore, SeekGroup, SetIdentity, SetJwtIssuer,
+    SetSchedule, Settle, Settlements, Stage, StoredEvent, Subscribe, SubscribeTopics, Tail, Transact,
+    delivery_bytes, event_bytes, read_state_name, routing_key,
 };
 pub use internal::{
     Acknowledgement, AddToTransaction, Administer, AdvertiseKafka, AlterGroup, AlterTopic, Authorize,
@@ -48,12 +48,12 @@ pub use internal::{
     DisableAccess, EnableAccess, EndKafkaTransaction, EndTransaction, EndpointState, Fate, Fetch, FetchFrom,
     Fetched, FindEvents, GetClock, GetDead, GetJwtIssuer, GetScheduled, GetScramKeys, GroupRequest, GrowLog,
     Handshake, Header, IfKnown, InitProducer, InspectEvent, JoinKafkaGroup, KafkaGroupState, KafkaHeartbeat,
-    KafkaRecord, KnownTopic, LeaveKafkaGroup, LetterId, ListDead, ListDue, ListEndpoints, ListEvents,
-    ListIdentities, ListKafkaGroups, ListOffset, ListPrepared, ListScheduled, ListSchedules, ListTokens,
-    ListTopics, LogRoutes, LogSetting, LogSettings, Membership, MembershipStep, NodeChange, Obstacle, Page,
-    Partition, PartitionState, PauseGroup, PauseSchedule, PauseTopic, PlacedGroup, PlacedNode,
-    PlacementReport, PlannedMove, Produce, Receipt, RedriveMatching, RedriveProgress, RemoveEndpoint,
-    Replaced, RescheduleEvents, Rescheduled, Resolution, ResolveDead, RestoreProgress, Retained, RevokeToken,
+    KafkaRecord, KnownTopic, LeaveKafkaGroup, LetterId, ListDue, ListEndpoints, ListEvents, ListIdentities,
+    ListKafkaGroups, ListOffset, ListPrepared, ListScheduled, ListSchedules, ListTokens, ListTopics,
+    LogRoutes, LogSetting, LogSettings, Membership, MembershipStep, NodeChange, Obstacle, Page, Partition,
+    PartitionState, PauseGroup, PauseSchedule, PauseTopic, PlacedGroup, PlacedNode, PlacementReport,
+    PlannedMove, Produce, Receipt, RedriveMatching, RedriveProgress, RemoveEndpoint, Replaced,
+    RescheduleEvents, Rescheduled, Resolution, ResolveDead, RestoreProgress, Retained, RevokeToken,
     RunRetention, Schedule, ScheduleOptions, ScheduleWebhook, ScheduledWebhook, SelectPartition, Selected,
     SelectedState, SetCredits, SetEndpoint, SetScramKeys, SettingType, Sought, SoughtOffset, SplitTopic,
     StageOffsets, Staged, SyncKafkaGroup, SyncPartition, TRANSACT_BYTES_MAX, TopicSplit, TopicState,

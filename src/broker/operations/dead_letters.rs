@@ -1,13 +1,15 @@
 //! Lists, redrives and discards the dead letters of a consumer group.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
-use chronon_core::collections::sorted::SortedMap;
+use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::events::{BATCH_MAX, DeadView, EventsAnswer, EventsCommand, EventsQuery, EventsView};
 
 use super::page::{Found, PageSize, ROWS_MAX, row_limit};
 use crate::api::internal::{
-    CallId, GetDead, KnownTopic, Letter, ListDead, Page, Partition, Refused, Resolution, ResolveDead,
+    CallId, GetDead, KnownTopic, Letter, LetterOrder, ListDead, Page, Partition, Refused, Resolution,
+    ResolveDead,
 };
 use crate::task::{Catch, Context, Next, Step, Value};
 use crate::topics;
@@ -16,11 +18,76 @@ use crate::units::usize_of;
 
 /// A position in the dead letters of a topic: the index of a partition, and a sequence number.
 type Cursor = (usize, u64);
+/// The place of a letter among the newest: its time of death in nanoseconds, its partition and its sequence number.
+type Rank = (Reverse<u64>, i32, u64);
+
+/// The order of a page, and its first letter unless it is the first page.
+enum PageStart {
+    Position(Option<(i32, u64)>),
+    Newest(Option<Rank>),
+}
 
 pub(crate) fn list(cx: &mut Context<'_>, call: CallId, request: &ListDead) -> Step<Page<Letter>> {
-    let ListDead { topic, group, limit, page } = request;
+    match read_page(&request.page, request.order).ok_or_else(|| Refused::bad_page(&request.page))? {
+        PageStart::Position(first) => list_by_position(cx, call, request, first),
+        PageStart::Newest(first) => list_newest(cx, call, request, first),
+    }
+}
+
+/// A partition has no index by the time of death, so each page scans all letters. It reads only its own events.
+fn list_newest(
+    cx: &mut Context<'_>,
+    call: CallId,
+    request: &ListDead,
+    first: Option<Rank>,
+) -> Step<Page<Letter>> {
+    let limit = row_limit(cx, request.limit, ROWS_MAX);
+    let known = topics::existing(cx, &request.topic)?;
+    let partitions = cx.placement().partitions(&known);
+    let partitions = Outage::left_out(cx, call, &partitions)?.spared(&partitions);
+    let start: Arc<Vec<(Rank, Partition, DeadView)>> = Arc::default();
+    let (newest, _) = scan(
+        cx,
+        (&partitions, &request.group),
+        (0, 0),
+        start,
+        |_, partition, dead, newest, _: &mut Vec<()>| {
+            let newest = Arc::make_mut(newest);
+            for row in dead {
+                let rank = (Reverse(row.letter.at.as_nanos()), partition.id, row.seq);
+                if first.is_none_or(|first| rank >= first) {
+                    newest.push((rank, partition.clone(), row.clone()));
+                }
+            }
+            newest.order_by_key(|(rank, ..)| *rank);
+            // The extra letter begins the next page.
+            newest.truncate(limit + 1);
+            Ok(Next::Again)
+        },
+    )?;
+    let (_, letters) = cx.collect(PageSize::default(), |cx, size, letters| {
+        let Some((_, partition, row)) = newest.get(letters.len()).filter(|_| letters.len() < limit) else {
+            return Ok(Next::Done);
+        };
+        let Some(event) = size.add(cx, call, found(partition, row), row.letter.why.len())? else {
+            return Ok(Next::Done);
+        };
+        letters.push(Letter { event, seq: row.seq, letter: row.letter.clone() });
+        Ok(Next::Again)
+    })?;
+    let next =
+        newest.get(letters.len()).map(|((Reverse(died_ns), id, seq), ..)| format!("{died_ns}:{id}:{seq}"));
+    Ok(Page { rows: letters.to_vec(), next: next.unwrap_or_default() })
+}
+
+fn list_by_position(
+    cx: &mut Context<'_>,
+    call: CallId,
+    request: &ListDead,
+    first: Option<(i32, u64)>,
+) -> Step<Page<Letter>> {
+    let ListDead { topic, group, limit, .. } = request;
     let limit = row_limit(cx, *limit, ROWS_MAX);
-    let first = read_page(page)?;
     let known = topics::existing(cx, topic)?;
     let partitions = cx.placement().partitions(&known);
     let (index, seq) = first.map_or((0, 0), |(id, seq)| {
@@ -179,12 +246,17 @@ fn partition_of(cx: &Context<'_>, topic: &Arc<KnownTopic>, id: i32) -> Result<Pa
     found.ok_or_else(|| Refused::NotFound(format!("topic {} has no partition {id}", topic.name)))
 }
 
-/// Parses a page token into the partition and position of its first letter.
-fn read_page(page: &str) -> Result<Option<(i32, u64)>, Refused> {
-    if page.is_empty() {
-        return Ok(None);
-    }
-    let first =
-        page.split_once(':').and_then(|(partition, seq)| Some((partition.parse().ok()?, seq.parse().ok()?)));
-    first.map(Some).ok_or_else(|| Refused::bad_page(page))
+/// Parses a page token. A listing by position cannot go on with the newest letters.
+fn read_page(page: &str, order: LetterOrder) -> Option<PageStart> {
+    Some(match (Vec::from_iter(page.splitn(3, ':')).as_slice(), order) {
+        ([""], LetterOrder::Position) => PageStart::Position(None),
+        ([""], LetterOrder::Newest) => PageStart::Newest(None),
+        ([id, seq], LetterOrder::Position) => {
+            PageStart::Position(Some((id.parse().ok()?, seq.parse().ok()?)))
+        }
+        ([died_ns, id, seq], _) => {
+            PageStart::Newest(Some((Reverse(died_ns.parse().ok()?), id.parse().ok()?, seq.parse().ok()?)))
+        }
+        _ => return None,
+    })
 }

@@ -92,3 +92,20 @@ impl From<Backfill> for internal::Backfill {
         Self { topic, name, from_ms, to_ms, is_job: false }
     }
 }
+
+/// Lists the dead letters of a consumer group.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct ListDead {
+    pub topic: String,
+    pub group: String,
+    /// 0 means the default.
+    pub limit: u32,
+    pub page: String,
+}
+
+impl From<ListDead> for internal::ListDead {
+    fn from(ListDead { topic, group, limit, page }: ListDead) -> Self {
+        Self { topic, group, limit, page, order: internal::LetterOrder::Position }
+    }
+}

@@ -14,7 +14,7 @@ mod table;
 
 pub use access::{AccessDescription, CreateToken, SetIdentity, SetJwtIssuer};
 pub use backup::{BackedUpEvent, BackupRecord, Restore};
-pub use calls::{Backfill, Backup, Replay, SeekGroup, Tail};
+pub use calls::{Backfill, Backup, ListDead, Replay, SeekGroup, Tail};
 pub use clock::AdvanceClock;
 pub use errors::{LogDirectory, LogError, Refused};
 pub use events::{

@@ -9,7 +9,7 @@ use chronon_core::coordinator::{Assigned, Generation, KafkaGroup, Link, Prepared
 
 use super::access::{AccessDescription, CreateToken, SetIdentity, SetJwtIssuer};
 use super::backup::{BackupRecord, Restore};
-use super::calls::{Backfill, Backup, Replay, SeekGroup, Tail};
+use super::calls::{Backfill, Backup, ListDead, Replay, SeekGroup, Tail};
 use super::clock::AdvanceClock;
 use super::errors::{LogDirectory, LogError, log_result};
 use super::events::{

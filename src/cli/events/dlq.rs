@@ -11,10 +11,10 @@ use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, contents, pages, pu
 use crate::output::Answer;
 use crate::output::counted;
 use crate::output::rows;
-use chronon_client::events::Events;
-use chronon_wire::proto::cronos_db as pb;
-use chronon_wire::proto::ext;
-use chronon_wire::proto::ext::dead_letter_service_client::DeadLetterServiceClient;
+use chronon_client::events::{Events, internal};
+use chronon_wire::internal::cronos_db as pb;
+use chronon_wire::internal::ext;
+use chronon_wire::internal::ext::dead_letter_service_client::DeadLetterServiceClient;
 
 /// Inspect, redrive and discard dead letters (deliveries that failed for good).
 ///
@@ -42,6 +42,9 @@ enum DlqVerb {
         /// List at most this many [default: all].
         #[arg(long, value_name = "N")]
         limit: Option<usize>,
+        /// List by the time of death, the latest first, and not by partition.
+        #[arg(long)]
+        newest_first: bool,
     },
     /// Show one dead letter with its metadata and payload.
     #[command(after_help = "chronon dlq show orders billing 1000:7")]
@@ -83,8 +86,13 @@ fn run(args: &DlqArgs) -> anyhow::Result<Answer> {
     block_on(async {
         let events = connect(&args.server).await?;
         match &args.verb {
-            DlqVerb::List { topic, group, limit } => {
-                let letters = list(&events, (topic, group), limit.unwrap_or(usize::MAX)).await?;
+            DlqVerb::List { topic, group, limit, newest_first } => {
+                if *newest_first {
+                    // A node from before jobs would ignore the order.
+                    internal::require_jobs(&events).await?;
+                }
+                let letters =
+                    list(&events, (topic, group), limit.unwrap_or(usize::MAX), *newest_first).await?;
                 let text = rows(letters.iter().map(line));
                 Ok(Answer { text, json: letters.iter().map(row).collect() })
             }
@@ -118,13 +126,16 @@ async fn list(
     events: &Events,
     (topic, group): (&str, &str),
     limit: usize,
+    newest_first: bool,
 ) -> anyhow::Result<Vec<ext::DeadLetter>> {
     let list = |channel, request| async move {
         DeadLetterServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX).list(request).await
     };
     pages(limit, async |limit, page| {
         let (topic, consumer_group) = (topic.to_owned(), group.to_owned());
-        let answer = events.call(ext::ListDeadRequest { topic, consumer_group, limit, page }, list).await?;
+        let answer = events
+            .call(ext::ListDeadRequest { topic, consumer_group, limit, page, newest_first }, list)
+            .await?;
         Ok((answer.letters, answer.next_page))
     })
     .await
@@ -138,7 +149,10 @@ async fn show(events: &Events, (topic, group): (&str, &str), letter: &str) -> an
     let request = ext::GetDeadRequest { topic, consumer_group, letter: Some(letter_name(letter)?) };
     let letter = events.call(request, get).await?;
     let (_, event) = name(&letter);
-    Ok(Answer { text: format!("{}\n{}", escape_line(&line(&letter)), contents(&event)), json: row(&letter) })
+    Ok(Answer {
+        text: format!("{}\n{}", escape_line(&line(&letter)), contents(&event.into())),
+        json: row(&letter),
+    })
 }
 
 /// Returns the dead letter's `PARTITION:SEQUENCE` name, and its event.

@@ -7,9 +7,13 @@ import { Resource } from "./resource.js";
 
 /** Reads and resolves dead letters. */
 export class DeadLetters extends Resource {
-  /** Iterates over the dead letters of a group. */
-  list<T = unknown>(topic: string, group: string): AsyncGenerator<DeadLetter<T>, void> {
-    return this.transport.pages(topic, route(topic, group, "dead-letters"), "dead_letters");
+  /** Iterates over the dead letters of a group, by partition or by their time of death. */
+  list<T = unknown>(
+    topic: string,
+    group: string,
+    options: { newestFirst?: boolean } = {},
+  ): AsyncGenerator<DeadLetter<T>, void> {
+    return this.transport.pages(topic, route(topic, group, "dead-letters"), "dead_letters", encode(options));
   }
 
   /** Returns one dead letter. */

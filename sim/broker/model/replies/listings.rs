@@ -2,8 +2,8 @@
 //! existed all the time must be there, once and in order.
 
 use chronon_broker::api::internal::{
-    EventFilter, Item, Letter, ListDead, ListDue, ListEvents, ListScheduled, ListedEvent, Page, Request,
-    StoredEvent,
+    EventFilter, Item, Letter, LetterOrder, ListDead, ListDue, ListEvents, ListScheduled, ListedEvent, Page,
+    Request, StoredEvent,
 };
 use chronon_core::catalog::access::Action;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
@@ -79,7 +79,7 @@ impl Judge<'_> {
             EventStatus::Scheduled => self.add_scheduled(&mut expected, &call.topic, true, by_partition),
             // A listing by due time goes by the statuses of the retained events.
             EventStatus::Dead if filter.due_from_ms.or(filter.due_before_ms).is_none() => {
-                self.add_dead(&mut expected, &call.topic, &call.group)
+                self.add_dead(&mut expected, &call.topic, &call.group, LetterOrder::Position)
             }
             status => self.add_kept(&mut expected, &call.topic, &call.group, |_, row, shown| match status {
                 EventStatus::Ready => !row.ended,
@@ -99,9 +99,15 @@ impl Judge<'_> {
 
     pub(super) fn list_dead(&mut self, call: &ListDead, page: &Page<Letter>) -> Option<Listing> {
         let mut expected = Expected::default();
-        self.add_dead(&mut expected, &call.topic, &call.group);
+        self.add_dead(&mut expected, &call.topic, &call.group, call.order);
         page.rows.iter().for_each(|letter| self.letter(&call.group, letter));
-        let row = |letter: &Letter| by_position(letter.event.partition.id, letter.seq, letter.event.offset);
+        let row = |letter: &Letter| {
+            in_order(
+                call.order,
+                letter.letter.at,
+                by_position(letter.event.partition.id, letter.seq, letter.event.offset),
+            )
+        };
         let rows = page.rows.iter().map(|letter| (row(letter), &letter.event));
         self.page(&expected, rows.collect(), call.limit, &page.next)
     }
@@ -228,10 +234,17 @@ impl Judge<'_> {
         }
     }
 
-    fn add_dead(&self, expected: &mut Expected, topic: &str, group: &str) {
+    fn add_dead(&self, expected: &mut Expected, topic: &str, group: &str, order: LetterOrder) {
         for (place, is_lasting) in self.listed_places(topic) {
             let versions = self.window.dead(&place, group).into_iter().map(|rows| {
-                rows.iter().map(|row| (by_position(place.id, row.seq, row.offset), row.stored)).collect()
+                rows.iter()
+                    .map(|row| {
+                        (
+                            in_order(order, row.letter.at, by_position(place.id, row.seq, row.offset)),
+                            row.stored,
+                        )
+                    })
+                    .collect()
             });
             expected.add(&place, is_lasting, versions.collect());
         }
@@ -291,6 +304,14 @@ fn by_partition(partition_id: i32, due_ms: i64, offset: u64) -> Row {
 
 fn by_position(partition_id: i32, seq: u64, offset: u64) -> Row {
     Row { rank: (partition_id.into(), 0, seq), partition_id, offset }
+}
+
+/// Ranks a dead letter, whose `row` is ranked by position.
+fn in_order(order: LetterOrder, died_at: Timestamp, row: Row) -> Row {
+    if order == LetterOrder::Position {
+        return row;
+    }
+    Row { rank: (-died_at.as_nanos().cast_signed(), row.partition_id.into(), row.rank.2), ..row }
 }
 
 fn is_from(row: &KeptView, from: KeptFrom) -> bool {

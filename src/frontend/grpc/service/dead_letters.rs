@@ -6,7 +6,7 @@ use super::{Answers, Api, answers, respond};
 use crate::shared::convert::{self, millis, signed};
 use crate::shared::timestamps::{check_millis, now_ms};
 use chronon_broker::api::internal::{
-    GetDead, Item, Letter, LetterId, ListDead, RedriveMatching, Refused, Resolution, ResolveDead,
+    GetDead, Item, Letter, LetterId, LetterOrder, ListDead, RedriveMatching, Refused, Resolution, ResolveDead,
 };
 use chronon_wire::internal::ext::dead_letter_service_server::DeadLetterService;
 use chronon_wire::internal::ext::{
@@ -19,8 +19,10 @@ impl DeadLetterService for Api {
     type RedriveMatchingStream = Answers<RedriveProgress>;
 
     async fn list(&self, request: Request<ListDeadRequest>) -> Result<Response<ListDeadResponse>, Status> {
-        let ListDeadRequest { topic, consumer_group: group, limit, page } = request.into_inner();
-        let page = self.ask(ListDead { topic, group, limit, page }).await?;
+        let ListDeadRequest { topic, consumer_group: group, limit, page, newest_first } =
+            request.into_inner();
+        let order = if newest_first { LetterOrder::Newest } else { LetterOrder::Position };
+        let page = self.ask(ListDead { topic, group, limit, page, order }).await?;
         Ok(Response::new(ListDeadResponse {
             letters: page.rows.into_iter().map(message).collect(),
             next_page: page.next,

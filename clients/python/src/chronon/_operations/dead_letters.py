@@ -9,9 +9,10 @@ from .._core.values import Time, path, present, strings, time
 from ..models import DeadLetter, Redrive
 
 
-def list_letters(topic: str, group: str) -> Listing[DeadLetter]:
-    """Iterates over the dead letters of a group."""
-    return Listing(DeadLetter, topic, _path(topic, group, "dead-letters"), "dead_letters")
+def list_letters(topic: str, group: str, *, newest_first: bool = False) -> Listing[DeadLetter]:
+    """Iterates over the dead letters of a group, by partition or by their time of death."""
+    query = {"newest_first": newest_first or None}
+    return Listing(DeadLetter, topic, _path(topic, group, "dead-letters"), "dead_letters", query)
 
 
 def get(topic: str, group: str, letter: str) -> Operation[DeadLetter]:

@@ -7,13 +7,13 @@ use crate::http::api::context::Context;
 use crate::http::api::model::content::{Encoding, Meta};
 use crate::http::api::model::event::Event;
 use crate::http::api::model::numbers::Count;
-use crate::http::api::model::paging::{PageQuery, limit, next_page};
+use crate::http::api::model::paging::{limit, next_page};
 use crate::http::api::model::times::{Calendar, DateTime, Time};
 use crate::http::api::problem::Problem;
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
 use chronon_broker::api::internal::{
-    GetDead, Item, Letter, LetterId, ListDead, RedriveMatching, Resolution, ResolveDead,
+    GetDead, Item, Letter, LetterId, LetterOrder, ListDead, RedriveMatching, Resolution, ResolveDead,
 };
 
 pub(super) fn routes() -> Vec<Route> {
@@ -44,6 +44,19 @@ pub(super) fn routes() -> Vec<Route> {
             discard,
         ),
     ]
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct LettersQuery {
+    /// The most rows. The default is 100.
+    #[schema(minimum = 1, maximum = 1000)]
+    limit: Option<u32>,
+    /// The `next_page` of the previous response. It keeps the order of that response.
+    page: Option<String>,
+    /// True to list by the time of death, and not by partition. Each page then scans all letters of the group.
+    newest_first: Option<bool>,
+    encoding: Option<Encoding>,
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -113,9 +126,11 @@ struct Discarded {
     discarded: u32,
 }
 
-async fn list(cx: Context, query: PageQuery, _: Nothing) -> Result<Json<DeadLetterPage>, Problem> {
-    let (limit, page) = (limit(query.limit)?, query.page.unwrap_or_default());
-    let page = cx.call(ListDead { topic: cx.topic(), group: cx.group(), limit, page }).await?;
+async fn list(cx: Context, query: LettersQuery, _: Nothing) -> Result<Json<DeadLetterPage>, Problem> {
+    let limit = limit(query.limit)?;
+    let page = query.page.unwrap_or_default();
+    let order = if query.newest_first == Some(true) { LetterOrder::Newest } else { LetterOrder::Position };
+    let page = cx.call(ListDead { topic: cx.topic(), group: cx.group(), limit, page, order }).await?;
     let dead_letters = page.rows.into_iter().map(|letter| DeadLetter::of(letter, query.encoding)).collect();
     Ok(Json(DeadLetterPage { dead_letters, next_page: next_page(page.next) }))
 }

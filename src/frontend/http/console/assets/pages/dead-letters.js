@@ -14,6 +14,8 @@ import { filterForm, hasFilter, searchEvents } from "../ui/event-filter.js";
 import { PAGE_ROWS, cursorPager, filterInput, pagedTable, table } from "../ui/table.js";
 
 const EXPLANATION = "An event becomes a dead letter when a consumer gives up on it, or after its last attempt.";
+/** A page in the order of time makes a node scan all letters, which is too much for each refresh of a larger list. */
+const SORTED_LETTERS_MAX = 20_000;
 
 /** @returns {Page} */
 export function deadLetters() {
@@ -79,10 +81,9 @@ function lettersOf(topic, groupName) {
   };
 
   return async (signal) => {
-    const [group, { rows, next, problem }] = await Promise.all([
-      /** @type {Promise<Api.Group>} */ (get(route, signal)),
-      loadLetters(topic, groupName, page, signal),
-    ]);
+    /** @type {Api.Group} */
+    const group = await get(route, signal);
+    const { rows, next, problem } = await loadLetters(group, page, signal);
     for (const letter of selected) if (!rows.some((row) => row.letter === letter)) selected.delete(letter);
     return () => [
       heading("Dead letters", ["Of the group ", groupLink(topic, groupName), " in ", topicLink(topic)],
@@ -129,17 +130,19 @@ function redriveAllButton({ topic, name: group, dead }) {
 
 /**
  * Reads a page of the dead letters that match the filter, newest first.
- * @param {string} topic
- * @param {string} group
+ * @param {Api.Group} group
  * @param {string} page
  * @param {AbortSignal} signal
  * @returns {Promise<{rows: Api.DeadLetter[], next: string | null, problem?: string}>}
  */
-async function loadLetters(topic, group, page, signal) {
+async function loadLetters({ topic, name: group, dead }, page, signal) {
+  // The token of a later page keeps the order of the first.
+  const order = { newest_first: String(!page && dead <= SORTED_LETTERS_MAX) };
   const query = { page, limit: PAGE_ROWS, encoding: "text" };
   const found = hasFilter()
     ? await searchEvents(topic, signal, { ...query, state: "dead", group })
-    : await getPage(path`v1/topics/${topic}/groups/${group}/dead-letters`, "dead_letters", signal, query);
+    : await getPage(path`v1/topics/${topic}/groups/${group}/dead-letters`, "dead_letters", signal,
+      { ...query, ...order });
   const rows = hasFilter() ? found.rows.map(asLetter) : found.rows;
   return { ...found, rows: rows.sort((one, other) => Date.parse(other.died) - Date.parse(one.died)) };
 }
