@@ -121,7 +121,10 @@ fn builder(omitted: &Names, out_dir: &Path) -> tonic_prost_build::Builder {
     let mut builder =
         tonic_prost_build::configure().bytes(".").codec_path("crate::grpc_codec::Codec").out_dir(out_dir);
     // Most events have no options, and must not pay for their size.
-    builder = builder.boxed(".cronos_db.Event.job").boxed(".cronos_db.ext.v1.BatchedEvent.job");
+    builder = builder
+        .boxed(".cronos_db.Event.job")
+        .boxed(".cronos_db.ext.v1.BatchedEvent.job")
+        .boxed(".cronos_db.ext.v1.ScheduleDetail.job");
     for name in omitted {
         // prost writes an acronym in a type's name as a word.
         let path = name.replace('.', "::").replace("WAL", "Wal");

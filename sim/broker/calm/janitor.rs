@@ -64,7 +64,7 @@ impl Janitor {
                 }
             }
             Ok(Response::ListSchedules(schedules)) => {
-                for schedule in schedules {
+                for schedule in schedules.into_iter().map(|row| row.schedule) {
                     self.chores.push(DeleteSchedule { topic: schedule.topic, name: schedule.name }.into());
                 }
             }

@@ -212,7 +212,8 @@ impl Topic {
             }
             (Request::DeleteSchedule(_), _) => self.schedules.clear(),
             (_, Response::ListSchedules(all)) => {
-                let got = all.iter().map(|of| (of.name.clone(), of.rule.clone())).collect();
+                let got =
+                    all.iter().map(|row| (row.schedule.name.clone(), row.schedule.rule.clone())).collect();
                 call.expect("the schedules", self.schedules.clone(), got);
             }
             (_, Response::TriggerSchedule(receipt)) => call.expect_accepted(Some(receipt)),

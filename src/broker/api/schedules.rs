@@ -98,6 +98,15 @@ pub struct Schedule {
     pub next_ms: Vec<i64>,
 }
 
+/// A row of a [`ListSchedules`].
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct ListedSchedule {
+    pub schedule: Schedule,
+    /// The options of its occurrences.
+    pub job: Option<JobOptions>,
+}
+
 /// Lists the schedules of a topic by name.
 #[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]

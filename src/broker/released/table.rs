@@ -175,7 +175,7 @@ calls! {
     RedriveMatching -> ();
 
     SetSchedule -> Schedule;
-    ListSchedules -> Vec<Schedule>;
+    ListSchedules -> Vec<Schedule> = schedules;
     PauseSchedule -> Schedule;
     DeleteSchedule -> ();
     TriggerSchedule -> Receipt;
@@ -301,6 +301,10 @@ fn identities(page: Page<(String, Identity, Allotment)>) -> Page<(String, Identi
         rows: page.rows.into_iter().map(|(name, identity, _)| (name, identity)).collect(),
         next: page.next,
     }
+}
+
+fn schedules(rows: Vec<ListedSchedule>) -> Vec<Schedule> {
+    rows.into_iter().map(|row| row.schedule).collect()
 }
 
 fn claimed(claimed: Claimed) -> Vec<Delivered> {

@@ -6,7 +6,7 @@ use chronon_text::{Time, format_span_ms};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::jobs::outcome;
+use super::jobs::{options as job_options, outcome};
 use super::{connect, lists, time};
 use crate::output::Answer;
 use crate::output::counted;
@@ -237,7 +237,7 @@ async fn list(events: &Events, topic: &str) -> anyhow::Result<Vec<ext::ScheduleD
 
 /// Wraps the answer of a method that does not tell the options.
 fn without_options(schedule: ext::Recurring) -> ext::ScheduleDetail {
-    ext::ScheduleDetail { schedule: Some(schedule), options: None }
+    ext::ScheduleDetail { schedule: Some(schedule), options: None, job: None }
 }
 
 pub(super) fn answer(schedule: &ext::ScheduleDetail) -> Answer {
@@ -268,7 +268,8 @@ fn line(detail: &ext::ScheduleDetail) -> String {
         [] => "no further occurrences".to_owned(),
         next => format!("next at {}", next.iter().map(|at| time(*at)).collect::<Vec<_>>().join(", ")),
     };
-    chronon_text::escape_line(&format!("{name}: {rule}{options}, {state}")).into_owned()
+    let job = detail.job.as_ref().map(|job| format!("; {}", job_options::line(job))).unwrap_or_default();
+    chronon_text::escape_line(&format!("{name}: {rule}{options}, {state}")).into_owned() + &job
 }
 
 fn row(detail: &ext::ScheduleDetail) -> Value {
@@ -283,5 +284,6 @@ fn row(detail: &ext::ScheduleDetail) -> Value {
             "jitter_ms": options.jitter_ms, "catch_up": options.catch_up, "grace_ms": options.grace_ms,
         });
     }
+    job_options::put(detail.job.as_deref(), &mut row);
     row
 }

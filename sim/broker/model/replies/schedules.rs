@@ -1,9 +1,9 @@
 //! The replies about recurring schedules and scheduled webhooks.
 
 use chronon_broker::api::internal::{
-    Backfill, Backfilled, DeleteSchedule, GetSchedule, Item, ListSchedules, PauseSchedule, Receipt, Schedule,
-    ScheduleOptions, ScheduleWebhook, ScheduledWebhook, SetSchedule, TriggerSchedule, UpdateSchedule,
-    WebhookOutcome, WebhookTiming,
+    Backfill, Backfilled, DeleteSchedule, GetSchedule, Item, ListSchedules, ListedSchedule, PauseSchedule,
+    Receipt, Schedule, ScheduleOptions, ScheduleWebhook, ScheduledWebhook, SetSchedule, TriggerSchedule,
+    UpdateSchedule, WebhookOutcome, WebhookTiming,
 };
 use chronon_broker::format::unfold;
 use chronon_core::events::internal::EventData;
@@ -43,9 +43,16 @@ impl Judge<'_> {
         self.expect_if_steady(&call.topic, is_stored, || format!("the stored template, not {template:?}"));
     }
 
-    pub(super) fn list_schedules(&mut self, call: &ListSchedules, schedules: &[Schedule]) {
-        schedules.iter().for_each(|schedule| self.schedule(&call.topic, &schedule.name, schedule));
-        let names: Vec<&String> = schedules.iter().map(|schedule| &schedule.name).collect();
+    pub(super) fn list_schedules(&mut self, call: &ListSchedules, rows: &[ListedSchedule]) {
+        for ListedSchedule { schedule, job } in rows {
+            self.schedule(&call.topic, &schedule.name, schedule);
+            let is_stored = self.stored_schedules(&call.topic, &schedule.name).iter().any(|(place, view)| {
+                let content = self.window.logs.content(place.group, view.made);
+                matches!(content, Some(Content::Event(template)) if template.job() == job.as_ref())
+            });
+            self.expect_if_steady(&call.topic, is_stored, || format!("the stored job options, not {job:?}"));
+        }
+        let names: Vec<&String> = rows.iter().map(|row| &row.schedule.name).collect();
         self.expect(names.is_sorted_by(|name, next| name < next), || {
             format!("an order by name, not {names:?}")
         });

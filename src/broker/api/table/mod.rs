@@ -92,7 +92,7 @@ define::calls! { |call|
     RedriveMatching -> (): Other, Open, Counted, Plain, [group(Manage, &call.topic, &call.group)];
 
     SetSchedule -> Schedule: Other, Unary, Counted, Checked, [topic(Manage, &call.topic)];
-    ListSchedules -> Vec<Schedule>: Other, Unary, Counted, Plain, [topic(Read, &call.topic)];
+    ListSchedules -> Vec<ListedSchedule>: Other, Unary, Counted, Plain, [topic(Read, &call.topic)];
     PauseSchedule -> Schedule: Other, Unary, Counted, Plain, [topic(Manage, &call.topic)];
     DeleteSchedule -> (): Other, Unary, Counted, Plain, [topic(Manage, &call.topic)];
     TriggerSchedule -> Receipt: Other, Unary, Occurrences, Plain, [topic(Manage, &call.topic)];

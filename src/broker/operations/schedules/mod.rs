@@ -12,9 +12,9 @@ use chronon_core::events::{Due, EventsCommand, META_BYTES_MAX, NAME_BYTES_MAX, P
 
 use crate::access::{self, Viewer};
 use crate::api::internal::{
-    Backfill, Backfilled, CallId, DeleteSchedule, Field, GetSchedule, Item, ListSchedules, PauseSchedule,
-    Receipt, Refused, Schedule, SetSchedule, TriggerSchedule, UpdateSchedule, WEBHOOK_TOPIC_PREFIX,
-    error_text, event_bytes,
+    Backfill, Backfilled, CallId, DeleteSchedule, Field, GetSchedule, Item, ListSchedules, ListedSchedule,
+    PauseSchedule, Receipt, Refused, Schedule, SetSchedule, TriggerSchedule, UpdateSchedule,
+    WEBHOOK_TOPIC_PREFIX, error_text, event_bytes,
 };
 use crate::recurrence::{self, Series, Terms, occurrence};
 use crate::report::{Report, ScheduleNotice};
@@ -112,12 +112,15 @@ pub(crate) fn list(
     cx: &mut Context<'_>,
     call: CallId,
     ListSchedules { topic }: &ListSchedules,
-) -> Step<Vec<Schedule>> {
+) -> Step<Vec<ListedSchedule>> {
     let known = topics::existing(cx, topic)?;
     let outage = Outage::of_topics(cx, call, std::slice::from_ref(&known))?;
     let records = topics::locate_schedules(cx, &known, &outage)?;
-    let mut schedules = cx.each(&records, describe)?.to_vec();
-    schedules.order_by(|a, b| a.name.cmp(&b.name));
+    let rows = cx.each(&records, |cx, record| {
+        Ok(ListedSchedule { schedule: describe(cx, record)?, job: record.template(cx)?.job().cloned() })
+    })?;
+    let mut schedules = rows.to_vec();
+    schedules.order_by(|a, b| a.schedule.name.cmp(&b.schedule.name));
     Ok(schedules)
 }
 

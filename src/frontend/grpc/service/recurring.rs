@@ -5,10 +5,11 @@ use tonic::{Request, Response, Status};
 
 use super::{Api, respond, status};
 use crate::grpc::pages::Pager;
+use crate::shared::job_options;
 use crate::shared::settings::read_schedule;
 use crate::shared::timestamps::{check_event, check_millis, now_ms};
 use chronon_broker::api::internal::{
-    CatchUp, ListSchedules, Refused, Schedule, ScheduleOptions, SetSchedule,
+    CatchUp, ListSchedules, ListedSchedule, Refused, Schedule, ScheduleOptions, SetSchedule,
 };
 use chronon_broker::validate::Origin;
 use chronon_wire::internal::ext::recurring_service_server::RecurringService;
@@ -43,8 +44,10 @@ impl RecurringService for Api {
         let wanted = request.into_inner();
         let pager = Pager::new(wanted.limit, &wanted.page)?;
         let schedules = self.ask(ListSchedules { topic: wanted.topic }).await?;
-        let page =
-            pager.cut(schedules.into_iter().map(|schedule| (schedule.name.clone(), to_detail(schedule))));
+        let page = pager.cut(schedules.into_iter().map(|ListedSchedule { schedule, job }| {
+            let job = job.as_ref().map(job_options::message);
+            (schedule.name.clone(), ScheduleDetail { job, ..to_detail(schedule) })
+        }));
         Ok(Response::new(ScheduleDetails { schedules: page.rows, next_page: page.next }))
     }
 }
@@ -80,5 +83,5 @@ pub(super) fn to_detail(schedule: Schedule) -> ScheduleDetail {
     let catch_up = catch_up.word().to_owned();
     let options =
         ext::ScheduleOptions { start_ts: start_ms, end_ts: end_ms, count, jitter_ms, catch_up, grace_ms };
-    ScheduleDetail { schedule: Some(to_message(schedule)), options: Some(options) }
+    ScheduleDetail { schedule: Some(to_message(schedule)), options: Some(options), job: None }
 }

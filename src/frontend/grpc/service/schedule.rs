@@ -56,7 +56,7 @@ impl ScheduleService for Api {
         let pager = Pager::new(wanted.limit, &wanted.page)?;
         let schedules = self.ask(ListSchedules { topic: wanted.topic }).await?;
         let page =
-            pager.cut(schedules.into_iter().map(|schedule| (schedule.name.clone(), to_message(schedule))));
+            pager.cut(schedules.into_iter().map(|row| (row.schedule.name.clone(), to_message(row.schedule))));
         Ok(Response::new(ListRecurringResponse { schedules: page.rows, next_page: page.next }))
     }
 

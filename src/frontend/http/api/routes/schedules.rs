@@ -111,7 +111,7 @@ struct Schedule {
     paused: bool,
     /// Its next few due times. Empty if it is paused or has ended.
     next: Vec<DateTime>,
-    /// This and the following fields describe its event. Only `getSchedule` returns them.
+    /// This and the following fields describe its event. `getSchedule` returns all, and a list the job options.
     #[serde(skip_serializing_if = "Option::is_none")]
     encoding: Option<Encoding>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -180,8 +180,12 @@ struct Triggered {
 
 async fn list(cx: Context, query: ListQuery, _: Nothing) -> Result<Json<ScheduleList>, Problem> {
     let all = cx.call(ListSchedules { topic: cx.topic() }).await?;
-    let (schedules, next_page) =
-        query.cut(all.into_iter().map(Schedule::of), |schedule| schedule.name.clone())?;
+    let rows = all.into_iter().map(|row| Schedule {
+        overlap: Some(Overlap::of(row.job.as_ref())),
+        options: ShownOptions::of(row.job.as_ref()),
+        ..Schedule::of(row.schedule)
+    });
+    let (schedules, next_page) = query.cut(rows, |schedule| schedule.name.clone())?;
     Ok(Json(ScheduleList { schedules, next_page }))
 }
 
