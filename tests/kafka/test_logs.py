@@ -36,7 +36,8 @@ class Logs(KafkaCase):
         nodes.until(lambda: consumer.get_watermark_offsets(self.first, WAIT) == (5, 5))
 
     def test_a_compacted_log_is_restored_with_its_offsets_and_settings(self):
-        self.create_with({"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0"})
+        settings = {"cleanup.policy": "compact", "compression.type": "lz4"}
+        self.create_with(settings | {"min.cleanable.dirty.ratio": "0"})
         producer, headers = self.producer(compression_type="lz4"), [("h", None), ("h", b"\xff" * 100_000)]
         for key, value in [(b"a", b"1"), (b"\xff", b""), (b"b", b"1"), (b"a", b"2"), (b"b", None)]:
             self.send(producer, value, key=key, headers=headers, timestamp=7)
@@ -55,7 +56,6 @@ class Logs(KafkaCase):
         self.assertEqual(self.contents(), kept)
         self.assertEqual(consumer.get_watermark_offsets(self.first, WAIT), (0, 5))
         self.assertEqual(consumer.committed([self.first], WAIT)[0].offset, 3)
-        self.assertEqual(
-            admin.describe_configs([topic])[topic].result(WAIT)["cleanup.policy"].value, "compact"
-        )
+        restored = admin.describe_configs([topic])[topic].result(WAIT)
+        self.assertEqual({key: restored[key].value for key in settings}, settings)
         self.assertEqual(self.node.api.get(f"/v1/topics/{self.name}/events/later")["state"], "scheduled")
