@@ -207,6 +207,16 @@ fn private_meta_is_refused_unless_a_backup_has_it() {
 }
 
 #[test]
+fn a_batch_may_have_the_fields_that_only_the_server_sets() {
+    with_nodes("limits-echo", 1, async |channel, _| {
+        let echoed = pb::Event { offset: 7, checksum: 9, ..event("a", 1) };
+        let answer = publish(&channel, [echoed, event("", 1), event("a", 1)]).await;
+        assert_eq!((answer.published_count, answer.error_count, answer.duplicate_count), (1, 1, 1));
+        assert_eq!(answer.results[1].error, "message_id is required");
+    });
+}
+
+#[test]
 fn counts_and_sizes_are_checked_with_and_without_gzip() {
     with_nodes("limits-counts", 1, async |channel, _| {
         let plain = EventServiceClient::new(channel);

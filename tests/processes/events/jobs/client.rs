@@ -100,5 +100,19 @@ fn a_wait_for_a_result_outlasts_the_timeout_of_a_call() {
     });
 }
 
+#[test]
+fn a_subscription_records_its_worker_if_it_names_one() {
+    Node::start("jobs-worker").with_events(&[], async |events| {
+        events.publish(NewEvent::new("t", "x").named("a")).await.unwrap();
+        let mut deliveries = events.subscribe(Subscribe::new("t", "g").worker("printer")).unwrap();
+        let delivered = next(&mut deliveries).await;
+        assert_eq!(events.group_jobs("t", "g").await.unwrap().workers.len(), 1);
+        delivered.ack().await.unwrap();
+        let attempt = events.outcome("t", "a", Some("g"), WAIT_MAX).await.unwrap().attempts.remove(0);
+        assert_eq!(attempt.worker, "printer");
+        assert!(attempt.duration_ms.is_some());
+    });
+}
+
 const HOUR: Duration = Duration::from_secs(3600);
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
