@@ -261,9 +261,9 @@ fn open(path: &Path) -> std::io::Result<(Box<dyn Read>, ProgressBar)> {
 
 /// The arguments of `publish` that describe a single event. Each option of an import must name
 /// them, because clap waives `requires` for an argument that conflicts with a given one.
-const OF_ONE_EVENT: [&str; 18] = [
+const OF_ONE_EVENT: [&str; 19] = [
     "payload", "after", "at", "cron", "every", "ttl", "id", "replace", "rearm", "key", "start", "end",
-    "count", "jitter", "catch_up", "grace", "max_wait", "overlap",
+    "count", "jitter", "catch_up", "grace", "max_wait", "overlap", "partial",
 ];
 const HEADING: &str = "Import";
 const STDIN: &str = "-";
