@@ -20,6 +20,8 @@ pub(super) struct LogTimes {
     inactive: SortedSet<GroupId>,
     /// The groups that have activated schema 3, or were retired without it.
     continuous: SortedSet<GroupId>,
+    /// The groups that have left the placement map. Their logs are deleted, so nobody can reset their time.
+    retired: SortedSet<GroupId>,
 }
 
 impl LogTimes {
@@ -29,6 +31,7 @@ impl LogTimes {
             abandoned_ms: SortedMap::new(),
             inactive: groups.iter().copied().filter(|group| *group != catalog).collect(),
             continuous: SortedSet::new(),
+            retired: SortedSet::new(),
         }
     }
 
@@ -56,7 +59,8 @@ impl LogTimes {
     pub(super) fn note_retired(&mut self, map: &Map) {
         let retired =
             self.ends.keys().filter(|group| **group >= FIRST_FOUNDED && !map.groups.contains_key(group));
-        self.continuous.extend(retired.copied());
+        self.retired = retired.copied().collect();
+        self.continuous.extend(self.retired.iter().copied());
     }
 
     /// Returns true if all groups but the catalog have schema 2.
@@ -78,6 +82,12 @@ impl LogTimes {
 
     pub(super) fn latest_ms(&self) -> i64 {
         self.ends.values().map(|(_, ms)| *ms).max().unwrap_or_default()
+    }
+
+    /// Like [`Self::latest_ms`], among the groups that still exist.
+    pub(super) fn latest_live_ms(&self) -> i64 {
+        let live = self.ends.iter().filter(|(group, _)| !self.retired.contains(*group));
+        live.map(|(_, (_, ms))| *ms).max().unwrap_or_default()
     }
 
     /// Returns the earliest time among the logs that have grown since they ended at these ops.

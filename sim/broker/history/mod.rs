@@ -158,7 +158,7 @@ impl History {
     /// Returns the time by which a clock fault has left a log ahead of `wall_ms`. Due times, leases
     /// and backoffs do not end until the clocks have caught up.
     pub(crate) fn log_lead_ms(&self, wall_ms: i64) -> i64 {
-        self.logs.latest_ms() - wall_ms
+        self.logs.latest_live_ms() - wall_ms
     }
 
     /// Checks every obligation. The run may end once there is no violation among the findings.
