@@ -8,7 +8,9 @@ use crate::records;
 /// Removes the headers from the events of a stream's item.
 pub(crate) fn hide_in_item(item: &mut Item) {
     match item {
-        Item::Deliveries(all) => all.iter_mut().for_each(|one| one.event.edit_fields(hide)),
+        Item::Deliveries(deliveries) => {
+            deliveries.iter_mut().for_each(|delivered| delivered.event.edit_fields(hide))
+        }
         Item::Replayed(all) => all.iter_mut().for_each(|(_, one)| hide(&mut one.event)),
         Item::Synced { events, .. } => events.iter_mut().for_each(|one| hide(&mut one.event)),
         Item::Opened
