@@ -71,10 +71,13 @@ test("a filter finds and cancels events", async () => {
 test("an outcome has results and stack traces, and a group has limits and workers", async () => {
   const topic = await newTopic(client);
   await client.publish(topic, "", { id: "a" });
-  for await (const delivery of client.consume(topic, "g", { untilIdle: true, worker: "w1" })) {
+  for await (const delivery of client.consume(topic, "g", { worker: "w1" })) {
     assert.deepEqual(await client.groups.workers(topic, "g"), [{ name: "w1", open: 1 }]);
-    if (delivery.attempt === 1) await delivery.fail("no", { retryIn: "0s", stack: "at x" });
-    else await delivery.ack({ result: Uint8Array.of(255) });
+    if (delivery.attempt > 1) {
+      await delivery.ack({ result: Uint8Array.of(255) });
+      break;
+    }
+    await delivery.fail("no", { retryIn: "0s", stack: "at x" });
   }
   const { results, deliveries } = await client.events.outcome(topic, "a", { wait: "1m" });
   assert.deepEqual(results[0].result, Uint8Array.of(255));
