@@ -15,6 +15,7 @@ use kafka_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
 };
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
+use kafka_protocol::protocol::StrBytes;
 use tokio::sync::oneshot;
 use tokio::task::{spawn_blocking, spawn_local};
 
@@ -174,25 +175,31 @@ async fn verify(acks: i16, records: Bytes, lease: &Lease) -> Result<Result<Produ
     Ok(Family::Produce.flatten(Ok(parsed)))
 }
 
-/// Lists the records without a key, if a compacted topic has refused their batch.
+/// Lists the records whose scheduling headers or missing keys have made their batch invalid.
 async fn record_errors(
     outcome: &Outcome,
     batch: Bytes,
     lease: &Lease,
 ) -> Result<Vec<BatchIndexAndErrorMessage>, Close> {
-    let is_about_keys = outcome.as_ref().is_err_and(|failure| failure.is_about_keys);
-    if !is_about_keys || lease.bytes() > VERIFIED_BYTES_MAX {
+    if code(outcome) != Code::InvalidRecord.code() || lease.bytes() > VERIFIED_BYTES_MAX {
         return Ok(Vec::new());
     }
+    let needs_keys = outcome.as_ref().is_err_and(|failure| failure.is_about_keys);
+    let key_error = message(outcome).filter(|_| needs_keys);
     let listing = spawn_blocking(move || {
-        let records = Records::parse(&batch).expect("the batch has been verified");
-        let keyless = (0..).zip(records.iter()).filter(|(_, (_, record))| record.key.is_none());
-        keyless.map(|(index, _)| index).collect::<Vec<i32>>()
+        // The answer already says why a batch cannot be read.
+        let Ok(records) = Records::parse(&batch) else { return Vec::new() };
+        let errors = (0..).zip(records.iter()).filter_map(|(index, (_, record))| {
+            let key_error = key_error.clone().filter(|_| record.key.is_none());
+            let why = record.header_error().map(StrBytes::from_static_str).or(key_error)?;
+            let error = BatchIndexAndErrorMessage::default().with_batch_index(index);
+            Some(error.with_batch_index_error_message(Some(why)))
+        });
+        errors.collect::<Vec<_>>()
     });
-    let indexes = listing.await.map_err(|error| Close::Internal(error.to_string()))?;
-    lease.grow(indexes.len() * size_of::<BatchIndexAndErrorMessage>()).await?;
-    let error = BatchIndexAndErrorMessage::default().with_batch_index_error_message(message(outcome));
-    Ok(indexes.into_iter().map(|index| error.clone().with_batch_index(index)).collect())
+    let errors = listing.await.map_err(|error| Close::Internal(error.to_string()))?;
+    lease.grow(size_of_val(errors.as_slice())).await?;
+    Ok(errors)
 }
 
 fn partition_response(index: i32, outcome: &Outcome) -> PartitionProduceResponse {

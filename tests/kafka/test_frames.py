@@ -105,6 +105,14 @@ class Frames(KafkaCase):
         answer = self.raw().ask(PRODUCE, 8, self.produce(batch(b"v")))
         self.assertEqual(self.outcome(answer, ">h24xii"), (87, 1, 0))
 
+    def test_the_answer_names_a_record_with_a_bad_header(self):
+        self.create()
+        builder = DefaultRecordBatchBuilder(2, 0, False, -1, -1, -1, 1 << 30)
+        for index, delay in enumerate([b"5", b"5", b"soon"]):
+            builder.append(index, None, None, b"v", [("chronon-delay-ms", delay)])
+        answer = self.raw().ask(PRODUCE, 8, self.produce(bytes(builder.build())))
+        self.assertEqual(self.outcome(answer, ">h24xii"), (87, 1, 2))
+
     def test_records_without_acks_outlive_their_connection(self):
         self.create()
         connection, values = self.raw(), [b"%d" % number for number in range(100)]

@@ -8,6 +8,7 @@ use chronon_core::model::Retention;
 use chronon_core::types::Nanos;
 
 use super::topics::KnownTopic;
+use crate::records::BATCH_BYTES_MAX;
 
 /// One setting of a topic.
 #[derive(Clone, Debug, Eq, PartialEq, Encode)]
@@ -38,6 +39,9 @@ pub enum SettingType {
 
 enum Kind {
     AtLeast(i64),
+    Between(i64, i64),
+    /// A feature of Kafka that is always off, with the value that says so and the reason.
+    Only(&'static str, &'static str),
     OneOf(&'static [&'static str]),
     Policy,
     Ratio,
@@ -124,6 +128,8 @@ impl LogSettings {
             }
             AGE => self.config.retain_age.map(|age| age.as_nanos() / 1_000_000),
             BYTES => self.config.retain_bytes,
+            // Version 0.2.0 stored any size.
+            BATCH_BYTES => Some(self.number(key).min(BATCH_BYTES_LIMIT)),
             _ => return self.given(key).to_owned(),
         };
         let unlimited = if self.has_policy("delete") { "-1" } else { self.given(key) };
@@ -150,10 +156,11 @@ impl SettingType {
     /// Returns the type of a topic's setting.
     pub fn of(key: &str) -> Option<Self> {
         KEYS.iter().find(|(known, ..)| *known == key).map(|(.., kind)| match kind {
-            Kind::AtLeast(_) => Self::Integer,
+            Kind::AtLeast(_) | Kind::Between(..) => Self::Integer,
+            Kind::Only(value, _) if value.parse::<i64>().is_ok() => Self::Integer,
             Kind::Ratio => Self::Decimal,
             Kind::Policy => Self::List,
-            Kind::OneOf(_) => Self::Text,
+            Kind::OneOf(_) | Kind::Only(..) => Self::Text,
         })
     }
 }
@@ -167,6 +174,11 @@ impl Kind {
                 value.parse().is_ok_and(|number: i64| number >= *least),
                 format!("a whole number, at least {least}"),
             ),
+            Self::Between(least, most) => (
+                value.parse().is_ok_and(|number: i64| (*least..=*most).contains(&number)),
+                format!("a whole number from {least} to {most}"),
+            ),
+            Self::Only(only, why) => (only.eq_ignore_ascii_case(value), format!("\"{only}\", because {why}")),
             Self::OneOf(words) => {
                 (words.iter().any(|word| word.eq_ignore_ascii_case(value)), words.join(" or "))
             }
@@ -187,9 +199,14 @@ fn permille(ratio: &str) -> Option<u64> {
 
 const AGE: &str = "retention.ms";
 const BYTES: &str = "retention.bytes";
+const BATCH_BYTES: &str = "max.message.bytes";
+const BATCH_BYTES_LIMIT: u64 = BATCH_BYTES_MAX as u64;
 const WEEK: Nanos = Nanos::from_secs(7 * 24 * 3600);
 const VALUE_BYTES_MAX: usize = 32;
 const NEVER: &str = "9223372036854775807";
+const ANY_TIMESTAMP: &str = "Chronon accepts any timestamp";
+const NO_TIERS: &str = "Chronon has no remote storage";
+const NO_THROTTLE: &str = "Chronon throttles no replica";
 /// The first keys of the table have an effect.
 const EFFECTIVE_KEYS: usize = 9;
 /// Each key with its default.
@@ -201,7 +218,7 @@ const KEYS: &[(&str, &str, Kind)] = &[
     ("min.compaction.lag.ms", "0", Kind::AtLeast(0)),
     ("max.compaction.lag.ms", NEVER, Kind::AtLeast(1)),
     ("min.cleanable.dirty.ratio", "0.5", Kind::Ratio),
-    ("max.message.bytes", "1048588", Kind::AtLeast(0)),
+    (BATCH_BYTES, "1048588", Kind::Between(0, BATCH_BYTES_LIMIT.cast_signed())),
     ("message.timestamp.type", "CreateTime", Kind::OneOf(&["CreateTime"])),
     (
         "compression.type",
@@ -219,7 +236,30 @@ const KEYS: &[(&str, &str, Kind)] = &[
     ("segment.jitter.ms", "0", Kind::AtLeast(0)),
     ("segment.ms", "604800000", Kind::AtLeast(1)),
     ("unclean.leader.election.enable", "false", Kind::OneOf(&["true", "false"])),
+    ("compression.gzip.level", "-1", Kind::Between(-1, 9)),
+    ("compression.lz4.level", "9", Kind::Between(1, 17)),
+    ("compression.zstd.level", "3", Kind::Between(-131_072, 22)),
+    // Only Fetch before version 4 needs a conversion.
+    ("message.downconversion.enable", "true", Kind::OneOf(&["true", "false"])),
+    only("message.timestamp.after.max.ms", NEVER, ANY_TIMESTAMP),
+    only("message.timestamp.before.max.ms", NEVER, ANY_TIMESTAMP),
+    only("message.timestamp.difference.max.ms", NEVER, ANY_TIMESTAMP),
+    only("local.retention.bytes", "-2", NO_TIERS),
+    only("local.retention.ms", "-2", NO_TIERS),
+    only("remote.log.copy.disable", "false", NO_TIERS),
+    only("remote.log.delete.on.disable", "false", NO_TIERS),
+    only("remote.storage.enable", "false", NO_TIERS),
+    only("follower.replication.throttled.replicas", "", NO_THROTTLE),
+    only("leader.replication.throttled.replicas", "", NO_THROTTLE),
 ];
+
+const fn only(
+    key: &'static str,
+    value: &'static str,
+    why: &'static str,
+) -> (&'static str, &'static str, Kind) {
+    (key, value, Kind::Only(value, why))
+}
 
 #[cfg(test)]
 mod tests {
@@ -251,6 +291,13 @@ mod tests {
         }
         let longest = i64::MAX.to_string();
         assert_eq!(set(&native, AGE, &longest).unwrap().get(AGE), longest);
+    }
+
+    #[test]
+    fn a_stored_size_beyond_the_limit_is_described_as_the_limit() {
+        let mut log = LogSettings::new_log(&TopicConfig::default());
+        log.stored.insert(BATCH_BYTES.to_owned(), "10000000".to_owned());
+        assert_eq!(set(&log, "segment.ms", "5").unwrap().get(BATCH_BYTES), "4194304");
     }
 
     #[test]

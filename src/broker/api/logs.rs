@@ -1,13 +1,14 @@
 //! Calls that use topics as Kafka's logs. A partition is given by its position in its topic, and an
 //! offset is a position in the ready sequence.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::coordinator::{CoordinatorError, TopicPartition};
 use chronon_core::events::AppendError;
-use chronon_core::types::{Blob, NodeId};
+use chronon_core::types::{Blob, GroupId, NodeId};
 
 use super::error::Refused;
 use super::topics::KnownTopic;
@@ -59,7 +60,7 @@ pub struct DescribeLogs {
     pub creates: bool,
 }
 
-/// The result of a [`DescribeLogs`]. Every node in it is one of `nodes`.
+/// The result of a [`DescribeLogs`]. Its coordinator and its routes have only nodes of `nodes`.
 #[derive(Clone, Debug, Encode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct LogDirectory {
@@ -68,6 +69,12 @@ pub struct LogDirectory {
     /// The best node for groups, transactions and administration. Any node serves them.
     pub coordinator: NodeId,
     pub topics: Vec<(String, Result<LogRoutes, LogError>)>,
+    /// The partitions of a topic that is created without a number.
+    pub default_partitions: u32,
+    /// The number of nodes that hold the catalog. A new partition gets as many.
+    pub default_replicas: u32,
+    /// The unreachable holders of the topics' consensus groups.
+    pub(crate) offline: BTreeMap<GroupId, Vec<NodeId>>,
 }
 
 /// A topic, and the nodes that are closest to its partitions.
@@ -75,7 +82,7 @@ pub struct LogDirectory {
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct LogRoutes {
     pub topic: Arc<KnownTopic>,
-    /// For each partition, its leader and then its other holders.
+    /// For each partition, its leader and then its other reachable holders.
     pub partitions: Vec<Vec<NodeId>>,
 }
 
@@ -191,6 +198,14 @@ pub enum SoughtOffset {
     Since(i64),
     /// The first record with the highest timestamp.
     Newest,
+}
+
+impl LogDirectory {
+    /// Returns the unreachable holders of a partition of one of the topics.
+    pub fn offline(&self, topic: &KnownTopic, position: usize) -> &[NodeId] {
+        let holders = topic.routes.get(position).and_then(|(group, _)| self.offline.get(group));
+        holders.map_or(&[], Vec::as_slice)
+    }
 }
 
 impl Produce {

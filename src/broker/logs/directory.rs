@@ -14,6 +14,7 @@ use crate::access::Viewer;
 use crate::api::internal::{CreateLog, DescribeLogs, KnownTopic, LogDirectory, LogError, LogRoutes, Refused};
 use crate::shared::Shared;
 use crate::task::{Catch, Context, Step};
+use crate::units::u32_of;
 use crate::{coordination, topics};
 
 type Addresses = BTreeMap<NodeId, (String, u16)>;
@@ -38,7 +39,11 @@ pub(crate) fn describe(cx: &mut Context<'_>, viewer: &Viewer, call: &DescribeLog
         });
         addresses.insert(shared.config.node, shared.kafka_address.clone().unwrap_or_default());
         let coordinator = closest(shared, &addresses, shared.placement.catalog)[0];
+        let mut offline = BTreeMap::new();
         let mut routes = |topic: Arc<KnownTopic>| {
+            for (group, _) in &topic.routes {
+                offline.entry(*group).or_insert_with(|| unreachable_holders(shared, *group));
+            }
             let partitions = shared
                 .placement
                 .partitions(&topic)
@@ -52,6 +57,9 @@ pub(crate) fn describe(cx: &mut Context<'_>, viewer: &Viewer, call: &DescribeLog
             nodes: addresses.into_iter().map(|(node, (host, port))| (node, host, port)).collect(),
             coordinator,
             topics,
+            default_partitions: shared.placement.default_partitions(),
+            default_replicas: u32_of(shared.router.holders_of(shared.placement.catalog).len()),
+            offline,
         }
     })
 }
@@ -67,6 +75,12 @@ pub(crate) fn note_reachable(shared: &mut Shared) {
 
 fn is_reachable(shared: &Shared, node: NodeId) -> bool {
     shared.status.report.reaches(node.get())
+}
+
+fn unreachable_holders(shared: &Shared, group: GroupId) -> Vec<NodeId> {
+    let mut nodes = shared.router.holders_of(group);
+    nodes.retain(|node| *node != shared.config.node && !is_reachable(shared, *node));
+    nodes
 }
 
 fn look_up(

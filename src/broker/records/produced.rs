@@ -73,6 +73,12 @@ impl ProducedBatch {
 }
 
 impl Record<'_> {
+    /// Unstable: returns the reason why the scheduling headers are invalid, if they are.
+    #[doc(hidden)]
+    pub fn header_error(&self) -> Option<&'static str> {
+        mark_of(0, self).err()
+    }
+
     pub(crate) fn has_id(&self) -> bool {
         self.headers.iter().any(|(name, _)| is_header(name, ID_HEADER))
     }

@@ -10,7 +10,7 @@ use chronon_core::types::{GroupId, Op};
 
 use crate::api::internal::{KnownTopic, Partition, routing_key};
 use crate::config::{Config, KeyHash};
-use crate::units::usize_of;
+use crate::units::{u32_of, usize_of};
 
 /// The topics that the broker knows. Every record carries the catalog op that it reflects, so a late
 /// or stale answer never replaces a newer one.
@@ -146,6 +146,11 @@ impl Placement {
     /// Returns the partitions of a topic, in order.
     pub(crate) fn partitions(&self, topic: &Arc<KnownTopic>) -> Vec<Partition> {
         (0..topic.topic.partitions).map(|position| self.nth(topic, position)).collect()
+    }
+
+    /// Returns the partitions of a topic that is created without a number: one for each event group.
+    pub(crate) fn default_partitions(&self) -> u32 {
+        u32_of(self.groups.len()).min(PARTITIONS_MAX)
     }
 
     /// Like [`Self::partitions`], with the children of pending splits.

@@ -21,7 +21,7 @@ use crate::format::blamed_field;
 use crate::scheduler::Failure;
 use crate::shared::Shared;
 use crate::task::{Catch, Context, Next, Step, refused};
-use crate::units::{u32_of, u64_of, usize_of};
+use crate::units::{u64_of, usize_of};
 
 /// Topics by name.
 type Listing = Arc<Vec<Arc<KnownTopic>>>;
@@ -96,8 +96,7 @@ pub(crate) fn create(
 /// Checks the name and the partition count of a new topic. Returns the count, with the default for 0.
 pub(crate) fn check_new(cx: &mut Context<'_>, name: &str, partitions: u32) -> Step<u32> {
     check_name(name)?;
-    let one_each = u32_of(cx.placement().groups.len()).min(PARTITIONS_MAX);
-    let partitions = if partitions == 0 { one_each } else { partitions };
+    let partitions = if partitions == 0 { cx.placement().default_partitions() } else { partitions };
     check_partitions(cx, name, partitions).map(|()| partitions)
 }
 

@@ -1,6 +1,7 @@
 //! ApiVersions, Metadata, FindCoordinator and DescribeCluster.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 
 use chronon_broker::api::internal::{DescribeLogs, LogDirectory, LogRoutes, Refused};
 use kafka_protocol::messages::api_versions_response::ApiVersion;
@@ -64,21 +65,24 @@ pub(super) async fn metadata(
         topics: wanted.is_some().then_some(names),
         creates: request.allow_auto_topic_creation,
     };
-    let LogDirectory { nodes, coordinator, topics } = session.call(call).await?;
-    let brokers = nodes.into_iter().map(|(node, host, port)| {
+    let mut directory = session.call(call).await?;
+    let brokers = take(&mut directory.nodes).into_iter().map(|(node, host, port)| {
         MetadataResponseBroker::default()
             .with_node_id(ids::node(node))
             .with_host(host.into())
             .with_port(port.into())
     });
-    let topics = topics.into_iter().map(|(name, routes)| {
+    let topics = take(&mut directory.topics).into_iter().map(|(name, routes)| {
         let routes = Family::Metadata.flatten(Ok(routes));
-        let topic = routes.as_ref().map(|routes| topic_metadata(session, routes)).unwrap_or_default();
+        let topic = routes
+            .as_ref()
+            .map(|routes| topic_metadata(session, version, &directory, routes))
+            .unwrap_or_default();
         topic.with_name(Some(text(name))).with_error_code(code(&routes))
     });
     Ok(MetadataResponse::default()
         .with_cluster_id(Some(ids::cluster(session.node.cluster)))
-        .with_controller_id(ids::node(coordinator))
+        .with_controller_id(ids::node(directory.coordinator))
         .with_brokers(brokers.collect())
         .with_topics(topics.chain(unknown).collect()))
 }
@@ -149,14 +153,23 @@ pub(super) async fn nodes(session: &Session) -> Result<LogDirectory, Refused> {
     session.call(DescribeLogs { topics: Some(Vec::new()), creates: false }).await
 }
 
-fn topic_metadata(session: &Session, routes: &LogRoutes) -> MetadataResponseTopic {
-    let partitions = (0..).zip(&routes.partitions).map(|(index, holders)| {
-        let nodes: Vec<_> = holders.iter().copied().map(ids::node).collect();
+fn topic_metadata(
+    session: &Session,
+    version: i16,
+    directory: &LogDirectory,
+    routes: &LogRoutes,
+) -> MetadataResponseTopic {
+    let partitions = (0..).zip(&routes.partitions).enumerate().map(|(position, (index, holders))| {
+        let online: Vec<_> = holders.iter().copied().map(ids::node).collect();
+        // A client of version 0 expects to find each replica among the brokers.
+        let offline = if version == 0 { &[] } else { directory.offline(&routes.topic, position) };
+        let offline: Vec<_> = offline.iter().copied().map(ids::node).collect();
         MetadataResponsePartition::default()
             .with_partition_index(index)
-            .with_leader_id(nodes[0])
-            .with_isr_nodes(nodes.clone())
-            .with_replica_nodes(nodes)
+            .with_leader_id(online[0])
+            .with_replica_nodes([&online[..], &offline[..]].concat())
+            .with_isr_nodes(online)
+            .with_offline_replicas(offline)
     });
     MetadataResponseTopic::default()
         .with_topic_id(ids::topic(session.node.cluster, &routes.topic))

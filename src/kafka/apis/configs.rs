@@ -13,11 +13,11 @@ use kafka_protocol::messages::{
     incremental_alter_configs_response,
 };
 
-use super::cluster::routes;
+use super::cluster::{nodes, routes};
 use crate::errors::{Code, Failure, Family, code, message};
 use crate::ids;
 use crate::session::Session;
-use crate::wire::{FRAME_BYTES_MAX, text};
+use crate::wire::{DEFAULT_SOURCE, FRAME_BYTES_MAX, TOPIC_SOURCE, text};
 
 pub(super) async fn describe(session: &Session, request: &DescribeConfigsRequest) -> DescribeConfigsResponse {
     let (mut response, mut seen) = (DescribeConfigsResponse::default(), BTreeSet::new());
@@ -26,7 +26,7 @@ pub(super) async fn describe(session: &Session, request: &DescribeConfigsRequest
     {
         let found = match resource.resource_type {
             TOPIC => of_topic(session, &resource.resource_name).await,
-            BROKER => of_node(session, &resource.resource_name),
+            BROKER => of_node(session, &resource.resource_name).await,
             _ => Err(Failure::new(Code::InvalidRequest, "only topics and brokers have settings")),
         };
         let keys = resource.configuration_keys.as_deref().unwrap_or_default();
@@ -137,7 +137,7 @@ async fn of_topic(session: &Session, topic: &str) -> Result<Vec<LogSetting>, Fai
 }
 
 /// Lists the broker keys that tools read. An empty name means the cluster's overrides, and there are none.
-fn of_node(session: &Session, name: &str) -> Result<Vec<LogSetting>, Failure> {
+async fn of_node(session: &Session, name: &str) -> Result<Vec<LogSetting>, Failure> {
     let config = session.node.host.config();
     let id = ids::node(config.node).0.to_string();
     if name.is_empty() {
@@ -149,7 +149,10 @@ fn of_node(session: &Session, name: &str) -> Result<Vec<LogSetting>, Failure> {
         let (_, key) = BROKER_KEYS.iter().find(|(of_topic, _)| *of_topic == of.key)?;
         Some(LogSetting { key: (*key).to_owned(), ..of })
     });
+    let directory = nodes(session).await.map_err(|refused| Family::Admin.failure(refused))?;
     let own = [
+        ("num.partitions", directory.default_partitions.to_string()),
+        ("default.replication.factor", directory.default_replicas.to_string()),
         ("broker.id", id.clone()),
         ("node.id", id),
         ("auto.create.topics.enable", config.policy.creates_topics.to_string()),
@@ -193,9 +196,6 @@ fn type_of(key: &str) -> i8 {
 /// Resource types.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-/// The sources of values.
-const TOPIC_SOURCE: i8 = 1;
-const DEFAULT_SOURCE: i8 = 5;
 /// The operations of IncrementalAlterConfigs.
 const SET: i8 = 0;
 const DELETE: i8 = 1;

@@ -4,11 +4,14 @@ mod cluster;
 mod commits;
 mod configs;
 mod groups;
+mod log_dirs;
 mod membership;
 mod offsets;
 mod records;
 mod topics;
 mod transactions;
+
+use kafka_protocol::messages::{DescribeAclsResponse, ListPartitionReassignmentsResponse};
 
 use crate::errors::Close;
 use crate::session::Session;
@@ -20,6 +23,10 @@ pub(crate) async fn answer(session: &Session, head: &Head, request: Request) -> 
     macro_rules! dispatch {
         ($($name:ident($request:pat) => $response:expr,)*) => {
             match request {
+                Request::DescribeConfigs(request) if head.is_legacy() => {
+                    let response = configs::describe(session, &request).await;
+                    head.answer_old_configs(&response.with_throttle_time_ms(session.take_throttle_ms()))
+                }
                 $(Request::$name($request) => {
                     head.answer(&$response.with_throttle_time_ms(session.take_throttle_ms()))
                 })*
@@ -38,6 +45,10 @@ pub(crate) async fn answer(session: &Session, head: &Head, request: Request) -> 
         Metadata(request) => cluster::metadata(session, version, *request).await?,
         FindCoordinator(request) => cluster::find_coordinator(session, version, *request).await,
         DescribeCluster(request) => cluster::describe(session, &request).await?,
+        DescribeLogDirs(request) => log_dirs::describe(session, &request).await?,
+        // No request creates an ACL or a reassignment, so both lists are empty.
+        DescribeAcls(_) => DescribeAclsResponse::default().with_error_message(None),
+        ListPartitionReassignments(_) => ListPartitionReassignmentsResponse::default().with_error_message(None),
 
         Fetch(request) => records::fetch(session, *request).await,
         ListOffsets(request) => records::list_offsets(session, *request).await,
@@ -47,7 +58,7 @@ pub(crate) async fn answer(session: &Session, head: &Head, request: Request) -> 
         SyncGroup(request) => membership::sync(session, *request).await,
         Heartbeat(request) => membership::heartbeat(session, *request).await,
         LeaveGroup(request) => membership::leave(session, version, *request).await,
-        OffsetFetch(request) => offsets::fetch(session, *request).await,
+        OffsetFetch(request) => offsets::fetch(session, version, &request).await,
         DescribeGroups(request) => groups::describe(session, *request).await,
         ListGroups(request) => groups::list(session, &request).await,
         DeleteGroups(request) => groups::delete(session, *request).await,

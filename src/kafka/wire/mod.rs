@@ -1,15 +1,16 @@
 //! Kafka's messages: checks and decodes requests, and encodes responses.
 
+mod legacy;
 mod shape;
 mod table;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 
 use bytes::{BufMut as _, Bytes};
-use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{ApiKey, ProduceRequest};
+use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Encodable, HeaderVersion, StrBytes};
 
 use crate::errors::Close;
@@ -38,39 +39,20 @@ impl Head {
         self.api.versions.contains(&self.version)
     }
 
-    pub(crate) fn is_old_produce(&self) -> bool {
-        self.api.key == ApiKey::Produce && self.version < PRODUCE_VERSION_MIN
+    /// Returns the version in which the library decodes the request and encodes its response.
+    fn library_version(&self) -> i16 {
+        if self.is_supported() { self.version.max(legacy::library_version_min(self.api.key)) } else { 0 }
     }
 
     /// Encodes the frame of this request's response.
     pub(crate) fn answer<R: Encodable + HeaderVersion>(&self, response: &R) -> Result<Vec<u8>, Close> {
-        let version = if self.is_supported() { self.version } else { 0 };
+        let version = self.library_version();
         let failed = |error| Close::Internal(format!("cannot encode {} v{version}: {error}", self.api.name));
         let mut frame = self.begin_frame(response.compute_size(version).map_err(failed)?);
         if R::header_version(version) > 0 {
             frame.put_u8(0);
         }
         response.encode(&mut frame, version).map_err(failed)?;
-        end_frame(frame)
-    }
-
-    /// Encodes the refusal of Produce 0 to 2, which the library does not know.
-    pub(crate) fn refuse_old_produce(&self, request: &ProduceRequest) -> Result<Vec<u8>, Close> {
-        let mut frame = self.begin_frame(0);
-        frame.put_uint(request.topic_data.len() as u64, 4);
-        for topic in &request.topic_data {
-            frame.put_uint(topic.name.len() as u64, 2);
-            frame.put_slice(topic.name.as_bytes());
-            frame.put_uint(topic.partition_data.len() as u64, 4);
-            for partition in &topic.partition_data {
-                frame.put_i32(partition.index);
-                frame.put_i16(ResponseError::UnsupportedVersion.code());
-                // The offset and, from version 2, the append time are -1.
-                frame.put_bytes(0xff, if self.version >= 2 { 16 } else { 8 });
-            }
-        }
-        // The throttle time.
-        frame.put_bytes(0, if self.version >= 1 { 4 } else { 0 });
         end_frame(frame)
     }
 
@@ -117,16 +99,13 @@ impl Checked {
     }
 
     pub(crate) fn decode(self) -> Result<(Head, Request), Close> {
-        let Self { head, mut body, .. } = self;
-        let mut version = if head.is_supported() { head.version } else { 0 };
-        if head.is_old_produce() {
-            // With a null transactional id, it has the form of the first supported version.
-            (body, version) = ([&[0xff, 0xff], &body[..]].concat().into(), PRODUCE_VERSION_MIN);
-        }
-        match (head.api.decode)(&mut body, version) {
-            Ok(request) => Ok((head, request)),
-            Err(why) => Err(Close::Malformed(format!("invalid {} v{}: {why}", head.api.name, head.version))),
-        }
+        let Self { head, body, .. } = self;
+        let invalid = |why: &dyn Display| {
+            Close::Malformed(format!("invalid {} v{}: {why}", head.api.name, head.version))
+        };
+        let mut body = legacy::upgraded(head.api.key, head.version, body).map_err(|why| invalid(&why))?;
+        let request = (head.api.decode)(&mut body, head.library_version()).map_err(|why| invalid(&why))?;
+        Ok((head, request))
     }
 }
 
@@ -166,4 +145,6 @@ const OTHER_BYTES_MAX: usize = 4 << 20;
 const ELEMENT_BYTES: usize = 1024;
 /// A longer client id is cut. It is only ever shown.
 const CLIENT_ID_BYTES_MAX: usize = 255;
-const PRODUCE_VERSION_MIN: i16 = 3;
+/// The sources of a setting's value.
+pub(crate) const TOPIC_SOURCE: i8 = 1;
+pub(crate) const DEFAULT_SOURCE: i8 = 5;

@@ -30,7 +30,7 @@ pub(super) struct Walk<'a> {
     pub elements: usize,
 }
 
-type Walked<T> = Result<T, &'static str>;
+pub(super) type Walked<T> = Result<T, &'static str>;
 
 impl<'a> Walk<'a> {
     pub(super) fn new(rest: &'a [u8]) -> Self {
@@ -105,7 +105,7 @@ impl<'a> Walk<'a> {
         self.take(N)?.first_chunk().copied().ok_or(TRUNCATED)
     }
 
-    fn take(&mut self, bytes: usize) -> Walked<&'a [u8]> {
+    pub(super) fn take(&mut self, bytes: usize) -> Walked<&'a [u8]> {
         self.rest.split_off(..bytes).ok_or(TRUNCATED)
     }
 }

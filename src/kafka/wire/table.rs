@@ -21,6 +21,7 @@ pub(crate) struct Api {
 macro_rules! apis {
     ($($name:ident($request:ident) $versions:expr => $shape:expr,)*) => {
         /// A decoded request.
+        #[expect(dead_code, reason = "the answers of some APIs do not depend on the request")]
         pub(crate) enum Request {
             $($name(Box<messages::$request>),)*
         }
@@ -42,7 +43,7 @@ apis! {
         Fixed(17),
         Since(7, &Fixed(8)),
         List(&[Text, List(FETCH_PARTITION)]),
-        Since(7, &List(&[Text, Values(&Fixed(4))])),
+        Since(7, &PARTITIONS),
         Since(11, &Text),
     ],
     ListOffsets(ListOffsetsRequest) 1..=7 => [
@@ -54,15 +55,17 @@ apis! {
         Since(8, &Until(10, &Fixed(1))),
         Since(8, &Fixed(1)),
     ],
-    OffsetCommit(OffsetCommitRequest) 2..=8 => [
+    OffsetCommit(OffsetCommitRequest) 1..=8 => [
         Text,
         Fixed(4),
         Text,
         Since(7, &Text),
-        Until(4, &Fixed(8)),
-        List(&[Text, List(&[Fixed(12), Since(6, &Fixed(4)), Text])]),
+        Since(2, &Until(4, &Fixed(8))),
+        List(&[Text, List(&[Fixed(12), Until(1, &Fixed(8)), Since(6, &Fixed(4)), Text])]),
     ],
-    OffsetFetch(OffsetFetchRequest) 1..=7 => [Text, List(&[Text, Values(&Fixed(4))]), Since(7, &Fixed(1))],
+    OffsetFetch(OffsetFetchRequest) 1..=8 => [
+        Until(7, &Text), Until(7, &PARTITIONS), Since(8, &List(&[Text, PARTITIONS])), Since(7, &Fixed(1)),
+    ],
     FindCoordinator(FindCoordinatorRequest) 0..=4 => [
         Until(3, &Text), Since(1, &Fixed(1)), Since(4, &Values(&Text)),
     ],
@@ -95,9 +98,7 @@ apis! {
     ],
     DeleteRecords(DeleteRecordsRequest) 0..=2 => [List(&[Text, List(&[Fixed(12)])]), Fixed(4)],
     InitProducerId(InitProducerIdRequest) 0..=4 => [Text, Fixed(4), Since(3, &Fixed(10))],
-    AddPartitionsToTxn(AddPartitionsToTxnRequest) 0..=3 => [
-        Text, Fixed(10), List(&[Text, Values(&Fixed(4))]),
-    ],
+    AddPartitionsToTxn(AddPartitionsToTxnRequest) 0..=3 => [Text, Fixed(10), PARTITIONS],
     AddOffsetsToTxn(AddOffsetsToTxnRequest) 0..=3 => [Text, Fixed(10), Text],
     EndTxn(EndTxnRequest) 0..=3 => [Text, Fixed(11)],
     TxnOffsetCommit(TxnOffsetCommitRequest) 0..=3 => [
@@ -109,10 +110,12 @@ apis! {
         Since(3, &Text),
         List(&[Text, List(&[Fixed(12), Since(2, &Fixed(4)), Text])]),
     ],
-    DescribeConfigs(DescribeConfigsRequest) 1..=4 => [
-        List(&[Fixed(1), Text, Values(&Text)]), Fixed(1), Since(3, &Fixed(1)),
+    DescribeAcls(DescribeAclsRequest) 1..=3 => [Fixed(1), Text, Fixed(1), Text, Text, Fixed(2)],
+    DescribeConfigs(DescribeConfigsRequest) 0..=4 => [
+        List(&[Fixed(1), Text, Values(&Text)]), Since(1, &Fixed(1)), Since(3, &Fixed(1)),
     ],
     AlterConfigs(AlterConfigsRequest) 0..=2 => [List(&[Fixed(1), Text, List(&[Text, Text])]), Fixed(1)],
+    DescribeLogDirs(DescribeLogDirsRequest) 0..=4 => [PARTITIONS],
     SaslAuthenticate(SaslAuthenticateRequest) 0..=2 => [Data],
     CreatePartitions(CreatePartitionsRequest) 0..=3 => [
         List(&[Text, Fixed(4), List(&[Values(&Fixed(4))])]), Fixed(5),
@@ -121,8 +124,11 @@ apis! {
     IncrementalAlterConfigs(IncrementalAlterConfigsRequest) 0..=1 => [
         List(&[Fixed(1), Text, List(&[Text, Fixed(1), Text])]), Fixed(1),
     ],
+    ListPartitionReassignments(ListPartitionReassignmentsRequest) 0..=0 => [Fixed(4), PARTITIONS],
     DescribeCluster(DescribeClusterRequest) 0..=1 => [Fixed(1), Since(1, &Fixed(1))],
 }
 
+/// Topics, each with the indexes of some partitions.
+const PARTITIONS: Field = List(&[Text, Values(&Fixed(4))]);
 const FETCH_PARTITION: &[Field] =
     &[Fixed(4), Since(9, &Fixed(4)), Fixed(8), Since(12, &Fixed(4)), Since(5, &Fixed(8)), Fixed(4)];

@@ -6,6 +6,7 @@ use proptest::collection::vec;
 use proptest::prelude::any;
 use proptest::test_runner::{Config, RngSeed, TestRunner};
 
+use super::legacy::{library_version_min, upgraded};
 use super::shape::{ELEMENTS_MAX, Field, Walk};
 use super::{APIS, Api, Checked, is_request, subscription};
 
@@ -50,14 +51,13 @@ impl<I: Iterator<Item = u8>> Generator<I> {
     }
 }
 
-/// Calls `check` with valid bodies of every version that the library decodes, and with random bytes.
+/// Calls `check` with valid bodies of every version, and with random bytes.
 fn for_each_body(check: impl Fn(&Api, i16, Vec<u8>, &[u8])) {
     let config =
         Config { cases: 32, rng_seed: RngSeed::Fixed(57), failure_persistence: None, ..Config::default() };
     let outcome = TestRunner::new(config).run(&vec(any::<u8>(), 32), |random| {
         for api in APIS {
-            for version in api.versions.clone().filter(|version| api.key != ApiKey::Produce || *version >= 3)
-            {
+            for version in api.versions.clone() {
                 let (is_flexible, choices) = (is_flexible(api, version), random.iter().copied().cycle());
                 let mut generator = Generator { out: Vec::new(), version, is_flexible, choices };
                 generator.fields(api.shape);
@@ -79,8 +79,8 @@ fn left_by_walk(api: &Api, version: i16, body: &[u8]) -> Option<usize> {
 }
 
 fn left_by_decoder(api: &Api, version: i16, body: &[u8]) -> Option<usize> {
-    let mut body = Bytes::copy_from_slice(body);
-    (api.decode)(&mut body, version).ok().map(|_| body.len())
+    let mut body = upgraded(api.key, version, Bytes::copy_from_slice(body)).ok()?;
+    (api.decode)(&mut body, version.max(library_version_min(api.key))).ok().map(|_| body.len())
 }
 
 #[test]

@@ -45,6 +45,12 @@ impl Judge<'_> {
                     self.some_viewer(|viewer| viewer.sees(name))
                         && routes.partitions.len() == routes.topic.topic.partitions as usize
                         && routes.partitions.iter().flatten().all(|node| is_listed(*node))
+                        && routes.partitions.iter().enumerate().all(|(position, online)| {
+                            directory
+                                .offline(&routes.topic, position)
+                                .iter()
+                                .all(|node| !online.contains(node))
+                        })
                 }
                 Err(LogError::Refused(Refused::Denied(_))) => !self.all_viewers(|viewer| viewer.sees(name)),
                 Err(_) => self.window.steady(name).is_none(),
