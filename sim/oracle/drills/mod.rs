@@ -3,6 +3,7 @@
 //! A rebuild loses commits on purpose, which the oracles of a whole run must never allow. A held clock jump needs
 //! clocks whose every move is known, and the limit of webhook origins needs more topics than a whole run can afford.
 
+mod backlog;
 mod clocks;
 mod cluster;
 mod lost_majority;
@@ -21,6 +22,8 @@ pub(crate) fn run(seed: u64) -> Result<&'static str, Violation> {
         0 => ("RebuildKeeps", rebuild::run(&mut Cluster::new(seed, &[3, 3, 4, 5], &["catalog"]))),
         1 if seed.is_multiple_of(2) => ("WebhooksApart", webhook_owners::run(seed)),
         1 => ("JumpWaits", clocks::run(&mut Cluster::new(seed, &[1, 3], &["catalog"]))),
+        2 if seed % 20 == 2 => ("CancelWins", backlog::cancel(seed)),
+        2 if seed % 20 == 7 => ("GroupLimitsHold", backlog::rewind(seed)),
         2 => ("JumpWaits", wrong_boot::run(seed)),
         4 if seed % 2 == 1 => ("OutageNamed", partial_outage::run(seed)),
         _ => ("RebuildServes", lost_majority::run(seed)),

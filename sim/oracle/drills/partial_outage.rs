@@ -51,12 +51,14 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     }
     drill.set_up()?;
 
-    // The outage meets this tail at any step: before its first page, amid its payloads, or idle.
+    // The outage meets these streams at any step: before their first page, amid their payloads, or idle.
     let early_tail = drill.site.open(tail(Coverage::Safe));
+    let early_replay = drill.site.open(Replay { nanos_per_second: SECOND, ..replay(Coverage::Partial) });
     let lead_ms = drill.site.cluster.draw.below(400);
     drill.site.run_for(lead_ms * MILLISECOND);
     drill.set_cut_off(&lost, true);
     drill.site.run_for(6 * SECOND);
+    drill.check_early_replay(early_replay)?;
     let tails = [early_tail, drill.site.open(tail(Coverage::Partial))];
     drill.publish_ready(drill.keyed("during", Side::Up, 0))?;
     drill.expect_refusal(tail(Coverage::Whole))?;
@@ -138,16 +140,22 @@ impl Drill {
         Ok(())
     }
 
-    fn check_replay(&mut self) -> Result<(), String> {
-        let replay = |coverage| Replay {
-            topic: TOPIC.to_owned(),
-            partition_id: -1,
-            from: KeptFrom::Seq(0),
-            until: None,
-            count: u64::MAX,
-            nanos_per_second: 0,
-            coverage,
+    /// Checks that a replay has each event once, except in the partitions that it has lost and names.
+    fn check_early_replay(&mut self, call: CallId) -> Result<(), String> {
+        self.site.run_until("a replay to end in the outage", |site| site.streams[&call].ending.is_some())?;
+        let stream = &self.site.streams[&call];
+        let named = match &stream.ending {
+            Some((Ok(_), named)) if named.iter().all(|id| self.down.contains(id)) => named,
+            other => return Err(format!("a replay to lose at most {:?}, but got {other:?}", self.down)),
         };
+        let sent = replayed_ids(&stream.items);
+        let owed =
+            self.ready.iter().filter(|(partition, id)| !named.contains(partition) || sent.contains(id));
+        let owed = owed.map(|(_, id)| id.clone()).collect();
+        expect_same("a replay that the outage has met", sent, owed)
+    }
+
+    fn check_replay(&mut self) -> Result<(), String> {
         self.expect_refusal(replay(Coverage::Whole))?;
         self.expect_refusal(replay(Coverage::Safe))?;
         let items = self.expect_success(replay(Coverage::Partial), &self.down.clone())?;
@@ -328,6 +336,18 @@ fn majority_of_only(site: &Site, victim: GroupId) -> Result<[NodeId; 2], String>
 
 fn tail(coverage: Coverage) -> Tail {
     Tail { topic: TOPIC.to_owned(), since: Timestamp::default(), next_seqs: Vec::new(), coverage }
+}
+
+fn replay(coverage: Coverage) -> Replay {
+    Replay {
+        topic: TOPIC.to_owned(),
+        partition_id: -1,
+        from: KeptFrom::Seq(0),
+        until: None,
+        count: u64::MAX,
+        nanos_per_second: 0,
+        coverage,
+    }
 }
 
 fn replayed_ids(items: &[Item]) -> Vec<String> {
