@@ -1,6 +1,7 @@
 //! The clocks of a cluster with brokers jump while it runs, and are wrong again at a boot (`JumpWaits`).
 
 use chronon_broker::api::internal::{CatchUp, Publish, ScheduleOptions, SetSchedule, WhenFull};
+use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::internal::EventData;
 use chronon_core::node::internal::RepairRequest;
 
@@ -24,12 +25,17 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
 
     // The wrong boot passes over all of its occurrences, and so ends it.
     let start_ns = site.cluster.true_time_ns() + 7 * SETTLING_NS;
-    let schedule = schedule(site, start_ns);
-    site.call(&schedule)?;
+    let skipping = schedule(site, SCHEDULE, start_ns, CatchUp::Skip);
+    site.call(&skipping)?;
+    // This one fires early instead. Another key may then move it to a partition that lacks its ids.
+    let [hasty, moved] = [(); 2].map(|()| schedule(site, HASTY, start_ns, CatchUp::All));
+    site.call(&hasty)?;
     site.cluster.machines.values_mut().for_each(|machine| machine.clock_error_ns = jump_ns);
     site.cluster.nodes().into_iter().for_each(|node| site.restart(node));
     site.run_for(SETTLING_NS);
     site.publish(TOPIC, event("at the wrong time", 0))?;
+    site.run_until("a schedule to catch up with the wrong time", |site| hasty_count(site) >= OCCURRENCES)?;
+    site.call(&moved)?;
     set_clocks(site, 0);
     let publish =
         Publish { topic: TOPIC.to_owned(), event: event("early", 60_000), when_full: WhenFull::Wait };
@@ -54,23 +60,31 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
             "{OCCURRENCES} occurrences from {start_ns} ns on, but they came at {times_ns:?}"
         ));
     }
-    Ok(())
+    match hasty_count(site) {
+        OCCURRENCES => Ok(()),
+        count => Err(format!("{OCCURRENCES} early occurrences not to fire again, but there are {count}")),
+    }
+}
+
+fn hasty_count(site: &Site) -> u32 {
+    let places = site.deliveries_of(TOPIC, HASTY).map(|(_, seen)| (seen.partition.id, seen.delivery.offset));
+    SortedSet::from_iter(places).len() as u32
 }
 
 /// With a key, the schedule may run in another partition than that of its name.
-fn schedule(site: &mut Site, start_ns: u64) -> SetSchedule {
+fn schedule(site: &mut Site, name: &str, start_ns: u64, catch_up: CatchUp) -> SetSchedule {
     let ordering_key = (*site.cluster.draw.pick(&["", "a", "b", "c"])).to_owned();
     SetSchedule {
         topic: TOPIC.to_owned(),
-        name: SCHEDULE.to_owned(),
+        name: name.to_owned(),
         cron: String::new(),
         zone: String::new(),
         every_ms: 1000,
-        event: EventData { ordering_key, ..event(SCHEDULE, 0) },
+        event: EventData { ordering_key, ..event(name, 0) },
         options: ScheduleOptions {
             start_ms: Some(start_ns.div_ceil(MILLISECOND) as i64),
             count: Some(OCCURRENCES),
-            catch_up: CatchUp::Skip,
+            catch_up,
             ..ScheduleOptions::default()
         },
     }
@@ -95,4 +109,5 @@ fn expect_on_time(site: &mut Site, moment: &str) -> Result<(), String> {
 
 const TOPIC: &str = "reminders";
 const SCHEDULE: &str = "limited";
+const HASTY: &str = "hasty";
 const OCCURRENCES: u32 = 3;

@@ -33,7 +33,7 @@ pub(crate) use jobs::{divide_limits, job_command, job_view, job_view_in, job_vie
 pub(crate) use logs::{
     at_position, execute_log, log_command, log_id, log_queries, log_read, read_log, read_logs, require_logs,
 };
-pub(crate) use occurrence_ids::{event_view, known_occurrences};
+pub(crate) use occurrence_ids::{event_view, fired_elsewhere, known_occurrences};
 pub(crate) use outage::Outage;
 pub(crate) use partition::{
     applied_op, command, commands, current, execute, group_view, log_time_ms, long_poll, open, open_all,

@@ -10,9 +10,11 @@ use chronon_core::events::{
     EventName, EventState, EventView, EventsCommand, EventsQuery, EventsView, FateQuery, FateView,
     MovedEvent, NameHash, PastEnd, PastName,
 };
-use chronon_core::types::Timestamp;
+use chronon_core::types::{GroupId, Timestamp};
 
 use super::partition::{command, log_time_ms, view};
+use super::schedule_records::partition_of_schedule;
+use super::schedules::Definition;
 use super::schema::fates_of_all;
 use crate::api::internal::{Partition, Refused};
 use crate::recurrence::{Series, label, occurrence_name};
@@ -43,20 +45,10 @@ impl IdCopy<'_> {
             let is_new = |sibling: &Partition| self.sources.iter().all(|source| source.id != sibling.id);
             sources.extend(answering_siblings(cx, self.target)?.into_iter().filter(is_new));
         }
-        let Some(left_ms) = pending_ms else { return Ok(sources) };
-        let is_silent = |sibling: &Partition| {
-            sibling.id != self.target.id && sources.iter().all(|source| source.id != sibling.id)
-        };
-        match cx.placement().partitions(&self.target.topic).into_iter().find(is_silent) {
-            None => Ok(sources),
-            Some(silent) => Err(Refused::Unavailable(format!(
-                "schedule {} may have fired in partition {}, which does not answer; try again when it does, or after {}",
-                self.series.name,
-                silent.position(),
-                label(left_ms)
-            ))
-            .into()),
+        if let Some(left_ms) = pending_ms {
+            require_all_siblings(cx, self.target, &sources, self.series.name, left_ms)?;
         }
+        Ok(sources)
     }
 
     /// Asks `is_wanted` before each command. Returns false as soon as that does.
@@ -96,21 +88,56 @@ impl IdCopy<'_> {
             }
             *after_ms = *last;
             *pages += 1;
-            if let Some(left_ms) = self.left_ms.filter(|left_ms| last < left_ms && now_ms < *left_ms) {
-                if *pages >= PAGES_MAX {
-                    let reason = format!(
-                        "schedule {} may have fired in another partition, whose clock is far ahead; try again after {}",
-                        self.series.name,
-                        label(left_ms)
-                    );
-                    return Err(Refused::Unavailable(reason).into());
-                }
-                return Ok(Next::Again);
-            }
-            Ok(Next::again_if(*pages < PAGES_MAX && (!names.is_empty() || instants[0] <= self.stopped_ms)))
+            // The planner asks about any instants before `left_ms` that these pages do not reach.
+            let is_ahead = self.left_ms.is_some_and(|left_ms| now_ms.max(*last) < left_ms);
+            let may_have_more = is_ahead || !names.is_empty() || instants[0] <= self.stopped_ms;
+            Ok(Next::again_if(*pages < PAGES_MAX && may_have_more))
         })?;
         Ok(is_current)
     }
+}
+
+/// Returns the instants of a plan that have fired in a partition which the schedule has left.
+///
+/// A move copies only the ids from the end of the plan on. A reset of the time takes the plan back behind that.
+pub(crate) fn fired_elsewhere(
+    cx: &mut Context<'_>,
+    group: GroupId,
+    schedule: &Definition,
+    mut instants: Vec<i64>,
+    now_ms: i64,
+) -> Step<Vec<i64>> {
+    instants.retain(|at| Some(*at) <= schedule.left_ms);
+    let Some(left_ms) = schedule.left_ms.filter(|_| !instants.is_empty()) else { return Ok(Vec::new()) };
+    let partition = partition_of_schedule(cx, group, &schedule.view)?;
+    let siblings = answering_siblings(cx, &partition)?;
+    if now_ms < left_ms {
+        require_all_siblings(cx, &partition, &siblings, &schedule.view.name, left_ms)?;
+    }
+    let holders = holders_of(cx, &siblings, &schedule.view.name, &instants)?;
+    Ok(instants.into_iter().zip(holders).filter_map(|(at, holder)| holder.map(|_| at)).collect())
+}
+
+/// Fails unless `sources` has all other partitions, since any of them may know an id from before `left_ms`.
+fn require_all_siblings(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    sources: &[Partition],
+    name: &str,
+    left_ms: i64,
+) -> Step<()> {
+    let is_silent = |sibling: &Partition| {
+        sibling.id != partition.id && sources.iter().all(|source| source.id != sibling.id)
+    };
+    let Some(silent) = cx.placement().partitions(&partition.topic).into_iter().find(is_silent) else {
+        return Ok(());
+    };
+    let reason = format!(
+        "schedule {name} may have fired in partition {}, which does not answer; try again when it does, or after {}",
+        silent.position(),
+        label(left_ms)
+    );
+    Err(Refused::Unavailable(reason).into())
 }
 
 /// Returns the topic's other partitions, without those of stalled consensus groups.

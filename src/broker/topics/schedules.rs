@@ -31,6 +31,8 @@ pub(crate) struct Definition {
     pub terms: Terms,
     pub role: Option<ScheduleRole>,
     pub declared_ms: i64,
+    /// The latest time at which it has stopped in another partition.
+    pub left_ms: Option<i64>,
     /// The time after which its count began, if the command that stored it could not say so.
     unplanned_count_ms: Option<i64>,
     zone: Zone,
@@ -54,7 +56,7 @@ impl Definition {
         cx.scope(|cx| {
             let (declared, mut template) = cx.next_event(group, view.made, [])?;
             let role = template.take_field(|fields| &mut fields.schedule_role);
-            template.take_field(|fields| &mut fields.schedule_left_ms);
+            let left_ms = template.take_field(|fields| &mut fields.schedule_left_ms);
             let terms = Terms::of(&template).map_err(Refused::invalid)?;
             let zone = cx.zone(recurrence::zone_name(&view.rule))?;
             Ok(Arc::new(Self {
@@ -63,6 +65,7 @@ impl Definition {
                 terms,
                 role,
                 declared_ms: millis(declared),
+                left_ms,
                 unplanned_count_ms: unplanned_count(cx, group, view, terms)?,
                 zone,
             }))

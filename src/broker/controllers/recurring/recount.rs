@@ -23,7 +23,10 @@ pub(super) fn recount(
 ) -> Step<()> {
     let spent = spent_instants(cx, partition, schedule)?;
     let terms = cx.once(|_| schedule.series().recounted(&spent, now_ms))?.map_err(Refused::invalid)?;
-    let template = terms.stored_in(schedule.template.clone());
+    let mut template = terms.stored_in(schedule.template.clone());
+    if schedule.left_ms.is_some() {
+        template.fields_mut().schedule_left_ms = schedule.left_ms;
+    }
     let mut packer = Packer::new(topics::form_for(cx, partition.group, [&template])?);
     let declaration = Declaration {
         topic: partition.state_name(),
@@ -38,12 +41,14 @@ pub(super) fn recount(
     topics::revise(cx, partition, &declaration, &packer.fields).map(drop)
 }
 
-/// Returns the instants up to the last whose id the partition knows, without those that still wait.
+/// Returns the instants up to the last whose id is known, without those that still wait.
 fn spent_instants(cx: &mut Context<'_>, partition: &Partition, schedule: &Definition) -> Step<Arc<Vec<i64>>> {
     let instants =
         cx.once(|_| schedule.series().counted_instants().map(Arc::new))?.map_err(Refused::invalid)?;
-    let known =
-        topics::known_occurrences(cx, std::slice::from_ref(partition), &schedule.view.name, &instants)?;
+    let mut holders = cx.placement().partitions(&partition.topic);
+    // A schedule that has moved may have spent a part of its count in any partition.
+    holders.retain(|holder| holder.id == partition.id || schedule.left_ms.is_some());
+    let known = topics::known_occurrences(cx, &holders, &schedule.view.name, &instants)?;
     let reached_count = known.iter().rposition(|is_known| *is_known).map_or(0, |last| last + 1);
     let waiting = cx.each(&schedule.view.planned, |cx, name| {
         let state = topics::event_view(cx, partition, name)?.map(|event| event.state);

@@ -90,10 +90,7 @@ impl Sweep {
                 Ok(Some(pointer)) if is_pointer(&pointer) => {
                     Ok(Some((pointer, Plan { dues: Vec::new(), until_ms: None, skipped: None })))
                 }
-                Ok(Some(schedule)) => {
-                    let plan = plan::next_paid(cx, &schedule, &self.attendance, room)?;
-                    plan.map(|plan| Some(schedule).zip(plan)).map_err(Refused::invalid)
-                }
+                Ok(Some(schedule)) => self.next_plan(cx, group, schedule, room).catch()?,
                 Ok(None) => Ok(None),
                 Err(error) => Err(error),
             };
@@ -110,6 +107,21 @@ impl Sweep {
         })?;
         self.quiet_until = quiet_until;
         Ok(plans)
+    }
+
+    fn next_plan(
+        &self,
+        cx: &mut Context<'_>,
+        group: GroupId,
+        schedule: Arc<Definition>,
+        room: &mut Room,
+    ) -> Step<Option<Planned>> {
+        let plan = plan::next_paid(cx, &schedule, &self.attendance, room)?.map_err(Refused::invalid)?;
+        let Some(mut plan) = plan else { return Ok(None) };
+        let instants = plan.dues.iter().map(|(at, _)| *at).collect();
+        let fired = topics::fired_elsewhere(cx, group, &schedule, instants, self.attendance.now_ms())?;
+        plan.dues.retain(|(at, _)| !fired.contains(at));
+        Ok(Some((schedule, plan)))
     }
 }
 
