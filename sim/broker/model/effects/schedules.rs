@@ -4,6 +4,7 @@ use chronon_broker::api::internal::{Request, ScheduleOptions, SetSchedule, Updat
 use chronon_broker::format::unfold;
 use chronon_core::events::internal::{EventData, FieldTable, ScheduleRole, Transfer};
 use chronon_core::events::{Due, EventName, EventsCommand, Expires, NewEvent, Published, Rule};
+use chronon_core::types::CLOCK_JUMP_MAX;
 
 use super::super::super::names::DISTANT_RULES;
 use super::super::intents::own_meta;
@@ -61,6 +62,7 @@ impl Effects<'_> {
             },
             _ => false,
         });
+        let is_caused = is_caused || before.is_some_and(|before| is_recount(before, &declared));
         self.require(is_caused, || format!("schedule {name} of {} has become {declared:?}", place.topic));
         self.ledger.schedules.entry((place.topic.clone(), name.to_owned())).or_default().push(declared);
     }
@@ -180,6 +182,17 @@ fn is_set_by(version: &Declared, call: &SetSchedule) -> bool {
         && version.template.expires == call.event.expires
         && version.job.as_ref() == call.event.job()
         && own_meta(&version.template.meta) == own_meta(&call.event.meta)
+}
+
+/// Returns true if only the start of a count has changed, and has gone back as far as a reset of the time takes it.
+fn is_recount(before: &Declared, after: &Declared) -> bool {
+    let Some((wrong_ms, corrected_ms)) = before.counted_from_ms.zip(after.counted_from_ms) else {
+        return false;
+    };
+    let jump_ms = (CLOCK_JUMP_MAX.as_nanos() / 1_000_000) as i64;
+    let step_ms_min = if after.options.start_ms == Some(corrected_ms) { 0 } else { jump_ms };
+    wrong_ms - corrected_ms > step_ms_min
+        && *after == Declared { counted_from_ms: after.counted_from_ms, ..before.clone() }
 }
 
 fn keeps_the_rest(before: &Declared, after: &Declared, call: &UpdateSchedule) -> bool {
