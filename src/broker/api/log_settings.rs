@@ -8,7 +8,6 @@ use chronon_core::model::Retention;
 use chronon_core::types::Nanos;
 
 use super::topics::KnownTopic;
-use crate::records::BATCH_BYTES_MAX;
 
 /// One setting of a topic.
 #[derive(Clone, Debug, Eq, PartialEq, Encode)]
@@ -200,7 +199,8 @@ fn permille(ratio: &str) -> Option<u64> {
 const AGE: &str = "retention.ms";
 const BYTES: &str = "retention.bytes";
 const BATCH_BYTES: &str = "max.message.bytes";
-const BATCH_BYTES_LIMIT: u64 = BATCH_BYTES_MAX as u64;
+/// The same as `BATCH_BYTES_MAX`.
+const BATCH_BYTES_LIMIT: u64 = 4 << 20;
 const WEEK: Nanos = Nanos::from_secs(7 * 24 * 3600);
 const VALUE_BYTES_MAX: usize = 32;
 const NEVER: &str = "9223372036854775807";
@@ -264,6 +264,7 @@ const fn only(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::records::BATCH_BYTES_MAX;
 
     fn set(before: &LogSettings, key: &str, value: &str) -> Result<LogSettings, String> {
         before.changed(&[(key.to_owned(), Some(value.to_owned()))], false)
@@ -297,7 +298,7 @@ mod tests {
     fn a_stored_size_beyond_the_limit_is_described_as_the_limit() {
         let mut log = LogSettings::new_log(&TopicConfig::default());
         log.stored.insert(BATCH_BYTES.to_owned(), "10000000".to_owned());
-        assert_eq!(set(&log, "segment.ms", "5").unwrap().get(BATCH_BYTES), "4194304");
+        assert_eq!(set(&log, "segment.ms", "5").unwrap().get(BATCH_BYTES), BATCH_BYTES_MAX.to_string());
     }
 
     #[test]
