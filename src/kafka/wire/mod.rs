@@ -56,6 +56,11 @@ impl Head {
         end_frame(frame)
     }
 
+    /// Returns the reason for closing a connection whose request cannot be decoded.
+    fn refusal(&self, why: impl Display) -> Close {
+        Close::Malformed(format!("invalid {} v{}: {why}", self.api.name, self.version))
+    }
+
     fn begin_frame(&self, body_bytes: usize) -> Vec<u8> {
         let mut frame = Vec::with_capacity(9 + body_bytes);
         frame.put_i32(0);
@@ -100,11 +105,10 @@ impl Checked {
 
     pub(crate) fn decode(self) -> Result<(Head, Request), Close> {
         let Self { head, body, .. } = self;
-        let invalid = |why: &dyn Display| {
-            Close::Malformed(format!("invalid {} v{}: {why}", head.api.name, head.version))
-        };
-        let mut body = legacy::upgraded(head.api.key, head.version, body).map_err(|why| invalid(&why))?;
-        let request = (head.api.decode)(&mut body, head.library_version()).map_err(|why| invalid(&why))?;
+        let mut body = legacy::upgraded(head.api.key, head.version, body).map_err(|why| head.refusal(why))?;
+        let decoder = head.api.decode;
+        let version = head.library_version();
+        let request = decoder(&mut body, version).map_err(|why| head.refusal(why))?;
         Ok((head, request))
     }
 }
