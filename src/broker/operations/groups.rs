@@ -17,7 +17,11 @@ use crate::topics::Outage;
 use crate::{consumer, topics};
 
 pub(crate) fn create(cx: &mut Context<'_>, CreateGroup { topic, group, options }: &CreateGroup) -> Step<()> {
-    let topic = topics::get(cx, topic)?;
+    // A child that the call finds only later counts as younger than the group, and begins at its first event.
+    let topic = cx.scope(|cx| {
+        let topic = topics::get_uncached(cx, topic)?;
+        topics::finish_split(cx, &topic)
+    })?;
     let options = consumer::resolve_options(cx, &topic, group, options)?;
     topics::across_splits(cx, &topic, |cx, partitions| make_or_extend(cx, partitions, group, &options))
 }

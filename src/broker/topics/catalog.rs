@@ -31,6 +31,11 @@ pub(crate) fn get(cx: &mut Context<'_>, name: &str) -> Step<Arc<KnownTopic>> {
     if let Some(known) = cx.once(|shared| shared.catalog.get(name).cloned())? {
         return Ok(known);
     }
+    get_uncached(cx, name)
+}
+
+/// Like [`get`], for a call that must know every partition that exists when it begins.
+pub(crate) fn get_uncached(cx: &mut Context<'_>, name: &str) -> Step<Arc<KnownTopic>> {
     check_name(name)?;
     if let Some(found) = find(cx, name)? {
         return Ok(found);
