@@ -217,8 +217,8 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         SetEndpoint(request) => endpoints::in_turn(cx, &request.topic, &request.name, |cx| endpoints::set(cx, request, &[])),
         RemoveEndpoint(request) => endpoints::in_turn(cx, &request.topic, &request.name, |cx| endpoints::remove(cx, request)),
         ListEndpoints(request) => endpoints::list(cx, viewer, request),
-        ScheduleWebhook(request) => webhooks::schedule(cx, viewer, request),
-        SendWebhook(request) => webhooks::send(cx, viewer, request),
+        ScheduleWebhook(request) => webhooks::schedule(cx, call, viewer, request),
+        SendWebhook(request) => webhooks::send(cx, call, viewer, request),
         SetFilteredEndpoint(SetFilteredEndpoint { endpoint, filter }) =>
             endpoints::in_turn(cx, &endpoint.topic, &endpoint.name, |cx| endpoints::set(cx, endpoint, filter)),
         GetClock(_) => jobs::cluster_time(cx),

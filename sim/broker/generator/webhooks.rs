@@ -30,7 +30,7 @@ pub(super) fn send(scene: &mut Scene<'_>) -> Option<SendWebhook> {
         },
         secret: if scene.one_in(3) { format!("whsec_{:032}", scene.serial()) } else { String::new() },
     };
-    Some(SendWebhook { webhook, tenant, terms, job })
+    Some(SendWebhook { webhook, tenant, terms, job, coverage: scene.coverage() })
 }
 
 pub(super) fn set_filtered_endpoint(scene: &mut Scene<'_>) -> Option<SetFilteredEndpoint> {

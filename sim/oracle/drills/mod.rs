@@ -6,10 +6,12 @@
 mod backlog;
 mod clocks;
 mod cluster;
+mod late_group;
 mod lost_majority;
 mod partial_outage;
 mod rebuild;
 mod site;
+mod webhook_outage;
 mod webhook_owners;
 mod wrong_boot;
 
@@ -25,6 +27,8 @@ pub(crate) fn run(seed: u64) -> Result<&'static str, Violation> {
         2 if seed % 20 == 2 => ("CancelWins", backlog::cancel(seed)),
         2 if seed % 20 == 7 => ("GroupLimitsHold", backlog::rewind(seed)),
         2 => ("JumpWaits", wrong_boot::run(seed)),
+        3 if seed % 20 == 3 => ("OutageNamed", webhook_outage::run(seed)),
+        3 if seed % 20 == 13 => ("ReplyTrue", late_group::run(seed)),
         4 if seed % 2 == 1 => ("OutageNamed", partial_outage::run(seed)),
         _ => ("RebuildServes", lost_majority::run(seed)),
     };

@@ -11,7 +11,7 @@ use chronon_broker::api::internal::{
 use chronon_core::coordinator::{CommittedOffset, MemberRef};
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{KeptFrom, Start};
-use chronon_core::types::{GroupId, Nanos, NodeId, Timestamp};
+use chronon_core::types::{Nanos, NodeId, Timestamp};
 
 use super::site::{GROUP, Site, event, group_options};
 use crate::time::{MILLISECOND, SECOND};
@@ -39,7 +39,7 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     let topics = site.call(&DescribeTopics { topic: Some(TOPIC.to_owned()) })?;
     let partitions = Vec::from_iter(topics[0].partitions.iter().map(|state| &state.partition));
     let victim = site.cluster.draw.pick(&partitions).group;
-    let lost = majority_of_only(&site, victim)?;
+    let lost = site.majority_of_only(victim)?;
     site.gateways.retain(|node| !lost.contains(node));
     let mut drill = Drill { site, down: Vec::new(), spared_positions: Vec::new(), ready: Vec::new() };
     for (position, partition) in (0..).zip(partitions) {
@@ -320,18 +320,6 @@ impl Drill {
         };
         ReplaceEvent { topic: TOPIC.to_owned(), event, rearms: false, coverage }
     }
-}
-
-/// Returns two voters of `victim` without which every other group keeps its quorum.
-fn majority_of_only(site: &Site, victim: GroupId) -> Result<[NodeId; 2], String> {
-    let map = site.map();
-    let voters = &map.groups[&victim].members.voters;
-    let spares_others = |pair: &[NodeId; 2]| {
-        let mut others = map.groups.iter().filter(|(group, _)| **group != victim);
-        others.all(|(_, entry)| !pair.iter().all(|node| entry.members.voters.contains(node)))
-    };
-    let mut pairs = (0..voters.len()).map(|index| [voters[index], voters[(index + 1) % voters.len()]]);
-    pairs.find(spares_others).ok_or_else(|| format!("groups with different voters, but the map is {map:?}"))
 }
 
 fn tail(coverage: Coverage) -> Tail {

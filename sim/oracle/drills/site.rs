@@ -126,6 +126,20 @@ impl Site {
         maps.max_by_key(|map| map.version).cloned().unwrap_or_default()
     }
 
+    /// Returns two voters of `victim` without which every other group keeps its quorum.
+    pub(super) fn majority_of_only(&self, victim: GroupId) -> Result<[NodeId; 2], String> {
+        let map = self.map();
+        let voters = &map.groups[&victim].members.voters;
+        let spares_others = |pair: &[NodeId; 2]| {
+            let mut others = map.groups.iter().filter(|(group, _)| **group != victim);
+            others.all(|(_, entry)| !pair.iter().all(|node| entry.members.voters.contains(node)))
+        };
+        let mut pairs = (0..voters.len()).map(|index| [voters[index], voters[(index + 1) % voters.len()]]);
+        pairs
+            .find(spares_others)
+            .ok_or_else(|| format!("groups with different voters, but the map is {map:?}"))
+    }
+
     pub(super) fn run_for(&mut self, span_ns: u64) {
         (0..span_ns.div_ceil(TICK_NS)).for_each(|_| self.tick());
     }

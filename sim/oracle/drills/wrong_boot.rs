@@ -1,6 +1,8 @@
 //! The clocks of a cluster with brokers jump while it runs, and are wrong again at a boot (`JumpWaits`).
 
-use chronon_broker::api::internal::{CatchUp, Publish, ScheduleOptions, SetSchedule, WhenFull};
+use chronon_broker::api::internal::{
+    CatchUp, DescribeTopics, Publish, ScheduleOptions, SetSchedule, WhenFull,
+};
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::internal::EventData;
 use chronon_core::node::internal::RepairRequest;
@@ -30,12 +32,22 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     // This one fires early instead. Another key may then move it to a partition that lacks its ids.
     let [hasty, moved] = [(); 2].map(|()| schedule(site, HASTY, start_ns, CatchUp::All));
     site.call(&hasty)?;
+    // So may this one, which has more occurrences than one plan.
+    let dense = [(); 2].map(|()| dense_schedule(site, start_ns));
+    site.call(&dense[0])?;
+    // This one never ends, and has to go on while the partition that it has left is down.
+    let steady = [(); 2].map(|()| steady_schedule(site));
+    site.call(&steady[0])?;
     site.cluster.machines.values_mut().for_each(|machine| machine.clock_error_ns = jump_ns);
     site.cluster.nodes().into_iter().for_each(|node| site.restart(node));
     site.run_for(SETTLING_NS);
     site.publish(TOPIC, event("at the wrong time", 0))?;
-    site.run_until("a schedule to catch up with the wrong time", |site| hasty_count(site) >= OCCURRENCES)?;
-    site.call(&moved)?;
+    site.run_until("a schedule to catch up with the wrong time", |site| {
+        event_count(site, HASTY) >= OCCURRENCES && event_count(site, DENSE) >= DENSE_OCCURRENCES
+    })?;
+    for edit in [&moved, &dense[1], &steady[1]] {
+        site.call(edit)?;
+    }
     set_clocks(site, 0);
     let publish =
         Publish { topic: TOPIC.to_owned(), event: event("early", 60_000), when_full: WhenFull::Wait };
@@ -60,14 +72,35 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
             "{OCCURRENCES} occurrences from {start_ns} ns on, but they came at {times_ns:?}"
         ));
     }
-    match hasty_count(site) {
-        OCCURRENCES => Ok(()),
-        count => Err(format!("{OCCURRENCES} early occurrences not to fire again, but there are {count}")),
+    for (name, expected) in [(HASTY, OCCURRENCES), (DENSE, DENSE_OCCURRENCES)] {
+        let count = event_count(site, name);
+        if count != expected {
+            return Err(format!(
+                "{expected} early occurrences of {name} not to fire again, but there are {count}"
+            ));
+        }
     }
+    expect_steady_in_outage(site)
 }
 
-fn hasty_count(site: &Site) -> u32 {
-    let places = site.deliveries_of(TOPIC, HASTY).map(|(_, seen)| (seen.partition.id, seen.delivery.offset));
+/// Cuts the replicas of the other partition off from each other. A lone node has no such outage.
+fn expect_steady_in_outage(site: &mut Site) -> Result<(), String> {
+    let (_, latest) = site.deliveries_of(TOPIC, STEADY).last().ok_or("an endless schedule to fire")?;
+    let own_group = latest.partition.group;
+    let topics = site.call(&DescribeTopics { topic: Some(TOPIC.to_owned()) })?;
+    let groups = topics[0].partitions.iter().map(|state| state.partition.group);
+    for group in groups.filter(|group| *group != own_group) {
+        let replicas = site.cluster.nodes().into_iter().map(|node| (node, group));
+        site.cluster.isolated.extend(replicas);
+    }
+    let wanted_count = event_count(site, STEADY) + OUTAGE_OCCURRENCES;
+    site.run_until("a schedule to go on while another partition is down", |site| {
+        event_count(site, STEADY) >= wanted_count
+    })
+}
+
+fn event_count(site: &Site, name: &str) -> u32 {
+    let places = site.deliveries_of(TOPIC, name).map(|(_, seen)| (seen.partition.id, seen.delivery.offset));
     SortedSet::from_iter(places).len() as u32
 }
 
@@ -90,6 +123,19 @@ fn schedule(site: &mut Site, name: &str, start_ns: u64, catch_up: CatchUp) -> Se
     }
 }
 
+fn dense_schedule(site: &mut Site, start_ns: u64) -> SetSchedule {
+    let start_ms = (start_ns.div_ceil(SECOND) * 1000) as i64;
+    let end_ms = start_ms + i64::from(DENSE_OCCURRENCES - 1) * 100;
+    let options =
+        ScheduleOptions { start_ms: Some(start_ms), end_ms: Some(end_ms), ..ScheduleOptions::default() };
+    SetSchedule { every_ms: 100, options, ..schedule(site, DENSE, start_ns, CatchUp::All) }
+}
+
+fn steady_schedule(site: &mut Site) -> SetSchedule {
+    let options = ScheduleOptions { catch_up: CatchUp::Skip, ..ScheduleOptions::default() };
+    SetSchedule { every_ms: 500, options, ..schedule(site, STEADY, 0, CatchUp::Skip) }
+}
+
 fn set_clocks(site: &mut Site, error_ns: i64) {
     site.cluster.machines.values_mut().for_each(|machine| machine.clock_error_ns = error_ns);
     site.run_for(SETTLING_NS);
@@ -110,4 +156,10 @@ fn expect_on_time(site: &mut Site, moment: &str) -> Result<(), String> {
 const TOPIC: &str = "reminders";
 const SCHEDULE: &str = "limited";
 const HASTY: &str = "hasty";
+const DENSE: &str = "dense";
+const STEADY: &str = "steady";
 const OCCURRENCES: u32 = 3;
+/// They end before the drill has seen those of [`SCHEDULE`].
+const DENSE_OCCURRENCES: u32 = 36;
+/// More than the planner has planned ahead.
+const OUTAGE_OCCURRENCES: u32 = 28;

@@ -17,7 +17,7 @@ pub struct ChangePlacement {
 }
 
 /// The partitions that a call may leave out while their consensus groups are down.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 #[non_exhaustive]
 pub enum Coverage {
@@ -25,6 +25,7 @@ pub enum Coverage {
     Whole,
     /// The caller has stated no wish, and may know nothing of outages. The call leaves out partitions only if
     /// such a caller would neither miss an event nor get one twice.
+    #[default]
     Safe,
     /// All that are down. The caller reads their ids in the answer.
     Partial,

@@ -9,7 +9,7 @@ use chronon_core::types::Blob;
 use chronon_core::types::Nanos;
 use http::Uri;
 
-use super::internal::{Field, Header, KnownTopic, Refused, Replaced, Schedule, ScheduleOptions};
+use super::internal::{Coverage, Field, Header, KnownTopic, Refused, Replaced, Schedule, ScheduleOptions};
 
 /// Schedules a POST to a URL, once or repeatedly. It becomes an event or a schedule of the topic of
 /// the URL's origin, which is created with its endpoint on first use.
@@ -42,6 +42,8 @@ pub struct SendWebhook {
     pub terms: WebhookTerms,
     /// In a topic of many hosts, the flow is the origin unless one is given.
     pub job: JobOptions,
+    /// It matters only in a topic that has been split.
+    pub coverage: Coverage,
 }
 
 /// The result of a [`SendWebhook`].

@@ -39,6 +39,15 @@ pub(super) struct Named {
     outage: Arc<Outage>,
 }
 
+/// The terms on which a call that stores an id may leave out the partitions that are down.
+#[derive(Clone, Copy)]
+pub(super) struct Consent {
+    pub call: CallId,
+    pub coverage: Coverage,
+    /// The text that tells a refused caller how to consent.
+    pub offer: &'static str,
+}
+
 /// A new event, and the events that its id has so far.
 struct Replacement<'a> {
     event: EventData,
@@ -95,29 +104,48 @@ pub(crate) fn replace(
 ) -> Step<Replaced> {
     let known = topics::get(cx, topic)?;
     known.check_holds_no_webhooks()?;
-    // The cached topic may lack the children of a split.
-    let current = topics::existing(cx, topic)?;
-    let partitions = cx.placement().partitions(&current);
-    let outage = Outage::among(cx, &partitions)?;
-    if *coverage == Coverage::Whole || !outage.spares(&cx.placement().partition_for(&current, event)) {
-        outage.refuse()?;
-    }
-    let named = find_among(cx, &outage.spared(&partitions), &event.name)?;
-    if !outage.is_empty() && !has_predecessor(cx, &named, event)? {
-        outage.require_consent(*coverage, REPLACE_OFFER)?;
-    }
-    outage.name_in_reply(cx, call)?;
-    replace_named(cx, &known, &named, event, *rearms)
+    replace_in(cx, Consent { call, coverage: *coverage, offer: REPLACE_OFFER }, &known, event, *rearms)
 }
 
 pub(super) fn replace_in(
     cx: &mut Context<'_>,
+    consent: Consent,
     known: &Arc<KnownTopic>,
     event: &EventData,
     rearms: bool,
 ) -> Step<Replaced> {
-    let named = find(cx, None, &known.name, &event.name)?;
+    // The cached topic may lack the children of a split.
+    let current = topics::existing(cx, &known.name)?;
+    let partitions = cx.placement().partitions(&current);
+    let outage = Outage::among(cx, &partitions)?;
+    if consent.coverage == Coverage::Whole || !outage.spares(&cx.placement().partition_for(&current, event)) {
+        outage.refuse()?;
+    }
+    let named = find_among(cx, &outage.spared(&partitions), &event.name)?;
+    if !outage.is_empty() && !has_predecessor(cx, &named, event)? {
+        outage.require_consent(consent.coverage, consent.offer)?;
+    }
+    outage.name_in_reply(cx, consent.call)?;
     replace_named(cx, known, &named, event, rearms)
+}
+
+/// Returns a partition that has an event of this name. Without one, a partition that is down needs consent.
+pub(super) fn holder_of(
+    cx: &mut Context<'_>,
+    consent: Consent,
+    topic: &str,
+    event: &EventName,
+) -> Step<Option<Partition>> {
+    let current = topics::existing(cx, topic)?;
+    let partitions = cx.placement().partitions(&current);
+    let outage = Outage::among(cx, &partitions)?;
+    let named = find_among(cx, &outage.spared(&partitions), event)?;
+    let holder = named.events.first().map(|(holder, _)| holder.clone());
+    if holder.is_none() {
+        outage.require_consent(consent.coverage, consent.offer)?;
+        outage.name_in_reply(cx, consent.call)?;
+    }
+    Ok(holder)
 }
 
 /// Returns true if a lookup has found the event that `event` is to replace. An event with the same content may

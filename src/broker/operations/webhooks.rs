@@ -9,13 +9,14 @@ use std::sync::Arc;
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Due, EventName, MESSAGE_ID_BYTES_MAX};
 
+use super::ids::Consent;
 use super::webhook_topics::{self, Home};
 use super::{endpoints, ids, schedules};
 use crate::access::Viewer;
 use crate::api::internal::{
-    Field, Header, Hosts, IfKnown, KnownTopic, POST_TIMEOUT_MAX, Receipt, Refused, Replaced, ScheduleWebhook,
-    ScheduledWebhook, SendWebhook, SentWebhook, SetSchedule, WEBHOOK_METHODS, WEBHOOK_URL_KEY,
-    WebhookOutcome, WebhookTerms, WebhookTiming, WebhookUrl,
+    CallId, Field, Header, Hosts, IfKnown, KnownTopic, POST_TIMEOUT_MAX, Receipt, Refused, Replaced,
+    ScheduleWebhook, ScheduledWebhook, SendWebhook, SentWebhook, SetSchedule, WEBHOOK_METHODS,
+    WEBHOOK_URL_KEY, WebhookOutcome, WebhookTerms, WebhookTiming, WebhookUrl,
 };
 use crate::task::{Context, Step};
 use crate::topics;
@@ -25,21 +26,28 @@ use crate::units::usize_of;
 /// Serves the call of version 0.2.0, whose ids belong to the origin.
 pub(crate) fn schedule(
     cx: &mut Context<'_>,
+    call: CallId,
     viewer: &Viewer,
     request: &ScheduleWebhook,
 ) -> Step<ScheduledWebhook> {
     let request = SendWebhook { webhook: request.clone(), ..SendWebhook::default() };
     let home = |cx: &mut Context<'_>, url: &WebhookUrl, _: &str| webhook_topics::of_origin(cx, url);
-    Ok(store(cx, viewer, &request, &home)?.scheduled)
+    Ok(store(cx, call, viewer, &request, &home)?.scheduled)
 }
 
-pub(crate) fn send(cx: &mut Context<'_>, viewer: &Viewer, request: &SendWebhook) -> Step<SentWebhook> {
-    store(cx, viewer, request, &|cx, url, id| webhook_topics::choose(cx, viewer, request, (url, id)))
+pub(crate) fn send(
+    cx: &mut Context<'_>,
+    call: CallId,
+    viewer: &Viewer,
+    request: &SendWebhook,
+) -> Step<SentWebhook> {
+    store(cx, call, viewer, request, &|cx, url, id| webhook_topics::choose(cx, viewer, request, (url, id)))
 }
 
 /// `home` returns the place of a webhook with a URL and an id, and creates its topic if necessary.
 fn store(
     cx: &mut Context<'_>,
+    call_id: CallId,
     viewer: &Viewer,
     call: &SendWebhook,
     home: &dyn Fn(&mut Context<'_>, &WebhookUrl, &str) -> Step<Home>,
@@ -83,9 +91,14 @@ fn store(
     let outcome = match request.timing.clone() {
         WebhookTiming::Once(due) => {
             let event = EventData { due, ..event };
+            let consent = Consent { call: call_id, coverage: call.coverage, offer: PARTIAL_OFFER };
             WebhookOutcome::Once(match request.if_known {
-                IfKnown::Replace { rearms } => ids::replace_in(cx, &topic, &event, rearms)?,
-                IfKnown::Duplicate => Replaced { receipt: publish(cx, &topic, event)?, count: 0 },
+                IfKnown::Replace { rearms } => ids::replace_in(cx, consent, &topic, &event, rearms)?,
+                IfKnown::Duplicate => {
+                    // No partition has an id that this call has made up.
+                    let lookup = Some(consent).filter(|_| !request.id.is_empty());
+                    Replaced { receipt: publish(cx, lookup, &topic, event)?, count: 0 }
+                }
             })
         }
         WebhookTiming::Recurring { cron, zone, every_ms, options } => {
@@ -101,17 +114,21 @@ fn store(
     Ok(SentWebhook { scheduled: ScheduledWebhook { topic: topic.name.clone(), id, outcome }, partition_key })
 }
 
-fn publish(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, event: EventData) -> Step<Receipt> {
+fn publish(
+    cx: &mut Context<'_>,
+    lookup: Option<Consent>,
+    topic: &Arc<KnownTopic>,
+    event: EventData,
+) -> Step<Receipt> {
     let mut partition = cx.placement().partition_for(topic, &event);
     // The flow chooses the partition, but an id is unique in its topic whatever the URL.
-    if !event.flow().is_empty() && topic.topic.partitions > 1 {
-        let named = ids::find(cx, None, &topic.name, &event.name)?;
-        partition = named.events.first().map_or(partition, |(holder, _)| holder.clone());
+    if let Some(consent) = lookup.filter(|_| !event.flow().is_empty() && topic.topic.partitions > 1) {
+        partition = ids::holder_of(cx, consent, &topic.name, &event.name)?.unwrap_or(partition);
     }
     Ok(topics::publish_all(cx, &partition, vec![event])?.swap_remove(0))
 }
 
-fn check_options(SendWebhook { webhook, tenant, terms, job }: &SendWebhook) -> Result<(), Refused> {
+fn check_options(SendWebhook { webhook, tenant, terms, job, .. }: &SendWebhook) -> Result<(), Refused> {
     job.check()?;
     let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let (name, why) = if tenant.len() > TENANT_BYTES_MAX || !tenant.bytes().all(is_name) {
@@ -191,3 +208,5 @@ fn check(request: &ScheduleWebhook, url: &WebhookUrl, is_allowed: bool) -> Resul
 
 const TENANT_BYTES_MAX: usize = 128;
 const BODY_BYTES_MAX: usize = 1 << 20;
+const PARTIAL_OFFER: &str = "one of them may have the id, so this attempt has stored nothing; if the id always has the same \
+    host and flow, send the header `chronon-allow-partial: true`";

@@ -51,55 +51,61 @@ impl IdCopy<'_> {
         Ok(sources)
     }
 
-    /// Asks `is_wanted` before each command. Returns false as soon as that does.
+    /// Returns the last instant that the copy covers. Asks `is_wanted` before each command, and returns `None` as
+    /// soon as that returns false.
     pub(super) fn run(
         &self,
         cx: &mut Context<'_>,
         is_wanted: &dyn Fn(&mut Context<'_>) -> Step<bool>,
-    ) -> Step<bool> {
+    ) -> Step<Option<i64>> {
         let now_ms = log_time_ms(cx, self.target)?;
         let start_ms =
             self.after_ms.unwrap_or(now_ms).min(now_ms) - signed(self.series.terms.options.jitter_ms);
         let accepted_at = Timestamp::from_nanos(u64::try_from(now_ms).unwrap_or_default() * NANOS_PER_MS);
         let sources = self.sources_at(cx, now_ms)?;
-        let (.., is_current) = cx.repeat((start_ms, 0, true), |cx, (after_ms, pages, is_current)| {
-            let instants =
-                cx.once(|_| self.series.instants(*after_ms, PAGE_INSTANTS))?.map_err(Refused::invalid)?;
-            let Some(last) = instants.last() else { return Ok(Next::Done) };
-            let holders = holders_of(cx, &sources, self.series.name, &instants)?;
-            let known: Vec<(i64, usize)> =
-                instants.iter().zip(holders).filter_map(|(at, holder)| Some((*at, holder?))).collect();
-            let names = cx.each(&known, |cx, (at, holder)| {
-                let event = occurrence_name(self.series.name, *at);
-                let end = match event_view(cx, &sources[*holder], &event)?.map(|event| event.state) {
-                    Some(EventState::Cancelled) => PastEnd::Cancelled,
-                    _ => PastEnd::Settled,
-                };
-                Ok(PastName { name: NameHash::of(&event), accepted_at, end })
-            })?;
-            if !names.is_empty() {
-                *is_current = is_wanted(cx)?;
-                if !*is_current {
+        let (copied_ms, _, is_current) =
+            cx.repeat((start_ms, 0, true), |cx, (after_ms, pages, is_current)| {
+                let instants =
+                    cx.once(|_| self.series.instants(*after_ms, PAGE_INSTANTS))?.map_err(Refused::invalid)?;
+                let Some(last) = instants.last() else {
+                    *after_ms = i64::MAX;
                     return Ok(Next::Done);
+                };
+                let holders = holders_of(cx, &sources, self.series.name, &instants)?;
+                let known: Vec<(i64, usize)> =
+                    instants.iter().zip(holders).filter_map(|(at, holder)| Some((*at, holder?))).collect();
+                let names = cx.each(&known, |cx, (at, holder)| {
+                    let event = occurrence_name(self.series.name, *at);
+                    let end = match event_view(cx, &sources[*holder], &event)?.map(|event| event.state) {
+                        Some(EventState::Cancelled) => PastEnd::Cancelled,
+                        _ => PastEnd::Settled,
+                    };
+                    Ok(PastName { name: NameHash::of(&event), accepted_at, end })
+                })?;
+                if !names.is_empty() {
+                    *is_current = is_wanted(cx)?;
+                    if !*is_current {
+                        return Ok(Next::Done);
+                    }
+                    let remember =
+                        EventsCommand::Remember { topic: self.target.state_name(), names: names.to_vec() };
+                    command(cx, self.target, &remember)?;
                 }
-                let remember =
-                    EventsCommand::Remember { topic: self.target.state_name(), names: names.to_vec() };
-                command(cx, self.target, &remember)?;
-            }
-            *after_ms = *last;
-            *pages += 1;
-            // The planner asks about any instants before `left_ms` that these pages do not reach.
-            let is_ahead = self.left_ms.is_some_and(|left_ms| now_ms.max(*last) < left_ms);
-            let may_have_more = is_ahead || !names.is_empty() || instants[0] <= self.stopped_ms;
-            Ok(Next::again_if(*pages < PAGES_MAX && may_have_more))
-        })?;
-        Ok(is_current)
+                *after_ms = *last;
+                *pages += 1;
+                // The planner asks about any instants before `left_ms` that these pages do not reach.
+                let is_ahead = self.left_ms.is_some_and(|left_ms| now_ms.max(*last) < left_ms);
+                let may_have_more = is_ahead || !names.is_empty() || instants[0] <= self.stopped_ms;
+                Ok(Next::again_if(*pages < PAGES_MAX && may_have_more))
+            })?;
+        Ok(is_current.then_some(copied_ms))
     }
 }
 
 /// Returns the instants of a plan that have fired in a partition which the schedule has left.
 ///
-/// A move copies only the ids from the end of the plan on. A reset of the time takes the plan back behind that.
+/// A move copies only the ids from the end of the plan on. A reset of the time takes the plan back behind that,
+/// so the planner asks the other partitions until it has copied their ids.
 pub(crate) fn fired_elsewhere(
     cx: &mut Context<'_>,
     group: GroupId,
@@ -107,7 +113,8 @@ pub(crate) fn fired_elsewhere(
     mut instants: Vec<i64>,
     now_ms: i64,
 ) -> Step<Vec<i64>> {
-    instants.retain(|at| Some(*at) <= schedule.left_ms);
+    let copied_ms = schedule.copied_until(now_ms);
+    instants.retain(|at| copied_ms < Some(*at) && Some(*at) <= schedule.left_ms);
     let Some(left_ms) = schedule.left_ms.filter(|_| !instants.is_empty()) else { return Ok(Vec::new()) };
     let partition = partition_of_schedule(cx, group, &schedule.view)?;
     let siblings = answering_siblings(cx, &partition)?;

@@ -45,6 +45,18 @@ struct Content<'a> {
     template: &'a EventData,
     role: Option<ScheduleRole>,
     left_ms: Option<i64>,
+    copied_ms: Option<i64>,
+}
+
+/// The reason for which a broker stores a running record again.
+#[derive(Clone, Copy)]
+enum Revision {
+    /// The schedule stops here, and goes on in the partition at this position.
+    Leaving { position: u32 },
+    /// The partition of its key is full.
+    Staying,
+    /// The partition now knows the ids of its instants up to this one.
+    Copied { copied_ms: i64 },
 }
 
 /// Returns a schedule's running record, once that is in the partition of its key. Under an older schema it
@@ -77,16 +89,45 @@ pub(crate) fn settle_schedule(cx: &mut Context<'_>, topic: &str, name: &str) -> 
     })
 }
 
-/// Settles a schedule that the planner of a partition has passed over, and removes what its move has left there.
+/// Settles a schedule that the planner of a partition has passed over, removes what its move has left there, and
+/// copies the ids that it lacks.
 pub(crate) fn tidy_schedule(cx: &mut Context<'_>, partition: &Partition, name: &str) -> Step<()> {
     let seen = ScheduleRecord::read(cx, partition, name)?;
-    settle_schedule(cx, &partition.topic.name, name)?;
+    let settled = settle_schedule(cx, &partition.topic.name, name)?;
     let is_home = cx.placement().partition_of(&partition.topic, name).id == partition.id;
     // Every move that could need this record has ended, so it is left over unless it has changed.
     if let Some(record) = seen.filter(|record| !is_home && !record.is_running()) {
         forget_schedule(cx, &record)?;
     }
-    Ok(())
+    settled.map_or(Ok(()), |record| copy_ids_ahead(cx, &record))
+}
+
+/// Copies the ids of a schedule's next instants from the other partitions, if it has left one at a later time than
+/// its own partition shows. Its plans then go on while those are down.
+fn copy_ids_ahead(cx: &mut Context<'_>, record: &ScheduleRecord) -> Step<()> {
+    if record.left_ms.is_none() {
+        return Ok(());
+    }
+    let target = &record.partition;
+    let schedule = Definition::read(cx, target.group, &record.view)?;
+    if !schedule.needs_id_copy(log_time_ms(cx, target)?) {
+        return Ok(());
+    }
+    let ids = IdCopy {
+        series: schedule.series(),
+        sources: &[],
+        target,
+        after_ms: Some(record.view.until_ms),
+        stopped_ms: i64::MIN,
+        left_ms: record.left_ms,
+    };
+    let Some(copied_ms) = ids.run(cx, &|cx| record.is_unchanged(cx))? else { return Ok(()) };
+    // The plan has moved on during the copy.
+    let latest = ScheduleRecord::read(cx, target, &record.view.name)?;
+    match latest.filter(|latest| latest.view.revision == record.view.revision) {
+        Some(latest) => declare_again(cx, &latest, Revision::Copied { copied_ms }),
+        None => Ok(()),
+    }
 }
 
 /// Returns true if the planner must leave a schedule to [`tidy_schedule`]. It waits little for other groups.
@@ -111,7 +152,7 @@ pub(crate) fn reserve_for_schedule(
     let Some(target) = target_of(cx, holder, name, template)? else { return Ok(()) };
     let is_home = cx.placement().partition_of(&holder.topic, name).id == target.id;
     if !is_home && takes_schedules(cx, &target)? {
-        reserve(cx, &target, Content { name, rule, template, role: None, left_ms: None })?;
+        reserve(cx, &target, Content { name, rule, template, role: None, left_ms: None, copied_ms: None })?;
     }
     Ok(())
 }
@@ -212,7 +253,7 @@ fn begin_leaving(cx: &mut Context<'_>, home: &ScheduleRecord, target: &Partition
         Err(error) => return Err(error.into()),
     };
     // The target is full. A frozen schedule would never fire again, so this one runs on until its next edit.
-    stop_plan(cx, home, ScheduleRole::Staying, None)?;
+    declare_again(cx, home, Revision::Staying)?;
     let notice = ScheduleNotice::NotMoved(error);
     cx.report(Report::Schedule {
         topic: home.partition.topic.name.clone(),
@@ -251,17 +292,11 @@ fn reserve(cx: &mut Context<'_>, partition: &Partition, content: Content<'_>) ->
 
 /// Stops a running record for good. Its plan then ends at the last occurrence that has fired.
 fn freeze(cx: &mut Context<'_>, record: &ScheduleRecord, target: &Partition) -> Step<()> {
-    let role = ScheduleRole::Leaving { position: target.position(), is_paused: record.view.is_paused };
-    stop_plan(cx, record, role, Some(Transfer { until_ms: None, is_paused: false }))
+    declare_again(cx, record, Revision::Leaving { position: target.position() })
 }
 
-/// Gives a record a role, which withdraws its future occurrences. Those that a user has moved stay.
-fn stop_plan(
-    cx: &mut Context<'_>,
-    record: &ScheduleRecord,
-    role: ScheduleRole,
-    transfer: Option<Transfer>,
-) -> Step<()> {
+/// Stores a running record again, which withdraws its future occurrences. Those that a user has moved stay.
+fn declare_again(cx: &mut Context<'_>, record: &ScheduleRecord, revision: Revision) -> Step<()> {
     let ScheduleRecord { partition, view, .. } = record;
     let schedule = Definition::read(cx, partition.group, view)?;
     let mut kept = schedule.begun(log_time_ms(cx, partition)?);
@@ -273,16 +308,21 @@ fn stop_plan(
     })?;
     kept.extend(moved.iter().flatten().cloned());
     let after_ms = schedule.start_of_count().map_err(Refused::invalid)?;
-    Content::of(record, &schedule.template, Some(role)).store(
-        cx,
-        partition,
-        Some(view.revision),
-        |declaration| {
-            declaration.after_ms = after_ms;
-            declaration.kept = kept;
-            declaration.transfer = transfer;
-        },
-    )?;
+    let mut content = Content::of(record, &schedule.template, record.role);
+    let mut transfer = None;
+    match revision {
+        Revision::Leaving { position } => {
+            content.role = Some(ScheduleRole::Leaving { position, is_paused: view.is_paused });
+            transfer = Some(Transfer { until_ms: None, is_paused: false });
+        }
+        Revision::Staying => content.role = Some(ScheduleRole::Staying),
+        Revision::Copied { copied_ms } => content.copied_ms = Some(copied_ms),
+    }
+    content.store(cx, partition, Some(view.revision), |declaration| {
+        declaration.after_ms = after_ms;
+        declaration.kept = kept;
+        declaration.transfer = transfer;
+    })?;
     Ok(())
 }
 
@@ -301,7 +341,7 @@ fn start_in_place_of(cx: &mut Context<'_>, frozen: &ScheduleRecord, idle: &Sched
     };
     // Other brokers may have finished this move. The idle record may then belong to a later one, and the ids
     // may include planned ones, which would never fire.
-    if !ids.run(cx, &|cx| frozen.is_unchanged(cx))? || !frozen.is_unchanged(cx)? {
+    if ids.run(cx, &|cx| frozen.is_unchanged(cx))?.is_none() || !frozen.is_unchanged(cx)? {
         return Ok(false);
     }
     let transfer = Transfer { until_ms: Some(until_ms), is_paused };
@@ -318,7 +358,8 @@ fn start_in_place_of(cx: &mut Context<'_>, frozen: &ScheduleRecord, idle: &Sched
 
 impl<'a> Content<'a> {
     fn of(record: &'a ScheduleRecord, template: &'a EventData, role: Option<ScheduleRole>) -> Self {
-        Self { name: &record.view.name, rule: &record.view.rule, template, role, left_ms: record.left_ms }
+        let RecurringView { name, rule, .. } = &record.view;
+        Self { name, rule, template, role, left_ms: record.left_ms, copied_ms: None }
     }
 
     /// Stores the record in place of the one with this revision. Returns false if that has changed.
@@ -336,6 +377,9 @@ impl<'a> Content<'a> {
         }
         if self.left_ms.is_some() {
             event.fields_mut().schedule_left_ms = self.left_ms;
+        }
+        if self.copied_ms.is_some() {
+            event.fields_mut().schedule_copied_ms = self.copied_ms;
         }
         let mut packer = Packer::new(Form::Tagged);
         let mut declaration = Declaration {

@@ -66,6 +66,7 @@ impl ScheduleRecord {
         let mut template = cx.event(self.partition.group, self.view.made)?;
         template.take_field(|fields| &mut fields.schedule_role);
         template.take_field(|fields| &mut fields.schedule_left_ms);
+        template.take_field(|fields| &mut fields.schedule_copied_ms);
         Ok(template)
     }
 

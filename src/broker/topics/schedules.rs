@@ -33,6 +33,8 @@ pub(crate) struct Definition {
     pub declared_ms: i64,
     /// The latest time at which it has stopped in another partition.
     pub left_ms: Option<i64>,
+    /// The last instant up to which its partition got the ids of the others, when it was declared.
+    copied_ms: Option<i64>,
     /// The time after which its count began, if the command that stored it could not say so.
     unplanned_count_ms: Option<i64>,
     zone: Zone,
@@ -57,6 +59,7 @@ impl Definition {
             let (declared, mut template) = cx.next_event(group, view.made, [])?;
             let role = template.take_field(|fields| &mut fields.schedule_role);
             let left_ms = template.take_field(|fields| &mut fields.schedule_left_ms);
+            let copied_ms = template.take_field(|fields| &mut fields.schedule_copied_ms);
             let terms = Terms::of(&template).map_err(Refused::invalid)?;
             let zone = cx.zone(recurrence::zone_name(&view.rule))?;
             Ok(Arc::new(Self {
@@ -66,6 +69,7 @@ impl Definition {
                 role,
                 declared_ms: millis(declared),
                 left_ms,
+                copied_ms,
                 unplanned_count_ms: unplanned_count(cx, group, view, terms)?,
                 zone,
             }))
@@ -101,6 +105,23 @@ impl Definition {
                 && planned.iter().any(|name| recurrence::instant_of(name) == Some(at))
         };
         Ok(self.series().due_after(*until_ms, 2)?.into_iter().find(|(at, _)| !is_planned(*at)))
+    }
+
+    /// Returns the last instant for which its partition knows whether it has fired in another one.
+    pub(super) fn copied_until(&self, now_ms: i64) -> Option<i64> {
+        // A reset of the time takes the plan back to instants from before the copy.
+        self.copied_ms.filter(|_| self.declared_ms <= now_ms)
+    }
+
+    /// Returns true if later plans would need other partitions, unless their ids are copied. The copy is renewed
+    /// halfway, so an outage of another partition has to outlast thousands of occurrences to hold one up.
+    pub(crate) fn needs_id_copy(&self, now_ms: i64) -> bool {
+        let Some(left_ms) = self.left_ms else { return false };
+        let is_planning = !self.view.is_paused && self.view.until_ms < i64::MAX;
+        let is_far_ahead = left_ms.saturating_sub(now_ms) > LEAD_MS_MAX;
+        let is_running_out =
+            |copied_ms: i64| copied_ms < left_ms && self.declared_ms.midpoint(copied_ms) <= now_ms;
+        is_planning && is_far_ahead && self.copied_until(now_ms).is_none_or(is_running_out)
     }
 
     /// Returns true if this node can evaluate the rule.
@@ -234,6 +255,8 @@ fn store(
 
 /// The number of occurrences in one plan.
 pub(crate) const PLAN_INSTANTS: usize = 16;
+/// A clock that lags no further behind a schedule's previous partition catches up before an outage is noticed.
+const LEAD_MS_MAX: i64 = 2_000;
 /// The longest time that a declaration is expected to take.
 const COMMIT_MS_MAX: i64 = 60_000;
 /// The plans that the instants of that time fill at the shortest interval, 100 ms.

@@ -75,6 +75,9 @@ pub struct OptionalFields {
     pub job: Option<JobOptions>,
     /// The method and the signing secret of a scheduled webhook.
     pub webhook_terms: Option<WebhookTerms>,
+    /// The last instant up to which the partition has copied the ids of the schedule whose template this is from
+    /// the partitions that the schedule has left. Occurrences and backups have none.
+    pub schedule_copied_ms: Option<i64>,
 }
 
 /// The settings of one scheduled webhook beside its headers.

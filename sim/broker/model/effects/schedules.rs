@@ -23,6 +23,7 @@ impl Effects<'_> {
         transfer: Option<Transfer>,
     ) {
         let role = fields.get(0).and_then(|fields| fields.schedule_role);
+        let notes_copy = fields.get(0).is_some_and(|fields| fields.schedule_copied_ms.is_some());
         if matches!(role, Some(ScheduleRole::Standby | ScheduleRole::Pointer { .. })) {
             return;
         }
@@ -40,7 +41,7 @@ impl Effects<'_> {
             counted_from_ms: terms.options.count.and(terms.from_ms),
         };
         let before = self.ledger.versions(&place.topic, name).last();
-        if role.is_some() || transfer.is_some() {
+        if role.is_some() || transfer.is_some() || notes_copy {
             let is_same = before == Some(&declared);
             return self.require(is_same, || format!("a move has changed schedule {name} to {declared:?}"));
         }

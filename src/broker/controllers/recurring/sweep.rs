@@ -140,6 +140,10 @@ fn plannable(
     if !is_pointer(&schedule) && schedule.terms.counts_from_wrong_time(now_ms) {
         return cx.scope(|cx| recount(cx, &partition, &schedule, now_ms)).map(|()| None);
     }
+    if !is_pointer(&schedule) && schedule.needs_id_copy(now_ms) {
+        // The schedule is planned meanwhile, for as long as the other partitions answer.
+        pass_over(cx, &partition, &view.name)?;
+    }
     Ok(Some(schedule))
 }
 
@@ -147,7 +151,7 @@ fn is_pointer(schedule: &Definition) -> bool {
     matches!(schedule.role, Some(ScheduleRole::Pointer { .. }))
 }
 
-/// Queues a schedule for its move. If the queue is full, a later sweep meets the schedule again.
+/// Queues a schedule for its move, or for a copy of its ids. If the queue is full, a later sweep meets the schedule again.
 pub(super) fn pass_over(cx: &mut Context<'_>, partition: &Partition, name: &str) -> Step<()> {
     cx.once(|shared| {
         let queue = &mut shared.moving_schedules;

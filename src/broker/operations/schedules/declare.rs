@@ -111,6 +111,7 @@ impl Edit<'_> {
         // A backup is input, and may have any field.
         event.take_field(|fields| &mut fields.schedule_role);
         event.take_field(|fields| &mut fields.schedule_left_ms);
+        event.take_field(|fields| &mut fields.schedule_copied_ms);
         // An administrator's edit keeps the owner, and so does a declaration that changes nothing.
         if let Some(owner) = self.before.as_ref().and_then(|before| before.owner()) {
             event.fields_mut().schedule_owner = Some(owner.clone());

@@ -26,6 +26,7 @@ const SCHEDULE_LEFT: u8 = 12;
 const SCHEDULE_OWNER: u8 = 14;
 const JOB: u8 = 16;
 const WEBHOOK_TERMS: u8 = 18;
+const SCHEDULE_COPIED: u8 = 20;
 
 impl OptionalFields {
     /// Returns the stored form.
@@ -40,6 +41,7 @@ impl OptionalFields {
             schedule_owner,
             job,
             webhook_terms,
+            schedule_copied_ms,
         } = self;
         let mut bytes = Vec::new();
         if let Some(headers) = webhook_headers {
@@ -69,6 +71,9 @@ impl OptionalFields {
         if let Some(terms) = webhook_terms {
             put(&mut bytes, WEBHOOK_TERMS, terms);
         }
+        if let Some(copied_ms) = schedule_copied_ms {
+            put(&mut bytes, SCHEDULE_COPIED, copied_ms);
+        }
         bytes
     }
 
@@ -88,6 +93,7 @@ impl OptionalFields {
             schedule_owner: reader.take(SCHEDULE_OWNER)?,
             job: reader.take(JOB)?,
             webhook_terms: reader.take(WEBHOOK_TERMS)?,
+            schedule_copied_ms: reader.take(SCHEDULE_COPIED)?,
         };
         reader.finish()?;
         Ok(fields)

@@ -11,8 +11,9 @@ use crate::shared::job_options::{self, Role};
 use crate::shared::timestamps::{check_millis, now_ms};
 use crate::shared::{convert, settings};
 use chronon_broker::api::internal::{
-    Header, IfKnown, ListEndpoints, Refused, Replaced, ScheduleWebhook, ScheduledWebhook, SendWebhook,
-    SentWebhook, SetEndpoint, SetFilteredEndpoint, WebhookOutcome, WebhookTerms, WebhookTiming, error_text,
+    Coverage, Header, IfKnown, ListEndpoints, Refused, Replaced, ScheduleWebhook, ScheduledWebhook,
+    SendWebhook, SentWebhook, SetEndpoint, SetFilteredEndpoint, WebhookOutcome, WebhookTerms, WebhookTiming,
+    error_text,
 };
 use chronon_wire::internal::ext;
 use chronon_wire::internal::ext::schedule_webhook_request::Timing;
@@ -25,7 +26,7 @@ impl WebhookService for Api {
         &self,
         request: Request<ext::ScheduleWebhookRequest>,
     ) -> Result<Response<ext::ScheduledWebhook>, Status> {
-        let call = read(request.into_inner()).map_err(|error| status(&error))?;
+        let call = read(request.into_inner(), Self::coverage()).map_err(|error| status(&error))?;
         let explain = self.0.webhook_refusal(&call.webhook.url);
         let SentWebhook { scheduled, partition_key } =
             self.call(call).await.map_err(|error| status(&explain(error)))?;
@@ -76,7 +77,7 @@ impl WebhookService for Api {
     }
 }
 
-fn read(request: ext::ScheduleWebhookRequest) -> Result<SendWebhook, Refused> {
+fn read(request: ext::ScheduleWebhookRequest, coverage: Coverage) -> Result<SendWebhook, Refused> {
     let ext::ScheduleWebhookRequest {
         url,
         body,
@@ -120,7 +121,7 @@ fn read(request: ext::ScheduleWebhookRequest) -> Result<SendWebhook, Refused> {
     let webhook =
         ScheduleWebhook { url, body: Blob(body), headers, id, timing, expires, if_known, is_allowed: false };
     let terms = WebhookTerms { method: method.to_ascii_uppercase(), secret };
-    Ok(SendWebhook { webhook, tenant, terms, job })
+    Ok(SendWebhook { webhook, tenant, terms, job, coverage })
 }
 
 fn read_headers(headers: Vec<ext::HttpHeader>) -> Vec<Header> {

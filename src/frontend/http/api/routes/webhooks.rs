@@ -70,7 +70,8 @@ async fn schedule(cx: Context, _: Nothing, mut input: WebhookInput) -> Result<St
     let webhook = ScheduleWebhook { url, body, headers, id, timing, expires, if_known, is_allowed: false };
     let method = input.method.unwrap_or_default().to_ascii_uppercase();
     let terms = WebhookTerms { method, secret: input.secret.unwrap_or_default() };
-    let call = SendWebhook { webhook, tenant: input.tenant.unwrap_or_default(), terms, job };
+    let tenant = input.tenant.unwrap_or_default();
+    let call = SendWebhook { webhook, tenant, terms, job, coverage: cx.coverage() };
     let SentWebhook { scheduled: done, partition_key } = cx.call(call).await.map_err(explain)?;
     let partition_key = Some(partition_key).filter(|key| !key.is_empty());
     match done.outcome {
