@@ -250,8 +250,13 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     (
         "OutageNamed",
-        "while a consensus group is down, a tail, replay, seek, replacement or backup either serves the other \
+        "while a consensus group is down, a tail, replay, seek, replacement, webhook or backup either serves the other \
          partitions and names the rest, or changes nothing; a tail then catches up, with each event once",
+    ),
+    (
+        "KafkaHabitsHold",
+        "a producer outlives its topic, a log follows the cluster's settings, and a queue keeps what a Kafka group has \
+         yet to read",
     ),
     (
         "RebuildServes",

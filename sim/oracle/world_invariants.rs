@@ -44,6 +44,7 @@ pub(crate) const OF_THE_WORLD: &[&str] = &[
     "IdleRests",
     "Isolated",
     "JumpWaits",
+    "KafkaHabitsHold",
     "KeyPlacement",
     "LastValueKept",
     "LateEndRefused",

@@ -10,7 +10,7 @@ use crate::operations::webhook_ids;
 use crate::operations::{cancel, group_limits, outcomes};
 use crate::report::Holdings;
 
-use crate::coordination::{groups as kafka_groups, producers, transactions};
+use crate::coordination::{groups as kafka_groups, producers, settings as kafka_settings, transactions};
 use crate::operations::{
     access, dead_letters, endpoints, fates, groups, ids, listing, partitions, schedules, search, split,
     topics, webhooks,
@@ -264,6 +264,11 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         DescribeKafkaGroup(request) => kafka_groups::describe(cx, viewer, request),
         ListKafkaGroups(_) => kafka_groups::list(cx, viewer),
         DeleteKafkaGroup(request) => kafka_groups::delete(cx, viewer, request),
+        DeleteOffsets(request) => kafka_groups::delete_offsets(cx, viewer, request),
+        GetKafkaSettings(_) => kafka_settings::get(cx),
+        ConfigureKafka(request) => kafka_settings::configure(cx, request),
+        ListKafkaTransactions(request) => producers::list_transactions(cx, viewer, request),
+        DescribeProducers(request) => logs::admin::describe_producers(cx, request),
 
         Transact(request) => transactions::transact(cx, viewer, request),
         BeginTransaction(request) => transactions::begin(cx, viewer, request),

@@ -63,6 +63,18 @@ pub enum Report {
     AccessRefused { reason: &'static str },
     /// An entry of the audit trail.
     Audit(Box<AuditRecord>),
+    /// The lag of Kafka groups in the partitions of the local replicas.
+    KafkaLag(Vec<KafkaLag>),
+}
+
+/// The offsets that a Kafka group has yet to read in the partitions of one topic and consensus group.
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct KafkaLag {
+    pub group: GroupId,
+    pub topic: String,
+    pub kafka_group: String,
+    pub lag: u64,
 }
 
 /// An administrative call or a refusal. Its texts come from users, and are not escaped.

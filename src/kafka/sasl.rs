@@ -1,10 +1,13 @@
-//! SASL PLAIN and SCRAM. An exchange yields a credential, which the broker then judges like any other.
+//! SASL PLAIN, SCRAM and OAUTHBEARER. An exchange yields a credential, which the broker then judges like any other.
 //!
-//! A connection has one attempt. Only a wrong credential gets an error, which clients take as final.
+//! A connection has one attempt. With a JWT as its bearer token, it may later present another for the same subject
+//! (KIP-368). Only a wrong credential gets an error, which clients take as final.
 //! After any other failure, the connection closes without an answer.
 
-use chronon_broker::api::internal::{Credential, GetScramKeys};
-use chronon_frontend::shared::host::{SCRAM_ITERATIONS, ScramHash, ScramKeys};
+use std::sync::Arc;
+
+use chronon_broker::api::internal::{Claims, Credential, GetScramKeys};
+use chronon_frontend::shared::host::{SCRAM_ITERATIONS, ScramHash, ScramKeys, now_ms};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
@@ -28,12 +31,23 @@ pub(crate) enum Sasl {
         is_bare: bool,
         /// After SCRAM's first message, the exchange and the credential that it would prove.
         scram: Option<(Box<Exchange>, Option<Credential>)>,
+        /// The JWT that this exchange replaces.
+        renews: Option<Arc<Claims>>,
     },
     Done,
+    /// The connection has this JWT, which it may replace.
+    Renewable(Arc<Claims>),
     Failed(String),
 }
 
-type Mechanism = (&'static str, Option<ScramHash>);
+#[derive(Clone, Copy)]
+pub(crate) enum Method {
+    Plain,
+    Scram(ScramHash),
+    Bearer,
+}
+
+type Mechanism = (&'static str, Method);
 type Exchange = rsasl::prelude::Session<Callback>;
 
 /// Gives the library a user's SCRAM keys, and takes the result of a successful exchange.
@@ -55,15 +69,21 @@ impl Sasl {
         request: &SaslHandshakeRequest,
     ) -> SaslHandshakeResponse {
         let failed = |code: Code, why: &str| (Self::Failed(why.to_owned()), code.code());
+        let running =
+            |mechanism, renews| (Self::Running { mechanism, is_bare: version == 0, scram: None, renews }, 0);
+        let mechanism = MECHANISMS.into_iter().find(|(name, _)| *name == request.mechanism.as_str());
         let code;
-        (*self, code) = match MECHANISMS.into_iter().find(|(name, _)| *name == request.mechanism.as_str()) {
-            _ if session.is_admitted() || !matches!(self, Self::Unused) => {
+        (*self, code) = match (&*self, mechanism) {
+            (Self::Renewable(claims), Some(mechanism @ (_, Method::Bearer))) if version > 0 => {
+                running(mechanism, Some(Arc::clone(claims)))
+            }
+            (state, _) if session.is_admitted() || !matches!(state, Self::Unused) => {
                 failed(Code::IllegalSaslState, OUT_OF_TURN)
             }
-            Some(mechanism) => (Self::Running { mechanism, is_bare: version == 0, scram: None }, 0),
-            None => failed(
+            (_, Some(mechanism)) => running(mechanism, None),
+            (_, None) => failed(
                 Code::UnsupportedSaslMechanism,
-                "the SASL mechanism must be PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512",
+                "the SASL mechanism must be PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER",
             ),
         };
         SaslHandshakeResponse::default()
@@ -83,7 +103,9 @@ impl Sasl {
         };
         let response = SaslAuthenticateResponse::default().with_error_message(None);
         match self.step(session, &request.auth_bytes).await {
-            Ok(reply) => Ok(response.with_auth_bytes(reply.into())),
+            Ok(reply) => {
+                Ok(response.with_auth_bytes(reply.into()).with_session_lifetime_ms(self.lifetime_ms()))
+            }
             Err(Close::Unauthenticated(why)) => {
                 *self = Self::Failed(why.clone());
                 Ok(response.with_error_code(code.code()).with_error_message(Some(text(why))))
@@ -97,14 +119,24 @@ impl Sasl {
         end_frame([vec![0; 4], self.step(session, message).await?].concat())
     }
 
+    /// Returns the time within which the client must authenticate again, or zero.
+    fn lifetime_ms(&self) -> i64 {
+        let Self::Renewable(claims) = self else { return 0 };
+        let expires_ms = (claims.expires.as_nanos() / 1_000_000).cast_signed();
+        (expires_ms - now_ms()).max(1)
+    }
+
     async fn step(&mut self, session: &Session, message: &[u8]) -> Result<Vec<u8>, Close> {
-        let Self::Running { mechanism: (name, hash), scram, .. } = self else {
+        let Self::Running { mechanism: (name, method), scram, renews, .. } = self else {
             return Err(refused(OUT_OF_TURN));
         };
         let message = str::from_utf8(message).ok().filter(|message| message.len() <= MESSAGE_BYTES_MAX);
         let message = message.ok_or_else(|| refused(MALFORMED))?;
-        let (reply, credential) = match (*hash, scram.take()) {
-            (None, _) => {
+        let (reply, credential) = match (*method, scram.take()) {
+            (Method::Bearer, _) => {
+                (Vec::new(), bearer_credential(session, message, renews.as_deref()).await?)
+            }
+            (Method::Plain, _) => {
                 let mut exchange = start(name, None)?;
                 let reply = advance(&mut exchange, message)?;
                 let password = exchange
@@ -112,7 +144,7 @@ impl Sasl {
                     .ok_or_else(|| refused("the authorization id must be empty or the user name"))?;
                 (reply, session.node.host.credential(&password).await?)
             }
-            (Some(hash), None) => {
+            (Method::Scram(hash), None) => {
                 let user = scram_user(message).ok_or_else(|| refused(MALFORMED))?;
                 let call = GetScramKeys { user: user.clone() };
                 let tokens = session.node.host.broker().begin(Credential::None, None, call).reply().await?;
@@ -125,14 +157,18 @@ impl Sasl {
                 *scram = Some((Box::new(exchange), credential));
                 return Ok(reply);
             }
-            (Some(_), Some((mut exchange, credential))) if has_attributes(message) => {
+            (Method::Scram(_), Some((mut exchange, credential))) if has_attributes(message) => {
                 let reply = advance(&mut exchange, message)?;
                 (reply, exchange.validation().and(credential).ok_or_else(|| refused(WRONG_PROOF))?)
             }
-            (Some(_), Some(_)) => return Err(refused(MALFORMED)),
+            (Method::Scram(_), Some(_)) => return Err(refused(MALFORMED)),
+        };
+        let done = match (*method, &credential) {
+            (Method::Bearer, Credential::Jwt(claims)) => Self::Renewable(Arc::clone(claims)),
+            _ => Self::Done,
         };
         session.sign_in(credential).await?;
-        *self = Self::Done;
+        *self = done;
         Ok(reply)
     }
 }
@@ -181,12 +217,50 @@ fn advance(exchange: &mut Exchange, message: &str) -> Result<Vec<u8>, Close> {
     Ok(reply)
 }
 
+async fn bearer_credential(
+    session: &Session,
+    message: &str,
+    renews: Option<&Claims>,
+) -> Result<Credential, Close> {
+    let (acts_as, token) = bearer_token(message).ok_or_else(|| refused(NO_BEARER))?;
+    let credential = session.node.host.credential(token).await?;
+    let subject = match &credential {
+        Credential::Jwt(claims) => Some(claims.subject.as_str()),
+        Credential::Token(_) => None,
+        // The broker names the fault, unless access control is off.
+        _ => return Ok(credential),
+    };
+    if renews.is_some_and(|earlier| subject != Some(&earlier.subject)) {
+        return Err(refused("a connection authenticates again only with a JWT for the same subject"));
+    }
+    if !acts_as.is_empty() && subject != Some(&unescaped(acts_as)) {
+        return Err(refused("the authorization id must be empty or the JWT's subject"));
+    }
+    Ok(credential)
+}
+
+/// Reads the authorization id and the token of RFC 7628's first message. Other keys have no meaning here.
+fn bearer_token(message: &str) -> Option<(&str, &str)> {
+    let (acts_as, rest) = message.strip_prefix(['n', 'y'])?.strip_prefix(',')?.split_once(',')?;
+    let acts_as = if acts_as.is_empty() { acts_as } else { acts_as.strip_prefix("a=")? };
+    let pairs = rest.strip_prefix('\u{1}')?.strip_suffix("\u{1}\u{1}")?;
+    let mut values = pairs.split('\u{1}').filter_map(|pair| pair.strip_prefix("auth="));
+    let (scheme, token) = values.next()?.split_once(' ')?;
+    let token = token.trim();
+    let is_valid = scheme.eq_ignore_ascii_case("Bearer") && !token.is_empty() && values.next().is_none();
+    is_valid.then_some((acts_as, token))
+}
+
+fn unescaped(name: &str) -> String {
+    name.replace("=2C", ",").replace("=3D", "=")
+}
+
 /// Reads the user of a well-formed first message. The library cannot wait for the keys by itself.
 fn scram_user(message: &str) -> Option<String> {
     let (acts_as, rest) = message.strip_prefix(['n', 'y'])?.strip_prefix(',')?.split_once(',')?;
     let (user, _) = rest.strip_prefix("n=")?.split_once(',')?;
     let is_valid = (acts_as.is_empty() || has_attributes(acts_as)) && has_attributes(rest);
-    is_valid.then(|| user.replace("=2C", ",").replace("=3D", "="))
+    is_valid.then(|| unescaped(user))
 }
 
 /// Returns true for a list of `name=value`. rsasl 2.3 panics on an attribute of fewer than two bytes.
@@ -198,11 +272,16 @@ fn refused(why: &str) -> Close {
     Close::Unauthenticated(why.to_owned())
 }
 
-const MECHANISMS: [Mechanism; 3] =
-    [("PLAIN", None), ("SCRAM-SHA-256", Some(ScramHash::Sha256)), ("SCRAM-SHA-512", Some(ScramHash::Sha512))];
+const MECHANISMS: [Mechanism; 4] = [
+    ("PLAIN", Method::Plain),
+    ("SCRAM-SHA-256", Method::Scram(ScramHash::Sha256)),
+    ("SCRAM-SHA-512", Method::Scram(ScramHash::Sha512)),
+    ("OAUTHBEARER", Method::Bearer),
+];
 const MESSAGE_BYTES_MAX: usize = 36 << 10;
 const MALFORMED: &str = "the SASL message is malformed, or its user name or password is missing or has a control \
     character, such as a final newline";
+const NO_BEARER: &str = "the OAUTHBEARER message is malformed, or has no token";
 const OUT_OF_TURN: &str = "a connection authenticates once, beginning with SaslHandshake";
 const WRONG_PROOF: &str = "wrong user name or password: give a token's id and the token, or an identity and its \
     newest token; with librdkafka before 2.6.1, use PLAIN";
@@ -211,7 +290,22 @@ const WRONG_PROOF: &str = "wrong user name or password: give a token's id and th
 mod tests {
     use proptest::test_runner::{Config, RngSeed, TestRunner};
 
-    use super::{ScramHash, ScramKeys, advance, has_attributes, scram_user, start};
+    use super::{ScramHash, ScramKeys, advance, bearer_token, has_attributes, scram_user, start};
+
+    #[test]
+    fn a_bearer_token_is_found_among_other_keys_and_only_in_a_whole_message() {
+        let config = Config { rng_seed: RngSeed::Fixed(57), failure_persistence: None, ..Config::default() };
+        let others = "([b-z]{1,4}=[ -~]{0,6}\u{1}){0,2}";
+        let parts = ("[a-z]{0,3}", others, "[Bb]earer {1,2}", "[A-Za-z0-9._=-]{1,20}", others);
+        let outcome = TestRunner::new(config).run(&parts, |(name, before, scheme, token, after)| {
+            let acts_as = if name.is_empty() { String::new() } else { format!("a={name}") };
+            let message = format!("n,{acts_as},\u{1}{before}auth={scheme}{token}\u{1}{after}\u{1}");
+            assert_eq!(bearer_token(&message), Some((name.as_str(), token.as_str())));
+            assert!((0..message.len()).all(|length| bearer_token(&message[..length]).is_none()));
+            Ok(())
+        });
+        outcome.unwrap();
+    }
 
     #[test]
     fn arbitrary_scram_messages_prove_nothing() {

@@ -74,6 +74,30 @@ class Sasl(ProtectedCase):
         self.assertEqual(self.send(self.producer(**sasl(valid))).offset(), 0)
         self.assertIsNone(self.signed_in({"token": ed25519.jwt(**claims, exp=1)}))
 
+    def test_a_bearer_renews_its_jwt_on_the_same_connection(self):
+        self.api.put("/v1/auth/jwt", {"issuer": "i", "audience": "a", "jwks": ed25519.key_set()}, 204)
+        writer, reader = (self.token(action, accepts_jwt=True)["identity"] for action in ("publish", "read"))
+
+        def jwt(subject, seconds):
+            return ed25519.jwt(iss="i", aud="a", sub=subject, exp=time.time() + seconds)
+
+        def present(connection, token):
+            """Returns the error code, and the session's lifetime in minutes."""
+            connection.ask(HANDSHAKE, 1, string("OAUTHBEARER"))
+            answer = connection.ask(AUTHENTICATE, 1, sized(f"n,,\1auth=Bearer {token}\1\1".encode()))
+            return answer[1], round(int.from_bytes(answer[-8:]) / 60_000)
+
+        bearer = {"security_protocol": "SASL_PLAINTEXT", "sasl_mechanism": "OAUTHBEARER"}
+        producer = self.producer(oauth_cb=lambda _: (jwt(writer, 600), time.time() + 600), **bearer)
+        self.assertEqual(self.send(producer).offset(), 0)
+        connection = self.raw()
+        self.assertEqual(present(connection, jwt(reader, 600)), (0, 10))
+        self.assertEqual(present(connection, jwt(reader, 1200)), (0, 20))
+        self.assertIsNotNone(connection.ask(*METADATA))
+        self.assertEqual((present(connection, jwt(writer, 600)), connection.read()), ((58, 0), None))
+        self.assertEqual(present(self.raw(), jwt(reader, -600)), (58, 0))
+        self.assertEqual(present(self.raw(), self.root["token"]), (0, 0))
+
     def test_rights_limit_each_api(self):
         writer, reader = sasl(self.token("publish")), sasl(self.token("consume"))
         self.send(self.producer(**writer))

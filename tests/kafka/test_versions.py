@@ -39,7 +39,7 @@ class Versions(KafkaCase):
     def test_every_version_gets_a_well_formed_answer(self):
         self.create()
         apis = self.exchange(metadata.ApiVersionsRequest.API_KEY, 0).api_keys
-        self.assertEqual(len(apis), 33)
+        self.assertEqual(len(apis), 37)
         for api in sorted(apis, key=lambda api: api.api_key == DELETE_TOPICS):
             for version in range(api.min_version, api.max_version + 1):
                 with self.subTest(key=api.api_key, version=version):

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    AddToTransaction, AdvertiseKafka, CommitOffsets, ConfigureLog, CreateLog, DeleteKafkaGroup,
-    DescribeKafkaGroup, DescribeLogs, EndKafkaTransaction, Fetch, FetchFrom, GrowLog, Handshake,
-    InitProducer, JoinKafkaGroup, KafkaHeartbeat, LeaveKafkaGroup, ListKafkaGroups, ListOffset, Produce,
-    SoughtOffset, StageOffsets, SyncKafkaGroup, TruncateLog,
+    AddToTransaction, AdvertiseKafka, CommitOffsets, ConfigureKafka, ConfigureLog, CreateLog,
+    DeleteKafkaGroup, DeleteOffsets, DescribeKafkaGroup, DescribeLogs, DescribeProducers,
+    EndKafkaTransaction, Fetch, FetchFrom, GetKafkaSettings, GrowLog, Handshake, InitProducer,
+    JoinKafkaGroup, KafkaHeartbeat, LeaveKafkaGroup, ListKafkaGroups, ListKafkaTransactions, ListOffset,
+    Produce, SoughtOffset, StageOffsets, SyncKafkaGroup, TruncateLog,
 };
 use chronon_broker::records::{BatchWriter, DELAY_HEADER, Headers, ID_HEADER, ProducedBatch, Record};
 use chronon_core::coordinator::{CommittedOffset, Join, MemberRef, TopicPartition};
@@ -148,6 +149,38 @@ pub(super) fn list_groups(_: &mut Scene<'_>) -> Option<ListKafkaGroups> {
 
 pub(super) fn delete_group(_: &mut Scene<'_>) -> Option<DeleteKafkaGroup> {
     Some(DeleteKafkaGroup { group: READERS.to_owned() })
+}
+
+pub(super) fn delete_offsets(scene: &mut Scene<'_>) -> Option<DeleteOffsets> {
+    let partitions = (0..scene.draw.between(1, 2)).map(|_| scene.log_partition(scene.topic())).collect();
+    Some(DeleteOffsets { group: READERS.to_owned(), partitions })
+}
+
+pub(super) fn get_settings(_: &mut Scene<'_>) -> Option<GetKafkaSettings> {
+    Some(GetKafkaSettings)
+}
+
+/// The settings hold for all users, so only values are drawn that take nothing from the scripted ones. The mixes of the
+/// coordinator and a drill have the others.
+pub(super) fn configure(scene: &mut Scene<'_>) -> Option<ConfigureKafka> {
+    let unique = (1_000_000 + scene.serial()).to_string();
+    let mut settings = Vec::new();
+    for (key, odds) in
+        [("transaction.max.timeout.ms", 2), ("offsets.retention.minutes", 2), (BAD_SETTING, 10)]
+    {
+        if scene.one_in(odds) {
+            settings.push((key.to_owned(), (!scene.one_in(6)).then(|| unique.clone())));
+        }
+    }
+    Some(ConfigureKafka { settings, replaces: scene.one_in(4), validates_only: scene.one_in(6) })
+}
+
+pub(super) fn list_transactions(scene: &mut Scene<'_>) -> Option<ListKafkaTransactions> {
+    Some(ListKafkaTransactions { id: scene.maybe(2, &[WRITER, "mix"]).map(str::to_owned) })
+}
+
+pub(super) fn describe_producers(scene: &mut Scene<'_>) -> Option<DescribeProducers> {
+    Some(DescribeProducers { partition: scene.log_partition(scene.topic()) })
 }
 
 pub(super) fn handshake(_: &mut Scene<'_>) -> Option<Handshake> {

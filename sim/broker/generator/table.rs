@@ -145,6 +145,11 @@ kinds! {
     AddToTransaction: 4, kafka::add_to_transaction;
     StageOffsets: 1, kafka::stage_offsets;
     EndKafkaTransaction: 1, kafka::end_transaction;
+    DeleteOffsets: 1, kafka::delete_offsets;
+    GetKafkaSettings: 1, kafka::get_settings;
+    ConfigureKafka: 1, kafka::configure;
+    ListKafkaTransactions: 1, kafka::list_transactions;
+    DescribeProducers: 1, kafka::describe_producers;
 
     CancelUnfinished: 7, jobs::cancel;
     CancelMatching: 3, jobs::cancel_matching;

@@ -252,6 +252,9 @@ impl Instant {
             (CoordinatorCommand::Group(group, GroupStep::Commit(_, offsets)), _) => {
                 self.last_writers.extend(offsets.into_iter().map(|(at, _)| ((group.clone(), at), None)));
             }
+            (CoordinatorCommand::Group(group, GroupStep::DeleteOffsets(partitions)), _) => {
+                self.last_writers.extend(partitions.into_iter().map(|at| ((group.clone(), at), None)));
+            }
             _ => {}
         }
     }

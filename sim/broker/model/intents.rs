@@ -209,6 +209,7 @@ fn request_of(record: &BackupRecord) -> Option<Request> {
         | BackupRecord::Transaction(_)
         | BackupRecord::Access(_)
         | BackupRecord::LeftOut(_)
+        | BackupRecord::KafkaSettings(_)
         | BackupRecord::Event(_)
         | BackupRecord::Ids { .. }
         | BackupRecord::Kafka(KafkaRecord::Offsets { .. }) => return None,

@@ -170,6 +170,7 @@ pub(super) fn lacks_its_object(request: &Request, window: Window<'_>) -> bool {
         }
         R::Produce(call) => lacks_position(&call.partition),
         R::TruncateLog(call) => lacks_position(&call.partition),
+        R::DescribeProducers(call) => lacks_position(&call.partition),
         R::ListOffset(call) => lacks_position(&call.partition),
         R::AddToTransaction(call) => call.partitions.iter().any(lacks_position),
         R::RevokeToken(call) => lacks_token(&call.id),

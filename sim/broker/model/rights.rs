@@ -258,6 +258,8 @@ pub(super) fn needs(request: &Request) -> Vec<Need<'_>> {
         R::KafkaHeartbeat(call) => Need::KafkaGroup(Consume, &call.group),
         R::LeaveKafkaGroup(call) => Need::KafkaGroup(Consume, &call.group),
         R::DeleteKafkaGroup(call) => Need::KafkaGroup(Manage, &call.group),
+        R::DeleteOffsets(call) => Need::KafkaGroup(Manage, &call.group),
+        R::DescribeProducers(call) => topic(Read, &call.partition.0),
         R::CommitOffsets(call) => return committing(call),
         R::StageOffsets(call) => return committing(&call.commit),
         R::Transact(call) => return working(call),
@@ -290,11 +292,14 @@ pub(super) fn needs(request: &Request) -> Vec<Need<'_>> {
         | R::Fetch(_)
         | R::DescribeKafkaGroup(_)
         | R::ListKafkaGroups(_)
+        | R::GetKafkaSettings(_)
+        | R::ListKafkaTransactions(_)
         | R::ListPrepared(_) => Need::Credential,
         R::AdvanceClock(_)
         | R::TransferLeader(_)
         | R::ChangeNodes(_)
         | R::ChangePlacement(_)
+        | R::ConfigureKafka(_)
         | R::Backup(_)
         | R::Restore(_)
         | R::Administer(_)

@@ -275,7 +275,7 @@ impl<'a> Window<'a> {
         self.coordinator(&CoordinatorQuery::Transaction(key)).into_iter().map(view).collect()
     }
 
-    fn fates(self, place: &Place, query: &FateQuery) -> Vec<FateView> {
+    pub(super) fn fates(self, place: &Place, query: &FateQuery) -> Vec<FateView> {
         self.states(place).map(|state| state.fates(query)).collect()
     }
 

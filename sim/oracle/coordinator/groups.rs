@@ -7,7 +7,7 @@ use chronon_core::coordinator::{
     MemberRef, TopicPartition,
 };
 
-use super::{IDLE_NS, Step, Violation, expect, group_in};
+use super::{Step, Violation, expect, group_in};
 use crate::oracle::time_step::StepBack;
 use crate::time::{MILLISECOND, SECOND};
 
@@ -32,7 +32,16 @@ struct Group {
     offsets: SortedMap<TopicPartition, (CommittedOffset, u64)>,
     /// The last time at which it had a member or a commit.
     used_at: u64,
+    /// The topics with offsets that have had neither a subscriber nor a commit for a while.
+    left: SortedMap<String, Left>,
     news: News,
+}
+
+#[derive(Clone, Copy)]
+struct Left {
+    since: u64,
+    /// False if an entry with several commands, or an older schema, may have made the time begin later.
+    is_exact: bool,
 }
 
 /// The changes that the commands of the current entry have made.
@@ -42,6 +51,7 @@ struct News {
     /// True if a member has joined for the first time or has left, which needs a rebalance.
     needs_rebalance: bool,
     has_sync: bool,
+    has_heartbeat: bool,
     offsets: SortedSet<TopicPartition>,
 }
 
@@ -74,6 +84,7 @@ impl Groups {
             (GroupStep::Join(join, new_id), Ok(_)) => group.joined(step, join, new_id),
             (GroupStep::Heartbeat(member) | GroupStep::Sync(member, _), Ok(_) | Err(Error::Rebalancing)) => {
                 group.news.has_sync |= matches!(request, GroupStep::Sync(..));
+                group.news.has_heartbeat |= matches!(request, GroupStep::Heartbeat(_));
                 group.members.get_mut(&member.id).into_iter().for_each(|known| known.hear(step.now));
             }
             (GroupStep::Leave(members), Ok(CoordinatorAnswer::Each(results))) => {
@@ -94,6 +105,22 @@ impl Groups {
                 }
             }
             (GroupStep::Delete, Ok(_)) => *group = Group::default(),
+            (GroupStep::DeleteOffsets(partitions), Ok(CoordinatorAnswer::Each(results))) => {
+                for (partition, result) in partitions.iter().zip(results) {
+                    let is_subscribed = group.has_subscriber(&partition.0);
+                    let is_right = match result {
+                        Ok(()) => !is_subscribed,
+                        Err(Error::Subscribed) => is_subscribed,
+                        Err(error) => *error == Error::UnknownPartition,
+                    };
+                    expect(is_right, || {
+                        format!("only unused offsets to be deleted, not {result:?} for {partition:?}")
+                    })?;
+                    if result.is_ok() {
+                        group.offsets.remove(partition);
+                    }
+                }
+            }
             (GroupStep::Join(join, _), Err(Error::MemberIdRequired(_))) => {
                 group.offered_until =
                     group.offered_until.max(Some(step.now + join.session_timeout.as_nanos()));
@@ -130,6 +157,13 @@ impl Groups {
             group.offsets.insert(partition.clone(), (offset, rank));
             group.news.offsets.insert(partition);
         }
+    }
+
+    /// Returns true if this wake-up has removed the member.
+    pub(super) fn has_expired(&self, step: Step<'_>, name: &String, member: &String) -> bool {
+        step.is_wakeup
+            && self.known.get(name).is_some_and(|group| group.members.contains_key(member))
+            && group_in(step.after, name).members.iter().all(|kept| kept.id != *member)
     }
 
     pub(super) fn is_held_up(&self, step: Step<'_>, name: &String) -> bool {
@@ -169,6 +203,7 @@ impl Groups {
         for group in self.known.values_mut() {
             step.shift(&mut group.deadline);
             step.shift(&mut group.used_at);
+            group.left.values_mut().for_each(|left| step.shift(&mut left.since));
             group.offered_until.iter_mut().for_each(|until| step.shift(until));
             for member in group.members.values_mut() {
                 step.shift(&mut member.heard_at);
@@ -192,6 +227,8 @@ impl Group {
             }
             GroupStep::Delete if state != Empty || self.is_held => Some(Error::GroupInUse),
             GroupStep::Delete => self.view.name.is_empty().then_some(Error::UnknownGroup),
+            GroupStep::DeleteOffsets(_) if self.view.name.is_empty() => Some(Error::UnknownGroup),
+            GroupStep::DeleteOffsets(_) => (!self.shows_subscriptions()).then_some(Error::GroupInUse),
             GroupStep::Join(join, new_id) => match self.refusal_of(&join.member) {
                 _ if !(SECOND..=1800 * SECOND).contains(&join.session_timeout.as_nanos()) => {
                     Some(Error::BadSessionTimeout)
@@ -336,13 +373,49 @@ impl Group {
         }
         let stored = |partition: &TopicPartition| self.offsets.get(partition).map(|(offset, _)| offset);
         // The deletion of a topic takes its offsets, and a timer those of a group that nobody uses.
-        let may_lose =
-            if step.is_wakeup { step.now >= self.used_at + IDLE_NS } else { step.has_other_commands };
+        let lifetime_ns = step.offsets_lifetime_ns();
+        let may_lose_all =
+            if step.is_wakeup { step.now >= self.used_at + lifetime_ns } else { step.has_other_commands };
+        let overdue = |(topic, _): &TopicPartition| {
+            self.left.get(topic).filter(|left| step.is_extended && step.now >= left.since + lifetime_ns)
+        };
+        let must_expire = step.is_single && self.news.has_heartbeat && after.state == Stable;
         let is_right = after.offsets.iter().all(|(partition, offset)| stored(partition) == Some(offset))
-            && (may_lose || after.offsets.len() == self.offsets.len());
-        expect(is_right, || format!("the offsets {:?}, but got {after:?}", self.offsets))?;
+            && self.offsets.keys().all(|partition| {
+                if after.offsets.contains_key(partition) {
+                    !must_expire || overdue(partition).is_none_or(|left| !left.is_exact)
+                } else {
+                    may_lose_all || overdue(partition).is_some()
+                }
+            });
+        expect(is_right, || format!("the offsets {:?} at {}, but got {after:?}", self.offsets, step.now))?;
         self.offsets.retain(|partition, _| after.offsets.contains_key(partition));
+        self.note_left_topics(step);
         Ok(())
+    }
+
+    fn note_left_topics(&mut self, step: Step<'_>) {
+        let before = std::mem::take(&mut self.left);
+        if self.members.is_empty() || !self.shows_subscriptions() {
+            return;
+        }
+        let is_plain = step.is_extended && (step.is_single && !step.has_other_commands || step.is_wakeup);
+        let topics = self.offsets.keys().map(|(topic, _)| topic);
+        let left = topics.filter(|topic| !self.has_subscriber(topic)).map(|topic| {
+            let has_commit = self.news.offsets.iter().any(|(name, _)| name == topic);
+            let earlier = before.get(topic).copied().filter(|_| !has_commit);
+            let left = earlier.unwrap_or(Left { since: step.now, is_exact: true });
+            (topic.clone(), Left { is_exact: left.is_exact && is_plain, ..left })
+        });
+        self.left = left.collect();
+    }
+
+    fn shows_subscriptions(&self) -> bool {
+        self.members.values().all(|member| !member.join.topics.is_empty())
+    }
+
+    fn has_subscriber(&self, topic: &String) -> bool {
+        self.members.values().any(|member| member.join.topics.contains(topic))
     }
 
     /// Returns true if the deadline of a rebalance may have passed.

@@ -10,7 +10,7 @@ use chronon_core::catalog::CatalogCommand;
 use chronon_core::codec;
 use chronon_core::coordinator::{
     CommittedOffset, CoordinatorAnswer, CoordinatorCommand, CoordinatorQuery, GroupStep, Join, KafkaGroup,
-    Link, MemberRef, TopicPartition, TransactionKey, TransactionStep,
+    KafkaSettings, Link, MemberRef, TopicPartition, TransactionKey, TransactionStep,
 };
 use chronon_core::events::TopicConfig;
 use chronon_core::kernel::{ChrApplication, Schema};
@@ -79,7 +79,7 @@ pub(crate) fn run_mix(seed: u64) -> Result<u64, Violation> {
 impl Clients {
     fn command(&mut self) -> CoordinatorCommand {
         self.serial += 1;
-        let step = match self.draw.below(32) {
+        let step = match self.draw.below(34) {
             0..=5 => GroupStep::Join(self.join(), format!("member-{}", self.serial)),
             6..=9 => {
                 let assignments =
@@ -91,6 +91,8 @@ impl Clients {
             14..=16 => GroupStep::Commit(self.member(), self.offsets()),
             17 => GroupStep::Delete,
             18..=20 => return self.resolution(),
+            21 => GroupStep::DeleteOffsets(self.offsets().into_iter().map(|(at, _)| at).collect()),
+            22 if self.one_in(3) => return self.configuration(),
             _ => return self.transaction(),
         };
         CoordinatorCommand::Group(GROUP.to_owned(), step)
@@ -112,8 +114,24 @@ impl Clients {
             rebalance_timeout: Nanos::from_secs(self.draw.between(1, 3)),
             protocol_type: if self.one_in(30) { "connect" } else { "consumer" }.to_owned(),
             protocols: protocols.iter().map(|name| ((*name).to_owned(), Blob::default())).collect(),
-            topics: (!self.one_in(10)).then(|| TOPIC.to_owned()).into_iter().collect(),
+            topics: (!self.one_in(10)).then(|| self.subscription().to_owned()).into_iter().collect(),
         }
+    }
+
+    /// In every other phase of a mix, the members leave the topic of the offsets.
+    fn subscription(&self) -> &'static str {
+        if (self.serial / 120).is_multiple_of(2) { TOPIC } else { "other" }
+    }
+
+    fn configuration(&mut self) -> CoordinatorCommand {
+        let expected = match ask(self.scripted.executor.state(), &CoordinatorQuery::Settings) {
+            Some(CoordinatorAnswer::Settings(settings)) if !self.one_in(5) => settings,
+            _ => KafkaSettings::default(),
+        };
+        let mut settings = KafkaSettings::default();
+        settings.offsets_retention = self.draw.pick(&[None, Some(1), Some(4)]).map(Nanos::from_secs);
+        settings.transaction_timeout_max = self.draw.pick(&[None, Some(10), Some(901)]).map(Nanos::from_secs);
+        CoordinatorCommand::Configure { expected, settings }
     }
 
     /// Returns a member, a former or stale one, or a client outside the group.

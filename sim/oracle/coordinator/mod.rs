@@ -11,9 +11,10 @@ mod transactions;
 use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinState};
 use chronon_core::codec;
 use chronon_core::coordinator::{
-    Coordinated, CoordinatorAnswer, CoordinatorCommand, CoordinatorQuery, KafkaGroup,
+    Coordinated, CoordinatorAnswer, CoordinatorCommand, CoordinatorQuery, KafkaGroup, KafkaSettings,
 };
 use chronon_core::kernel::{ChrApplication, Executor, Outcome, QueryContext, commands};
+use chronon_core::model::Feature;
 use chronon_core::placement::MapQuery;
 use chronon_core::types::{Entry, EntryKind, GroupId, GroupInit, NoMarks, Op};
 
@@ -29,6 +30,7 @@ pub(crate) struct CoordinatorOracle {
     executor: Executor<Builtin>,
     groups: Groups,
     transactions: Transactions,
+    settings: KafkaSettings,
     /// The timestamp of the last entry.
     now: u64,
 }
@@ -43,13 +45,23 @@ struct Step<'a> {
     is_single: bool,
     /// True if it has a command that is not the coordinator's, such as the deletion of a topic.
     has_other_commands: bool,
+    /// True under schema 3.
+    is_extended: bool,
+    /// The settings that the commands so far have asked for.
+    settings: KafkaSettings,
     after: &'a BuiltinState,
 }
 
 impl CoordinatorOracle {
     pub(crate) fn new(catalog: &GroupInit) -> Self {
         let executor = Executor::new(Builtin, catalog.clone());
-        Self { executor, groups: Groups::default(), transactions: Transactions::default(), now: 0 }
+        Self {
+            executor,
+            groups: Groups::default(),
+            transactions: Transactions::default(),
+            settings: KafkaSettings::default(),
+            now: 0,
+        }
     }
 
     /// Checks the next entry of the catalog. Returns the number of its coordinator's commands.
@@ -72,6 +84,8 @@ impl CoordinatorOracle {
             is_wakeup: kind == EntryKind::Wakeup,
             is_single: command_count == 1,
             has_other_commands: false,
+            is_extended: self.executor.schema().has(Feature::KafkaSettings),
+            settings: self.settings,
             after: self.executor.state(),
         };
         let mut executed = Vec::new();
@@ -96,6 +110,17 @@ impl CoordinatorOracle {
                     CoordinatorCommand::Adopt { transactions, .. } => {
                         self.transactions.adopted(transactions, &verdict)?;
                     }
+                    CoordinatorCommand::Configure { expected, settings } => {
+                        expect(verdict.is_ok() == (expected == step.settings), || {
+                            format!(
+                                "a change of {expected:?} to succeed exactly under those, but got {verdict:?}"
+                            )
+                        })?;
+                        if verdict.is_ok() {
+                            self.settings = settings;
+                            step.settings = settings;
+                        }
+                    }
                     CoordinatorCommand::Resolved(groups) => {
                         self.transactions.resolved(step, &groups, &mut self.groups)
                     }
@@ -111,6 +136,10 @@ impl CoordinatorOracle {
 }
 
 impl Step<'_> {
+    fn offsets_lifetime_ns(self) -> u64 {
+        self.settings.offsets_retention.map_or(IDLE_NS, |span| span.as_nanos())
+    }
+
     fn is_retired(self, group: GroupId) -> bool {
         let BuiltinState::Catalog(catalog) = self.after else { unreachable!("the group is the catalog") };
         let map = catalog.map_view(MapQuery::Full).map;
@@ -141,5 +170,5 @@ fn expect(holds: bool, expectation: impl FnOnce() -> String) -> Result<(), Viola
 }
 
 pub(crate) const INVARIANT: &str = "CoordinatorTrue";
-/// The time for which an idle transaction's id or a group's offsets are kept.
+/// The time for which an idle transaction's id is kept, and by default, a group's offsets.
 const IDLE_NS: u64 = 7 * 24 * 3600 * crate::time::SECOND;

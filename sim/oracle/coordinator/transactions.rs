@@ -34,6 +34,8 @@ struct Transaction {
     participants: SortedSet<GroupId>,
     /// Its staged offsets, by Kafka group.
     offsets: SortedMap<String, SortedMap<TopicPartition, CommittedOffset>>,
+    /// The member that has staged them, by Kafka group. Only schema 3 records it.
+    stagers: SortedMap<String, String>,
     /// True once it has held up a rebalance beyond its deadline, which then aborts it.
     is_in_the_way: bool,
     /// The place of its commit in the order of all commits of offsets.
@@ -58,7 +60,7 @@ impl Transactions {
             {
                 Err(Error::OtherOwner)
             }
-            _ => model.next_phase(request),
+            _ => model.next_phase(step, request),
         };
         let describe = || format!("{expected:?} for {request:?} of {model:?}, but got {verdict:?}");
         let view = match verdict {
@@ -79,6 +81,9 @@ impl Transactions {
         expect(model.awaited(request).into_iter().all(|group| step.is_retired(group)), describe)?;
         if let Request::StageOffsets { group, member, .. } = request {
             groups.staged(step, group, member)?;
+            if step.is_extended && !member.id.is_empty() {
+                model.stagers.insert(group.clone(), member.id.clone());
+            }
         }
 
         self.last_number = self.last_number.max(view.number);
@@ -87,6 +92,7 @@ impl Transactions {
             model.deadline = step.now + model.timeout_ns;
             model.commit_rank = 0;
             model.is_in_the_way = false;
+            model.stagers.clear();
         }
         if model.phase == Phase::Committed && model.commit_rank == 0 {
             model.commit_rank = groups.next_rank();
@@ -154,8 +160,10 @@ impl Transactions {
                 _ => None,
             };
             let has_timed_out = view.as_ref().is_some_and(|view| view.phase == Phase::TimedOut);
+            let is_orphaned =
+                model.stagers.iter().any(|(group, member)| groups.has_expired(step, group, member));
             if model.phase == Phase::Open
-                && (step.now >= model.deadline || model.is_in_the_way && has_timed_out)
+                && (step.now >= model.deadline || is_orphaned || model.is_in_the_way && has_timed_out)
             {
                 model.time_out(step.now);
             }
@@ -203,7 +211,7 @@ impl Transactions {
 }
 
 impl Transaction {
-    fn next_phase(&self, request: &Request) -> Result<Phase, Error> {
+    fn next_phase(&self, step: Step<'_>, request: &Request) -> Result<Phase, Error> {
         use Phase::{Aborted, Committed, Open, Prepared, TimedOut, Unused};
         let if_open = |next| if self.phase == Open { Ok(next) } else { Err(Error::WrongPhase(self.phase)) };
         let end = |commits| match (self.phase, commits) {
@@ -212,7 +220,10 @@ impl Transaction {
             (TimedOut, false) => Ok(TimedOut),
             (phase, _) => Err(Error::WrongPhase(phase)),
         };
-        let is_allowed = |timeout_ns| (MILLISECOND..=900 * SECOND).contains(&timeout_ns);
+        let setting =
+            step.settings.transaction_timeout_max.filter(|_| matches!(request, Request::Init { .. }));
+        let longest_ns = setting.map_or(900 * SECOND, |span| span.as_nanos());
+        let is_allowed = |timeout_ns| (MILLISECOND..=longest_ns).contains(&timeout_ns);
         match request {
             Request::Init { timeout, .. } if !is_allowed(timeout.as_nanos()) => {
                 Err(Error::BadTransactionTimeout)

@@ -105,6 +105,8 @@ fn logs_of(command: &mut LogCommand) -> Vec<&mut LogId> {
         | C::Truncate { log, .. }
         | C::Compact { log, .. }
         | C::Cleaned { log, .. }
+        | C::Hold { log, .. }
+        | C::Readmit { log, .. }
         | C::Restore { log, .. } => vec![log],
         C::Stage { parts, .. } => parts.iter_mut().map(|part| &mut part.log).collect(),
         _ => Vec::new(),

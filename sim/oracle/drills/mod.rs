@@ -6,6 +6,7 @@
 mod backlog;
 mod clocks;
 mod cluster;
+mod kafka_habits;
 mod late_group;
 mod lost_majority;
 mod partial_outage;
@@ -29,6 +30,7 @@ pub(crate) fn run(seed: u64) -> Result<&'static str, Violation> {
         2 => ("JumpWaits", wrong_boot::run(seed)),
         3 if seed % 20 == 3 => ("OutageNamed", webhook_outage::run(seed)),
         3 if seed % 20 == 13 => ("ReplyTrue", late_group::run(seed)),
+        3 if seed % 20 == 18 => ("KafkaHabitsHold", kafka_habits::run(seed)),
         4 if seed % 2 == 1 => ("OutageNamed", partial_outage::run(seed)),
         _ => ("RebuildServes", lost_majority::run(seed)),
     };

@@ -289,9 +289,11 @@ fn outcome(response: &Response, index: usize) -> Option<String> {
         | Response::KafkaHeartbeat(Err(error))
         | Response::LeaveKafkaGroup(Err(error))
         | Response::DeleteKafkaGroup(Err(error))
+        | Response::DeleteOffsets(Err(error))
         | Response::CommitOffsets(Err(error)) => refused(error),
         Response::CreateLog(Err(error))
         | Response::ConfigureLog(Err(error))
+        | Response::ConfigureKafka(Err(error))
         | Response::GrowLog(Err(error))
         | Response::TruncateLog(Err(error)) => refused(error),
         Response::KafkaHeartbeat(_)

@@ -85,6 +85,14 @@ pub struct DeleteKafkaGroup {
     pub group: String,
 }
 
+/// Deletes offsets in topics to which no member subscribes, with one result for each.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct DeleteOffsets {
+    pub group: String,
+    pub partitions: Vec<TopicPartition>,
+}
+
 impl KafkaGroupState {
     /// Returns the number of offsets that the group has yet to read, if it has committed one.
     pub fn lag(&self, partition: &TopicPartition) -> Option<u64> {

@@ -200,6 +200,13 @@ pub enum SoughtOffset {
     Newest,
 }
 
+/// Lists the idempotent producers that have last written to a partition.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct DescribeProducers {
+    pub partition: TopicPartition,
+}
+
 impl LogDirectory {
     /// Returns the unreachable holders of a partition of one of the topics.
     pub fn offline(&self, topic: &KnownTopic, position: usize) -> &[NodeId] {

@@ -13,6 +13,14 @@ use super::consumers::Membership;
 use super::events::{Receipt, event_bytes};
 use super::kafka_groups::CommitOffsets;
 
+/// Lists the transactional ids of Kafka that the caller may use.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct ListKafkaTransactions {
+    /// Selects one id.
+    pub id: Option<String>,
+}
+
 /// Acknowledges deliveries and publishes events, all or none. A duplicate event is no obstacle.
 #[derive(Clone, Debug, Default, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]

@@ -8,6 +8,7 @@ mod cleaner;
 mod compaction;
 mod coordinator;
 mod endpoint;
+mod kafka_offsets;
 mod notices;
 mod placement;
 mod recurring;
@@ -46,7 +47,7 @@ impl Controllers {
         for task in [placement::follow, placement::report, placement::control, schema::follow_forms] {
             tasks.spawn(shared, task, |ended| ended);
         }
-        for task in [coordinator::resolve, coordinator::advertise] {
+        for task in [coordinator::resolve, coordinator::advertise, kafka_offsets::run] {
             tasks.spawn(shared, task, |ended| ended);
         }
         let mut controllers = Self { tasks, of_groups: SortedMap::new(), version: None };

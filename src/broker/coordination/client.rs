@@ -11,6 +11,7 @@ use crate::access::Viewer;
 use crate::api::internal::{Refused, Verdict};
 use crate::operations::access::activate_for;
 use crate::task::{Catch, Context, Step, refused};
+use crate::topics;
 
 /// Activates the catalog's schema 2, unless that is known to be active.
 pub(crate) fn activate(cx: &mut Context<'_>) -> Step<()> {
@@ -26,6 +27,41 @@ pub(crate) fn execute(cx: &mut Context<'_>, command: &CoordinatorCommand) -> Ste
     activate(cx)?;
     let executed = cx.execute_in_catalog(|| command.body())?;
     Ok(executed.map_err(|failure| refused(&failure))?.1)
+}
+
+/// Like [`execute`], for a command of schema 3.
+pub(super) fn execute_newest(
+    cx: &mut Context<'_>,
+    feature: &str,
+    command: &CoordinatorCommand,
+) -> Step<Coordinated> {
+    activate(cx)?;
+    match cx.execute_in_catalog(|| command.body())? {
+        Ok((_, answer)) => Ok(answer),
+        Err(failure) if topics::is_malformed(&failure) => Err(needs_newest_schema(feature).into()),
+        Err(failure) => Err(refused(&failure).into()),
+    }
+}
+
+pub(super) fn needs_newest_schema(feature: &str) -> Refused {
+    Refused::invalid(format!(
+        "{feature} needs schema 3, which the cluster activates once every node has been upgraded and started; \
+         `chronon status` shows the nodes"
+    ))
+}
+
+/// Like [`ask`], for a query that is never refused. Returns `None` if the holder runs version 0.2.0, and lacks it.
+pub(crate) fn ask_if_known(
+    cx: &mut Context<'_>,
+    freshness: Freshness,
+    query: &CoordinatorQuery,
+) -> Step<Option<CoordinatorAnswer>> {
+    let (_, answer) = cx.query(
+        (cx.placement().catalog, freshness),
+        || BuiltinQuery::coordinator(query),
+        |view| Ok(view.coordinator().and_then(Result::ok)),
+    )?;
+    Ok(answer)
 }
 
 pub(super) fn ask(cx: &mut Context<'_>, freshness: Freshness, query: &CoordinatorQuery) -> Step<Coordinated> {

@@ -8,16 +8,17 @@ use std::collections::BTreeMap;
 use chronon_core::catalog::access::Action;
 use chronon_core::coordinator::{
     Assigned, Coordinated, CoordinatorAnswer, CoordinatorCommand, CoordinatorError, CoordinatorQuery,
-    Generation, GroupStep, KafkaGroup,
+    Generation, GroupStep, KafkaGroup, TopicPartition,
 };
 use chronon_core::node::Freshness;
 
-use super::client::{ask, execute, unwrap_answer};
+use super::client::{ask, execute, execute_newest, summary, unwrap_answer};
 use crate::access::Viewer;
 use crate::api::internal::{
-    CommitOffsets, DeleteKafkaGroup, DescribeKafkaGroup, JoinKafkaGroup, KafkaGroupState, KafkaHeartbeat,
-    LeaveKafkaGroup, Refused, SyncKafkaGroup, Verdict,
+    CommitOffsets, DeleteKafkaGroup, DeleteOffsets, DescribeKafkaGroup, JoinKafkaGroup, KafkaGroupState,
+    KafkaHeartbeat, LeaveKafkaGroup, Refused, SyncKafkaGroup, Verdict,
 };
+use crate::logs::holds;
 use crate::task::{Context, Next, Patience, Step};
 use crate::topics;
 use crate::units::nanos;
@@ -60,7 +61,46 @@ pub(crate) fn commit(
     call: &CommitOffsets,
 ) -> Step<Verdict<Vec<Verdict<()>>>> {
     authorize(cx, viewer, Action::Consume, &call.group)?;
-    unwrap_answer!(step(cx, &call.group, GroupStep::Commit(call.member.clone(), call.offsets.clone()))?, Each)
+    let earlier = cx.attempt(holds::ACTION, |cx| offsets_to_hold(cx, call))?.unwrap_or_default();
+    let answer = step(cx, &call.group, GroupStep::Commit(call.member.clone(), call.offsets.clone()))?;
+    if answer.is_ok() && !earlier.is_empty() {
+        // The controller would follow within seconds. A failure here leaves it at that.
+        cx.attempt(holds::ACTION, |cx| {
+            let revision = summary(cx, Freshness::Linearizable)?.revision;
+            holds::lower(cx, &earlier, revision)
+        })?;
+    }
+    unwrap_answer!(answer, Each)
+}
+
+/// Selects the offsets in queues that are the group's first there, or lower than its last.
+fn offsets_to_hold(cx: &mut Context<'_>, call: &CommitOffsets) -> Step<Vec<(TopicPartition, u64)>> {
+    let in_queues =
+        cx.once(|shared| call.offsets.iter().any(|(at, _)| holds::queue_at(shared, at).is_some()))?;
+    if !in_queues {
+        return Ok(Vec::new());
+    }
+    cx.scope(|cx| {
+        let known = match ask(cx, Freshness::Stale, &CoordinatorQuery::Group(call.group.clone()))? {
+            Ok(CoordinatorAnswer::Group(group)) => group.offsets,
+            _ => BTreeMap::new(),
+        };
+        let earlier = call.offsets.iter().filter_map(|(at, committed)| {
+            let is_earlier = known.get(at).is_none_or(|last| committed.offset < last.offset);
+            Some((at.clone(), u64::try_from(committed.offset).ok().filter(|_| is_earlier)?))
+        });
+        Ok(earlier.collect())
+    })
+}
+
+pub(crate) fn delete_offsets(
+    cx: &mut Context<'_>,
+    viewer: &Viewer,
+    DeleteOffsets { group, partitions }: &DeleteOffsets,
+) -> Step<Verdict<Vec<Verdict<()>>>> {
+    authorize(cx, viewer, Action::Manage, group)?;
+    let command = CoordinatorCommand::Group(group.clone(), GroupStep::DeleteOffsets(partitions.clone()));
+    unwrap_answer!(execute_newest(cx, "the deletion of single offsets", &command)?, Each)
 }
 
 pub(crate) fn delete(cx: &mut Context<'_>, viewer: &Viewer, call: &DeleteKafkaGroup) -> Step<Verdict<()>> {

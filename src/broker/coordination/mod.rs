@@ -4,8 +4,9 @@ mod client;
 pub(crate) mod groups;
 pub(crate) mod producers;
 mod resolution;
+pub(crate) mod settings;
 mod staging;
 pub(crate) mod transactions;
 
-pub(crate) use client::{activate, execute, summary};
+pub(crate) use client::{activate, ask_if_known, execute, summary};
 pub(crate) use resolution::{abort_in, resolve_in, resolve_pending, unfinished_among};

@@ -4,21 +4,25 @@ use std::collections::BTreeSet;
 
 use chronon_core::catalog::access::Action;
 use chronon_core::coordinator::{
-    CoordinatorAnswer, CoordinatorCommand, CoordinatorError, Link, Phase, ProducerEpoch, TransactionKey,
-    TransactionStep, TransactionView,
+    CoordinatorAnswer, CoordinatorCommand, CoordinatorError, CoordinatorQuery, KafkaTransaction, Link, Phase,
+    ProducerEpoch, TransactionKey, TransactionStep, TransactionView,
 };
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
-use super::client::{execute, summary, take_step, transaction, unwrap_answer};
+use super::client::{
+    ask_if_known, execute, may_use, needs_newest_schema, summary, take_step, transaction, unwrap_answer,
+};
 use super::groups;
 use super::resolution::complete;
 use crate::access::Viewer;
 use crate::api::internal::{
-    AddToTransaction, CommitOffsets, EndKafkaTransaction, InitProducer, Refused, StageOffsets, Verdict,
+    AddToTransaction, CommitOffsets, EndKafkaTransaction, InitProducer, ListKafkaTransactions, Refused,
+    StageOffsets, Verdict,
 };
-use crate::task::{Context, Step};
+use crate::task::{Context, Next, Step};
 use crate::topics;
+use crate::units::u32_of;
 
 pub(crate) fn handshake(cx: &mut Context<'_>) -> Step<Link> {
     let handshake = Some(summary(cx, Freshness::Linearizable)?.last_transaction);
@@ -60,6 +64,30 @@ pub(crate) fn end(cx: &mut Context<'_>, viewer: &Viewer, call: &EndKafkaTransact
     Ok(step(cx, viewer, &call.transactional_id, end)?.map(drop))
 }
 
+pub(crate) fn list_transactions(
+    cx: &mut Context<'_>,
+    viewer: &Viewer,
+    call: &ListKafkaTransactions,
+) -> Step<Vec<KafkaTransaction>> {
+    let count = if call.id.is_some() { 1 } else { u32_of(cx.config().limits.page_items(PAGE_TRANSACTIONS)) };
+    let (_, all) = cx.collect(call.id.clone().unwrap_or_default(), |cx, from, all| {
+        let query = CoordinatorQuery::KafkaTransactionsFrom(from.clone(), count);
+        let Some(CoordinatorAnswer::KafkaTransactions(page)) =
+            ask_if_known(cx, Freshness::Linearizable, &query)?
+        else {
+            return Err(needs_newest_schema("a list of transactions").into());
+        };
+        let Some(last) = page.last() else { return Ok(Next::Done) };
+        // This is the least string after the last id.
+        from.clone_from(&last.id);
+        from.push(char::MIN);
+        let is_wanted = |row: &KafkaTransaction| call.id.as_ref().is_none_or(|id| *id == row.id);
+        all.extend(page.into_iter().filter(|row| is_wanted(row) && may_use(viewer, row.owner.as_ref())));
+        Ok(Next::again_if(call.id.is_none()))
+    })?;
+    Ok(all.to_vec())
+}
+
 /// Returns the producer and the number of a transaction that may stage records in `group`, or else the
 /// producer and the reason why it may not.
 pub(crate) fn open_in(
@@ -89,3 +117,5 @@ fn step(
     verdict.iter().try_for_each(|view| complete(cx, view))?;
     Ok(verdict)
 }
+
+const PAGE_TRANSACTIONS: usize = 1024;

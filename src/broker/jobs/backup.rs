@@ -116,6 +116,9 @@ pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> S
         })?;
         Ok(())
     })?;
+    if is_whole && let Some(record) = kafka_backup::cluster_settings(cx)? {
+        write(cx, call, record)?;
+    }
     cx.each(&committed, |cx, record| write(cx, call, BackupRecord::Kafka(record.clone())))?;
     // A restore must know the rights of the owners of transactions.
     cx.each(&access, |cx, part| write(cx, call, BackupRecord::Access(part.clone())))?;

@@ -6,22 +6,41 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, MemberRef, TopicPartition};
+use chronon_core::coordinator::{
+    CoordinatorAnswer, CoordinatorQuery, KafkaSettings, MemberRef, TopicPartition,
+};
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{FateQuery, FateView, LogCommand};
 use chronon_core::model::Retention;
 
 use super::cut::States;
-use super::resume;
+use super::{restored_schema, resume};
 use crate::access::Viewer;
 use crate::api::internal::{
-    CommitOffsets, ConfigureLog, DescribeKafkaGroup, KafkaRecord, KnownTopic, Partition, Refused,
-    RestoreProgress, TruncateLog,
+    BackupRecord, CommitOffsets, ConfigureLog, DescribeKafkaGroup, KafkaRecord, KnownTopic, Partition,
+    Refused, RestoreProgress, TruncateLog,
 };
-use crate::coordination::groups;
+use crate::coordination::{groups, settings};
 use crate::logs::admin;
 use crate::task::{Context, Next, Step};
 use crate::{records, topics};
+
+pub(super) fn cluster_settings(cx: &mut Context<'_>) -> Step<Option<BackupRecord>> {
+    let settings = settings::get(cx)?;
+    Ok((settings != KafkaSettings::default()).then_some(BackupRecord::KafkaSettings(settings)))
+}
+
+pub(super) fn restore_cluster_settings(
+    cx: &mut Context<'_>,
+    progress: &mut RestoreProgress,
+    saved: &KafkaSettings,
+) -> Step<()> {
+    if restored_schema::await_catalog(cx, progress)? {
+        return settings::restore(cx, saved);
+    }
+    progress.notices.add("the cluster's settings for Kafka clients are left out, because they need schema 3");
+    Ok(())
+}
 
 /// Returns the committed offsets in some topics.
 pub(super) fn committed_offsets(

@@ -22,6 +22,7 @@ use crate::api::internal::{
 };
 use crate::config::KeyHash;
 use crate::format::{Packer, packed};
+use crate::logs::holds;
 use crate::operations::{self, endpoints, groups};
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
@@ -99,6 +100,9 @@ pub(crate) fn restore(
                 }
             }
             BackupRecord::Kafka(record) => kafka_backup::restore(cx, progress, record)?,
+            BackupRecord::KafkaSettings(saved) => {
+                kafka_backup::restore_cluster_settings(cx, progress, saved)?
+            }
             BackupRecord::Transaction(record) => transaction_backup::hold(progress, record),
             BackupRecord::Access(_) => *done += access_backup::restore(cx, progress, rest)? - 1,
             BackupRecord::Event(first) => {
@@ -392,6 +396,11 @@ fn send(
 ) -> Step<Vec<Published>> {
     topics::form_for(cx, partition.group, prepared.iter().map(|one| &one.event))?;
     if prepared.iter().any(|one| one.seq.is_some()) {
+        if holds::is_queue(partition)
+            && topics::ask_form(cx, partition.group, Freshness::Stale)? == Form::Tagged
+        {
+            holds::hold_all(cx, partition)?;
+        }
         let encode = |packer: &mut Packer| {
             let events = prepared.iter().map(|one| one.placed(packer)).collect();
             LogCommand::Restore { log: topics::log_id(partition), events, end: 0 }

@@ -83,8 +83,10 @@ codes! {
         MemberIdRequired = 79,
         GroupMaxSizeReached = 81,
         FencedInstanceId = 82,
+        GroupSubscribedToTopic = 86,
         InvalidRecord = 87,
         ProducerFenced = 90,
+        TransactionalIdNotFound = 105,
         MismatchedEndpointType = 114,
     }
 }

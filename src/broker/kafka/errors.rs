@@ -155,6 +155,7 @@ impl Family {
             CoordinatorError::Rebalancing => Code::RebalanceInProgress,
             CoordinatorError::UnknownGroup => Code::GroupIdNotFound,
             CoordinatorError::GroupInUse => Code::NonEmptyGroup,
+            CoordinatorError::Subscribed => Code::GroupSubscribedToTopic,
             CoordinatorError::TooLarge => Code::GroupMaxSizeReached,
             CoordinatorError::MetadataTooLong => Code::OffsetMetadataTooLarge,
             CoordinatorError::UnknownPartition => Code::UnknownTopicOrPartition,

@@ -1,11 +1,15 @@
 //! Creates, configures, grows and truncates logs.
 
 use chronon_core::catalog::{LayoutCommand, PARTITIONS_MAX};
-use chronon_core::events::{LogAnswer, LogCommand};
+use chronon_core::coordinator::KafkaSettings;
+use chronon_core::events::internal::ProducerView;
+use chronon_core::events::{FateQuery, FateView, LogAnswer, LogCommand};
+use chronon_core::node::Freshness;
 
 use crate::access::{Viewer, check_growth, reserve_growth};
 use crate::api::internal::{
-    ConfigureLog, CreateLog, CreatedLog, GrowLog, LogError, LogSettings, Refused, SplitTopic, TruncateLog,
+    ConfigureLog, CreateLog, CreatedLog, DescribeProducers, GrowLog, LogError, LogSettings, Refused,
+    SplitTopic, TruncateLog,
 };
 use crate::operations::split::split_as;
 use crate::operations::topics::prepare_partitions;
@@ -26,12 +30,14 @@ pub(crate) fn create(
     if topics::find(cx, name)?.is_some() {
         return Ok(Err(LogError::Exists));
     }
-    let wanted = match LogSettings::new_log(&cx.config().policy.config).changed(&call.settings, false) {
+    let defaults = coordination::settings::get(cx)?;
+    let settings = with_defaults(&call.settings, &defaults);
+    let wanted = match LogSettings::new_log(&cx.config().policy.config).changed(&settings, false) {
         Ok(wanted) => wanted,
         Err(why) => return Ok(Err(LogError::BadSetting(why))),
     };
     coordination::activate(cx)?;
-    let partitions = match check_count(cx, name, call.partitions)? {
+    let partitions = match check_count(cx, name, call.partitions.or(defaults.log_partitions))? {
         Ok(count) => count,
         Err(error) => return Ok(Err(error)),
     };
@@ -119,6 +125,32 @@ pub(crate) fn truncate(cx: &mut Context<'_>, call: &TruncateLog) -> Step<Result<
         }
         other => Err(Refused::unexpected(&other).into()),
     }
+}
+
+pub(crate) fn describe_producers(cx: &mut Context<'_>, call: &DescribeProducers) -> Step<Vec<ProducerView>> {
+    // The cache may name an earlier topic, which has no producers left.
+    topics::existing(cx, &call.partition.0)?;
+    let partition = topics::at_position(cx, &call.partition)?;
+    let query = FateQuery::Producers(topics::log_id(&partition));
+    match &*topics::fates_as(cx, partition.group, Freshness::Linearizable, &query)? {
+        FateView::Producers(producers) => Ok(producers.clone()),
+        other => Err(Refused::unexpected(other).into()),
+    }
+}
+
+/// Adds the cluster's retention for new logs, where the settings give none.
+fn with_defaults(
+    given: &[(String, Option<String>)],
+    defaults: &KafkaSettings,
+) -> Vec<(String, Option<String>)> {
+    let mut settings = given.to_vec();
+    for (key, default) in
+        [("retention.ms", defaults.log_retention_ms), ("retention.bytes", defaults.log_retention_bytes)]
+    {
+        let is_given = given.iter().any(|(name, value)| name == key && value.is_some());
+        settings.extend(default.filter(|_| !is_given).map(|value| (key.to_owned(), Some(value.to_string()))));
+    }
+    settings
 }
 
 /// Returns true if Kafka's clients accept this name for a topic.

@@ -97,7 +97,7 @@ fn look_up(
     }
     let mut found = topics::find(cx, name)?;
     let may_create = viewer.caller().is_none_or(|(_, identity)| identity.may(Action::Publish, name, None));
-    if found.is_none() && creates && may_create && cx.config().policy.creates_topics {
+    if found.is_none() && creates && may_create && creates_logs(cx)? {
         let call = CreateLog {
             topic: name.to_owned(),
             partitions: None,
@@ -110,6 +110,10 @@ fn look_up(
         }
     }
     Ok(found.ok_or_else(|| Refused::no_topic(name).into()))
+}
+
+fn creates_logs(cx: &mut Context<'_>) -> Step<bool> {
+    Ok(coordination::settings::get(cx)?.creates_logs.unwrap_or(cx.config().policy.creates_topics))
 }
 
 /// Returns the reachable holders of a group that serve Kafka clients, with the primary first, or else the local node.

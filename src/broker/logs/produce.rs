@@ -1,17 +1,21 @@
 //! Appends a producer's batches to a partition.
 
-use chronon_core::coordinator::{CoordinatorError, ProducerEpoch};
-use chronon_core::events::{AppendError, LogAnswer, LogCommand};
+use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorError, CoordinatorQuery, ProducerEpoch};
+use chronon_core::events::{AppendError, LogAnswer, LogCommand, RecordBatch};
+use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
 use crate::access::Viewer;
-use crate::api::internal::{LogError, LogSettings, Produce, Refused, Verdict};
+use crate::api::internal::{LogError, LogSettings, Partition, Produce, Refused, Verdict};
 use crate::coordination::producers::open_in;
 use crate::records::{BatchError, ProducedBatch};
 use crate::router::stall_reason;
-use crate::task::{Context, Step};
-use crate::topics;
+use crate::task::{Catch, Context, Step};
 use crate::units::u64_of;
+use crate::{coordination, topics};
+
+/// The verdict of a partition on one batch.
+type Appended = Result<Option<u64>, AppendError>;
 
 pub(crate) fn produce(
     cx: &mut Context<'_>,
@@ -25,25 +29,75 @@ pub(crate) fn produce(
     let open = id.map(|id| open_in(cx, viewer, id, partition.group)).transpose()?;
     let settings = LogSettings::of(&partition.topic);
     let checks: Vec<_> = call.batches.iter().map(|batch| check(batch, &settings, open.clone())).collect();
-    let mut answers = Vec::new().into_iter();
+    let mut answers = Vec::new();
     if let Some(&transaction) = checks.iter().flatten().next() {
-        let command = || {
-            let valid = call.batches.iter().zip(&checks).filter(|(_, check)| check.is_ok());
-            LogCommand::Append {
-                log: topics::log_id(&partition),
-                transaction,
-                batches: valid.map(|(of, _)| of.batch.clone()).collect(),
-            }
-        };
-        answers = match topics::log_command(cx, std::slice::from_ref(&partition), command)? {
-            LogAnswer::Appended(all) if all.len() == checks.iter().flatten().count() => all.into_iter(),
-            other => return Err(Refused::unexpected(&other).into()),
-        };
+        let valid = call.batches.iter().zip(&checks).filter(|(_, check)| check.is_ok());
+        let batches = Vec::from_iter(valid.map(|(produced, _)| &produced.batch));
+        answers = append(cx, &partition, transaction, &batches)?;
+        // Other batches of the call may be stored by now, so no failure from here on may say that none is.
+        readmit_producers(cx, &partition, transaction, &batches, &mut answers)
+            .catch()?
+            .map_err(|error| Refused::Unavailable(error.to_string()))?;
     }
+    let mut answers = answers.into_iter();
     Ok(checks
         .into_iter()
         .map(|check| check.and_then(|_| Ok(answers.next().expect("the count was checked")?)))
         .collect())
+}
+
+fn append(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    transaction: Option<u64>,
+    batches: &[&RecordBatch],
+) -> Step<Vec<Appended>> {
+    let command = || LogCommand::Append {
+        log: topics::log_id(partition),
+        transaction,
+        batches: batches.iter().copied().cloned().collect(),
+    };
+    match topics::log_command(cx, std::slice::from_ref(partition), command)? {
+        LogAnswer::Appended(answers) if answers.len() == batches.len() => Ok(answers),
+        other => Err(Refused::unexpected(&other).into()),
+    }
+}
+
+/// Appends the batches again whose producers go on from a deleted topic of the same name.
+///
+/// Any other producer that the partition does not know must begin at 0, or a batch could overtake its first one.
+fn readmit_producers(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    transaction: Option<u64>,
+    batches: &[&RecordBatch],
+    answers: &mut [Appended],
+) -> Step<()> {
+    if !answers.contains(&Err(AppendError::UnknownProducer)) {
+        return Ok(());
+    }
+    let query = CoordinatorQuery::ProducerAtDeletion(partition.topic.name.clone());
+    let Some(CoordinatorAnswer::ProducerAtDeletion(Some(producer_max))) =
+        coordination::ask_if_known(cx, Freshness::Linearizable, &query)?
+    else {
+        return Ok(());
+    };
+    let is_readmitted = |index: &usize| {
+        answers[*index] == Err(AppendError::UnknownProducer)
+            && batches[*index].producer.is_some_and(|producer| producer.id <= producer_max)
+    };
+    let indexes = Vec::from_iter((0..batches.len()).filter(is_readmitted));
+    if indexes.is_empty() {
+        return Ok(());
+    }
+    topics::require_jobs(cx, partition.group)?;
+    let readmit = || LogCommand::Readmit { log: topics::log_id(partition), producer_max };
+    topics::log_command(cx, std::slice::from_ref(partition), readmit)?;
+    let again = Vec::from_iter(indexes.iter().map(|index| batches[*index]));
+    for (index, answer) in indexes.into_iter().zip(append(cx, partition, transaction, &again)?) {
+        answers[index] = answer;
+    }
+    Ok(())
 }
 
 /// Refuses at once while a partition's consensus group is down. A Kafka connection answers in order, so

@@ -96,6 +96,7 @@ impl BackupRecord {
             Working::SchedulePosition { .. }
             | Working::GroupLimits(_)
             | Working::LeftOut(_)
+            | Working::KafkaSettings(_)
             | Working::Transaction(_)
             | Working::Access(_) => return None,
         })

@@ -182,7 +182,7 @@ pub(crate) fn change_layout(
 }
 
 /// Returns true if the catalog's schema lacks the command.
-pub(super) fn is_malformed(failure: &Failure) -> bool {
+pub(crate) fn is_malformed(failure: &Failure) -> bool {
     let Failure::Refused(error) = failure else { return false };
     matches!(codec::decode(error.as_slice()), Ok(BuiltinError::Catalog(CatalogError::Malformed)))
 }

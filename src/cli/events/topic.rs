@@ -18,10 +18,10 @@ use crate::output::warn;
 use crate::output::{counted, table};
 use crate::times::{fixed_span, span_ms, span_ms_or_unset};
 use chronon_client::events::{Events, EventsError};
+use chronon_wire::internal::ext;
+use chronon_wire::internal::ext::layout_service_client::LayoutServiceClient;
+use chronon_wire::internal::ext::topic_service_client::TopicServiceClient;
 use chronon_wire::proto::cronos_db as pb;
-use chronon_wire::proto::ext;
-use chronon_wire::proto::ext::layout_service_client::LayoutServiceClient;
-use chronon_wire::proto::ext::topic_service_client::TopicServiceClient;
 
 /// Create, inspect, change, split, pause and delete topics.
 #[derive(Args, Debug)]
@@ -77,6 +77,10 @@ enum TopicVerb {
         /// before delivery.
         #[arg(long)]
         expire_unsettled: bool,
+        /// Keep acknowledged events as a Kafka topic does: only --retain-age, which is then 7d by
+        /// default, and --retain-bytes delete them.
+        #[arg(long)]
+        log: bool,
     },
     /// List the names of all topics.
     #[command(after_help = "chronon topic list")]
@@ -184,6 +188,12 @@ fn warn_of_unapplied(wanted: &ext::CreateTopicRequest, topic: &ext::TopicInfo) {
             "{flag} has no effect, because the topic exists already; use `chronon topic alter`"
         ));
     }
+    if wanted.log && Retention::decode(topic.kept_max) != Retention::Log {
+        let retained = Retention::Log.encode();
+        warn(format_args!(
+            "--log has no effect, because the topic exists already or the server is older; use `chronon topic alter` with `--retained {retained}`"
+        ));
+    }
 }
 
 pub(crate) fn topic(args: &TopicArgs) -> anyhow::Result<Answer> {
@@ -207,6 +217,7 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
                 retain_age,
                 retain_bytes,
                 expire_unsettled,
+                log,
             } => {
                 let request = ext::CreateTopicRequest {
                     topic: topic.clone(),
@@ -219,6 +230,7 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
                     retain_age_ms: span_ms_or_unset("--retain-age", *retain_age)?,
                     retain_bytes: *retain_bytes,
                     expires_unsettled: *expire_unsettled,
+                    log: *log,
                 };
                 let made = create(&events, request.clone(), *dedicated, *consensus).await?;
                 warn_of_unapplied(&request, &made);

@@ -16,6 +16,9 @@ impl CatalogState {
         if self.schema.has(Feature::TimedProducerIds) {
             self.coordinator.advance_producer_ids(now);
         }
+        if self.schema.has(Feature::KafkaSettings) {
+            self.coordinator.extend();
+        }
         let ended = if let CoordinatorCommand::Adopt { restore, .. } = command { restore } else { None };
         let answer = self.coordinator.execute(command, &Surroundings(&self.topics, &self.placement), now)?;
         if let Some(attempt) = ended {

@@ -467,6 +467,9 @@ impl CatalogState {
                     return Err(CatalogError::UnknownTopic(name));
                 }
                 self.remove_layout(number);
+                if self.schema.has(Feature::KafkaSettings) {
+                    self.coordinator.note_deleted_topic(&name);
+                }
                 self.topics.remove(&name).ok_or(CatalogError::UnknownTopic(name))
             }
             CatalogCommand::SetEndpoint { topic, endpoint } => {

@@ -4,6 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use super::settings::KafkaSettings;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::{Blob, GroupId, Nanos, NodeId};
 
@@ -40,6 +41,14 @@ pub enum CoordinatorCommand {
         /// The attempt whose marks the topics lose.
         restore: Option<u128>,
     },
+    /// Unstable: replaces the settings. It needs schema 3.
+    #[doc(hidden)]
+    Configure {
+        /// The settings as the sender has read them. The command is refused if they have changed.
+        expected: KafkaSettings,
+        /// The new settings.
+        settings: KafkaSettings,
+    },
 }
 
 /// An action on a Kafka group.
@@ -59,6 +68,9 @@ pub enum GroupStep {
     Commit(MemberRef, Vec<(TopicPartition, CommittedOffset)>),
     /// Deletes a group without members, and its offsets.
     Delete,
+    /// Unstable: deletes offsets in topics to which no member subscribes. It needs schema 3.
+    #[doc(hidden)]
+    DeleteOffsets(Vec<TopicPartition>),
 }
 
 /// A member as its client names it.

@@ -18,7 +18,9 @@ pub enum CoordinatorError {
     #[error("a session timeout must be 1 second to 30 minutes")]
     BadSessionTimeout,
     /// The transaction timeout is out of range.
-    #[error("a transaction's timeout must be 1 ms to 15 minutes")]
+    #[error(
+        "a transaction's timeout must be 1 ms to 15 minutes, or for a Kafka producer, to transaction.max.timeout.ms"
+    )]
     BadTransactionTimeout,
     /// The member shares no assignor or protocol type with its group.
     #[error("the member has no protocol in common with its group")]
@@ -74,6 +76,9 @@ pub enum CoordinatorError {
     /// The step is not possible in the transaction's phase.
     #[error("the transaction {}", .0.words())]
     WrongPhase(Phase),
+    /// A member subscribes to the topic whose offset was to be deleted.
+    #[error("a member of the Kafka group subscribes to the topic")]
+    Subscribed,
 }
 
 /// The progress of a transaction.
@@ -123,6 +128,7 @@ pub(super) const STATE_BYTES_MAX: usize = 256 << 20;
 /// Complete named transactions whose outcomes are kept.
 pub(super) const OUTCOMES_MAX: usize = 100_000;
 pub(super) const SESSION_TIMEOUTS: RangeInclusive<Nanos> = Nanos::from_secs(1)..=Nanos::from_secs(1800);
-pub(super) const TRANSACTION_TIMEOUTS: RangeInclusive<Nanos> = Nanos::from_millis(1)..=Nanos::from_secs(900);
-/// The time for which the offsets of an empty group, and an idle transaction, are kept.
+/// A setting replaces it for Kafka's producers.
+pub(super) const TRANSACTION_TIMEOUT_MAX: Nanos = Nanos::from_secs(900);
+/// The time for which an idle transaction is kept, and by default, offsets that no member uses.
 pub(super) const IDLE_MAX: Nanos = Nanos::from_secs(7 * 24 * 3600);

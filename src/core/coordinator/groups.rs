@@ -4,12 +4,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
-use super::commands::{CommittedOffset, GroupStep, MemberRef, TopicPartition, TransactionKey};
-use super::error::{
-    CoordinatorError as Error, GROUP_BYTES_MAX, IDLE_MAX, METADATA_BYTES_MAX, Phase, STATE_BYTES_MAX,
-    check_id,
-};
-use super::records::{Group, offset_bytes};
+use super::commands::{GroupStep, TransactionKey};
+use super::error::{CoordinatorError as Error, GROUP_BYTES_MAX, Phase, STATE_BYTES_MAX, check_id};
+use super::records::Group;
 use super::views::{CoordinatorAnswer as Answer, GroupState, KafkaGroup, Ticket};
 use super::{Cluster, Coordinated, Coordinator};
 use crate::types::{Nanos, Timestamp};
@@ -52,6 +49,10 @@ impl Coordinator {
                 Err(Error::GroupInUse)
             }
             GroupStep::Delete => return if exists { Ok(Answer::Done) } else { Err(Error::UnknownGroup) },
+            GroupStep::DeleteOffsets(_) if !exists && self.holders_of(&name).next().is_none() => {
+                Err(Error::UnknownGroup)
+            }
+            GroupStep::DeleteOffsets(partitions) => group.delete_offsets(&partitions, cluster),
         };
         if exists || group != Group::default() {
             self.advance_group(name, group, now);
@@ -82,8 +83,16 @@ impl Coordinator {
         if group.was_extended {
             group.membership.extend(now);
         }
+        let mut stagers = group.notes.stagers.clone();
+        stagers.retain(|_, member| group.membership.has(member));
         group.membership.expire(now);
-        if group.membership.next_timer(now).is_some() || group.forgotten_at().is_none_or(|at| at > now) {
+        // The transaction of a member that has crashed would hold up the rebalance until its timeout.
+        for (number, _) in stagers.iter().filter(|(_, member)| !group.membership.has(member)) {
+            let key = self.unfinished.get(number).expect("a complete transaction has no stager").clone();
+            self.time_out_at_once(key, now);
+        }
+        let forgotten_at = group.forgotten_at(self.settings().offsets_lifetime());
+        if group.membership.next_timer(now).is_some() || forgotten_at.is_none_or(|at| at > now) {
             self.advance_group(name, group, now);
         }
     }
@@ -99,14 +108,27 @@ impl Coordinator {
                 overdue = holders;
             }
         }
-        group.wakes_at = group.membership.next_timer(now).or(group.forgotten_at());
+        let lifetime = self.settings().offsets_lifetime();
+        if self.extension.is_some() {
+            group.expire_left_offsets(lifetime, now);
+        }
+        group.wakes_at = group.membership.next_timer(now).or(group.forgotten_at(lifetime));
         self.put_group(name, group);
-        for key in overdue {
-            if self.transactions.get(&key).is_some_and(|known| known.phase == Phase::Open) {
-                let mut known = self.take_transaction(&key).unwrap_or_default();
-                known.wakes_at = Some(now);
-                self.put_transaction(key, known);
-            }
+        overdue.into_iter().for_each(|key| self.time_out_at_once(key, now));
+    }
+
+    /// Records the member for which a transaction has staged offsets.
+    pub(super) fn note_stager(&mut self, name: String, member: String, transaction: u64) {
+        let mut group = self.take_group(&name).expect("the Kafka group has accepted the member");
+        group.notes.stagers.insert(transaction, member);
+        self.put_group(name, group);
+    }
+
+    fn time_out_at_once(&mut self, key: TransactionKey, now: Timestamp) {
+        if self.transactions.get(&key).is_some_and(|known| known.phase == Phase::Open) {
+            let mut known = self.take_transaction(&key).unwrap_or_default();
+            known.wakes_at = Some(now);
+            self.put_transaction(key, known);
         }
     }
 
@@ -146,50 +168,9 @@ impl Coordinator {
 }
 
 impl Group {
-    fn commit(
-        &mut self,
-        member: &MemberRef,
-        offsets: Vec<(TopicPartition, CommittedOffset)>,
-        (cluster, mut room): (&dyn Cluster, usize),
-        (revision, now): (u64, Timestamp),
-    ) -> Coordinated {
-        // A client that assigns partitions by itself may commit while the group has no members.
-        if member.generation >= 0 || self.membership.state != GroupState::Empty {
-            self.membership.check_generation(member)?;
-        }
-        if self.membership.state == GroupState::CompletingRebalance {
-            return Err(Error::Rebalancing);
-        }
-        let store = |(at, offset): (TopicPartition, CommittedOffset)| {
-            self.check_offset((&at, &offset), cluster, &mut room)?;
-            self.offsets.insert(at, (offset, revision));
-            self.used_at = now;
-            Ok(())
-        };
-        Ok(Answer::Each(offsets.into_iter().map(store).collect()))
-    }
-
-    /// Checks an offset, and takes the growth that it causes from `room`.
-    pub(super) fn check_offset(
-        &self,
-        (at, offset): (&TopicPartition, &CommittedOffset),
-        cluster: &dyn Cluster,
-        room: &mut usize,
-    ) -> Result<(), Error> {
-        if !cluster.has_partition(at) {
-            return Err(Error::UnknownPartition);
-        }
-        if offset.metadata.len() > METADATA_BYTES_MAX {
-            return Err(Error::MetadataTooLong);
-        }
-        let before = self.offsets.get(at).map_or(0, |(known, _)| offset_bytes(at, known));
-        *room = room.checked_sub(offset_bytes(at, offset).saturating_sub(before)).ok_or(Error::TooLarge)?;
-        Ok(())
-    }
-
-    fn forgotten_at(&self) -> Option<Timestamp> {
-        let idle = if self.offsets.is_empty() { UNUSED_MAX } else { IDLE_MAX };
-        (self.membership.state == GroupState::Empty).then(|| self.used_at.after(idle))
+    fn forgotten_at(&self, offsets_lifetime: Nanos) -> Option<Timestamp> {
+        let idle = if self.offsets.is_empty() { UNUSED_MAX } else { offsets_lifetime };
+        self.is_empty().then(|| self.used_at.after(idle))
     }
 
     fn outline(&self, name: &str) -> KafkaGroup {

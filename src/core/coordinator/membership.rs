@@ -8,7 +8,7 @@
 //!
 //! Invariant: a generation gets its assignments once, and only its members receive them.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -242,6 +242,16 @@ impl Membership {
 
     pub(super) fn topics(&self) -> impl Iterator<Item = &String> {
         self.members.values().flat_map(|member| &member.join.topics)
+    }
+
+    /// Returns `None` unless the topics of all members are known, which they are only for consumers.
+    pub(super) fn subscriptions(&self) -> Option<BTreeSet<&String>> {
+        let are_known = self.members.values().all(|member| !member.join.topics.is_empty());
+        are_known.then(|| self.topics().collect())
+    }
+
+    pub(super) fn has(&self, id: &String) -> bool {
+        self.members.contains_key(id)
     }
 
     pub(super) fn bytes(&self) -> usize {

@@ -11,8 +11,10 @@ mod commands;
 mod error;
 mod groups;
 mod membership;
+mod offsets;
 mod records;
 mod resolution;
+mod settings;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -24,16 +26,18 @@ use core::ops::Bound;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
 use crate::model::NUMBERS_SKIPPED;
-use crate::types::{GroupId, TimeReset, Timestamp};
+use crate::types::{GroupId, TimeReset, Timestamp, usize_of};
 pub use commands::{
     CommittedOffset, CoordinatorCommand, GroupStep, Join, Link, MemberRef, ProducerEpoch, TopicPartition,
     TransactionKey, TransactionStep,
 };
 pub use error::{CoordinatorError, Phase};
-use records::{Group, Transaction};
+use records::{Group, PlainGroup, Transaction};
+use settings::Extension;
+pub use settings::KafkaSettings;
 pub use views::{
     Assigned, CoordinatorAnswer, CoordinatorQuery, Decisions, Generation, GroupState, KafkaGroup,
-    KafkaMember, PreparedTransaction, Summary, Ticket, TransactionView,
+    KafkaMember, KafkaTransaction, Positions, PreparedTransaction, Summary, Ticket, TransactionView,
 };
 
 /// The answer to a command or a query.
@@ -54,6 +58,8 @@ pub(crate) struct Coordinator {
     /// The complete named transactions, by number.
     outcomes: PersistentMap<u64, TransactionKey>,
     bytes: usize,
+    /// `None` until the first use under schema 3.
+    extension: Option<Extension>,
     /// The producers up to this id may have had epochs that a rebuild has lost. The catalog stores it.
     pub doubtful_producer_max: i64,
 }
@@ -74,8 +80,10 @@ pub(crate) struct Row(Content);
 #[bincode(crate = "crate::codec::wire")]
 enum Content {
     Summary(Summary),
-    Group(String, Group),
+    Group(String, PlainGroup),
     Transaction(TransactionKey, Transaction),
+    NotedGroup(String, Group),
+    Extension(Extension),
 }
 
 /// The position of a [`Row`].
@@ -85,6 +93,7 @@ pub(crate) enum Key {
     Summary,
     Group(String),
     Transaction(TransactionKey),
+    Extension,
 }
 
 impl Coordinator {
@@ -115,6 +124,9 @@ impl Coordinator {
                     .try_for_each(|(id, (number, owner))| next.adopt(number, id, owner))?;
                 *self = next;
             }
+            CoordinatorCommand::Configure { expected, settings } => {
+                return self.configure(expected, settings, now);
+            }
             CoordinatorCommand::Resolved(groups) => self.note_resolved(&groups, cluster, now),
         }
         Ok(CoordinatorAnswer::Done)
@@ -139,6 +151,16 @@ impl Coordinator {
             CoordinatorQuery::UnfinishedAmong(numbers) => CoordinatorAnswer::Unfinished(
                 numbers.iter().copied().filter(|number| self.unfinished.contains_key(number)).collect(),
             ),
+            CoordinatorQuery::Settings => CoordinatorAnswer::Settings(self.settings()),
+            CoordinatorQuery::PositionsAfter(name) => {
+                CoordinatorAnswer::Positions(self.positions_after(name))
+            }
+            CoordinatorQuery::KafkaTransactionsFrom(id, count) => CoordinatorAnswer::KafkaTransactions(
+                self.kafka_transactions_from(id, usize_of(u64::from(*count))),
+            ),
+            CoordinatorQuery::ProducerAtDeletion(topic) => {
+                CoordinatorAnswer::ProducerAtDeletion(self.last_producer_before_deletion(topic))
+            }
             CoordinatorQuery::Decided => CoordinatorAnswer::Decided(
                 (!self.decided.is_empty())
                     .then(|| self.decisions(u64::MAX, |group| cluster.has_group(group))),
@@ -162,7 +184,7 @@ impl Coordinator {
             match self.timers.first().map(|(timer, ())| timer.clone()).filter(|(at, _)| *at <= now) {
                 Some((at, Key::Group(name))) => self.wake_group(name, at, now),
                 Some((_, Key::Transaction(key))) => self.wake_transaction(key, now),
-                Some((_, Key::Summary)) | None => return,
+                Some((_, Key::Summary | Key::Extension)) | None => return,
             }
         }
     }
@@ -173,6 +195,7 @@ impl Coordinator {
             let mut group = self.take_group(name).expect("the Kafka group was just listed");
             reset.shift(&mut group.used_at);
             group.wakes_at.iter_mut().for_each(|at| reset.shift(at));
+            group.notes.left_at.values_mut().for_each(|at| reset.shift(at));
             group.membership.reset_time(reset);
             self.put_group(name.clone(), group);
         }
@@ -214,25 +237,41 @@ impl Coordinator {
 
     pub(crate) fn rows_after<'a>(&'a self, after: Option<&'a Key>) -> impl Iterator<Item = (Key, Row)> + 'a {
         let (groups, transactions) = match after {
-            None | Some(Key::Summary) => (Some(Bound::Unbounded), Bound::Unbounded),
-            Some(Key::Group(name)) => (Some(Bound::Excluded(name)), Bound::Unbounded),
-            Some(Key::Transaction(key)) => (None, Bound::Excluded(key)),
+            None | Some(Key::Summary) => (Some(Bound::Unbounded), Some(Bound::Unbounded)),
+            Some(Key::Group(name)) => (Some(Bound::Excluded(name)), Some(Bound::Unbounded)),
+            Some(Key::Transaction(key)) => (None, Some(Bound::Excluded(key))),
+            Some(Key::Extension) => (None, None),
         };
         let summary = (after.is_none() && self.summary.revision > 0)
             .then(|| (Key::Summary, Content::Summary(self.summary.clone())));
         let groups = groups.into_iter().flat_map(|from| self.groups.range(from));
-        let groups = groups
-            .map(|(name, group)| (Key::Group(name.clone()), Content::Group(name.clone(), group.clone())));
-        let transactions = self.transactions.range(transactions).map(|(key, known)| {
+        let groups = groups.map(|(name, group)| {
+            let content = match group.as_plain() {
+                Some(plain) => Content::Group(name.clone(), plain),
+                None => Content::NotedGroup(name.clone(), group.clone()),
+            };
+            (Key::Group(name.clone()), content)
+        });
+        let transactions = transactions.into_iter().flat_map(|from| self.transactions.range(from));
+        let transactions = transactions.map(|(key, known)| {
             (Key::Transaction(key.clone()), Content::Transaction(key.clone(), known.clone()))
         });
-        summary.into_iter().chain(groups).chain(transactions).map(|(key, content)| (key, Row(content)))
+        let extension = self.extension.iter().filter(move |_| after != Some(&Key::Extension));
+        let extension = extension.map(|extension| (Key::Extension, Content::Extension(extension.clone())));
+        summary
+            .into_iter()
+            .chain(groups)
+            .chain(transactions)
+            .chain(extension)
+            .map(|(key, content)| (key, Row(content)))
     }
 
     pub(crate) fn restore(&mut self, Row(content): Row) {
         match content {
             Content::Summary(summary) => self.summary = summary,
-            Content::Group(name, group) => self.put_group(name, group),
+            Content::Group(name, group) => self.put_group(name, group.into()),
+            Content::NotedGroup(name, group) => self.put_group(name, group),
+            Content::Extension(extension) => self.extension = Some(extension),
             Content::Transaction(key, known) => self.put_transaction(key, known),
         }
     }

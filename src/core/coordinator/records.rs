@@ -6,6 +6,7 @@ use alloc::string::String;
 use super::commands::{CommittedOffset, ProducerEpoch, TopicPartition};
 use super::error::Phase;
 use super::membership::Membership;
+use super::views::GroupState;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::{GroupId, Nanos, Timestamp};
 
@@ -20,6 +21,28 @@ pub(super) struct Group {
     pub wakes_at: Option<Timestamp>,
     /// True if its last wake-up came late, and extended the deadlines.
     pub was_extended: bool,
+    pub notes: Notes,
+}
+
+/// The fields of a group that schema 3 adds.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(super) struct Notes {
+    /// The member for which each unfinished transaction has staged offsets, by the transaction's number.
+    pub stagers: BTreeMap<u64, String>,
+    /// The time since which a topic with offsets has had neither a subscriber nor a commit.
+    pub left_at: BTreeMap<String, Timestamp>,
+}
+
+/// The row of a group without notes, which schema 2 has too.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(super) struct PlainGroup {
+    membership: Membership,
+    offsets: BTreeMap<TopicPartition, (CommittedOffset, u64)>,
+    used_at: Timestamp,
+    wakes_at: Option<Timestamp>,
+    was_extended: bool,
 }
 
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
@@ -48,6 +71,28 @@ impl Group {
     pub(super) fn bytes(&self) -> usize {
         let offsets = self.offsets.iter().map(|(at, (offset, _))| offset_bytes(at, offset));
         RECORD_BYTES + self.membership.bytes() + offsets.sum::<usize>()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.membership.state == GroupState::Empty
+    }
+
+    /// Returns `None` if the group has notes.
+    pub(super) fn as_plain(&self) -> Option<PlainGroup> {
+        let &Self { ref membership, ref offsets, used_at, wakes_at, was_extended, ref notes } = self;
+        (*notes == Notes::default()).then(|| PlainGroup {
+            membership: membership.clone(),
+            offsets: offsets.clone(),
+            used_at,
+            wakes_at,
+            was_extended,
+        })
+    }
+}
+
+impl From<PlainGroup> for Group {
+    fn from(PlainGroup { membership, offsets, used_at, wakes_at, was_extended }: PlainGroup) -> Self {
+        Self { membership, offsets, used_at, wakes_at, was_extended, notes: Notes::default() }
     }
 }
 

@@ -110,9 +110,10 @@ impl Coordinator {
             let mut group = self.take_group(&name).unwrap_or_default();
             for (at, offset) in offsets.into_iter().filter(|_| known.phase == Phase::Committed) {
                 if group.offsets.get(&at).is_none_or(|(_, other)| *other < revision) {
-                    group.offsets.insert(at, (offset, revision));
+                    group.store_offset(at, offset, revision);
                 }
             }
+            group.notes.stagers.remove(&known.number);
             group.used_at = now;
             self.advance_group(name, group, now);
         }

@@ -9,10 +9,10 @@ use super::commands::{
     CommittedOffset, Link, MemberRef, ProducerEpoch, TopicPartition, TransactionKey, TransactionStep as Step,
 };
 use super::error::{
-    CoordinatorError as Error, GROUP_BYTES_MAX, Phase, STATE_BYTES_MAX, TRANSACTION_TIMEOUTS, check_id,
+    CoordinatorError as Error, GROUP_BYTES_MAX, Phase, STATE_BYTES_MAX, TRANSACTION_TIMEOUT_MAX, check_id,
 };
 use super::records::{Group, Transaction};
-use super::views::{PreparedTransaction, TransactionView};
+use super::views::{KafkaTransaction, PreparedTransaction, TransactionView};
 use super::{Cluster, Coordinator};
 use crate::model::UNFINISHED_MAX;
 use crate::types::{GroupId, Nanos, Timestamp};
@@ -48,7 +48,16 @@ impl Coordinator {
         {
             return Err(Error::OtherOwner);
         }
+        let stager = match &step {
+            Step::StageOffsets { group, member, .. } if self.extension.is_some() && !member.id.is_empty() => {
+                Some((group.clone(), member.id.clone()))
+            }
+            _ => None,
+        };
         self.apply_step(&mut known, step, cluster, now)?;
+        if let Some((group, member)) = stager {
+            self.note_stager(group, member, known.number);
+        }
         self.take_transaction(&key);
         let known = self.store_transaction(key, known, now);
         Ok(self.describe_transaction(&known, cluster))
@@ -90,6 +99,25 @@ impl Coordinator {
         prepared.take(PAGE_TRANSACTIONS).collect()
     }
 
+    pub(super) fn kafka_transactions_from(&self, id: &str, count: usize) -> Vec<KafkaTransaction> {
+        let later = self.transactions.range(Bound::Included(&TransactionKey::Kafka(id.into())));
+        let rows = later.map_while(|(key, known)| {
+            let TransactionKey::Kafka(id) = key else { return None };
+            let deadline = known.wakes_at.filter(|_| known.phase == Phase::Open);
+            let began_at = deadline.map(|at| at.as_nanos().saturating_sub(known.timeout.as_nanos()));
+            Some(KafkaTransaction {
+                id: id.clone(),
+                owner: known.owner.clone(),
+                producer: known.producer,
+                phase: known.phase,
+                is_resolving: known.decided.is_some(),
+                timeout: known.timeout,
+                began_at: began_at.map(Timestamp::from_nanos),
+            })
+        });
+        rows.take(count.min(PAGE_KAFKA_TRANSACTIONS)).collect()
+    }
+
     fn apply_step(
         &mut self,
         known: &mut Transaction,
@@ -122,7 +150,7 @@ impl Coordinator {
             }
             Step::Begin(timeout, groups) => {
                 if known.phase == Phase::Unused {
-                    known.set_timeout(timeout)?;
+                    known.set_timeout(timeout, TRANSACTION_TIMEOUT_MAX)?;
                     self.begin(known, now)?;
                 }
                 known.enrol(groups)
@@ -154,7 +182,7 @@ impl Coordinator {
         timeout: Nanos,
         current: Option<ProducerEpoch>,
     ) -> Result<(), Error> {
-        known.set_timeout(timeout)?;
+        known.set_timeout(timeout, self.settings().longest_transaction())?;
         if current.is_some() && current == known.previous {
             return Ok(());
         }
@@ -262,12 +290,17 @@ impl Transaction {
         self.check_open().map(|()| self.groups.extend(groups))
     }
 
-    fn set_timeout(&mut self, timeout: Nanos) -> Result<(), Error> {
+    fn set_timeout(&mut self, timeout: Nanos, longest: Nanos) -> Result<(), Error> {
         self.timeout = timeout;
-        if TRANSACTION_TIMEOUTS.contains(&timeout) { Ok(()) } else { Err(Error::BadTransactionTimeout) }
+        if (Nanos::from_millis(1)..=longest).contains(&timeout) {
+            Ok(())
+        } else {
+            Err(Error::BadTransactionTimeout)
+        }
     }
 }
 
 /// Producer ids count from 1.
 const NO_PRODUCER: ProducerEpoch = (0, 0);
 const PAGE_TRANSACTIONS: usize = 64;
+const PAGE_KAFKA_TRANSACTIONS: usize = 1024;

@@ -6,8 +6,9 @@ use alloc::vec::Vec;
 
 use super::commands::{CommittedOffset, MemberRef, ProducerEpoch, TopicPartition, TransactionKey};
 use super::error::{CoordinatorError, Phase};
+use super::settings::KafkaSettings;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::types::{Blob, GroupId, NodeId};
+use crate::types::{Blob, GroupId, Nanos, NodeId, Timestamp};
 
 /// A query to the coordinator. Its answer has the type of a command's.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -35,6 +36,18 @@ pub enum CoordinatorQuery {
     /// Selects the transactions that are not complete. Only builds that support schema 3 know this query.
     #[doc(hidden)]
     UnfinishedAmong(Vec<u64>),
+    /// Reads the settings. Only builds that support schema 3 know this query and the following ones.
+    #[doc(hidden)]
+    Settings,
+    /// Lists a page of the offsets of the groups whose names sort after this one.
+    #[doc(hidden)]
+    PositionsAfter(String),
+    /// Lists up to this many transactional ids of Kafka, from this one on. A page may have fewer.
+    #[doc(hidden)]
+    KafkaTransactionsFrom(String, u32),
+    /// Asks for the id of the last producer at the latest deletion of a topic with this name.
+    #[doc(hidden)]
+    ProducerAtDeletion(String),
 }
 
 /// The result of a command or a query.
@@ -72,6 +85,50 @@ pub enum CoordinatorAnswer {
     /// The selected transaction numbers.
     #[doc(hidden)]
     Unfinished(Vec<u64>),
+    /// The settings.
+    #[doc(hidden)]
+    Settings(KafkaSettings),
+    /// Offsets. An empty page is the last.
+    #[doc(hidden)]
+    Positions(Positions),
+    /// Transactional ids, ascending. An empty page is the last.
+    #[doc(hidden)]
+    KafkaTransactions(Vec<KafkaTransaction>),
+    /// The producer's id, unless no such deletion is known.
+    #[doc(hidden)]
+    ProducerAtDeletion(Option<i64>),
+}
+
+/// The committed offsets of some Kafka groups.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub struct Positions {
+    /// The coordinator's revision.
+    pub revision: u64,
+    /// The name and the offsets of each group that has any.
+    pub groups: Vec<(String, Vec<(TopicPartition, i64)>)>,
+}
+
+/// A transactional id of Kafka, with its latest transaction.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub struct KafkaTransaction {
+    /// The transactional id.
+    pub id: String,
+    /// The identity that has created it.
+    pub owner: Option<String>,
+    /// Its current producer.
+    pub producer: ProducerEpoch,
+    /// The progress of the transaction.
+    pub phase: Phase,
+    /// True while a consensus group has yet to apply the decision.
+    pub is_resolving: bool,
+    /// The time for which a transaction may stay open.
+    pub timeout: Nanos,
+    /// The start of the transaction, while it is open.
+    pub began_at: Option<Timestamp>,
 }
 
 /// A join or a sync that waits.

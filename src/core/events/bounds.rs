@@ -10,6 +10,8 @@ use crate::types::{Nanos, Timestamp};
 pub(in crate::events) struct Bounds {
     /// The maximum number of ended events.
     pub kept_max: Option<u64>,
+    /// The first sequence number that `kept_max` spares.
+    pub held_from: Option<u64>,
     /// Events that became ready at or before this time are too old.
     pub since: Option<Timestamp>,
     /// The maximum of retained bytes.
@@ -26,6 +28,7 @@ impl Bounds {
                 Retention::Queue(kept_max) => Some(kept_max),
                 Retention::Log => None,
             },
+            held_from: None,
             since: config.retain_age.and_then(|age| before(now, age)),
             bytes: config.retain_bytes,
             below: None,
@@ -39,13 +42,14 @@ impl Bounds {
         bytes: Option<u64>,
         below: Option<u64>,
     ) -> Self {
-        Self { kept_max: None, since: age.and_then(|age| before(now, age)), bytes, below }
+        Self { kept_max: None, held_from: None, since: age.and_then(|age| before(now, age)), bytes, below }
     }
 
     /// Returns true if an event that became ready at `at` exceeds a bound. `ended` and `bytes` are
     /// the backlog's totals.
     pub(in crate::events) fn evicts(&self, seq: u64, at: Timestamp, ended: u64, bytes: u64) -> bool {
-        self.kept_max.is_some_and(|most| ended > most) || self.is_exceeded_by(seq, at, bytes)
+        let is_held = self.held_from.is_some_and(|from| seq >= from);
+        self.kept_max.is_some_and(|most| ended > most && !is_held) || self.is_exceeded_by(seq, at, bytes)
     }
 
     /// Returns true if the event exceeds a bound other than the count.

@@ -12,7 +12,7 @@ use crate::events::api::answer::{Published, Settled};
 use crate::events::api::command::Stored;
 use crate::events::api::error::EventsError;
 use crate::events::api::log_command::{LogAnswer, LogCommand, LogId, RECORDS_MAX, RecordBatch, StagedPart};
-use crate::events::api::log_view::{LogPage, LogRead};
+use crate::events::api::log_view::{Hold, LogPage, LogRead, ProducerView};
 use crate::events::event::FieldTable;
 use crate::events::group::Moment;
 use crate::events::partition::Partition;
@@ -74,6 +74,15 @@ impl EventsState {
                 let (partition, agenda) = self.log(&log)?;
                 partition.restore_log(&events, fields, end, first, moment, agenda).map(LogAnswer::Restored)
             }
+            LogCommand::Hold { log, change, revision } => {
+                let (partition, agenda) = self.log(&log)?;
+                partition.move_hold(change, revision, moment, agenda);
+                Ok(LogAnswer::Done)
+            }
+            LogCommand::Readmit { log, producer_max } => {
+                self.log(&log)?.0.log.producers.readmit(producer_max);
+                Ok(LogAnswer::Done)
+            }
         }
     }
 
@@ -81,8 +90,7 @@ impl EventsState {
     pub(super) fn read_logs(&self, reads: &[LogRead], bytes_max: u32) -> Vec<LogPage> {
         let (mut bytes, mut runs) = (u64::from(bytes_max), RUNS_MAX);
         let page = |read: &LogRead| {
-            let Some(partition) = self.partition_of(&read.log.topic).filter(|known| known.id == read.log.id)
-            else {
+            let Some(partition) = self.partition_with(&read.log) else {
                 return LogPage { is_deleted: self.closed.contains_key(&read.log.id), ..LogPage::default() };
             };
             let page = partition.read_log(read, bytes.min(read.bytes_max.into()), runs);
@@ -97,12 +105,30 @@ impl EventsState {
         reads.iter().map(page).collect()
     }
 
+    /// Lists the partitions that have a hold, and those among `wanted` that exist.
+    pub(super) fn holds(&self, wanted: &[LogId]) -> Vec<(LogId, Hold)> {
+        let open = self.partitions.values().filter(|partition| partition.closes.is_none());
+        let held = open.filter(|partition| partition.log.hold.from.is_some());
+        let unheld = wanted.iter().filter_map(|log| self.partition_with(log));
+        let all = held.chain(unheld.filter(|partition| partition.log.hold.from.is_none()));
+        all.map(|partition| (LogId { topic: partition.name.clone(), id: partition.id }, partition.log.hold))
+            .collect()
+    }
+
+    pub(super) fn producers(&self, log: &LogId) -> Vec<ProducerView> {
+        self.partition_with(log).map(|partition| partition.log.producers.views()).unwrap_or_default()
+    }
+
     /// Returns true if a partition has been deleted, or is not paused and has grown beyond a read's start.
     pub(super) fn has_log_news(&self, LogRead { log, from, .. }: &LogRead) -> bool {
-        match self.partition_of(&log.topic).filter(|known| known.id == log.id) {
+        match self.partition_with(log) {
             Some(partition) => !partition.config.is_paused && partition.backlog.next_seq() > *from,
             None => self.closed.contains_key(&log.id),
         }
+    }
+
+    fn partition_with(&self, log: &LogId) -> Option<&Partition> {
+        self.partition_of(&log.topic).filter(|known| known.id == log.id)
     }
 
     fn append(

@@ -31,6 +31,8 @@ impl Feature {
             | Self::TimeResets
             | Self::Rebuilds
             | Self::Jobs
+            | Self::KafkaSettings
+            | Self::LogHolds
             | Self::Allotments
             | Self::Enrolment
             | Self::TimedProducerIds => 3,

@@ -56,4 +56,8 @@ pub enum Feature {
     Rebuilds,
     /// Due events can be cancelled, and events and consumer groups have the options of jobs.
     Jobs,
+    /// The coordinator has settings, deletes single offsets, and remembers deleted topics and who has staged offsets.
+    KafkaSettings,
+    /// Partitions keep what Kafka groups have yet to read, and take the producers of a deleted topic.
+    LogHolds,
 }

@@ -134,6 +134,7 @@ impl Contents {
                 self.kafka_groups.insert(group);
             }
             BackupRecord::Kafka(KafkaRecord::Settings { .. } | KafkaRecord::Bounds { .. })
+            | BackupRecord::KafkaSettings(_)
             | BackupRecord::Limits(_)
             | BackupRecord::PausedTopic(_)
             | BackupRecord::PausedGroup(_)

@@ -43,6 +43,7 @@ pub(super) fn write_first(record: BackupRecord) -> Option<What> {
         BackupRecord::SchedulePosition { .. }
         | BackupRecord::Transaction(_)
         | BackupRecord::Access(_)
+        | BackupRecord::KafkaSettings(_)
         | BackupRecord::GroupLimits(_) => {
             return None;
         }

@@ -12,6 +12,7 @@ pub use crate::shared::access::CertificateNames;
 use crate::shared::access::Peer;
 pub use crate::shared::access::scram::{SCRAM_ITERATIONS, ScramHash, ScramKeys};
 use crate::shared::budget::Charge;
+pub use crate::shared::timestamps::now_ms;
 use crate::shared::tls::{self, ServerTls};
 use crate::shared::{Gateway, Serving};
 use chronon_broker::api::internal::{Credential, Refused};

@@ -8,7 +8,7 @@ use chronon_wire::batches::Timing;
 use chronon_wire::internal::cronos_db::Event;
 
 /// Returns this machine's time in milliseconds since the Unix epoch.
-pub(crate) fn now_ms() -> i64 {
+pub fn now_ms() -> i64 {
     unix_ms(SystemTime::now())
 }
 

@@ -14,8 +14,8 @@ use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, BrokerId, DescribeClusterRequest, DescribeClusterResponse,
     FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest, MetadataResponse,
 };
-use uuid::Uuid;
 
+use super::topic_ids::names_by_id;
 use crate::errors::{Close, Code, Failure, Family, code, message};
 use crate::ids;
 use crate::session::Session;
@@ -141,16 +141,13 @@ pub(super) async fn routes(session: &Session, topic: &str) -> Result<LogRoutes, 
     Family::Admin.flatten(reply.map(|mut directory| directory.topics.remove(0).1))
 }
 
-/// Lists the topics that the caller may see.
-pub(super) async fn names_by_id(session: &Session) -> Result<BTreeMap<Uuid, String>, Refused> {
-    let topics = session.call(DescribeLogs { topics: None, creates: false }).await?.topics.into_iter();
-    Ok(topics
-        .filter_map(|(name, routes)| Some((ids::topic(session.node.cluster, &routes.ok()?.topic), name)))
-        .collect())
-}
-
 pub(super) async fn nodes(session: &Session) -> Result<LogDirectory, Refused> {
     session.call(DescribeLogs { topics: Some(Vec::new()), creates: false }).await
+}
+
+/// Clients ask every node for a list and join the answers, so only the node that Metadata prefers lists anything.
+pub(super) async fn is_coordinator(session: &Session) -> Result<bool, Refused> {
+    Ok(nodes(session).await?.coordinator == session.node.host.config().node)
 }
 
 fn topic_metadata(

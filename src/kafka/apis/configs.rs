@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use chronon_broker::api::internal::{ConfigureLog, LogSetting, LogSettings, SettingType};
+use chronon_broker::api::internal::{ConfigureKafka, ConfigureLog, LogSetting, LogSettings, SettingType};
 use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
@@ -13,11 +13,11 @@ use kafka_protocol::messages::{
     incremental_alter_configs_response,
 };
 
-use super::cluster::{nodes, routes};
+use super::broker_configs;
+use super::cluster::routes;
 use crate::errors::{Code, Failure, Family, code, message};
-use crate::ids;
 use crate::session::Session;
-use crate::wire::{DEFAULT_SOURCE, FRAME_BYTES_MAX, TOPIC_SOURCE, text};
+use crate::wire::{CLUSTER_SOURCE, DEFAULT_SOURCE, TOPIC_SOURCE, text};
 
 pub(super) async fn describe(session: &Session, request: &DescribeConfigsRequest) -> DescribeConfigsResponse {
     let (mut response, mut seen) = (DescribeConfigsResponse::default(), BTreeSet::new());
@@ -26,16 +26,15 @@ pub(super) async fn describe(session: &Session, request: &DescribeConfigsRequest
     {
         let found = match resource.resource_type {
             TOPIC => of_topic(session, &resource.resource_name).await,
-            BROKER => of_node(session, &resource.resource_name).await,
-            _ => Err(Failure::new(Code::InvalidRequest, "only topics and brokers have settings")),
+            BROKER => broker_configs::describe(session, &resource.resource_name).await,
+            _ => Err(no_settings()),
         };
         let keys = resource.configuration_keys.as_deref().unwrap_or_default();
         let wanted = found
             .iter()
             .flatten()
             .filter(|of| keys.is_empty() || keys.iter().any(|key| key.as_str() == of.key));
-        let configs =
-            wanted.map(|of| described(request, of).with_read_only(resource.resource_type == BROKER));
+        let configs = wanted.map(|of| described(request, resource.resource_type, of));
         let result = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone())
@@ -54,10 +53,7 @@ pub(super) async fn replace(session: &Session, request: AlterConfigsRequest) -> 
             replaces: true,
             validates_only: request.validate_only,
         };
-        let result = match require_topic(resource.resource_type) {
-            Ok(()) => Family::Admin.flatten(session.call(call).await),
-            failure => failure,
-        };
+        let result = configure(session, resource.resource_type, call).await;
         let one = alter_configs_response::AlterConfigsResourceResponse::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name);
@@ -94,7 +90,6 @@ async fn change_one(
     resource: &AlterConfigsResource,
     validates_only: bool,
 ) -> Result<(), Failure> {
-    require_topic(resource.resource_type)?;
     let (topic, mut settings, mut seen) = (resource.resource_name.to_string(), Vec::new(), BTreeSet::new());
     for config in &resource.configs {
         let key = config.name.as_str();
@@ -104,7 +99,9 @@ async fn change_one(
             }
             (SET, Some(value)) => setting(key, Some(value)),
             (DELETE, _) => setting(key, None),
-            (operation @ (APPEND | SUBTRACT), Some(value)) if key == LIST_KEY => {
+            (operation @ (APPEND | SUBTRACT), Some(value))
+                if key == LIST_KEY && resource.resource_type == TOPIC =>
+            {
                 let current = of_topic(session, &topic).await?;
                 let given: Vec<_> = value.split(',').map(str::trim).collect();
                 let words = current.iter().filter(|of| of.key == key).flat_map(|of| of.value.split(','));
@@ -123,69 +120,62 @@ async fn change_one(
             }
         });
     }
-    Family::Admin
-        .flatten(session.call(ConfigureLog { topic, settings, replaces: false, validates_only }).await)
+    configure(
+        session,
+        resource.resource_type,
+        ConfigureLog { topic, settings, replaces: false, validates_only },
+    )
+    .await
 }
 
-fn require_topic(resource_type: i8) -> Result<(), Failure> {
-    let why = "only the settings of topics can be changed; `chronon serve` configures a node";
-    if resource_type == TOPIC { Ok(()) } else { Err(Failure::new(Code::InvalidRequest, why)) }
+/// Changes the settings of a topic or of the cluster.
+async fn configure(session: &Session, resource_type: i8, call: ConfigureLog) -> Result<(), Failure> {
+    match resource_type {
+        TOPIC => Family::Admin.flatten(session.call(call).await),
+        BROKER => {
+            let ConfigureLog { topic: name, settings, replaces, validates_only } = call;
+            broker_configs::configure(session, &name, ConfigureKafka { settings, replaces, validates_only })
+                .await
+        }
+        _ => Err(no_settings()),
+    }
+}
+
+fn no_settings() -> Failure {
+    Failure::new(Code::InvalidRequest, "only topics and brokers have settings")
 }
 
 async fn of_topic(session: &Session, topic: &str) -> Result<Vec<LogSetting>, Failure> {
     Ok(LogSettings::of(&routes(session, topic).await?.topic).described())
 }
 
-/// Lists the broker keys that tools read. An empty name means the cluster's overrides, and there are none.
-async fn of_node(session: &Session, name: &str) -> Result<Vec<LogSetting>, Failure> {
-    let config = session.node.host.config();
-    let id = ids::node(config.node).0.to_string();
-    if name.is_empty() {
-        return Ok(Vec::new());
-    } else if name != id {
-        return Err(Failure::new(Code::InvalidRequest, format!("this is broker {id}, not {name}")));
-    }
-    let defaults = LogSettings::new_log(&config.policy.config).described().into_iter().filter_map(|of| {
-        let (_, key) = BROKER_KEYS.iter().find(|(of_topic, _)| *of_topic == of.key)?;
-        Some(LogSetting { key: (*key).to_owned(), ..of })
-    });
-    let directory = nodes(session).await.map_err(|refused| Family::Admin.failure(refused))?;
-    let own = [
-        ("num.partitions", directory.default_partitions.to_string()),
-        ("default.replication.factor", directory.default_replicas.to_string()),
-        ("broker.id", id.clone()),
-        ("node.id", id),
-        ("auto.create.topics.enable", config.policy.creates_topics.to_string()),
-        ("delete.topic.enable", true.to_string()),
-        ("socket.request.max.bytes", FRAME_BYTES_MAX.to_string()),
-    ];
-    let own =
-        own.map(|(key, value)| LogSetting { key: key.to_owned(), value, is_default: true, has_effect: true });
-    Ok(own.into_iter().chain(defaults).collect())
-}
-
-fn described(request: &DescribeConfigsRequest, of: &LogSetting) -> DescribeConfigsResourceResult {
+fn described(
+    request: &DescribeConfigsRequest,
+    resource_type: i8,
+    of: &LogSetting,
+) -> DescribeConfigsResourceResult {
+    let is_of_broker = resource_type == BROKER;
+    let source = if is_of_broker && !of.is_default { CLUSTER_SOURCE } else { source(of) };
     let itself = || {
         DescribeConfigsSynonym::default()
             .with_name(text(&of.key))
             .with_value(Some(text(&of.value)))
-            .with_source(source(of))
+            .with_source(source)
     };
     let needs_note = request.include_documentation && !of.has_effect;
     DescribeConfigsResourceResult::default()
         .with_name(text(&of.key))
         .with_value(Some(text(&of.value)))
         .with_config_type(type_of(&of.key))
-        .with_config_source(source(of))
+        .with_config_source(source)
+        .with_read_only(is_of_broker && !broker_configs::can_change(&of.key))
         .with_synonyms(Vec::from_iter(request.include_synonyms.then(itself)))
         .with_documentation(needs_note.then(|| "Chronon stores this setting, but it has no effect.".into()))
 }
 
 /// Returns Kafka's number for the type of a key's value.
 fn type_of(key: &str) -> i8 {
-    let key =
-        BROKER_KEYS.iter().find(|(_, of_broker)| *of_broker == key).map_or(key, |(of_topic, _)| of_topic);
-    match SettingType::of(key) {
+    match SettingType::of(broker_configs::topic_key(key).unwrap_or(key)) {
         Some(SettingType::Text) | None => 2,
         Some(SettingType::Integer) => 5,
         Some(SettingType::Decimal) => 6,
@@ -203,14 +193,3 @@ const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 /// The only setting that is a list.
 const LIST_KEY: &str = "cleanup.policy";
-/// Topic keys, each with the broker key of its default.
-const BROKER_KEYS: [(&str, &str); 8] = [
-    ("cleanup.policy", "log.cleanup.policy"),
-    ("retention.ms", "log.retention.ms"),
-    ("retention.bytes", "log.retention.bytes"),
-    ("delete.retention.ms", "log.cleaner.delete.retention.ms"),
-    ("max.message.bytes", "message.max.bytes"),
-    ("message.timestamp.type", "log.message.timestamp.type"),
-    ("compression.type", "compression.type"),
-    ("min.insync.replicas", "min.insync.replicas"),
-];

@@ -12,6 +12,7 @@ use kafka_protocol::messages::{
     ListGroupsRequest, ListGroupsResponse,
 };
 
+use super::cluster::is_coordinator;
 use crate::errors::{Code, Failure, Family, code};
 use crate::session::Session;
 use crate::wire::text;
@@ -29,12 +30,9 @@ pub(super) async fn describe(session: &Session, request: DescribeGroupsRequest) 
     response
 }
 
-/// Clients ask every node and join the lists, so only the one that Metadata prefers lists any group.
 pub(super) async fn list(session: &Session, request: &ListGroupsRequest) -> ListGroupsResponse {
     let listing = async {
-        let is_coordinator =
-            super::cluster::nodes(session).await?.coordinator == session.node.host.config().node;
-        if is_coordinator { session.call(ListKafkaGroups).await } else { Ok(Vec::new()) }
+        if is_coordinator(session).await? { session.call(ListKafkaGroups).await } else { Ok(Vec::new()) }
     };
     let Ok(mut groups) = listing.await else {
         return ListGroupsResponse::default().with_error_code(Code::CoordinatorNotAvailable.code());

@@ -1,5 +1,6 @@
 //! The handlers of the requests that a connection serves one after the other.
 
+mod broker_configs;
 mod cluster;
 mod commits;
 mod configs;
@@ -7,7 +8,9 @@ mod groups;
 mod log_dirs;
 mod membership;
 mod offsets;
+mod producers;
 mod records;
+mod topic_ids;
 mod topics;
 mod transactions;
 
@@ -50,7 +53,7 @@ pub(crate) async fn answer(session: &Session, head: &Head, request: Request) -> 
         DescribeAcls(_) => DescribeAclsResponse::default().with_error_message(None),
         ListPartitionReassignments(_) => ListPartitionReassignmentsResponse::default().with_error_message(None),
 
-        Fetch(request) => records::fetch(session, *request).await,
+        Fetch(request) => records::fetch(session, version, *request).await,
         ListOffsets(request) => records::list_offsets(session, *request).await,
         DeleteRecords(request) => records::delete(session, *request).await,
 
@@ -59,6 +62,7 @@ pub(crate) async fn answer(session: &Session, head: &Head, request: Request) -> 
         Heartbeat(request) => membership::heartbeat(session, *request).await,
         LeaveGroup(request) => membership::leave(session, version, *request).await,
         OffsetFetch(request) => offsets::fetch(session, version, &request).await,
+        OffsetDelete(request) => offsets::delete(session, *request).await,
         DescribeGroups(request) => groups::describe(session, *request).await,
         ListGroups(request) => groups::list(session, &request).await,
         DeleteGroups(request) => groups::delete(session, *request).await,
@@ -75,5 +79,8 @@ pub(crate) async fn answer(session: &Session, head: &Head, request: Request) -> 
         AddOffsetsToTxn(request) => transactions::add_offsets(session, version, *request).await?,
         TxnOffsetCommit(request) => transactions::stage_offsets(session, version, *request).await?,
         EndTxn(request) => transactions::end(session, version, *request).await?,
+        ListTransactions(request) => producers::list_transactions(session, &request).await,
+        DescribeTransactions(request) => producers::describe_transactions(session, *request).await,
+        DescribeProducers(request) => producers::describe(session, *request).await,
     }
 }

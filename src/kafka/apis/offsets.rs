@@ -1,15 +1,21 @@
-//! OffsetFetch.
+//! OffsetFetch and OffsetDelete.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronon_broker::api::internal::DeleteOffsets;
+use kafka_protocol::messages::offset_delete_response::{
+    OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
+};
 use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
-use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
+use kafka_protocol::messages::{
+    OffsetDeleteRequest, OffsetDeleteResponse, OffsetFetchRequest, OffsetFetchResponse,
+};
 
 use super::groups;
-use crate::errors::{Code, code};
+use crate::errors::{Code, Family, code};
 use crate::ids;
 use crate::session::Session;
 use crate::wire::text;
@@ -38,6 +44,26 @@ pub(super) async fn fetch(
         response.groups.push(one_of_several(offsets).with_group_id(group.group_id.clone()));
     }
     response
+}
+
+pub(super) async fn delete(session: &Session, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+    let partitions = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|partition| ids::partition(&topic.name, partition.partition_index))
+    });
+    let call = DeleteOffsets { group: request.group_id.to_string(), partitions: partitions.collect() };
+    let mut verdicts = match Family::Group.flatten(session.call(call).await) {
+        Ok(verdicts) => verdicts.into_iter(),
+        Err(failure) => return OffsetDeleteResponse::default().with_error_code(failure.code.code()),
+    };
+    let topics = request.topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.iter().zip(&mut verdicts).map(|(partition, verdict)| {
+            OffsetDeleteResponsePartition::default()
+                .with_partition_index(partition.partition_index)
+                .with_error_code(code(&Family::Group.flatten(Ok(verdict))))
+        });
+        OffsetDeleteResponseTopic::default().with_partitions(partitions.collect()).with_name(topic.name)
+    });
+    OffsetDeleteResponse::default().with_topics(topics.collect())
 }
 
 /// Reads the selected offsets of a group, or with `None`, all.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use chronon_broker::api::internal::{Fetch, FetchFrom, ListOffset, SoughtOffset, TruncateLog};
+use chronon_broker::records::cover_hole;
 use futures_util::{StreamExt as _, stream};
 use kafka_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
@@ -16,49 +17,82 @@ use kafka_protocol::messages::{
     DeleteRecordsRequest, DeleteRecordsResponse, FetchRequest, FetchResponse, ListOffsetsRequest,
     ListOffsetsResponse,
 };
+use kafka_protocol::protocol::StrBytes;
 
+use super::topic_ids::recent_names;
 use crate::errors::{Code, Family, code, each};
 use crate::ids;
 use crate::session::Session;
 
-pub(super) async fn fetch(session: &Session, request: FetchRequest) -> FetchResponse {
+pub(super) async fn fetch(session: &Session, version: i16, request: FetchRequest) -> FetchResponse {
     // No answer opens a fetch session, so no request can continue one.
     if request.session_id != 0 && request.session_epoch > 0 {
         return FetchResponse::default().with_error_code(Code::FetchSessionIdNotFound.code());
     }
+    let names = fetched_topics(session, version, &request).await;
     let unsigned = |number: i32| number.max(0).cast_unsigned();
-    let partitions = request.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|from| FetchFrom {
-            partition: ids::partition(&topic.topic, from.partition),
+    let known =
+        request.topics.iter().zip(&names).filter_map(|(topic, name)| Some((topic, name.as_ref().ok()?)));
+    let partitions = known.flat_map(|(topic, name)| {
+        topic.partitions.iter().map(move |from| FetchFrom {
+            partition: ids::partition(name, from.partition),
             offset: from.fetch_offset,
             bytes_max: unsigned(from.partition_max_bytes),
         })
     });
+    // As in Kafka, an error is answered at once.
+    let wait_ms = if names.iter().all(Result::is_ok) { unsigned(request.max_wait_ms) } else { 0 };
     let call = Fetch {
         partitions: partitions.collect(),
         bytes_min: unsigned(request.min_bytes),
-        wait: Duration::from_millis(unsigned(request.max_wait_ms).into()),
+        wait: Duration::from_millis(wait_ms.into()),
         bytes_max: unsigned(request.max_bytes),
     };
-    let count = call.partitions.len();
-    if count == 0 {
-        return FetchResponse::default();
-    }
-    let reply = session.call(call).await.map_err(|refused| Family::Read.failure(refused));
-    let mut results = each(Family::Read, count, reply).into_iter();
-    let topics = request.topics.into_iter().map(|topic| {
-        let partitions = topic.partitions.iter().zip(&mut results).map(|(from, result)| {
-            let data =
-                PartitionData::default().with_partition_index(from.partition).with_error_code(code(&result));
-            let Ok(fetched) = result else { return data.with_high_watermark(-1) };
-            data.with_log_start_offset(fetched.start.cast_signed())
-                .with_high_watermark(fetched.end.cast_signed())
-                .with_last_stable_offset(fetched.end.cast_signed())
-                .with_records(Some(fetched.batches.0))
+    let mut results = match call.partitions.len() {
+        0 => Vec::new().into_iter(),
+        count => {
+            let reply = session.call(call).await.map_err(|refused| Family::Read.failure(refused));
+            each(Family::Read, count, reply).into_iter()
+        }
+    };
+    let topics = request.topics.into_iter().zip(names).map(|(topic, name)| {
+        let partitions = topic.partitions.iter().map(|from| {
+            let result = match &name {
+                Ok(_) => results.next().expect("each partition has a result").map_err(|failure| failure.code),
+                Err(code) => Err(*code),
+            };
+            let data = PartitionData::default().with_partition_index(from.partition);
+            match result {
+                Ok(fetched) => data
+                    .with_log_start_offset(fetched.start.cast_signed())
+                    .with_high_watermark(fetched.end.cast_signed())
+                    .with_last_stable_offset(fetched.end.cast_signed())
+                    .with_records(Some(cover_hole(fetched.batches.0, from.fetch_offset))),
+                Err(code) => data.with_error_code(code.code()).with_high_watermark(-1),
+            }
         });
-        FetchableTopicResponse::default().with_partitions(partitions.collect()).with_topic(topic.topic)
+        let response = FetchableTopicResponse::default().with_partitions(partitions.collect());
+        response.with_topic(topic.topic).with_topic_id(topic.topic_id)
     });
     FetchResponse::default().with_responses(topics.collect())
+}
+
+/// Returns the name of each topic of a request.
+async fn fetched_topics(
+    session: &Session,
+    version: i16,
+    request: &FetchRequest,
+) -> Vec<Result<StrBytes, Code>> {
+    if version < FETCH_BY_ID_VERSION {
+        return request.topics.iter().map(|topic| Ok(topic.topic.0.clone())).collect();
+    }
+    let wanted: Vec<_> = request.topics.iter().map(|topic| topic.topic_id).collect();
+    match recent_names(session, &wanted).await {
+        Ok(names) => {
+            names.into_iter().map(|name| name.map(StrBytes::from).ok_or(Code::UnknownTopicId)).collect()
+        }
+        Err(refused) => vec![Err(Family::Read.failure(refused).code); wanted.len()],
+    }
 }
 
 pub(super) async fn list_offsets(session: &Session, request: ListOffsetsRequest) -> ListOffsetsResponse {
@@ -115,4 +149,6 @@ async fn list_offset(
 }
 
 /// The concurrent calls of one request.
-const CALLS_MAX: usize = 32;
+pub(super) const CALLS_MAX: usize = 32;
+/// From this version on, a Fetch names its topics by their ids.
+const FETCH_BY_ID_VERSION: i16 = 13;

@@ -13,8 +13,9 @@ use kafka_protocol::messages::{
 };
 use uuid::Uuid;
 
-use super::cluster::{names_by_id, routes};
+use super::cluster::routes;
 use super::configs::{setting, source};
+use super::topic_ids::names_by_id;
 use crate::errors::{Close, Code, Failure, Family, code, message};
 use crate::ids;
 use crate::session::Session;

@@ -3,6 +3,7 @@
 mod memory;
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -16,7 +17,8 @@ use chronon_frontend::host::Host;
 use chronon_server::broker::{Caller, Connection};
 use chronon_server::metrics::Metrics;
 use tokio::sync::{Notify, SetOnce};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
+use uuid::Uuid;
 
 use crate::errors::Close;
 pub(crate) use memory::{Lease, Memory};
@@ -26,6 +28,13 @@ pub(crate) struct Node {
     pub host: Host,
     pub cluster: ClusterId,
     pub metrics: Metrics,
+}
+
+/// The topics that a connection has fetched by their ids.
+#[derive(Default)]
+pub(crate) struct TopicNames {
+    pub by_id: BTreeMap<Uuid, String>,
+    pub checked_at: Option<Instant>,
 }
 
 pub(crate) struct Session {
@@ -38,6 +47,7 @@ pub(crate) struct Session {
     pub state: RefCell<ConnectionState>,
     /// Stops the reader once `state` has closed. Requests that have started are still answered.
     pub closing: SetOnce<Close>,
+    pub topic_names: Cell<TopicNames>,
     connection: Connection,
     certificate: CertificateNames,
     credential: RefCell<Credential>,
@@ -60,6 +70,7 @@ impl Session {
             caller: Caller::new(Arc::clone(&hangup)),
             hangup,
             closing: SetOnce::new(),
+            topic_names: Cell::default(),
             connection: node.host.broker().connection(),
             credential: RefCell::new(certificate.credential()),
             certificate,

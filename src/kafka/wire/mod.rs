@@ -151,4 +151,5 @@ const ELEMENT_BYTES: usize = 1024;
 const CLIENT_ID_BYTES_MAX: usize = 255;
 /// The sources of a setting's value.
 pub(crate) const TOPIC_SOURCE: i8 = 1;
+pub(crate) const CLUSTER_SOURCE: i8 = 3;
 pub(crate) const DEFAULT_SOURCE: i8 = 5;

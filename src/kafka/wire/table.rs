@@ -39,11 +39,13 @@ macro_rules! apis {
 apis! {
     // Versions 0 to 2 are refused. Unless they are advertised, librdkafka 2.0 does not compress.
     Produce(ProduceRequest) 0..=9 => [Since(3, &Text), Fixed(6), List(&[Text, List(&[Fixed(4), Data])])],
-    Fetch(FetchRequest) 4..=12 => [
-        Fixed(17),
+    // Version 17 has a tag inside an array, whose size the library's decoder would not check.
+    Fetch(FetchRequest) 4..=16 => [
+        Until(14, &Fixed(4)),
+        Fixed(13),
         Since(7, &Fixed(8)),
-        List(&[Text, List(FETCH_PARTITION)]),
-        Since(7, &PARTITIONS),
+        List(&[Until(12, &Text), Since(13, &Fixed(16)), List(FETCH_PARTITION)]),
+        Since(7, &List(&[Until(12, &Text), Since(13, &Fixed(16)), Values(&Fixed(4))])),
         Since(11, &Text),
     ],
     ListOffsets(ListOffsetsRequest) 1..=7 => [
@@ -125,7 +127,11 @@ apis! {
         List(&[Fixed(1), Text, List(&[Text, Fixed(1), Text])]), Fixed(1),
     ],
     ListPartitionReassignments(ListPartitionReassignmentsRequest) 0..=0 => [Fixed(4), PARTITIONS],
+    OffsetDelete(OffsetDeleteRequest) 0..=0 => [Text, List(&[Text, List(&[Fixed(4)])])],
     DescribeCluster(DescribeClusterRequest) 0..=1 => [Fixed(1), Since(1, &Fixed(1))],
+    DescribeProducers(DescribeProducersRequest) 0..=0 => [PARTITIONS],
+    DescribeTransactions(DescribeTransactionsRequest) 0..=0 => [Values(&Text)],
+    ListTransactions(ListTransactionsRequest) 0..=1 => [Values(&Text), Values(&Fixed(8)), Since(1, &Fixed(8))],
 }
 
 /// Topics, each with the indexes of some partitions.

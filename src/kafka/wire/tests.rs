@@ -102,8 +102,8 @@ fn the_decoder_reads_a_damaged_request_as_the_walk_did() {
             damaged[usize::from(damage[0]) % body.len()] = damage[1];
             let Some(walked) = left_by_walk(api, version, &damaged) else { continue };
             let decoded = left_by_decoder(api, version, &damaged);
-            // The decoder ignores the size of this version's one known tag. No array follows it.
-            let has_known_tag = (api.key, version) == (ApiKey::Fetch, 12);
+            // The decoder ignores the size of the known tags of these versions. No array follows them.
+            let has_known_tag = api.key == ApiKey::Fetch && version >= 12;
             assert!(has_known_tag || decoded.is_none_or(|left| left == walked), "{} v{version}", api.name);
         }
     });

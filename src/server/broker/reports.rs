@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use chronon_broker::api::internal::Partition;
 use chronon_broker::report::{
-    AuditOutcome, AuditRecord, CompactionReason, EndpointChange, GroupSurvey, Repair, Report, ScheduleNotice,
-    Skipped,
+    AuditOutcome, AuditRecord, CompactionReason, EndpointChange, GroupSurvey, KafkaLag, Repair, Report,
+    ScheduleNotice, Skipped,
 };
 use chronon_broker::trace_context::Traced;
 use chronon_core::events::Published;
 use chronon_core::placement::{Map, PlacementCommand};
 use chronon_core::types::GroupId;
 
-use super::sample::Samples;
+use super::sample::{KafkaLags, Samples};
 use crate::metrics::GatewayMetrics;
 use crate::status_cell::StatusCell;
 use chronon_wire::status::{BreakerReport, EndpointReport};
@@ -25,11 +25,21 @@ pub(super) struct Reports {
     /// A survey that waits for the placement map, which decides its labels.
     survey: Option<Vec<GroupSurvey>>,
     samples: Samples,
+    /// Likewise.
+    new_lags: Option<Vec<KafkaLag>>,
+    lags: KafkaLags,
 }
 
 impl Reports {
     pub(super) fn new(metrics: GatewayMetrics, status: StatusCell) -> Self {
-        Self { metrics, status, survey: None, samples: Samples::default() }
+        Self {
+            metrics,
+            status,
+            survey: None,
+            samples: Samples::default(),
+            new_lags: None,
+            lags: KafkaLags::default(),
+        }
     }
 
     /// Updates the metrics that depend on the placement map.
@@ -37,6 +47,9 @@ impl Reports {
         self.metrics.set_placement(Arc::clone(map));
         if let Some(groups) = self.survey.take() {
             self.samples = self.samples.next(&groups, map, &self.metrics);
+        }
+        if let Some(lags) = self.new_lags.take() {
+            self.lags = self.lags.next(lags, map, &self.metrics);
         }
     }
 
@@ -82,6 +95,7 @@ impl Reports {
             Report::Endpoints(endpoints) => self.set_endpoints(endpoints),
             Report::Endpoint { topic, endpoint, change } => log_endpoint(&topic, &endpoint, change),
             Report::Survey(groups) => self.survey = Some(groups),
+            Report::KafkaLag(lags) => self.new_lags = Some(lags),
             Report::PartitionReconciled { topic, group, revision } => {
                 tracing::info!(topic, %group, revision, "applied the topic's latest configuration to a partition that lacked it");
             }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 use chronon_broker::api::internal::topic_of;
-use chronon_broker::report::GroupSurvey;
+use chronon_broker::report::{GroupSurvey, KafkaLag};
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::events::PartitionView;
 use chronon_core::placement::Map;
@@ -23,6 +23,10 @@ pub(super) struct Samples {
     /// By the label `group` of their series.
     parts: BTreeMap<Option<GroupId>, Sample>,
 }
+
+/// The lag of Kafka groups, by the label `group` of its series, the topic and the Kafka group.
+#[derive(Debug, Default)]
+pub(super) struct KafkaLags(BTreeMap<(Option<GroupId>, String, String), u64>);
 
 /// The totals over the partitions of some consensus groups.
 #[derive(Debug, Default)]
@@ -47,8 +51,7 @@ struct ConsumerSample {
 impl Samples {
     /// Returns the samples that follow these, after exporting them.
     pub(super) fn next(&self, surveys: &[GroupSurvey], map: &Map, metrics: &GatewayMetrics) -> Self {
-        let is_spread = map.settings.is_some_and(|settings| map.nodes.len() > settings.replicas as usize)
-            || map.groups.values().any(|group| group.holders.len() < map.nodes.len());
+        let is_spread = is_spread(map);
         let mut next = Self::default();
         for survey in surveys {
             metrics.overdue(survey.group.get(), survey.next_alarm.map_or(Duration::ZERO, ago));
@@ -73,6 +76,22 @@ impl Samples {
             part.export(before.parts.get(group).unwrap_or(&empty), &metrics.of_consensus_group(*group));
         }
         self.total.export_endpoints(&before.total, metrics);
+    }
+}
+
+impl KafkaLags {
+    /// Returns the sums that follow these, after exporting them.
+    pub(super) fn next(&self, lags: Vec<KafkaLag>, map: &Map, metrics: &GatewayMetrics) -> Self {
+        let is_spread = is_spread(map);
+        let mut sums = BTreeMap::new();
+        for KafkaLag { group, topic, kafka_group, lag } in lags {
+            *sums.entry((is_spread.then_some(group), topic, kafka_group)).or_default() += lag;
+        }
+        let next: BTreeMap<_, u64> = sums.into_iter().take(SERIES_MAX).collect();
+        for name @ (group, topic, kafka_group) in self.0.keys().chain(next.keys()) {
+            metrics.of_consensus_group(*group).kafka_lag(topic, kafka_group, next.get(name).copied());
+        }
+        Self(next)
     }
 }
 
@@ -188,6 +207,12 @@ impl Sample {
             }
         }
     }
+}
+
+/// Returns true if the nodes hold different consensus groups.
+fn is_spread(map: &Map) -> bool {
+    map.settings.is_some_and(|settings| map.nodes.len() > settings.replicas as usize)
+        || map.groups.values().any(|group| group.holders.len() < map.nodes.len())
 }
 
 fn with_series<K: Ord, V>(all: &BTreeMap<K, V>) -> BTreeSet<&K> {

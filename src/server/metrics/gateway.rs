@@ -36,6 +36,7 @@ pub struct GatewayMetrics {
     message_ids: Family<Labels, Gauge>,
     dedup_window: Family<Labels, Gauge>,
     lag: Family<Labels, Gauge>,
+    kafka_lag: Family<Labels, Gauge>,
     open: Family<Labels, Gauge>,
     dead: Family<Labels, Gauge>,
     dead_dropped: Family<Labels, Counter>,
@@ -135,6 +136,7 @@ impl Default for GatewayMetrics {
             message_ids: Family::default(),
             dedup_window: Family::default(),
             lag: Family::default(),
+            kafka_lag: Family::default(),
             open: Family::default(),
             dead: Family::default(),
             dead_dropped: Family::default(),
@@ -218,6 +220,11 @@ impl GatewayMetrics {
             "consumer_group_open_deliveries",
             "Deliveries that consumers have received and not yet acknowledged or rejected",
             &self.open,
+        );
+        of_topics(
+            "kafka_group_lag",
+            "Offsets from a Kafka group's commits to the ends of the partitions in which it has committed",
+            &self.kafka_lag,
         );
         of_topics("consumer_group_dead_letters", "Dead-lettered deliveries", &self.dead);
         of_topics(
@@ -324,6 +331,16 @@ impl GatewayMetrics {
         self.open.get_or_create(&labels).set(signed(totals.open));
         self.dead.get_or_create(&labels).set(signed(totals.dead));
         self.expired.get_or_create(&labels).set(signed(totals.expired));
+    }
+
+    /// Sets the lag of a Kafka group, or with `None`, removes its series.
+    pub(crate) fn kafka_lag(&self, topic: &str, group: &str, lag: Option<u64>) {
+        let mut labels = self.topic_labels(topic);
+        labels.insert(1, ("kafka_group", label(group)));
+        match lag {
+            Some(lag) => _ = self.kafka_lag.get_or_create(&labels).set(signed(lag)),
+            None => _ = self.kafka_lag.remove(&labels),
+        }
     }
 
     /// Sets the number of dead letters that a consumer group has dropped since it was created.

@@ -177,8 +177,12 @@ impl Judge<'_> {
 
     pub(super) fn commit_offsets(&mut self, call: &CommitOffsets, verdict: &Verdict<Vec<Verdict<()>>>) {
         let versions = self.window.kafka_groups(&call.group);
-        let has_rival =
-            self.intents.requests().filter(|request| request.name() == "CommitOffsets").count() > 1;
+        let has_rival = self
+            .intents
+            .requests()
+            .filter(|request| ["CommitOffsets", "DeleteOffsets"].contains(&request.name()))
+            .count()
+            > 1;
         let stored = call.offsets.iter().zip(verdict.iter().flatten()).filter(|(_, result)| result.is_ok());
         for ((partition, offset), _) in stored {
             let is_stored =
@@ -348,12 +352,12 @@ impl Judge<'_> {
         });
     }
 
-    fn place_at(&self, (topic, position): &TopicPartition) -> Option<Place> {
+    pub(super) fn place_at(&self, (topic, position): &TopicPartition) -> Option<Place> {
         self.window.lasting_places(topic).into_iter().nth(*position as usize)
     }
 }
 
-fn has_bad_setting(settings: &[(String, Option<String>)]) -> bool {
+pub(super) fn has_bad_setting(settings: &[(String, Option<String>)]) -> bool {
     settings.iter().any(|(key, _)| key == BAD_SETTING)
 }
 

@@ -5,6 +5,7 @@ mod backups;
 mod consumers;
 mod events;
 mod jobs;
+mod kafka_tools;
 mod listings;
 mod logs;
 mod schedules;
@@ -173,6 +174,11 @@ impl<'a> Judge<'a> {
             DescribeKafkaGroup(call, state) => self.describe_kafka_group(call, state.as_ref()),
             ListKafkaGroups(_, groups) => self.list_kafka_groups(groups),
             DeleteKafkaGroup(call, verdict) => self.delete_kafka_group(call, verdict),
+            DeleteOffsets(call, verdict) => self.delete_offsets(call, verdict),
+            GetKafkaSettings(_, settings) => self.get_kafka_settings(settings),
+            ConfigureKafka(call, result) => self.configure_kafka(call, result),
+            ListKafkaTransactions(call, rows) => self.list_kafka_transactions(call, rows),
+            DescribeProducers(call, producers) => self.describe_producers(call, producers),
             InitProducer(_, verdict) => self.init_producer(verdict.as_ref().ok()),
             // A broker passes these on. `history/kafka` judges the coordinator's verdicts.
             JoinKafkaGroup(_, _) => {},

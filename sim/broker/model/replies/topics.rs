@@ -19,7 +19,11 @@ use super::Judge;
 impl Judge<'_> {
     pub(super) fn create_topic(&mut self, call: &CreateTopic, known: &KnownTopic) {
         self.known_topic(known);
-        let counts = [0, known.topic.partitions, known.layout.original_count(known.topic.partitions)];
+        // A split may follow the creation, and precede the lookup for the reply.
+        let versions = self.window.versions(&call.topic).into_iter().flatten();
+        let same_topic = versions.filter(|entry| entry.topic.number == known.topic.number);
+        let mut counts = Vec::from_iter(same_topic.map(|entry| entry.topic.partitions));
+        counts.extend([0, known.topic.partitions, known.layout.original_count(known.topic.partitions)]);
         self.expect(known.name == call.topic && counts.contains(&call.partitions), || {
             format!("the topic with its partitions, not {known:?}")
         });

@@ -1,6 +1,7 @@
 //! Checks truncation, key compaction, and the log that Kafka clients read.
 
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::events::internal::HoldChange;
 use chronon_core::events::{
     EventsQuery, EventsView, Grace, KeptFrom, KeptView, LogId, LogPage, LogRun, Stored,
 };
@@ -30,6 +31,18 @@ impl Target<'_> {
             self.effects.extend([Effect::Truncated { below, start }, Effect::Retained]);
         }
         Ok(())
+    }
+
+    pub(super) fn move_hold(&mut self, change: HoldChange, revision: u64) {
+        let log = &mut *self.log;
+        log.held_from = match change {
+            HoldChange::Set(_) if revision < log.hold_revision => log.held_from,
+            HoldChange::Set(from) => from,
+            HoldChange::Lower(from) => log.held_from.into_iter().chain([from]).min(),
+            _ => unreachable!("the model knows every move"),
+        };
+        log.hold_revision = log.hold_revision.max(revision);
+        self.effects.extend([Effect::Held { from: log.held_from }, Effect::Retained]);
     }
 
     /// Checks that key compaction names only obsolete events. `lowest` is the answer.

@@ -49,6 +49,9 @@ struct Log {
     /// The staged events with their sizes, by transaction and offset.
     staged: SortedMap<(u64, u64), (Arrival, u64)>,
     cleaning: Cleaning,
+    /// The first position that Kafka groups hold, and the highest revision that has moved it.
+    held_from: Option<u64>,
+    hold_revision: u64,
 }
 
 /// One command about logs in its log entry.
@@ -218,6 +221,14 @@ impl Execution<'_> {
                 target.note_cleaned(*below, *has_tombstones, *ended);
                 Ok(())
             }),
+            (C::Hold { log, change, revision }, A::Done) => self.act_on(log, |target| {
+                target.move_hold(*change, *revision);
+                Ok(())
+            }),
+            (C::Readmit { log, producer_max }, A::Done) => self.act_on(log, |target| {
+                target.log.producers.readmit(*producer_max);
+                Ok(())
+            }),
             (C::Restore { log, events, end }, A::Restored(results)) if events.len() == results.len() => {
                 self.restore(log, events, *end, results)
             }
@@ -349,6 +360,8 @@ fn logs_of(command: &LogCommand) -> Vec<&LogId> {
         | C::Truncate { log, .. }
         | C::Compact { log, .. }
         | C::Cleaned { log, .. }
+        | C::Hold { log, .. }
+        | C::Readmit { log, .. }
         | C::Restore { log, .. } => vec![log],
         C::Stage { parts, .. } => parts.iter().map(|part| &part.log).collect(),
         _ => Vec::new(),

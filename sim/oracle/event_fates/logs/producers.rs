@@ -12,7 +12,7 @@ pub(super) type Appended = Result<Option<u64>, AppendError>;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Producers {
     by_id: SortedMap<i64, Producer>,
-    /// The highest id of a producer that was dropped after a day without a batch.
+    /// The highest id of a producer that was dropped after a day without a batch, or that was readmitted.
     dropped: Option<i64>,
 }
 
@@ -65,6 +65,10 @@ impl Producers {
                 self.dropped = self.dropped.max(Some(id));
             }
         }
+    }
+
+    pub(super) fn readmit(&mut self, id_max: i64) {
+        self.dropped = self.dropped.max(Some(id_max));
     }
 
     pub(super) fn step_back(&mut self, step: StepBack) {

@@ -1,6 +1,7 @@
 //! The commands of Kafka producers, transactions and key compaction.
 
 use chronon_core::builtin::BuiltinState;
+use chronon_core::events::internal::HoldChange;
 use chronon_core::events::{
     EventStatus, EventsQuery, EventsView, KeptFrom, LogAnswer, LogCommand, LogId, MarkedRecord, PlacedEvent,
     ProducerSequence, RecordBatch, StagedAck, StagedPart,
@@ -52,6 +53,25 @@ impl Users {
     pub(super) fn truncate(&mut self) -> Option<Order> {
         let below = (!self.one_in(4)).then(|| self.seq());
         Some(Order::Log(LogCommand::Truncate { log: self.log(), below }))
+    }
+
+    /// Moves the hold of Kafka groups, or readmits the producers of a deleted topic.
+    pub(super) fn hold(&mut self) -> Option<Order> {
+        let log = self.log();
+        let change = match self.draw.below(8) {
+            0 => {
+                return Some(Order::Log(LogCommand::Readmit {
+                    log,
+                    producer_max: self.draw.below(2) as i64,
+                }));
+            }
+            1..=3 => HoldChange::Lower(self.seq()),
+            4 | 5 => HoldChange::Set(Some(self.seq())),
+            _ => HoldChange::Set(None),
+        };
+        // Some moves come late.
+        let revision = self.next_seq() + self.draw.below(4);
+        Some(Order::Log(LogCommand::Hold { log, change, revision }))
     }
 
     /// Removes some obsolete events, or ends a pass of key compaction.

@@ -297,6 +297,7 @@ const ACTIONS: &[(usize, Action)] = &[
     (1, Users::seal),
     (4, Users::resolve),
     (1, Users::truncate),
+    (2, Users::hold),
     (3, Users::compact),
     (1, Users::restore_log),
 ];

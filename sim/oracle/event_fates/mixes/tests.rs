@@ -1,7 +1,15 @@
 //! Tests that the oracle accepts the mixes, and that they reach every kind of answer.
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::{AppendError, LogAnswer, Settled};
+use chronon_core::events::internal::JobOptions;
+use chronon_core::events::{
+    AppendError, Due, EventsCommand, GroupOptions, LogAnswer, Mode, Settled, Start, TopicConfig,
+};
+use chronon_core::model::Form;
+use chronon_core::types::Nanos;
+
+use super::run::{Line, Order, Run};
+use super::samples::{ANNE, MS, new_event};
 
 #[test]
 fn the_oracle_accepts_every_mix_of_commands_on_one_topic() {
@@ -24,6 +32,49 @@ fn the_oracle_accepts_the_mixes_with_jobs_and_checks_each_of_their_rules() {
         totals.iter_mut().zip(compared.of_jobs()).for_each(|(total, (_, count))| *total += count);
     }
     assert!(totals.iter().all(|total| *total >= 20), "every rule is checked: {totals:?}");
+}
+
+/// Event 1 fails twice before the topic has a job, so it takes turns with the new events. Seed 16102 found this.
+#[test]
+fn an_event_that_has_failed_before_the_first_job_is_not_taken_for_an_untried_one() {
+    let topic = || "t".to_owned();
+    let publish = |ids: &[&str]| {
+        let events = ids.iter().map(|id| new_event(id, Due::In(0), None)).collect();
+        Order::Base(EventsCommand::Publish { topic: topic(), events })
+    };
+    let options = GroupOptions {
+        mode: Mode::Shared,
+        start: Start::Earliest,
+        ack_timeout: Nanos::from_millis(20),
+        attempts_max: 0,
+        rest: Nanos::from_millis(30),
+        rest_max: Nanos::from_millis(30),
+        filter: Vec::new(),
+    };
+    let attach = |credits| {
+        Order::Base(EventsCommand::Attach {
+            topic: topic(),
+            group: "g".to_owned(),
+            options: options.clone(),
+            insists: false,
+            member: ANNE,
+            credits,
+            lease: Nanos::from_secs(60),
+        })
+    };
+    let open = Order::Base(EventsCommand::Open { topic: topic(), config: TopicConfig::default(), id: 1 });
+    let mut in_flow = JobOptions::default();
+    in_flow.flow = "x".to_owned();
+    let jobs = Order::WithJobs(Box::new(publish(&["c", "d"])), vec![JobOptions::default(), in_flow]);
+    let mut entries =
+        vec![vec![open], vec![attach(2), publish(&["a", "b"])], vec![], vec![], vec![attach(0)]];
+    entries.extend([vec![], vec![], vec![jobs], vec![attach(1)], vec![], vec![], vec![], vec![]]);
+    let mut run = Run::new(Form::Tagged);
+    for (index, orders) in (1..).zip(entries) {
+        let line = Line { at_ns: index * 40 * MS, orders };
+        super::apply(&mut run, &line, true)
+            .unwrap_or_else(|violation| panic!("entry {index}: {}", violation.what));
+    }
 }
 
 /// Names the cases that an answer shows, of [`CASES`] in all.

@@ -47,6 +47,10 @@ pub(in crate::oracle::event_fates) enum Effect {
         obsolete: Vec<u64>,
         lowest: Option<u64>,
     },
+    /// The limit on the count of finished events now spares those from this position on.
+    Held {
+        from: Option<u64>,
+    },
     /// A restore may leave sequence numbers unused.
     Placed,
     /// The topic applies its retention.
@@ -90,7 +94,13 @@ impl Act {
             ),
             Self::Job(job) => matches!(job.0, JobCommand::Noticed(_) | JobCommand::NoticePause { .. }),
             Self::Log(effects) => !effects.iter().any(|effect| {
-                matches!(effect, Effect::Truncated { .. } | Effect::Compacted { .. } | Effect::Placed)
+                matches!(
+                    effect,
+                    Effect::Truncated { .. }
+                        | Effect::Compacted { .. }
+                        | Effect::Held { .. }
+                        | Effect::Placed
+                )
             }),
         }
     }

@@ -187,7 +187,8 @@ impl Limits {
             );
             let is_oldest = change.acts.len() > 1
                 || ended.clone().all(|other| other.seq > row.seq || !is_ended(before, other));
-            let is_surplus = ended.clone().count() as u64 >= config.kept_max && is_oldest;
+            let is_surplus =
+                ended.clone().count() as u64 >= config.kept_max && is_oldest && !is_held(row, change);
             if !(is_ordered || is_surplus || is_obsolete || is_stale(row) || is_big(config.retain_bytes)) {
                 let what = format!(
                     "expected event {} (ready at {}) to be retained, but it was removed at time {now}, leaving {} finished events and {kept_bytes} bytes under {config:?}",
@@ -241,6 +242,7 @@ fn check_kept(before: &Picture, change: &Change<'_>) -> Result<(), Broken> {
     let mut ended = after.rows.iter().filter(|row| row.ended);
     let is_big = config.retain_bytes.is_some_and(|most| after.view.kept_bytes > most);
     let surplus = ended.clone().nth(config.kept_max as usize);
+    let surplus = surplus.filter(|_| ended.clone().next().is_some_and(|oldest| !is_held(oldest, change)));
     let oldest = if is_first_unprotected(change) { after.rows.first() } else { ended.next() };
     let exceeds =
         |row: &&KeptView| is_big || row.seq < change.floor || is_old(row, config.retain_age, change.step.now);
@@ -271,6 +273,10 @@ fn check_oldest_first(before: &Picture, change: &Change<'_>) -> Result<(), Broke
     let what =
         format!("expected a log to remove event {} before event {}, but it remains", first.seq, row.seq);
     Err(Broken::new("RetentionHolds", what))
+}
+
+fn is_held(row: &KeptView, change: &Change<'_>) -> bool {
+    change.held_from.is_some_and(|from| row.seq >= from)
 }
 
 /// Returns true if retention may remove the first event even if it is not settled.

@@ -56,6 +56,7 @@ struct Topic {
     limits: Limits,
     /// The highest position below which its log was truncated.
     floor: u64,
+    held_from: Option<u64>,
     bounds: Option<Bounds>,
     notices: Notices,
     /// A deleted consumer group may have finished an event that no present one has.
@@ -187,6 +188,7 @@ impl Topic {
                     match effect {
                         Effect::Admitted { arrival, bytes } => self.limits.admit(arrival, *bytes),
                         Effect::Truncated { below, .. } => self.floor = self.floor.max(*below),
+                        Effect::Held { from } => self.held_from = *from,
                         _ => deliveries::effect(&mut self.groups, effect, step.now),
                     }
                 }
@@ -218,7 +220,16 @@ impl Topic {
             return Err(Broken::new("SettingsHold", what));
         }
         let config = &self.config.clone();
-        let change = picture::Change { topic: name, config, floor: self.floor, acts, before, after, step };
+        let change = picture::Change {
+            topic: name,
+            config,
+            floor: self.floor,
+            held_from: self.held_from,
+            acts,
+            before,
+            after,
+            step,
+        };
         for (index, view) in after.view.groups.iter().enumerate() {
             let Some(group) = self.groups.get_mut(&view.name) else { continue };
             group.check(index, &change, |offset| self.limits.key(offset), compared)?;

@@ -43,6 +43,8 @@ pub(super) struct Change<'a> {
     pub config: &'a TopicConfig,
     /// The highest position below which the log was truncated.
     pub floor: u64,
+    /// The first position that Kafka groups hold. An entry that moves it has no other command, or no `before`.
+    pub held_from: Option<u64>,
     pub acts: &'a [Act],
     /// `None` if the two states cannot be compared.
     pub before: Option<&'a Picture>,

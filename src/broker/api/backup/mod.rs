@@ -12,7 +12,7 @@ use chronon_core::catalog::RestoreMark;
 use chronon_core::catalog::access::SavedAccess;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::PersistentMap;
-use chronon_core::coordinator::{CommittedOffset, TopicPartition};
+use chronon_core::coordinator::{CommittedOffset, KafkaSettings, TopicPartition};
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Ending, EventStatus, PastName};
 use chronon_core::types::{Protocol, Timestamp};
@@ -91,6 +91,8 @@ pub enum BackupRecord {
     GroupLimits(SetGroupLimits),
     /// The first record of a partial backup.
     LeftOut(LeftOutPartitions),
+    /// Only a backup of all topics has it, and only if a setting differs from its default.
+    KafkaSettings(KafkaSettings),
 }
 
 /// A prepared transaction in a backup.

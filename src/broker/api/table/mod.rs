@@ -18,13 +18,17 @@ use chronon_core::catalog::Endpoint;
 use chronon_core::catalog::access::Action::{self, Consume, Manage, Read};
 use chronon_core::catalog::access::{self as rules, JwtIssuer, Token};
 use chronon_core::codec::wire::{self, DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::coordinator::{Assigned, Generation, KafkaGroup, Link, PreparedTransaction, ProducerEpoch};
-use chronon_core::events::internal::EventData;
+use chronon_core::coordinator::{
+    Assigned, Generation, KafkaGroup, KafkaSettings, KafkaTransaction, Link, PreparedTransaction,
+    ProducerEpoch,
+};
+use chronon_core::events::internal::{EventData, ProducerView};
 
 use super::error::Refused;
 use super::{
     access::*, backup::*, clock::*, cluster::*, consumers::*, endpoints::*, events::*, jobs::*,
-    kafka_groups::*, logs::*, placement::*, schedules::*, search::*, topics::*, transactions::*, webhooks::*,
+    kafka_groups::*, kafka_settings::*, logs::*, placement::*, schedules::*, search::*, topics::*,
+    transactions::*, webhooks::*,
 };
 use crate::drain::CallClass;
 use crate::validate::InvalidEvent;
@@ -176,6 +180,12 @@ define::calls! { |call|
     ListRuns -> Vec<Run>: Other, Search, Counted, Plain, [topic(Read, &call.topic)];
     SendWebhook -> SentWebhook: Other, Unary, Events(call.bytes()), Plain, call.needs();
     SetFilteredEndpoint -> Endpoint: Other, Unary, Counted, Plain, call.endpoint.needs();
+
+    DeleteOffsets -> Verdict<Vec<Verdict<()>>>: Other, Unary, Counted, Plain, [Somewhere(Manage, &call.group)];
+    GetKafkaSettings -> KafkaSettings: Other, Unary, Counted, Plain, [Identity];
+    ConfigureKafka -> Result<(), LogError>: Other, Unary, Counted, Plain, [Admin];
+    ListKafkaTransactions -> Vec<KafkaTransaction>: Other, Unary, Counted, Plain, [Identity];
+    DescribeProducers -> Vec<ProducerView>: Other, Unary, Counted, Plain, [topic(Read, &call.partition.0)];
 }
 
 impl Request {

@@ -16,7 +16,7 @@ use crate::api::internal::{
     LeftOutPartitions, PauseGroup, PauseSchedule, PauseTopic, RecordOutline, SetEndpoint, SetSchedule,
     TokenMark, TransactionRecord,
 };
-use crate::api::internal::{SavedAck, SetGroupLimits};
+use crate::api::internal::{ConfigureKafka, SavedAck, SetGroupLimits, kafka_setting_texts};
 use crate::validate::check_job;
 use crate::validate::{Draft, InvalidEvent, Origin};
 
@@ -87,6 +87,11 @@ pub fn encode(record: &BackupRecord) -> Vec<u8> {
             of_fields(GROUP_LIMITS, &[(2, topic), (4, group), (6, &Blob::from(codec::encode(limits)))])
         }
         BackupRecord::LeftOut(partitions) => of_struct(LEFT_OUT, partitions),
+        BackupRecord::KafkaSettings(settings) => {
+            let given = kafka_setting_texts(settings).into_iter();
+            let pairs: Vec<_> = given.filter_map(|(key, value)| Some((key.to_owned(), value?))).collect();
+            of_fields(KAFKA_CLUSTER_SETTINGS, &[(2, &pairs)])
+        }
         // It has the same form as in the log.
         BackupRecord::Access(part) => of_fields(ACCESS, &[(2, &Blob::from(codec::encode(part)))]),
     }
@@ -211,6 +216,12 @@ fn read_variant(kind: u8, mut all: Fields<'_>) -> Result<BackupRecord, RecordErr
             id: take(fields, 2)?,
             reason: take(fields, 4)?,
         }),
+        KAFKA_CLUSTER_SETTINGS => {
+            let pairs: Vec<(String, String)> = take(fields, 2)?;
+            let settings = pairs.into_iter().map(|(key, value)| (key, Some(value))).collect();
+            let change = ConfigureKafka { settings, replaces: true, validates_only: false };
+            BackupRecord::KafkaSettings(change.applied_to(Default::default()).map_err(CodecError::Malformed)?)
+        }
         ACCESS => BackupRecord::Access(codec::decode(fields.take_bytes(2)?.unwrap_or_default())?),
         _ => return Err(RecordError::UnknownKind(kind)),
     };
@@ -331,5 +342,6 @@ const ACCESS: u8 = 19;
 const STAGED_ACK: u8 = 20;
 const GROUP_LIMITS: u8 = 21;
 const LEFT_OUT: u8 = 22;
+const KAFKA_CLUSTER_SETTINGS: u8 = 23;
 
 const DEDUP_WINDOW_NS_MIN: u64 = 1_000_000;

@@ -4,7 +4,7 @@ use super::CatalogCommand;
 use super::access::AccessCommand;
 use super::change::{Edit, TopicChange};
 use super::layout::LayoutCommand;
-use crate::coordinator::CoordinatorCommand;
+use crate::coordinator::{CoordinatorCommand, GroupStep};
 use crate::model::Feature;
 use crate::placement::PlacementCommand;
 
@@ -31,6 +31,10 @@ impl Command {
             Self::Access(AccessCommand::Restore(_)) | Self::Coordinator(CoordinatorCommand::Adopt { .. }) => {
                 Some(Feature::WholeRestores)
             }
+            Self::Coordinator(
+                CoordinatorCommand::Configure { .. }
+                | CoordinatorCommand::Group(_, GroupStep::DeleteOffsets(_)),
+            ) => Some(Feature::KafkaSettings),
             Self::Access(_) => Some(Feature::AccessControl),
             Self::Coordinator(_) => Some(Feature::Coordinator),
             Self::Layout(_) => Some(Feature::Layouts),

@@ -78,6 +78,35 @@ pub enum LogCommand {
         /// Later events get at least this sequence number.
         end: u64,
     },
+    /// Unstable: moves the point from which the limit on the count of settled events removes none. It needs schema 3.
+    #[doc(hidden)]
+    Hold {
+        /// The partition.
+        log: LogId,
+        /// The move.
+        change: HoldChange,
+        /// The coordinator's revision from whose offsets the move follows.
+        revision: u64,
+    },
+    /// Unstable: lets unknown producers go on at any sequence number. It needs schema 3.
+    #[doc(hidden)]
+    Readmit {
+        /// The partition.
+        log: LogId,
+        /// The highest id of a producer that may have written to an earlier topic of the same name.
+        producer_max: i64,
+    },
+}
+
+/// A move of a partition's [`Hold`](crate::events::internal::Hold).
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub enum HoldChange {
+    /// The lowest offset of all Kafka groups. It has no effect if the hold follows a later revision.
+    Set(Option<u64>),
+    /// The offset of one Kafka group. It has no effect if the hold is lower.
+    Lower(u64),
 }
 
 /// The answer to a [`LogCommand`].

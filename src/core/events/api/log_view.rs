@@ -75,3 +75,29 @@ pub struct Cleaning {
     /// The current grace period for tombstones.
     pub grace: Option<Grace>,
 }
+
+/// The part of a partition that Kafka groups have yet to read. The limit on the count of settled events spares it.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub struct Hold {
+    /// Its first sequence number, if a Kafka group has an offset in the partition.
+    pub from: Option<u64>,
+    /// The coordinator's latest revision that it follows.
+    pub revision: u64,
+}
+
+/// An idempotent producer that a partition knows.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub struct ProducerView {
+    /// Its id.
+    pub id: i64,
+    /// The epoch of its last batch.
+    pub epoch: i16,
+    /// Its number for its last record.
+    pub last_sequence: i32,
+    /// The time at which its last batch was accepted.
+    pub at: Timestamp,
+}

@@ -9,7 +9,7 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::command::{Source, Stored};
 use crate::events::api::job_calls::{JobQuery, JobView};
 use crate::events::api::log_command::LogId;
-use crate::events::api::log_view::{LogPage, LogRead};
+use crate::events::api::log_view::{Hold, LogPage, LogRead, ProducerView};
 use crate::events::api::planning::{PlanCursor, UnplannedPage};
 use crate::events::api::view::{EventView, EventsQuery, EventsView, RecurringView};
 use crate::events::group::DeliveryAttempt;
@@ -129,6 +129,13 @@ pub enum FateQuery {
     /// A query about jobs. Only builds that support schema 3 know it.
     #[doc(hidden)]
     Jobs(JobQuery),
+    /// Lists the partitions that have a hold, and those among these that exist. Only builds that support schema 3
+    /// know this query.
+    #[doc(hidden)]
+    Holds(Vec<LogId>),
+    /// Lists the latest producers of a partition. Only builds that support schema 3 know this query.
+    #[doc(hidden)]
+    Producers(LogId),
 }
 
 /// The answer to a [`FateQuery`].
@@ -185,6 +192,12 @@ pub enum FateView {
     /// The answer to a query about jobs.
     #[doc(hidden)]
     Jobs(JobView),
+    /// Partitions with their holds.
+    #[doc(hidden)]
+    Holds(Vec<(LogId, Hold)>),
+    /// The producers, in the order of their last batches.
+    #[doc(hidden)]
+    Producers(Vec<ProducerView>),
 }
 
 /// The work that a transaction has staged in one consensus group.

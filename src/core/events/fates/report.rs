@@ -18,6 +18,8 @@ impl EventsState {
         let view = match query {
             FateQuery::Schema => Some(FateView::Schema(self.schema.0)),
             FateQuery::Jobs(query) => self.job_view(query).map(FateView::Jobs),
+            FateQuery::Holds(wanted) => Some(FateView::Holds(self.holds(wanted))),
+            FateQuery::Producers(log) => Some(FateView::Producers(self.producers(log))),
             FateQuery::ForgottenIds => Some(self.forgotten_ids()),
             FateQuery::Staged { transaction, after } => {
                 Some(FateView::Staged(self.staged(*transaction, *after)))

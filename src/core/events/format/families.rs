@@ -165,6 +165,8 @@ impl Family for LogCommand {
             | Self::Truncate { log, .. }
             | Self::Compact { log, .. }
             | Self::Cleaned { log, .. }
+            | Self::Hold { log, .. }
+            | Self::Readmit { log, .. }
             | Self::Restore { log, .. } => named(vec![&mut log.topic]),
             Self::Stage { parts, .. } => named(parts.iter_mut().map(|part| &mut part.log.topic).collect()),
             Self::Seal(_) | Self::Resolve { .. } => Carriers::default(),

@@ -8,7 +8,7 @@ use core::ops::Bound;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
-use crate::events::api::log_view::Cleaning;
+use crate::events::api::log_view::{Cleaning, Hold};
 use crate::events::name::{NameHash, NameTag};
 use crate::events::schedule::Record;
 use crate::types::TimeReset;
@@ -21,6 +21,7 @@ use time_index::TimeIndex;
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct LogState {
     pub head: LogHead,
+    pub hold: Hold,
     pub producers: Producers,
     pub times: TimeIndex,
     /// By transaction and offset.
@@ -64,6 +65,7 @@ pub(in crate::events) enum LogRow {
     Time(u64, i64),
     Staged(u64, Incoming),
     Ack((u64, u32, u64)),
+    Hold(Hold),
 }
 
 /// The key of a row. Rows are written in this order.
@@ -75,6 +77,7 @@ pub(in crate::events) enum LogKey {
     Time(u64),
     Staged((u64, u64)),
     Ack((u64, u32, u64)),
+    Hold,
 }
 
 impl LogRow {
@@ -88,7 +91,7 @@ impl LogRow {
             Self::Staged(_, event) if event.record.due() <= reset.from => {
                 event.record.due_ms = event.record.due_ms.min(reset.to_ms());
             }
-            Self::Staged(..) | Self::Time(..) | Self::Ack(_) => {}
+            Self::Staged(..) | Self::Time(..) | Self::Ack(_) | Self::Hold(_) => {}
         }
     }
 }
@@ -143,22 +146,26 @@ impl LogState {
     pub(in crate::events) fn saved(&self, after: Option<LogKey>) -> impl Iterator<Item = (LogKey, LogRow)> {
         use Bound::{Excluded, Unbounded};
         let (producers, times, staged, acks) = match after {
-            None | Some(LogKey::Head) => (Some(Unbounded), Some(0), Some(Unbounded), Unbounded),
-            Some(LogKey::Producer(id)) => (Some(Excluded(id)), Some(0), Some(Unbounded), Unbounded),
-            Some(LogKey::Time(page)) => (None, Some(page + 1), Some(Unbounded), Unbounded),
-            Some(LogKey::Staged(key)) => (None, None, Some(Excluded(key)), Unbounded),
-            Some(LogKey::Ack(key)) => (None, None, None, Excluded(key)),
+            None | Some(LogKey::Head) => (Some(Unbounded), Some(0), Some(Unbounded), Some(Unbounded)),
+            Some(LogKey::Producer(id)) => (Some(Excluded(id)), Some(0), Some(Unbounded), Some(Unbounded)),
+            Some(LogKey::Time(page)) => (None, Some(page + 1), Some(Unbounded), Some(Unbounded)),
+            Some(LogKey::Staged(key)) => (None, None, Some(Excluded(key)), Some(Unbounded)),
+            Some(LogKey::Ack(key)) => (None, None, None, Some(Excluded(key))),
+            Some(LogKey::Hold) => (None, None, None, None),
         };
         let has_head = after.is_none() && (self.head, self.producers.forgotten) != Default::default();
         let head = has_head.then_some((LogKey::Head, LogRow::Head(self.head, self.producers.forgotten)));
         let producers = producers.into_iter().flat_map(|from| self.producers.by_id.range(from.as_ref()));
         let times = times.into_iter().flat_map(|from| self.times.pages(from));
         let staged = staged.into_iter().flat_map(|from| self.staged.range(from.as_ref()));
+        let acks = acks.into_iter().flat_map(|from| self.acks.range(from.as_ref()));
+        let has_hold = after != Some(LogKey::Hold) && self.hold != Hold::default();
         head.into_iter()
             .chain(producers.map(|(id, known)| (LogKey::Producer(*id), LogRow::Producer(*id, known.clone()))))
             .chain(times.map(|(page, max)| (LogKey::Time(page), LogRow::Time(page, max))))
             .chain(staged.map(|(key, event)| (LogKey::Staged(*key), LogRow::Staged(key.0, *event))))
-            .chain(self.acks.range(acks.as_ref()).map(|(key, ())| (LogKey::Ack(*key), LogRow::Ack(*key))))
+            .chain(acks.map(|(key, ())| (LogKey::Ack(*key), LogRow::Ack(*key))))
+            .chain(has_hold.then_some((LogKey::Hold, LogRow::Hold(self.hold))))
     }
 
     pub(in crate::events) fn restore(&mut self, row: LogRow) {
@@ -168,6 +175,7 @@ impl LogState {
             LogRow::Time(page, max) => self.times.note_page(page, max),
             LogRow::Staged(transaction, event) => self.stage(transaction, event),
             LogRow::Ack(key) => _ = self.acks.insert(key, ()),
+            LogRow::Hold(hold) => self.hold = hold,
         }
     }
 }

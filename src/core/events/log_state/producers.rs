@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
 use crate::events::api::log_command::{AppendError, ProducerSequence};
+use crate::events::api::log_view::ProducerView;
 use crate::types::{Nanos, Timestamp};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -72,6 +73,22 @@ impl Producers {
         }
     }
 
+    /// Treats the unknown producers up to this id like those that were dropped.
+    pub(in crate::events) fn readmit(&mut self, id_max: i64) {
+        self.forgotten = self.forgotten.max(Some(id_max));
+    }
+
+    /// Lists the producers that have written last, in the order of their last batches.
+    pub(in crate::events) fn views(&self) -> Vec<ProducerView> {
+        let latest = self.by_age.iter().skip(self.by_age.len().saturating_sub(LISTED_MAX));
+        let views = latest.filter_map(|(&(at, id), ())| {
+            let known = self.by_id.get(&id)?;
+            let (_, next, _) = known.batches.last()?;
+            Some(ProducerView { id, epoch: known.epoch, last_sequence: next.wrapping_sub(1) & i32::MAX, at })
+        });
+        views.collect()
+    }
+
     pub(super) fn insert(&mut self, id: i64, known: Producer) {
         self.by_age.insert((known.at, id), ());
         self.by_id.insert(id, known);
@@ -86,3 +103,4 @@ fn after(first: i32, count: usize) -> i32 {
 const BATCHES_KEPT: usize = 5;
 const IDLE_MAX: Nanos = Nanos::from_secs(24 * 3600);
 const PRODUCERS_MAX: usize = 100_000;
+const LISTED_MAX: usize = 1000;

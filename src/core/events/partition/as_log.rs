@@ -6,7 +6,7 @@ use crate::events::agenda::Agenda;
 use crate::events::api::answer::Published;
 use crate::events::api::command::Stored;
 use crate::events::api::error::EventsError;
-use crate::events::api::log_command::{Grace, PlacedEvent};
+use crate::events::api::log_command::{Grace, HoldChange, PlacedEvent};
 use crate::events::api::log_view::{LogPage, LogRead, LogRun};
 use crate::events::backlog::Ready;
 use crate::events::event::FieldTable;
@@ -75,6 +75,23 @@ impl Partition {
         assert!(self.log.head.floor <= end, "a log starts no later than it ends");
         self.apply_retention(moment, agenda);
         Some(self.log_start())
+    }
+
+    pub(in crate::events) fn move_hold(
+        &mut self,
+        change: HoldChange,
+        revision: u64,
+        moment: Moment,
+        agenda: &mut Agenda,
+    ) {
+        let hold = &mut self.log.hold;
+        match change {
+            HoldChange::Set(from) if revision >= hold.revision => hold.from = from,
+            HoldChange::Set(_) => {}
+            HoldChange::Lower(from) => hold.from = Some(hold.from.map_or(from, |held| held.min(from))),
+        }
+        hold.revision = hold.revision.max(revision);
+        self.apply_retention(moment, agenda);
     }
 
     /// Removes superseded events and old tombstones. Returns the lowest one that stays.

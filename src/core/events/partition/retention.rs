@@ -2,7 +2,8 @@
 //! bytes, and on an operator's command.
 //!
 //! An event that a group has not settled is retained, unless the topic has `expires_unsettled`; it
-//! then expires for that group. An event that belongs to no group has no such protection.
+//! then expires for that group. An event that belongs to no group has no such protection. The count also spares
+//! the events that a Kafka group has yet to read.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -21,7 +22,11 @@ use crate::types::{Timestamp, u64_of};
 impl Partition {
     /// Applies the topic's retention to a bounded number of events. Later log entries continue.
     pub(in crate::events) fn apply_retention(&mut self, moment: Moment, agenda: &mut Agenda) {
-        let bounds = Bounds { below: Some(self.log.head.floor), ..Bounds::of(&self.config, moment.now) };
+        let bounds = Bounds {
+            below: Some(self.log.head.floor),
+            held_from: self.log.hold.from,
+            ..Bounds::of(&self.config, moment.now)
+        };
         // A record batch or a truncation can leave more than one log entry removes.
         if self.evict(&bounds, EVENTS_AT_ONCE, agenda).0 == EVENTS_AT_ONCE
             && self.schema.has(Feature::ResumedRetention)

@@ -8,7 +8,7 @@ use crate::grpc::pages::Pager;
 use crate::shared::convert::{signed, span};
 use crate::shared::settings::{read_limits, retain_age};
 use chronon_broker::api::internal::{
-    CreateTopic, DeleteTopic, DescribeTopics, KnownTopic, ListTopics, PauseTopic,
+    CreateTopic, DeleteTopic, DescribeTopics, KnownTopic, ListTopics, LogSettings, PauseTopic,
 };
 use chronon_wire::internal::ext::topic_service_server::TopicService;
 use chronon_wire::internal::ext::{
@@ -99,7 +99,7 @@ pub(super) fn read_creation(wanted: CreateTopicRequest) -> Result<CreateTopic, S
         let window = wanted.dedup_window_ms;
         Status::invalid_argument(format!("dedup_window_ms is {window}: it must not be negative"))
     })?;
-    let config = TopicConfig {
+    let mut config = TopicConfig {
         payload_bytes_max: match wanted.payload_bytes_max {
             0 => usual.payload_bytes_max,
             max => max.min(usual.payload_bytes_max),
@@ -113,6 +113,11 @@ pub(super) fn read_creation(wanted: CreateTopicRequest) -> Result<CreateTopic, S
         expires_unsettled: wanted.expires_unsettled,
         ..usual
     };
+    if wanted.log {
+        let log = LogSettings::new_log(&config).config;
+        config.set_retention(log.retention());
+        config.retain_age = config.retain_age.or(log.retain_age);
+    }
     Ok(CreateTopic { topic: wanted.topic, partitions: wanted.partitions, config, dedicated: None })
 }
 

@@ -379,6 +379,9 @@ impl Group {
             self.fresh_from.filter(|_| change.before.is_some() && !restores && !self.jobs.is_unsure());
         if self.jobs.is_used(change) {
             self.check_jobs((view, states), change, &key, compared)?;
+        } else {
+            let sequence_numbers = after.rows.iter().map(|row| row.seq);
+            self.jobs.note_attempts(sequence_numbers.zip(states), after.is_whole);
         }
         let mut expected = std::mem::take(&mut self.stages);
         let letters = expected.values().filter(|stage| matches!(stage, Stage::Dead { .. })).count();

@@ -289,6 +289,22 @@ impl GroupJobs {
         self.flow_rates.may_hold(&flow) || self.flow_concurrency().is_some_and(|most| open_count >= most)
     }
 
+    /// Follows an entry before the first job. An event that fails there may still wait when the flows begin.
+    pub(in super::super) fn note_attempts<'a>(
+        &mut self,
+        rows: impl Iterator<Item = (u64, &'a DeliveryState)>,
+        is_whole: bool,
+    ) {
+        let tried_before = std::mem::take(&mut self.tried);
+        for (seq, state) in rows {
+            let is_waiting = *state == DeliveryState::Buffered;
+            if is_in_progress(state) || is_waiting && (self.was_blind || tried_before.contains(&seq)) {
+                self.tried.insert(seq);
+            }
+        }
+        self.was_blind = !is_whole;
+    }
+
     /// Follows the grants of an entry, and checks them against the limits and the turns.
     pub(in super::super) fn check(
         &mut self,
