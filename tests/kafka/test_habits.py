@@ -7,7 +7,11 @@ import time
 import confluent_kafka as ck
 import nodes
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
-from kafka.protocol.admin import DescribeProducersRequest, DescribeTransactionsRequest, ListTransactionsRequest
+from kafka.protocol.admin import (
+    DescribeProducersRequest,
+    DescribeTransactionsRequest,
+    ListTransactionsRequest,
+)
 from kafka.protocol.consumer import FetchRequest, OffsetDeleteRequest
 from kafka.protocol.metadata import MetadataRequest
 from kafka_case import WAIT, KafkaCase, kafka_node
@@ -121,7 +125,9 @@ class Habits(KafkaCase):
         self.assertEqual(delete(), GROUP_SUBSCRIBED_TO_TOPIC)
         member.close()
         self.assertEqual(delete(), 0)
-        self.assertEqual(self.consumer().committed([ck.TopicPartition(self.name, 0)], WAIT)[0].offset, ck.OFFSET_INVALID)
+        self.assertEqual(
+            self.consumer().committed([ck.TopicPartition(self.name, 0)], WAIT)[0].offset, ck.OFFSET_INVALID
+        )
 
     def test_tools_see_a_transaction_and_its_producer(self):
         self.create()
@@ -132,13 +138,19 @@ class Habits(KafkaCase):
 
         def listed(**filters):
             answer = self.ask(ListTransactionsRequest(version=1, **filters))
-            return [row.transaction_state for row in answer.transaction_states if row.transactional_id == self.name]
+            return [
+                row.transaction_state
+                for row in answer.transaction_states
+                if row.transactional_id == self.name
+            ]
 
         self.assertEqual(listed(state_filters=["Ongoing"]), ["Ongoing"])
         self.assertEqual(listed(state_filters=["Empty"]) + listed(duration_filter=600_000), [])
         request = DescribeTransactionsRequest(version=0, transactional_ids=[self.name, "unknown"])
         known, unknown = self.ask(request).transaction_states
-        self.assertEqual((known.transaction_timeout_ms, unknown.error_code), (50_000, TRANSACTIONAL_ID_NOT_FOUND))
+        self.assertEqual(
+            (known.transaction_timeout_ms, unknown.error_code), (50_000, TRANSACTIONAL_ID_NOT_FOUND)
+        )
         self.assertAlmostEqual(known.transaction_start_time_ms / 1000, time.time(), delta=WAIT)
         producer.commit_transaction(WAIT)
         nodes.until(lambda: listed() == ["CompleteCommit"])
@@ -161,6 +173,8 @@ class Habits(KafkaCase):
         entry = admin.describe_configs([broker])[broker].result(WAIT)["num.partitions"]
         self.assertEqual((entry.value, entry.is_default, entry.is_read_only), ("5", False, False))
         self.configure(auto_create_topics_enable="false")
-        self.assertEqual(admin.list_topics("other", WAIT).topics["other"].error.name(), "UNKNOWN_TOPIC_OR_PART")
+        self.assertEqual(
+            admin.list_topics("other", WAIT).topics["other"].error.name(), "UNKNOWN_TOPIC_OR_PART"
+        )
         with self.refused("INVALID_CONFIG"):
             self.configure(num_partitions="0")

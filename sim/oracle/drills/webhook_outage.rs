@@ -1,4 +1,4 @@
-//! A tenant sends webhooks while one partition of its split topic is down (`OutageNamed`).
+//! A tenant sends webhooks while the child partition of its split topic is down (`OutageNamed`).
 
 use chronon_broker::api::internal::{
     Coverage, DescribeTopics, IfKnown, Refused, Response, ScheduleWebhook, SendWebhook, SentWebhook,
@@ -32,8 +32,8 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
         from: Some(1),
     })?;
     let topics = site.call(&DescribeTopics { topic: Some(topic) })?;
-    let partitions = Vec::from_iter(topics[0].partitions.iter().map(|state| &state.partition));
-    let victim = *site.cluster.draw.pick(&partitions);
+    // Every key needs the parent, because a key that has moved may have a duplicate there.
+    let victim = &topics[0].partitions[1].partition;
     let down = vec![victim.shown_id];
     let mut spared_host = None;
     for host in 0..HOSTS {

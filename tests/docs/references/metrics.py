@@ -5,6 +5,8 @@ RaftService, and `exercise` uses them. The names in the source tell when no metr
 """
 
 import re
+import socket
+import struct
 import time
 import urllib.request
 from dataclasses import dataclass
@@ -19,6 +21,7 @@ Each node serves these at `/metrics`. A metric with labels may be absent until i
 [Monitoring](../operations/monitoring.md#metrics) says how to combine the nodes, and has the alerts."""
 GROUPS = ("--consensus-group=0:catalog:raft", "--consensus-group=1:events:raft")
 SERIES_SECONDS_MAX = 60
+OFFSET_COMMIT = 8
 
 
 @dataclass
@@ -31,7 +34,7 @@ class Metric:
 def page(bin_dir: Path) -> list[str]:
     chronon = bin_dir / "chronon"
     with (
-        Node(chronon, id=1, listeners=["raft-listen"]) as first,
+        Node(chronon, id=1, listeners=["raft-listen", "kafka"]) as first,
         Node(chronon, id=2, listeners=["raft-listen"]) as second,
     ):
         start(chronon, first.folder, [first, second])
@@ -69,9 +72,29 @@ def exercise(chronon: Path, folder: Path, node: Node) -> None:
     command(f"endpoint set orders shop http://{node.address('http')}/health")
     command("publish orders hello")
     command("subscribe orders --group billing --count 1")
+    commit_kafka_offset(node, "audit", "orders")
     command("auth enable")
     # This call has no token, so the node counts a refusal.
     command("topic list", status=1)
+
+
+def commit_kafka_offset(node: Node, group: str, topic: str) -> None:
+    """Commits offset 0 in the first partition, with OffsetCommit 2 from outside the group."""
+
+    def text(value: str) -> bytes:
+        return struct.pack(">h", len(value)) + value.encode()
+
+    header = struct.pack(">hhi", OFFSET_COMMIT, 2, 1) + text("")
+    member = text(group) + struct.pack(">i", -1) + text("")
+    offsets = struct.pack(">qi", -1, 1) + text(topic) + struct.pack(">iiq", 1, 0, 0) + text("")
+    request = header + member + offsets
+    host, port = node.address("kafka").split(":")
+    with socket.create_connection((host, int(port)), SERIES_SECONDS_MAX) as connection:
+        connection.sendall(struct.pack(">i", len(request)) + request)
+        with connection.makefile("rb") as stream:
+            answer = stream.read(int.from_bytes(stream.read(4)))
+    if not answer.endswith(bytes(2)):
+        raise RuntimeError(f"the Kafka commit has failed with the answer {answer!r}")
 
 
 def collect(nodes: list[Node]) -> dict[str, Metric]:
