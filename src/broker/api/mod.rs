@@ -18,7 +18,6 @@ mod events;
 mod headers;
 mod jobs;
 mod kafka_groups;
-mod kafka_settings;
 mod log_settings;
 mod logs;
 mod packed;
@@ -79,7 +78,6 @@ pub mod internal {
     pub use super::headers::Header;
     pub use super::jobs::*;
     pub use super::kafka_groups::*;
-    pub use super::kafka_settings::*;
     pub use super::log_settings::*;
     pub use super::logs::*;
     pub(crate) use super::packed::TopicRun;

@@ -10,7 +10,7 @@ use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
 use crate::api::internal::Refused;
-use crate::logs::holds::{self, Floors};
+use crate::coordination::holds::{self, Floors};
 use crate::report::{KafkaLag, Report};
 use crate::task::{Context, Next, Step};
 use crate::{coordination, topics};

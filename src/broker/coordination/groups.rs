@@ -13,12 +13,12 @@ use chronon_core::coordinator::{
 use chronon_core::node::Freshness;
 
 use super::client::{ask, execute, execute_newest, summary, unwrap_answer};
+use super::holds;
 use crate::access::Viewer;
 use crate::api::internal::{
     CommitOffsets, DeleteKafkaGroup, DeleteOffsets, DescribeKafkaGroup, JoinKafkaGroup, KafkaGroupState,
     KafkaHeartbeat, LeaveKafkaGroup, Refused, SyncKafkaGroup, Verdict,
 };
-use crate::logs::holds;
 use crate::task::{Context, Next, Patience, Step};
 use crate::topics;
 use crate::units::nanos;

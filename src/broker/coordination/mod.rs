@@ -2,6 +2,7 @@
 
 mod client;
 pub(crate) mod groups;
+pub(crate) mod holds;
 pub(crate) mod producers;
 mod resolution;
 pub(crate) mod settings;

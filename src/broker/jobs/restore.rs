@@ -21,8 +21,8 @@ use crate::api::internal::{
     SplitTopic, error_text, event_bytes, token_base,
 };
 use crate::config::KeyHash;
+use crate::coordination::holds;
 use crate::format::{Packer, packed};
-use crate::logs::holds;
 use crate::operations::{self, endpoints, groups};
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;

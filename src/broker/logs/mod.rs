@@ -3,7 +3,6 @@
 pub(crate) mod admin;
 mod directory;
 mod fetch;
-pub(crate) mod holds;
 mod offsets;
 mod produce;
 mod scan;

@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::settings::KafkaSettings;
+use super::kafka_settings::KafkaSettings;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::{Blob, GroupId, Nanos, NodeId};
 

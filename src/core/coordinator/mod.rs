@@ -9,12 +9,13 @@
 
 mod commands;
 mod error;
+mod extension;
 mod groups;
+mod kafka_settings;
 mod membership;
 mod offsets;
 mod records;
 mod resolution;
-mod settings;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -32,9 +33,9 @@ pub use commands::{
     TransactionKey, TransactionStep,
 };
 pub use error::{CoordinatorError, Phase};
+use extension::Extension;
+pub use kafka_settings::KafkaSettings;
 use records::{Group, PlainGroup, Transaction};
-use settings::Extension;
-pub use settings::KafkaSettings;
 pub use views::{
     Assigned, CoordinatorAnswer, CoordinatorQuery, Decisions, Generation, GroupState, KafkaGroup,
     KafkaMember, KafkaTransaction, Positions, PreparedTransaction, Summary, Ticket, TransactionView,

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use super::commands::{CommittedOffset, MemberRef, ProducerEpoch, TopicPartition, TransactionKey};
 use super::error::{CoordinatorError, Phase};
-use super::settings::KafkaSettings;
+use super::kafka_settings::KafkaSettings;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::{Blob, GroupId, Nanos, NodeId, Timestamp};
 

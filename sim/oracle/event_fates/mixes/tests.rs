@@ -3,7 +3,8 @@
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::internal::JobOptions;
 use chronon_core::events::{
-    AppendError, Due, EventsCommand, GroupOptions, LogAnswer, Mode, Settled, Start, TopicConfig,
+    AppendError, Due, EventsCommand, Expires, GroupOptions, LogAnswer, LogCommand, LogId, Mode, Settled,
+    StagedPart, Start, TopicConfig,
 };
 use chronon_core::model::Form;
 use chronon_core::types::Nanos;
@@ -37,13 +38,39 @@ fn the_oracle_accepts_the_mixes_with_jobs_and_checks_each_of_their_rules() {
 /// Event 1 fails twice before the topic has a job, so it takes turns with the new events. Seed 16102 found this.
 #[test]
 fn an_event_that_has_failed_before_the_first_job_is_not_taken_for_an_untried_one() {
-    let topic = || "t".to_owned();
-    let publish = |ids: &[&str]| {
-        let events = ids.iter().map(|id| new_event(id, Due::In(0), None)).collect();
-        Order::Base(EventsCommand::Publish { topic: topic(), events })
-    };
+    let events = |ids: [&str; 2]| ids.map(|id| new_event(id, Due::In(0), None)).into();
+    let publish = |ids| Order::Base(EventsCommand::Publish { topic: TOPIC.to_owned(), events: events(ids) });
+    let join = |credits| attach(Mode::Shared, credits);
+    let mut entries = vec![vec![join(2), publish(["a", "b"])], vec![], vec![], vec![join(0)], vec![], vec![]];
+    entries.extend([vec![with_second_in_a_flow(publish(["c", "d"]))], vec![join(1)], vec![], vec![], vec![]]);
+    judge(entries);
+}
+
+/// The first event has passed its expiry when the transaction commits, and its timer has yet to fire. Seed 16770 found this.
+#[test]
+fn an_event_in_another_flow_waits_for_an_expiring_one_of_its_key() {
+    let events = vec![new_event("a", Due::In(0), Some(Expires::After(10))), new_event("b", Due::In(0), None)];
+    let part = StagedPart { log: LogId { topic: TOPIC.to_owned(), id: 1 }, events, acks: Vec::new() };
+    let stage = Order::Log(LogCommand::Stage { transaction: Some(1), parts: vec![part] });
+    let commit = Order::Log(LogCommand::Resolve { decisions: vec![(1, true)], floor: 1 });
+    let join = || attach(Mode::Ordered, 3);
+    judge(vec![vec![join(), with_second_in_a_flow(stage)], vec![commit, join()], vec![], vec![]]);
+}
+
+/// Opens the topic, and has the oracle judge entries that are 40 ms apart.
+fn judge(entries: Vec<Vec<Order>>) {
+    let open = EventsCommand::Open { topic: TOPIC.to_owned(), config: TopicConfig::default(), id: 1 };
+    let mut run = Run::new(Form::Tagged);
+    for (index, orders) in (1..).zip([vec![Order::Base(open)]].into_iter().chain(entries)) {
+        let line = Line { at_ns: index * 40 * MS, orders };
+        super::apply(&mut run, &line, true)
+            .unwrap_or_else(|violation| panic!("entry {index}: {}", violation.what));
+    }
+}
+
+fn attach(mode: Mode, credits: u32) -> Order {
     let options = GroupOptions {
-        mode: Mode::Shared,
+        mode,
         start: Start::Earliest,
         ack_timeout: Nanos::from_millis(20),
         attempts_max: 0,
@@ -51,30 +78,21 @@ fn an_event_that_has_failed_before_the_first_job_is_not_taken_for_an_untried_one
         rest_max: Nanos::from_millis(30),
         filter: Vec::new(),
     };
-    let attach = |credits| {
-        Order::Base(EventsCommand::Attach {
-            topic: topic(),
-            group: "g".to_owned(),
-            options: options.clone(),
-            insists: false,
-            member: ANNE,
-            credits,
-            lease: Nanos::from_secs(60),
-        })
-    };
-    let open = Order::Base(EventsCommand::Open { topic: topic(), config: TopicConfig::default(), id: 1 });
+    Order::Base(EventsCommand::Attach {
+        topic: TOPIC.to_owned(),
+        group: "g".to_owned(),
+        options,
+        insists: false,
+        member: ANNE,
+        credits,
+        lease: Nanos::from_secs(60),
+    })
+}
+
+fn with_second_in_a_flow(order: Order) -> Order {
     let mut in_flow = JobOptions::default();
     in_flow.flow = "x".to_owned();
-    let jobs = Order::WithJobs(Box::new(publish(&["c", "d"])), vec![JobOptions::default(), in_flow]);
-    let mut entries =
-        vec![vec![open], vec![attach(2), publish(&["a", "b"])], vec![], vec![], vec![attach(0)]];
-    entries.extend([vec![], vec![], vec![jobs], vec![attach(1)], vec![], vec![], vec![], vec![]]);
-    let mut run = Run::new(Form::Tagged);
-    for (index, orders) in (1..).zip(entries) {
-        let line = Line { at_ns: index * 40 * MS, orders };
-        super::apply(&mut run, &line, true)
-            .unwrap_or_else(|violation| panic!("entry {index}: {}", violation.what));
-    }
+    Order::WithJobs(Box::new(order), vec![JobOptions::default(), in_flow])
 }
 
 /// Names the cases that an answer shows, of [`CASES`] in all.
@@ -104,4 +122,5 @@ fn cases(answer: &LogAnswer) -> Vec<&'static str> {
     }
 }
 
+const TOPIC: &str = "t";
 const CASES: usize = 17;

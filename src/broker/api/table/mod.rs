@@ -27,7 +27,7 @@ use chronon_core::events::internal::{EventData, ProducerView};
 use super::error::Refused;
 use super::{
     access::*, backup::*, clock::*, cluster::*, consumers::*, endpoints::*, events::*, jobs::*,
-    kafka_groups::*, kafka_settings::*, logs::*, placement::*, schedules::*, search::*, topics::*,
+    kafka_groups::*, log_settings::*, logs::*, placement::*, schedules::*, search::*, topics::*,
     transactions::*, webhooks::*,
 };
 use crate::drain::CallClass;

@@ -20,8 +20,9 @@ pub(in crate::events) enum Candidate {
     Gone,
     /// The event has expired.
     Expired,
-    /// The event is past its expiry time, and its expiry alarm is about to fire.
-    Expires,
+    /// The event is past its expiry time, and its expiry alarm is about to fire. It keeps its place in the order of its
+    /// key until then.
+    Expires(u64),
 }
 
 /// The queue that an event was buffered in.
@@ -85,11 +86,11 @@ impl Group {
                     self.pass_expired(seq, 0);
                     continue;
                 }
-                Candidate::Expires if queue == Queue::Repeats => {
+                Candidate::Expires(_) if queue == Queue::Repeats => {
                     self.repeats.push(seq, attempts, Timestamp::default());
                     break;
                 }
-                Candidate::Expires => {
+                Candidate::Expires(_) => {
                     self.again.insert(seq, attempts);
                     break;
                 }

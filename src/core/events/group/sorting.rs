@@ -25,9 +25,9 @@ impl Group {
             match candidate(seq) {
                 Candidate::Gone => self.pass(seq, 0),
                 Candidate::Expired => self.pass_expired(seq, 0),
-                Candidate::Key(key)
+                Candidate::Key(key) | Candidate::Expires(key)
                     if self.head.options.mode == Mode::Ordered && self.is_blocked(seq, attempts, key) => {}
-                Candidate::Key(_) | Candidate::Expires => {
+                Candidate::Key(_) | Candidate::Expires(_) => {
                     let lane = jobs.of(seq).map_or_else(Lane::default, |job| job.lane);
                     self.queue_in_lane(seq, Place { lane, order: seq, attempts });
                 }

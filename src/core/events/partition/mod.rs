@@ -434,7 +434,7 @@ impl Partition {
                 None => Candidate::Gone,
                 Some(ready) if ready.expired => Candidate::Expired,
                 Some(ready) if ready.expires.is_some_and(|expires| expires <= moment.now) => {
-                    Candidate::Expires
+                    Candidate::Expires(ready.record.key)
                 }
                 Some(ready) => Candidate::Key(if needs_keys { ready.record.key } else { 0 }),
             };

@@ -1,5 +1,7 @@
 //! Kafka's topic settings: their defaults, their validation, and their relation to `TopicConfig`.
 
+mod cluster;
+
 use std::collections::BTreeMap;
 
 use chronon_core::codec::wire::EncodeDerive as Encode;
@@ -8,6 +10,7 @@ use chronon_core::model::Retention;
 use chronon_core::types::Nanos;
 
 use super::topics::KnownTopic;
+pub use cluster::{ConfigureKafka, GetKafkaSettings, kafka_setting_texts};
 
 /// One setting of a topic.
 #[derive(Clone, Debug, Eq, PartialEq, Encode)]

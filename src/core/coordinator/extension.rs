@@ -1,33 +1,15 @@
-//! The cluster's settings for Kafka clients, and its memory of deleted topics. Both exist from schema 3 on.
+//! The coordinator's state of schema 3: the settings for Kafka clients, and its memory of deleted topics.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::error::{CoordinatorError as Error, IDLE_MAX, TRANSACTION_TIMEOUT_MAX};
+use super::error::CoordinatorError as Error;
+use super::kafka_settings::KafkaSettings;
 use super::views::CoordinatorAnswer;
 use super::{Coordinated, Coordinator};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::types::{Nanos, Timestamp};
-
-/// The settings that Kafka has on each broker. `None` selects the default.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
-pub struct KafkaSettings {
-    /// The longest timeout that a transactional producer may ask for.
-    pub transaction_timeout_max: Option<Nanos>,
-    /// The time for which offsets are kept that no member uses.
-    pub offsets_retention: Option<Nanos>,
-    /// True if a Kafka client creates a log by its first use.
-    pub creates_logs: Option<bool>,
-    /// The partitions of a log that is created without a number.
-    pub log_partitions: Option<u32>,
-    /// The `retention.ms` of a log that is created without one.
-    pub log_retention_ms: Option<i64>,
-    /// The `retention.bytes` of a log that is created without one.
-    pub log_retention_bytes: Option<i64>,
-}
+use crate::types::Timestamp;
 
 /// The state that schema 3 adds. It is one snapshot row.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
@@ -36,18 +18,6 @@ pub(super) struct Extension {
     settings: KafkaSettings,
     /// The id of the last producer at the deletion of a topic, by the topic's name.
     deleted_topics: BTreeMap<String, i64>,
-}
-
-impl KafkaSettings {
-    /// Returns `transaction_timeout_max`, or its default.
-    pub fn longest_transaction(&self) -> Nanos {
-        self.transaction_timeout_max.unwrap_or(TRANSACTION_TIMEOUT_MAX)
-    }
-
-    /// Returns `offsets_retention`, or its default.
-    pub fn offsets_lifetime(&self) -> Nanos {
-        self.offsets_retention.unwrap_or(IDLE_MAX)
-    }
 }
 
 impl Coordinator {
