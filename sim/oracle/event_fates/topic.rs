@@ -422,6 +422,8 @@ impl Topic {
             );
             return Err(Broken::new("ExpiryHolds", what));
         }
+        // A wake-up may have fired the expiry timer, and left others that are due for the next.
+        let may_be_over = self.expires.get(&known.offset).is_some_and(|expires| *expires <= times.now);
         known.state = Some(view.state);
         match view.state {
             EventState::Ready { seq } | EventState::Expired { seq } => {
@@ -429,7 +431,7 @@ impl Topic {
                     let before = known.seen.insert(name.clone(), state.clone());
                     let Some(group) = self.groups.get_mut(name) else { continue };
                     group.judge(seq, before.as_ref(), state, times, compared)?;
-                    if !is_over {
+                    if !may_be_over {
                         group.attempts.check_still_failed(seq, state)?;
                     }
                 }

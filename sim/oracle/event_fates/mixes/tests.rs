@@ -11,6 +11,7 @@ use chronon_core::types::Nanos;
 
 use super::run::{Line, Order, Run};
 use super::samples::{ANNE, MS, new_event};
+use crate::random::{Purpose, Randomness};
 
 #[test]
 fn the_oracle_accepts_every_mix_of_commands_on_one_topic() {
@@ -55,6 +56,15 @@ fn an_event_in_another_flow_waits_for_an_expiring_one_of_its_key() {
     let commit = Order::Log(LogCommand::Resolve { decisions: vec![(1, true)], floor: 1 });
     let join = || attach(Mode::Ordered, 3);
     judge(vec![vec![join(), with_second_in_a_flow(stage)], vec![commit, join()], vec![], vec![]]);
+}
+
+#[test]
+fn the_late_ack_of_a_dead_letter_is_refused_once_its_event_has_expired() {
+    // These are the mixes of seed 17629.
+    for index in 0..4 {
+        let seed = Randomness::new(17629, 0).draw(Purpose::Config, index, &[0xbb]).word();
+        super::run_mix(seed).unwrap_or_else(|violation| panic!("mix {index}: {}", violation.what));
+    }
 }
 
 /// Opens the topic, and has the oracle judge entries that are 40 ms apart.
