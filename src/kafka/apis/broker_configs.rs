@@ -59,9 +59,10 @@ fn local_id(session: &Session) -> String {
 
 async fn defaults(session: &Session) -> Result<Vec<LogSetting>, Failure> {
     let policy = &session.node.host.config().policy;
-    let of_new_logs = LogSettings::new_log(&policy.config).described().into_iter().filter_map(|of| {
-        let (_, key) = BROKER_KEYS.iter().find(|(of_topic, _)| *of_topic == of.key)?;
-        Some(LogSetting { key: (*key).to_owned(), ..of })
+    let topic_defaults = LogSettings::new_log(&policy.config).described();
+    let log_defaults = topic_defaults.into_iter().filter_map(|setting| {
+        let (_, broker_key) = BROKER_KEYS.iter().find(|(topic_key, _)| *topic_key == setting.key)?;
+        Some(LogSetting { key: (*broker_key).to_owned(), ..setting })
     });
     let directory = nodes(session).await.map_err(|refused| Family::Admin.failure(refused))?;
     let unset = KafkaSettings::default();
@@ -79,7 +80,7 @@ async fn defaults(session: &Session) -> Result<Vec<LogSetting>, Failure> {
     ];
     let own =
         own.map(|(key, value)| LogSetting { key: key.to_owned(), value, is_default: true, has_effect: true });
-    Ok(own.into_iter().chain(of_new_logs).collect())
+    Ok(own.into_iter().chain(log_defaults).collect())
 }
 
 /// Topic keys, each with the broker key of its default.

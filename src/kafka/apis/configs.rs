@@ -34,7 +34,7 @@ pub(super) async fn describe(session: &Session, request: &DescribeConfigsRequest
             .iter()
             .flatten()
             .filter(|of| keys.is_empty() || keys.iter().any(|key| key.as_str() == of.key));
-        let configs = wanted.map(|of| described(request, resource.resource_type, of));
+        let configs = wanted.map(|setting| described(request, resource.resource_type, setting));
         let result = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone())
