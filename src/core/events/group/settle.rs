@@ -98,7 +98,10 @@ impl Group {
     ) -> Option<impl Iterator<Item = Ended> + use<>> {
         let is_held =
             |open: &Open| (open.member, open.attempt, open.granted) == (member, first.attempt, first.granted);
-        if self.jobs.running.ceiling(&seqs.first()).is_some_and(|(seq, _)| seqs.numbers().contains(seq)) {
+        let next_job = self.jobs.running.ceiling(&seqs.first());
+        let has_job = next_job.is_some_and(|(seq, _)| seqs.numbers().contains(seq));
+        // An attempt names its worker even if it was granted before the member had a name.
+        if has_job || self.jobs.workers.contains_key(&member) {
             return None;
         }
         let open = self.open.remove_run_if(seqs, is_held)?;

@@ -420,6 +420,42 @@ fn an_outcome_has_the_result_and_each_attempts_worker_duration_and_trace() {
 }
 
 #[test]
+fn a_run_of_acknowledgements_names_a_worker_that_got_its_name_after_the_grant() {
+    let mut fixture = Fixture::for_jobs(options(Mode::Shared));
+    fixture.publish("a", "", Due::In(0));
+    fixture.publish("b", "", Due::In(0));
+    let unnamed_claim = EventsCommand::Claim {
+        topic: "t".to_string(),
+        group: "g".to_string(),
+        options: options(Mode::Shared),
+        insists: false,
+        member: MemberId(1),
+        count: 2,
+        lease: LEASE,
+    };
+    fixture.ask(unnamed_claim).unwrap();
+    fixture.claim_seqs(2);
+
+    let granted = fixture.deliveries("g", 1)[0].grant.op;
+    let acks = [0, 1].map(|seq| (Settlement { granted, ..settlement(seq, 1, Disposition::Ack) }, false));
+    let settle = ExtendedCommand::Settle {
+        topic: "t".to_string(),
+        group: "g".to_string(),
+        member: MemberId(1),
+        settlements: acks.to_vec(),
+        statuses: Vec::new(),
+        after: None,
+    };
+    fixture.run_body::<ExtendedAnswer>(&TAGGED.encode(settle));
+
+    for offset in [0, 1] {
+        let query = JobQuery::Outcome { topic: "t".to_string(), offset };
+        let JobView::Outcome(outcome) = fixture.job_view(query) else { panic!("another answer") };
+        assert_eq!(Vec::from_iter(outcome.attempts.iter().map(|detail| detail.worker.as_str())), ["w"]);
+    }
+}
+
+#[test]
 fn a_reservation_takes_only_its_events_and_none_that_another_member_holds() {
     let mut fixture = Fixture::for_jobs(options(Mode::Shared));
     for id in ["a", "b", "c", "d"] {
