@@ -163,12 +163,7 @@ pub(crate) fn read(
              {length} bytes"
         ));
     }
-    if blake3::hash(&data[48..CHECKED_FROM]).as_bytes() != hash.as_bytes() {
-        return Err("the flush does not match its hash".to_owned());
-    }
-    if crc32c::crc32c(&data[CHECKED_FROM..head_bytes]) != head.u32(108)? {
-        return Err("the flush's header checksum is wrong".to_owned());
-    }
+    verify_head(data)?;
     if head.u64(48)? != generation {
         return Err("the two copies of the segment generation number in the flush differ".to_owned());
     }
@@ -204,6 +199,18 @@ pub(crate) fn read(
         line += bytes;
     }
     Ok(Some(flush))
+}
+
+fn verify_head(data: &[u8]) -> Result<(), String> {
+    let head = Fields(data);
+    let summed = data.get(CHECKED_FROM..head.usize(116)?).ok_or("the flush's header has a wrong length")?;
+    if blake3::hash(&data[48..CHECKED_FROM]).as_bytes() != head.hash(16)?.as_bytes() {
+        return Err("the flush does not match its hash".to_owned());
+    }
+    if crc32c::crc32c(summed) != head.u32(108)? {
+        return Err("the flush's header checksum is wrong".to_owned());
+    }
+    Ok(())
 }
 
 /// Decodes the directory line at `at`. Returns its record, or `None` for a second copy, and the
@@ -326,6 +333,13 @@ pub(crate) struct LocatedFlush {
     pub barrier: u64,
     /// The bytes of the entire flush.
     pub data: Bytes,
+}
+
+impl LocatedFlush {
+    /// Returns true if the head matches its hash and its checksum. The body may still be torn.
+    pub(crate) fn has_intact_head(&self) -> bool {
+        verify_head(&self.data).is_ok()
+    }
 }
 
 /// Returns the flushes of the latest generation of each segment on a disk.

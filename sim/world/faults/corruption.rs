@@ -67,7 +67,9 @@ pub(in crate::world) fn named_flushes(
             flushes.insert(flush.number, flush);
         }
     }
-    let barrier = flushes.values().map(|flush| flush.barrier).max().unwrap_or_default();
+    // A torn head may still show a barrier, which recovery cannot trust.
+    let witnesses = flushes.values().filter(|flush| flush.has_intact_head());
+    let barrier = witnesses.map(|flush| flush.barrier).max().unwrap_or_default();
     // Without a later flush, recovery cannot know that this one existed.
     let behind = |number: u64| flushes.range(number + 1..).next().map(|(next, _)| *next);
     let is_named = |number: u64| number < barrier && behind(number).is_some() && !rotted.contains(&number);
