@@ -74,6 +74,7 @@ class Habits(KafkaCase):
         self.assertIn(b"first", bytes(self.fetch(first_id, 0, connection).records))
         self.recreate()
         self.send(self.producer(), b"second")
+        self.assertEqual(self.fetch(first_id, 0, connection).error_code, UNKNOWN_TOPIC_ID)
         self.assertIn(b"second", bytes(self.fetch(self.topic_id(), 0, connection).records))
         self.assertEqual(self.fetch(first_id, 0, connection).error_code, UNKNOWN_TOPIC_ID)
 

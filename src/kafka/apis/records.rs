@@ -19,7 +19,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::topic_ids::recent_names;
+use super::topic_ids::{current_ids, recent_names};
 use crate::errors::{Code, Family, code, each};
 use crate::ids;
 use crate::session::Session;
@@ -55,10 +55,24 @@ pub(super) async fn fetch(session: &Session, version: i16, request: FetchRequest
             each(Family::Read, count, reply).into_iter()
         }
     };
+    // The broker reads by name, so it may have read the successor of a deleted topic.
+    let ids = if version >= FETCH_BY_ID_VERSION && results.len() > 0 {
+        let names = names.iter().flatten().map(ToString::to_string).collect();
+        Some(current_ids(session, names).await.map_err(|refused| Family::Read.failure(refused).code))
+    } else {
+        None
+    };
     let topics = request.topics.into_iter().zip(names).map(|(topic, name)| {
+        let identity = match &ids {
+            Some(Ok(ids)) if !ids.contains(&topic.topic_id) => Err(Code::UnknownTopicId),
+            Some(Err(code)) => Err(*code),
+            Some(Ok(_)) | None => Ok(()),
+        };
         let partitions = topic.partitions.iter().map(|from| {
             let result = match &name {
-                Ok(_) => results.next().expect("each partition has a result").map_err(|failure| failure.code),
+                Ok(_) => identity.and(
+                    results.next().expect("each partition has a result").map_err(|failure| failure.code),
+                ),
                 Err(code) => Err(*code),
             };
             let data = PartitionData::default().with_partition_index(from.partition);

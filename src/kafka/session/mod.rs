@@ -17,7 +17,7 @@ use chronon_frontend::host::Host;
 use chronon_server::broker::{Caller, Connection};
 use chronon_server::metrics::Metrics;
 use tokio::sync::{Notify, SetOnce};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use crate::errors::Close;
@@ -30,13 +30,6 @@ pub(crate) struct Node {
     pub metrics: Metrics,
 }
 
-/// The topics that a connection has fetched by their ids.
-#[derive(Default)]
-pub(crate) struct TopicNames {
-    pub by_id: BTreeMap<Uuid, String>,
-    pub checked_at: Option<Instant>,
-}
-
 pub(crate) struct Session {
     pub node: Rc<Node>,
     pub peer: SocketAddr,
@@ -47,7 +40,8 @@ pub(crate) struct Session {
     pub state: RefCell<ConnectionState>,
     /// Stops the reader once `state` has closed. Requests that have started are still answered.
     pub closing: SetOnce<Close>,
-    pub topic_names: Cell<TopicNames>,
+    /// The topics that the connection has fetched by their ids.
+    pub topic_names: Cell<BTreeMap<Uuid, String>>,
     connection: Connection,
     certificate: CertificateNames,
     credential: RefCell<Credential>,
