@@ -34,6 +34,11 @@ impl CalmTrial {
         (Self::SilentCatalog, "silent-catalog"),
     ];
 
+    /// Returns true if runs of a few rows, each with its own entries, would dominate the trial's budget.
+    fn needs_real_sizes(self) -> bool {
+        matches!(self, Self::Cost | Self::Crowd)
+    }
+
     pub(crate) fn word(self) -> &'static str {
         Self::WORDS[self as usize].1
     }
@@ -69,11 +74,18 @@ impl RunConfig {
             };
             broker.calm.push(if broker.calm.contains(&further) { CalmTrial::Neighbours } else { further });
         }
+        if broker.calm.iter().any(|trial| trial.needs_real_sizes()) {
+            self.hot_rows = None;
+        }
         // Tenants measure delays, so the nodes themselves must be quick.
         self.limits.batch_commands_max = self.limits.batch_commands_max.max(8);
         self.limits.queue_requests_max = self.limits.queue_requests_max.max(256);
         self.disk.allocate_ns = self.disk.barrier_ns;
         self.disk_writes_max = None;
+    }
+
+    pub(super) fn drop_trials_of_size(&mut self) {
+        self.broker.iter_mut().for_each(|broker| broker.calm.retain(|trial| !trial.needs_real_sizes()));
     }
 }
 

@@ -25,6 +25,7 @@ pub(crate) enum Feature {
     Wipes,
     Corruption,
     Jobs,
+    Runs,
 }
 
 impl Feature {
@@ -48,6 +49,8 @@ impl Feature {
             // These add to the faults that every seed draws.
             Self::Upgrades | Self::Wipes => 10,
             Self::Corruption => 0,
+            // Seeds without brokers draw it too.
+            Self::Runs => 0,
         }
     }
 
@@ -69,6 +72,7 @@ impl Feature {
                 | Self::NodeChanges
                 | Self::Splits
                 | Self::Jobs
+                | Self::Runs
         )
     }
 }

@@ -16,6 +16,7 @@ mod kafka;
 mod node_changes;
 mod placed_seeds;
 mod placement;
+mod runs;
 mod seed;
 mod shaping;
 mod staged;
@@ -155,6 +156,8 @@ pub(crate) struct RunConfig {
     pub(crate) disk_writes_max: Option<NonZeroU32>,
     /// The gap that nodes keep between small flushes even if their disks never stall.
     pub(crate) flush_gap_ns: u64,
+    /// The rows that a node keeps in memory before it moves some to runs.
+    pub(crate) hot_rows: Option<NonZeroU32>,
 }
 
 impl RunConfig {
@@ -270,6 +273,7 @@ impl Default for RunConfig {
             reset_every_ns: 0,
             disk_writes_max: None,
             flush_gap_ns: 0,
+            hot_rows: None,
         }
     }
 }

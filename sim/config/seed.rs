@@ -44,6 +44,7 @@ impl RunConfig {
         let mut connections = draw(CONNECTIONS);
         setup.close_on_kill = connections.coin();
         setup.reset_every_ns = *connections.pick(&[0, 0, SECOND, 5 * SECOND]);
+        setup.draw_hot_rows(false);
         let mut pacing = draw(PACING);
         if pacing.below(8) == 0 {
             setup.disk_writes_max = NonZeroU32::new(*pacing.pick(&[250, 500, 2_000]));

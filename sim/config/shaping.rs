@@ -42,6 +42,7 @@ impl RunConfig {
             Feature::Jobs => {
                 has_users(|setup| setup.generator.as_ref().is_some_and(|generator| generator.jobs))
             }
+            Feature::Runs => self.hot_rows.is_some() && self.has_kind("events"),
             Feature::Upgrades => has_fault(FaultKind::installs),
             Feature::Wipes => {
                 let mut steps = self.placement().into_iter().flat_map(|placement| &placement.steps);
@@ -88,6 +89,10 @@ impl RunConfig {
         run.draw_edge_events();
         run.draw_generator(&features, forced);
         run.draw_calm();
+        if forced.contains(&Feature::Runs) {
+            run.draw_hot_rows(true);
+            run.drop_trials_of_size();
+        }
         run
     }
 

@@ -174,6 +174,7 @@ impl<'a, A: ChrApplication> Player<'a, A> {
                 self.node = Some(node.with_snapshot_threshold(entries));
             }
             Record::Assigned(assignment) if let Some(node) = &mut self.node => node.assign(*assignment),
+            Record::Memory(bytes) if let Some(node) = &mut self.node => node.set_memory(bytes),
             Record::HoldArchives(is_held) if let Some(node) = &mut self.node => node.hold_archives(is_held),
             Record::ConnectionClosed(now, peer) if let Some(node) = &mut self.node => {
                 node.connection_closed(now, peer);

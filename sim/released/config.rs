@@ -103,6 +103,8 @@ pub struct Setup {
     pub disk_writes_max: Option<NonZeroU32>,
     /// The gap that nodes keep between small flushes even if their disks never stall.
     pub flush_gap_ns: u64,
+    /// The rows that a node keeps in memory before it moves some to runs.
+    pub hot_rows: Option<NonZeroU32>,
 }
 
 impl WorldConfig {
@@ -351,6 +353,7 @@ impl Setup {
             reset_every_ns: run.reset_every_ns,
             disk_writes_max: run.disk_writes_max,
             flush_gap_ns: run.flush_gap_ns,
+            hot_rows: run.hot_rows,
         }
     }
 
@@ -366,6 +369,7 @@ impl Setup {
             reset_every_ns: self.reset_every_ns,
             disk_writes_max: self.disk_writes_max,
             flush_gap_ns: self.flush_gap_ns,
+            hot_rows: self.hot_rows,
             ..RunConfig::default()
         })
     }

@@ -144,6 +144,7 @@ const CLUSTER: &[Description] = &[
         "\"0s\"",
         "least time between small flushes even without stalls; at most 2ms applies",
     ),
+    ("hot_rows", "count", "(no limit)", "rows of state that a node keeps in memory before some move to disk"),
     ("delay", "span", "\"200us\"", "typical one-way network latency"),
     ("loss", "share", "0.0", "fraction of network messages lost"),
     ("duplicate", "share", "0.0", "fraction of network messages delivered twice"),

@@ -113,6 +113,7 @@ impl Scenario {
         config.reset_every_ns = file.cluster.reset_every.map_or(0, |every| every.0);
         config.disk_writes_max = file.cluster.disk_writes_max.and_then(|most| NonZeroU32::new(most.get()));
         config.flush_gap_ns = file.cluster.flush_gap.map_or(0, |gap| gap.0);
+        config.hot_rows = file.cluster.hot_rows.and_then(|rows| NonZeroU32::new(rows.get()));
         config.operations_min = file.operations_min.unwrap_or(config.operations_min);
         let cluster = file.cluster.id.map_or(config.groups[0].cluster, |id| ClusterId::new(u128::from(id)));
         config.groups = groups(&file.group, kinds, &nodes, cluster)?;

@@ -95,6 +95,7 @@ fn write_cluster(f: &mut fmt::Formatter<'_>, config: &RunConfig, usual: &RunConf
     put(f, "disk_allocate", disk.allocate_ns, disk.barrier_ns, span)?;
     put(f, "disk_writes_max", config.disk_writes_max.map_or(0, u32::from), 0, plain)?;
     put(f, "flush_gap", config.flush_gap_ns, usual.flush_gap_ns, span)?;
+    put(f, "hot_rows", config.hot_rows.map_or(0, u32::from), 0, plain)?;
     put(f, "delay", config.net.delay_ns, usual.net.delay_ns, span)?;
     put(f, "loss", config.net.loss_ppm, usual.net.loss_ppm, share)?;
     put(f, "duplicate", config.net.duplicate_ppm, usual.net.duplicate_ppm, share)?;

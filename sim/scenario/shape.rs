@@ -83,6 +83,7 @@ pub(super) struct ClusterShape {
     disk_allocate: Option<Ns>,
     pub(super) disk_writes_max: Option<Count>,
     pub(super) flush_gap: Option<Ns>,
+    pub(super) hot_rows: Option<Count>,
     delay: Option<Ns>,
     loss: Option<Share>,
     duplicate: Option<Share>,

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use chronon_core::builtin::{Builtin, BuiltinError, BuiltinQuery, BuiltinState, BuiltinView};
 use chronon_core::codec;
 use chronon_core::kernel::internal::FreezeRequest;
+use chronon_core::kernel::runs::{Needs, Tiered, Upcoming};
 use chronon_core::kernel::{
     ApplyContext, ChrApplication, Chunk, Cursor, Event, Outcome, QueryContext, Schema, SideEffect,
     SideEffectId,
@@ -88,6 +89,28 @@ impl ChrApplication for Standard {
 
     fn slicer(&self, state: &StandardState) -> Option<Slicer> {
         Builtin.slicer(state.builtin()?)
+    }
+
+    fn tiered<'a>(&self, state: &'a StandardState) -> Option<&'a dyn Tiered> {
+        Builtin.tiered(state.builtin()?)
+    }
+
+    fn tiered_mut<'a>(&self, state: &'a mut StandardState) -> Option<&'a mut dyn Tiered> {
+        if let StandardState::Builtin(state) = state { Builtin.tiered_mut(state) } else { None }
+    }
+
+    fn declare_for_entry(
+        &self,
+        state: &StandardState,
+        events: &[Upcoming<'_>],
+        now: Timestamp,
+        needs: &mut Needs,
+    ) {
+        state.builtin().into_iter().for_each(|state| Builtin.declare_for_entry(state, events, now, needs));
+    }
+
+    fn declare_for_query(&self, state: &StandardState, request: &BuiltinQuery, needs: &mut Needs) {
+        state.builtin().into_iter().for_each(|state| Builtin.declare_for_query(state, request, needs));
     }
 
     fn watched_parts(&self, state: &StandardState, request: &BuiltinQuery) -> Option<Vec<u32>> {

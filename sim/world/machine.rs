@@ -312,7 +312,9 @@ pub(super) fn concerned(input: &Input) -> Option<GroupId> {
 
 impl<A: ChrApplication> Process<A> {
     pub(super) fn new(config: &RunConfig, application: A, node: NodeId, entropy: [u8; 32]) -> Self {
-        let node = Node::with_marks(config.node(node), application, entropy, MarkCounts::default());
+        let tuning = config.run_tuning(node);
+        let mut node = Node::with_marks(config.node(node), application, entropy, MarkCounts::default());
+        node.set_run_tuning(tuning);
         let mut node = node.guarded(GUARD).with_flush_gap_min(Nanos::from_nanos(config.flush_gap_ns));
         // A run that starts on an old build stands for a cluster that this build did not found.
         node = node.trusting_founders(config.protocol > ProtocolVersion::V1);

@@ -50,6 +50,8 @@ pub trait AnyRuntime {
     fn run(self: Box<Self>) -> RuntimeError;
     /// See [`Runtime::run_within`].
     fn run_within(self: Box<Self>) -> RuntimeError;
+    /// See [`Runtime::set_memory`]. The default is for a runtime without a node of its own, and does nothing.
+    fn set_memory(&mut self, _bytes: u64) {}
 }
 
 /// A runtime that is ready to run, or the error of [`Runtime::new`].
@@ -84,6 +86,10 @@ impl<A: ChrApplication> AnyRuntime for Runtime<A> {
 
     fn run(self: Box<Self>) -> RuntimeError {
         Self::run(*self)
+    }
+
+    fn set_memory(&mut self, bytes: u64) {
+        Runtime::set_memory(self, bytes);
     }
 
     fn run_within(self: Box<Self>) -> RuntimeError {

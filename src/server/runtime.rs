@@ -278,6 +278,11 @@ impl<A: ChrApplication> Runtime<A> {
         self
     }
 
+    /// Gives the node a budget of memory, before it runs. See [`Node::set_memory`].
+    pub fn set_memory(&mut self, bytes: u64) {
+        self.track.set_memory(&mut self.node, bytes);
+    }
+
     /// Sets the warnings about unprotected ports that the status shows.
     pub(crate) fn with_warnings(self, warnings: Vec<String>) -> Self {
         Self { warnings, ..self }
@@ -634,6 +639,7 @@ impl<A: ChrApplication> Runtime<A> {
         });
         status_log::log_changes(&self.status.get(), &report);
         self.metrics.seen(&report);
+        self.metrics.set_state_on_disk(self.node.bytes_in_runs());
         self.metrics.paced(Duration::from_nanos(self.node.flush_gap().as_nanos()));
         self.status.set(report, self.consensus_report());
     }

@@ -64,7 +64,9 @@ impl Rest {
         self.unexplained = None;
         let group = init.group;
         let kind = entry.header().kind();
-        if kind == EntryKind::Wakeup && self.wakeups < WAKEUPS_MAX {
+        if entry.header().changes_run() {
+            self.disturb(now, format!("group {group} still changes its runs"));
+        } else if kind == EntryKind::Wakeup && self.wakeups < WAKEUPS_MAX {
             self.wakeups += 1;
         } else if kind != EntryKind::Commands || init.kind != "events" {
             self.disturb(now, format!("the {} group {group} still commits {kind:?}", init.kind));

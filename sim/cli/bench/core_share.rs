@@ -88,7 +88,8 @@ fn replay(config: &RunConfig, recorded: Vec<Recorded>) -> Result<Duration, Strin
     for Recorded { node, boot, step } in recorded {
         let Some(Step { now, given, effects: expected }) = step else {
             let entropy = randomness.draw(Purpose::Entropy, node.get(), &[boot]).bytes32();
-            let fresh = Node::with_marks(config.node(node), Standard, entropy, MarkCounts::default());
+            let mut fresh = Node::with_marks(config.node(node), Standard, entropy, MarkCounts::default());
+            fresh.set_run_tuning(config.run_tuning(node));
             // The world guards its nodes too: the fragile application panics on purpose.
             nodes.insert(node, fresh.guarded(GUARD).trusting_founders(config.protocol > ProtocolVersion::V1));
             continue;

@@ -396,7 +396,7 @@ impl Ledger {
         if self.executor.apply(entry, &mut executed, &mut NoMarks).is_err() {
             return Ok(());
         }
-        self.model.entry(entry.op(), now, kind == EntryKind::Wakeup, compared);
+        self.model.entry(entry.op(), now, fires_timers(entry), compared);
         if let BuiltinState::Events(after) = self.executor.state() {
             let before = self.states.back().map(|(_, state)| state.clone()).unwrap_or_default();
             self.model.show(States { before, after: after.clone() });
@@ -455,7 +455,7 @@ impl Ledger {
             op,
             now: now.as_nanos(),
             schema: self.schema,
-            wakes: entry.header().kind() == EntryKind::Wakeup,
+            wakes: fires_timers(entry),
             is_timer_due: Events.next_wakeup(after).is_some_and(|at| at <= now),
             ask_before: &|question| ask(before, question),
             ask: &|question| ask(after, question),
@@ -514,7 +514,7 @@ impl Ledger {
 
     /// Checks that a wake-up entry fires every due timer, unless it reaches the limit per entry.
     fn check_wakeup(&mut self, entry: &Entry, now: Timestamp, compared: &mut Compared) -> Result<(), Broken> {
-        if entry.header().kind() != EntryKind::Wakeup {
+        if !fires_timers(entry) {
             return Ok(());
         }
         compared.bounded += 1;
@@ -587,6 +587,10 @@ impl Ledger {
             }
         }
     }
+}
+
+fn fires_timers(entry: &Entry) -> bool {
+    entry.header().kind() == EntryKind::Wakeup && !entry.header().changes_run()
 }
 
 fn has_record_with_id(command: &LogCommand) -> bool {

@@ -3,7 +3,7 @@
 //! (`QueryTimely`).
 
 use chronon_core::codec;
-use chronon_core::collections::sorted::SortedMap;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::consensus::VsrMessage;
 use chronon_core::kernel::internal::{FREEZE_PAUSE_MAX, FreezeId, FreezeRequest};
 use chronon_core::kernel::{Attempt, Place, Report};
@@ -27,6 +27,8 @@ pub(in crate::oracle) struct Admission {
     limits: Limits,
     timeouts: Timeouts,
     nodes: SmallMap<NodeId, Pending>,
+    /// A query of one of these may wait for rows on disk, for `abdicate` at most.
+    groups_with_runs: SortedSet<GroupId>,
     /// The input of the current step.
     input: Handled,
     /// The monotonic time of the current step.
@@ -135,6 +137,7 @@ impl Oracle for Admission {
                 }
             }
             Observed::Applied { group, entry } => {
+                self.groups_with_runs.extend(entry.header().changes_run().then_some(*group));
                 self.forget_reported(*group, entry);
                 found.extend(self.check_batch(entry).err().map(|broken| broken.of(*group)));
             }
@@ -397,7 +400,8 @@ impl Admission {
         if let Some(frozen) = query.ends_pause.filter(|_| matches!(answer, QueryAnswer::State { .. })) {
             self.nodes.or_default(node).end_pause(query.group, frozen);
         }
-        if *answer != QueryAnswer::Busy || !query.is_long_poll && self.now >= query.until {
+        let may_give_up = !query.is_long_poll || self.groups_with_runs.contains(&query.group);
+        if *answer != QueryAnswer::Busy || may_give_up && self.now >= query.until {
             return Ok(());
         }
         let what = format!(
@@ -412,7 +416,12 @@ impl Admission {
     fn check_none_overdue(&mut self, node: NodeId) -> Result<(), Violation> {
         let due = self.now.saturating_sub(self.timeouts.heartbeat.as_nanos());
         let queries = &self.nodes.or_default(node).queries;
-        let Some(query) = queries.iter().find(|query| query.until < due) else { return Ok(()) };
+        let reading_ns = self.timeouts.abdicate.as_nanos() + 2 * self.timeouts.heartbeat.as_nanos();
+        let is_overdue = |query: &&Query| {
+            let grace_ns = if self.groups_with_runs.contains(&query.group) { reading_ns } else { 0 };
+            query.until.saturating_add(grace_ns) < due
+        };
+        let Some(query) = queries.iter().find(is_overdue) else { return Ok(()) };
         let what = format!(
             "expected a query to be answered within one heartbeat of its timeout, but it still waits {} ns after it",
             self.now - query.until

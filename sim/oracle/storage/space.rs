@@ -7,10 +7,11 @@
 //! * Its disk holds no chunk that was unreferenced at the start of that time, except the newest.
 //!   A backup through the node suspends this rule, and a frozen state does for its group and its lease.
 //!   The references come from the world's own execution of the committed log, at the op that the
-//!   node had applied. The chunks come from the completed disk operations.
+//!   node had applied. Once a group has had runs, that op is the one of the node's snapshot, from which a
+//!   restart would read them. The chunks come from the completed disk operations.
 //! * It does not report a full disk, unless an allocation failed during that time.
 
-use chronon_core::collections::sorted::SortedMap;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId};
 use chronon_core::kernel::internal::{FREEZE_LEASE, FreezeId, FreezeRequest};
 use chronon_core::node::{GroupStatus, Input, NodeStatus};
@@ -34,6 +35,7 @@ pub(in crate::oracle) struct SpaceReturned {
     /// The first needed op of each group, by the op from which that holds.
     needed: SortedMap<(GroupId, Op), Op>,
     disks: SortedMap<NodeId, Disk>,
+    groups_with_runs: SortedSet<GroupId>,
     compared: u64,
 }
 
@@ -59,6 +61,7 @@ struct Sample {
     since: WorldTime,
     group: GroupId,
     applied: Op,
+    saved: Op,
     archived: Op,
 }
 
@@ -152,7 +155,8 @@ impl SpaceReturned {
         disk.leases.retain(|(_, _, until)| at < *until);
         disk.samples.retain(|sample| disk.leases.iter().all(|(group, ..)| *group != sample.group));
         for sample in disk.samples.extract_if(.., |sample| at.since(sample.since) > SLACK_NS) {
-            let Sample { since, group, applied, archived } = sample;
+            let Sample { since, group, applied, saved, archived } = sample;
+            let applied = if self.groups_with_runs.contains(&group) { saved } else { applied };
             let then = self.needed.range((group, Op::GENESIS)..=(group, applied)).next_back();
             let Some((from, _)) = then else { continue };
             // An application may round a later reference down, below what it needed then.
@@ -168,8 +172,8 @@ impl SpaceReturned {
                 found.push(Violation::new("SpaceReturned", what).at(node).of(group));
             }
         }
-        for &GroupStatus { group, applied, archived, .. } in running() {
-            disk.samples.push(Sample { since: at, group, applied, archived });
+        for &GroupStatus { group, applied, saved, archived, .. } in running() {
+            disk.samples.push(Sample { since: at, group, applied, saved, archived });
         }
     }
 }
@@ -199,6 +203,9 @@ impl Oracle for SpaceReturned {
                 if let Some(request) = freeze_request(query) {
                     self.disks.entry(*node).or_default().asked(at, query.group, &request);
                 }
+            }
+            Observed::Applied { group, entry } if entry.header().changes_run() => {
+                self.groups_with_runs.insert(*group);
             }
             Observed::Step { node, status, .. } => self.step(at, *node, status, found),
             _ => {}

@@ -196,6 +196,7 @@ pub(super) fn resets(config: &RunConfig) -> Vec<Reset> {
         |config| with(config, |own, usual| own.disk = usual.disk),
         |config| with(config, |own, _| own.disk_writes_max = None),
         |config| with(config, |own, _| own.flush_gap_ns = 0),
+        |config| with(config, |own, _| own.hot_rows = None),
         |config| with(config, |own, usual| (own.engine, own.limits) = (usual.engine, usual.limits)),
         |config| with(config, |own, usual| own.timeouts = usual.timeouts),
         |config| with(config, reset_clients),

@@ -15,6 +15,7 @@ use crate::faults::plan::kind::FaultKind;
 use crate::released;
 use crate::workload::Workload;
 use crate::world::World;
+use crate::world::execution::Execution;
 
 /// A fault that was not injected as planned.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -133,6 +134,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             has_struck(FaultKind::installs).then_some(Feature::Upgrades),
             has_struck(FaultKind::corrupts).then_some(Feature::Corruption),
             (self.tally.disks_lost > 0).then_some(Feature::Wipes),
+            self.executions.iter().any(Execution::has_had_runs).then_some(Feature::Runs),
         ];
         features.into_iter().flatten()
     }

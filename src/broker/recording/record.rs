@@ -43,6 +43,8 @@ pub enum RecordOf<N, B> {
     ConnectionClosed(Monotonic, NodeId),
     /// A call of [`node::Node::assign`].
     Assigned(Box<Assignment>),
+    /// A call of [`node::Node::set_memory`].
+    Memory(u64),
 }
 
 /// The first record of a file: the process that wrote it.

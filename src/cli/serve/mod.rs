@@ -96,6 +96,10 @@ pub(super) struct ServeArgs {
     /// [default: 1GiB].
     #[arg(long, env = "CHRONON_BUFFER_MEMORY", value_name = "SIZE")]
     buffer_memory: Option<String>,
+    /// The memory beyond which scheduled events and message ids move to disk, such as 1GiB [default: half of the
+    /// machine's or the container's].
+    #[arg(long, env = "CHRONON_MEMORY", value_name = "SIZE")]
+    memory: Option<String>,
     /// The node's data directory, created by --init, --join or `chronon format`.
     #[arg(long, env = "CHRONON_DATA_DIR", value_name = "DIR")]
     data_dir: Option<String>,
@@ -324,6 +328,7 @@ pub(super) fn run(
 pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> anyhow::Result<Answer> {
     let for_chronosdb = switch(&launch.settings, "chronosdb")?;
     let buffers = chronon_server::config::buffers(&launch.settings)?;
+    let memory = chronon_server::config::memory(&launch.settings)?;
     let udp = chronon_server::config::udp_address(&launch.settings)?;
     let kafka = KafkaSettings::resolve(&launch.settings)?;
     let raft = RaftSettings::resolve(&launch.settings)?;
@@ -440,7 +445,8 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
         raft::start(&raft, protection.for_raft_service(), &assembly.runtime.node, &protocols, &metrics)?;
     assembly.raft = RaftParts { snapshot_threshold: raft.snapshot_threshold, port };
     let (parts, broker) = assembly.finish(directory, listeners);
-    let runtime = (served.start)(parts)?;
+    let mut runtime = (served.start)(parts)?;
+    runtime.set_memory(memory);
     if let Some(warning) = &protection.access_warning {
         tracing::warn!("{warning}");
         status.warn_without_access_control(warning.clone());

@@ -15,6 +15,7 @@ use crate::demos::post::{Post, PostError, PostState};
 use crate::demos::register::{RegisterError, RegisterState, Registers};
 use crate::events::{Events, EventsError, EventsState};
 use crate::kernel::internal::FreezeRequest;
+use crate::kernel::runs::{Needs, Tiered, Upcoming};
 use crate::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
 use crate::model::Feature;
 use crate::types::slices::{ExcerptRequest, Slicer};
@@ -263,6 +264,34 @@ impl ChrApplication for Builtin {
 
     fn slicer(&self, state: &BuiltinState) -> Option<Slicer> {
         state.events()?.slicer()
+    }
+
+    fn tiered<'a>(&self, state: &'a BuiltinState) -> Option<&'a dyn Tiered> {
+        Events.tiered(state.events()?)
+    }
+
+    fn tiered_mut<'a>(&self, state: &'a mut BuiltinState) -> Option<&'a mut dyn Tiered> {
+        if let BuiltinState::Events(state) = state { Events.tiered_mut(state) } else { None }
+    }
+
+    fn declare_for_entry(
+        &self,
+        state: &BuiltinState,
+        events: &[Upcoming<'_>],
+        now: Timestamp,
+        needs: &mut Needs,
+    ) {
+        if let BuiltinState::Events(state) = state {
+            Events.declare_for_entry(state, events, now, needs);
+        }
+    }
+
+    fn declare_for_query(&self, state: &BuiltinState, request: &BuiltinQuery, needs: &mut Needs) {
+        match Query::decode(state, request) {
+            Some(Query::Events(state, query)) => Events.declare_for_query(state, query, needs),
+            Some(Query::Fates(state, query)) => state.declare_for_fates(&query, needs),
+            _ => {}
+        }
     }
 
     fn watched_parts(&self, state: &BuiltinState, request: &BuiltinQuery) -> Option<Vec<u32>> {

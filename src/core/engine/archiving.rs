@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::archive::{At, ChunkHead, LogLookup, Overlong, Sealed};
+use super::archive::{Asker, At, ChunkHead, LogLookup, Overlong, Sealed};
 use super::{DiskOut, Engine, EnginePhase};
 use crate::types::{GroupId, Marks, NodeId, Op};
 
@@ -132,7 +132,9 @@ impl Engine {
     /// Starts a lookup in the archive of `group`, which must reach the entry. Returns false if it
     /// cannot start. The result arrives as [`super::EngineEvent::Found`].
     pub fn look_up(&mut self, token: u64, group: GroupId, sought: LogLookup, out: &mut DiskOut<'_>) -> bool {
-        self.with_chunk_files(out, |running, ids, out| running.look_up(token, group, sought, ids(), out))
-            .unwrap_or(false)
+        self.with_chunk_files(out, |running, ids, out| {
+            running.look_up(Asker::Driver(token), group, sought, ids(), out)
+        })
+        .unwrap_or(false)
     }
 }

@@ -3,10 +3,11 @@
 
 use alloc::vec::Vec;
 
+use super::archive::{Asker, At, LogLookup, LookupResult};
 use super::disk::{BLOCK_BYTES, DiskDone, DiskOp, DiskOpId, DiskOut, DiskOutcome, FileId};
 use super::{Engine, EnginePhase, next_id};
 use crate::types::slices::{Excerpt, ExcerptRoom, ItemRun, Slicer};
-use crate::types::{Entry, EntryHeader, GroupId, u64_of, usize_of};
+use crate::types::{Entry, EntryHeader, GroupId, Op, u64_of, usize_of};
 
 /// A read of one payload from the journal. Its owner takes the completion, and not the engine.
 #[derive(Clone, Copy, Debug)]
@@ -57,6 +58,28 @@ impl Engine {
     pub(crate) fn take_excerpts(&mut self) -> Option<(u64, Vec<Excerpt>)> {
         let EnginePhase::Running(running) = &mut self.phase else { return None };
         running.files.answers.pop()
+    }
+
+    /// Reads and verifies a whole entry of the archive, and starts a repair if it is corrupt. Returns false if that
+    /// cannot start. [`Engine::take_own_lookup`] has the result.
+    pub(crate) fn look_up_for_node(
+        &mut self,
+        token: u64,
+        group: GroupId,
+        op: Op,
+        out: &mut DiskOut<'_>,
+    ) -> bool {
+        let sought = LogLookup { at: At::Op(op), room: 0 };
+        let is_begun = self.with_chunk_files(out, |running, ids, out| {
+            running.archive_reaches(group, sought.at)
+                && running.look_up(Asker::Node(token), group, sought, ids(), out)
+        });
+        is_begun.unwrap_or(false)
+    }
+
+    pub(crate) fn take_own_lookup(&mut self) -> Option<(u64, LookupResult)> {
+        let EnginePhase::Running(running) = &mut self.phase else { return None };
+        running.take_own_lookup()
     }
 
     pub(crate) fn is_cacheable(&self, read: DiskOpId) -> bool {

@@ -129,6 +129,12 @@ impl Agenda {
         self.alarms.first().map(|((at, _), _)| *at)
     }
 
+    /// Returns the partitions whose schedules the next `most` alarms up to `now` may fire.
+    pub(in crate::events) fn due_schedules(&self, now: Timestamp, most: usize) -> impl Iterator<Item = u32> {
+        let due = self.alarms.iter().take_while(move |((at, _), _)| *at <= now).take(most);
+        due.filter_map(|((_, alarm), _)| if let Alarm::Due { topic } = alarm { Some(*topic) } else { None })
+    }
+
     /// Returns the time of the next alarm of a kind that `counts` accepts.
     pub(in crate::events) fn next_where(&self, counts: impl Fn(Alarm) -> bool) -> Option<Timestamp> {
         self.alarms.iter().find(|((_, alarm), _)| counts(*alarm)).map(|((at, _), _)| *at)

@@ -54,12 +54,18 @@ impl EventsState {
         }
     }
 
+    /// Returns the partition and the number of each schedule that [`Self::unplanned`] lists.
+    pub(super) fn unplanned_page(&self, after: PlanCursor, count: u32) -> impl Iterator<Item = (u32, u32)> {
+        self.agenda
+            .unplanned_after(after.topic, after.schedule)
+            .take(usize_of(u64::from(count.clamp(1, ROWS_MAX))))
+    }
+
     /// Returns up to `count` schedules that need a plan.
     pub(super) fn unplanned(&self, after: PlanCursor, count: u32, now_ms: i64) -> UnplannedPage {
-        let mut waiting = self.agenda.unplanned_after(after.topic, after.schedule);
         let mut rows = Vec::new();
         let mut last = after;
-        for (topic, schedule) in waiting.by_ref().take(usize_of(u64::from(count.clamp(1, ROWS_MAX)))) {
+        for (topic, schedule) in self.unplanned_page(after, count) {
             last = PlanCursor { topic, schedule };
             if let Some(partition) = self.partitions.get(&topic)
                 && let Some(known) = partition.recurring.get(&schedule)
@@ -67,7 +73,7 @@ impl EventsState {
                 rows.push((partition.recurring_seen(known), partition.room(at_ms(now_ms))));
             }
         }
-        UnplannedPage { rows, next: waiting.next().map(|_| last) }
+        UnplannedPage { rows, next: self.unplanned_page(last, 1).next().map(|_| last) }
     }
 }
 

@@ -57,6 +57,7 @@ mod split;
 mod status;
 #[cfg(test)]
 mod tests;
+mod tiering;
 mod timers;
 mod topic;
 
@@ -66,6 +67,7 @@ use alloc::string::String;
 use bytes::Bytes;
 
 use crate::collections::PersistentMap;
+use crate::kernel::runs::{Needs, Tiered, Upcoming};
 use crate::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
 use crate::model::{Feature, Form};
 use crate::types::{GroupInit, Nanos, Op, Timestamp};
@@ -136,6 +138,7 @@ pub mod internal {
     };
     pub use super::model::{AppendOutcome, Command, CommandAnswer};
     pub use super::rebuild::{Inventory, PartitionFacts};
+    pub use super::references::Payloads;
 }
 
 /// The former name of [`GrantId`].
@@ -231,6 +234,28 @@ impl ChrApplication for Events {
 
     fn refers_from(&self, state: &Self::State) -> Option<Op> {
         self.oldest_referenced_op(state)
+    }
+
+    fn tiered<'a>(&self, state: &'a EventsState) -> Option<&'a dyn Tiered> {
+        if state.schema.has(Feature::Runs) { Some(state) } else { None }
+    }
+
+    fn tiered_mut<'a>(&self, state: &'a mut EventsState) -> Option<&'a mut dyn Tiered> {
+        if state.schema.has(Feature::Runs) { Some(state) } else { None }
+    }
+
+    fn declare_for_entry(
+        &self,
+        state: &EventsState,
+        events: &[Upcoming<'_>],
+        now: Timestamp,
+        needs: &mut Needs,
+    ) {
+        state.declare_for_entry(events, now, needs);
+    }
+
+    fn declare_for_query(&self, state: &EventsState, request: &EventsQuery, needs: &mut Needs) {
+        state.declare_for_query(request, needs);
     }
 
     fn keeps_history(&self, _state: &EventsState) -> bool {

@@ -80,6 +80,14 @@ pub fn ordering_hash(key: &[u8]) -> u64 {
 }
 
 impl NameTag {
+    pub(in crate::events) const fn from_number(number: u64) -> Self {
+        Self(number)
+    }
+
+    pub(in crate::events) const fn number(self) -> u64 {
+        self.0
+    }
+
     /// Returns the lowest and the highest name with this tag.
     pub(in crate::events) fn names(self) -> (NameHash, NameHash) {
         let first = u128::from(self.0) << 64;

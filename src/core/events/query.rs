@@ -332,7 +332,7 @@ pub(super) fn delivery_state(group: &Group, seq: u64, ready: &Ready) -> Delivery
 }
 
 /// The maximum number of rows in a result.
-const ROWS_MAX: usize = 1000;
+pub(super) const ROWS_MAX: usize = 1000;
 /// The maximum number of endings in a result. Each has a group name and may have a failure reason.
 const ENDINGS_MAX: usize = 4000;
 /// The maximum number of partitions in a result. Each lists its consumer groups.

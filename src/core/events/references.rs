@@ -7,12 +7,66 @@
 //!               ^ the archive retains everything from here on
 //! ```
 
+use core::ops::Bound;
+
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
 use crate::types::Op;
 
 /// The number of references to each span of the log.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct References(PersistentMap<u64, u64>);
+
+/// The references of the events on disk. They cannot be derived from the rows in memory, so snapshots have them.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub(in crate::events) struct ColdReferences(PersistentMap<u64, Payloads>);
+
+/// Unstable: some events, and the bytes of their payloads and meta.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct Payloads {
+    /// Their number.
+    pub events: u64,
+    /// Their total size.
+    pub bytes: u64,
+}
+
+impl ColdReferences {
+    pub(in crate::events) fn add(&mut self, op: Op, bytes: u32) {
+        let span = op.get() / SPAN_OPS;
+        let before = self.0.get(&span).copied().unwrap_or_default();
+        self.0.insert(span, Payloads { events: before.events + 1, bytes: before.bytes + u64::from(bytes) });
+    }
+
+    pub(in crate::events) fn remove(&mut self, op: Op, bytes: u32) {
+        let span = op.get() / SPAN_OPS;
+        let payloads = self.0.get_mut(&span).expect("an event on disk has a reference");
+        payloads.events -= 1;
+        payloads.bytes -= u64::from(bytes);
+        if payloads.events == 0 {
+            self.0.remove(&span);
+        }
+    }
+
+    /// Returns an op below which nothing is referenced.
+    pub(in crate::events) fn first(&self) -> Option<Op> {
+        self.0.first().map(|(span, _)| Op::new(span * SPAN_OPS))
+    }
+
+    /// Returns the op after each span, and the payloads in it.
+    pub(in crate::events) fn spans(&self) -> impl Iterator<Item = (Op, Payloads)> {
+        self.0.iter().map(|(span, payloads)| (Op::new((span + 1) * SPAN_OPS), *payloads))
+    }
+
+    pub(in crate::events) fn saved(&self, after: Option<u64>) -> impl Iterator<Item = (u64, Payloads)> {
+        let from = after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+        self.0.range(from).map(|(span, payloads)| (*span, *payloads))
+    }
+
+    pub(in crate::events) fn restore(&mut self, span: u64, payloads: Payloads) {
+        self.0.insert(span, payloads);
+    }
+}
 
 impl References {
     pub(in crate::events) fn add(&mut self, op: Op) {

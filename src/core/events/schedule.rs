@@ -92,7 +92,13 @@ impl Due {
 
 /// All events that are not due yet.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub(in crate::events) struct Schedule(RadixMap<Slot, Waiting>);
+pub(in crate::events) struct Schedule {
+    hot: RadixMap<Slot, Waiting>,
+    /// The number of events on disk. Only `len`, `next` and `take_due` know of those.
+    pub(in crate::events) cold_count: u64,
+    /// The earliest of them.
+    pub(in crate::events) first_cold: Option<Slot>,
+}
 
 /// The fields of a [`Record`] that are not in its slot.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -107,21 +113,25 @@ struct Waiting {
 
 impl Schedule {
     pub(in crate::events) fn len(&self) -> u64 {
-        u64_of(self.0.len())
+        self.hot_count() + self.cold_count
+    }
+
+    pub(in crate::events) fn hot_count(&self) -> u64 {
+        u64_of(self.hot.len())
     }
 
     pub(in crate::events) fn get(&self, slot: Slot) -> Option<Record> {
-        self.0.get(&slot).map(|waiting| waiting.at(slot))
+        self.hot.get(&slot).map(|waiting| waiting.at(slot))
     }
 
     /// Returns the earliest due time.
     pub(in crate::events) fn next(&self) -> Option<Timestamp> {
-        self.0.first().map(|(slot, _)| slot.due())
+        self.hot.first().map(|(slot, _)| *slot).into_iter().chain(self.first_cold).min().map(Slot::due)
     }
 
     /// Prefetches the memory for inserting these slots.
     pub(in crate::events) fn prefetch(&self, slots: impl Iterator<Item = Slot>) {
-        self.0.prefetch(&slots.collect::<Vec<_>>());
+        self.hot.prefetch(&slots.collect::<Vec<_>>());
     }
 
     /// Schedules an event, or returns it if it is already due.
@@ -130,35 +140,38 @@ impl Schedule {
             return Some(Due(record));
         }
         let (slot, waiting) = Waiting::of(record);
-        self.0.add(slot, waiting);
+        self.hot.add(slot, waiting);
         None
     }
 
-    /// Removes the earliest event if it is due.
+    /// Removes the earliest event if it is due, and in memory.
     pub(in crate::events) fn take_due(&mut self, now: Timestamp) -> Option<Due> {
-        self.next().filter(|due| *due <= now)?;
-        self.0.pop_first().map(|(slot, waiting)| Due(waiting.at(slot)))
+        let (first, _) = self.hot.first()?;
+        if first.due() > now || self.first_cold.is_some_and(|cold| cold < *first) {
+            return None;
+        }
+        self.hot.pop_first().map(|(slot, waiting)| Due(waiting.at(slot)))
     }
 
     /// Removes the earliest event of a deleted topic. Returns the op that holds its payload.
     pub(in crate::events) fn forget_next(&mut self) -> Option<Op> {
-        self.0.pop_first().map(|(_, waiting)| waiting.op)
+        self.hot.pop_first().map(|(_, waiting)| waiting.op)
     }
 
     /// Restores a scheduled event from a snapshot.
     pub(in crate::events) fn restore(&mut self, record: Record) {
         let (slot, waiting) = Waiting::of(record);
-        self.0.insert(slot, waiting);
+        self.hot.insert(slot, waiting);
     }
 
     /// Removes a scheduled event.
     pub(in crate::events) fn remove(&mut self, slot: Slot) -> Option<Record> {
-        self.0.remove(&slot).map(|waiting| waiting.at(slot))
+        self.hot.remove(&slot).map(|waiting| waiting.at(slot))
     }
 
     /// Points an event at a new copy of its payload. Returns the old location.
     pub(in crate::events) fn relocate(&mut self, slot: Slot, stored: Stored) -> Option<Stored> {
-        let waiting = self.0.get_mut(&slot)?;
+        let waiting = self.hot.get_mut(&slot)?;
         let before = waiting.at(slot);
         *waiting = Waiting::of(Record { stored, ..before }).1;
         Some(before.stored)
@@ -166,7 +179,7 @@ impl Schedule {
 
     /// Returns the events after `after`, earliest first.
     pub(in crate::events) fn saved(&self, after: Option<Slot>) -> impl Iterator<Item = Record> {
-        self.0.behind(after.as_ref()).map(|(slot, waiting)| waiting.at(*slot))
+        self.hot.behind(after.as_ref()).map(|(slot, waiting)| waiting.at(*slot))
     }
 }
 

@@ -8,6 +8,7 @@
 //!     for each forwarding source: header, received events
 //!     for each consumer group: header, members and deliveries
 //!     options and outcomes of jobs
+//!     the runs on disk
 //! ```
 //!
 //! Schema 2 adds a first row that marks it, rows for transactions after the deleted topics, and rows
@@ -36,6 +37,7 @@ use crate::events::job_state::{JobRow, JobRowKey};
 use crate::events::log_state::{LogKey, LogRow, ParticipantKey, ParticipantRow};
 use crate::events::name::{NameHash, NameTag};
 use crate::events::partition::Partition;
+use crate::events::partition::cold::{ColdRow, ColdRowKey};
 use crate::events::partition::splitting::Splits;
 use crate::events::rebuild::Rebuilds;
 use crate::events::recurring::Recurring;
@@ -74,6 +76,7 @@ enum Row {
     /// It stands for `TracksFates` too.
     Rebuilds(Rebuilds),
     Job(Box<JobRow>),
+    Cold(ColdRow),
 }
 
 /// The fields of a partition other than its collections.
@@ -135,6 +138,7 @@ enum RowKey {
     Transaction(ParticipantKey),
     /// These follow a partition's consumer groups.
     Job(JobRowKey),
+    Cold(ColdRowKey),
 }
 
 /// Writes one chunk of the rows after `from`. Returns the cursor for the next chunk, if any.
@@ -180,6 +184,7 @@ impl Row {
             Self::Splits(splits) => splits.0.holds_moved_since.iter_mut().for_each(|at| reset.clamp(at)),
             Self::Log(row) => row.reset_time(reset),
             Self::Job(row) => row.reset_time(reset),
+            Self::Cold(row) => row.reset_time(reset),
             Self::Scheduled(_)
             | Self::Expires(..)
             | Self::Closed(..)
@@ -246,13 +251,19 @@ fn all_sections_of(partition: &Partition) -> Vec<Section<'_>> {
 /// Returns the rows of a partition after `after`.
 fn sections_of(partition: &Partition, after: RowKey) -> Vec<Section<'_>> {
     let number = partition.number;
+    let last_cold = if let RowKey::Cold(key) = after { Some(key) } else { None };
+    let cold = partition.saved_cold_rows(last_cold);
+    let cold = cold.map(move |(key, row)| ((number, RowKey::Cold(key)), Row::Cold(row)));
+    if last_cold.is_some() {
+        return vec![Box::new(cold)];
+    }
     let last_job = if let RowKey::Job(key) = after { Some(key) } else { None };
     let jobs = partition
         .jobs
         .saved(last_job)
         .map(move |(key, row)| ((number, RowKey::Job(key)), Row::Job(Box::new(row))));
     if last_job.is_some() {
-        return vec![Box::new(jobs)];
+        return vec![Box::new(jobs), Box::new(cold)];
     }
     let in_names = after < RowKey::Scheduled(Slot::FIRST);
     let last_name = if let RowKey::Name(name) = after { Some(name) } else { None };
@@ -306,6 +317,7 @@ fn sections_of(partition: &Partition, after: RowKey) -> Vec<Section<'_>> {
         Box::new(begun),
         Box::new(later),
         Box::new(jobs),
+        Box::new(cold),
     ]
 }
 
@@ -400,6 +412,7 @@ fn take(state: &mut EventsState, schema: Schema, row: Row) -> Option<()> {
         take_partition(state, head);
         return Some(());
     }
+    state.partitions.may_have_runs |= matches!(row, Row::Cold(_));
     let (last, _) = state.partitions.last()?;
     let last = *last;
     let (partition, agenda) = (state.partitions.get_mut(&last)?, &mut state.agenda);
@@ -412,6 +425,7 @@ fn take(state: &mut EventsState, schema: Schema, row: Row) -> Option<()> {
         | Row::Transaction(_) => {}
         Row::Gaps(gaps) => partition.gaps = *gaps,
         Row::Job(row) => partition.jobs.restore(*row),
+        Row::Cold(row) => partition.restore_cold_row(row, agenda)?,
         Row::Log(row) => {
             if let LogRow::Staged(_, event) = &*row {
                 partition.references.add(event.record.stored.op);

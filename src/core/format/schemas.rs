@@ -33,6 +33,7 @@ impl Feature {
             | Self::Jobs
             | Self::KafkaSettings
             | Self::LogHolds
+            | Self::Runs
             | Self::Allotments
             | Self::Enrolment
             | Self::TimedProducerIds => 3,

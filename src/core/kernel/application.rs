@@ -8,6 +8,7 @@ use bytes::Bytes;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::codec::{self, wire};
 use crate::kernel::freeze::FreezeRequest;
+use crate::kernel::runs::{Needs, Tiered, Upcoming};
 use crate::kernel::side_effect::{Place, SideEffect, SideEffectId, SideEffectOutcome};
 use crate::model::Feature;
 use crate::types::slices::{ExcerptRequest, Slicer};
@@ -299,6 +300,35 @@ pub trait ChrApplication: Clone {
     fn parts_changed_after(&self, _state: &Self::State, _op: Op) -> Option<Vec<u32>> {
         None
     }
+
+    /// Returns the state as tables whose rows can [move to disk](super::runs), or `None` (the default) to keep it
+    /// in memory.
+    ///
+    /// A build without these methods cannot follow such a log. If the group has run one, return `None` until a new
+    /// schema is active.
+    fn tiered<'a>(&self, _state: &'a Self::State) -> Option<&'a dyn Tiered> {
+        None
+    }
+
+    /// Like [`ChrApplication::tiered`]. Both must agree.
+    fn tiered_mut<'a>(&self, _state: &'a mut Self::State) -> Option<&'a mut dyn Tiered> {
+        None
+    }
+
+    /// Declares the rows that the events of one entry will use. `now` is that entry's timestamp.
+    ///
+    /// The state is that before the first event. A row that one event adds or changes is in memory for the next.
+    fn declare_for_entry(
+        &self,
+        _state: &Self::State,
+        _events: &[Upcoming<'_>],
+        _now: Timestamp,
+        _needs: &mut Needs,
+    ) {
+    }
+
+    /// Declares the rows that [`ChrApplication::query`] and [`ChrApplication::is_query_ready`] will use.
+    fn declare_for_query(&self, _state: &Self::State, _request: &Self::QueryRequest, _needs: &mut Needs) {}
 
     /// Returns the oldest op whose log entry the state still refers to, or `None` (the default) if
     /// there is none.

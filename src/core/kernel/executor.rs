@@ -12,6 +12,7 @@ use crate::kernel::application::{ApplyContext, ChrApplication, Emitted, Event, Q
 use crate::kernel::command::{Command, Outcome, commands_in_place};
 use crate::kernel::halt::{EventPlace, Guard, Halt};
 use crate::kernel::outbox::Outbox;
+use crate::kernel::runs::{Needs, Search, Tiered, Upcoming};
 use crate::kernel::sessions::{Admission, SESSION_BYTES_MAX, SessionMap};
 use crate::kernel::side_effect::{Place, Report, SideEffectId};
 use crate::types::{
@@ -93,6 +94,9 @@ impl<A: ChrApplication> Executor<A> {
 
     /// Applies the next entry and appends the outcomes of its commands to `executed`.
     ///
+    /// It moves no rows [to disk](super::runs), which changes no outcome. It reads none either, and so halts if a
+    /// state from a node's snapshot needs some.
+    ///
     /// # Errors
     /// A [`Halt`] if the application cannot continue. The state is then unusable: see
     /// [`Executor::lose_state`].
@@ -106,11 +110,27 @@ impl<A: ChrApplication> Executor<A> {
         executed: &mut Vec<Executed>,
         marks: &mut dyn Marks,
     ) -> Result<(), Halt> {
+        if self.search_for_entry(entry).is_some() {
+            let place = EventPlace { op: entry.op(), index: 0 };
+            let what = "the entry needs rows that are on disk, and only a node can read those".into();
+            return Err(Halt { place, skippable: false, what });
+        }
+        self.apply_in_memory(entry, executed, marks)
+    }
+
+    /// Applies an entry whose rows are all in memory.
+    pub(in crate::kernel) fn apply_in_memory(
+        &mut self,
+        entry: &Entry,
+        executed: &mut Vec<Executed>,
+        marks: &mut dyn Marks,
+    ) -> Result<(), Halt> {
         let (op, timestamp) = (entry.op(), entry.header().timestamp());
         assert!(op == self.applied.next(), "entries are applied in order: {op} after {}", self.applied);
         let first = executed.len();
         match entry.header().kind() {
             EntryKind::Commands => self.apply_commands(op, timestamp, entry.payload(), executed, marks)?,
+            EntryKind::Wakeup if entry.header().changes_run() => {}
             EntryKind::Wakeup if entry.header().resets_time() => self.apply_time_reset(entry)?,
             EntryKind::Wakeup => {
                 // No client waits for the reply to a wake-up. Only the state change matters.
@@ -287,10 +307,20 @@ impl<A: ChrApplication> Executor<A> {
     /// # Errors
     /// The panic message, if the application panicked.
     pub fn query(&self, request: A::QueryRequest) -> Result<A::QueryResponse, String> {
+        self.query_state(&self.state, self.applied, request)
+    }
+
+    /// Like [`Self::query`], for a copy of the state as of `op`.
+    pub(crate) fn query_state(
+        &self,
+        state: &A::State,
+        op: Op,
+        request: A::QueryRequest,
+    ) -> Result<A::QueryResponse, String> {
         let (mut request, mut response) = (Some(request), None);
         let ran = self.guard.run(&mut || {
-            let mut ctx = QueryContext { op: self.applied };
-            response = request.take().map(|request| self.application.query(&self.state, request, &mut ctx));
+            let mut ctx = QueryContext { op };
+            response = request.take().map(|request| self.application.query(state, request, &mut ctx));
         });
         ran.map(|()| match response {
             Some(response) => response,
@@ -303,9 +333,17 @@ impl<A: ChrApplication> Executor<A> {
     /// # Errors
     /// The panic message, if the application panicked.
     pub fn is_query_ready(&self, request: &A::QueryRequest) -> Result<bool, String> {
+        self.is_query_ready_in(&self.state, request)
+    }
+
+    /// Like [`Self::is_query_ready`], for a copy of the state.
+    pub(crate) fn is_query_ready_in(
+        &self,
+        state: &A::State,
+        request: &A::QueryRequest,
+    ) -> Result<bool, String> {
         let mut is_query_ready = false;
-        let ran =
-            self.guard.run(&mut || is_query_ready = self.application.is_query_ready(&self.state, request));
+        let ran = self.guard.run(&mut || is_query_ready = self.application.is_query_ready(state, request));
         ran.map(|()| is_query_ready)
     }
 
@@ -313,6 +351,50 @@ impl<A: ChrApplication> Executor<A> {
     #[deprecated(note = "renamed to `is_query_ready`")]
     pub fn has_news(&self, request: &A::QueryRequest) -> Result<bool, String> {
         self.is_query_ready(request)
+    }
+
+    pub(crate) fn tiered(&self) -> Option<&dyn Tiered> {
+        self.application.tiered(&self.state)
+    }
+
+    /// Returns the search for the rows that a query needs, or `None` if it needs none from disk.
+    pub(crate) fn search_for_query(&self, request: &A::QueryRequest) -> Option<Search> {
+        self.tiered().filter(|state| state.has_runs())?;
+        let mut needs = Needs::default();
+        self.application.declare_for_query(&self.state, request, &mut needs);
+        Search::for_query(needs)
+    }
+
+    /// Like [`Self::search_for_query`], for the next entry.
+    pub(in crate::kernel) fn search_for_entry(&self, entry: &Entry) -> Option<Search> {
+        self.tiered().filter(|state| state.has_runs())?;
+        let header = entry.header();
+        // A malformed payload is reported when it is applied.
+        let events: Vec<Upcoming<'_>> = match header.kind() {
+            EntryKind::Commands => {
+                let commands = commands_in_place(entry.payload()).map_while(Result::ok);
+                let commands = commands.filter(|command| !command.is_registration());
+                commands.map(|command| Upcoming::Command(command.body)).collect()
+            }
+            EntryKind::Wakeup if !header.changes_run() && !header.resets_time() => {
+                Vec::from([Upcoming::Wakeup])
+            }
+            EntryKind::SideEffects => {
+                let reports: Vec<Report> = codec::decode(entry.payload()).ok()?;
+                let ids = reports.iter().map(|report| SideEffectId::of(&self.init, report.place));
+                ids.map(Upcoming::SideEffect).collect()
+            }
+            EntryKind::Wakeup
+            | EntryKind::Genesis
+            | EntryKind::Skip
+            | EntryKind::Activation
+            | EntryKind::Membership
+            | EntryKind::Redrive
+            | EntryKind::Discard => return None,
+        };
+        let mut needs = Needs::default();
+        self.application.declare_for_entry(&self.state, &events, header.timestamp(), &mut needs);
+        Search::for_entry(needs)
     }
 
     /// Returns the consensus time of the application's next wake-up.

@@ -17,12 +17,14 @@ mod leases;
 mod manager;
 mod outbox;
 mod rows;
+pub mod runs;
 mod sessions;
 mod side_effect;
 mod snapshot;
 mod snapshot_reader;
 #[cfg(test)]
 mod tests;
+mod tiering;
 mod turns;
 
 /// Unstable items for the other crates of Chronon. They may change in any release.
@@ -52,3 +54,4 @@ pub use side_effect::{
 };
 pub use snapshot::SnapshotWriter;
 pub use snapshot_reader::{SnapshotError, SnapshotReader};
+pub(crate) use tiering::{Applied, Applier};

@@ -60,4 +60,6 @@ pub enum Feature {
     KafkaSettings,
     /// Partitions keep what Kafka groups have yet to read, and take the producers of a deleted topic.
     LogHolds,
+    /// Scheduled events and the ids of finished ones can move to runs on disk.
+    Runs,
 }

@@ -122,7 +122,15 @@ impl<A: ChrApplication> Freezes<A> {
             Stage::Draining(_) => None,
             Stage::Taken(frozen) | Stage::Confirmed(frozen) => Some(frozen),
         });
-        states.filter_map(|frozen| frozen.oldest_referenced_op()).min()
+        states.flat_map(|frozen| [frozen.oldest_referenced_op(), frozen.oldest_piece()]).flatten().min()
+    }
+
+    /// Returns a frozen state that can be read.
+    pub(in crate::node) fn state(&self, id: FreezeId) -> Option<&Executor<A>> {
+        match &self.find(id)?.stage {
+            Stage::Taken(frozen) | Stage::Confirmed(frozen) => Some(frozen),
+            Stage::Draining(_) => None,
+        }
     }
 
     /// Returns true if a long poll with this request can be answered now.
@@ -148,13 +156,13 @@ impl<A: ChrApplication> Freezes<A> {
                 Some(Freeze { stage: Stage::Confirmed(_), .. }) => FreezeAnswer::Done,
                 _ => FreezeAnswer::Lost,
             },
-            FreezeRequest::Read(id, query) => match self.find(*id).map(|freeze| &freeze.stage) {
-                Some(Stage::Taken(frozen) | Stage::Confirmed(frozen)) => {
+            FreezeRequest::Read(id, query) => match self.state(*id) {
+                Some(frozen) => {
                     let query = codec::decode(query.as_slice()).map_err(|_| QueryAnswer::Malformed)?;
                     let view = frozen.query(query).map_err(|what| QueryAnswer::Panicked { what })?;
                     return Ok((frozen.applied(), FreezeAnswer::View(Blob::from(codec::encode(&view)))));
                 }
-                Some(Stage::Draining(_)) | None => FreezeAnswer::Lost,
+                None => FreezeAnswer::Lost,
             },
             FreezeRequest::Renew(id) if self.find(*id).is_none() => FreezeAnswer::Lost,
             FreezeRequest::Renew(_) | FreezeRequest::Release(_) => FreezeAnswer::Done,

@@ -11,9 +11,9 @@
 
 use alloc::format;
 
-use super::{Group, HaltReason, Lifecycle, Node, NodeEffects};
+use super::{HaltReason, Lifecycle, Node, NodeEffects};
 use crate::engine::{DiskOut, SnapshotChunk};
-use crate::kernel::{ChrApplication, Executor, Halt};
+use crate::kernel::{ChrApplication, Executor};
 use crate::node::group::state_reads::StateReads;
 use crate::types::{EntryHeader, GroupId, Mark, Marks, Op};
 
@@ -31,7 +31,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             group.lost_snapshot = is_lost.then(|| self.engine.saved(id));
             if is_lost {
                 self.marks.hit(Mark::StateLacksSnapshot);
-            } else if group.may_resume() || (waits && self.engine.saved(id) > group.replica.applied()) {
+            } else if (group.may_resume() && !group.is_replaying())
+                || ((waits || group.is_stranded()) && self.engine.saved(id) > group.replica.applied())
+            {
                 self.read_state(id, effects);
             }
         }
@@ -87,14 +89,6 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         effects: &mut NodeEffects,
     ) {
         let executor = executor.guarded(self.guard);
-        let mut still: Option<Halt> = None;
-        self.with_group(id, effects, |group, ctx| {
-            still = group.rebuild_state(ctx, executor, last).err();
-        });
-        if let (Some(halt), Lifecycle::Running(running)) = (still, &mut self.lifecycle)
-            && let Ok(index) = running.groups.binary_search_by_key(&id, Group::id)
-        {
-            running.groups[index].enter_halt(halt, effects, &mut self.marks);
-        }
+        self.with_group(id, effects, |group, ctx| group.rebuild_state(ctx, executor, last));
     }
 }

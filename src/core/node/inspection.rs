@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use super::{Discard, Group, GroupStatus, Lifecycle, Node, NodeStatus, Phase};
 use crate::engine::Amnesia;
-use crate::kernel::{ChrApplication, Halt};
+use crate::kernel::{ChrApplication, Halt, runs};
 use crate::types::{Entry, GroupId, Incarnation, Marks, Membership, NodeId, Op, Protocol};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
@@ -91,6 +91,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Returns the reason a group is halted on this node, if it is.
     pub fn halted(&self, group: GroupId) -> Option<&Halt> {
         self.group(group)?.halted()
+    }
+
+    /// Returns the size of the state that this node's replicas keep [on disk](runs).
+    pub fn bytes_in_runs(&self) -> u64 {
+        self.groups().iter().filter_map(|group| group.executor().tiered()).map(runs::bytes_in_runs).sum()
     }
 
     /// Returns the number of messages that this node's replicas dropped, by group and reason.

@@ -11,6 +11,7 @@ mod admin;
 mod assignment;
 mod boot_handshake;
 mod clocks;
+mod cold_queries;
 mod config;
 mod digests;
 mod divergence;
@@ -22,6 +23,7 @@ mod heartbeat;
 mod inspection;
 mod io;
 mod long_polls;
+mod options;
 mod queries;
 mod released;
 mod repairs;
@@ -59,6 +61,7 @@ pub use io::{
 use io::{NodeEffect, NodeEffects, NodeInput, PeerMessage, RepairRequest};
 pub use released::{Effect, Effects, Input, Message};
 pub use status::{ArchiveRot, GroupStatus, NodeStatus, Phase, Role};
+use storage::block_reads::BlockReads;
 use storage::eviction::Eviction;
 use storage::excerpts::ExcerptQueries;
 use storage::pacer::Pacer;
@@ -78,6 +81,7 @@ pub use crate::consensus::{Discard, Limits, Timeouts};
 use crate::engine::{
     Amnesia, DiskDone, DiskOp, DiskOut, Engine, EngineError, EngineEvent, RecordName, RecoveredLog,
 };
+use crate::kernel::runs::Tuning;
 use crate::kernel::{ChrApplication, Guard, Pace};
 use crate::types::{
     Assignment, CLOCK_JUMP_MAX, GroupId, GroupInit, Incarnation, Mark, Marks, Monotonic, Nanos, NoMarks,
@@ -100,6 +104,8 @@ pub struct Node<A: ChrApplication, M = NoMarks> {
     pacer: Pacer,
     eviction: Eviction,
     excerpt_queries: ExcerptQueries,
+    block_reads: BlockReads,
+    run_tuning: Tuning,
     prng: Prng,
     guard: Guard,
     lifecycle: Lifecycle<A>,
@@ -203,6 +209,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             pacer: Pacer::default(),
             eviction: Eviction::default(),
             excerpt_queries: ExcerptQueries::default(),
+            block_reads: BlockReads::default(),
+            run_tuning: Tuning::default(),
             prng: Prng::from_key(entropy),
             guard: Guard::NONE,
             lifecycle: Lifecycle::NotStarted,
@@ -217,40 +225,6 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             broker_resets: 0,
             marks,
         }
-    }
-
-    /// Makes the node catch its application's panics with `guard`. A panic then halts only the
-    /// affected group.
-    #[must_use]
-    pub fn guarded(mut self, guard: Guard) -> Self {
-        self.guard = guard;
-        self
-    }
-
-    /// Makes each Raft group take a snapshot whenever it has applied `entries` more entries. It
-    /// then retains at most that many earlier entries for lagging members. Without a threshold,
-    /// only the journal's size triggers snapshots.
-    #[must_use]
-    pub fn with_snapshot_threshold(mut self, entries: NonZeroU64) -> Self {
-        self.snapshot_threshold = Some(entries);
-        self
-    }
-
-    /// Sets whether a schema may be activated without a founding member that this node has never
-    /// heard. A new cluster then needs only a quorum. If that member later starts with an older
-    /// build, its replica halts until it is upgraded. The default is false.
-    #[must_use]
-    pub fn trusting_founders(mut self, trusts: bool) -> Self {
-        self.trusts_founders = trusts;
-        self
-    }
-
-    /// Makes the node pace its flushes even on a disk that never stalls, with at least `gap`
-    /// between the starts of small ones. A gap above 2 ms counts as 2 ms.
-    #[must_use]
-    pub fn with_flush_gap_min(mut self, gap: Nanos) -> Self {
-        self.pacer = Pacer::with_gap_min(gap);
-        self
     }
 
     /// Processes `input` at time `now` and appends the resulting effects to `effects`.
@@ -296,6 +270,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                 });
             }
         }
+        self.start_block_reads(effects);
     }
 
     /// Reports that the other side has closed or reset the connection to `peer`. If that node is a
@@ -416,6 +391,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                     self.send_heartbeats(effects);
                     self.expire_queries(effects);
                     self.register_slicers();
+                    self.tend_runs(effects);
                     self.shorten_journal(effects);
                     self.evict_payloads(effects);
                     self.drive_snapshot_transfer(effects);
@@ -664,6 +640,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
         let group = &mut running.groups[index];
         group.settle(effects, &mut self.marks);
+        self.block_reads.note(group);
         let (when, is_mute) = ((self.now.monotonic, pace(&self.config)), running.amnesia.is_some());
         group.start_due_side_effects(when, is_mute, effects, &mut self.marks);
         if group.replica.waits_to_vote() {

@@ -2,16 +2,18 @@
 //!
 //! A stale query is answered at once. A linearizable query waits for a read index, and then for the
 //! state to reach that index. A long poll waits until the application reports it as ready, or until
-//! its timeout. A request for a frozen state waits in the same ways.
+//! its timeout. A request for a frozen state waits in the same ways. Any of them may then wait for rows on disk.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
+use super::cold_queries::{ColdQueries, ColdQuery, Purpose};
 use super::long_polls::LongPolls;
 use super::{Lifecycle, Node, NodeEffects};
 use crate::codec;
 use crate::consensus::{ReadTicket, Replica};
-use crate::kernel::internal::FreezeRequest;
+use crate::kernel::internal::{FreezeAnswer, FreezeRequest};
+use crate::kernel::runs::{BlockCache, Search, Source};
 use crate::kernel::{ANSWER_BYTES_MAX, ChrApplication, DeadQuery, Executor, Halt};
 use crate::node::freezes::Freezes;
 use crate::node::io::{About, Freshness, NodeEffect, Query, QueryAnswer, Route};
@@ -28,6 +30,7 @@ pub(in crate::node) struct Queries<A: ChrApplication> {
     /// The applied op at which the long polls were last checked.
     looked_at: Op,
     pub freezes: Freezes<A>,
+    pub reading: ColdQueries<A>,
 }
 
 #[derive(Clone)]
@@ -64,9 +67,28 @@ impl<A: ChrApplication> DecodedQuery<A> {
     /// Returns true if a long poll can be answered now. A panic counts as an answer.
     fn is_query_ready(&self, executor: &Executor<A>, freezes: &Freezes<A>) -> bool {
         match self {
+            // Only the rows on disk can tell, so the poll must read them.
+            Self::State(request) if executor.search_for_query(request).is_some() => true,
             Self::State(request) => executor.is_query_ready(request).unwrap_or(true),
             Self::Dead(_) => true,
             Self::Freeze(request) => freezes.is_ready(request),
+        }
+    }
+
+    /// Returns the search for the rows on disk that the query needs, with the query and the state that need them.
+    fn search<'a>(
+        &self,
+        executor: &'a Executor<A>,
+        freezes: &'a Freezes<A>,
+    ) -> Option<(Search, A::QueryRequest, &'a Executor<A>)> {
+        match self {
+            Self::State(request) => Some((executor.search_for_query(request)?, request.clone(), executor)),
+            Self::Freeze(FreezeRequest::Read(id, query)) => {
+                let frozen = freezes.state(*id)?;
+                let request = codec::decode(query.as_slice()).ok()?;
+                Some((frozen.search_for_query(&request)?, request, frozen))
+            }
+            Self::Freeze(_) | Self::Dead(_) => None,
         }
     }
 
@@ -102,6 +124,7 @@ impl<A: ChrApplication> Default for Queries<A> {
             awaiting: LongPolls::default(),
             looked_at: Op::GENESIS,
             freezes: Freezes::default(),
+            reading: ColdQueries::default(),
         }
     }
 }
@@ -135,8 +158,7 @@ impl<A: ChrApplication> Queries<A> {
             if let DecodedQuery::Freeze(FreezeRequest::Confirm(id)) = &request {
                 self.freezes.confirm(*id, executor);
             }
-            let answer = answer(replica, executor, &self.freezes, request);
-            effects.push(NodeEffect::Answer { route, number, answer });
+            self.respond((route, number), request, Purpose::Answer, replica, executor, effects);
         }
         let looked_at = core::mem::replace(&mut self.looked_at, executor.applied());
         if looked_at != executor.applied() && self.awaiting.len() > 0 {
@@ -146,24 +168,91 @@ impl<A: ChrApplication> Queries<A> {
                 awaiting.request.is_query_ready(executor, freezes)
                     || awaiting.parts.is_some() && awaiting.request.watched_parts(executor) != awaiting.parts
             };
-            self.answer_long_polls(changed, is_over, replica, executor, effects);
+            for LongPoll { route, number, request, until, .. } in
+                self.awaiting.take(changed, |awaiting| is_over(awaiting, &self.freezes))
+            {
+                self.respond((route, number), request, Purpose::Poll { until }, replica, executor, effects);
+            }
         }
     }
 
-    /// Answers the long polls that satisfy `is_over`.
-    fn answer_long_polls(
+    /// Answers the queries whose rows on disk have all been read.
+    pub(in crate::node) fn advance_reads(
         &mut self,
-        changed: Option<Vec<u32>>,
-        mut is_over: impl FnMut(&LongPoll<A>, &Freezes<A>) -> bool,
+        replica: &Replica,
+        executor: &Executor<A>,
+        cache: &mut BlockCache,
+        effects: &mut NodeEffects,
+    ) {
+        let source = &mut Source { cache, log: &|op| replica.committed_payload(op) };
+        while self.reading.len() > 0 {
+            let complete = self.reading.take_complete(executor.application(), source);
+            if complete.is_empty() {
+                return;
+            }
+            complete.into_iter().for_each(|query| self.finish_reading(query, executor, effects));
+        }
+    }
+
+    fn finish_reading(&mut self, query: ColdQuery<A>, executor: &Executor<A>, effects: &mut NodeEffects) {
+        let ColdQuery { route, number, request, purpose, state, op, .. } = query;
+        if let Purpose::Poll { until } = purpose
+            && executor.is_query_ready_in(&state, &request) == Ok(false)
+        {
+            if op == executor.applied() {
+                return self.await_change((route, number), DecodedQuery::State(request), until, executor);
+            }
+            // The poll would miss the entries that were applied while it read.
+            let search = executor.search_for_query(&request);
+            return match search {
+                Some(search) => {
+                    self.reading.add(ColdQuery::new(route, number, request, purpose, executor), search)
+                }
+                None if executor.is_query_ready(&request) == Ok(false) => {
+                    self.await_change((route, number), DecodedQuery::State(request), until, executor);
+                }
+                None => {
+                    let answer =
+                        answer_from(executor, (executor.state(), executor.applied()), request, purpose);
+                    effects.push(NodeEffect::Answer { route, number, answer });
+                }
+            };
+        }
+        let answer = answer_from(executor, (&state, op), request, purpose);
+        effects.push(NodeEffect::Answer { route, number, answer });
+    }
+
+    fn await_change(
+        &mut self,
+        (route, number): (Route, u64),
+        request: DecodedQuery<A>,
+        until: Monotonic,
+        executor: &Executor<A>,
+    ) {
+        let parts = request.watched_parts(executor);
+        self.awaiting.add(LongPoll { route, number, request, until, parts: parts.clone() }, parts);
+    }
+
+    /// Answers a query, or starts to read the rows that it needs.
+    fn respond(
+        &mut self,
+        (route, number): (Route, u64),
+        request: DecodedQuery<A>,
+        purpose: Purpose,
         replica: &Replica,
         executor: &Executor<A>,
         effects: &mut NodeEffects,
     ) {
-        for LongPoll { route, number, request, .. } in
-            self.awaiting.take(changed, |awaiting| is_over(awaiting, &self.freezes))
-        {
-            let answer = answer(replica, executor, &self.freezes, request);
-            effects.push(NodeEffect::Answer { route, number, answer });
+        match request.search(executor, &self.freezes) {
+            Some((search, inner, queried)) => {
+                let purpose =
+                    if let DecodedQuery::Freeze(_) = request { Purpose::AnswerFrozen } else { purpose };
+                self.reading.add(ColdQuery::new(route, number, inner, purpose, queried), search);
+            }
+            None => {
+                let answer = answer(replica, executor, &self.freezes, request);
+                effects.push(NodeEffect::Answer { route, number, answer });
+            }
         }
     }
 
@@ -177,16 +266,20 @@ impl<A: ChrApplication> Queries<A> {
         let waiting = self.waiting.drain(..).map(|waiting| (waiting.route, waiting.number));
         let awaiting =
             self.awaiting.take(None, |_| true).into_iter().map(|awaiting| (awaiting.route, awaiting.number));
-        for (route, number) in waiting.chain(awaiting) {
+        let reading = self.reading.take_all().map(|query| (query.route, query.number));
+        for (route, number) in waiting.chain(awaiting).chain(reading) {
             effects.push(NodeEffect::Answer { route, number, answer: answer.clone() });
         }
     }
 
-    /// Answers `Busy` to the linearizable queries that have waited for `patience` or longer.
+    /// Answers `Busy` to the queries that have waited for a read index, or for rows on disk, for `patience`.
     fn expire(&mut self, now: Monotonic, patience: Nanos, effects: &mut NodeEffects, marks: &mut dyn Marks) {
         let is_over = |waiting: &mut Waiting<A>| now.since(waiting.since) >= patience;
         while let Some(Waiting { route, number, .. }) = self.waiting.pop_front_if(is_over) {
             marks.hit(Mark::QueryGivenUp);
+            effects.push(NodeEffect::Answer { route, number, answer: QueryAnswer::Busy });
+        }
+        for ColdQuery { route, number, .. } in self.reading.take_overdue(now, patience) {
             effects.push(NodeEffect::Answer { route, number, answer: QueryAnswer::Busy });
         }
     }
@@ -199,10 +292,9 @@ fn answer<A: ChrApplication>(
     asked: DecodedQuery<A>,
 ) -> QueryAnswer {
     let (op, body) = match asked {
-        DecodedQuery::State(request) => match executor.query(request) {
-            Ok(response) => (executor.applied(), codec::encode(&response)),
-            Err(what) => return QueryAnswer::Panicked { what },
-        },
+        DecodedQuery::State(request) => {
+            return answer_from(executor, (executor.state(), executor.applied()), request, Purpose::Answer);
+        }
         DecodedQuery::Dead(question) => {
             (executor.applied(), codec::encode(&executor.outbox().dead().query(&question)))
         }
@@ -211,6 +303,26 @@ fn answer<A: ChrApplication>(
             Err(failure) => return failure,
         },
     };
+    bounded_answer(op, body)
+}
+
+/// Answers from a state as of an op, which has all the rows that the query needs.
+fn answer_from<A: ChrApplication>(
+    executor: &Executor<A>,
+    (state, op): (&A::State, Op),
+    request: A::QueryRequest,
+    purpose: Purpose,
+) -> QueryAnswer {
+    match executor.query_state(state, op, request).map(|response| codec::encode(&response)) {
+        Ok(body) if purpose == Purpose::AnswerFrozen => {
+            bounded_answer(op, FreezeAnswer::View(body.into()).body())
+        }
+        Ok(body) => bounded_answer(op, body),
+        Err(what) => QueryAnswer::Panicked { what },
+    }
+}
+
+fn bounded_answer(op: Op, body: Vec<u8>) -> QueryAnswer {
     if u64_of(body.len()) > u64::from(ANSWER_BYTES_MAX) {
         return QueryAnswer::TooLong { max: ANSWER_BYTES_MAX };
     }
@@ -255,14 +367,16 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             self.receive_freeze(query.group, freeze);
         }
         let group = self.group(query.group).ok_or(QueryAnswer::UnknownGroup)?;
-        let waiting = group.queries.waiting.len() + group.queries.awaiting.len();
+        let waiting =
+            group.queries.waiting.len() + group.queries.awaiting.len() + group.queries.reading.len();
         let is_full = u64_of(waiting) >= u64::from(self.config.limits.queue_requests_max);
         let awaits_none = |freshness| match freshness {
             Freshness::Stale => true,
             Freshness::Awaited { .. } => request.is_query_ready(group.executor(), &group.queries.freezes),
             Freshness::Linearizable => false,
         };
-        if awaits_none(query.freshness) {
+        let needs_rows = request.search(group.executor(), &group.queries.freezes).is_some();
+        if !needs_rows && awaits_none(query.freshness) {
             return Err(answer(&group.replica, group.executor(), &group.queries.freezes, request));
         }
         if is_full {
@@ -270,27 +384,34 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             return Err(QueryAnswer::Busy);
         }
         let (number, now) = (query.number, self.now.monotonic);
-        self.with_group(query.group, effects, |group, ctx| match query.freshness {
+        let purpose = match query.freshness {
             Freshness::Awaited { patience } => {
-                let until = now.after(patience.min(LONG_POLL_TIMEOUT_MAX));
-                let parts = request.watched_parts(group.executor());
-                group
-                    .queries
-                    .awaiting
-                    .add(LongPoll { route, number, request, until, parts: parts.clone() }, parts);
+                Purpose::Poll { until: now.after(patience.min(LONG_POLL_TIMEOUT_MAX)) }
             }
-            Freshness::Linearizable | Freshness::Stale => {
-                let (ticket, since) = (group.replica.start_read(ctx), now);
-                group.queries.waiting.push_back(Waiting {
+            Freshness::Linearizable | Freshness::Stale => Purpose::Answer,
+        };
+        let mut answers = Vec::new();
+        self.with_group(query.group, effects, |group, ctx| {
+            if query.freshness == Freshness::Linearizable {
+                let ticket = group.replica.start_read(ctx);
+                return group.queries.waiting.push_back(Waiting {
                     route,
                     number,
                     request,
                     ticket,
                     index: None,
-                    since,
+                    since: now,
                 });
             }
+            let (queries, replica, executor) = group.queries_and_state();
+            match purpose {
+                Purpose::Poll { until } if !needs_rows => {
+                    queries.await_change((route, number), request, until, executor)
+                }
+                _ => queries.respond((route, number), request, purpose, replica, executor, &mut answers),
+            }
         });
+        effects.append(&mut answers);
         Ok(())
     }
 
@@ -315,18 +436,18 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     pub(super) fn expire_queries(&mut self, effects: &mut NodeEffects) {
         let (now, patience) = (self.now.monotonic, self.config.timeouts.abdicate);
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
+        let mut reading = Vec::new();
         for group in &mut running.groups {
             group.queries.expire(now, patience, effects, &mut self.marks);
-            let mut queries = core::mem::take(&mut group.queries);
-            queries.answer_long_polls(
-                None,
-                |awaiting, _| awaiting.until <= now,
-                &group.replica,
-                group.executor(),
-                effects,
-            );
-            group.queries = queries;
+            let (queries, replica, executor) = group.queries_and_state();
+            for LongPoll { route, number, request, .. } in
+                queries.awaiting.take(None, |poll| poll.until <= now)
+            {
+                queries.respond((route, number), request, Purpose::Answer, replica, executor, effects);
+            }
+            reading.extend((queries.reading.len() > 0).then_some(group.id()));
         }
+        reading.into_iter().for_each(|id| self.with_group(id, effects, |_, _| {}));
     }
 }
 

@@ -13,7 +13,7 @@
 //! 144  timestamp       u64 consensus time, ns
 //! 152  group           u32
 //! 156  payload length  u32
-//! 160  kind            u8
+//! 160  kind            u8; 9 for a change of a run
 //! 161  zero            15
 //! ```
 
@@ -94,6 +94,35 @@ notation_enum!(EntryKind {
     "discard" => Discard,
 });
 
+/// The kinds that a header can have. [`EntryKind`] is released, and cannot grow.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum StoredKind {
+    Released(EntryKind),
+    /// A change of a sorted run, which changes no reply.
+    Run,
+}
+
+impl From<EntryKind> for StoredKind {
+    fn from(kind: EntryKind) -> Self {
+        Self::Released(kind)
+    }
+}
+
+impl StoredKind {
+    const RUN_CODE: u8 = 9;
+
+    const fn code(self) -> u8 {
+        match self {
+            Self::Released(kind) => kind.code(),
+            Self::Run => Self::RUN_CODE,
+        }
+    }
+
+    fn from_code(code: u8) -> Result<Self, EntryError> {
+        if code == Self::RUN_CODE { Ok(Self::Run) } else { EntryKind::from_code(code).map(Self::Released) }
+    }
+}
+
 /// The reason bytes could not be decoded as an entry.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum EntryError {
@@ -138,7 +167,7 @@ pub struct EntryHeader {
     timestamp: Timestamp,
     group: GroupId,
     payload_bytes: u32,
-    kind: EntryKind,
+    kind: StoredKind,
 }
 
 impl EntryHeader {
@@ -178,9 +207,19 @@ impl EntryHeader {
         self.group
     }
 
-    /// Returns the type of the payload.
+    /// Returns the type of the payload. An entry that [changes a run](Self::changes_run) is the primary's own, like a
+    /// wake-up, and counts as one.
     pub fn kind(&self) -> EntryKind {
-        self.kind
+        match self.kind {
+            StoredKind::Released(kind) => kind,
+            StoredKind::Run => EntryKind::Wakeup,
+        }
+    }
+
+    /// Returns true if the entry moves rows of the state to disk, or merges them there. It fires no timer, and changes
+    /// no reply.
+    pub fn changes_run(&self) -> bool {
+        self.kind == StoredKind::Run
     }
 
     /// Returns the payload's length in bytes.
@@ -190,13 +229,13 @@ impl EntryHeader {
 
     /// Returns true for an empty batch of commands, with which a Raft leader begins its term.
     pub fn is_noop(&self) -> bool {
-        self.kind == EntryKind::Commands && self.payload_bytes == 0
+        self.kind() == EntryKind::Commands && self.payload_bytes == 0
     }
 
     /// Unstable: returns true for a wake-up that sets the log's time back. Its payload is the earlier timestamp.
     #[doc(hidden)]
     pub fn resets_time(&self) -> bool {
-        self.kind == EntryKind::Wakeup && self.payload_bytes > 0
+        self.kind == StoredKind::Released(EntryKind::Wakeup) && self.payload_bytes > 0
     }
 
     /// Returns true if this entry's timestamp may follow `previous`.
@@ -250,7 +289,7 @@ impl EntryHeader {
             timestamp: Timestamp::from_nanos(reader.u64()?),
             group: GroupId::new(reader.u32()?),
             payload_bytes: reader.u32()?,
-            kind: EntryKind::from_code(reader.u8()?)?,
+            kind: StoredKind::from_code(reader.u8()?)?,
         };
         let counts = [header.view.get(), header.op.get(), header.timestamp.as_nanos()];
         if counts.into_iter().all(|count| count <= COUNT_MAX) {
@@ -267,7 +306,7 @@ impl EntryHeader {
     )]
     pub(in crate::types) fn seal(
         group: GroupId,
-        kind: EntryKind,
+        kind: impl Into<StoredKind>,
         view: View,
         op: Op,
         timestamp: Timestamp,
@@ -276,6 +315,7 @@ impl EntryHeader {
         payload_bytes: u32,
     ) -> Self {
         let hash = Hash::ZERO;
+        let kind = kind.into();
         let mut header = Self { hash, parent, payload_hash, view, op, timestamp, group, payload_bytes, kind };
         header.hash = Hash::of(&header.to_layout()[hash.as_bytes().len()..]);
         header
@@ -298,6 +338,16 @@ impl Entry {
     pub fn next(
         parent: &EntryHeader,
         kind: EntryKind,
+        view: View,
+        timestamp: Timestamp,
+        payload: Bytes,
+    ) -> Self {
+        Self::next_of_kind(parent, kind.into(), view, timestamp, payload)
+    }
+
+    pub(crate) fn next_of_kind(
+        parent: &EntryHeader,
+        kind: StoredKind,
         view: View,
         timestamp: Timestamp,
         payload: Bytes,
@@ -430,8 +480,23 @@ wire::impl_borrow_decode!(Entry);
 mod text {
     use core::fmt;
 
-    use super::{Blob, Entry, EntryHeader, Hash};
+    use super::{Blob, Entry, EntryHeader, EntryKind, Hash, StoredKind};
     use crate::types::notation::{Notation, NotationError, Scanner};
+
+    impl Notation for StoredKind {
+        fn show(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            match self {
+                Self::Released(kind) => kind.show(f),
+                Self::Run => f.write_str("run"),
+            }
+        }
+        fn scan(scanner: &mut Scanner<'_>) -> Result<Self, NotationError> {
+            if scanner.clone().expect("run").is_ok() {
+                return scanner.expect("run").map(|()| Self::Run);
+            }
+            EntryKind::scan(scanner).map(Self::Released)
+        }
+    }
 
     impl Notation for EntryHeader {
         fn show(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -442,7 +507,8 @@ mod text {
         }
         fn scan(scanner: &mut Scanner<'_>) -> Result<Self, NotationError> {
             scanner.expect("header{")?;
-            let (group, kind) = (scanner.field("group")?, scanner.field("kind")?);
+            let group = scanner.field("group")?;
+            let kind: StoredKind = scanner.field("kind")?;
             let (view, op) = (scanner.field("view")?, scanner.field("op")?);
             let timestamp = scanner.field("timestamp")?;
             let payload_hash: Hash = scanner.field("payload_hash")?;

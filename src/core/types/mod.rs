@@ -29,6 +29,7 @@ pub use assignment::{AssignedGroup, Assignment, NODE_REPLICAS_MAX, PLACED_NODES_
 pub use blob::Blob;
 pub use boot::BootId;
 pub use commit_index::CommitIndex;
+pub(crate) use entry::StoredKind;
 pub use entry::{ENTRY_HEADER_BYTES, Entry, EntryError, EntryHeader, EntryKind};
 pub use group::{ARCHIVE_CHUNK_BYTES, Archiving, GroupInit, GroupInitError, VOTERS_MAX};
 pub use hash::{Hash, Hasher};

@@ -8,7 +8,7 @@ use core::ops::Range;
 
 use bytes::Bytes;
 
-use super::{Blob, Op, Timestamp};
+use super::{Blob, Op, Timestamp, usize_of};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 
 /// The place of an item in a group's log.
@@ -171,6 +171,46 @@ impl ExcerptRoom {
     }
 }
 
+impl Slicer {
+    /// The slicer of an application that has runs, and reads no items of commands.
+    pub(crate) const WITHOUT_ITEMS: Self = Self { cut: |_, _| Vec::new(), narrow: |_, _| {} };
+}
+
+/// Appends a *frame*: a length of four bytes, and the content. The payload of an entry of a run consists of frames.
+pub(crate) fn put_frame(out: &mut Vec<u8>, content: &[u8]) {
+    out.extend(u32::try_from(content.len()).expect("a frame is shorter than 4 GiB").to_le_bytes());
+    out.extend_from_slice(content);
+}
+
+/// Returns the contents of consecutive frames.
+pub(crate) fn frame_contents(frames: &Bytes) -> impl Iterator<Item = Bytes> {
+    frame_ranges(frames).map(|frame| frames.slice(frame.start + FRAME_HEAD_BYTES..frame.end))
+}
+
+/// Returns a slice for each frame, as the items of one command.
+pub(crate) fn frame_slices(payload: &[u8]) -> Vec<Slice> {
+    let offset = |at: usize| u32::try_from(at).expect("an entry is shorter than 4 GiB");
+    let slice = |(item, frame): (u32, Range<usize>)| Slice {
+        index: 0,
+        items: item..item + 1,
+        kind: 0,
+        data: offset(frame.start)..offset(frame.end),
+        side: 0..0,
+    };
+    (0..).zip(frame_ranges(payload)).map(slice).collect()
+}
+
+fn frame_ranges(frames: &[u8]) -> impl Iterator<Item = Range<usize>> {
+    let mut end = 0;
+    core::iter::from_fn(move || {
+        let start = end;
+        let length = u32::from_le_bytes(*frames.get(start..)?.first_chunk()?);
+        end = start + FRAME_HEAD_BYTES + usize_of(length.into());
+        (end <= frames.len()).then_some(start..end)
+    })
+}
+
+const FRAME_HEAD_BYTES: usize = 4;
 /// The runs of one request.
 pub const EXCERPT_RUNS_MAX: usize = 256;
 /// The bytes of one answer beside its first slice.

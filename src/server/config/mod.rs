@@ -6,6 +6,7 @@
 
 mod http_api;
 mod kafka;
+mod memory;
 mod raft;
 mod record;
 mod tls;
@@ -30,6 +31,7 @@ use crate::disk::backend::{Backend, HAS_IO_URING};
 use crate::net::peer_resolver::Place;
 pub use http_api::HttpApiSettings;
 pub use kafka::KafkaSettings;
+pub use memory::memory;
 pub use raft::RaftSettings;
 pub use record::RecordSettings;
 pub use tls::TlsSettings;
@@ -113,7 +115,7 @@ pub const KEYS: [(&str, &str); 17] = [
 ];
 
 /// Keys that the command line reads itself, because [`ServeConfig`] has no field for them.
-const OTHER_KEYS: [(&str, &str); 30] = [
+const OTHER_KEYS: [(&str, &str); 31] = [
     ("advertise", "host names or IP addresses without ports, such as 10.0.0.1 or node-1.example.com"),
     (
         "webhook_networks",
@@ -147,6 +149,7 @@ const OTHER_KEYS: [(&str, &str); 30] = [
     ("udp", "an IP address and a port, such as 127.0.0.1:9400"),
     ("record", "the path of a directory for recordings"),
     ("record_limit", "a size from 1MiB to 1024GiB, such as 512MiB or 2GiB"),
+    ("memory", "a size from 64MiB to 1024GiB, such as 512MiB or 2GiB"),
 ];
 
 const AUTHORITY: &str = "the path of a CA certificate in PEM";

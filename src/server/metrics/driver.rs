@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use chronon_core::types::{Mark, Marks, RaftMark};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
@@ -21,6 +22,7 @@ pub struct DriverMetrics {
     flush: Histogram,
     flush_gap: Seconds,
     clock_jump: Seconds,
+    state_on_disk: Gauge,
     /// The ages of unfinished side effects.
     pub(super) ages: Ages,
 }
@@ -47,6 +49,7 @@ impl Default for DriverMetrics {
             flush,
             flush_gap: Seconds::default(),
             clock_jump: Seconds::default(),
+            state_on_disk: Gauge::default(),
             ages: Ages::default(),
         }
     }
@@ -60,6 +63,8 @@ impl DriverMetrics {
         to.register_with_unit("flush_gap", help, Unit::Seconds, self.flush_gap.clone());
         let help = "Size of a jump of this node's clock that waits for an operator; otherwise 0";
         to.register_with_unit("clock_jump", help, Unit::Seconds, self.clock_jump.clone());
+        let help = "Size of the state that has moved to disk because of the key `memory`";
+        to.register_with_unit("state_on_disk", help, Unit::Bytes, self.state_on_disk.clone());
         self.marks.register(to);
     }
 
@@ -71,6 +76,10 @@ impl DriverMetrics {
     /// Records the gap that the node keeps between flushes.
     pub(crate) fn paced(&self, gap: Duration) {
         self.flush_gap.set(gap.as_secs_f64());
+    }
+
+    pub(crate) fn set_state_on_disk(&self, bytes: u64) {
+        self.state_on_disk.set(super::signed(bytes));
     }
 
     pub(crate) fn held_jump(&self, jump: Duration) {

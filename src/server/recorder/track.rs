@@ -116,6 +116,12 @@ impl Track {
         node.with_snapshot_threshold(entries)
     }
 
+    /// Calls [`Node::set_memory`] and records it.
+    pub(crate) fn set_memory<A: ChrApplication, M: Marks>(&self, node: &mut Node<A, M>, bytes: u64) {
+        self.push(&RecordRef::Memory(bytes));
+        node.set_memory(bytes);
+    }
+
     fn is_recording(&self) -> bool {
         self.queues.as_ref().is_some_and(|queues| queues.ending().is_none())
     }

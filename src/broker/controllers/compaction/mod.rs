@@ -11,8 +11,8 @@ use chronon_core::collections::PersistentMap;
 use chronon_core::collections::sorted::{Order as _, SortedSet};
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{
-    BATCH_MAX, Carried, EventsAnswer, EventsCommand, EventsQuery, EventsView, Held, HeldPlace, Holder,
-    TopicConfig,
+    BATCH_MAX, Carried, EventsAnswer, EventsCommand, EventsQuery, EventsView, FateQuery, FateView, Held,
+    HeldPlace, Holder, TopicConfig,
 };
 use chronon_core::node::{Freshness, PinnedArchive};
 use chronon_core::types::slices::ItemPlace;
@@ -55,11 +55,14 @@ pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
     let interval = cx.config().timeouts.reconcile * 2;
     cx.repeat((Planner::new(archiving), interval), |cx, (planner, pause)| {
         cx.sleep(std::mem::replace(pause, interval))?;
-        let (began, PinnedArchive { cuts, lacks_space, .. }) =
+        let (began, PinnedArchive { cuts, lacks_space, has_runs, .. }) =
             cx.once(|shared| (shared.now(), pinned(shared, group)))?;
         let Some(survey) = planner.plan(began, &cuts, lacks_space) else { return Ok(Next::Again) };
         let reason = survey.reason;
-        let compacted = cx.attempt("compact an archive", |cx| compact(cx, group, survey))?;
+        let compacted = cx.attempt("compact an archive", |cx| {
+            let survey = if has_runs { without_dense_prefixes(cx, group, survey)? } else { survey };
+            compact(cx, group, survey)
+        })?;
         let now = cx.now()?;
         match compacted {
             Some(Some((below, Done { events, overhead_bytes, ended, .. }))) => {
@@ -77,6 +80,17 @@ pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
 
 fn pinned(shared: &Shared, group: GroupId) -> PinnedArchive {
     shared.status.pinned.get(&group).cloned().unwrap_or_default()
+}
+
+/// Rules out prefixes by the counts of the events on disk, which spares most surveys a scan of those.
+fn without_dense_prefixes(cx: &mut Context<'_>, group: GroupId, mut survey: Survey) -> Step<Survey> {
+    let query = || BuiltinQuery::fates(&FateQuery::ColdPayloads(survey.prefix_ends()));
+    let (_, payloads) = cx.query((group, Freshness::Stale), query, |view| match view.fates() {
+        Some(FateView::ColdPayloads(payloads)) => Ok(Arc::new(payloads)),
+        _ => Err(Refused::unexpected(&view)),
+    })?;
+    survey.rule_out(&payloads);
+    Ok(survey)
 }
 
 /// Moves the events out of the prefix that the survey chooses. Returns the end of the prefix, or

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use chronon_core::engine::Overlong;
+use chronon_core::events::internal::Payloads;
 use chronon_core::types::{Archiving, Op};
 
 use crate::report::CompactionReason as Reason;
@@ -141,6 +142,16 @@ impl Survey {
         self.candidates.last().map(|longest| longest.cut.below)
     }
 
+    pub(super) fn prefix_ends(&self) -> Vec<Op> {
+        self.candidates.iter().map(|prefix| prefix.cut.below).collect()
+    }
+
+    /// Drops the prefixes that certainly hold too much. `payloads` has some of the events of each.
+    pub(super) fn rule_out(&mut self, payloads: &[Payloads]) {
+        let mut least_bytes = payloads.iter().map(|known| known.bytes + known.events * EVENT_OVERHEAD_BYTES);
+        self.candidates.retain(|prefix| least_bytes.next().is_none_or(|bytes| bytes <= prefix.room));
+    }
+
     /// Counts an event whose payload of `bytes` lies at `op`.
     pub(super) fn count(&mut self, op: Op, bytes: u32, is_expendable: bool) {
         if is_expendable && self.reason.drops_settled() {
@@ -200,6 +211,14 @@ mod tests {
         assert_eq!(chosen(&mut planner(256), false, &[(1, 100)]), Some(16));
         assert_eq!(chosen(&mut planner(256), false, &[(1, 100), (130, 2 * MIB)]), Some(12));
         assert_eq!(chosen(&mut planner(256), false, &[(1, 100), (50, 4 * MIB)]), None);
+    }
+
+    #[test]
+    fn the_counts_of_events_on_disk_rule_out_only_the_prefixes_that_they_fill() {
+        let mut survey = planner(256).plan(Duration::ZERO, &[8, 12, 16].map(cut), false).unwrap();
+        let payloads = |bytes: u32| Payloads { events: 1, bytes: bytes.into() };
+        survey.rule_out(&[payloads(MIB), payloads(3 * MIB), payloads(3 * MIB)]);
+        assert_eq!(survey.prefix_ends(), [cut(8).below, cut(16).below]);
     }
 
     #[test]

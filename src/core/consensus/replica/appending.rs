@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::{Replica, Status};
 use crate::codec;
 use crate::consensus::{ClusterClock, Context, Discard, Limits, Timeouts};
-use crate::types::{Entry, EntryKind, Mark, Membership, Now, Op, Protocol, Timestamp, View};
+use crate::types::{Entry, EntryKind, Mark, Membership, Now, Op, Protocol, StoredKind, Timestamp, View};
 
 impl Replica {
     /// Returns true if [`Replica::propose`] may be called. The replica must be the primary of a
@@ -50,7 +50,7 @@ impl Replica {
         payload: Bytes,
     ) -> Op {
         assert!(self.can_append(ctx.limits), "propose requires can_propose to be true");
-        self.append_own(ctx, timestamp, kind, payload)
+        self.append_own(ctx, timestamp, kind.into(), payload)
     }
 
     /// Returns the timestamp of the last entry.
@@ -65,17 +65,28 @@ impl Replica {
         self.propose_entry(ctx, time, EntryKind::Wakeup, codec::encode(&from).into());
     }
 
+    /// Like [`Self::propose_entry`], for a change of a run.
+    pub(crate) fn propose_run_change(
+        &mut self,
+        ctx: &mut Context<'_>,
+        timestamp: Timestamp,
+        payload: Bytes,
+    ) -> Op {
+        assert!(self.can_append(ctx.limits), "propose requires can_propose to be true");
+        self.append_own(ctx, timestamp, StoredKind::Run, payload)
+    }
+
     pub(super) fn append_own(
         &mut self,
         ctx: &mut Context<'_>,
         timestamp: Timestamp,
-        kind: EntryKind,
+        kind: StoredKind,
         payload: Bytes,
     ) -> Op {
         let Some(head) = self.log.header(self.log.head_op()) else {
             panic!("a primary knows the header of its head");
         };
-        let entry = Entry::next(head, kind, self.view, timestamp, payload);
+        let entry = Entry::next_of_kind(head, kind, self.view, timestamp, payload);
         let ordinal = self.record(ctx, entry.clone());
         let was_idle = self.waiting() == 0;
         if let Status::Primary(primary) = &mut self.status

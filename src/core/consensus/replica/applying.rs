@@ -26,6 +26,11 @@ impl Replica {
         self.log.header(op).map(EntryHeader::hash)
     }
 
+    /// Returns the payload of [`Self::committed_entry`].
+    pub(crate) fn committed_payload(&self, op: Op) -> Option<bytes::Bytes> {
+        self.committed_entry(op).map(Entry::into_payload)
+    }
+
     /// Returns the entry at `op` if it is committed and its payload is available. It need not be
     /// applied yet.
     pub fn committed_entry(&self, op: Op) -> Option<Entry> {

@@ -351,7 +351,7 @@ impl Log {
         {
             bytes -= cost(slot);
             if matches!(slot.body, Body::Durable(_))
-                && slot.header.kind() == EntryKind::Commands
+                && (slot.header.kind() == EntryKind::Commands || slot.header.changes_run())
                 && is_readable(&slot.header)
             {
                 slot.body = Body::Evicted;

@@ -36,9 +36,17 @@ notation_enum!(LookupResult {
     "refused" => Refused,
 });
 
+/// The receiver of a lookup's result, with its token.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::engine) enum Asker {
+    Driver(u64),
+    /// The node needs the entry itself.
+    Node(u64),
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Lookup {
-    pub token: u64,
+    pub asker: Asker,
     pub group: GroupId,
     sought: LogLookup,
     chunk: ChunkName,
@@ -62,7 +70,7 @@ enum Step {
 
 impl Lookup {
     pub(super) fn begin(
-        token: u64,
+        asker: Asker,
         meta: &ArchiveMeta,
         sought: LogLookup,
         id: DiskOpId,
@@ -70,7 +78,7 @@ impl Lookup {
     ) -> Self {
         let (group, chunk) = (meta.group, meta.newest);
         let lookup =
-            Self { token, group, sought, chunk, step: Step::Head, again: false, id, wanted: HEAD_BYTES };
+            Self { asker, group, sought, chunk, step: Step::Head, again: false, id, wanted: HEAD_BYTES };
         lookup.read(out);
         lookup
     }

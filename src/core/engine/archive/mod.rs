@@ -29,6 +29,7 @@ pub(in crate::engine) use inspection::inspect_archives;
 pub use inspection::{InspectedChunk, InspectedRun};
 pub(in crate::engine) use length::Lengths;
 pub use length::Overlong;
+pub(in crate::engine) use lookup::Asker;
 use lookup::Lookup;
 pub use lookup::LookupResult;
 use release::Release;
@@ -75,6 +76,8 @@ pub(in crate::engine) struct ArchiveStore {
     heads: Vec<HeadRead>,
     writes: ChunkWrites,
     lookups: Vec<Lookup>,
+    /// The results of the node's own lookups, by token.
+    pub own_results: Vec<(u64, LookupResult)>,
     /// Reads in flight for peers.
     pieces: Vec<PieceRead>,
     /// Corrupt chunks that must be fetched from a peer.
@@ -358,7 +361,7 @@ impl ArchiveStore {
     /// progress.
     pub(in crate::engine) fn look_up(
         &mut self,
-        token: u64,
+        asker: Asker,
         meta: &ArchiveMeta,
         sought: LogLookup,
         id: DiskOpId,
@@ -366,7 +369,7 @@ impl ArchiveStore {
     ) -> bool {
         let is_begun = self.lookups.len() < READS_MAX;
         if is_begun {
-            self.lookups.push(Lookup::begin(token, meta, sought, id, out));
+            self.lookups.push(Lookup::begin(asker, meta, sought, id, out));
         }
         is_begun
     }
@@ -419,7 +422,7 @@ impl ArchiveStore {
         }
         let index = self.lookups.iter().position(|lookup| lookup.is_reading(done.id))?;
         let mut lookup = self.lookups.swap_remove(index);
-        let (token, group) = (lookup.token, lookup.group);
+        let group = lookup.group;
         let first = of(group).map_or(u64::MAX, |meta| meta.first);
         let Some(found) = lookup.advance(&bytes, first, ids, out) else {
             self.lookups.push(lookup);
@@ -429,7 +432,13 @@ impl ArchiveStore {
             out.marks.hit(Mark::ChunkRottenFoundByLookup);
             self.mark_corrupt(group, lookup.chunk());
         }
-        Some(Some(EngineEvent::Found { token, found }))
+        match lookup.asker {
+            Asker::Driver(token) => Some(Some(EngineEvent::Found { token, found })),
+            Asker::Node(token) => {
+                self.own_results.push((token, found));
+                Some(None)
+            }
+        }
     }
 
     fn take_head(

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::codec::{self, ByteWriter};
 use crate::engine::disk::BLOCK_BYTES;
-use crate::types::slices::{ItemPlace, Slice, Slicer};
+use crate::types::slices::{ItemPlace, Slice, Slicer, frame_slices};
 use crate::types::{EntryHeader, EntryKind, Hash, Op, Timestamp, u64_of, usize_of};
 
 /// One slice of a chunk.
@@ -45,7 +45,8 @@ impl Row {
 /// Returns the rows of an entry whose payload starts at `offset` in its chunk.
 pub(super) fn rows_of(slicer: Slicer, header: &EntryHeader, payload: &Bytes, offset: u32) -> Vec<Row> {
     // Zeros stand for a payload that this replica has lost.
-    if header.kind() != EntryKind::Commands || payload.iter().all(|byte| *byte == 0) {
+    let has_items = header.kind() == EntryKind::Commands || header.changes_run();
+    if !has_items || payload.iter().all(|byte| *byte == 0) {
         return Vec::new();
     }
     let row = |slice: Slice| {
@@ -54,7 +55,9 @@ pub(super) fn rows_of(slicer: Slicer, header: &EntryHeader, payload: &Bytes, off
         let side = offset + slice.side.start..offset + slice.side.end;
         Row { op: header.op(), at: header.timestamp(), slice: Slice { data, side, ..slice }, checksum }
     };
-    (slicer.cut)(payload, 0..u32::MAX).into_iter().map(row).collect()
+    let slices =
+        if header.changes_run() { frame_slices(payload) } else { (slicer.cut)(payload, 0..u32::MAX) };
+    slices.into_iter().map(row).collect()
 }
 
 pub(super) fn write_page(chunk: Hash, number: usize, rows: &[Row], file: &mut ByteWriter) {

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use super::Running;
 use super::changes::Changes;
 use crate::engine::EngineConfig;
-use crate::engine::archive::{ArchiveMeta, At, LogLookup, Overlong, Sealed, meta_of, open, reaches};
+use crate::engine::archive::{
+    ArchiveMeta, Asker, At, LogLookup, LookupResult, Overlong, Sealed, meta_of, open, reaches,
+};
 use crate::engine::disk::{DiskOpId, DiskOut};
 use crate::engine::manifest::ManifestBody;
 use crate::engine::manifest::store::ManifestStore;
@@ -218,14 +220,18 @@ impl Running {
     /// Starts a lookup of an archived entry. Returns false if it cannot start.
     pub(in crate::engine) fn look_up(
         &mut self,
-        token: u64,
+        asker: Asker,
         group: GroupId,
         sought: LogLookup,
         id: DiskOpId,
         out: &mut DiskOut<'_>,
     ) -> bool {
         let Some(meta) = self.archive_meta(group).copied() else { return false };
-        self.archive.look_up(token, &meta, sought, id, out)
+        self.archive.look_up(asker, &meta, sought, id, out)
+    }
+
+    pub(in crate::engine) fn take_own_lookup(&mut self) -> Option<(u64, LookupResult)> {
+        self.archive.own_results.pop()
     }
 
     /// Returns true if `at` is not past the end of the archive of `group`.

@@ -55,7 +55,8 @@ impl EventsState {
                 (Alarm::Paced { flow, .. }, Some(group)) => _ = group.end_pace(flow),
             }
             touched.push((topic, group));
-            left -= handled;
+            // The partition's next event is still on disk. The next entry gets it, before any later alarm.
+            left = if handled == 0 { 0 } else { left - handled };
         }
         touched.sort_unstable();
         touched.dedup();

@@ -27,3 +27,4 @@ pub use commands::{ExtendedAnswer, ExtendedCommand};
 pub use queries::{FateQuery, FateReport, FateView, NamedEvents, StagedPage, StagedRow, Statuses};
 
 use crate::events::status::EventStatus;
+pub(super) use report::EVENTS_MAX as NAMED_EVENTS_MAX;

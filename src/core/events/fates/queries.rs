@@ -15,8 +15,9 @@ use crate::events::api::view::{EventView, EventsQuery, EventsView, RecurringView
 use crate::events::group::DeliveryAttempt;
 use crate::events::name::EventName;
 use crate::events::rebuild::Inventory;
+use crate::events::references::Payloads;
 use crate::events::split::MovedEvent;
-use crate::types::Timestamp;
+use crate::types::{Op, Timestamp};
 
 /// A query about fates. It works under both schemas; schema 1 has recorded less.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -136,6 +137,10 @@ pub enum FateQuery {
     /// Lists the latest producers of a partition. Only builds that support schema 3 know this query.
     #[doc(hidden)]
     Producers(LogId),
+    /// Counts the events on disk whose payloads lie below each op. It may count too few. Only builds that support
+    /// schema 3 know this query.
+    #[doc(hidden)]
+    ColdPayloads(Vec<Op>),
 }
 
 /// The answer to a [`FateQuery`].
@@ -198,6 +203,9 @@ pub enum FateView {
     /// The producers, in the order of their last batches.
     #[doc(hidden)]
     Producers(Vec<ProducerView>),
+    /// A count for each op.
+    #[doc(hidden)]
+    ColdPayloads(Vec<Payloads>),
 }
 
 /// The work that a transaction has staged in one consensus group.

@@ -20,6 +20,7 @@ impl EventsState {
             FateQuery::Jobs(query) => self.job_view(query).map(FateView::Jobs),
             FateQuery::Holds(wanted) => Some(FateView::Holds(self.holds(wanted))),
             FateQuery::Producers(log) => Some(FateView::Producers(self.producers(log))),
+            FateQuery::ColdPayloads(ops) => Some(FateView::ColdPayloads(self.cold_payloads_below(ops))),
             FateQuery::ForgottenIds => Some(self.forgotten_ids()),
             FateQuery::Staged { transaction, after } => {
                 Some(FateView::Staged(self.staged(*transaction, *after)))
@@ -214,7 +215,7 @@ impl Partition {
 }
 
 /// The events of one name in one answer. Each may list 256 deliveries with 512 bytes of reason.
-const EVENTS_MAX: usize = 16;
+pub(in crate::events) const EVENTS_MAX: usize = 16;
 /// Events under other partition keys in one answer. The caller reads each one from the log.
 const OTHER_KEYS_MAX: usize = 8;
 /// The attempts in the report of one event, which its consumer groups share equally.

@@ -24,14 +24,24 @@ impl KeyedEvents {
         self.ids.insert(slot.offset, id);
     }
 
+    /// Returns the tag of a scheduled event's bare message id, if the event has a partition key.
+    pub(in crate::events) fn id_of(&self, offset: u64) -> Option<NameTag> {
+        self.ids.get(&offset).copied()
+    }
+
+    pub(in crate::events) fn remove(&mut self, offset: u64) {
+        if let Some(id) = self.ids.remove(&offset) {
+            self.due_ms.remove(&(id, offset));
+        }
+    }
+
     /// Follows an event to its new due time, or removes it once it is no longer scheduled.
     pub(in crate::events) fn set_fate(&mut self, offset: u64, fate: Fate) {
         let Some(id) = self.ids.get(&offset).copied() else { return };
         if let Fate::Scheduled { due_ms } = fate {
             self.due_ms.insert((id, offset), due_ms);
         } else {
-            self.due_ms.remove(&(id, offset));
-            self.ids.remove(&offset);
+            self.remove(offset);
         }
     }
 

@@ -4,6 +4,7 @@
 //! name. It keeps the name while the event is unfinished, and for the deduplication window after
 //! the event was accepted.
 
+mod cold;
 mod duplicates;
 mod keyed;
 
@@ -11,6 +12,7 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
+pub(in crate::events) use self::cold::ColdIds;
 use self::duplicates::Duplicates;
 use self::keyed::KeyedEvents;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
@@ -114,6 +116,7 @@ pub(in crate::events) struct Ids {
     pub(in crate::events) older: OlderNames,
     /// The names that were evicted within their window. Zero before schema 3.
     pub(in crate::events) forgotten_early: u64,
+    pub(in crate::events) cold: ColdIds,
 }
 
 /// The limits of a table at one moment.
@@ -145,7 +148,7 @@ impl OlderNames {
 
 impl Ids {
     pub(in crate::events) fn len(&self) -> u64 {
-        u64_of(self.names.len())
+        u64_of(self.names.len()) + self.cold.names
     }
 
     pub(in crate::events) fn get(&self, name: NameHash) -> Option<&Named> {
@@ -332,7 +335,7 @@ impl Ids {
 
     /// Returns true if `count` more names fit, after the evictions that the topic allows.
     pub(in crate::events) fn has_room_for(&self, count: u64, limits: IdLimits) -> bool {
-        let evictable = if limits.is_strict { 0 } else { u64_of(self.ended.len()) };
+        let evictable = if limits.is_strict { 0 } else { self.finished_count() };
         self.len() + count <= limits.ids_max.saturating_add(evictable)
     }
 
@@ -340,11 +343,11 @@ impl Ids {
     pub(in crate::events) fn room(&self, now: Timestamp, limits: IdLimits, scanned_max: usize) -> u64 {
         let freeable = if limits.is_strict {
             let oldest = self.ended.values().take(scanned_max).filter_map(|name| self.names.get(name));
-            oldest.take_while(|named| named.is_over(now, limits.window)).count()
+            oldest.take_while(|named| named.is_over(now, limits.window)).map(|_| 1).sum()
         } else {
-            self.ended.len()
+            self.finished_count()
         };
-        limits.ids_max.saturating_sub(self.len()).saturating_add(u64_of(freeable))
+        limits.ids_max.saturating_sub(self.len()).saturating_add(freeable)
     }
 
     /// Returns the snapshot rows after `after`, in ascending order.
@@ -372,15 +375,19 @@ impl Ids {
         Some(named)
     }
 
+    fn finished_count(&self) -> u64 {
+        u64_of(self.ended.len()) + self.cold.finished
+    }
+
     fn oldest(&self) -> Option<&Named> {
-        self.ended.first().and_then(|(_, name)| self.names.get(name))
+        self.oldest_if_cold().or_else(|| self.ended.first().and_then(|(_, name)| self.names.get(name)))
     }
 
     fn is_oldest_over(&self, now: Timestamp, window: Nanos) -> bool {
         self.oldest().is_some_and(|named| named.is_over(now, window))
     }
 
-    fn name_of(&self, tag: NameTag, offset: u64) -> Option<NameHash> {
+    pub(in crate::events) fn name_of(&self, tag: NameTag, offset: u64) -> Option<NameHash> {
         let (first, last) = tag.names();
         let found = self.names.find(&first, &last, |_, named| named.offset == offset);
         found.map(|(name, _)| *name)
@@ -393,6 +400,10 @@ impl Ids {
     }
 
     fn forget_oldest(&mut self) -> bool {
+        // An entry admits the names that it may forget. Skipping one on disk would forget a later one early.
+        if self.oldest_if_cold().is_some() {
+            return false;
+        }
         let Some((_, name)) = self.ended.pop_first() else { return false };
         self.remove(name).is_some()
     }

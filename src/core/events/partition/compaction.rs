@@ -14,6 +14,7 @@ use crate::events::api::command::{Carried, Holder, Stored};
 use crate::events::api::view::{Held, HeldPlace};
 use crate::events::backlog::Ready;
 use crate::events::partition::Partition;
+use crate::events::references::Payloads;
 use crate::events::schedule::Slot;
 use crate::model::Retention;
 use crate::types::Op;
@@ -22,7 +23,32 @@ impl EventsState {
     /// Returns the op from which the log must be retained.
     pub(in crate::events) fn oldest_referenced_op(&self) -> Option<Op> {
         let open = self.partitions.values().filter(|partition| partition.closes.is_none());
-        open.filter_map(|partition| partition.references.first()).min()
+        open.filter_map(Partition::first_reference).min()
+    }
+
+    /// Returns the partitions from this number on that may refer to entries below `below`.
+    pub(in crate::events) fn referring_below(
+        &self,
+        below: Op,
+        from: u32,
+    ) -> impl Iterator<Item = &Partition> {
+        let partitions = self.partitions.range(Bound::Included(&from)).map(|(_, partition)| partition);
+        let open = partitions.filter(|partition| partition.closes.is_none());
+        open.filter(move |partition| partition.first_reference().is_some_and(|first| first < below))
+    }
+
+    /// Returns, for each of these ops, some of the events on disk whose payloads lie below it.
+    pub(in crate::events) fn cold_payloads_below(&self, ops: &[Op]) -> Vec<Payloads> {
+        let ops = &ops[..ops.len().min(PREFIXES_MAX)];
+        let mut totals = alloc::vec![Payloads::default(); ops.len()];
+        let spans = self.partitions.values().flat_map(|partition| partition.cold.references.spans());
+        for (end, payloads) in spans.take(SPANS_MAX) {
+            for (_, total) in ops.iter().zip(&mut totals).filter(|(op, _)| end <= **op) {
+                total.events += payloads.events;
+                total.bytes += payloads.bytes;
+            }
+        }
+        totals
     }
 
     /// Returns one page of the references to entries below `below`, and the cursor for the next
@@ -34,11 +60,15 @@ impl EventsState {
     ) -> (Vec<Held>, Option<HeldPlace>) {
         let (topic, last) = after.map_or((0, None), |(topic, holder)| (topic, Some(holder)));
         let (mut held, mut looked_at) = (Vec::new(), 0);
-        for partition in self.partitions.range(Bound::Included(&topic)).map(|(_, known)| known) {
-            let is_concerned = partition.references.first().is_some_and(|first| first < below);
-            if partition.closes.is_some() || !is_concerned {
-                continue;
+        let mut cursor = after;
+        let mut cold_partitions = 0;
+        for partition in self.referring_below(below, topic) {
+            let is_cold = partition.schedule.first_cold.is_some();
+            cold_partitions += usize::from(is_cold);
+            if cold_partitions > COLD_PARTITIONS_MAX {
+                return (held, cursor);
             }
+            let mut cold_rows = 0;
             let last = last.filter(|_| partition.number == topic);
             for (holder, stored, bytes, ended) in partition.holders(last) {
                 if stored.op < below {
@@ -46,8 +76,10 @@ impl EventsState {
                     held.push(Held { topic, id, holder, stored, bytes, ended });
                 }
                 looked_at += 1;
-                if looked_at >= LOOKED_AT_MAX || held.len() >= HELD_MAX {
-                    return (held, Some((partition.number, holder)));
+                cold_rows += u64::from(is_cold && matches!(holder, Holder::Scheduled { .. }));
+                cursor = Some((partition.number, holder));
+                if looked_at >= LOOKED_AT_MAX || held.len() >= HELD_MAX || cold_rows >= COLD_ROWS_MAX {
+                    return (held, cursor);
                 }
             }
         }
@@ -117,3 +149,8 @@ impl Partition {
 const LOOKED_AT_MAX: usize = 50_000;
 /// The maximum number of references that one query returns.
 const HELD_MAX: usize = 1000;
+/// One query admits up to [`COLD_ROWS_MAX`] events of each of this many partitions, and looks at no others on disk.
+pub(in crate::events) const COLD_PARTITIONS_MAX: usize = 2;
+pub(in crate::events) const COLD_ROWS_MAX: u64 = 2000;
+const PREFIXES_MAX: usize = 32;
+const SPANS_MAX: usize = 200_000;

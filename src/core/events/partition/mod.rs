@@ -4,6 +4,8 @@ pub(super) mod administration;
 mod as_log;
 mod batches;
 mod cancellation;
+pub(super) mod cold;
+mod cold_rows;
 pub(super) mod compaction;
 pub(super) mod deletion;
 pub(super) mod expiry;
@@ -79,6 +81,7 @@ pub(in crate::events) struct Partition {
     pub(in crate::events) splits: splitting::Splits,
     pub(in crate::events) log: LogState,
     pub(in crate::events) jobs: JobState,
+    pub(in crate::events) cold: cold::Cold,
 }
 
 impl Partition {
@@ -110,6 +113,7 @@ impl Partition {
             splits: splitting::Splits::default(),
             log: LogState::default(),
             jobs: JobState::default(),
+            cold: cold::Cold::default(),
         }
     }
 
@@ -632,5 +636,5 @@ pub(in crate::events) const GROUPS_MAX: u32 = 256;
 const ACK_TIMEOUT_MS: core::ops::RangeInclusive<u64> = 10..=12 * 3600 * 1000;
 /// Old names forgotten for each published event, so that they are dropped faster than they are
 /// added.
-const IDS_FORGOTTEN_AT_ONCE: usize = 4;
+pub(in crate::events) const IDS_FORGOTTEN_AT_ONCE: usize = 4;
 const NANOS_PER_MS: u64 = 1_000_000;

@@ -16,6 +16,8 @@ pub(in crate::events) struct Partitions {
     by_number: PersistentMap<u32, Partition>,
     /// `None` until the first entry after a restore or a migration.
     touches: Option<Touches>,
+    /// False if no partition has a run.
+    pub(in crate::events) may_have_runs: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -46,6 +48,11 @@ impl Partitions {
     pub(in crate::events) fn get_mut(&mut self, number: &u32) -> Option<&mut Partition> {
         self.touch(*number);
         self.by_number.get_mut(number)
+    }
+
+    /// Like [`Self::get_mut`], for a change that no query can see.
+    pub(in crate::events) fn get_mut_unwatched(&mut self, number: u32) -> Option<&mut Partition> {
+        self.by_number.get_mut(&number)
     }
 
     pub(in crate::events) fn insert(&mut self, number: u32, partition: Partition) {

@@ -12,6 +12,7 @@ mod recurring;
 mod references;
 mod retention;
 mod retries;
+mod runs;
 mod schedule;
 mod sequences;
 mod splitting;

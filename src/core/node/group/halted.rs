@@ -1,13 +1,15 @@
 //! Halts a group when its application cannot execute an event, and rebuilds its state once the log
 //! skips that event.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use super::Group;
 use super::queue::Queue;
+use super::{Group, Replay};
 use crate::codec;
 use crate::consensus::Context;
-use crate::kernel::{ChrApplication, EventPlace, Executor, Halt};
+use crate::kernel::runs::Source;
+use crate::kernel::{Applied, Applier, ChrApplication, EventPlace, Executor, Halt};
 use crate::node::io::{Answer, NodeEffect, NodeEffects};
 use crate::types::{EntryHeader, EntryKind, Mark, Marks};
 
@@ -42,6 +44,7 @@ impl<A: ChrApplication> Group<A> {
         self.executed.clear();
         self.queue = Queue::default();
         self.waking = None;
+        self.runs.stop_building();
         for (client, (number, route)) in core::mem::take(&mut self.waiting) {
             let reply = self.reply(client, number, Answer::Halted(halt.clone()));
             effects.push(NodeEffect::Reply { route, reply });
@@ -57,17 +60,13 @@ impl<A: ChrApplication> Group<A> {
         halt.is_some_and(|halt| self.executor.skips().contains(&halt.place))
     }
 
-    /// Rebuilds the state by replaying the log on `executor`, a restored snapshot that ends with
-    /// `last`, up to the applied op.
-    ///
-    /// # Errors
-    /// A halt that cannot be skipped, if the replay panics or gives different outcomes.
+    /// Starts to rebuild the state by replaying the log on `executor`, a restored snapshot that ends with `last`.
     pub(in crate::node) fn rebuild_state(
         &mut self,
         ctx: &mut Context<'_>,
         mut executor: Executor<A>,
         last: EntryHeader,
-    ) -> Result<(), Halt> {
+    ) {
         // This snapshot came from a peer while this replica was the primary.
         if last.op() > self.replica.applied() {
             if self.replica.install_snapshot(ctx, last, executor.membership())
@@ -76,17 +75,36 @@ impl<A: ChrApplication> Group<A> {
                 ctx.marks.hit(Mark::StateFromAhead);
                 self.take_executor(executor);
             }
-            return Ok(());
+        } else if self.halted.is_some() {
+            self.executor.skips().iter().for_each(|place| executor.expect_skip(*place));
+            self.replay = Some(Box::new(Replay { executor, applier: Applier::default() }));
         }
-        self.executor.skips().iter().for_each(|place| executor.expect_skip(*place));
+    }
+
+    pub(in crate::node) fn is_replaying(&self) -> bool {
+        self.replay.is_some()
+    }
+
+    /// Replays the log up to the applied op, as far as the rows on disk allow, and then resumes the group.
+    ///
+    /// # Errors
+    /// A halt that cannot be skipped, if the replay panics or gives different outcomes.
+    pub(super) fn continue_replay(&mut self, marks: &mut dyn Marks) -> Result<(), Halt> {
+        let Some(mut replay) = self.replay.take() else { return Ok(()) };
+        let Replay { executor, applier } = &mut *replay;
         while executor.applied() < self.replica.applied() {
             // An entry that is corrupt on disk is either still in memory or will be repaired by a
             // peer.
             let Some(entry) = self.replica.committed_entry(executor.applied().next()) else { return Ok(()) };
+            let source =
+                &mut Source { cache: &mut self.runs.cache, log: &|op| self.replica.committed_payload(op) };
             // This entry was executed here before. A panic now means that the application is not
             // deterministic.
-            let again = executor.apply(&entry, &mut Vec::new(), ctx.marks);
-            again.map_err(|halt| Halt { skippable: false, ..halt })?;
+            let again = applier.apply(executor, &entry, source, &mut Vec::new(), marks);
+            if again.map_err(|halt| Halt { skippable: false, ..halt })? == Applied::AfterReads {
+                self.replay = Some(replay);
+                return Ok(());
+            }
         }
         if executor.digest() != self.executor.digest() {
             let place = EventPlace { op: executor.applied(), index: 0 };
@@ -94,8 +112,8 @@ impl<A: ChrApplication> Group<A> {
                         deterministic";
             return Err(Halt { place, skippable: false, what: what.into() });
         }
-        ctx.marks.hit(Mark::StateRebuilt);
-        self.take_executor(executor);
+        marks.hit(Mark::StateRebuilt);
+        self.take_executor(replay.executor);
         Ok(())
     }
 }

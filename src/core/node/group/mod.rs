@@ -5,13 +5,16 @@ mod admin;
 pub(super) mod chunk_cursor;
 mod halted;
 mod queue;
+mod runs;
 pub(super) mod state_reads;
 mod time;
 mod work;
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use queue::Queue;
+use runs::GroupRuns;
 
 use crate::collections::sorted::SortedMap;
 use crate::consensus::{Beat, Replica};
@@ -19,7 +22,8 @@ use crate::consensus::{Context, Discard, Limits};
 use crate::engine::Engine;
 use crate::kernel::internal::FreezeRequest;
 use crate::kernel::{
-    Attempt, Authority, ChrApplication, Command, Executed, Executor, Halt, Pace, SideEffectManager,
+    Applied, Applier, Attempt, Authority, ChrApplication, Command, Executed, Executor, Halt, Pace,
+    SideEffectManager,
 };
 use crate::node::digests::{Checkpoint, Comparison};
 use crate::node::group::chunk_cursor::ChunkCursor;
@@ -91,6 +95,15 @@ pub(in crate::node) struct Group<A: ChrApplication> {
     pending_admin: Vec<(Op, Hash, Route)>,
     /// The latest epoch whose members were added as peers.
     pub peers_epoch: Epoch,
+    pub runs: GroupRuns,
+    replay: Option<Box<Replay<A>>>,
+}
+
+/// The state of a halted group that is being rebuilt.
+#[derive(Clone)]
+struct Replay<A: ChrApplication> {
+    executor: Executor<A>,
+    applier: Applier,
 }
 
 impl<A: ChrApplication> Group<A> {
@@ -100,7 +113,7 @@ impl<A: ChrApplication> Group<A> {
         executor: Executor<A>,
         heartbeats: SortedMap<NodeId, Beat>,
     ) -> Self {
-        Self {
+        let mut group = Self {
             replica,
             buffered_heartbeats: Some(heartbeats),
             comparison: Comparison::new(checkpoint(&executor)),
@@ -129,7 +142,11 @@ impl<A: ChrApplication> Group<A> {
             looked_to: Op::GENESIS,
             pending_admin: Vec::new(),
             peers_epoch: Epoch::default(),
-        }
+            runs: GroupRuns::default(),
+            replay: None,
+        };
+        group.note_snapshot_state();
+        group
     }
 
     /// Returns the reason the group is halted, if it is.
@@ -190,7 +207,8 @@ impl<A: ChrApplication> Group<A> {
         // Before the boot handshake completes, the node has too few clock samples.
         if !self.awaits_handshake() {
             self.replica.check_health(ctx, !lacks_clock, disk_owes_since);
-            self.replica.check_state(ctx, self.lost_snapshot.is_some() && self.may_resume());
+            let lacks_snapshot = self.lost_snapshot.is_some() && self.may_resume();
+            self.replica.check_state(ctx, lacks_snapshot || self.lacks_rows());
         }
     }
 
@@ -235,13 +253,19 @@ impl<A: ChrApplication> Group<A> {
             let current = self.releases_below().or_else(|| self.executor.oldest_referenced_op());
             // A full disk comes first. The reader of a frozen state may then miss an entry, and fail.
             let frozen = self.queries.freezes.oldest_referenced_op().filter(|_| !engine.is_full());
-            engine.need_log(self.id(), current.into_iter().chain(frozen).min());
+            engine.need_log(self.id(), current.into_iter().chain(frozen).chain(self.runs.hold()).min());
         }
     }
 
     /// The op below which the archive may drop chunks whatever its length. Returns `None` if the
     /// application keeps its history, or the group is halted.
     pub(in crate::node) fn releases_below(&self) -> Option<Op> {
+        let needed = self.releases_payloads_below()?;
+        Some(self.runs.hold().map_or(needed, |hold| hold.min(needed)))
+    }
+
+    /// Like [`Self::releases_below`], without regard to runs.
+    pub(in crate::node) fn releases_payloads_below(&self) -> Option<Op> {
         match self.known_release {
             _ if self.halted.is_some() => None,
             Some((applied, release)) if applied == self.executor.applied() => release,
@@ -251,15 +275,21 @@ impl<A: ChrApplication> Group<A> {
 
     /// Spares [`Self::releases_below`] its work until the next entry.
     pub(in crate::node) fn remember_release(&mut self) {
-        self.known_release = self.halted.is_none().then(|| (self.executor.applied(), self.releases_below()));
+        self.known_release =
+            self.halted.is_none().then(|| (self.executor.applied(), self.releases_payloads_below()));
     }
 
     pub(in crate::node) fn slicer(&self) -> Option<Slicer> {
-        self.executor.application().slicer(self.executor.state())
+        let own = self.executor.application().slicer(self.executor.state());
+        own.or_else(|| self.may_have_runs().then_some(Slicer::WITHOUT_ITEMS))
     }
 
     pub(in crate::node) fn executor(&self) -> &Executor<A> {
         &self.executor
+    }
+
+    pub(in crate::node) fn queries_and_state(&mut self) -> (&mut Queries<A>, &Replica, &Executor<A>) {
+        (&mut self.queries, &self.replica, &self.executor)
     }
 
     /// Makes the changes that a request for a frozen state asks for. `time` is the consensus time.
@@ -392,12 +422,20 @@ impl<A: ChrApplication> Group<A> {
         if self.halted.is_some() || self.is_paused() {
             return false;
         }
-        let has_work = self.side_effects.wants_to_report() || !self.queue.is_empty();
+        let has_work = self.has_work();
         let wakeup = self.wakeup();
         if !(has_work || wakeup.is_some()) || !self.replica.can_propose(limits) {
             return false;
         }
         time(self).is_some_and(|time| has_work || wakeup.is_some_and(|at| at <= time))
+    }
+
+    fn has_work(&self) -> bool {
+        self.side_effects.wants_to_report() || self.may_take_batch() || self.runs.has_work()
+    }
+
+    fn may_take_batch(&self) -> bool {
+        !self.queue.is_empty() && !self.runs.holds_commands()
     }
 
     /// Returns the consensus time at which this primary must prepare a wake-up entry.
@@ -407,8 +445,8 @@ impl<A: ChrApplication> Group<A> {
         if may_wake { self.executor.next_wakeup() } else { None }
     }
 
-    /// Prepares at most one entry. In order of priority: a due wake-up, side effect outcomes, or a
-    /// batch of queued commands.
+    /// Prepares at most one entry. In order of priority: a due wake-up, side effect outcomes, a change of
+    /// a run, or a batch of queued commands.
     pub(in crate::node) fn propose(&mut self, ctx: &mut Context<'_>, pace: Pace) {
         if self.halted.is_some() || self.is_paused() {
             return;
@@ -419,7 +457,7 @@ impl<A: ChrApplication> Group<A> {
             }
             return;
         }
-        if self.queue.is_empty() && self.wakeup().is_none() && !self.side_effects.wants_to_report() {
+        if !self.has_work() && self.wakeup().is_none() {
             return;
         }
         let Some(time) = self.next_timestamp(ctx.now, ctx.clock, ctx.timeouts) else {
@@ -433,6 +471,9 @@ impl<A: ChrApplication> Group<A> {
         if self.side_effects.wants_to_report() {
             let payload = self.side_effects.report(pace);
             self.replica.propose_entry(ctx, time, EntryKind::SideEffects, payload);
+            return;
+        }
+        if self.propose_run_change(ctx, time) || !self.may_take_batch() {
             return;
         }
         let Some(batch) = self.queue.take_batch(ctx.limits) else { return };
@@ -451,12 +492,19 @@ impl<A: ChrApplication> Group<A> {
     /// clients if this replica is no longer the primary.
     pub(in crate::node) fn settle(&mut self, effects: &mut NodeEffects, marks: &mut dyn Marks) {
         self.look_ahead();
+        if let Err(halt) = self.continue_replay(marks) {
+            self.enter_halt(halt, effects, marks);
+        }
         while self.halted.is_none()
             && let Some(entry) = self.replica.next_to_apply()
         {
-            if let Err(halt) = self.executor.apply(&entry, &mut self.executed, marks) {
-                self.enter_halt(halt, effects, marks);
-                break;
+            match self.apply(&entry, marks) {
+                Ok(Applied::Now) => {}
+                Ok(Applied::AfterReads) => break,
+                Err(halt) => {
+                    self.enter_halt(halt, effects, marks);
+                    break;
+                }
             }
             self.replica.mark_applied();
             self.comparison.applied(entry.header().timestamp(), checkpoint(&self.executor));
@@ -472,12 +520,15 @@ impl<A: ChrApplication> Group<A> {
         self.answer_operators(effects);
         if self.halted.is_none() {
             self.queries.settle(&self.replica, &self.executor, effects, marks);
+            self.queries.advance_reads(&self.replica, &self.executor, &mut self.runs.cache, effects);
         }
         let leads = self.replica.leads();
         if self.led && !leads {
             self.redirect_clients(effects, marks);
+            self.runs.stop_building();
         }
         self.led = leads;
+        self.follow_builder();
     }
 
     /// Starts the side effects that are due, if this replica has the authority to run them.
@@ -523,6 +574,9 @@ impl<A: ChrApplication> Group<A> {
         self.executor.skips().iter().for_each(|place| executor.expect_skip(*place));
         self.comparison = Comparison::new(checkpoint(&executor));
         (self.executor, self.halted, self.state_reads) = (executor, None, None);
+        self.replay = None;
+        self.runs.forget_state();
+        self.note_snapshot_state();
     }
 
     fn answer(&mut self, done: Executed, effects: &mut NodeEffects) {

@@ -35,6 +35,14 @@ struct Resident {
     excerpts: Vec<Excerpt>,
 }
 
+impl ExcerptQueries {
+    /// Returns a token that no other request for excerpts has.
+    pub(super) fn next_token(&mut self) -> u64 {
+        self.last_token += 1;
+        self.last_token
+    }
+}
+
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Unstable: returns true if this read may go to [`VirtualDisk::submit_cached`](crate::engine::VirtualDisk).
     #[doc(hidden)]
@@ -81,11 +89,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         if queries.waiting.len() >= WAITING_MAX {
             return Err(QueryAnswer::Busy);
         }
-        queries.last_token += 1;
+        let token = queries.next_token();
         let waiting = Waiting { route, number: query.number, applied, from_memory: resident.excerpts };
-        queries.waiting.insert(queries.last_token, waiting);
+        queries.waiting.insert(token, waiting);
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
-        self.engine.read_excerpts(queries.last_token, query.group, archived, room, out);
+        self.engine.read_excerpts(token, query.group, archived, room, out);
         self.emit_disk_ops(effects);
         self.answer_excerpts(effects);
         Ok(())
@@ -94,11 +102,16 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Answers the requests whose reads have ended.
     pub(in crate::node) fn answer_excerpts(&mut self, effects: &mut NodeEffects) {
         while let Some((token, mut excerpts)) = self.engine.take_excerpts() {
-            let Waiting { route, number, applied, from_memory } =
-                self.excerpt_queries.waiting.remove(&token).expect("the engine answers each request once");
+            let Some(Waiting { route, number, applied, from_memory }) =
+                self.excerpt_queries.waiting.remove(&token)
+            else {
+                self.on_blocks(token, excerpts, effects);
+                continue;
+            };
             excerpts.extend(from_memory);
             effects.push(NodeEffect::Answer { route, number, answer: answer(applied, &excerpts) });
         }
+        self.take_own_lookups(effects);
     }
 }
 

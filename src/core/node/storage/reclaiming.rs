@@ -19,6 +19,8 @@ pub struct PinnedArchive {
     pub lacks_space: bool,
     /// The bytes that this node's journal can take without a new file.
     pub journal_room: u64,
+    /// Some rows of the group's state may be on disk, so a scan of it is expensive.
+    pub has_runs: bool,
 }
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
@@ -27,11 +29,12 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     pub fn pinned_archive(&self, id: GroupId) -> Option<PinnedArchive> {
         let Lifecycle::Running(running) = &self.lifecycle else { return None };
         let group = self.group(id).filter(|group| group.replica.leads())?;
-        let cuts = self.engine.archive_cuts(id, group.releases_below()?);
+        let cuts = self.engine.archive_cuts(id, group.releases_payloads_below()?);
         Some(PinnedArchive {
             cuts,
             lacks_space: running.lacks_space(group, self.config.node, &self.engine),
             journal_room: self.engine.journal_room(),
+            has_runs: group.runs.hold().is_some(),
         })
     }
 

@@ -9,7 +9,7 @@ use super::writing_snapshot::WritingSnapshot;
 use crate::engine::{DiskOut, SnapshotChunk};
 use crate::kernel::ChrApplication;
 use crate::node::transfer::snapshot::{CHUNKS_AT_ONCE, RequestSnapshot, Transfer};
-use crate::node::{HaltReason, Lifecycle, Node, NodeEffects, PeerMessage, Running};
+use crate::node::{Group, HaltReason, Lifecycle, Node, NodeEffects, PeerMessage, Running};
 use crate::types::{EntryHeader, GroupId, Mark, Marks, Monotonic, NodeId, Op};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
@@ -35,6 +35,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         if let Lifecycle::Running(running) = &mut self.lifecycle {
             running.writing = Some(WritingSnapshot::new(now, id, writer, chunk_bytes));
         }
+        self.group_mut(id).into_iter().for_each(Group::note_snapshot_state);
     }
 
     /// Serializes the next piece of the snapshot in progress, if one is due. After the last piece
@@ -270,7 +271,10 @@ impl<A: ChrApplication> Running<A> {
     fn wanted(&self) -> impl Iterator<Item = Wanted> {
         let waiting = self.waiting.iter().map(|(id, waiting)| (*id, waiting.at_least, None));
         let halted = self.groups.iter().filter_map(|group| Some((group.id(), group.lost_snapshot?, None)));
-        waiting.chain(halted).chain(self.groups.iter().filter_map(|group| {
+        // The peers may have merged the runs that this replica cannot read, and dropped their chunks.
+        let stranded = self.groups.iter().filter(|group| group.is_stranded() && !group.replica.leads());
+        let stranded = stranded.map(|group| (group.id(), group.replica.applied().next(), None));
+        waiting.chain(halted).chain(stranded).chain(self.groups.iter().filter_map(|group| {
             let (peer, to) = group.replica.needs_snapshot()?;
             Some((group.id(), to, Some(peer)))
         }))
@@ -278,15 +282,14 @@ impl<A: ChrApplication> Running<A> {
 
     /// Returns true if the group has no usable state here, or has not applied `op`.
     fn lacks(&self, group: GroupId, op: Op) -> bool {
-        let known = self.groups.binary_search_by_key(&group, crate::node::Group::id);
-        let lacks =
-            |group: &crate::node::Group<A>| group.lost_snapshot.is_some() || group.replica.applied() < op;
+        let known = self.groups.binary_search_by_key(&group, Group::id);
+        let lacks = |group: &Group<A>| group.lost_snapshot.is_some() || group.replica.applied() < op;
         known.map_or(self.waiting.contains_key(&group), |index| lacks(&self.groups[index]))
     }
 
     /// Returns the group's members other than `me`.
     pub(in crate::node) fn peers(&self, group: GroupId, me: NodeId) -> Vec<NodeId> {
-        let members: Vec<NodeId> = match self.groups.binary_search_by_key(&group, crate::node::Group::id) {
+        let members: Vec<NodeId> = match self.groups.binary_search_by_key(&group, Group::id) {
             Ok(index) => self.groups[index].replica.membership().members().collect(),
             Err(_) => {
                 let waiting = self.waiting.get(&group);

@@ -24,7 +24,7 @@ impl Replica {
         self.track_followers(ctx);
         let time = self.next_timestamp(ctx.now, ctx.clock, ctx.timeouts);
         let time = time.unwrap_or(self.log.head_timestamp().next());
-        self.append_own(ctx, time, EntryKind::Commands, Bytes::new());
+        self.append_own(ctx, time, EntryKind::Commands.into(), Bytes::new());
         self.arm_progress_timer(ctx);
     }
 

@@ -15,8 +15,13 @@
 //! * The workload's invariant must hold after each event.
 //! * Every replica must report the same digest as the reference execution at the same op.
 //!
+//! The reference keeps all rows in memory, so the digests also show that moving rows to disk changes no reply.
+//!
 //! States are compared by their snapshots. Large states are compared less often, to bound the cost
 //! per event.
+
+mod runs;
+mod slices;
 
 use bytes::Bytes;
 use chronon_core::codec::{self, wire};
@@ -34,11 +39,15 @@ use crate::oracle::{Counts, Violation};
 use crate::panics::GUARD;
 use crate::words::{Body, Words};
 use crate::workload::StateCheck;
+use runs::WithRuns;
+use slices::saved;
 
 /// The reference execution of one group.
 #[derive(Clone)]
 pub(super) struct Execution<A: ChrApplication> {
     executor: Executor<DoubleApply<A>>,
+    /// Only if the nodes have little memory.
+    with_runs: Option<WithRuns<A>>,
     /// Indexed by op, starting at the genesis.
     digests: Vec<Hash>,
     /// The last op that was scanned for skip entries.
@@ -114,7 +123,10 @@ impl<A: ChrApplication> Execution<A> {
         invariant: Option<StateCheck<A::State>>,
         words: Words,
         init: &GroupInit,
+        has_little_memory: bool,
     ) -> Self {
+        let with_runs =
+            (has_little_memory && init.archive.is_some()).then(|| WithRuns::new(application.clone(), init));
         let executor =
             Executor::new(DoubleApply { application, invariant, words }, init.clone()).guarded(GUARD);
         let digests = vec![executor.digest()];
@@ -123,6 +135,7 @@ impl<A: ChrApplication> Execution<A> {
         let (looked_to, memberships) = (Op::GENESIS, Vec::new());
         Self {
             executor,
+            with_runs,
             digests,
             looked_to,
             ordered,
@@ -163,6 +176,12 @@ impl<A: ChrApplication> Execution<A> {
             }
             self.digests.push(self.executor.digest());
             applied.push(entry.clone());
+            if let Some(with_runs) = &mut self.with_runs
+                && let Err(what) =
+                    with_runs.follow(&entry, &self.executor.state().one, self.executor.digest())
+            {
+                return Some(Violation::new("ApplyPure", what).of(status.group));
+            }
             match entry.header().kind() {
                 EntryKind::Skip | EntryKind::Activation | EntryKind::Redrive | EntryKind::Discard => {
                     self.ordered.insert(entry.op());
@@ -171,6 +190,7 @@ impl<A: ChrApplication> Execution<A> {
                     self.ordered.insert(entry.op());
                     self.memberships.push(self.executor.membership().clone());
                 }
+                EntryKind::Wakeup if entry.header().changes_run() => {}
                 EntryKind::Wakeup => {
                     let before = self.wakeups.map_or(0, |(count, _)| count);
                     self.wakeups = Some((before + 1, entry.op()));
@@ -210,6 +230,7 @@ impl<A: ChrApplication> Execution<A> {
                 && let Ok(place) = codec::decode::<EventPlace>(entry.payload())
             {
                 self.executor.expect_skip(place);
+                self.with_runs.iter_mut().for_each(|with_runs| with_runs.executor.expect_skip(place));
             }
         }
     }
@@ -261,8 +282,14 @@ impl<A: ChrApplication> Execution<A> {
         let (DoubleApply { application, .. }, state) =
             (self.executor.application(), &self.executor.state().one);
         let applied = self.executor.applied();
-        let needed = || application.oldest_referenced_op(state).unwrap_or(applied.next());
+        let oldest_piece = || self.with_runs.as_ref()?.executor.oldest_piece();
+        let oldest = || application.oldest_referenced_op(state).into_iter().chain(oldest_piece()).min();
+        let needed = || oldest().unwrap_or(applied.next());
         (!application.keeps_history(state)).then(|| (applied, needed()))
+    }
+
+    pub(super) fn has_had_runs(&self) -> bool {
+        self.with_runs.as_ref().is_some_and(WithRuns::has_had_runs)
     }
 
     pub(super) fn group(&self) -> GroupId {
@@ -300,7 +327,11 @@ impl<A: ChrApplication> Execution<A> {
             return None;
         }
         let DoubleApply { application, .. } = self.executor.application();
-        let is_same = saved(application, state) == saved(application, &self.executor.state().one);
+        let expected = self
+            .with_runs
+            .as_ref()
+            .map_or(&self.executor.state().one, |with_runs| with_runs.executor.state());
+        let is_same = saved(application, state) == saved(application, expected);
         (!is_same).then(|| {
             let what = format!(
                 "expected the replica's state at op {applied} to equal that of the simulator's own \
@@ -636,15 +667,4 @@ impl<A: ChrApplication> ChrApplication for DoubleApply<A> {
     fn oldest_referenced_op(&self, state: &Self::State) -> Option<Op> {
         self.application.oldest_referenced_op(&state.one)
     }
-}
-
-/// Returns the snapshot of a state. Equal states give equal slices.
-fn saved<A: ChrApplication>(application: &A, state: &A::State) -> Vec<Chunk> {
-    let (mut slices, mut cursor) = (Vec::new(), Some(Cursor::START));
-    while let Some(from) = cursor {
-        let mut slice = Chunk::new();
-        cursor = application.snapshot(state, from, &mut slice);
-        slices.push(slice);
-    }
-    slices
 }

@@ -1,0 +1,83 @@
+//! A second reference execution, which moves rows to runs as the log says. It must not differ from the one that keeps
+//! them in memory: neither in its replies and timers, nor in its state once all rows are back.
+
+use bytes::Bytes;
+use chronon_core::collections::PersistentMap;
+use chronon_core::kernel::runs::admit_all;
+use chronon_core::kernel::{ChrApplication, Executor};
+use chronon_core::types::{Entry, GroupInit, Hash, Op};
+
+use super::slices::saved;
+use crate::panics::GUARD;
+
+#[derive(Clone)]
+pub(super) struct WithRuns<A: ChrApplication> {
+    pub(super) executor: Executor<A>,
+    /// The payloads of the entries that have changed runs.
+    changes: PersistentMap<Op, Bytes>,
+    /// The entries until the states are compared again.
+    rests: usize,
+}
+
+impl<A: ChrApplication> WithRuns<A> {
+    pub(super) fn new(application: A, init: &GroupInit) -> Self {
+        let executor = Executor::new(application, init.clone()).guarded(GUARD);
+        Self { executor, changes: PersistentMap::default(), rests: 0 }
+    }
+
+    pub(super) fn has_had_runs(&self) -> bool {
+        !self.changes.is_empty()
+    }
+
+    /// Applies the entry after which the execution in memory has this state and digest.
+    pub(super) fn follow(&mut self, entry: &Entry, in_memory: &A::State, digest: Hash) -> Result<(), String> {
+        let op = entry.op();
+        if entry.header().changes_run() {
+            self.changes.insert(op, entry.payload().clone());
+        }
+        let differs =
+            |what: &str| format!("op {op}: expected rows on disk to change nothing, but with them {what}");
+        let applied = self.executor.apply_with_runs(entry, &|op| self.changes.get(&op).cloned());
+        applied.map_err(|halt| differs(&halt.what))?;
+        if self.executor.digest() != digest {
+            return Err(differs("a reply differs; the application may use a row that it has not declared"));
+        }
+        if self.executor.next_wakeup() != self.executor.application().next_wakeup(in_memory) {
+            return Err(differs("the next wake-up differs"));
+        }
+        self.rests = self.rests.saturating_sub(1);
+        // An application may drop a table at once, while it frees rows in memory over the wake-ups that follow.
+        let is_at_rest =
+            self.executor.next_wakeup().is_none_or(|due| due > entry.header().timestamp().next());
+        if self.has_had_runs() && self.rests == 0 && is_at_rest {
+            self.compare(in_memory).map_err(differs)?;
+        }
+        Ok(())
+    }
+
+    /// Passes the state through its snapshot, and puts all its rows back into memory.
+    fn compare(&mut self, in_memory: &A::State) -> Result<(), &'static str> {
+        let application = self.executor.application();
+        let mut state = application.genesis(self.executor.init());
+        for slice in saved(application, self.executor.state()) {
+            let restored = application.restore(&mut state, self.executor.schema(), &slice);
+            restored.map_err(|_| "the application rejects its own snapshot")?;
+        }
+        if application.next_wakeup(&state) != self.executor.next_wakeup() {
+            return Err("a restored state has another next wake-up");
+        }
+        if application.oldest_referenced_op(&state) != application.oldest_referenced_op(in_memory) {
+            return Err("a restored state has another oldest referenced op");
+        }
+        if let Some(tables) = application.tiered_mut(&mut state) {
+            admit_all(tables, &|op| self.changes.get(&op).cloned());
+        }
+        let expected = saved(application, in_memory);
+        self.rests = COMPARED_EVERY + expected.iter().map(Vec::len).sum::<usize>() / BYTES_AN_ENTRY;
+        if saved(application, &state) == expected { Ok(()) } else { Err("the state differs") }
+    }
+}
+
+/// The least number of entries between two comparisons. Each `BYTES_AN_ENTRY` bytes of state add one.
+const COMPARED_EVERY: usize = 8;
+const BYTES_AN_ENTRY: usize = 256;

@@ -1,0 +1,279 @@
+//! Declares the rows on disk that the commands or the wake-up of one entry need.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use crate::events::api::command::{EventsCommand, Holder, NewEvent};
+use crate::events::api::job_calls::{EventPlace, JobCommand};
+use crate::events::api::log_command::LogCommand;
+use crate::events::fates::ExtendedCommand;
+use crate::events::in_place::EventInPlace;
+use crate::events::model::Command;
+use crate::events::name::{EventName, NameHash};
+use crate::events::partition::cold::{FINISHED, SCHEDULED};
+use crate::events::partition::{IDS_FORGOTTEN_AT_ONCE, Partition};
+use crate::events::schedule::Slot;
+use crate::events::{ALARMS_MAX, EventsState, OCCURRENCES_MAX};
+use crate::kernel::runs::{Needs, Upcoming};
+use crate::types::{Timestamp, u64_of, usize_of};
+
+struct Declaration<'a> {
+    state: &'a EventsState,
+    needs: &'a mut Needs,
+    /// By partition number.
+    id_tables: BTreeMap<u32, IdTableUse>,
+}
+
+/// The effect of an entry on the oldest ids of one partition.
+#[derive(Clone, Copy, Debug, Default)]
+struct IdTableUse {
+    /// Each may make the partition forget some.
+    new_names: u64,
+    /// An earlier command may lower the limit or the window, or a plan may count the ids that have passed it.
+    is_unpredictable: bool,
+}
+
+impl EventsState {
+    pub(in crate::events) fn declare_for_entry(
+        &self,
+        events: &[Upcoming<'_>],
+        now: Timestamp,
+        needs: &mut Needs,
+    ) {
+        let mut declaration = Declaration { state: self, needs, id_tables: BTreeMap::new() };
+        for event in events {
+            match event {
+                Upcoming::Command(body) => declaration.add_command(body),
+                Upcoming::Wakeup => self.declare_due_events(now, declaration.needs),
+                Upcoming::SideEffect(_) => {}
+            }
+        }
+        for (number, id_table) in declaration.id_tables {
+            self.partitions.get(&number).expect("it was just found").declare_oldest_ids(id_table, now, needs);
+        }
+    }
+
+    /// With many due partitions each gets fewer events, and the wake-up may end early.
+    fn declare_due_events(&self, now: Timestamp, needs: &mut Needs) {
+        let now_ms = now.as_nanos() / NANOS_PER_MS;
+        let due = self.agenda.due_schedules(now, usize_of(ALARMS_MAX.into())).filter_map(|number| {
+            let partition = self.partitions.get(&number)?;
+            Some((
+                partition,
+                partition.schedule.first_cold.filter(|slot| slot.due_ms.cast_unsigned() <= now_ms)?,
+            ))
+        });
+        let due: Vec<(&Partition, Slot)> = due.collect();
+        let count = (DUE_EVENTS_MAX / u64_of(due.len().max(1))).min(ALARMS_MAX.into());
+        for (partition, first_cold) in due {
+            let earlier = partition.schedule.saved(None).take_while(|record| record.slot() < first_cold);
+            let lacking = count - u64_of(earlier.take(usize_of(count)).count());
+            needs.range(partition.table_id(), SCHEDULED, None, now_ms, lacking);
+        }
+    }
+}
+
+impl Partition {
+    /// Declares the finished ids that the entry may forget or evict, in the order in which it would.
+    fn declare_oldest_ids(&self, id_table: IdTableUse, now: Timestamp, needs: &mut Needs) {
+        let Some(oldest) = self.ids.cold.oldest.filter(|_| id_table.new_names > 0) else { return };
+        let limits = self.id_limits();
+        let is_crowded = self.ids.len() + id_table.new_names >= limits.ids_max;
+        if id_table.is_unpredictable || is_crowded || oldest.is_over(now, limits.window) {
+            let count = id_table.new_names * (u64_of(IDS_FORGOTTEN_AT_ONCE) + 1);
+            needs.range(self.table_id(), FINISHED, None, 0, self.ids.lacking_finished(count));
+        }
+    }
+}
+
+impl<'a> Declaration<'a> {
+    fn add_command(&mut self, body: &[u8]) {
+        let Ok((command, envelope)) = Command::decode_with_envelope(body) else { return };
+        match command {
+            Command::Publish(publish) if envelope.hashes.is_empty() => {
+                self.add_names(&publish.topic, publish.events.iter().map(EventInPlace::name));
+            }
+            Command::Publish(publish) => {
+                self.add_names(&publish.topic, envelope.hashes.iter().map(|hashes| hashes.name))
+            }
+            Command::Base(command) => self.add_base(&command),
+            Command::Extended(command) => self.add_extended(&command),
+            Command::Log(command) => self.add_log(&command),
+        }
+    }
+
+    fn add_base(&mut self, command: &EventsCommand) {
+        match command {
+            EventsCommand::Publish { topic, events } => self.add_events(topic, events.iter()),
+            EventsCommand::Forward { topic, events, .. } => {
+                self.add_events(topic, events.iter().map(|row| &row.event))
+            }
+            EventsCommand::Restore { topic, events } => {
+                self.add_events(topic, events.iter().map(|row| &row.event))
+            }
+            EventsCommand::Remember { topic, names } => {
+                self.add_names(topic, names.iter().map(|past| past.name))
+            }
+            EventsCommand::Cancel { topic, event } | EventsCommand::Reschedule { topic, event, .. } => {
+                self.add_change(topic, event);
+            }
+            EventsCommand::Carry { topic, events, .. } => {
+                let slots = events.iter().filter_map(|carried| match carried.holder {
+                    Holder::Scheduled { due_ms, offset } => Some(Slot { due_ms, offset }),
+                    Holder::Recurring { .. } | Holder::Ready { .. } => None,
+                });
+                self.add_slots(topic, slots);
+            }
+            EventsCommand::Occur { topic, schedule, events, .. } => {
+                self.add_schedule(topic, schedule);
+                self.add_events(topic, events.iter());
+                if let Some((_, id_table)) = self.id_table(topic) {
+                    id_table.new_names += OCCURRENCES_MAX.div_ceil(u64_of(IDS_FORGOTTEN_AT_ONCE));
+                }
+            }
+            EventsCommand::Recur { topic, schedule, .. }
+            | EventsCommand::Pause { topic, schedule, .. }
+            | EventsCommand::Forget { topic, schedule } => self.add_schedule(topic, schedule),
+            EventsCommand::Open { topic, .. } => _ = self.unpredictable(topic),
+            EventsCommand::Close { .. }
+            | EventsCommand::MakeGroup { .. }
+            | EventsCommand::Attach { .. }
+            | EventsCommand::Claim { .. }
+            | EventsCommand::Settle { .. }
+            | EventsCommand::Detach { .. }
+            | EventsCommand::Redrive { .. }
+            | EventsCommand::Retain { .. }
+            | EventsCommand::PauseGroup { .. }
+            | EventsCommand::Seek { .. }
+            | EventsCommand::AlterGroup { .. }
+            | EventsCommand::DeleteGroup { .. }
+            | EventsCommand::Discard { .. } => {}
+        }
+    }
+
+    fn add_extended(&mut self, command: &ExtendedCommand) {
+        match command {
+            ExtendedCommand::Cancel { topic, event }
+            | ExtendedCommand::Reschedule { topic, event, .. }
+            | ExtendedCommand::Job { topic, command: JobCommand::CancelNamed(event) } => {
+                self.add_change(topic, event)
+            }
+            ExtendedCommand::Replace { topic, event, .. } => {
+                self.unpredictable(topic);
+                self.add_events(topic, core::iter::once(event));
+            }
+            ExtendedCommand::Recur { topic, schedule, .. } => self.add_schedule(topic, schedule),
+            ExtendedCommand::Declare(declaration) => {
+                self.add_schedule(&declaration.topic, &declaration.schedule)
+            }
+            ExtendedCommand::Restore { topic, events } => {
+                self.add_events(topic, events.iter().map(|(row, _)| &row.event))
+            }
+            ExtendedCommand::Remember { topic, names } => {
+                self.add_names(topic, names.iter().map(|(past, _)| past.name))
+            }
+            ExtendedCommand::Job { topic, command: JobCommand::CancelAt(places) } => {
+                let slots = places.iter().filter_map(|place| match *place {
+                    EventPlace::Scheduled { due_ms, offset } => Some(Slot { due_ms, offset }),
+                    EventPlace::Ready(_) => None,
+                });
+                self.add_slots(topic, slots);
+            }
+            ExtendedCommand::Job {
+                command:
+                    JobCommand::Limit { .. }
+                    | JobCommand::NoticePause { .. }
+                    | JobCommand::Noticed(_)
+                    | JobCommand::Reserve { .. },
+                ..
+            }
+            | ExtendedCommand::Settle { .. }
+            | ExtendedCommand::NoteStale { .. }
+            | ExtendedCommand::Inherit { .. }
+            | ExtendedCommand::Fence { .. } => {}
+        }
+    }
+
+    fn add_log(&mut self, command: &LogCommand) {
+        match command {
+            LogCommand::Append { log, batches, .. } => {
+                // A mark without an id counts for the forgetting too.
+                let marks = batches.iter().flat_map(|batch| &batch.marked);
+                let ids = marks.map(|mark| mark.message_id.as_deref().unwrap_or_default());
+                self.add_names(&log.topic, ids.map(|id| NameHash::new("", id)));
+            }
+            LogCommand::Stage { parts, .. } => {
+                parts.iter().for_each(|part| self.add_events(&part.log.topic, part.events.iter()));
+            }
+            LogCommand::Resolve { decisions, .. } => {
+                let state = self.state;
+                for (transaction, _) in decisions.iter().filter(|(_, commits)| *commits) {
+                    let numbers = state.transactions.partitions(*transaction);
+                    for partition in numbers.filter_map(|number| state.partitions.get(number)) {
+                        let staged = partition.log.staged_from(*transaction, 0);
+                        self.add_names(&partition.name, staged.filter_map(|event| event.name));
+                    }
+                }
+            }
+            LogCommand::Restore { log, events, .. } => {
+                self.add_events(&log.topic, events.iter().map(|row| &row.restored.event));
+            }
+            LogCommand::Seal(_)
+            | LogCommand::Truncate { .. }
+            | LogCommand::Compact { .. }
+            | LogCommand::Cleaned { .. }
+            | LogCommand::Hold { .. }
+            | LogCommand::Readmit { .. } => {}
+        }
+    }
+
+    fn add_events<'b>(&mut self, topic: &str, events: impl Iterator<Item = &'b NewEvent>) {
+        self.add_names(topic, events.map(|event| NameHash::of(&event.name)));
+    }
+
+    /// Adds names that the entry may give to new events.
+    fn add_names(&mut self, topic: &str, names: impl Iterator<Item = NameHash>) {
+        let Some(partition) = self.state.cold_partition(topic) else { return };
+        let id_table = self.id_tables.entry(partition.number).or_default();
+        for name in names {
+            id_table.new_names += 1;
+            partition.declare_name(name, self.needs);
+        }
+    }
+
+    fn add_change(&mut self, topic: &str, event: &EventName) {
+        if let Some(partition) = self.unpredictable(topic) {
+            partition.declare_name(NameHash::of(event), self.needs);
+        }
+    }
+
+    fn add_slots(&mut self, topic: &str, slots: impl Iterator<Item = Slot>) {
+        if let Some(partition) = self.unpredictable(topic) {
+            slots.for_each(|slot| partition.declare_slot(slot, self.needs));
+        }
+    }
+
+    /// Adds the planned occurrences of a recurring schedule.
+    fn add_schedule(&mut self, topic: &str, name: &str) {
+        let Some(partition) = self.unpredictable(topic) else { return };
+        let schedule = partition.recurring.values().find(|schedule| schedule.name == name);
+        for occurrence in schedule.into_iter().flat_map(|schedule| &schedule.planned) {
+            partition.declare_name(NameHash::of(occurrence), self.needs);
+        }
+    }
+
+    fn unpredictable(&mut self, topic: &str) -> Option<&'a Partition> {
+        let (partition, id_table) = self.id_table(topic)?;
+        id_table.is_unpredictable = true;
+        Some(partition)
+    }
+
+    fn id_table(&mut self, topic: &str) -> Option<(&'a Partition, &mut IdTableUse)> {
+        let partition = self.state.cold_partition(topic)?;
+        Some((partition, self.id_tables.entry(partition.number).or_default()))
+    }
+}
+
+/// The events that one wake-up admits. It leaves each of 4,096 partitions some.
+const DUE_EVENTS_MAX: u64 = 32_768;
+const NANOS_PER_MS: u64 = 1_000_000;

@@ -1,0 +1,103 @@
+//! The rows of a table, as an application and the runs exchange them.
+
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::types::u64_of;
+
+/// The place of a row in its lane. Rows are sorted by position, and then by id.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct RowKey {
+    /// The order of the lane, such as a due time.
+    pub position: u64,
+    /// No two rows of a table have the same id at a time. A counter takes the least memory.
+    pub id: u64,
+}
+
+/// A row of a table.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Row<'a> {
+    /// Its lane, below [`LANES`].
+    pub lane: u8,
+    /// Its place in that lane.
+    pub key: RowKey,
+    /// Its content, in an encoding that the application chooses.
+    pub value: &'a [u8],
+}
+
+/// The hot rows that [`Tiered::list`](super::Tiered::list) offers for a run.
+#[derive(Debug)]
+pub struct RowBatch {
+    pub(super) rows: Vec<ListedRow>,
+    pub(super) values: Vec<u8>,
+    /// The last row that was added or skipped.
+    pub(super) last: Option<RowKey>,
+    room: usize,
+    visited: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct ListedRow {
+    pub key: RowKey,
+    pub tags: [Option<u64>; 2],
+    pub value: Range<usize>,
+}
+
+impl RowKey {
+    pub(super) const FIRST: Self = Self { position: 0, id: 0 };
+    pub(super) const LAST: Self = Self { position: u64::MAX, id: u64::MAX };
+
+    pub(super) fn next(self) -> Option<Self> {
+        match self.id.checked_add(1) {
+            Some(id) => Some(Self { id, ..self }),
+            None => Some(Self { position: self.position.checked_add(1)?, id: 0 }),
+        }
+    }
+}
+
+impl RowBatch {
+    pub(super) fn with_room(room: usize) -> Self {
+        Self { rows: Vec::new(), values: Vec::new(), last: None, room, visited: 0 }
+    }
+
+    pub(super) fn skipped(&self) -> u64 {
+        u64_of(self.visited - self.rows.len())
+    }
+
+    /// Returns true once the listing must stop. A later call continues it.
+    pub fn is_full(&self) -> bool {
+        self.visited >= self.room
+    }
+
+    /// Adds the next row. [`Needs::tagged`](super::Needs::tagged) will find it by each of its tags, which are
+    /// typically hashes of its names. A value above [`VALUE_BYTES_MAX`] stays in memory.
+    ///
+    /// # Panics
+    /// If the keys do not ascend.
+    pub fn push(&mut self, key: RowKey, tags: [Option<u64>; 2], value: &[u8]) {
+        self.skip(key);
+        if value.len() <= VALUE_BYTES_MAX {
+            let start = self.values.len();
+            self.values.extend_from_slice(value);
+            self.rows.push(ListedRow { key, tags, value: start..self.values.len() });
+        }
+    }
+
+    /// Passes over a row that must stay in memory.
+    ///
+    /// # Panics
+    /// If the keys do not ascend.
+    pub fn skip(&mut self, key: RowKey) {
+        assert!(self.last < Some(key), "a lane lists its rows in ascending order");
+        self.last = Some(key);
+        self.visited += 1;
+    }
+}
+
+/// The lanes of a table. Each is a sorted sequence of rows.
+pub const LANES: u8 = 4;
+/// The largest value that moves to disk.
+pub const VALUE_BYTES_MAX: usize = 2048;

@@ -1,0 +1,81 @@
+//! Applies entries to a state that has rows on disk. An entry waits until the rows that it needs have been read.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use crate::kernel::application::ChrApplication;
+use crate::kernel::executor::{Executed, Executor};
+use crate::kernel::halt::Halt;
+use crate::kernel::runs::{self, BlockCache, ChangeOutcome, Reads, Search, Source};
+use crate::types::{Entry, Marks, NoMarks, Op};
+
+/// The search for the rows of one executor's next entry.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Applier {
+    search: Option<Search>,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Applied {
+    Now,
+    /// The caller must serve [`Applier::reads`], and then pass the same entry again.
+    AfterReads,
+}
+
+impl Applier {
+    /// Like [`Executor::apply`], but it moves rows between memory and runs.
+    pub(crate) fn apply<A: ChrApplication>(
+        &mut self,
+        executor: &mut Executor<A>,
+        entry: &Entry,
+        source: &mut Source<'_>,
+        executed: &mut Vec<Executed>,
+        marks: &mut dyn Marks,
+    ) -> Result<Applied, Halt> {
+        if let Some(mut search) = self.search.take().or_else(|| executor.search_for_entry(entry)) {
+            let state = executor
+                .application
+                .tiered_mut(&mut executor.state)
+                .expect("`tiered_mut` agrees with `tiered`");
+            if !search.advance(state, source) {
+                self.search = Some(search);
+                return Ok(Applied::AfterReads);
+            }
+            search.admit(state);
+        }
+        if entry.header().changes_run()
+            && let Some(state) = executor.application.tiered_mut(&mut executor.state)
+            && runs::apply_change(state, entry.op(), entry.payload()) == ChangeOutcome::OutdatesBlocks
+        {
+            let live: BTreeSet<Op> = runs::pieces(state).map(|(op, _)| op).collect();
+            source.cache.retain(|op| live.contains(&op));
+        }
+        executor.apply_in_memory(entry, executed, marks).map(|()| Applied::Now)
+    }
+
+    pub(crate) fn reads(&mut self) -> Option<&mut Reads> {
+        self.search.as_mut().map(|search| &mut search.reads)
+    }
+}
+
+impl<A: ChrApplication> Executor<A> {
+    /// Unstable: applies an entry as a node does. `log` returns the payload of each earlier change of a run.
+    ///
+    /// # Errors
+    /// As [`Self::apply`].
+    #[doc(hidden)]
+    pub fn apply_with_runs(&mut self, entry: &Entry, log: &dyn Fn(Op) -> Option<Bytes>) -> Result<(), Halt> {
+        let source = &mut Source { cache: &mut BlockCache::default(), log };
+        let applied = Applier::default().apply(self, entry, source, &mut Vec::new(), &mut NoMarks)?;
+        assert!(applied == Applied::Now, "the log has all pieces");
+        Ok(())
+    }
+
+    /// Unstable: returns the op of the oldest entry that holds a part of a run.
+    #[doc(hidden)]
+    pub fn oldest_piece(&self) -> Option<Op> {
+        runs::oldest_piece(self.tiered()?)
+    }
+}
