@@ -15,7 +15,7 @@ pub(super) fn stored_tag(tag: u64) -> u64 {
 
 /// Returns the pages of the filter of these stored tags. All pages have the same size.
 pub(super) fn build(tags: &[u64], page_bytes_max: usize) -> Vec<Vec<u8>> {
-    let lines = (tags.len() * BYTES_FOR_A_TAG).div_ceil(LINE_BYTES);
+    let lines = (tags.len() * TAG_BYTES_IN_FILTER).div_ceil(LINE_BYTES);
     let page_count = lines.div_ceil((page_bytes_max / LINE_BYTES).max(1));
     let mut pages = vec![vec![0; lines.div_ceil(page_count.max(1)) * LINE_BYTES]; page_count];
     for tag in tags {
@@ -39,7 +39,7 @@ fn bits(tag: u64, page_bytes: usize) -> impl Iterator<Item = (usize, u8)> {
     let hash = mix(tag);
     let line = usize_of(((hash & u64::from(u32::MAX)) * u64_of(page_bytes / LINE_BYTES)) >> 32);
     let positions = mix(hash);
-    (0..BITS_FOR_A_TAG).map(move |index| {
+    (0..TAG_BITS_SET).map(move |index| {
         let bit = usize_of(positions >> (9 * index) & 511);
         (line * LINE_BYTES + bit / 8, 1 << (bit % 8))
     })
@@ -55,6 +55,6 @@ fn mix(value: u64) -> u64 {
 
 /// Among 100 million rows, one absent tag in 170,000 equals a stored one.
 pub(super) const STORED_TAG_BITS: u32 = 44;
-pub(super) const BYTES_FOR_A_TAG: usize = 2;
-const BITS_FOR_A_TAG: u32 = 7;
+pub(super) const TAG_BYTES_IN_FILTER: usize = 2;
+const TAG_BITS_SET: u32 = 7;
 const LINE_BYTES: usize = 64;

@@ -133,7 +133,7 @@ impl PieceWriter {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        let filter_bytes = self.tags.len() * filter::BYTES_FOR_A_TAG;
+        let filter_bytes = self.tags.len() * filter::TAG_BYTES_IN_FILTER;
         self.directory.len() + self.full_blocks.len() + self.block.len() + filter_bytes >= self.piece_bytes
     }
 
