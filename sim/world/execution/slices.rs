@@ -4,7 +4,8 @@ use chronon_core::kernel::{ChrApplication, Chunk, Cursor};
 
 /// Returns the snapshot of a state. Equal states give equal slices.
 pub(super) fn saved<A: ChrApplication>(application: &A, state: &A::State) -> Vec<Chunk> {
-    let (mut slices, mut cursor) = (Vec::new(), Some(Cursor::START));
+    let mut slices = Vec::new();
+    let mut cursor = Some(Cursor::START);
     while let Some(from) = cursor {
         let mut slice = Chunk::new();
         cursor = application.snapshot(state, from, &mut slice);

@@ -192,7 +192,8 @@ impl Search {
 
 impl Round<'_, '_, '_> {
     fn run(&mut self, task: &mut Task) -> Result<(), Missing> {
-        let (id, table) = (self.id, self.table);
+        let id = self.id;
+        let table = self.table;
         let run_of = |number| table.run(number).expect("a task belongs to a run of the state");
         match task {
             &mut Task::Filter { run, tag, count } => {
