@@ -39,12 +39,15 @@ class MockNode(Receiver):
                     "deliveries": [delivery(self.ready.pop(0)) | {"topic": self.topic}] if self.ready else []
                 }
             case "settlements":
-                ids = [each["delivery_id"] for each in json.loads(request.body)["settlements"]]
-                refused = {"ok": False, "problem": UNAVAILABLE}
-                return {"results": [refused if id == "stuck" else self.renewal for id in ids]}
+                return {"results": [self.settle(each) for each in json.loads(request.body)["settlements"]]}
             case "webhooks":
                 return {"topic": "t", "id": "a", "status": "accepted", "replaced": 1, "cancelled": False}
         return {}
+
+    def settle(self, settlement):
+        if settlement["action"] != "renew":
+            return {"ok": True}
+        return {"ok": False, "problem": UNAVAILABLE} if settlement["delivery_id"] == "stuck" else self.renewal
 
     def bodies(self, suffix):
         return [json.loads(each.body) for each in self.requests if each.path.endswith(suffix)]

@@ -9,7 +9,7 @@ import { Chronon, type ClientOptions } from "chronon-client";
 import { collect, problem, type Received, receiver, waitFor } from "./servers.js";
 
 interface Body {
-  settlements: { delivery_id: string }[];
+  settlements: { action: string; delivery_id: string }[];
   options: unknown;
   replace?: boolean;
   debounce?: boolean;
@@ -41,7 +41,9 @@ async function mockNode(t: TestContext, options: ClientOptions = {}, topic = "t"
       case "settlements":
         return {
           results: parse(request).settlements.map((each) =>
-            each.delivery_id === "stuck" ? { ok: false, problem: UNAVAILABLE } : renewal,
+            each.action === "renew" && each.delivery_id === "stuck"
+              ? { ok: false, problem: UNAVAILABLE }
+              : renewal,
           ),
         };
       case "webhooks":
