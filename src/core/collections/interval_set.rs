@@ -60,19 +60,39 @@ impl IntervalSet {
 
     /// Removes a number. Returns true if it was present.
     pub fn remove(&mut self, number: u64) -> bool {
-        let Some((first, last)) = self.reaching(number).filter(|(first, _)| *first <= number) else {
-            return false;
-        };
-        if number == last {
-            self.intervals.remove(&last);
+        let around = self.reaching(number).filter(|(first, _)| *first <= number);
+        around.map(|interval| self.cut(interval, number, number)).is_some()
+    }
+
+    /// Adds the numbers from `first` to `last`, of which the set has none.
+    pub(crate) fn insert_interval(&mut self, first: u64, last: u64) {
+        let next = self.reaching(first);
+        assert!(
+            first <= last && next.is_none_or(|(begin, _)| last < begin),
+            "the set has none of the numbers"
+        );
+        let before = first.checked_sub(1).and_then(|end| self.intervals.remove(&end));
+        let behind = next.filter(|(begin, _)| begin - 1 == last);
+        self.intervals.insert(behind.map_or(last, |(_, end)| end), before.unwrap_or(first));
+        self.len += last - first + 1;
+    }
+
+    /// Removes the numbers from `first` to `last`, of which the set has all.
+    pub(crate) fn remove_interval(&mut self, first: u64, last: u64) {
+        let around = self.reaching(first).filter(|(begin, end)| *begin <= first && last <= *end);
+        self.cut(around.expect("the set has all of the numbers"), first, last);
+    }
+
+    fn cut(&mut self, (begin, end): (u64, u64), first: u64, last: u64) {
+        if last == end {
+            self.intervals.remove(&end);
         } else {
-            self.intervals.insert(last, number + 1);
+            self.intervals.insert(end, last + 1);
         }
-        if first < number {
-            self.intervals.insert(number - 1, first);
+        if begin < first {
+            self.intervals.insert(first - 1, begin);
         }
-        self.len -= 1;
-        true
+        self.len -= last - first + 1;
     }
 
     /// Removes the interval that starts exactly at `first` and returns the number after its end.
@@ -89,17 +109,17 @@ impl IntervalSet {
 
     /// Counts the elements greater than or equal to `number`.
     pub fn count_from(&self, number: u64) -> u64 {
-        self.from(number).map(|(first, last)| last - first + 1).sum()
+        self.intervals_from(number).map(|(first, last)| last - first + 1).sum()
     }
 
     /// Iterates in ascending order over the numbers greater than `after`, or over all for `None`.
     pub fn behind(&self, after: Option<u64>) -> impl Iterator<Item = u64> + use<'_> {
         let from = after.map_or(Some(0), |after| after.checked_add(1));
-        from.into_iter().flat_map(|from| self.from(from)).flat_map(|(first, last)| first..=last)
+        from.into_iter().flat_map(|from| self.intervals_from(from)).flat_map(|(first, last)| first..=last)
     }
 
     /// Iterates over the intervals, clipped to start at `number` or later.
-    fn from(&self, number: u64) -> impl Iterator<Item = (u64, u64)> + use<'_> {
+    pub(crate) fn intervals_from(&self, number: u64) -> impl Iterator<Item = (u64, u64)> + use<'_> {
         let intervals = self.intervals.range(Bound::Included(&number));
         intervals.map(move |(last, first)| (number.max(*first), *last))
     }

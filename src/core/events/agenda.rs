@@ -37,6 +37,22 @@ pub(in crate::events) enum Alarm {
 }
 
 impl Alarm {
+    /// Returns the number of its partition.
+    pub(in crate::events) fn topic(self) -> u32 {
+        match self {
+            Self::Due { topic }
+            | Self::BackoffEnded { topic, .. }
+            | Self::Unsettled { topic, .. }
+            | Self::LeaseExpired { topic, .. }
+            | Self::Grant { topic, .. }
+            | Self::Expires { topic, .. }
+            | Self::Retain { topic }
+            | Self::Plan { topic, .. }
+            | Self::Close { topic }
+            | Self::Paced { topic, .. } => topic,
+        }
+    }
+
     /// Returns the first alarm of this alarm's run, and this alarm's bit in the run.
     fn in_run(mut self) -> (Self, u64) {
         let place =
@@ -129,6 +145,20 @@ impl Agenda {
         self.alarms.first().map(|((at, _), _)| *at)
     }
 
+    /// Returns the alarms up to `now`, in their order.
+    pub(in crate::events) fn due(&self, now: Timestamp) -> impl Iterator<Item = Alarm> {
+        let runs = self.alarms.iter().take_while(move |((at, _), _)| *at <= now);
+        runs.flat_map(|(&(_, first), &bits)| {
+            let rests =
+                core::iter::successors(Some(bits), |bits| Some(bits & (bits - 1)).filter(|rest| *rest != 0));
+            rests.map(move |rest| {
+                let mut alarm = first;
+                alarm.seq().into_iter().for_each(|seq| *seq += u64::from(rest.trailing_zeros()));
+                alarm
+            })
+        })
+    }
+
     /// Returns the partitions whose schedules the next `most` alarms up to `now` may fire.
     pub(in crate::events) fn due_schedules(&self, now: Timestamp, most: usize) -> impl Iterator<Item = u32> {
         let due = self.alarms.iter().take_while(move |((at, _), _)| *at <= now).take(most);
@@ -192,6 +222,7 @@ mod tests {
                     agenda.set(at, alarm);
                 }
             }
+            prop_assert!(agenda.due(Timestamp::from_nanos(1)).eq(model.iter().map(|(_, alarm)| *alarm)));
             prop_assert!(core::iter::from_fn(|| agenda.take_due(Timestamp::from_nanos(1))).eq(model));
             prop_assert_eq!(agenda, Agenda::default());
         }

@@ -127,7 +127,7 @@ impl EventsState {
         }
     }
 
-    fn partition_with(&self, log: &LogId) -> Option<&Partition> {
+    pub(super) fn partition_with(&self, log: &LogId) -> Option<&Partition> {
         self.partition_of(&log.topic).filter(|known| known.id == log.id)
     }
 

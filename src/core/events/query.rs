@@ -245,15 +245,14 @@ impl Partition {
             KeptFrom::Seq(seq) => seq,
             KeptFrom::Time(at) => self.backlog.since(at),
         };
-        let mut found = self.backlog.from(seq);
         let row = |(seq, ready)| kept_seen(seq, &ready, group);
-        let rows = found.by_ref().take(ROWS_MAX).map(row).collect();
-        EventsView::Kept { rows, is_end: found.next().is_none() }
+        let rows: Vec<KeptView> = self.backlog.from(seq).take(ROWS_MAX).map(row).collect();
+        let next = rows.last().map_or(seq, |row| row.seq + 1);
+        EventsView::Kept { rows, is_end: self.backlog.next_retained(next).is_none() }
     }
 
     fn endings(&self, from: u64) -> EventsView {
         let groups: Vec<&Group> = self.present().map(|(_, group)| group).collect();
-        let mut found = self.backlog.from(from);
         let row = |(seq, ready): (u64, Ready)| {
             let endings = groups.iter().filter_map(|group| {
                 let dead = match delivery_state(group, seq, &ready) {
@@ -270,8 +269,13 @@ impl Partition {
             });
             (kept_seen(seq, &ready, None), endings.collect())
         };
-        let rows = found.by_ref().take(ENDINGS_MAX.div_ceil(groups.len().max(1))).map(row).collect();
-        EventsView::Endings { rows, is_end: found.next().is_none() }
+        let rows: Vec<_> = self.backlog.from(from).take(self.endings_in_a_page()).map(row).collect();
+        let next = rows.last().map_or(from, |(row, _)| row.seq + 1);
+        EventsView::Endings { rows, is_end: self.backlog.next_retained(next).is_none() }
+    }
+
+    pub(super) fn endings_in_a_page(&self) -> usize {
+        ENDINGS_MAX.div_ceil(self.present().count().max(1))
     }
 
     pub(super) fn recurring_seen(&self, known: &Recurring) -> RecurringView {

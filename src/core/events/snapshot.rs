@@ -175,8 +175,7 @@ impl Row {
             Self::Name(_, named) | Self::Duplicate(_, named) => reset.clamp(&mut named.accepted_at),
             Self::Ready(_, ready) => {
                 reset.clamp(&mut ready.at);
-                // Consumer groups may have passed over an event whose expiry only waits for its wake-up.
-                ready.expires.iter_mut().filter(|at| **at <= reset.from).for_each(|at| reset.shift(at));
+                ready.expires.iter_mut().for_each(|at| Ready::reset_expiry(at, reset));
             }
             Self::Group(_, head) => head.deferred_at.iter_mut().for_each(|at| reset.clamp(at)),
             Self::Of(row) => row.reset_time(reset),
@@ -289,7 +288,7 @@ fn sections_of(partition: &Partition, after: RowKey) -> Vec<Section<'_>> {
     });
     let in_ready = after < RowKey::Source(0, None);
     let last_ready = if let RowKey::Ready(seq) = after { Some(seq) } else { None };
-    let ready = in_ready.then(|| partition.backlog.saved(last_ready)).into_iter().flatten();
+    let ready = in_ready.then(|| partition.backlog.in_memory(last_ready)).into_iter().flatten();
     let ready = ready.map(move |(seq, ready)| ((number, RowKey::Ready(seq)), Row::Ready(seq, ready)));
     let in_sources = after < RowKey::Group(0, GroupRowKey::Head);
     let sources = in_sources.then(|| rows_of_sources(partition, after)).into_iter().flatten();

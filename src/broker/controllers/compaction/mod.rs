@@ -60,7 +60,9 @@ pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
         let Some(survey) = planner.plan(began, &cuts, lacks_space) else { return Ok(Next::Again) };
         let reason = survey.reason;
         let compacted = cx.attempt("compact an archive", |cx| {
-            let survey = if has_runs { without_dense_prefixes(cx, group, survey)? } else { survey };
+            // The counts on disk include the settled events.
+            let has_counts = has_runs && !reason.drops_settled();
+            let survey = if has_counts { without_dense_prefixes(cx, group, survey)? } else { survey };
             compact(cx, group, survey)
         })?;
         let now = cx.now()?;

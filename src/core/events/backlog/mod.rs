@@ -2,7 +2,10 @@
 //!
 //! An event stays until every consumer group has settled it; it has then *ended*. The most recent
 //! ended events are retained for groups that are created later.
+//!
+//! Counts and first events cover those on disk (`cold.rs`). Any other use of an event needs it in memory.
 
+pub(super) mod cold;
 mod ready_map;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
@@ -10,7 +13,9 @@ use crate::collections::IntervalSet;
 use crate::events::api::command::Stored;
 use crate::events::bounds::Bounds;
 use crate::events::schedule::{Due, Record};
-use crate::types::Timestamp;
+use crate::types::{TimeReset, Timestamp};
+use cold::ColdEvents;
+pub(in crate::events) use cold::Stage;
 use ready_map::ReadyMap;
 
 /// An event that is ready.
@@ -31,6 +36,13 @@ pub(in crate::events) struct Ready {
 }
 
 impl Ready {
+    /// Consumer groups may have passed over an event whose expiry only waits for its wake-up, so that stays due.
+    pub(in crate::events) fn reset_expiry(at: &mut Timestamp, reset: TimeReset) {
+        if *at <= reset.from {
+            reset.shift(at);
+        }
+    }
+
     /// Marks the event as ended if `groups` groups have settled it. Returns true if it ended just
     /// now.
     fn ends_with(&mut self, groups: u32) -> bool {
@@ -49,6 +61,7 @@ pub(in crate::events) struct Backlog {
     ended: IntervalSet,
     /// The total bytes of payloads and meta.
     bytes: u64,
+    pub(in crate::events) cold: ColdEvents,
 }
 
 impl Backlog {
@@ -64,16 +77,40 @@ impl Backlog {
 
     /// Returns the sequence number of the oldest retained event, or the next one if there is none.
     pub(in crate::events) fn first_seq(&self) -> u64 {
-        self.events.first().map_or(self.next_seq, |(seq, _)| seq)
+        self.first().map_or(self.next_seq, |(seq, _)| seq)
     }
 
+    /// # Panics
+    /// If the event is on disk, which means that its entry or query has not declared it.
+    #[inline]
     pub(in crate::events) fn get(&self, seq: u64) -> Option<Ready> {
+        let ready = self.events.get(seq);
+        assert!(ready.is_some() || !self.cold.contains(seq), "event {seq} is used while it is on disk");
+        ready
+    }
+
+    /// Like [`Self::get`], for a caller that needs only events which never move to disk.
+    #[inline]
+    pub(in crate::events) fn get_in_memory(&self, seq: u64) -> Option<Ready> {
         self.events.get(seq)
+    }
+
+    /// Returns the first retained event from `from` on.
+    pub(in crate::events) fn next_retained(&self, from: u64) -> Option<u64> {
+        self.events.from(from).next().map(|(seq, _)| seq).into_iter().chain(self.cold.next(from)).min()
+    }
+
+    pub(in crate::events) fn hot_count(&self) -> u64 {
+        self.events.len()
+    }
+
+    pub(in crate::events) fn ended_count(&self) -> u64 {
+        self.ended.len()
     }
 
     /// Counts all retained events.
     pub(in crate::events) fn kept(&self) -> u64 {
-        self.events.len()
+        self.events.len() + self.cold.len()
     }
 
     pub(in crate::events) fn bytes(&self) -> u64 {
@@ -83,20 +120,29 @@ impl Backlog {
     /// Returns the oldest ended event.
     pub(in crate::events) fn first_ended(&self) -> Option<(u64, Ready)> {
         let seq = self.ended.first()?;
-        Some((seq, self.events.get(seq)?))
+        self.events.get(seq).map(|ready| (seq, ready)).or_else(|| self.cold.first_of(Stage::Ended))
     }
 
     /// Returns the oldest event.
     pub(in crate::events) fn first(&self) -> Option<(u64, Ready)> {
-        self.events.first()
+        if self.cold.is_empty() {
+            return self.events.first();
+        }
+        let cold = Stage::ALL.into_iter().filter_map(|stage| self.cold.first_of(stage));
+        self.events.first().into_iter().chain(cold).min_by_key(|(seq, _)| *seq)
     }
 
     /// Returns the sequence number of the first event that became ready at or after `at`.
     pub(in crate::events) fn since(&self, at: Timestamp) -> u64 {
+        self.since_in_memory(at).max(self.cold.last_before(at).map_or(0, |seq| seq + 1))
+    }
+
+    /// Like [`Self::since`], but it takes no event on disk for an earlier one.
+    pub(in crate::events) fn since_in_memory(&self, at: Timestamp) -> u64 {
         let (mut least, mut most) = (self.first_seq(), self.next_seq);
         while least < most {
             let middle = least + (most - least) / 2;
-            match self.from(middle).next() {
+            match self.events.from(middle).next() {
                 Some((seq, ready)) if ready.at < at => least = seq + 1,
                 _ => most = middle,
             }
@@ -158,7 +204,7 @@ impl Backlog {
     /// `groups` have settled it. If no group remains, it ends only if `alone` is set or it has
     /// expired.
     pub(in crate::events) fn release(&mut self, seq: u64, had_settled: bool, groups: u32, alone: bool) {
-        let Some(mut ready) = self.events.get(seq) else { return };
+        let Some(mut ready) = self.get(seq) else { return };
         if had_settled && !ready.expired {
             ready.settled_by -= 1;
         }
@@ -172,7 +218,7 @@ impl Backlog {
     }
 
     /// Removes the oldest ended event if it exceeds the bounds. An event that newer groups still
-    /// need, according to `holders`, stays and no longer counts as ended.
+    /// need, according to `holders`, stays and no longer counts as ended. It stops at an event on disk.
     pub(in crate::events) fn drop_oldest(
         &mut self,
         bounds: &Bounds,
@@ -180,7 +226,7 @@ impl Backlog {
     ) -> Option<(u64, Ready)> {
         loop {
             let (seq, ready) = self.first_ended()?;
-            if !bounds.evicts(seq, ready.at, self.ended.len(), self.bytes) {
+            if !bounds.evicts(seq, ready.at, self.ended.len(), self.bytes) || self.cold.contains(seq) {
                 return None;
             }
             let goes = ready.settled_by >= holders(seq, &ready);
@@ -204,7 +250,7 @@ impl Backlog {
 
     /// Removes an ended event, unless fewer than `holders` groups have settled it.
     pub(in crate::events) fn drop_ended(&mut self, seq: u64, holders: u32) -> Option<Ready> {
-        let ready = self.events.get(seq).filter(|ready| ready.ended && ready.settled_by >= holders)?;
+        let ready = self.get(seq).filter(|ready| ready.ended && ready.settled_by >= holders)?;
         self.bytes -= u64::from(ready.record.bytes);
         self.ended.remove(seq);
         self.events.remove(seq)
@@ -212,6 +258,7 @@ impl Backlog {
 
     /// Points an event at a new copy of its payload. Returns the old location.
     pub(in crate::events) fn relocate(&mut self, seq: u64, stored: Stored) -> Option<Stored> {
+        assert!(!self.cold.contains(seq), "event {seq} is moved while it is on disk");
         self.events.update(seq, |ready| core::mem::replace(&mut ready.record.stored, stored))
     }
 
@@ -224,13 +271,14 @@ impl Backlog {
         Some((seq, ready))
     }
 
-    /// Returns the events from `seq` on, in order.
+    /// Returns the events from `seq` on, in order, as far as the first one on disk.
     pub(in crate::events) fn from(&self, seq: u64) -> impl Iterator<Item = (u64, Ready)> {
-        self.events.from(seq)
+        let edge = self.cold.next(seq).unwrap_or(u64::MAX);
+        self.events.from(seq).take_while(move |(seq, _)| *seq < edge)
     }
 
-    /// Returns the events after `after`, in order.
-    pub(in crate::events) fn saved(&self, after: Option<u64>) -> impl Iterator<Item = (u64, Ready)> {
+    /// Returns the events in memory after `after`, in order.
+    pub(in crate::events) fn in_memory(&self, after: Option<u64>) -> impl Iterator<Item = (u64, Ready)> {
         self.events.from(after.map_or(0, |after| after.saturating_add(1)))
     }
 

@@ -7,7 +7,7 @@
 //! The layout depends on the order of past changes, so maps are compared by their events.
 
 use alloc::vec::Vec;
-use core::ops::Bound;
+use core::ops::{Bound, Range};
 use core::{fmt, iter};
 
 use super::Ready;
@@ -15,7 +15,7 @@ use crate::collections::PersistentMap;
 use crate::events::api::command::Stored;
 use crate::events::name::NameTag;
 use crate::events::schedule::Record;
-use crate::types::{Timestamp, usize_of};
+use crate::types::{Timestamp, u64_of, usize_of};
 
 /// Ready events by sequence number. Cloning it takes constant time.
 #[derive(Clone, Default)]
@@ -77,6 +77,23 @@ impl ReadyMap {
         self.pages.range(Bound::Included(&first)).flat_map(move |(number, page)| {
             page.events(*number, if *number == first { place_of(seq) } else { 0 })
         })
+    }
+
+    /// Returns true if the range has `count` events or more.
+    pub(super) fn has_at_least(&self, count: u64, seqs: Range<u64>) -> bool {
+        let pages = self.pages.range(Bound::Included(&(seqs.start / PLACES)));
+        let mut found = 0;
+        for (number, page) in pages.take_while(|(number, _)| **number * PLACES < seqs.end) {
+            if found >= count {
+                break;
+            }
+            let below = |seq: u64| match seq.saturating_sub(number * PLACES) {
+                PLACES.. => page.rows.len(),
+                place => rank(page.present, place_of(place)),
+            };
+            found += u64_of(below(seqs.end) - below(seqs.start));
+        }
+        found >= count
     }
 
     /// Adds an event, or replaces the one with this sequence number.
@@ -314,6 +331,8 @@ mod tests {
                 prop_assert_eq!(map.get(seq), model.get(&seq).copied());
             }
             prop_assert!(map.from(from).eq(model.range(from..).map(|(seq, ready)| (*seq, *ready))));
+            let count = u64::try_from(model.range(from..from + 70).count()).unwrap();
+            prop_assert!(map.has_at_least(count, from..from + 70) && !map.has_at_least(count + 1, from..from + 70));
             prop_assert_eq!(map.first(), model.first_key_value().map(|(seq, ready)| (*seq, *ready)));
             prop_assert_eq!(usize::try_from(map.len()).unwrap(), model.len());
         }

@@ -32,6 +32,10 @@ impl EventsState {
             let agenda = &mut self.agenda;
             match (alarm, group.and_then(|number| partition.groups.get_mut(&number))) {
                 (Alarm::Due { .. }, _) => handled = partition.fire(at, left, moment, agenda),
+                (Alarm::Expires { seq, .. }, _) if partition.backlog.cold.contains(seq) => {
+                    agenda.set(at, alarm);
+                    handled = 0;
+                }
                 (Alarm::Expires { seq, .. }, _) => partition.expire(seq, agenda),
                 (Alarm::Close { .. }, _) => {
                     partition.close_further(moment, agenda);

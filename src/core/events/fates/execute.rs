@@ -35,7 +35,7 @@ impl EventsState {
                 partition.adopt_duplicates();
             }
             if gains(Feature::Logs) {
-                for (seq, ready) in partition.backlog.saved(None) {
+                for (seq, ready) in partition.backlog.in_memory(None) {
                     partition.log.times.note(seq, ready.record.due_ms);
                 }
             }
@@ -141,7 +141,7 @@ impl Partition {
     fn adopt_duplicates(&mut self) {
         let scheduled =
             self.schedule.saved(None).map(|record| (record, Fate::Scheduled { due_ms: record.due_ms }));
-        let ready = self.backlog.saved(None).filter(|(_, ready)| !ready.ended && !ready.expired);
+        let ready = self.backlog.in_memory(None).filter(|(_, ready)| !ready.ended && !ready.expired);
         for (record, fate) in scheduled.chain(ready.map(|(seq, ready)| (ready.record, Fate::Ready { seq }))) {
             if self.ids.event(record.name, record.offset).is_none() {
                 // Schema 1 did not keep the time. The holder of the name was accepted earlier.

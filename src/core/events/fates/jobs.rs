@@ -16,6 +16,7 @@ use crate::events::api::log_command::LogId;
 use crate::events::event::FieldTable;
 use crate::events::group::Moment;
 use crate::events::name::NameHash;
+use crate::events::partition::Partition;
 use crate::events::topic::WHY_BYTES_MAX;
 use crate::events::{BATCH_MAX, EventsState, check_range};
 use crate::types::{u64_of, usize_of};
@@ -110,7 +111,7 @@ impl EventsState {
             let (settlement, _) =
                 settlements.get(usize_of(u64::from(report.index))).ok_or(EventsError::Malformed)?;
             check_report(report, settlement)?;
-            offsets.push(partition.backlog.get(settlement.seq).map(|ready| ready.record.offset));
+            offsets.push(partition.backlog.get_in_memory(settlement.seq).map(|ready| ready.record.offset));
         }
         let answer = self.settle((&topic, &group), member, (settlements, &statuses), after, moment)?;
         let EventsAnswer::Settled { results, .. } = &answer else { unreachable!("settlements have results") };
@@ -170,10 +171,14 @@ impl EventsState {
         Ok(JobAnswer::Cancelled(cancelled))
     }
 
-    fn notices_after(&self, after: u32) -> Option<NoticePage> {
+    /// Returns the first partition after this number that has notices.
+    pub(in crate::events) fn partition_with_notices(&self, after: u32) -> Option<&Partition> {
         let mut later = self.partitions.range(Bound::Excluded(&after)).map(|(_, partition)| partition);
-        let partition =
-            later.find(|partition| partition.closes.is_none() && !partition.jobs.notices.is_empty())?;
+        later.find(|partition| partition.closes.is_none() && !partition.jobs.notices.is_empty())
+    }
+
+    fn notices_after(&self, after: u32) -> Option<NoticePage> {
+        let partition = self.partition_with_notices(after)?;
         let rows = partition.jobs.notices.oldest().into_iter().map(|(number, notice)| {
             let stored = match notice.subject {
                 NoticeSubject::DeadLetter { seq, .. } => {

@@ -4,12 +4,13 @@ use core::ops::Bound;
 
 use super::flows::Place;
 use super::members::Member;
+use super::sorting::SORTED_MAX;
 use super::{Group, GroupKey, Moment, Open};
 use crate::collections::NumberRun;
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::{GrantId, MemberId, Mode};
-use crate::events::job_state::{Job, JobState, Lane};
-use crate::types::{Timestamp, u64_of};
+use crate::events::job_state::{Job, JobState, Lane, Lanes};
+use crate::types::{Timestamp, u64_of, usize_of};
 
 /// The backlog's state of an event that is about to be granted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -40,11 +41,11 @@ impl Group {
     ///
     /// Members are served round-robin. Each gets its share as one consecutive run, because
     /// neighbouring payloads are read from the log together. `end` is the end of the ready
-    /// sequence, and `candidate` looks up an event in it.
+    /// sequence, and `candidate` looks up an event in it. `edge` is the group's next event that is on disk, or `end`.
     pub(in crate::events) fn grant(
         &mut self,
         place: GroupKey,
-        end: u64,
+        (edge, end): (u64, u64),
         candidate: impl Fn(u64) -> Candidate,
         jobs: &JobState,
         moment: Moment,
@@ -55,7 +56,8 @@ impl Group {
         if self.head.is_paused {
             return;
         }
-        if (jobs.head.has_lanes || self.limits_flows()) && !self.sort(end, &candidate, jobs) {
+        let sorts = jobs.head.lanes == Lanes::InUse || self.limits_flows();
+        if sorts && (!self.sort(edge, &candidate, jobs) || self.head.next < end) {
             return self.defer_work(place, moment, agenda);
         }
         let tracks_jobs = self.tracks_jobs();
@@ -67,7 +69,7 @@ impl Group {
         let mut steps = 0;
         let mut granted: Option<(NumberRun, Open)> = None;
         while room > 0 && self.has_buffered(end) {
-            if steps == STEPS_MAX {
+            if steps == STEPS_MAX || (edge..end).contains(&self.head.next) {
                 self.defer_work(place, moment, agenda);
                 break;
             }
@@ -119,6 +121,27 @@ impl Group {
             }
         }
         self.open_deliveries(place, granted, agenda);
+    }
+
+    /// Returns the most new events that the group's grants look at, if it gains `credits`.
+    pub(in crate::events) fn reach(&self, credits: u64, sorts: bool) -> u64 {
+        let room = credits + self.members.values().map(Member::room).sum::<u64>();
+        let passed_over = self.settled.behind(self.head.next.checked_sub(1)).take(usize_of(STEPS_MAX.into()));
+        if sorts || self.limits_flows() {
+            SORTED_MAX.into()
+        } else if room == 0 {
+            0
+        } else if self.head.options.mode == Mode::Ordered {
+            room + u64::from(STEPS_MAX)
+        } else {
+            // Reaching the edge defers the grants, even if the last credit has gone to a retry.
+            room + u64_of(passed_over.count()) + 1
+        }
+    }
+
+    /// Sums the credits of the members.
+    pub(in crate::events) fn credits(&self) -> u64 {
+        self.members.values().map(|member| u64::from(member.credits)).sum()
     }
 
     /// Sets an alarm so that the next log entry continues to grant or to retire, unless one is set.

@@ -44,6 +44,7 @@ pub(in crate::events) use members::Member;
 use repeats::Repeats;
 pub(in crate::events) use saved::{GroupRow, GroupRowKey};
 pub(in crate::events) use settle::Ended;
+pub(in crate::events) use sorting::SORTED_MAX;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{IntervalSet, PersistentMap, RunMap};
@@ -280,11 +281,21 @@ impl Group {
     /// is the event's ordering key.
     pub(in crate::events) fn is_settled(&self, seq: u64, key: u64) -> bool {
         let is_passed = seq < self.head.floor || self.settled.contains(seq);
-        let is_buffered = self.again.contains_key(&seq)
+        is_passed && !self.is_in_progress(seq, key)
+    }
+
+    /// Returns true if the group may come back to the event other than by reaching it in the ready sequence.
+    pub(in crate::events) fn is_working_on(&self, seq: u64, key: u64) -> bool {
+        self.is_in_progress(seq, key) || self.dead.contains_key(&seq) || self.earlier.contains(seq)
+    }
+
+    fn is_in_progress(&self, seq: u64, key: u64) -> bool {
+        self.again.contains_key(&seq)
             || self.repeats.contains(seq)
             || self.held.contains_key(&(key, seq))
-            || self.jobs.flows.places.contains_key(&seq);
-        is_passed && !is_buffered && !self.open.contains_key(&seq) && !self.resting.contains_key(&seq)
+            || self.jobs.flows.places.contains_key(&seq)
+            || self.open.contains_key(&seq)
+            || self.resting.contains_key(&seq)
     }
 
     pub(in crate::events) fn member(&self, member: MemberId) -> Option<&Member> {

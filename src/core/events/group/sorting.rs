@@ -54,4 +54,4 @@ impl Group {
 }
 
 /// The maximum number of events that one log entry sorts. It exceeds what a command can publish.
-const SORTED_MAX: u32 = 16_384;
+pub(in crate::events) const SORTED_MAX: u32 = 16_384;

@@ -41,15 +41,33 @@ pub(in crate::events) struct JobState {
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) struct JobHead {
-    /// True once an event with a flow or a priority has become ready. Consumer groups then sort all events into lanes.
-    pub has_lanes: bool,
+    pub lanes: Lanes,
     /// The highest offset of an event whose result was displaced.
     pub results_lost_to: Option<u64>,
     /// Of the cancelled deliveries with the latest grant, the one with the lowest sequence number.
     pub last_revoked: Option<GrantId>,
 }
 
+/// The furthest that an event with a flow or a priority has come.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) enum Lanes {
+    #[default]
+    Unused,
+    /// One has become ready. Consumer groups sort all events into lanes.
+    InUse,
+    /// One has been accepted.
+    Expected,
+}
+
 impl JobState {
+    pub(in crate::events) fn accept(&mut self, offset: u64, job: Job) {
+        if job.lane != Lane::default() && self.head.lanes == Lanes::Unused {
+            self.head.lanes = Lanes::Expected;
+        }
+        self.pending.insert(offset, job);
+    }
+
     /// Returns the options of a retained event.
     #[inline]
     pub(in crate::events) fn of(&self, seq: u64) -> Option<&Job> {
@@ -62,7 +80,9 @@ impl JobState {
     }
 
     pub(in crate::events) fn make_ready(&mut self, seq: u64, job: Job) {
-        self.head.has_lanes |= job.lane != Lane::default();
+        if job.lane != Lane::default() {
+            self.head.lanes = Lanes::InUse;
+        }
         if let Some(key) = job.terms().singleton {
             self.singletons.insert(key, seq);
         }
@@ -70,7 +90,7 @@ impl JobState {
         assert!(replaced.is_none(), "event {seq} becomes ready once");
     }
 
-    /// Drops the options of an event that has left the backlog.
+    /// Drops the options of an event that has left the backlog or the memory.
     #[inline]
     pub(in crate::events) fn forget(&mut self, seq: u64) {
         if !self.ready.is_empty()

@@ -111,6 +111,9 @@ impl Partition {
         let Some(group) = self.groups.get_mut(&number) else { return };
         let ended = group.end_deliveries(place, RELEASE_BATCH_MAX, agenda);
         for _ in ended..RELEASE_BATCH_MAX {
+            if self.is_next_release_on_disk(number) {
+                break;
+            }
             if !self.release_next(number) {
                 if let Some(mut group) = self.groups.remove(&number) {
                     group.clear_alarm(place, agenda);
@@ -123,6 +126,12 @@ impl Partition {
             group.defer_work(place, moment, agenda);
         }
         self.apply_retention(moment, agenda);
+    }
+
+    fn is_next_release_on_disk(&self, number: u32) -> bool {
+        let group = self.groups.get(&number).filter(|_| !self.backlog.cold.is_empty());
+        let next = group.and_then(|group| self.backlog.next_retained(group.head.start));
+        next.is_some_and(|seq| self.backlog.cold.contains(seq))
     }
 
     /// Releases one event of a retiring group. Returns false if none is left.

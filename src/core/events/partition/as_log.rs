@@ -21,9 +21,10 @@ use crate::types::{Nanos, Timestamp};
 impl Partition {
     pub(in crate::events) fn read_log(&self, read: &LogRead, bytes_max: u64, runs_max: usize) -> LogPage {
         let (start, end) = (self.log_start(), self.backlog.next_seq());
-        let from = read.from.max(start);
-        let from = read.since_ms.map_or(from, |since| self.log.times.first_since(from, since).unwrap_or(end));
-        let (mut runs, mut bytes, mut next) = (Vec::<LogRun>::new(), 0, end);
+        let from = self.first_read(read);
+        let mut runs = Vec::<LogRun>::new();
+        let mut bytes = 0;
+        let mut next = self.backlog.cold.next(from).unwrap_or(end);
         for (examined, (seq, Ready { record, at, expired, .. })) in self.backlog.from(from).enumerate() {
             let size = u64::from(record.bytes.max(1));
             let continues = |run: &&mut LogRun| {
@@ -60,6 +61,13 @@ impl Partition {
             cleaning: self.log.head.cleaning,
             timestamp_max: read.since_ms.and_then(|_| self.log.times.pages(0).map(|(_, max)| max).max()),
         }
+    }
+
+    /// Returns the sequence number at which a read begins.
+    pub(in crate::events) fn first_read(&self, read: &LogRead) -> u64 {
+        let from = read.from.max(self.log_start());
+        let end = self.backlog.next_seq();
+        read.since_ms.map_or(from, |since| self.log.times.first_since(from, since).unwrap_or(end))
     }
 
     /// Raises the start, and returns it. Events that a consumer group needs stay for that group.
@@ -128,7 +136,7 @@ impl Partition {
     }
 
     pub(super) fn prune_times(&mut self, removed: u64) {
-        self.log.times.prune(removed, |from| self.backlog.from(from).next().map(|(seq, _)| seq));
+        self.log.times.prune(removed, |from| self.backlog.next_retained(from));
     }
 
     /// Records that retention has removed an event, and perhaps those before it in its page of the time index.

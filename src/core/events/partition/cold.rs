@@ -3,7 +3,7 @@
 //! An event moves with all its state, so the rest of the partition works as if the admitted events had never left.
 //! It only adds the counts and the first rows of those on disk.
 //!
-//! These stay in memory: ready events and their ids, and events that share their id with another.
+//! Events that share their id with another stay in memory. `cold_backlog.rs` moves the ready events.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -11,7 +11,9 @@ use alloc::vec::Vec;
 use super::Partition;
 use super::cold_rows::{Holder, ScheduledRow};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::events::agenda::Agenda;
+use crate::events::agenda::{Agenda, Alarm};
+use crate::events::backlog::Stage;
+use crate::events::backlog::cold::{ColdPart, ColdPartKey};
 use crate::events::ids::{ColdIds, Fate};
 use crate::events::name::{NameHash, NameTag};
 use crate::events::references::{ColdReferences, Payloads};
@@ -24,7 +26,7 @@ pub(in crate::events) struct Cold {
     pub table: ColdTable,
     pub references: ColdReferences,
     /// Empty while the table is.
-    resets: Vec<Timestamp>,
+    pub(super) resets: Vec<Timestamp>,
 }
 
 /// A snapshot row. A partition without runs has none.
@@ -34,6 +36,7 @@ pub(in crate::events) enum ColdRow {
     Table(TablePart),
     Reference(u64, Payloads),
     Summary(Box<Summary>),
+    Retained(ColdPart),
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
@@ -41,6 +44,7 @@ pub(in crate::events) enum ColdRow {
 pub(in crate::events) enum ColdRowKey {
     Table(TablePartKey),
     Reference(u64),
+    Retained(ColdPartKey),
     Summary,
 }
 
@@ -55,8 +59,10 @@ pub(in crate::events) struct Summary {
 
 impl ColdRow {
     pub(in crate::events) fn reset_time(&mut self, reset: TimeReset) {
-        if let Self::Summary(summary) = self {
-            summary.resets.push(reset.to);
+        match self {
+            Self::Summary(summary) => summary.resets.push(reset.to),
+            Self::Retained(part) => part.reset_time(reset),
+            Self::Table(_) | Self::Reference(..) => {}
         }
     }
 }
@@ -68,7 +74,7 @@ impl Partition {
     }
 
     pub(in crate::events) fn hot_rows(&self) -> u64 {
-        self.schedule.hot_count() + self.ids.hot_finished_count()
+        self.schedule.hot_count() + self.backlog.hot_count() + self.ids.hot_finished_count()
     }
 
     /// Returns an op below which no payload is needed.
@@ -96,7 +102,9 @@ impl Partition {
                     &value,
                 );
             }
-        } else if lane == FINISHED {
+        } else if let Some(stage) = stage_of(lane) {
+            self.list_retained(stage, after, batch);
+        } else {
             for (offset, name) in self.ids.hot_finished(after.map(|key| key.id)) {
                 if batch.is_full() {
                     return;
@@ -114,6 +122,9 @@ impl Partition {
 
     /// Returns false if the event has changed since it was listed.
     pub(in crate::events) fn evict_row(&mut self, row: Row<'_>) -> bool {
+        if let Some(stage) = stage_of(row.lane) {
+            return self.evict_retained(stage, row);
+        }
         let offset = row.key.id;
         let mut value = Vec::with_capacity(row.value.len());
         let holder = if row.lane == SCHEDULED {
@@ -141,6 +152,9 @@ impl Partition {
     }
 
     pub(in crate::events) fn admit_row(&mut self, row: Row<'_>) {
+        if let Some(stage) = stage_of(row.lane) {
+            return self.admit_retained(stage, row);
+        }
         let holder = if row.lane == SCHEDULED {
             self.admit_scheduled(ScheduledRow::of(row.key, row.value, &self.cold.resets).expect(OWN_ROW))
         } else {
@@ -153,6 +167,7 @@ impl Partition {
 
     /// Notes the first rows on disk. The earliest due time stays as it was, so no alarm changes.
     pub(in crate::events) fn follow_table(&mut self) {
+        self.follow_retained();
         let Cold { table, resets, .. } = &mut self.cold;
         self.schedule.first_cold = table.first(SCHEDULED).map(|row| slot_of(row.key));
         self.ids.cold.oldest =
@@ -168,7 +183,8 @@ impl Partition {
     }
 
     /// Drops all that a deleted topic has on disk.
-    pub(super) fn forget_cold_rows(&mut self) {
+    pub(super) fn forget_cold_rows(&mut self, agenda: &mut Agenda) {
+        self.forget_cold_retained(agenda);
         self.cold = Cold::default();
         self.ids.cold = ColdIds::default();
         self.schedule.cold_count = 0;
@@ -179,15 +195,17 @@ impl Partition {
         &self,
         after: Option<ColdRowKey>,
     ) -> impl Iterator<Item = (ColdRowKey, ColdRow)> {
-        let (last_part, last_span) = match after {
-            None => (Some(None), Some(None)),
-            Some(ColdRowKey::Table(key)) => (Some(Some(key)), Some(None)),
-            Some(ColdRowKey::Reference(span)) => (None, Some(Some(span))),
-            Some(ColdRowKey::Summary) => (None, None),
+        let (last_part, last_span, last_retained) = match after {
+            None => (Some(None), Some(None), Some(None)),
+            Some(ColdRowKey::Table(key)) => (Some(Some(key)), Some(None), Some(None)),
+            Some(ColdRowKey::Reference(span)) => (None, Some(Some(span)), Some(None)),
+            Some(ColdRowKey::Retained(key)) => (None, None, Some(Some(key))),
+            Some(ColdRowKey::Summary) => (None, None, None),
         };
         let parts = last_part.into_iter().flat_map(|last| self.cold.table.parts(last));
         let spans = last_span.into_iter().flat_map(|last| self.cold.references.saved(last));
-        let summary = (last_span.is_some() && !self.cold.table.is_empty()).then(|| Summary {
+        let retained = last_retained.into_iter().flat_map(|last| self.backlog.cold.saved(last));
+        let summary = (last_retained.is_some() && !self.cold.table.is_empty()).then(|| Summary {
             scheduled: self.schedule.cold_count,
             names: self.ids.cold.names,
             finished: self.ids.cold.finished,
@@ -200,6 +218,7 @@ impl Partition {
                     (ColdRowKey::Reference(span), ColdRow::Reference(span, payloads))
                 }),
             )
+            .chain(retained.map(|(key, part)| (ColdRowKey::Retained(key), ColdRow::Retained(part))))
             .chain(summary.map(|summary| (ColdRowKey::Summary, ColdRow::Summary(Box::new(summary)))))
     }
 
@@ -208,6 +227,12 @@ impl Partition {
         match row {
             ColdRow::Table(part) => self.cold.table.restore(part).then_some(())?,
             ColdRow::Reference(span, payloads) => self.cold.references.restore(span, payloads),
+            ColdRow::Retained(part) => {
+                self.backlog.restore_cold(part);
+                if let ColdPart::Expiry { seq, at } = part {
+                    agenda.set(at, Alarm::Expires { topic: self.number, seq });
+                }
+            }
             ColdRow::Summary(summary) => {
                 let Summary { scheduled, names, finished, resets } = *summary;
                 let before = self.schedule.next();
@@ -290,6 +315,18 @@ pub(in crate::events) fn bare_id_tag(id: NameTag) -> u64 {
     !id.number()
 }
 
+/// Returns the lane of retained events, which is sorted by sequence number.
+pub(in crate::events) fn lane_of(stage: Stage) -> u8 {
+    match stage {
+        Stage::Unended => 2,
+        Stage::Ended => 3,
+    }
+}
+
+fn stage_of(lane: u8) -> Option<Stage> {
+    Stage::ALL.into_iter().find(|stage| lane_of(*stage) == lane)
+}
+
 fn slot_of(key: RowKey) -> Slot {
     Slot { due_ms: key.position.cast_signed(), offset: key.id }
 }
@@ -298,4 +335,4 @@ fn slot_of(key: RowKey) -> Slot {
 pub(in crate::events) const SCHEDULED: u8 = 0;
 /// The lane of the ids of finished events, by offset.
 pub(in crate::events) const FINISHED: u8 = 1;
-const OWN_ROW: &str = "a partition can decode the rows that it has listed";
+pub(super) const OWN_ROW: &str = "a partition can decode the rows that it has listed";

@@ -2,15 +2,20 @@
 //!
 //! ```text
 //! scheduled  flags | name and acceptance, or else the name's tag | op | command | item | bytes | key hash | options
+//! retained   flags | ready time | due time | name and acceptance, or else any tag | op | command | item | bytes
+//!            | settlements | any key hash | options
 //! finished   name and acceptance | fate
 //! ```
 //!
-//! Hashes and times have a fixed size. The key of a row has the event's offset, and the due time of a scheduled one.
+//! Hashes and times have a fixed size. The key of a row has the event's offset, and the due time of a scheduled one
+//! or the sequence number of a retained one.
 
 use alloc::vec::Vec;
 
+use super::NANOS_PER_MS;
 use crate::codec::{self, wire};
 use crate::events::api::command::Stored;
+use crate::events::backlog::{Ready, Stage};
 use crate::events::ids::{Fate, Named};
 use crate::events::job_state::Job;
 use crate::events::name::{NameHash, NameTag};
@@ -28,6 +33,14 @@ pub(super) struct ScheduledRow {
     pub job: Option<Job>,
 }
 
+/// The row of a ready event that has not expired. Its expiry time stays in memory.
+pub(super) struct RetainedRow {
+    pub ready: Ready,
+    /// `None` for a Kafka record without a message id, and for an event that has given up its name.
+    pub holder: Option<Holder>,
+    pub job: Option<Job>,
+}
+
 /// A name, and its entry in the id table.
 pub(super) struct Holder {
     pub name: NameHash,
@@ -39,7 +52,6 @@ pub(super) type Resets<'a> = &'a [Timestamp];
 
 impl ScheduledRow {
     pub(super) fn put(&self, resets: Resets<'_>, out: &mut Vec<u8>) {
-        let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
         let has_options = self.expires_ms.is_some() || self.job.is_some();
         out.push(
             flag(self.holder.is_some(), HAS_NAME)
@@ -50,10 +62,7 @@ impl ScheduledRow {
             Some(holder) => holder.put_name(resets, out),
             None => out.extend(self.record.name.number().to_le_bytes()),
         }
-        let Stored { op, index, item } = self.record.stored;
-        for integer in [op.get(), index.into(), item.into(), self.record.bytes.into()] {
-            varint::put(out, integer);
-        }
+        put_payload(self.record, out);
         out.extend(self.record.key.to_le_bytes());
         out.extend(self.bare_id.into_iter().flat_map(|id| id.number().to_le_bytes()));
         if has_options {
@@ -74,9 +83,7 @@ impl ScheduledRow {
             });
         }
         let name = holder.as_ref().map(|holder| holder.name.tag()).or_else(|| take_tag(rest))?;
-        let stored =
-            Stored { op: Op::new(varint::take(rest)?), index: take_u32(rest)?, item: take_u32(rest)? };
-        let bytes = take_u32(rest)?;
+        let (stored, bytes) = take_payload(rest)?;
         let record = Record {
             offset: key.id,
             due_ms,
@@ -88,6 +95,67 @@ impl ScheduledRow {
         let bare_id = if flags & HAS_BARE_ID != 0 { Some(take_tag(rest)?) } else { None };
         let (expires_ms, job) = if flags & HAS_OPTIONS != 0 { decode(rest)? } else { (None, None) };
         Some(Self { record, holder, expires_ms, bare_id, job })
+    }
+}
+
+impl RetainedRow {
+    pub(super) fn put(&self, resets: Resets<'_>, out: &mut Vec<u8>) {
+        let Ready { record, settled_by, at, .. } = self.ready;
+        let has_tag = self.holder.is_none() && record.name != NameTag::default();
+        out.push(
+            flag(self.holder.is_some(), HAS_NAME)
+                | flag(has_tag, HAS_TAG_ALONE)
+                | flag(record.key != 0, HAS_KEY)
+                | flag(self.job.is_some(), HAS_OPTIONS),
+        );
+        put_time(at, resets, out);
+        varint::put(out, (at.as_nanos() / NANOS_PER_MS).wrapping_sub(record.due_ms.cast_unsigned()));
+        if let Some(Holder { name, named }) = self.holder {
+            out.extend(name.to_bytes());
+            varint::put(out, at.as_nanos().wrapping_sub(named.accepted_at.as_nanos()));
+        } else if has_tag {
+            out.extend(record.name.number().to_le_bytes());
+        }
+        put_payload(record, out);
+        varint::put(out, settled_by.into());
+        if record.key != 0 {
+            out.extend(record.key.to_le_bytes());
+        }
+        if let Some(job) = &self.job {
+            codec::encode_to(job, out);
+        }
+    }
+
+    pub(super) fn of(stage: Stage, key: RowKey, mut value: &[u8], resets: Resets<'_>) -> Option<Self> {
+        let rest = &mut value;
+        let flags = *rest.split_off_first()?;
+        let (at, later_resets) = take_time(rest, resets)?;
+        let due_ms = (at.as_nanos() / NANOS_PER_MS).wrapping_sub(varint::take(rest)?).cast_signed();
+        let mut holder = None;
+        let mut tag = NameTag::default();
+        if flags & HAS_NAME != 0 {
+            let name = NameHash::from_bytes(take_array(rest)?);
+            let accepted_at = Timestamp::from_nanos(at.as_nanos().wrapping_sub(varint::take(rest)?));
+            let accepted_at = after_resets(accepted_at, later_resets);
+            let fate = Fate::Ready { seq: key.position };
+            holder = Some(Holder { name, named: Named { offset: key.id, accepted_at, fate } });
+            tag = name.tag();
+        } else if flags & HAS_TAG_ALONE != 0 {
+            tag = take_tag(rest)?;
+        }
+        let (stored, bytes) = take_payload(rest)?;
+        let settled_by = take_u32(rest)?;
+        let key_hash = if flags & HAS_KEY != 0 { u64::from_le_bytes(take_array(rest)?) } else { 0 };
+        let job = if flags & HAS_OPTIONS != 0 { Some(decode(rest)?) } else { None };
+        let ready = Ready {
+            record: Record { offset: key.id, due_ms, stored, name: tag, key: key_hash, bytes },
+            settled_by,
+            ended: stage == Stage::Ended,
+            at: after_resets(at, later_resets),
+            expires: None,
+            expired: false,
+        };
+        Some(Self { ready, holder, job })
     }
 }
 
@@ -105,16 +173,46 @@ impl Holder {
 
     fn put_name(&self, resets: Resets<'_>, out: &mut Vec<u8>) {
         out.extend(self.name.to_bytes());
-        out.extend(self.named.accepted_at.as_nanos().to_le_bytes());
-        varint::put(out, u64_of(resets.len()));
+        put_time(self.named.accepted_at, resets, out);
     }
+}
+
+fn flag(is_set: bool, flag: u8) -> u8 {
+    if is_set { flag } else { 0 }
+}
+
+fn put_time(time: Timestamp, resets: Resets<'_>, out: &mut Vec<u8>) {
+    out.extend(time.as_nanos().to_le_bytes());
+    varint::put(out, u64_of(resets.len()));
+}
+
+/// Returns a time as it was written, and the resets since.
+fn take_time<'a>(rest: &mut &[u8], resets: Resets<'a>) -> Option<(Timestamp, Resets<'a>)> {
+    let time = Timestamp::from_nanos(u64::from_le_bytes(take_array(rest)?));
+    Some((time, resets.get(usize_of(varint::take(rest)?)..)?))
+}
+
+fn after_resets(time: Timestamp, resets: Resets<'_>) -> Timestamp {
+    resets.iter().copied().fold(time, Timestamp::min)
+}
+
+fn put_payload(record: Record, out: &mut Vec<u8>) {
+    let Stored { op, index, item } = record.stored;
+    for integer in [op.get(), index.into(), item.into(), record.bytes.into()] {
+        varint::put(out, integer);
+    }
+}
+
+/// Returns the place and the size of a payload.
+fn take_payload(rest: &mut &[u8]) -> Option<(Stored, u32)> {
+    let stored = Stored { op: Op::new(varint::take(rest)?), index: take_u32(rest)?, item: take_u32(rest)? };
+    Some((stored, take_u32(rest)?))
 }
 
 fn take_name(rest: &mut &[u8], resets: Resets<'_>) -> Option<(NameHash, Timestamp)> {
     let name = NameHash::from_bytes(take_array(rest)?);
-    let accepted_at = Timestamp::from_nanos(u64::from_le_bytes(take_array(rest)?));
-    let later_resets = resets.get(usize_of(varint::take(rest)?)..)?;
-    Some((name, later_resets.iter().copied().fold(accepted_at, Timestamp::min)))
+    let (accepted_at, later_resets) = take_time(rest, resets)?;
+    Some((name, after_resets(accepted_at, later_resets)))
 }
 
 fn take_tag(rest: &mut &[u8]) -> Option<NameTag> {
@@ -136,3 +234,5 @@ fn decode<T: wire::Decode<()>>(bytes: &[u8]) -> Option<T> {
 const HAS_NAME: u8 = 1;
 const HAS_BARE_ID: u8 = 2;
 const HAS_OPTIONS: u8 = 4;
+const HAS_TAG_ALONE: u8 = 8;
+const HAS_KEY: u8 = 16;

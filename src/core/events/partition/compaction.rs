@@ -63,14 +63,18 @@ impl EventsState {
         let mut cursor = after;
         let mut cold_partitions = 0;
         for partition in self.referring_below(below, topic) {
-            let is_cold = partition.schedule.first_cold.is_some();
+            let is_cold = partition.has_cold_references_below(below);
             cold_partitions += usize::from(is_cold);
             if cold_partitions > COLD_PARTITIONS_MAX {
                 return (held, cursor);
             }
             let mut cold_rows = 0;
             let last = last.filter(|_| partition.number == topic);
-            for (holder, stored, bytes, ended) in partition.holders(last) {
+            let edge = partition.backlog.cold.next(first_ready_after(last)).filter(|_| is_cold);
+            let is_before_edge = |holder: Holder| edge.is_none_or(|seq| holder < Holder::Ready { seq });
+            for (holder, stored, bytes, ended) in
+                partition.holders(last).take_while(|row| is_before_edge(row.0))
+            {
                 if stored.op < below {
                     let (topic, id) = (partition.name.clone(), partition.id);
                     held.push(Held { topic, id, holder, stored, bytes, ended });
@@ -82,12 +86,24 @@ impl EventsState {
                     return (held, cursor);
                 }
             }
+            if edge.is_some() {
+                return (held, cursor);
+            }
         }
         (held, None)
     }
 }
 
+/// Returns the lowest sequence number of the ready events that follow a holder.
+pub(in crate::events) fn first_ready_after(holder: Option<Holder>) -> u64 {
+    if let Some(Holder::Ready { seq }) = holder { seq.saturating_add(1) } else { 0 }
+}
+
 impl Partition {
+    pub(in crate::events) fn has_cold_references_below(&self, below: Op) -> bool {
+        self.cold.references.first().is_some_and(|first| first < below)
+    }
+
     /// Returns the references into the log that follow `after`.
     fn holders(&self, after: Option<Holder>) -> impl Iterator<Item = (Holder, Stored, u32, bool)> {
         let is_behind = move |holder: &Holder| after.is_none_or(|after| *holder > after);
@@ -105,7 +121,7 @@ impl Partition {
             (Holder::Scheduled { due_ms, offset }, record.stored, record.bytes, false)
         });
         let seq = if let Some(Holder::Ready { seq }) = after { Some(seq) } else { None };
-        let ready = self.backlog.saved(seq);
+        let ready = self.backlog.in_memory(seq);
         let ready = ready.map(|(seq, ready)| {
             let Ready { record, ended, .. } = ready;
             (

@@ -20,7 +20,7 @@ impl Partition {
         self.forget_schedules(agenda);
         let dead = self.present().map(|(_, group)| u64_of(group.counts().dead)).sum();
         let answer = EventsAnswer::Closed { scheduled: self.schedule.len(), ready: self.backlog.len(), dead };
-        self.forget_cold_rows();
+        self.forget_cold_rows(agenda);
         self.set_close_alarm(moment, agenda);
         answer
     }

@@ -23,7 +23,7 @@ impl Partition {
     #[inline]
     pub(super) fn keep_job(&mut self, offset: u64, event: &EventInPlace<'_>) {
         if let Some(options) = &event.job.0 {
-            self.jobs.pending.insert(offset, Job::of(options));
+            self.jobs.accept(offset, Job::of(options));
         }
     }
 
@@ -185,6 +185,6 @@ impl Partition {
 const NOTES_SHOWN_MAX: usize = 64;
 const RESULTS_SHOWN_MAX: usize = 16;
 /// The retained events in which a reservation looks for its own. They were open, so they are near the floor.
-const SCANNED_MAX: usize = 2_000_000;
+pub(in crate::events) const SCANNED_MAX: usize = 2_000_000;
 /// The transaction takes the deliveries over well within this time.
 const RESERVATION_LEASE: Nanos = Nanos::from_secs(30);

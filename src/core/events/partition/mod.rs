@@ -5,12 +5,13 @@ mod as_log;
 mod batches;
 mod cancellation;
 pub(super) mod cold;
+mod cold_backlog;
 mod cold_rows;
 pub(super) mod compaction;
 pub(super) mod deletion;
 pub(super) mod expiry;
 pub(super) mod forwarding;
-mod jobs;
+pub(super) mod jobs;
 pub(super) mod planning;
 pub(super) mod retention;
 mod settlement;
@@ -434,6 +435,7 @@ impl Partition {
             let backlog = &self.backlog;
             // Without their keys, the grants of one entry are equal, and the group stores them as a run.
             let needs_keys = group.head.options.mode == Mode::Ordered || !self.schema.has(Feature::GrantRuns);
+            let edge = backlog.cold.next(group.head.next).unwrap_or(end);
             let candidate = |seq| match backlog.get(seq) {
                 None => Candidate::Gone,
                 Some(ready) if ready.expired => Candidate::Expired,
@@ -443,7 +445,7 @@ impl Partition {
                 Some(ready) => Candidate::Key(if needs_keys { ready.record.key } else { 0 }),
             };
             if !self.config.is_paused {
-                group.grant(place, end, candidate, &self.jobs, moment, agenda);
+                group.grant(place, (edge, end), candidate, &self.jobs, moment, agenda);
             }
             while let Some(ended) =
                 self.groups.get_mut(&number).and_then(|group| group.drop_oldest_letter(self.config.dead_max))
@@ -487,7 +489,7 @@ impl Partition {
 
     /// Redrives the given dead letters, except expired ones. Returns their number.
     pub(in crate::events) fn redrive(&mut self, number: u32, mut letters: Vec<u64>) -> u32 {
-        letters.retain(|seq| self.backlog.get(*seq).is_some_and(|ready| !ready.expired));
+        letters.retain(|seq| self.backlog.get_in_memory(*seq).is_some_and(|ready| !ready.expired));
         self.groups.get_mut(&number).map_or(0, |group| group.redrive(&letters))
     }
 

@@ -22,13 +22,9 @@ use crate::types::{Timestamp, u64_of};
 impl Partition {
     /// Applies the topic's retention to a bounded number of events. Later log entries continue.
     pub(in crate::events) fn apply_retention(&mut self, moment: Moment, agenda: &mut Agenda) {
-        let bounds = Bounds {
-            below: Some(self.log.head.floor),
-            held_from: self.log.hold.from,
-            ..Bounds::of(&self.config, moment.now)
-        };
+        let bounds = self.retention_bounds(moment.now);
         // A record batch or a truncation can leave more than one log entry removes.
-        if self.evict(&bounds, EVENTS_AT_ONCE, agenda).0 == EVENTS_AT_ONCE
+        if (self.evict(&bounds, EVENTS_AT_ONCE, agenda).0 == EVENTS_AT_ONCE || self.awaits_disk(&bounds))
             && self.schema.has(Feature::ResumedRetention)
         {
             self.clear_retain_alarm(agenda);
@@ -37,11 +33,42 @@ impl Partition {
         self.set_retain_alarm(moment, agenda);
     }
 
-    /// Removes up to `most` events that exceed the bounds. Returns their number and bytes.
+    pub(in crate::events) fn retention_bounds(&self, now: Timestamp) -> Bounds {
+        Bounds {
+            below: Some(self.log.head.floor),
+            held_from: self.log.hold.from,
+            ..Bounds::of(&self.config, now)
+        }
+    }
+
+    /// Returns true if the next event that these bounds remove is on disk.
+    #[inline]
+    pub(in crate::events) fn awaits_disk(&self, bounds: &Bounds) -> bool {
+        let backlog = &self.backlog;
+        if backlog.cold.is_empty() {
+            return false;
+        }
+        let is_cold = |(seq, _): &(u64, Ready)| backlog.cold.contains(*seq);
+        let goes = |(seq, ready): (u64, Ready)| {
+            if ready.ended {
+                bounds.evicts(seq, ready.at, backlog.ended_count(), backlog.bytes())
+            } else {
+                self.may_expire(seq) && bounds.is_exceeded_by(seq, ready.at, backlog.bytes())
+            }
+        };
+        [backlog.first(), backlog.first_ended()].into_iter().flatten().filter(is_cold).any(goes)
+    }
+
+    /// Returns true if no consumer group protects an event that has not ended.
+    pub(in crate::events) fn may_expire(&self, seq: u64) -> bool {
+        self.config.expires_unsettled || self.groups_for(seq) == 0
+    }
+
+    /// Removes up to `most` events that exceed the bounds, and stops at one on disk. Returns their number and bytes.
     pub(in crate::events) fn evict(&mut self, bounds: &Bounds, most: u64, agenda: &mut Agenda) -> (u64, u64) {
         let mut gone = Vec::new();
         let keeps_order = self.schema.has(Feature::OldestFirst) && self.config.retention() == Retention::Log;
-        while u64_of(gone.len()) < most {
+        while u64_of(gone.len()) < most && !self.awaits_disk(bounds) {
             // Kafka's consumers settle nothing, so they may still need an event that has ended.
             if keeps_order {
                 self.reopen_first(bounds);
@@ -51,7 +78,7 @@ impl Partition {
                 gone.push(oldest);
                 continue;
             }
-            if !self.expire_first(bounds, agenda) {
+            if self.awaits_disk(bounds) || !self.expire_first(bounds, agenda) {
                 break;
             }
         }
@@ -105,7 +132,7 @@ impl Partition {
     fn expire_first(&mut self, bounds: &Bounds, agenda: &mut Agenda) -> bool {
         let Some((seq, ready)) = self.backlog.first() else { return false };
         let goes = !ready.ended && bounds.is_exceeded_by(seq, ready.at, self.backlog.bytes());
-        if !goes || !(self.config.expires_unsettled || self.groups_for(seq) == 0) {
+        if !goes || !self.may_expire(seq) {
             return false;
         }
         self.expire_for_all(seq, true, agenda);
@@ -136,8 +163,7 @@ impl Partition {
 
     fn set_retain_alarm(&mut self, moment: Moment, agenda: &mut Agenda) {
         let (Some(age), None) = (self.config.retain_age, self.retain_at) else { return };
-        let is_blocked = |seq| !self.config.expires_unsettled && self.groups_for(seq) > 0;
-        let oldest = self.backlog.first().filter(|(seq, ready)| ready.ended || !is_blocked(*seq));
+        let oldest = self.backlog.first().filter(|(seq, ready)| ready.ended || self.may_expire(*seq));
         let Some((_, ready)) = oldest.or_else(|| self.backlog.first_ended()) else { return };
         let at = Timestamp::from_nanos(ready.at.as_nanos().saturating_add(age.as_nanos()));
         let at = at.max(moment.now.next());
@@ -163,4 +189,4 @@ fn groups_for(groups: &BTreeMap<u32, Group>, seq: u64) -> u32 {
 
 /// The maximum number of events that automatic retention removes in one log entry. It exceeds the
 /// number that one command can settle.
-const EVENTS_AT_ONCE: u64 = 2 * BATCH_MAX;
+pub(in crate::events) const EVENTS_AT_ONCE: u64 = 2 * BATCH_MAX;

@@ -156,13 +156,14 @@ impl Users {
     }
 }
 
-const TAGGED: Encoding = Encoding { form: Form::Tagged, topic_id: None, guard: None, revision_max: None };
+pub(super) const TAGGED: Encoding =
+    Encoding { form: Form::Tagged, topic_id: None, guard: None, revision_max: None };
 
-fn body(command: EventsCommand) -> Vec<u8> {
+pub(super) fn body(command: EventsCommand) -> Vec<u8> {
     TAGGED.encode(command).as_slice().to_vec()
 }
 
-fn ask(twins: &mut Twins<Builtin>, query: EventsQuery) -> EventsView {
+pub(super) fn ask(twins: &mut Twins<Builtin>, query: EventsQuery) -> EventsView {
     let BuiltinView::Events(view) = twins.query(&BuiltinQuery::Events(query)) else {
         panic!("another answer")
     };

@@ -320,12 +320,13 @@ impl Fixture {
                 let most = group.member(member).map_or(0, |member| member.credits);
                 assert!(count <= most || member == MemberId(u128::from(CLAIMER)), "{member:?}");
             }
-            let below = partition.backlog.saved(None).take_while(|(seq, _)| *seq < group.first_unfinished());
+            let below =
+                partition.backlog.in_memory(None).take_while(|(seq, _)| *seq < group.first_unfinished());
             for (seq, ready) in below.filter(|(seq, _)| group.is_for(*seq)) {
                 assert!(group.is_settled(seq, ready.record.key), "{seq} is not settled: {ready:?}");
             }
         }
-        for (seq, ready) in partition.backlog.saved(None).filter(|(_, ready)| !ready.expired) {
+        for (seq, ready) in partition.backlog.in_memory(None).filter(|(_, ready)| !ready.expired) {
             let settled = |group: &&Group| group.is_for(seq) && group.had_settled(seq, ready.record.key);
             let count = partition.groups.values().filter(settled).count();
             assert_eq!(usize::try_from(ready.settled_by), Ok(count), "groups have settled {seq}");
@@ -393,7 +394,7 @@ proptest! {
         }
         let dead: BTreeSet<u64> =
             partition.groups.values().flat_map(|group| group.dead_letters(0).map(|(seq, _)| seq)).collect();
-        let kept: BTreeSet<u64> = partition.backlog.saved(None).map(|(seq, _)| seq).collect();
+        let kept: BTreeSet<u64> = partition.backlog.in_memory(None).map(|(seq, _)| seq).collect();
         prop_assert_eq!(kept, dead, "what is kept is a dead letter of some group");
     }
 }

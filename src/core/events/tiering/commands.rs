@@ -3,6 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use super::backlogs::BacklogUses;
 use crate::events::api::command::{EventsCommand, Holder, NewEvent};
 use crate::events::api::job_calls::{EventPlace, JobCommand};
 use crate::events::api::log_command::LogCommand;
@@ -22,6 +23,7 @@ struct Declaration<'a> {
     needs: &'a mut Needs,
     /// By partition number.
     id_tables: BTreeMap<u32, IdTableUse>,
+    backlogs: BacklogUses<'a>,
 }
 
 /// The effect of an entry on the oldest ids of one partition.
@@ -40,15 +42,21 @@ impl EventsState {
         now: Timestamp,
         needs: &mut Needs,
     ) {
-        let mut declaration = Declaration { state: self, needs, id_tables: BTreeMap::new() };
+        let backlogs = BacklogUses::new(self);
+        let mut declaration = Declaration { state: self, needs, id_tables: BTreeMap::new(), backlogs };
         for event in events {
             match event {
                 Upcoming::Command(body) => declaration.add_command(body),
-                Upcoming::Wakeup => self.declare_due_events(now, declaration.needs),
+                Upcoming::Wakeup => {
+                    self.declare_due_events(now, declaration.needs);
+                    declaration.backlogs.add_wakeup(now);
+                }
                 Upcoming::SideEffect(_) => {}
             }
         }
-        for (number, id_table) in declaration.id_tables {
+        let Declaration { needs, id_tables, backlogs, .. } = declaration;
+        backlogs.declare(now, needs);
+        for (number, id_table) in id_tables {
             self.partitions.get(&number).expect("it was just found").declare_oldest_ids(id_table, now, needs);
         }
     }
@@ -88,7 +96,8 @@ impl Partition {
 
 impl<'a> Declaration<'a> {
     fn add_command(&mut self, body: &[u8]) {
-        let Ok((command, envelope)) = Command::decode_with_envelope(body) else { return };
+        let Ok((mut command, envelope)) = Command::decode_with_envelope(body) else { return };
+        self.backlogs.add_command(&mut command, envelope.events.0.iter().any(|row| row.fields.job.is_some()));
         match command {
             Command::Publish(publish) if envelope.hashes.is_empty() => {
                 self.add_names(&publish.topic, publish.events.iter().map(EventInPlace::name));

@@ -3,17 +3,21 @@
 //! A command or query that is missing here would take an event on disk for an unknown one. So the matches have no
 //! wildcard, and the simulator compares every reply with that of a state which stays in memory.
 
+mod backlogs;
 mod commands;
 mod queries;
 
 use alloc::vec::Vec;
+use core::ops::RangeInclusive;
 
 use super::EventsState;
+use super::backlog::Stage;
 use super::name::NameHash;
 use super::partition::Partition;
-use super::partition::cold::{SCHEDULED, key_of, name_tag};
+use super::partition::cold::{SCHEDULED, key_of, lane_of, name_tag};
 use super::schedule::Slot;
 use crate::kernel::runs::{ColdTable, Needs, Row, RowBatch, RowKey, Tiered};
+use crate::types::Timestamp;
 
 impl Tiered for EventsState {
     fn tables(&self) -> Vec<(u64, u64)> {
@@ -75,6 +79,43 @@ impl Partition {
     fn declare_name(&self, name: NameHash, needs: &mut Needs) {
         if self.ids.cold.names > 0 && self.ids.get(name).is_none() {
             needs.tagged(self.table_id(), name_tag(name), u64::MAX);
+        }
+    }
+
+    /// Declares the first `count` retained events from `from` on.
+    fn declare_window(&self, from: u64, count: u64, needs: &mut Needs) {
+        for stage in Stage::ALL.into_iter().filter(|stage| self.backlog.lacks(*stage, from, count)) {
+            self.declare_stage(stage, from..=u64::MAX, count, needs);
+        }
+    }
+
+    /// Declares retained events by their ascending sequence numbers.
+    fn declare_seqs(&self, seqs: impl Iterator<Item = u64>, needs: &mut Needs) {
+        let cold: Vec<u64> = seqs.filter(|seq| self.backlog.cold.contains(*seq)).collect();
+        for neighbours in cold.chunk_by(|one, next| one + 1 == *next) {
+            self.declare_all(neighbours[0]..=neighbours[neighbours.len() - 1], needs);
+        }
+    }
+
+    /// Declares the events that a search for this time of readiness needs. Returns a sequence number that is not
+    /// above its result, and at most two pages of events below.
+    fn declare_time(&self, at: Timestamp, needs: &mut Needs) -> u64 {
+        let pages = self.backlog.cold.pages_around(at);
+        let from = self.backlog.since_in_memory(at).max(pages[0].as_ref().map_or(0, |page| *page.start()));
+        pages.into_iter().flatten().for_each(|page| self.declare_all(page, needs));
+        from
+    }
+
+    fn declare_all(&self, seqs: RangeInclusive<u64>, needs: &mut Needs) {
+        Stage::ALL.into_iter().for_each(|stage| self.declare_stage(stage, seqs.clone(), u64::MAX, needs));
+    }
+
+    /// Declares the first `count` events of a stage that are on disk in this range.
+    fn declare_stage(&self, stage: Stage, seqs: RangeInclusive<u64>, count: u64, needs: &mut Needs) {
+        if let Some(first) = self.backlog.cold.next_of(stage, *seqs.start()).filter(|seq| seqs.contains(seq))
+        {
+            let after = first.checked_sub(1).map(|position| RowKey { position, id: u64::MAX });
+            needs.range(self.table_id(), lane_of(stage), after, *seqs.end(), count);
         }
     }
 

@@ -1,12 +1,18 @@
 //! Declares the rows on disk that a query needs.
 
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
 use crate::events::api::command::Holder;
-use crate::events::api::view::{EventsQuery, HeldPlace};
+use crate::events::api::job_calls::{JobQuery, NoticeSubject};
+use crate::events::api::log_view::LogRead;
+use crate::events::api::view::{EventsQuery, HeldPlace, KeptFrom};
+use crate::events::backlog::cold::PAGE_EVENTS;
 use crate::events::fates::{FateQuery, NAMED_EVENTS_MAX};
 use crate::events::name::{EventName, NameHash};
 use crate::events::partition::Partition;
 use crate::events::partition::cold::{FINISHED, SCHEDULED, bare_id_tag, finished_key, key_of};
-use crate::events::partition::compaction::{COLD_PARTITIONS_MAX, COLD_ROWS_MAX};
+use crate::events::partition::compaction::{COLD_PARTITIONS_MAX, COLD_ROWS_MAX, first_ready_after};
 use crate::events::query::ROWS_MAX;
 use crate::events::schedule::Slot;
 use crate::events::{EventsState, OCCURRENCES_MAX};
@@ -31,13 +37,26 @@ impl EventsState {
                 }
             }
             EventsQuery::Held { below, after } => self.declare_references(*below, *after, needs),
+            EventsQuery::Kept { topic, from, .. } => {
+                let Some(partition) = self.cold_partition(topic) else { return };
+                let (from, count) = match *from {
+                    KeptFrom::Seq(seq) => (seq, u64_of(ROWS_MAX)),
+                    KeptFrom::Time(at) => {
+                        (partition.declare_time(at, needs), u64_of(ROWS_MAX) + 2 * PAGE_EVENTS)
+                    }
+                };
+                partition.declare_window(from, count, needs);
+            }
+            EventsQuery::Endings { topic, from } => {
+                if let Some(partition) = self.cold_partition(topic) {
+                    partition.declare_window(*from, u64_of(partition.endings_in_a_page()), needs);
+                }
+            }
             EventsQuery::Topics
             | EventsQuery::Deliveries { .. }
             | EventsQuery::Buffered { .. }
             | EventsQuery::Partition { .. }
             | EventsQuery::PartitionsAfter(_)
-            | EventsQuery::Kept { .. }
-            | EventsQuery::Endings { .. }
             | EventsQuery::Recurring { .. }
             | EventsQuery::Unplanned
             | EventsQuery::Dead { .. } => {}
@@ -78,9 +97,25 @@ impl EventsState {
                     last_number = Some(number);
                 }
             }
-            FateQuery::IsTracking
+            FateQuery::Logs { reads, bytes_max } => self.declare_reads(reads, *bytes_max, needs),
+            FateQuery::Jobs(JobQuery::Notices { after }) => {
+                let Some(partition) = self.partition_with_notices(*after) else { return };
+                let notices = partition.jobs.notices.oldest();
+                let seqs = notices.iter().filter_map(|(_, notice)| match notice.subject {
+                    NoticeSubject::DeadLetter { seq, .. } => Some(seq),
+                    NoticeSubject::PausedEndpoint => None,
+                });
+                partition.declare_seqs(seqs.collect::<BTreeSet<u64>>().into_iter(), needs);
+            }
+            FateQuery::Jobs(
+                JobQuery::Limits(_)
+                | JobQuery::Group { .. }
+                | JobQuery::Outcome { .. }
+                | JobQuery::Revoked { .. }
+                | JobQuery::StagedAcks { .. },
+            )
+            | FateQuery::IsTracking
             | FateQuery::Activity { .. }
-            | FateQuery::Logs { .. }
             | FateQuery::Schedule { .. }
             | FateQuery::Schema
             | FateQuery::StaleSettlement { .. }
@@ -88,10 +123,27 @@ impl EventsState {
             | FateQuery::ForgottenIds
             | FateQuery::Staged { .. }
             | FateQuery::InventoryAfter(_)
-            | FateQuery::Jobs(_)
             | FateQuery::Holds(_)
             | FateQuery::Producers(_)
             | FateQuery::ColdPayloads(_) => {}
+        }
+    }
+
+    /// The sizes of the events are on disk too, so it goes by their mean. A page that this leaves short says where
+    /// the next one begins.
+    fn declare_reads(&self, reads: &[LogRead], bytes_max: u32, needs: &mut Needs) {
+        let cold = reads.iter().filter_map(|read| {
+            let partition = self.partition_with(&read.log)?;
+            let from = partition.first_read(read);
+            partition.backlog.cold.next(from).map(|_| (partition, from, read.bytes_max.min(bytes_max)))
+        });
+        let cold: Vec<(&Partition, u64, u32)> = cold.collect();
+        let share = (READ_EVENTS_MAX / u64_of(cold.len().max(1))).max(1);
+        for (partition, from, bytes) in cold {
+            let mean_bytes = (partition.backlog.bytes() / partition.backlog.kept()).max(1);
+            // A read without runs still says where the first event is.
+            let count = if bytes == 0 { 1 } else { u64::from(bytes) / mean_bytes + READ_EVENTS_BEYOND };
+            partition.declare_window(from, count.min(share), needs);
         }
     }
 
@@ -103,12 +155,14 @@ impl EventsState {
 
     fn declare_references(&self, below: Op, after: Option<HeldPlace>, needs: &mut Needs) {
         let partitions = self.referring_below(below, after.map_or(0, |(number, _)| number));
-        let cold = partitions.filter(|partition| partition.schedule.first_cold.is_some());
+        let cold = partitions.filter(|partition| partition.has_cold_references_below(below));
         for partition in cold.take(COLD_PARTITIONS_MAX) {
-            let last = match after.filter(|(number, _)| *number == partition.number) {
-                None | Some((_, Holder::Recurring { .. })) => None,
-                Some((_, Holder::Scheduled { due_ms, offset })) => Some(Slot { due_ms, offset }),
-                Some((_, Holder::Ready { .. })) => continue,
+            let last = after.filter(|(number, _)| *number == partition.number).map(|(_, holder)| holder);
+            partition.declare_window(first_ready_after(last), COLD_ROWS_MAX, needs);
+            let last = match last {
+                None | Some(Holder::Recurring { .. }) => None,
+                Some(Holder::Scheduled { due_ms, offset }) => Some(Slot { due_ms, offset }),
+                Some(Holder::Ready { .. }) => continue,
             };
             partition.declare_schedule_page(last, COLD_ROWS_MAX, needs);
         }
@@ -120,3 +174,8 @@ impl Partition {
         needs.range(self.table_id(), SCHEDULED, after.and_then(key_of), u64::MAX, count);
     }
 }
+
+/// The reads of one query share this many events from disk.
+const READ_EVENTS_MAX: u64 = 32_768;
+/// A read ends with a whole record batch, so it passes its size.
+const READ_EVENTS_BEYOND: u64 = 1024;

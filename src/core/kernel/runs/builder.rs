@@ -38,6 +38,8 @@ pub(crate) struct Builder {
     pub move_below: Op,
     pub space: Space,
     pressure: Pressure,
+    /// The hot rows beyond those at which commands wait.
+    excess_rows: u64,
 }
 
 /// The entries that the disks can take.
@@ -90,6 +92,7 @@ impl Builder {
         let hot_rows: u64 = tables.iter().map(|(_, rows)| rows).sum();
         let hot_rows_max = tuning.hot_rows_max.unwrap_or(u64::MAX);
         self.pressure = if hot_rows / 2 > hot_rows_max { Pressure::TooManyHotRows } else { Pressure::Low };
+        self.excess_rows = hot_rows.saturating_sub(hot_rows_max.saturating_mul(2));
         if self.in_flight.is_none() && self.freezing.is_none() && hot_rows > hot_rows_max {
             let largest = tables.iter().max_by_key(|(_, rows)| *rows);
             self.freezing = largest.map(|(id, _)| Freezing::new(*id, tuning));
@@ -115,6 +118,11 @@ impl Builder {
     /// Returns true if commands must wait, because they add rows faster than runs take them.
     pub(crate) fn holds_commands(&self) -> bool {
         self.pressure != Pressure::Low && (self.in_flight.is_some() || self.has_work())
+    }
+
+    /// Returns true if timers must wait too. They admit rows, as when millions of events fall due at once.
+    pub(crate) fn holds_timers(&self) -> bool {
+        self.excess_rows > EXCESS_ROWS_MAX && self.holds_commands()
     }
 
     /// Does a bounded amount of work. Returns the payload of the next entry, if that is complete. The caller must
@@ -305,3 +313,5 @@ fn runs_to_merge(table: &ColdTable, tuning: &Tuning) -> Option<Vec<Op>> {
 /// Each new tag is tested against every run of its table. Beyond this many, commands wait for merges.
 const RUNS_MAX: usize = 64;
 const SIMILAR_TIMES: u64 = 4;
+/// The rows of a few wake-ups, so that timers wait only in a flood.
+const EXCESS_ROWS_MAX: u64 = 16_384;

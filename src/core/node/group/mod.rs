@@ -440,7 +440,7 @@ impl<A: ChrApplication> Group<A> {
 
     /// Returns the consensus time at which this primary must prepare a wake-up entry.
     pub(in crate::node) fn wakeup(&self) -> Option<Timestamp> {
-        let is_idle = self.waking.is_none() && self.halted.is_none();
+        let is_idle = self.waking.is_none() && self.halted.is_none() && !self.runs.holds_timers();
         let may_wake = is_idle && self.replica.leads() && !self.awaits_handshake();
         if may_wake { self.executor.next_wakeup() } else { None }
     }

@@ -85,6 +85,10 @@ impl GroupRuns {
         self.builder.holds_commands()
     }
 
+    pub(super) fn holds_timers(&self) -> bool {
+        self.builder.holds_timers()
+    }
+
     pub(super) fn stop_building(&mut self) {
         let space = self.builder.space;
         self.builder = Builder::default();

@@ -24,6 +24,8 @@ pub(crate) struct Twins<A: ChrApplication> {
     pub now_ms: u64,
     pub change_count: u64,
     pub read_count: u64,
+    /// True to let the executor with runs take more wake-ups for its work.
+    pub may_lag: bool,
     draw: Prng,
     tuning: Tuning,
     builder: Builder,
@@ -66,6 +68,7 @@ impl<A: ChrApplication> Twins<A> {
             now_ms: 1_000_000,
             change_count: 0,
             read_count: 0,
+            may_lag: false,
             draw: Prng::from_key([seed; 32]),
             tuning,
             builder: Builder::default(),
@@ -107,7 +110,7 @@ impl<A: ChrApplication> Twins<A> {
     /// Advances the time, and fires the timers that are then due.
     pub(crate) fn pass(&mut self, ms: u64) {
         self.now_ms += ms;
-        while self.plain.next_wakeup().is_some_and(|at| at <= self.next_timestamp()) {
+        while self.tiered.next_wakeup().is_some_and(|at| at <= self.next_timestamp()) {
             self.apply(&self.entry(EntryKind::Wakeup, Bytes::new()));
         }
     }
@@ -211,8 +214,10 @@ impl<A: ChrApplication> Twins<A> {
             self.read_count += serve(applier.reads().unwrap(), &self.archive, Some(&mut self.cache));
         }
         assert_eq!(executed, expected, "op {}", entry.op());
-        assert_eq!(self.tiered.next_wakeup(), self.plain.next_wakeup(), "op {}", entry.op());
-        assert_eq!(self.tiered.oldest_referenced_op(), self.plain.oldest_referenced_op());
+        if !self.may_lag {
+            assert_eq!(self.tiered.next_wakeup(), self.plain.next_wakeup(), "op {}", entry.op());
+            assert_eq!(self.tiered.oldest_referenced_op(), self.plain.oldest_referenced_op());
+        }
         let live: BTreeSet<Op> =
             self.tiered.tiered().into_iter().flat_map(runs::pieces).map(|(op, _)| op).collect();
         assert_eq!(self.tiered.oldest_piece(), live.first().copied());

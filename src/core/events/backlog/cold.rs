@@ -1,0 +1,254 @@
+//! The retained events that are on disk. Memory keeps their sequence numbers, their expiry times, and one time of
+//! readiness for each page.
+
+use core::ops::{Bound, RangeInclusive};
+
+use super::{Backlog, Ready};
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::collections::{IntervalSet, PersistentMap, RunMap};
+use crate::types::{TimeReset, Timestamp, usize_of};
+
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub(in crate::events) struct ColdEvents {
+    /// By [`Stage`].
+    seqs: [IntervalSet; 2],
+    /// The first event of each stage, without its expiry time.
+    firsts: [Option<(u64, Ready)>; 2],
+    bytes: u64,
+    /// For each page with an event on disk, the time at which some event of that page became ready.
+    marks: PersistentMap<u64, Timestamp>,
+    expiries: RunMap<Timestamp>,
+}
+
+/// Retention takes the oldest event of either stage, so each is a lane of its own.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) enum Stage {
+    Unended,
+    Ended,
+}
+
+/// A snapshot row.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) enum ColdPart {
+    Events { stage: Stage, first: u64, last: u64 },
+    Mark { page: u64, at: Timestamp },
+    Expiry { seq: u64, at: Timestamp },
+    Bytes(u64),
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) enum ColdPartKey {
+    Events { stage: Stage, last: u64 },
+    Mark(u64),
+    Expiry(u64),
+    Bytes,
+}
+
+impl Stage {
+    pub(in crate::events) const ALL: [Self; 2] = [Self::Unended, Self::Ended];
+
+    pub(in crate::events) fn of(ready: &Ready) -> Self {
+        if ready.ended { Self::Ended } else { Self::Unended }
+    }
+
+    fn index(self) -> usize {
+        usize::from(self == Self::Ended)
+    }
+}
+
+impl ColdPart {
+    pub(in crate::events) fn reset_time(&mut self, reset: TimeReset) {
+        match self {
+            Self::Mark { at, .. } => reset.clamp(at),
+            Self::Expiry { at, .. } => Ready::reset_expiry(at, reset),
+            Self::Events { .. } | Self::Bytes(_) => {}
+        }
+    }
+
+    fn key(self) -> ColdPartKey {
+        match self {
+            Self::Events { stage, last, .. } => ColdPartKey::Events { stage, last },
+            Self::Mark { page, .. } => ColdPartKey::Mark(page),
+            Self::Expiry { seq, .. } => ColdPartKey::Expiry(seq),
+            Self::Bytes(_) => ColdPartKey::Bytes,
+        }
+    }
+}
+
+impl ColdEvents {
+    pub(in crate::events) fn is_empty(&self) -> bool {
+        self.marks.is_empty()
+    }
+
+    pub(super) fn len(&self) -> u64 {
+        self.seqs.iter().map(IntervalSet::len).sum()
+    }
+
+    #[inline]
+    pub(in crate::events) fn contains(&self, seq: u64) -> bool {
+        !self.is_empty() && self.seqs.iter().any(|seqs| seqs.contains(seq))
+    }
+
+    pub(in crate::events) fn first_of(&self, stage: Stage) -> Option<(u64, Ready)> {
+        self.firsts[stage.index()]
+    }
+
+    /// Returns the first event of a stage from `from` on.
+    pub(in crate::events) fn next_of(&self, stage: Stage, from: u64) -> Option<u64> {
+        self.seqs[stage.index()].intervals_from(from).next().map(|(first, _)| first)
+    }
+
+    /// Returns the first event from `from` on.
+    pub(in crate::events) fn next(&self, from: u64) -> Option<u64> {
+        if self.is_empty() {
+            return None;
+        }
+        Stage::ALL.into_iter().filter_map(|stage| self.next_of(stage, from)).min()
+    }
+
+    /// Returns the last page that may have an event from before `at`, and the next one. Their marks do not tell which
+    /// of their events are that old.
+    pub(in crate::events) fn pages_around(&self, at: Timestamp) -> [Option<RangeInclusive<u64>>; 2] {
+        let mut before = None;
+        let mut least = 0;
+        let mut most = self.marks.last().map_or(0, |(page, _)| page + 1);
+        while least < most {
+            let middle = least + (most - least) / 2;
+            match self.marks.ceiling(&middle) {
+                Some((page, mark)) if *mark < at => {
+                    before = Some(*page);
+                    least = page + 1;
+                }
+                _ => most = middle,
+            }
+        }
+        let after = self.marks.ceiling(&least).map(|(page, _)| *page);
+        [before, after].map(|page| page.map(seqs_of))
+    }
+
+    /// Returns the last event from before `at`, once the pages around that time are in memory.
+    pub(super) fn last_before(&self, at: Timestamp) -> Option<u64> {
+        let [page, _] = self.pages_around(at);
+        let page = page?;
+        let intervals = self
+            .seqs
+            .iter()
+            .flat_map(|seqs| seqs.intervals_from(*page.start()).take_while(|(first, _)| first <= page.end()));
+        intervals.map(|(_, last)| last.min(*page.end())).max()
+    }
+
+    /// Returns the snapshot rows after `after`, in ascending order.
+    pub(in crate::events) fn saved(
+        &self,
+        after: Option<ColdPartKey>,
+    ) -> impl Iterator<Item = (ColdPartKey, ColdPart)> {
+        // Returns the first number whose key follows `after`.
+        let resume = move |key_of: &dyn Fn(u64) -> ColdPartKey| match after {
+            Some(key) if key >= key_of(u64::MAX) => None,
+            Some(
+                key @ (ColdPartKey::Events { last: number, .. }
+                | ColdPartKey::Mark(number)
+                | ColdPartKey::Expiry(number)),
+            ) if key == key_of(number) => Some(number + 1),
+            _ => Some(0),
+        };
+        let events = Stage::ALL.into_iter().flat_map(move |stage| {
+            let from = resume(&|last| ColdPartKey::Events { stage, last });
+            let intervals =
+                from.into_iter().flat_map(move |from| self.seqs[stage.index()].intervals_from(from));
+            intervals.map(move |(first, last)| ColdPart::Events { stage, first, last })
+        });
+        let marks = resume(&ColdPartKey::Mark).into_iter();
+        let marks = marks.flat_map(|from| self.marks.range(Bound::Included(&from)));
+        let expiries = resume(&ColdPartKey::Expiry).into_iter().flat_map(|from| self.expiries.from(from));
+        let has_bytes = !self.is_empty() && after != Some(ColdPartKey::Bytes);
+        events
+            .chain(marks.map(|(page, at)| ColdPart::Mark { page: *page, at: *at }))
+            .chain(expiries.map(|(seq, at)| ColdPart::Expiry { seq, at }))
+            .chain(has_bytes.then_some(ColdPart::Bytes(self.bytes)))
+            .map(|part| (part.key(), part))
+    }
+}
+
+impl Backlog {
+    /// Removes an event from memory, without forgetting it. Its alarm stays.
+    pub(in crate::events) fn evict(&mut self, seq: u64) {
+        let ready = self.events.remove(seq).expect("only an event in memory is evicted");
+        let cold = &mut self.cold;
+        cold.seqs[Stage::of(&ready).index()].insert(seq);
+        cold.bytes += u64::from(ready.record.bytes);
+        if !cold.marks.contains_key(&(seq / PAGE_EVENTS)) {
+            cold.marks.insert(seq / PAGE_EVENTS, ready.at);
+        }
+        if let Some(at) = ready.expires {
+            cold.expiries.insert(seq, at);
+        }
+    }
+
+    /// Reverses [`Self::evict`].
+    pub(in crate::events) fn admit(&mut self, seq: u64, ready: Ready) {
+        let cold = &mut self.cold;
+        let was_cold = cold.seqs[Stage::of(&ready).index()].remove(seq);
+        assert!(was_cold, "event {seq} is either in memory or on disk");
+        cold.bytes -= u64::from(ready.record.bytes);
+        let page = seqs_of(seq / PAGE_EVENTS);
+        if cold.next(*page.start()).is_none_or(|next| !page.contains(&next)) {
+            cold.marks.remove(&(seq / PAGE_EVENTS));
+        }
+        self.events.insert(seq, Ready { expires: cold.expiries.remove(&seq), ..ready });
+    }
+
+    /// Notes the first row of a stage in the runs.
+    pub(in crate::events) fn follow_first_cold(&mut self, stage: Stage, first: Option<(u64, Ready)>) {
+        assert!(first.map(|(seq, _)| seq) == self.cold.next_of(stage, 0), "runs hold the cold events");
+        self.cold.firsts[stage.index()] = first;
+    }
+
+    /// Returns true if one of the first `count` events from `from` on may be on disk in this stage.
+    pub(in crate::events) fn lacks(&self, stage: Stage, from: u64, count: u64) -> bool {
+        let Some(cold) = self.cold.next_of(stage, from) else { return false };
+        !self.events.has_at_least(count, from..cold)
+    }
+
+    /// Returns true if one of the first `count` ended events is on disk.
+    pub(in crate::events) fn lacks_ended(&self, count: u64) -> bool {
+        let Some((cold, _)) = self.cold.first_of(Stage::Ended) else { return false };
+        self.ended.behind(None).nth(usize_of(count)).is_none_or(|seq| cold < seq)
+    }
+
+    /// Forgets the events on disk of a deleted topic. Returns their expiry times.
+    pub(in crate::events) fn forget_cold(&mut self) -> RunMap<Timestamp> {
+        let ColdEvents { seqs: [_, ended], bytes, expiries, .. } = core::mem::take(&mut self.cold);
+        ended.intervals_from(0).for_each(|(first, last)| self.ended.remove_interval(first, last));
+        self.bytes -= bytes;
+        expiries
+    }
+
+    /// Restores a snapshot row, after the events in memory.
+    pub(in crate::events) fn restore_cold(&mut self, part: ColdPart) {
+        match part {
+            ColdPart::Events { stage, first, last } => {
+                self.cold.seqs[stage.index()].insert_interval(first, last);
+                if stage == Stage::Ended {
+                    self.ended.insert_interval(first, last);
+                }
+            }
+            ColdPart::Mark { page, at } => _ = self.cold.marks.insert(page, at),
+            ColdPart::Expiry { seq, at } => _ = self.cold.expiries.insert(seq, at),
+            ColdPart::Bytes(bytes) => {
+                self.cold.bytes = bytes;
+                self.bytes += bytes;
+            }
+        }
+    }
+}
+
+fn seqs_of(page: u64) -> RangeInclusive<u64> {
+    page * PAGE_EVENTS..=page * PAGE_EVENTS + (PAGE_EVENTS - 1)
+}
+
+/// A search by time reads two pages.
+pub(in crate::events) const PAGE_EVENTS: u64 = 1024;

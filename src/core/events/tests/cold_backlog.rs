@@ -1,0 +1,366 @@
+//! Tests that ready events on disk behave as those in memory do.
+
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec;
+use alloc::vec::Vec;
+
+use super::runs::{TAGGED, ask, body};
+use super::{LEASE, event, nack, name, options};
+use crate::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
+use crate::events::internal::{EventPlace, JobCommand};
+use crate::events::{
+    Carried, Delivery, Disposition, Due, EventsCommand, EventsQuery, EventsView, Expires, ExtendedCommand,
+    FateQuery, FateView, GrantId, GroupOptions, Holder, KeptFrom, LOG_KEPT_MAX, LogCommand, LogId, LogRead,
+    MemberId, Mode, NewEvent, PartitionView, RecordBatch, Settlement, Start, TopicConfig, snapshot,
+};
+use crate::kernel::runs::Tuning;
+use crate::kernel::runs::tests::twins::Twins;
+use crate::types::{Blob, Nanos, Op, Prng, Timestamp};
+
+struct Users {
+    twins: Twins<Builtin>,
+    draw: Prng,
+    revision: u64,
+    published: u64,
+}
+
+impl Users {
+    fn open(&mut self) -> Vec<u8> {
+        self.revision += 1;
+        let config = TopicConfig {
+            revision: self.revision,
+            kept_max: [0, 5, 40, LOG_KEPT_MAX][usize::try_from(self.draw.below(4)).unwrap()],
+            dead_max: 3,
+            retain_age: self.draw.chance(1, 3).then(|| Nanos::from_millis(self.draw.between(200, 900))),
+            retain_bytes: self.draw.chance(1, 6).then(|| self.draw.between(30, 150)),
+            expires_unsettled: self.draw.chance(1, 2),
+            is_paused: self.draw.chance(1, 8),
+            ..TopicConfig::default()
+        };
+        body(EventsCommand::Open { topic: topic(), config, id: 1 })
+    }
+
+    fn seq(&mut self) -> u64 {
+        self.draw.below(self.published + 1)
+    }
+
+    fn time(&mut self) -> Timestamp {
+        Timestamp::from_nanos((self.twins.now_ms - self.draw.below(600)) * 1_000_000)
+    }
+
+    fn start(&mut self) -> Start {
+        match self.draw.below(4) {
+            0 => Start::Earliest,
+            1 => Start::Latest,
+            2 => Start::At(self.seq()),
+            _ => Start::Since(self.time()),
+        }
+    }
+
+    fn new_event(&mut self) -> NewEvent {
+        self.published += 1;
+        let number = if self.draw.chance(1, 8) { self.seq() } else { self.published };
+        NewEvent {
+            expires: self.draw.chance(1, 6).then(|| Expires::After(self.draw.between(50, 700))),
+            allow_duplicate: self.draw.chance(1, 4),
+            ..event(&format!("e{number}"), &format!("k{}", number % 5), Due::In(self.draw.below(2) * 30))
+        }
+    }
+
+    fn command(&mut self) -> Vec<u8> {
+        let topic = topic();
+        let group = ["shared", "shared", "ordered"][usize::try_from(self.draw.below(3)).unwrap()].to_string();
+        let mode = if group == "shared" { Mode::Shared } else { Mode::Ordered };
+        let options = GroupOptions { start: self.start(), attempts_max: 2, ..options(mode) };
+        let job = |command| {
+            TAGGED.encode(ExtendedCommand::Job { topic: topic.clone(), command }).as_slice().to_vec()
+        };
+        let of_log = |command: LogCommand| TAGGED.encode(command).as_slice().to_vec();
+        match self.draw.below(60) {
+            0 => self.open(),
+            1 => body(EventsCommand::Seek { topic, group, to: self.start() }),
+            2 => body(EventsCommand::DeleteGroup { topic, group, force: true }),
+            3 => body(EventsCommand::PauseGroup { topic, group, pauses: self.draw.chance(1, 3) }),
+            4 => body(EventsCommand::Retain { topic, age: None, bytes: None, below: Some(self.seq() / 2) }),
+            5 => body(EventsCommand::Redrive { topic, group, letters: (0..=self.published).collect() }),
+            6 => body(EventsCommand::Discard { topic, group, letters: vec![self.seq(), self.seq()] }),
+            7 | 8 => job(JobCommand::CancelAt(vec![EventPlace::Ready(self.seq())])),
+            9 | 10 => job(JobCommand::CancelNamed(name(&format!("e{}", self.seq())))),
+            11 => job(JobCommand::Reserve { group, member: MEMBER, offsets: vec![self.seq()] }),
+            12 => of_log(LogCommand::Truncate { log: log(), below: Some(self.seq() / 2) }),
+            13 | 14 => of_log(LogCommand::Compact {
+                log: log(),
+                superseded: vec![self.seq(), self.seq()],
+                tombstones: vec![self.seq()],
+                retention: Nanos::from_millis(0),
+            }),
+            15 | 16 => {
+                let carried = Carried {
+                    holder: Holder::Ready { seq: self.seq() },
+                    accepted_at: Timestamp::default(),
+                    event: event("carried", "", Due::In(0)),
+                };
+                body(EventsCommand::Carry { topic, id: 1, events: vec![carried], ended: vec![self.seq()] })
+            }
+            17..=19 => {
+                self.published += 3;
+                of_log(append(3))
+            }
+            20 => {
+                let credits = u32::try_from(self.draw.below(4)).unwrap();
+                body(EventsCommand::Attach {
+                    topic,
+                    group,
+                    options,
+                    insists: false,
+                    member: MEMBER,
+                    credits,
+                    lease: LEASE,
+                })
+            }
+            21..=28 => claim(&group, options, u32::try_from(self.draw.between(1, 4)).unwrap()),
+            29..=38 => {
+                let disposition = if self.draw.chance(1, 5) { nack() } else { Disposition::Ack };
+                let open = open_deliveries(&mut self.twins, &group);
+                settle(&group, &open, &disposition)
+            }
+            _ => {
+                let events = (0..self.draw.between(1, 4)).map(|_| self.new_event()).collect();
+                body(EventsCommand::Publish { topic, events })
+            }
+        }
+    }
+
+    fn query(&mut self) {
+        let topic = topic();
+        let rows = |query| BuiltinQuery::fates(&FateQuery::Rows(query));
+        let query = match self.draw.below(7) {
+            0 => rows(EventsQuery::Kept {
+                topic,
+                group: "shared".to_string(),
+                from: KeptFrom::Seq(self.seq()),
+            }),
+            1 => rows(EventsQuery::Kept { topic, group: String::new(), from: KeptFrom::Time(self.time()) }),
+            2 => rows(EventsQuery::Endings { topic, from: self.seq() }),
+            3 => BuiltinQuery::Events(EventsQuery::Partition { topic }),
+            4 => {
+                BuiltinQuery::Events(EventsQuery::Held { below: Op::new(self.draw.below(2000)), after: None })
+            }
+            5 => read_from(self.seq()),
+            _ => BuiltinQuery::fates(&FateQuery::Named { topic, event: name(&format!("e{}", self.seq())) }),
+        };
+        self.twins.query(&query);
+    }
+}
+
+const MEMBER: MemberId = MemberId(1);
+
+fn topic() -> String {
+    "t".to_string()
+}
+
+fn log() -> LogId {
+    LogId { topic: topic(), id: 1 }
+}
+
+fn append(count: usize) -> LogCommand {
+    let batch = RecordBatch {
+        bytes: Blob::default(),
+        producer: None,
+        timestamp_max: 0,
+        records: vec![(0, 10); count],
+        marked: Vec::new(),
+    };
+    LogCommand::Append { log: log(), transaction: None, batches: vec![batch] }
+}
+
+fn read_from(from: u64) -> BuiltinQuery {
+    let read = LogRead { log: log(), from, since_ms: None, bytes_max: 5000 };
+    BuiltinQuery::fates(&FateQuery::Logs { reads: vec![read], bytes_max: 5000 })
+}
+
+fn claim(group: &str, options: GroupOptions, count: u32) -> Vec<u8> {
+    let group = group.to_string();
+    body(EventsCommand::Claim {
+        topic: topic(),
+        group,
+        options,
+        insists: false,
+        member: MEMBER,
+        count,
+        lease: LEASE,
+    })
+}
+
+fn open_deliveries(twins: &mut Twins<Builtin>, group: &str) -> Vec<Delivery> {
+    let query = EventsQuery::Deliveries {
+        topic: topic(),
+        group: group.to_string(),
+        member: MEMBER,
+        after: GrantId::default(),
+    };
+    if let EventsView::Deliveries(open) = ask(twins, query) { open.deliveries } else { Vec::new() }
+}
+
+fn settle(group: &str, open: &[Delivery], disposition: &Disposition) -> Vec<u8> {
+    let settlements = open.iter().map(|delivery| Settlement {
+        seq: delivery.grant.seq,
+        attempt: delivery.attempt,
+        granted: delivery.grant.op,
+        disposition: disposition.clone(),
+    });
+    let group = group.to_string();
+    body(EventsCommand::Settle {
+        topic: topic(),
+        group,
+        member: MEMBER,
+        settlements: settlements.collect(),
+        after: None,
+    })
+}
+
+fn hot_rows(twins: &Twins<Builtin>) -> u64 {
+    twins.tiered.tiered().unwrap().tables().iter().map(|(_, hot_rows)| hot_rows).sum()
+}
+
+fn partition(twins: &mut Twins<Builtin>) -> PartitionView {
+    let EventsView::Partition(view) = ask(twins, EventsQuery::Partition { topic: topic() }) else {
+        panic!("another answer")
+    };
+    view
+}
+
+/// Returns a topic with 500 ready events from each of `count` milliseconds, all on disk.
+fn with_cold_backlog(config: TopicConfig, count: u64) -> Twins<Builtin> {
+    let tuning = Tuning { hot_rows_max: Some(0), ..Tuning::default() };
+    let mut twins = Twins::with_tuning(Builtin, "events", 0, tuning);
+    twins.execute(&[body(EventsCommand::Open { topic: topic(), config, id: 1 })]);
+    for batch in 0..count {
+        let events = (0..500).map(|index| event(&format!("e{batch}-{index}"), "", Due::In(0))).collect();
+        twins.execute(&[body(EventsCommand::Publish { topic: topic(), events })]);
+        twins.pass(1);
+    }
+    twins.build_all();
+    assert_eq!(hot_rows(&twins), 0);
+    twins
+}
+
+#[test]
+fn commands_and_queries_get_the_same_answers_with_ready_events_on_disk() {
+    for seed in 0..24 {
+        let twins = Twins::new(Builtin, "events", seed);
+        let mut users = Users { twins, draw: Prng::from_key([seed; 32]), revision: 0, published: 0 };
+        let opening = users.open();
+        users.twins.execute(&[opening]);
+        let mut cold_steps = 0;
+        for step in 0..150 {
+            let bodies: Vec<_> = (0..users.draw.between(1, 3)).map(|_| users.command()).collect();
+            users.twins.execute(&bodies);
+            users.twins.disturb();
+            users.twins.pass(users.draw.below(12));
+            users.query();
+            if step % 100 == 70 {
+                users.twins.set_time_back(40);
+            }
+            let BuiltinState::Events(state) = users.twins.tiered.state() else { panic!("another state") };
+            if !state.partition_of("t").unwrap().backlog.cold.is_empty() {
+                cold_steps += 1;
+                assert!(cold_steps % 40 != 1 || snapshot::resumes_anywhere(state));
+            }
+        }
+        users.twins.assert_equal_states();
+        assert!(cold_steps > 0, "seed {seed} moved no ready event");
+    }
+}
+
+#[test]
+fn a_consumer_drains_a_backlog_of_which_only_its_window_is_in_memory() {
+    let mut twins = with_cold_backlog(TopicConfig { kept_max: 0, ..TopicConfig::default() }, 10);
+    let options = options(Mode::Shared);
+    twins.execute(&[body(EventsCommand::MakeGroup {
+        topic: topic(),
+        group: "g".to_string(),
+        options: options.clone(),
+    })]);
+    twins.build_all();
+    for round in 0..10 {
+        twins.execute(&[claim("g", options.clone(), 500)]);
+        let open = open_deliveries(&mut twins, "g");
+        assert!(open.iter().map(|delivery| delivery.grant.seq).eq(round * 500..(round + 1) * 500));
+        twins.execute(&[settle("g", &open, &Disposition::Ack)]);
+        assert!(hot_rows(&twins) < 1600);
+        twins.build_all();
+    }
+    twins.assert_equal_states();
+}
+
+#[test]
+fn a_search_by_time_finds_its_event_on_disk() {
+    let mut twins = with_cold_backlog(TopicConfig::default(), 10);
+    for batch in 0..10 {
+        let from = KeptFrom::Time(Timestamp::from_nanos((1_000_000 + batch) * 1_000_000));
+        let kept = ask(&mut twins, EventsQuery::Kept { topic: topic(), group: String::new(), from });
+        assert!(matches!(kept, EventsView::Kept { rows, .. } if rows[0].seq == batch * 500));
+    }
+}
+
+#[test]
+fn retention_continues_beyond_its_window() {
+    let config = TopicConfig { retain_age: Some(Nanos::from_millis(100)), ..TopicConfig::default() };
+    let mut twins = with_cold_backlog(config, 24);
+    twins.may_lag = true;
+    twins.pass(200);
+
+    assert_eq!(partition(&mut twins).kept, 0);
+    assert_eq!(twins.tiered.oldest_referenced_op(), None);
+}
+
+#[test]
+fn a_deleted_group_releases_the_events_on_disk() {
+    let mut twins = with_cold_backlog(TopicConfig::default(), 20);
+    twins.execute(&[claim("g", options(Mode::Shared), 10)]);
+    twins.execute(&[body(EventsCommand::DeleteGroup {
+        topic: topic(),
+        group: "g".to_string(),
+        force: true,
+    })]);
+    twins.pass(1);
+
+    assert_eq!(partition(&mut twins).ready, 10_000);
+    twins.assert_equal_states();
+}
+
+#[test]
+fn the_pages_of_a_log_on_disk_have_each_record_once() {
+    let mut twins = with_cold_backlog(TopicConfig { kept_max: LOG_KEPT_MAX, ..TopicConfig::default() }, 0);
+    for count in [1, 3000, 7, 4000] {
+        twins.execute(&[TAGGED.encode(append(count)).as_slice().to_vec()]);
+    }
+    twins.build_all();
+    assert_eq!(hot_rows(&twins), 0);
+
+    let mut seqs = Vec::new();
+    let mut from = 0;
+    while from < 7008 {
+        let view: BuiltinView = twins.query_tiered(&read_from(from));
+        let Some(FateView::Logs(pages)) = view.fates() else { panic!("another answer") };
+        seqs.extend(pages[0].runs.iter().flat_map(|run| run.seq..run.seq + u64::from(run.count)));
+        assert!(pages[0].next > from);
+        from = pages[0].next;
+    }
+    assert!(seqs.into_iter().eq(0..7008));
+}
+
+#[test]
+fn a_deleted_topic_clears_the_expiry_alarms_of_its_events_on_disk() {
+    let mut twins = with_cold_backlog(TopicConfig::default(), 0);
+    let events = vec![NewEvent { expires: Some(Expires::After(5000)), ..event("e", "", Due::In(0)) }];
+    twins.execute(&[body(EventsCommand::Publish { topic: topic(), events })]);
+    twins.build_all();
+    assert_eq!(hot_rows(&twins), 0);
+
+    twins.execute(&[body(EventsCommand::Close { topic: topic(), id: 1 })]);
+    twins.pass(1);
+    assert_eq!(twins.tiered.next_wakeup(), None);
+}

@@ -1,0 +1,344 @@
+//! Declares the retained events on disk that one entry needs.
+//!
+//! Grants, retention and the retirement of a group walk the ready sequence, so an entry admits a *window* ahead of
+//! each. A walk that still meets an event on disk stops there, and a wake-up continues it.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::events::agenda::Alarm;
+use crate::events::api::command::{EventsCommand, GroupOptions, Holder, Start};
+use crate::events::api::job_calls::{EventPlace, JobCommand};
+use crate::events::api::log_command::LogCommand;
+use crate::events::backlog::Stage;
+use crate::events::backlog::cold::PAGE_EVENTS;
+use crate::events::bounds::Bounds;
+use crate::events::fates::ExtendedCommand;
+use crate::events::group::{Group, SORTED_MAX};
+use crate::events::job_state::Lanes;
+use crate::events::model::Command;
+use crate::events::partition::Partition;
+use crate::events::partition::jobs::SCANNED_MAX;
+use crate::events::partition::retention::EVENTS_AT_ONCE;
+use crate::events::{ALARMS_MAX, BATCH_MAX, EventsState};
+use crate::kernel::runs::Needs;
+use crate::types::{Timestamp, u64_of, usize_of};
+
+/// The partitions with retained events on disk that an entry touches.
+pub(super) struct BacklogUses<'a> {
+    state: &'a EventsState,
+    /// By partition number.
+    uses: BTreeMap<u32, BacklogUse>,
+}
+
+/// Upper bounds on the effect of an entry on one partition.
+#[derive(Debug, Default)]
+struct BacklogUse {
+    /// The events that it names by sequence number.
+    seqs: BTreeSet<u64>,
+    /// The events that it may settle, expire or cancel. Each frees a credit or is passed over, and may end.
+    finished: u64,
+    /// The credits that it adds, by consumer group.
+    credits: BTreeMap<String, u64>,
+    /// The groups that it creates if they are missing.
+    joined: Vec<(String, Start)>,
+    /// The groups that it deletes, or moves to this position.
+    retired: Vec<(String, Option<Start>)>,
+    /// The events that an operator may remove.
+    removed: u64,
+    /// The groups whose reservations search this many events.
+    searched: Vec<(String, u64)>,
+    /// It may change the retention, or resume a group.
+    is_unpredictable: bool,
+    may_add_lanes: bool,
+    is_wakeup: bool,
+}
+
+/// The first events of one stage from a sequence number on.
+#[derive(Clone, Copy, Debug)]
+struct Window {
+    stage: Stage,
+    from: u64,
+    count: u64,
+}
+
+impl<'a> BacklogUses<'a> {
+    pub(super) fn new(state: &'a EventsState) -> Self {
+        Self { state, uses: BTreeMap::new() }
+    }
+
+    pub(super) fn add_wakeup(&mut self, now: Timestamp) {
+        for alarm in self.state.agenda.due(now).take(usize_of(ALARMS_MAX.into())) {
+            let Some(effect) = self.effect_on(self.state.partitions.get(&alarm.topic())) else { continue };
+            effect.is_wakeup = true;
+            effect.finished += 1;
+            if let Alarm::Expires { seq, .. } = alarm {
+                effect.seqs.insert(seq);
+            }
+        }
+    }
+
+    /// `has_jobs` tells whether the command's events have options.
+    pub(super) fn add_command(&mut self, command: &mut Command<'_>, has_jobs: bool) {
+        let state = self.state;
+        match &*command {
+            Command::Log(LogCommand::Stage { parts, .. }) => {
+                for part in parts {
+                    let Some(effect) = self.effect_on(state.partition_of(&part.log.topic)) else { continue };
+                    effect.finished += u64_of(part.acks.len());
+                    effect.may_add_lanes |= has_jobs;
+                }
+            }
+            Command::Log(LogCommand::Resolve { decisions, .. }) => {
+                let numbers = decisions.iter().flat_map(|(number, _)| state.transactions.partitions(*number));
+                for partition in numbers.filter_map(|number| state.partitions.get(number)) {
+                    if let Some(effect) = self.effect_on(Some(partition)) {
+                        effect.finished += u64_of(partition.log.acks.len());
+                    }
+                }
+            }
+            _ => {
+                let partition = command.partition_name().and_then(|topic| state.partition_of(topic));
+                if let Some(effect) = self.effect_on(partition) {
+                    effect.may_add_lanes |= has_jobs;
+                    effect.add(command);
+                }
+            }
+        }
+    }
+
+    pub(super) fn declare(self, now: Timestamp, needs: &mut Needs) {
+        // The next freeze writes these rows again, so all partitions together keep few of them.
+        let retention_ahead = (WINDOWS_EVENTS_MAX / u64_of(self.state.partitions.len().max(1)))
+            .clamp(WINDOW_EVENTS_MIN, RETENTION_AHEAD_MAX);
+        let mut windows = Vec::new();
+        for (number, effect) in &self.uses {
+            let partition = self.state.partitions.get(number).expect("it was just found");
+            partition.declare_seqs(effect.seqs.iter().copied(), needs);
+            partition.declare_whole_walks(effect, needs);
+            let retention = partition.retention_windows(effect, retention_ahead, now);
+            // An event that retention expires frees a credit or is passed over, too.
+            let may_expire = retention.iter().any(|window| window.stage == Stage::Unended);
+            let finished = effect.finished + effect.removed + if may_expire { retention_ahead } else { 0 };
+            let of_groups = partition.group_windows(effect, finished, needs);
+            windows.extend(retention.into_iter().chain(of_groups).map(|window| (partition, window)));
+        }
+        let share = (WINDOWS_EVENTS_MAX / u64_of(windows.len().max(1))).max(WINDOW_EVENTS_MIN);
+        for (partition, Window { stage, from, count }) in windows {
+            partition.declare_stage(stage, from..=u64::MAX, count.min(share), needs);
+        }
+    }
+
+    fn effect_on(&mut self, partition: Option<&Partition>) -> Option<&mut BacklogUse> {
+        let partition = partition.filter(|partition| !partition.backlog.cold.is_empty())?;
+        Some(self.uses.entry(partition.number).or_default())
+    }
+}
+
+impl BacklogUse {
+    fn add(&mut self, command: &Command<'_>) {
+        match command {
+            Command::Publish(publish) => {
+                self.may_add_lanes |= publish.events.iter().any(|event| event.job.0.is_some());
+            }
+            Command::Base(command) => self.add_base(command),
+            Command::Extended(command) => self.add_extended(command),
+            Command::Log(command) => self.add_log(command),
+        }
+    }
+
+    fn add_base(&mut self, command: &EventsCommand) {
+        match command {
+            EventsCommand::Attach { group, options, credits: count, .. }
+            | EventsCommand::Claim { group, options, count, .. } => self.join(group, options, *count),
+            EventsCommand::MakeGroup { group, options, .. } => self.join(group, options, 0),
+            EventsCommand::Settle { settlements, .. } => self.finished += u64_of(settlements.len()),
+            EventsCommand::Discard { letters, .. } => self.finished += u64_of(letters.len()),
+            EventsCommand::Restore { events, .. } => self.finished += u64_of(events.len()),
+            EventsCommand::Carry { events, ended, .. } => {
+                self.seqs.extend(ended);
+                self.seqs.extend(events.iter().filter_map(|carried| match carried.holder {
+                    Holder::Ready { seq } => Some(seq),
+                    Holder::Recurring { .. } | Holder::Scheduled { .. } => None,
+                }));
+                self.finished += u64_of(ended.len());
+            }
+            EventsCommand::Retain { .. } => self.removed += BATCH_MAX,
+            EventsCommand::Seek { group, to, .. } => self.retired.push((group.clone(), Some(*to))),
+            EventsCommand::DeleteGroup { group, .. } => self.retired.push((group.clone(), None)),
+            EventsCommand::Open { .. } | EventsCommand::PauseGroup { .. } => self.is_unpredictable = true,
+            EventsCommand::Close { .. }
+            | EventsCommand::Publish { .. }
+            | EventsCommand::Forward { .. }
+            | EventsCommand::Remember { .. }
+            | EventsCommand::Cancel { .. }
+            | EventsCommand::Reschedule { .. }
+            | EventsCommand::Recur { .. }
+            | EventsCommand::Occur { .. }
+            | EventsCommand::Pause { .. }
+            | EventsCommand::Forget { .. }
+            | EventsCommand::Detach { .. }
+            | EventsCommand::Redrive { .. }
+            | EventsCommand::AlterGroup { .. } => {}
+        }
+    }
+
+    fn add_extended(&mut self, command: &ExtendedCommand) {
+        match command {
+            ExtendedCommand::Settle { settlements, .. } => self.finished += u64_of(settlements.len()),
+            ExtendedCommand::Restore { events, .. } => self.finished += u64_of(events.len()),
+            ExtendedCommand::Inherit { groups, .. } => {
+                groups.iter().for_each(|group| self.join(&group.name, &group.options, 0));
+            }
+            ExtendedCommand::Job { command, .. } => self.add_job(command),
+            ExtendedCommand::Cancel { .. }
+            | ExtendedCommand::Reschedule { .. }
+            | ExtendedCommand::Replace { .. }
+            | ExtendedCommand::Recur { .. }
+            | ExtendedCommand::Remember { .. }
+            | ExtendedCommand::Fence { .. }
+            | ExtendedCommand::Declare(_)
+            | ExtendedCommand::NoteStale { .. } => {}
+        }
+    }
+
+    fn add_job(&mut self, command: &JobCommand) {
+        match command {
+            JobCommand::CancelNamed(_) => self.finished += EVENTS_OF_A_NAME,
+            JobCommand::CancelAt(places) => {
+                self.finished += u64_of(places.len());
+                self.seqs.extend(places.iter().filter_map(|place| match *place {
+                    EventPlace::Ready(seq) => Some(seq),
+                    EventPlace::Scheduled { .. } => None,
+                }));
+            }
+            JobCommand::Limit { .. } => self.may_add_lanes = true,
+            JobCommand::Reserve { group, offsets, .. } => {
+                // A restore adds ready events in the order of their offsets, unless their time has yet to come.
+                let count = offsets.iter().max().map_or(0, |offset| offset.saturating_add(BATCH_MAX));
+                self.searched.push((group.clone(), count.min(u64_of(SCANNED_MAX))));
+            }
+            JobCommand::NoticePause { .. } | JobCommand::Noticed(_) => {}
+        }
+    }
+
+    fn add_log(&mut self, command: &LogCommand) {
+        match command {
+            LogCommand::Compact { superseded, tombstones, .. } => {
+                self.seqs.extend(superseded.iter().chain(tombstones));
+                self.finished += u64_of(superseded.len() + tombstones.len());
+            }
+            LogCommand::Restore { events, .. } => self.finished += u64_of(events.len()),
+            LogCommand::Truncate { .. } | LogCommand::Hold { .. } => self.is_unpredictable = true,
+            LogCommand::Append { .. }
+            | LogCommand::Stage { .. }
+            | LogCommand::Seal(_)
+            | LogCommand::Resolve { .. }
+            | LogCommand::Cleaned { .. }
+            | LogCommand::Readmit { .. } => {}
+        }
+    }
+
+    fn join(&mut self, group: &str, options: &GroupOptions, credits: u32) {
+        *self.credits.entry(group.into()).or_default() += u64::from(credits);
+        self.joined.push((group.into(), options.start));
+    }
+
+    fn retires(&self, name: &str) -> bool {
+        self.retired.iter().any(|(retired, _)| retired == name)
+    }
+}
+
+impl Partition {
+    /// Declares the walks that no wake-up continues.
+    fn declare_whole_walks(&self, effect: &BacklogUse, needs: &mut Needs) {
+        if effect.removed > 0 {
+            let count = effect.removed + effect.finished + EVENTS_AT_ONCE;
+            Stage::ALL.into_iter().for_each(|stage| self.declare_stage(stage, 0..=u64::MAX, count, needs));
+        }
+        for (name, count) in &effect.searched {
+            let from = self.present_group(name).map_or(0, Group::first_unfinished);
+            self.declare_window(from, *count, needs);
+        }
+    }
+
+    fn retention_windows(&self, effect: &BacklogUse, ahead: u64, now: Timestamp) -> Vec<Window> {
+        let is_retiring = effect.is_wakeup && self.groups.values().any(Group::retiring);
+        let is_unpredictable = effect.is_unpredictable || is_retiring || !effect.retired.is_empty();
+        let bounds = self.retention_bounds(now);
+        let count = effect.finished
+            + if self.awaits_disk(&bounds) && effect.is_wakeup { EVENTS_AT_ONCE } else { ahead };
+        let bytes = self.backlog.bytes().saturating_add(NEW_BYTES_MAX);
+        let may_reach = |stage: &Stage| {
+            let Some((seq, ready)) = self.backlog.cold.first_of(*stage) else { return false };
+            match stage {
+                Stage::Unended => {
+                    let may_go = self.may_expire(seq) && bounds.is_exceeded_by(seq, ready.at, bytes);
+                    (is_unpredictable || may_go) && self.backlog.lacks(*stage, 0, count)
+                }
+                Stage::Ended => {
+                    let ended = self.backlog.ended_count()
+                        + effect.finished
+                        + self.expiring_count(&bounds, bytes, ahead);
+                    (is_unpredictable || bounds.evicts(seq, ready.at, ended, bytes))
+                        && self.backlog.lacks_ended(count)
+                }
+            }
+        };
+        Stage::ALL.into_iter().filter(may_reach).map(|stage| Window { stage, from: 0, count }).collect()
+    }
+
+    /// Returns about as many events as retention may end, which can then displace older ones.
+    fn expiring_count(&self, bounds: &Bounds, bytes: u64, ahead: u64) -> u64 {
+        let first = self.backlog.first();
+        if first.is_some_and(|(seq, ready)| bounds.is_exceeded_by(seq, ready.at, bytes)) { ahead } else { 0 }
+    }
+
+    /// Also declares the pages that a start at a time searches.
+    fn group_windows(&self, effect: &BacklogUse, finished: u64, needs: &mut Needs) -> Vec<Window> {
+        let sorts = effect.may_add_lanes || self.jobs.head.lanes != Lanes::Unused;
+        let new_credits = |name: &str| effect.credits.get(name).copied().unwrap_or_default();
+        let mut walks = Vec::new();
+        for group in self.groups.values() {
+            let name = &group.head.name;
+            if if group.retiring() { effect.is_wakeup } else { effect.retires(name) } {
+                walks.push((group.head.start, BATCH_MAX + finished));
+            }
+            let is_paused = (self.config.is_paused || group.head.is_paused) && !effect.is_unpredictable;
+            if !group.retiring() && !is_paused {
+                walks.push((group.head.next, group.reach(new_credits(name) + finished, sorts)));
+            }
+        }
+        let created = effect
+            .joined
+            .iter()
+            .filter(|(name, _)| self.present_group(name).is_none() || effect.retires(name));
+        let moved = effect.retired.iter().filter_map(|(name, to)| Some((name, (*to)?)));
+        for (name, start) in created.map(|(name, start)| (name, *start)).chain(moved) {
+            let from = match start {
+                Start::Since(at) => self.declare_time(at, needs),
+                Start::Earliest | Start::Latest | Start::At(_) => self.place_of(start),
+            };
+            let credits = new_credits(name) + self.present_group(name).map_or(0, Group::credits);
+            walks.push((from, u64::from(SORTED_MAX) + 2 * PAGE_EVENTS + credits + finished));
+        }
+        let windows =
+            walks.into_iter().flat_map(|(from, count)| Stage::ALL.map(|stage| Window { stage, from, count }));
+        windows.filter(|window| self.backlog.lacks(window.stage, window.from, window.count)).collect()
+    }
+
+    fn present_group(&self, name: &str) -> Option<&Group> {
+        self.present().map(|(_, group)| group).find(|group| group.head.name == name)
+    }
+}
+
+/// The windows of one entry share this many events.
+const WINDOWS_EVENTS_MAX: u64 = 65_536;
+const WINDOW_EVENTS_MIN: u64 = 16;
+/// The events that wait in memory for retention to reach them.
+const RETENTION_AHEAD_MAX: u64 = 1024;
+/// About the most that an entry adds to the retained bytes of a partition.
+const NEW_BYTES_MAX: u64 = 64 << 20;
+/// Few names have more unfinished events.
+const EVENTS_OF_A_NAME: u64 = 16;
