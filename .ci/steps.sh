@@ -231,6 +231,12 @@ step_ingest() {
   suite tests/ingest/run.py "$NODE"
 }
 
+step_objects() {
+  PATH=$PATH:$PWD/target/seaweedfs/bin
+  require weed
+  suite tests/objects/run.py "$NODE"
+}
+
 step_managed() {
   PATH=$PATH:/usr/sbin
   require ip nsenter unshare

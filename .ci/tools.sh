@@ -20,6 +20,10 @@ step_system_tools() {
     has redis-server promtool || missing+=(redis-server prometheus)
   fi
   [ ${#missing[@]} = 0 ] || install_packages "${missing[@]}" || echo "could not install ${missing[*]}"
+  if is_selected objects && has micromamba && ! PATH=$PATH:target/seaweedfs/bin has weed; then
+    bounded "$INSTALL_SECONDS_MAX" micromamba create -q -y -p "$PWD/target/seaweedfs" -c conda-forge seaweedfs=4.18 \
+      || echo "could not install seaweedfs"
+  fi
 }
 
 step_python_tools() {

@@ -37,6 +37,7 @@ use chronon_server::allowed::Allowed;
 use chronon_server::any_runtime::start_builtin;
 use chronon_server::bootstrap::{FoundingError, lone_node_with};
 use chronon_server::broker::ClusterMap;
+use chronon_server::config::{self, Settings};
 use chronon_server::disk::{DataDirectory, DirectoryError};
 use chronon_server::net::address_book::AddressBook;
 use chronon_server::open_files::ConnectionLimits;
@@ -111,13 +112,15 @@ impl Embedded {
         let mut assembly = Assembly::new(identity.cluster, map, webhooks, ConnectionLimits::claim());
         assembly.broker.policy.creates_topics = true;
         let (parts, broker) = assembly.finish(directory, listeners);
+        let memory = config::memory(&Settings::new()).map_err(io::Error::other)?;
         // The disk backend must be created on the thread that uses it.
         let (reply, started) = oneshot::channel();
         let thread = thread::Builder::new().name("chronon".to_owned()).spawn(move || {
-            let runtime = match start_builtin(parts) {
+            let mut runtime = match start_builtin(parts) {
                 Ok(runtime) => runtime,
                 Err(error) => return drop(reply.send(Err(error))),
             };
+            runtime.set_memory(memory);
             let _nobody_waits = reply.send(Ok(runtime.stop()));
             match runtime.run_within() {
                 RuntimeError::Stopped => {}

@@ -29,6 +29,7 @@ pub(crate) mod history;
 pub(crate) mod host;
 pub(crate) mod model;
 mod names;
+pub(crate) mod object_store;
 pub(crate) mod pages;
 pub(crate) mod placement;
 pub(crate) mod receiver;

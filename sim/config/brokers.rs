@@ -25,6 +25,8 @@ pub struct BrokerSetup {
     /// True if half of the brokers that restart during the fault phase get limits and page sizes of 1 to 3.
     /// They restart without those when it ends.
     pub tight_limits: bool,
+    /// True to give the brokers object storage for settled events. It fails at times during the fault phase.
+    pub history: bool,
     /// The most rows in a page of the core's answers to brokers under faults. With zero, its own limits apply.
     pub page_rows: u32,
     /// The partitions of the main topics, which may exceed the `events` groups. With zero, the tuning
@@ -161,6 +163,7 @@ impl BrokerSetup {
             mixes: 4,
             calm: Vec::new(),
             page_rows: 0,
+            history: features.has(Feature::History),
             interrupt_every_ns: 0,
             slow_replies_ppm: 0,
         };

@@ -34,7 +34,7 @@ impl CalmTrial {
         (Self::SilentCatalog, "silent-catalog"),
     ];
 
-    /// Returns true if runs of a few rows, each with its own entries, would dominate the trial's budget.
+    /// Returns true if runs of a few rows or tiny objects, each with its own entries, would dominate the trial's budget.
     fn needs_real_sizes(self) -> bool {
         matches!(self, Self::Cost | Self::Crowd)
     }
@@ -76,6 +76,7 @@ impl RunConfig {
         }
         if broker.calm.iter().any(|trial| trial.needs_real_sizes()) {
             self.hot_rows = None;
+            broker.history = false;
         }
         // Tenants measure delays, so the nodes themselves must be quick.
         self.limits.batch_commands_max = self.limits.batch_commands_max.max(8);

@@ -26,6 +26,7 @@ pub(crate) enum Feature {
     Corruption,
     Jobs,
     Runs,
+    History,
 }
 
 impl Feature {
@@ -44,6 +45,8 @@ impl Feature {
             Self::NodeChanges => 60,
             // Only the seeds with the generator can use it.
             Self::Jobs => 70,
+            // Many runs are too short to fill an object.
+            Self::History => 60,
             // The user who takes backups also restores one.
             Self::Restore => 0,
             // These add to the faults that every seed draws.
@@ -73,6 +76,7 @@ impl Feature {
                 | Self::Splits
                 | Self::Jobs
                 | Self::Runs
+                | Self::History
         )
     }
 }

@@ -43,6 +43,7 @@ impl RunConfig {
                 has_users(|setup| setup.generator.as_ref().is_some_and(|generator| generator.jobs))
             }
             Feature::Runs => self.hot_rows.is_some() && self.has_kind("events"),
+            Feature::History => has_users(|setup| setup.history),
             Feature::Upgrades => has_fault(FaultKind::installs),
             Feature::Wipes => {
                 let mut steps = self.placement().into_iter().flat_map(|placement| &placement.steps);
@@ -91,6 +92,11 @@ impl RunConfig {
         run.draw_calm();
         if forced.contains(&Feature::Runs) {
             run.draw_hot_rows(true);
+        }
+        if forced.contains(&Feature::History) {
+            run.broker.iter_mut().for_each(|broker| broker.history = true);
+        }
+        if forced.contains(&Feature::Runs) || forced.contains(&Feature::History) {
             run.drop_trials_of_size();
         }
         run

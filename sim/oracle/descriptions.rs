@@ -505,6 +505,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "offsets or acknowledgements commit with their outputs, so each input has one output",
     ),
     ("ZombieFenced", "calls of an earlier epoch, an earlier generation or a replaced static member fail"),
+    ("HistoryStored", "each object that a group records holds the commands of its part of the log"),
     ("IdleRests", "a cluster without users stops writing, but for timers and the leases of endpoints"),
     (
         "Isolated",

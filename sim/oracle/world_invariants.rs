@@ -41,6 +41,7 @@ pub(crate) const OF_THE_WORLD: &[&str] = &[
     "FoundedOnce",
     "GonePauses",
     "Heals",
+    "HistoryStored",
     "IdleRests",
     "Isolated",
     "JumpWaits",

@@ -191,6 +191,8 @@ impl Painter<'_> {
             broker::Input::Cancel { .. } | broker::Input::Disconnected(_) => "cancel",
             broker::Input::Consumed { .. } => "consumed",
             broker::Input::Posted { .. } => "posted",
+            broker::Input::History(_) => "history",
+            broker::Input::Object { .. } => "object",
             broker::Input::Zone { .. } | broker::Input::ZoneTable(_) => "zone",
             broker::Input::Drain => "drain",
         };

@@ -23,6 +23,8 @@ pub(super) struct BrokerShape {
     tuning: u32,
     #[serde(default)]
     tight_limits: bool,
+    #[serde(default)]
+    history: bool,
     mixes: Option<Number<0, 10_000>>,
     page_rows: Option<Number<0, 1000>>,
     partitions: Option<Number<0, 1000>>,
@@ -142,6 +144,7 @@ impl BrokerShape {
             groups: self.groups(world, is_placed)?,
             tuning: self.tuning,
             tight_limits: self.tight_limits,
+            history: self.history,
             mixes: self.mixes.map_or(0, Number::get),
             page_rows: self.page_rows.map_or(0, Number::get),
             partitions: self.partitions.map_or(0, Number::get),
@@ -295,6 +298,7 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
     }
     let flags = [
         ("tight_limits", setup.tight_limits),
+        ("history", setup.history),
         ("filter", filter),
         ("forward", forward),
         ("webhook", webhook),

@@ -363,9 +363,9 @@ const EVENTS: &[Description] = &[
 
 const TOPICS: &[Description] = &[
     ("payload_bytes", "bytes", "600", "maximum size of a payload, 8 to 600"),
-    ("pending_max", "count", "20000000", "maximum scheduled events"),
+    ("pending_max", "count", "1000000000000", "maximum scheduled events"),
     ("dedup_window", "span", "\"5s\"", "time for which a message id is remembered"),
-    ("dedup_ids_max", "count", "20000000", "maximum message ids that are remembered"),
+    ("dedup_ids_max", "count", "1000000000000", "maximum message ids that are remembered"),
     ("strict", "bool", "false", "refuses events at `dedup_ids_max`, instead of evicting ids"),
     ("kept_max", "count", "10", "maximum finished events that are retained"),
     (
@@ -621,6 +621,7 @@ const BROKER: &[Description] = &[
     ("page_rows", "count", "0", "most rows in a page of the core's answers; 0: its own limits"),
     ("interrupt_every", "span", "\"0s\"", "mean time between two deaths of a broker amid a call"),
     ("slow_replies", "share", "0.0", "fraction of the replies to brokers that a node holds back"),
+    ("history", "bool", "false", "moves settled events to an object store, which fails at times"),
     ("tight_limits", "bool", "false", "gives some restarted brokers limits of 1 to 3 under faults"),
     ("access", "bool", "false", "enables access control, and adds tenants whose tokens come and go"),
     ("customer", "bool", "false", "adds a user of scheduled webhooks, schedule options and a pattern"),

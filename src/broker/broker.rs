@@ -166,6 +166,8 @@ impl Broker {
             }
             Input::Reply { id, reply } => shared.router.on_reply(&mut shared.scheduler, id, reply),
             Input::Posted { id, outcome } => self.endpoints.on_posted(shared, id, outcome),
+            Input::History(settings) => shared.router.objects.settings = Some(settings),
+            Input::Object { id, result } => shared.router.on_object_reply(&mut shared.scheduler, id, result),
             Input::Status(status) => self.on_status(*status),
             Input::Zone { name, zone } => shared.zones.on_loaded(&mut shared.scheduler, name, zone),
             Input::ZoneTable(table) => shared.zones.set_table(&table),

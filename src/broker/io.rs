@@ -8,7 +8,7 @@ use bytes::Bytes;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::engine::{LogLookup, LookupResult};
 use chronon_core::node::{self, AdminRequest, Answer, PinnedArchive, Query, QueryAnswer, Role};
-use chronon_core::types::{Assignment, Epoch, GroupId, NodeId, Protocols};
+use chronon_core::types::{Assignment, Blob, Epoch, GroupId, NodeId, Protocols};
 use chronon_status::{AHEAD_TOLD, GroupReport, StatusReport};
 use jiff::tz::TimeZone;
 
@@ -39,6 +39,10 @@ pub enum Input {
     Reply { id: RequestId, reply: Result<NodeReply, String> },
     /// The result of an [`Effect::Post`].
     Posted { id: PostId, outcome: PostOutcome },
+    /// The node has object storage. The driver sends this at most once, at the start.
+    History(HistorySettings),
+    /// The result of an [`Effect::Object`]: the bytes that were read, or none.
+    Object { id: RequestId, result: Result<Blob, String> },
     /// The state of the local node. The driver sends it about ten times a second.
     Status(Box<LocalStatus>),
     /// The answer to an [`Effect::LoadZone`].
@@ -68,6 +72,9 @@ pub enum Effect {
     Send { id: RequestId, to: NodeId, request: NodeRequest, timeout: Duration },
     /// Send an HTTP request, and answer with [`Input::Posted`] within its timeout.
     Post { id: PostId, post: Box<Post> },
+    /// Send a request to object storage, and answer with [`Input::Object`]. The broker ignores an answer that takes
+    /// longer than `timeout`.
+    Object { id: RequestId, request: ObjectRequest, timeout: Duration },
     /// Look up a time zone, and answer with [`Input::Zone`].
     LoadZone { name: String },
     /// While this is true, the local node must keep unreferenced archive chunks.
@@ -120,6 +127,38 @@ pub enum NodeReply {
     Query(QueryAnswer),
     LookUp(LookupResult),
     Status(Box<StatusReport>),
+}
+
+/// The rules by which settled events move to object storage.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct HistorySettings {
+    /// The newest part of the log that stays on the node. Its consensus groups share this equally.
+    pub local_bytes: u64,
+    /// The time for which an object stays after its last event has gone, for the backups that still read it.
+    pub grace: Duration,
+    /// The time that object storage gets to store or return a whole object.
+    pub timeout: Duration,
+}
+
+/// A request to object storage.
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub enum ObjectRequest {
+    Put {
+        key: String,
+        content: Blob,
+    },
+    /// Reads the bytes from `start` to before `end`.
+    Get {
+        key: String,
+        start: u64,
+        end: u64,
+    },
+    /// Succeeds also if the object is missing.
+    Delete {
+        key: String,
+    },
 }
 
 /// A webhook request.

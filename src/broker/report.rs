@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use chronon_core::catalog::access::TokenId;
 use chronon_core::codec::wire::EncodeDerive as Encode;
+use chronon_core::events::internal::HistoryCommand;
 use chronon_core::events::{PartitionView, Published};
 use chronon_core::kernel::Schema;
 use chronon_core::placement::PlacementCommand;
@@ -65,6 +66,10 @@ pub enum Report {
     Audit(Box<AuditRecord>),
     /// The lag of Kafka groups in the partitions of the local replicas.
     KafkaLag(Vec<KafkaLag>),
+    /// This node cannot use object storage for this reason, or with `None`, can use it again.
+    ObjectStorage(Option<String>),
+    /// The settled events of a group have taken a step towards object storage, or out of it.
+    History { group: GroupId, command: HistoryCommand },
 }
 
 /// The offsets that a Kafka group has yet to read in the partitions of one topic and consensus group.

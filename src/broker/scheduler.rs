@@ -85,6 +85,7 @@ pub(crate) enum Outcome {
     Statuses(Statuses),
     Admin(Result<Answer, String>),
     Reply(Result<NodeReply, String>),
+    Object(Result<Blob, String>),
     Zone(Zone),
 }
 

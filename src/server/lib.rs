@@ -19,6 +19,8 @@ pub mod disk;
 mod guard;
 pub mod metrics;
 pub mod net;
+#[doc(hidden)]
+pub mod object_store;
 pub mod open_files;
 mod platform;
 pub mod poster;

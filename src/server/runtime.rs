@@ -584,6 +584,7 @@ impl<A: ChrApplication> Runtime<A> {
                 .cloned()
                 .chain(tls.into_iter().flat_map(NodeTls::warnings))
                 .chain(self.status.access_warning())
+                .chain(self.status.history_warning())
                 .chain(self.gate.warnings().filter(|_| tls.is_none_or(|tls| tls.mode() != TlsMode::Require)))
                 .collect(),
         }

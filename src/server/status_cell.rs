@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use chronon_broker::io::LocalStatus;
+use chronon_broker::io::{HistorySettings, LocalStatus};
 use chronon_core::node::Role;
 
 use chronon_core::types::{Assignment, GroupId, NodeId};
@@ -19,6 +19,7 @@ use crate::net::gate::OPEN_PEER_PORT;
 use crate::net::local::LocalQueue;
 use crate::net::rights::Rights;
 use crate::net::tls::TlsMode;
+use crate::object_store::ObjectStore;
 use crate::recorder::{Queues, Recorder};
 use crate::traces::SpanQueue;
 
@@ -35,6 +36,8 @@ pub struct StatusCell {
     queue: Arc<LocalQueue>,
     rights: Rights,
     access_warning: Arc<OnceLock<String>>,
+    history: Arc<OnceLock<(ObjectStore, HistorySettings)>>,
+    history_warning: Arc<Mutex<Option<String>>>,
     recording: Option<Arc<Queues>>,
     dev_clock: Arc<DevClock>,
     /// While a clock jump waits for an operator, the start of the system's boot by the node's time.
@@ -104,6 +107,24 @@ impl StatusCell {
         &self.rights
     }
 
+    /// Unstable: gives the broker object storage for settled events. Call it before the broker starts.
+    #[doc(hidden)]
+    pub fn keep_history_in(&self, store: ObjectStore, settings: HistorySettings) {
+        self.history.get_or_init(|| (store, settings));
+    }
+
+    pub(crate) fn history(&self) -> Option<&(ObjectStore, HistorySettings)> {
+        self.history.get()
+    }
+
+    pub(crate) fn set_history_warning(&self, warning: Option<String>) {
+        *self.history_warning.lock().unwrap_or_else(PoisonError::into_inner) = warning;
+    }
+
+    pub(crate) fn history_warning(&self) -> Option<String> {
+        self.history_warning.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     /// Sets the warning that the status shows while access control is off.
     #[doc(hidden)]
     pub fn warn_without_access_control(&self, warning: String) {
@@ -117,6 +138,8 @@ impl StatusCell {
         let (_, consensus) = self.get_with_consensus();
         let mut warnings = consensus.security().warnings.clone();
         warnings.retain(|warning| Some(warning) != self.access_warning.get() && warning != OPEN_PEER_PORT);
+        let history_warning = self.history_warning();
+        warnings.retain(|warning| Some(warning) != history_warning.as_ref());
         if consensus.security().node_tls.as_deref() != Some(TlsMode::Require.name()) {
             warnings.push(OPEN_PEER_PORT.to_owned());
         }

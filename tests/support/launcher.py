@@ -18,7 +18,7 @@ from waiting import until
 
 # No node or command may use the servers, credentials or collector of the person who runs it.
 ENVIRONMENT = {
-    name: value for name, value in os.environ.items() if not name.startswith(("CHRONON_", "OTEL_"))
+    name: value for name, value in os.environ.items() if not name.startswith(("CHRONON_", "OTEL_", "AWS_"))
 }
 # The stored directories of tests/compat have this id.
 CLUSTER_ID = "10ca1"

@@ -347,6 +347,7 @@ impl Site {
                 }
             }
             Effect::Serving(_) | Effect::Report(_) => {}
+            Effect::Object { .. } => panic!("the broker of a drill has no object storage"),
             Effect::Post { id, post } => {
                 self.posts.insert(post.key.clone(), *post);
                 self.inputs

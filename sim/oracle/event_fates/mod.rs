@@ -21,6 +21,7 @@ mod kept;
 mod logs;
 pub(crate) mod mixes;
 mod model;
+mod objects;
 mod pauses;
 mod plans;
 mod ready_order;
@@ -148,6 +149,7 @@ struct Ledger {
     head: EntryHeader,
     model: Model,
     steps: Steps,
+    objects: objects::Objects,
     /// The schema of the last activation in the log.
     schema: Schema,
     /// The latest states, each with its op.
@@ -365,6 +367,7 @@ impl Ledger {
             head: init.genesis(),
             model,
             steps,
+            objects: objects::Objects::default(),
             schema: Schema::FIRST,
             states,
             outcomes,
@@ -424,6 +427,9 @@ impl Ledger {
             }
             let (body, field_sizes) = open(command.body.as_slice());
             let outcome = folded_outcome(&body, done.outcome)?;
+            if self.objects.follow(&body, &outcome) {
+                continue;
+            }
             let body = self.model.with_longest_wait(&body, &outcome).map_or(body, Cow::Owned);
             self.steps.command(&body, &field_sizes, &outcome);
             self.model.command(index, &body, &outcome, compared)?;
@@ -475,7 +481,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Checks that the state asks the log to keep every payload that its listings refer to.
+    /// Checks that the state asks the log to keep every payload that its listings refer to. Only that of a retained
+    /// event may be in object storage instead.
     fn check_references(&self, compared: &mut Compared) -> Result<(), Broken> {
         let oldest = Builtin.oldest_referenced_op(self.executor.state());
         if let Some(staged) = self.model.logs.oldest_staged()
@@ -494,7 +501,9 @@ impl Ledger {
                 EventsQuery::Recurring { topic: topic() },
             ];
             let first = questions.into_iter().filter_map(|question| match ask(&self.executor, question) {
-                EventsView::Kept { rows, .. } => rows.iter().map(|row| row.stored.op).min(),
+                EventsView::Kept { rows, .. } => {
+                    rows.iter().map(|row| row.stored.op).filter(|op| !self.objects.hold(*op)).min()
+                }
                 EventsView::Scheduled(rows) => rows.iter().map(|row| row.stored.op).min(),
                 EventsView::Recurring(rows) => rows.iter().map(|row| row.made.op).min(),
                 _ => None,

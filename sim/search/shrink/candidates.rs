@@ -144,6 +144,7 @@ pub(super) fn resets(config: &RunConfig) -> Vec<Reset> {
         |config| with_brokers(config, |brokers| brokers.generator = None),
         |config| with_brokers(config, |brokers| brokers.edge_events = 0),
         |config| with_brokers(config, |brokers| brokers.tight_limits = false),
+        |config| with_brokers(config, |brokers| brokers.history = false),
         |config| with_brokers(config, |brokers| brokers.page_rows = 0),
         |config| with_brokers(config, |brokers| brokers.mixes = 0),
         |config| with_brokers(config, |brokers| brokers.interrupt_every_ns = 0),

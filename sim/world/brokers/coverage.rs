@@ -6,10 +6,11 @@ use std::borrow::Cow;
 use chronon_broker::api::internal::{
     Delivered, Item, LogError, Receipt, Refused, Request, Response, TransactionEnd,
 };
-use chronon_broker::io::Effect;
+use chronon_broker::io::{Effect, ObjectRequest};
 use chronon_broker::report::{EndpointChange, Report, ScheduleNotice};
 use chronon_core::coordinator::CoordinatorError;
 use chronon_core::events::Published;
+use chronon_core::events::internal::HistoryCommand;
 use chronon_core::kernel::ChrApplication;
 use chronon_core::placement::PlacementCommand;
 use chronon_core::types::GroupId;
@@ -72,6 +73,7 @@ fn feature_of(effect: &Effect, request: Option<&Request>) -> Option<Feature> {
         Effect::Item { item: Item::Deliveries(deliveries), .. } => feature_of_deliveries(deliveries),
         Effect::Post { .. } => Some(Feature::Webhooks),
         Effect::Report(Report::Placement(_)) => Some(Feature::Placement),
+        Effect::Report(Report::History { .. }) => Some(Feature::History),
         _ => None,
     }
 }
@@ -111,6 +113,10 @@ fn feature_of_deliveries(deliveries: &[Delivered]) -> Option<Feature> {
 fn mark_of(effect: &Effect) -> Option<BrokerMark> {
     match effect {
         Effect::Report(report) => mark_of_report(report),
+        // Any other read begins with the index.
+        Effect::Object { request: ObjectRequest::Get { start: 1.., .. }, .. } => {
+            Some(BrokerMark::HistoryRead)
+        }
         Effect::Respond { result: Ok(response), .. } => mark_of_reply(response),
         Effect::Respond { result: Err(Refused::Overloaded(_)), .. } => Some(BrokerMark::Overloaded),
         _ => None,
@@ -129,6 +135,8 @@ fn mark_of_report(report: &Report) -> Option<BrokerMark> {
         Report::AccessRefused { reason: "stale" } => BrokerMark::AccessStale,
         Report::Delivered { attempt: 2.., .. } => BrokerMark::Redelivered,
         Report::Compacted { events: 1.., .. } => BrokerMark::Compacted,
+        Report::History { command: HistoryCommand::Release { .. }, .. } => BrokerMark::HistoryReleased,
+        Report::History { command: HistoryCommand::Forget(_), .. } => BrokerMark::HistoryDeleted,
         Report::Schedule { notice: ScheduleNotice::Missed(_), .. } => BrokerMark::OccurrencesMissed,
         Report::Placement(PlacementCommand::Grow) => BrokerMark::GroupsFounded,
         Report::Placement(PlacementCommand::Shrink) => BrokerMark::GroupsRetired,

@@ -12,7 +12,7 @@ mod placement;
 mod requests;
 mod step;
 
-use chronon_broker::io::{Input, NodeRequest};
+use chronon_broker::io::{Input, NodeRequest, ObjectRequest, RequestId};
 use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::kernel::ChrApplication;
@@ -27,6 +27,7 @@ use super::{Item, World};
 use crate::broker::calm::Calm;
 use crate::broker::history::{Journeys, Placement};
 use crate::broker::host::Host;
+use crate::broker::object_store::{self, Course, ObjectStore};
 use crate::broker::pages::Listing;
 use crate::broker::placement::PlacementHistory;
 use crate::broker::tuning;
@@ -53,6 +54,7 @@ pub(super) struct Brokers {
     /// Replaces the users from the start of the calm phase.
     calm: Option<Calm>,
     placed: Option<PlacementHistory>,
+    objects: Option<ObjectStore>,
     /// The routes of the commands and remote queries that have reached a node.
     commands: SortedSet<u64>,
     /// The queries whose answers may be shortened, by route.
@@ -89,6 +91,8 @@ pub(super) enum BrokerEvent {
     SlowReply { from: usize, asker: Asker, event: Box<Self> },
     /// A broker's request reaches a node.
     Request { asker: Asker, to: usize, request: NodeRequest },
+    /// Object storage executes a broker's request.
+    Object { machine: usize, boot: u64, id: RequestId, request: ObjectRequest, course: Course },
 }
 
 impl Brokers {
@@ -103,6 +107,7 @@ impl Brokers {
             boots: vec![0; nodes.len()],
             are_tight: vec![false; nodes.len()],
             placed: setup.placement.as_ref().map(|placement| PlacementHistory::new(placement, catalog, own)),
+            objects: setup.history.then(ObjectStore::default),
             users,
             calm: None,
             commands: SortedSet::new(),
@@ -135,6 +140,9 @@ impl Brokers {
 
     pub(super) fn logged(&mut self, now: WorldTime, init: &GroupInit, entry: &Entry) {
         let group = init.group;
+        if let Some(objects) = &mut self.objects {
+            objects.logged(init, entry, &mut self.users.history.findings);
+        }
         if let Some(calm) = &mut self.calm {
             calm.logged(now, init, entry);
         } else {
@@ -188,6 +196,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 }
             }
             BrokerEvent::Input { machine, boot, input } => self.step_broker(machine, boot, input),
+            BrokerEvent::Object { machine, boot, id, request, course } => {
+                let objects = self.brokers.as_mut().and_then(|brokers| brokers.objects.as_mut());
+                if let Some(result) = objects.and_then(|objects| objects.execute(request, course)) {
+                    self.step_broker(machine, boot, Input::Object { id, result });
+                }
+            }
             BrokerEvent::SlowReply { from, asker, event } => self.carry_reply(from, asker, *event),
             BrokerEvent::Request { asker, to, request } => self.broker_request_arrives(asker, to, request),
         }
@@ -217,6 +231,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         brokers.calm.iter().for_each(|calm| calm.configure(&mut config));
         let host = Host::new(setup, config, entropy);
         brokers.hosts[machine] = Some(host.unwrap_or_else(|error| panic!("{error}")));
+        if let Some(settings) = setup.history.then(|| object_store::settings(setup)) {
+            self.feed_broker(machine, 0, Input::History(settings));
+        }
         self.feed_broker(machine, 0, Input::ZoneTable("simulated".to_owned()));
         self.put_broker_event(0, BrokerEvent::Status { machine, boot });
     }

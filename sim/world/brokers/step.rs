@@ -140,6 +140,14 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 }
                 self.feed_broker(machine, handling.after_ns, Input::Posted { id, outcome: handling.outcome });
             }
+            Effect::Object { id, request, .. } => {
+                let mut draw = self.randomness.draw(Purpose::Sink, USERS, &[self.now.as_nanos(), id.0]);
+                let objects = brokers.objects.as_mut().expect("only a broker with object storage uses it");
+                let (delay_ns, course) =
+                    objects.draw_course(self.now, self.stage == Stage::Faults, &mut draw);
+                let boot = brokers.boots[machine];
+                self.put_broker_event(delay_ns, BrokerEvent::Object { machine, boot, id, request, course });
+            }
             Effect::LoadZone { name } => {
                 let known = SimZone::WORDS.iter().find(|(_, word)| *word == name);
                 let zone = known.ok_or_else(|| format!("unknown time zone {name}"));
@@ -181,7 +189,9 @@ fn input_words(input: &Input) -> [u64; 2] {
         Input::Consumed { call, bytes } => [4 | (*bytes as u64) << 8, call.0],
         Input::Reply { id, reply } => [5 | u64::from(reply.is_ok()) << 8, id.0],
         Input::Posted { id, .. } => [6, id.0],
+        Input::Object { id, result } => [21 | u64::from(result.is_ok()) << 8, id.0],
         Input::Status(_)
+        | Input::History(_)
         | Input::Zone { .. }
         | Input::ZoneTable(_)
         | Input::Drain
@@ -201,6 +211,7 @@ fn effect_words(effect: &Effect) -> [u64; 2] {
         Effect::Post { id, post } => [12 | u64::from(crc32c::crc32c(post.key.as_bytes())) << 8, id.0],
         Effect::Assign { assignment, .. } => [15, assignment.version],
         Effect::RespondInPart { call, .. } => [20, call.0],
+        Effect::Object { id, .. } => [22, id.0],
         Effect::HoldArchives(is_held) => [13, u64::from(*is_held)],
         Effect::LoadZone { .. }
         | Effect::SetClockAhead(_)

@@ -47,7 +47,9 @@ impl Controllers {
         for task in [placement::follow, placement::report, placement::control, schema::follow_forms] {
             tasks.spawn(shared, task, |ended| ended);
         }
-        for task in [coordinator::resolve, coordinator::advertise, kafka_offsets::run] {
+        for task in
+            [coordinator::resolve, coordinator::advertise, kafka_offsets::run, compaction::history::probe]
+        {
             tasks.spawn(shared, task, |ended| ended);
         }
         let mut controllers = Self { tasks, of_groups: SortedMap::new(), version: None };
@@ -73,6 +75,7 @@ impl Controllers {
                 topic::reconcile_partitions,
                 recurring::run,
                 compaction::run,
+                compaction::history::run,
                 cleaner::run,
                 repair::run,
                 notices::run,

@@ -5,6 +5,7 @@
 
 pub mod backup;
 mod errors;
+pub mod history;
 mod meta;
 mod secrets;
 #[cfg(test)]

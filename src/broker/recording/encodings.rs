@@ -76,6 +76,8 @@ impl Encode for Input {
             Self::ZoneTable(table) => (8_u8, table).encode(encoder),
             Self::Drain => 9_u8.encode(encoder),
             Self::Disconnected(connection) => (10_u8, connection).encode(encoder),
+            Self::History(settings) => (11_u8, settings).encode(encoder),
+            Self::Object { id, result } => (12_u8, id, result).encode(encoder),
         }
     }
 }
@@ -98,6 +100,8 @@ impl<C> Decode<C> for BrokerInput {
             8 => Input::ZoneTable(Decode::decode(from)?),
             9 => Input::Drain,
             10 => Input::Disconnected(Decode::decode(from)?),
+            11 => Input::History(Decode::decode(from)?),
+            12 => Input::Object { id: Decode::decode(from)?, result: Decode::decode(from)? },
             _ => return Err(DecodeError::Other("unknown kind of broker input")),
         })))
     }

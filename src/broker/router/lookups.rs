@@ -1,6 +1,7 @@
 //! Reads events or log entries from the local node, or from another if the local one lacks them.
 //!
-//! A node that cannot read an event alone is asked for its whole entry.
+//! A node that cannot read an event alone is asked for its whole entry. One that has dropped the entry is asked
+//! whether object storage has it.
 //!
 //! Few lookups run at a time, which bounds the memory of their answers. Tasks that want the same
 //! entry share one lookup. A lookup that every node has refused goes to the back of the queue, so
@@ -11,10 +12,11 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::builtin::BuiltinQuery;
+use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
 use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
 use chronon_core::engine::{At, LogLookup, LookupResult};
+use chronon_core::events::{FateQuery, FateView};
 use chronon_core::node::{About, Freshness, Query, QueryAnswer};
 use chronon_core::types::slices::{Excerpt, ExcerptRequest, ItemPlace, ItemRun};
 use chronon_core::types::{GroupId, NodeId, Op};
@@ -43,11 +45,11 @@ type Key = (GroupId, (Op, Option<ItemPlace>));
 /// One lookup.
 #[derive(Clone, Debug)]
 pub(super) struct LookupJob {
-    group: GroupId,
-    op: Op,
+    pub group: GroupId,
+    pub op: Op,
     /// The events to read, or none for the whole entry. The first is required.
     runs: Vec<ItemRun>,
-    read_ahead: u32,
+    pub read_ahead: u32,
     /// Set by the first round, because the time in the queue before it does not count.
     until: Option<Duration>,
     /// The nodes that this round has yet to ask, last first.
@@ -175,7 +177,7 @@ impl Router {
     pub(super) fn on_lookup_reply(
         &mut self,
         scheduler: &mut Scheduler,
-        mut job: LookupJob,
+        job: LookupJob,
         node: NodeId,
         reply: Result<NodeReply, Silence>,
     ) {
@@ -194,8 +196,61 @@ impl Router {
                     None => self.ask_for_entry(scheduler, node, job),
                 };
             }
+            // Only a group with the schema for excerpts has objects.
+            Ok(NodeReply::LookUp(LookupResult::Gone))
+                if self.objects.settings.is_some() && !job.runs.is_empty() =>
+            {
+                let body = codec::encode(&BuiltinQuery::fates(&FateQuery::HistoryObject(job.op))).into();
+                let query = Query {
+                    number: 0,
+                    group: job.group,
+                    about: About::State,
+                    body,
+                    freshness: Freshness::Stale,
+                };
+                return self.send(
+                    scheduler,
+                    node,
+                    NodeRequest::Query(query),
+                    Duration::ZERO,
+                    Job::Locate(job),
+                );
+            }
             other => other,
         };
+        self.try_elsewhere(scheduler, job, node, reply);
+    }
+
+    pub(super) fn on_located(
+        &mut self,
+        scheduler: &mut Scheduler,
+        job: LookupJob,
+        node: NodeId,
+        reply: Result<NodeReply, Silence>,
+    ) {
+        let view = match &reply {
+            Ok(NodeReply::Query(QueryAnswer::State { body, .. })) => codec::decode(body.as_slice()).ok(),
+            _ => None,
+        };
+        match view.as_ref().and_then(BuiltinView::fates) {
+            Some(FateView::HistoryObject(Some(object))) => {
+                self.lookups.running.remove(&job.key());
+                self.read_from_object(scheduler, job, object);
+                self.start_lookup(scheduler);
+            }
+            Some(_) => self.try_elsewhere(scheduler, job, node, Ok(NodeReply::LookUp(LookupResult::Gone))),
+            None => self.try_elsewhere(scheduler, job, node, reply),
+        }
+    }
+
+    /// Goes on after a node has not given the entry.
+    fn try_elsewhere(
+        &mut self,
+        scheduler: &mut Scheduler,
+        mut job: LookupJob,
+        node: NodeId,
+        reply: Result<NodeReply, Silence>,
+    ) {
         job.gone += usize::from(matches!(reply, Ok(NodeReply::LookUp(LookupResult::Gone))));
         // A majority suffices. Waiting for a node that is down or lags would cost a whole timeout for
         // each event that compaction has moved, before its reader asks for the new location.
@@ -221,7 +276,12 @@ impl Router {
         self.end_lookup(scheduler, job, &Ok(data));
     }
 
-    fn end_lookup(&mut self, scheduler: &mut Scheduler, job: &LookupJob, result: &Result<LogData, Failure>) {
+    pub(super) fn end_lookup(
+        &mut self,
+        scheduler: &mut Scheduler,
+        job: &LookupJob,
+        result: &Result<LogData, Failure>,
+    ) {
         self.lookups.running.remove(&job.key());
         for waiter in self.lookups.waiters.remove(&job.key()).into_iter().flatten() {
             scheduler.wake(waiter, Outcome::Entries(result.clone()));

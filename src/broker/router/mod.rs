@@ -8,6 +8,7 @@ mod commands;
 mod freezes;
 mod holders;
 mod lookups;
+mod objects;
 mod queries;
 mod stalls;
 
@@ -28,6 +29,7 @@ use commands::{CommandJob, SessionPool};
 use freezes::Lease;
 use holders::Holders;
 use lookups::{LookupJob, Lookups};
+use objects::Objects;
 use queries::QueryJob;
 use stalls::Stalls;
 pub(crate) use stalls::stall_reason;
@@ -36,6 +38,7 @@ pub(crate) use stalls::stall_reason;
 #[derive(Clone, Debug)]
 pub(crate) struct Router {
     pub stalls: Stalls,
+    pub objects: Objects,
     config: Arc<Config>,
     /// The nodes that the driver can reach, in ascending order.
     nodes: Vec<NodeId>,
@@ -65,6 +68,8 @@ enum Job {
     Command(CommandJob),
     Query(QueryJob),
     Lookup(LookupJob),
+    /// A lookup that asks whether object storage has the entry which a node has dropped.
+    Locate(LookupJob),
     Status(Waiter),
     Admin(Waiter),
     Once(Waiter),
@@ -85,6 +90,7 @@ impl Router {
             nodes: vec![config.node],
             holders: None,
             stalls: Stalls::new(config.timeouts),
+            objects: Objects::default(),
             config,
             pending,
             deadlines,
@@ -160,12 +166,17 @@ impl Router {
         }
         self.expire_queued_commands(scheduler);
         self.renew_frozen(scheduler);
+        self.expire_object_requests(scheduler);
     }
 
     pub(crate) fn deadline(&self) -> Option<Duration> {
         let queued = self.pools.values().filter_map(SessionPool::deadline);
         let renewals = self.leases.values().map(|lease| lease.renews_at);
-        queued.chain(renewals).chain(self.deadlines.first().map(|(at, _)| *at)).min()
+        queued
+            .chain(renewals)
+            .chain(self.objects.deadline())
+            .chain(self.deadlines.first().map(|(at, _)| *at))
+            .min()
     }
 
     pub(crate) fn holdings(&self) -> Holdings {
@@ -173,7 +184,7 @@ impl Router {
             ("leases of frozen states", self.leases.len()),
             ("deadlines without requests", self.deadlines.len().abs_diff(self.pending.len())),
         ];
-        [own, self.lookups.holdings(), SessionPool::holdings(&self.pools)].concat()
+        [own, self.lookups.holdings(), self.objects.holdings(), SessionPool::holdings(&self.pools)].concat()
     }
 
     fn continue_job(
@@ -189,6 +200,7 @@ impl Router {
             (Job::Query(job), Some(node)) => self.on_query_reply(scheduler, job, node, reply),
             (Job::Lookup(job), None) => self.queue_lookup(scheduler, job),
             (Job::Lookup(job), Some(node)) => self.on_lookup_reply(scheduler, job, node, reply),
+            (Job::Locate(job), Some(node)) => self.on_located(scheduler, job, node, reply),
             (Job::Status(waiter), Some(node)) => self.on_status_reply(scheduler, waiter, node, reply),
             (Job::Admin(waiter), Some(node)) => {
                 let answer = match reply {
@@ -200,7 +212,9 @@ impl Router {
             (Job::Once(waiter), Some(node)) => {
                 scheduler.wake(waiter, Outcome::Reply(reply.map_err(|silence| describe(node, Err(silence)))))
             }
-            (Job::Status(_) | Job::Admin(_) | Job::Once(_), None) => unreachable!("these jobs never pause"),
+            (Job::Locate(_) | Job::Status(_) | Job::Admin(_) | Job::Once(_), None) => {
+                unreachable!("these jobs never pause")
+            }
         }
     }
 

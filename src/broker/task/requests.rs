@@ -15,7 +15,7 @@ use chronon_core::types::{Blob, GroupId, NodeId, Op};
 use super::journal::{Catch, Context, Next, Patience, Step, Value};
 use crate::api::internal::{CallId, Item, Membership, Refused, error_text};
 use crate::format::blamed_field;
-use crate::io::{NodeReply, NodeRequest, Zone};
+use crate::io::{NodeReply, NodeRequest, ObjectRequest, Zone};
 use crate::report::Report;
 use crate::router::stall_reason;
 use crate::scheduler::{Answered, Failure, Outcome, Statuses};
@@ -215,6 +215,22 @@ impl Context<'_> {
             },
         )?;
         Ok(reply.map_err(Refused::Unavailable)?)
+    }
+
+    /// Sends a request to object storage once, which the node must have.
+    #[track_caller]
+    pub(crate) fn object(&mut self, request: impl FnOnce() -> ObjectRequest) -> Step<Blob> {
+        let result = self.wait(
+            |shared, waiter| {
+                shared.router.objects.request(&mut shared.scheduler, waiter, request());
+                None
+            },
+            |_, outcome| {
+                let Outcome::Object(result) = outcome else { unreachable!("{WRONG_OUTCOME}") };
+                result
+            },
+        )?;
+        Ok(result.map_err(|why| Refused::Unavailable(format!("object storage has failed: {why}")))?)
     }
 
     #[track_caller]

@@ -57,13 +57,13 @@ enum TopicVerb {
         /// Remember message ids for this long, to detect duplicates [default: 7d].
         #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
         dedup_window: Option<Duration>,
-        /// Remember at most this many message ids per partition [default: 20000000].
+        /// Remember at most this many message ids per partition [default: 1000000000000].
         #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
         dedup_ids: u64,
         /// Refuse events when --dedup-ids is reached, instead of forgetting the oldest id.
         #[arg(long)]
         strict: bool,
-        /// Allow at most this many scheduled events per partition [default: 20000000].
+        /// Allow at most this many scheduled events per partition [default: 1000000000000].
         #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
         pending: u64,
         /// Delete acknowledged events this long after they became ready [default: no age limit].

@@ -28,6 +28,7 @@ use crate::output::print;
 use crate::output::{Answer, Format};
 use crate::serve::shutdown::Shutdown;
 use banner::Banner;
+use chronon_broker::io::HistorySettings;
 use chronon_frontend::assembly::Assembly;
 use chronon_frontend::grpc;
 use chronon_frontend::http::{self, ApiOptions};
@@ -42,6 +43,7 @@ use chronon_server::config::{
 use chronon_server::disk::DataDirectory;
 use chronon_server::net::address_book::AddressBook;
 use chronon_server::net::tls::TlsMode;
+use chronon_server::object_store::ObjectStore;
 use chronon_server::open_files::ConnectionLimits;
 use chronon_server::poster::Receivers;
 use chronon_server::recorder::{Program, Recorder};
@@ -96,10 +98,21 @@ pub(super) struct ServeArgs {
     /// [default: 1GiB].
     #[arg(long, env = "CHRONON_BUFFER_MEMORY", value_name = "SIZE")]
     buffer_memory: Option<String>,
-    /// The memory beyond which scheduled events and message ids move to disk, such as 1GiB [default: half of the
+    /// The memory beyond which events and message ids move to disk, such as 1GiB [default: half of the
     /// machine's or the container's].
     #[arg(long, env = "CHRONON_MEMORY", value_name = "SIZE")]
     memory: Option<String>,
+    /// Move the oldest settled events to this S3-compatible bucket, such as s3://my-bucket/chronon. The AWS_*
+    /// variables give the credentials and the endpoint.
+    #[arg(long, env = "CHRONON_HISTORY_URL", value_name = "URL")]
+    history_url: Option<String>,
+    /// With --history-url, the newest part of the log that stays on this node [default: 4GiB].
+    #[arg(long, env = "CHRONON_HISTORY_LOCAL", value_name = "SIZE")]
+    history_local: Option<String>,
+    /// With --history-url, the time for which an object stays after its events have gone. It must exceed the
+    /// time that a backup takes [default: 6h].
+    #[arg(long, env = "CHRONON_HISTORY_GRACE", value_name = "SPAN")]
+    history_grace: Option<String>,
     /// The node's data directory, created by --init, --join or `chronon format`.
     #[arg(long, env = "CHRONON_DATA_DIR", value_name = "DIR")]
     data_dir: Option<String>,
@@ -329,6 +342,7 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let for_chronosdb = switch(&launch.settings, "chronosdb")?;
     let buffers = chronon_server::config::buffers(&launch.settings)?;
     let memory = chronon_server::config::memory(&launch.settings)?;
+    let history = open_history(&launch.settings)?;
     let udp = chronon_server::config::udp_address(&launch.settings)?;
     let kafka = KafkaSettings::resolve(&launch.settings)?;
     let raft = RaftSettings::resolve(&launch.settings)?;
@@ -408,6 +422,10 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
         "key `metrics_auth`: tokens need groups of the kinds `catalog` and `events`, and this cluster lacks them; \
          use `http_client_ca` instead"
     );
+    anyhow::ensure!(
+        history.is_none() || grpc::is_wanted(&gateway),
+        "key `history_url`: it moves the events of groups of the kind `events`, and this cluster has none"
+    );
     let grpc = grpc::is_wanted(&gateway).then(|| bind("grpc", config.grpc)).transpose()?;
     let grpc_address = grpc.as_ref().map(TcpListener::local_addr).transpose().context("cannot serve gRPC")?;
     let http_address = http_listener.local_addr().context("cannot serve HTTP")?;
@@ -431,6 +449,9 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
         "`chronon dev advance` has moved the time of {} ahead, so only `serve --dev` can run it",
         config.data_dir.display()
     );
+    if let Some((store, rules)) = history {
+        status.keep_history_in(store, rules);
+    }
     assembly.status = status.clone();
     assembly.warnings.clone_from(&protection.warnings);
     assembly.broker.policy.creates_topics = launch.dev || for_chronosdb;
@@ -552,6 +573,12 @@ pub(super) fn settings(args: &ServeArgs, given: &ArgMatches) -> anyhow::Result<S
         }
     }
     Ok(settings)
+}
+
+fn open_history(settings: &Settings) -> anyhow::Result<Option<(ObjectStore, HistorySettings)>> {
+    let Some((url, rules)) = chronon_server::config::history(settings)? else { return Ok(None) };
+    let store = ObjectStore::open(&url).map_err(|why| anyhow::anyhow!("key `history_url`: {why}"))?;
+    Ok(Some((store, rules)))
 }
 
 /// Returns the configuration of a single-node cluster. Formats its directory on first use.

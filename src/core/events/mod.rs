@@ -38,6 +38,7 @@ mod format;
 mod forwarding_dedup;
 mod gaps;
 mod group;
+mod history;
 mod ids;
 mod in_place;
 mod job_state;
@@ -96,6 +97,7 @@ pub use fates::{
 pub use format::PublishedEvents;
 use group::Moment;
 pub use group::{ATTEMPT_REASON_BYTES_MAX, ATTEMPTS_KEPT, AttemptOutcome, DeliveryAttempt};
+use history::History;
 use log_state::Participants;
 use model::Command;
 pub use name::{EventName, NameHash, ordering_hash};
@@ -136,6 +138,7 @@ pub mod internal {
         Carriers, Compressed, Encoding, Envelope, ExcerptContent, Family, FamilyAnswer, PackedEvent,
         PackedEvents,
     };
+    pub use super::history::api::{HistoryCommand, HistoryObject, HistoryView};
     pub use super::model::{AppendOutcome, Command, CommandAnswer};
     pub use super::rebuild::{Inventory, PartitionFacts};
     pub use super::references::Payloads;
@@ -160,6 +163,7 @@ pub struct EventsState {
     schema: Schema,
     transactions: Participants,
     rebuilds: Rebuilds,
+    history: History,
 }
 
 impl ChrApplication for Events {

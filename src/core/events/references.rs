@@ -53,9 +53,11 @@ impl ColdReferences {
         self.0.first().map(|(span, _)| Op::new(span * SPAN_OPS))
     }
 
-    /// Returns the op after each span, and the payloads in it.
-    pub(in crate::events) fn spans(&self) -> impl Iterator<Item = (Op, Payloads)> {
-        self.0.iter().map(|(span, payloads)| (Op::new((span + 1) * SPAN_OPS), *payloads))
+    /// Returns the op after each span that begins at `from` or later, and the payloads in it.
+    pub(in crate::events) fn spans_from(&self, from: Op) -> impl Iterator<Item = (Op, Payloads)> {
+        self.0
+            .range(Bound::Included(&from.get().div_ceil(SPAN_OPS)))
+            .map(|(span, payloads)| (Op::new((span + 1) * SPAN_OPS), *payloads))
     }
 
     pub(in crate::events) fn saved(&self, after: Option<u64>) -> impl Iterator<Item = (u64, Payloads)> {

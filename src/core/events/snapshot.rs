@@ -32,6 +32,7 @@ use crate::events::format::{Carriers, Envelope};
 use crate::events::forwarding_dedup::{ForwardDedup, Origin, Received};
 use crate::events::gaps::Gaps;
 use crate::events::group::{self, Group, GroupRow, GroupRowKey};
+use crate::events::history::{HistoryKey, HistoryRow};
 use crate::events::ids::{Named, OlderNames};
 use crate::events::job_state::{JobRow, JobRowKey};
 use crate::events::log_state::{LogKey, LogRow, ParticipantKey, ParticipantRow};
@@ -77,6 +78,7 @@ enum Row {
     Rebuilds(Rebuilds),
     Job(Box<JobRow>),
     Cold(ColdRow),
+    History(Box<HistoryRow>),
 }
 
 /// The fields of a partition other than its collections.
@@ -139,6 +141,8 @@ enum RowKey {
     /// These follow a partition's consumer groups.
     Job(JobRowKey),
     Cold(ColdRowKey),
+    /// These rows use partition number 0, and follow the transactions.
+    History(HistoryKey),
 }
 
 /// Writes one chunk of the rows after `from`. Returns the cursor for the next chunk, if any.
@@ -196,6 +200,7 @@ impl Row {
             | Self::Received(..)
             | Self::ForgottenIds(_)
             | Self::Gaps(_)
+            | Self::History(_)
             | Self::Rebuilds(_) => {}
         }
     }
@@ -210,11 +215,15 @@ fn rows(state: &EventsState, after: Option<(u32, RowKey)>) -> impl Iterator<Item
     let (number, place) = after.unwrap_or((NO_PARTITION, RowKey::Head));
     let from = if let RowKey::Closed(id) = place { Bound::Excluded(id) } else { Bound::Unbounded };
     let last = if let RowKey::Transaction(last) = place { Some(last) } else { None };
-    let transactions = (number == NO_PARTITION).then(|| state.transactions.saved(last)).into_iter().flatten();
+    let last_history = if let RowKey::History(last) = place { Some(last) } else { None };
+    let history = (number == NO_PARTITION).then(|| state.history.saved(last_history)).into_iter().flatten();
+    let history =
+        history.map(|(key, row)| ((NO_PARTITION, RowKey::History(key)), Row::History(Box::new(row))));
+    let is_before_history = number == NO_PARTITION && last_history.is_none();
+    let transactions = is_before_history.then(|| state.transactions.saved(last)).into_iter().flatten();
     let transactions = transactions
         .map(|(key, row)| ((NO_PARTITION, RowKey::Transaction(key)), Row::Transaction(Box::new(row))));
-    let closed =
-        (number == NO_PARTITION && last.is_none()).then(|| state.closed.range((from, Bound::Unbounded)));
+    let closed = (is_before_history && last.is_none()).then(|| state.closed.range((from, Bound::Unbounded)));
     let closed = closed.into_iter().flatten();
     let closed = closed.map(|(id, op)| ((NO_PARTITION, RowKey::Closed(*id)), Row::Closed(*id, *op)));
     let begun = state.partitions.get(&number).map(|partition| sections_of(partition, place));
@@ -224,7 +233,7 @@ fn rows(state: &EventsState, after: Option<(u32, RowKey)>) -> impl Iterator<Item
     let schema =
         (after.is_none() && state.schema.has(Feature::Fates)).then_some(((NO_PARTITION, RowKey::Head), head));
     let mut sections: Vec<Section<'_>> =
-        vec![Box::new(schema.into_iter()), Box::new(closed), Box::new(transactions)];
+        vec![Box::new(schema.into_iter()), Box::new(closed), Box::new(transactions), Box::new(history)];
     sections.extend(begun.unwrap_or_default());
     sections.into_iter().chain(later.flat_map(|(_, partition)| all_sections_of(partition))).flatten()
 }
@@ -401,6 +410,10 @@ fn take(state: &mut EventsState, schema: Schema, row: Row) -> Option<()> {
         state.transactions.restore(*row);
         return Some(());
     }
+    if let Row::History(row) = row {
+        state.history.restore(*row);
+        return Some(());
+    }
     if let Row::FoldedPartition(head) = row {
         take_partition(state, *head);
         return Some(());
@@ -418,6 +431,7 @@ fn take(state: &mut EventsState, schema: Schema, row: Row) -> Option<()> {
     match row {
         Row::FoldedPartition(_)
         | Row::Partition(_)
+        | Row::History(_)
         | Row::Closed(..)
         | Row::TracksFates
         | Row::Rebuilds(_)

@@ -43,9 +43,9 @@ impl Default for TopicConfig {
         Self {
             revision: 0,
             payload_bytes_max: 4 << 20,
-            pending_max: 20_000_000,
+            pending_max: COUNT_UNLIMITED,
             dedup_window: Nanos::from_secs(7 * 24 * 3600),
-            dedup_ids_max: 20_000_000,
+            dedup_ids_max: COUNT_UNLIMITED,
             strict: false,
             kept_max: 100_000,
             dead_max: 100_000,
@@ -57,6 +57,8 @@ impl Default for TopicConfig {
     }
 }
 
+/// More events or ids than a partition can hold. Unlike `u64::MAX`, every client can read it exactly.
+const COUNT_UNLIMITED: u64 = 1_000_000_000_000;
 /// The maximum length of a topic or consumer group name, in bytes.
 pub const NAME_BYTES_MAX: u32 = 255;
 /// The maximum length of a message id, in bytes.

@@ -34,6 +34,7 @@ impl Feature {
             | Self::KafkaSettings
             | Self::LogHolds
             | Self::Runs
+            | Self::History
             | Self::Allotments
             | Self::Enrolment
             | Self::TimedProducerIds => 3,

@@ -60,6 +60,8 @@ pub enum Feature {
     KafkaSettings,
     /// Partitions keep what Kafka groups have yet to read, and take the producers of a deleted topic.
     LogHolds,
-    /// Scheduled events and the ids of finished ones can move to runs on disk.
+    /// Events and their ids can move to runs on disk.
     Runs,
+    /// The payloads of settled events can move to object storage.
+    History,
 }

@@ -6,6 +6,7 @@
 mod bursts;
 mod handle;
 mod nodes;
+mod objects;
 mod released;
 mod reports;
 mod sample;
@@ -153,6 +154,9 @@ impl Driver {
     pub async fn run(mut self) {
         let (mut messages, mut timer) = (Vec::new(), pin!(sleep_until(self.origin)));
         let (mut status_due, mut zones_due) = (self.origin, self.origin);
+        if let Some(&(_, settings)) = self.status.history() {
+            self.step(self.now().1, Input::History(settings));
+        }
         loop {
             let (instant, now) = self.now();
             if instant >= zones_due {
@@ -286,6 +290,11 @@ impl Driver {
             }
             Effect::Send { id, to, request, timeout } => self.nodes.send(id, to, request, timeout),
             Effect::Post { id, post } => self.post(id, post),
+            Effect::Object { id, request, timeout } => {
+                let (store, _) =
+                    self.status.history().expect("the broker knows of object storage from this cell");
+                objects::send(store.clone(), (id, request), timeout, self.outbox.clone());
+            }
             Effect::LoadZone { name } => {
                 let zone = chronon_text::zone(&name).map_err(|error| error.to_string());
                 handle::feed(&self.outbox, Input::Zone { name, zone });

@@ -117,10 +117,26 @@ impl Reports {
             Report::Schedule { topic, schedule, notice } => {
                 note_schedule(&self.metrics, &topic, &schedule, notice)
             }
+            Report::ObjectStorage(problem) => self.set_object_storage(problem),
+            Report::History { group, command } => {
+                tracing::debug!(%group, ?command, "changed the list of objects")
+            }
             Report::Placement(command) => log_placement(command),
             Report::AccessRefused { reason } => self.metrics.access_refused(reason),
             Report::Audit(record) => log_audit(*record),
         }
+    }
+
+    fn set_object_storage(&self, problem: Option<String>) {
+        let warning = problem.map(|why| format!("cannot use object storage: {why}"));
+        match &warning {
+            Some(warning) => {
+                tracing::warn!("{warning}; settled events stay on the disk, and replays of older ones wait")
+            }
+            None => tracing::info!("object storage works again"),
+        }
+        self.metrics.object_storage_failing.set(warning.is_some().into());
+        self.status.set_history_warning(warning);
     }
 
     fn set_endpoints(&self, endpoints: Vec<EndpointReport>) {

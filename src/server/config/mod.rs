@@ -4,6 +4,7 @@
 //! default. Values from all sources are parsed by the same rules. An error names the source, the
 //! key, the value and what is allowed.
 
+mod history;
 mod http_api;
 mod kafka;
 mod memory;
@@ -29,6 +30,7 @@ use toml::Spanned;
 use super::allowed::Allowed;
 use crate::disk::backend::{Backend, HAS_IO_URING};
 use crate::net::peer_resolver::Place;
+pub use history::history;
 pub use http_api::HttpApiSettings;
 pub use kafka::KafkaSettings;
 pub use memory::memory;
@@ -115,7 +117,7 @@ pub const KEYS: [(&str, &str); 17] = [
 ];
 
 /// Keys that the command line reads itself, because [`ServeConfig`] has no field for them.
-const OTHER_KEYS: [(&str, &str); 31] = [
+const OTHER_KEYS: [(&str, &str); 34] = [
     ("advertise", "host names or IP addresses without ports, such as 10.0.0.1 or node-1.example.com"),
     (
         "webhook_networks",
@@ -150,6 +152,9 @@ const OTHER_KEYS: [(&str, &str); 31] = [
     ("record", "the path of a directory for recordings"),
     ("record_limit", "a size from 1MiB to 1024GiB, such as 512MiB or 2GiB"),
     ("memory", "a size from 64MiB to 1024GiB, such as 512MiB or 2GiB"),
+    ("history_url", "a bucket with an optional prefix, such as s3://my-bucket/chronon"),
+    ("history_local", "a size of up to 1024GiB, such as 512MiB or 20GiB"),
+    ("history_grace", "a span of up to 30d, such as 30m or 6h"),
 ];
 
 const AUTHORITY: &str = "the path of a CA certificate in PEM";

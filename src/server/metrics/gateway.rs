@@ -31,6 +31,7 @@ pub struct GatewayMetrics {
     occurrences_skipped: Family<Labels, Counter>,
     /// The number of consumer-group members at this gateway.
     pub members: Gauge,
+    pub(crate) object_storage_failing: Gauge,
     scheduled: Family<Labels, Gauge>,
     ready: Family<Labels, Gauge>,
     message_ids: Family<Labels, Gauge>,
@@ -131,6 +132,7 @@ impl Default for GatewayMetrics {
             settled: Family::default(),
             occurrences_skipped,
             members: Gauge::default(),
+            object_storage_failing: Gauge::default(),
             scheduled: Family::default(),
             ready: Family::default(),
             message_ids: Family::default(),
@@ -193,6 +195,11 @@ impl GatewayMetrics {
             "members",
             "Consumers connected to this node as members of consumer groups, counted once per partition",
             self.members.clone(),
+        );
+        to.register(
+            "object_storage_failing",
+            "1 while this node cannot use the object storage that holds settled events, and otherwise 0",
+            self.object_storage_failing.clone(),
         );
         let mut of_topics = |name, help: &str, gauge: &Family<Labels, Gauge>| {
             to.register(name, format!("{help}, according to this node's replicas"), gauge.clone());

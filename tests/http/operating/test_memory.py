@@ -1,4 +1,4 @@
-"""Nodes with more scheduled events than their `memory` holds."""
+"""Nodes with more events than their `memory` holds."""
 
 import datetime
 import random
@@ -100,3 +100,27 @@ class EventsOnDisk(unittest.TestCase):
         target.api.post("/v1/restore", api.exchange("GET", "/v1/backup").body)
         self.assertEqual(scheduled(target.api), expected)
         until(lambda: bytes_on_disk(target.api) > 0)
+
+    def test_a_backlog_on_disk_outlasts_a_kill_and_is_delivered_in_order(self):
+        node = Node(self.addCleanup, MEMORY)
+        api = node.api
+        ids = [f"e{number}" for number in range(EVENTS // 2)]
+        dues = dict.fromkeys(ids, "2020-01-01T00:00:00Z")
+        api.put(TOPIC, {"partitions": 1})
+        for start in range(0, len(ids), BATCH):
+            publish(api, dues, ids[start : start + BATCH])
+        until(lambda: bytes_on_disk(api) > 0)
+        node.kill()
+        node.start()
+        node.wait_ready()
+
+        self.assertEqual(set(publish(api, dues, ids[:BATCH])), {"duplicate"})
+        api.put(f"{TOPIC}/groups/g", {"from": "earliest"}, 204)
+        payloads = []
+        while len(payloads) < len(ids):
+            deliveries = api.post(f"{TOPIC}/groups/g/claim", {"wait": "15s", "count": BATCH})["deliveries"]
+            self.assertTrue(deliveries)
+            payloads += [delivery["payload"] for delivery in deliveries]
+            acks = [{"delivery_id": delivery["delivery_id"], "action": "ack"} for delivery in deliveries]
+            api.post("/v1/settlements", {"settlements": acks})
+        self.assertEqual(payloads, ids)

@@ -1,18 +1,20 @@
 //! Archive compaction. A pending event pins its archive chunk and all later ones. The broker of the
 //! group's primary appends such events again, so that the old chunks can be dropped.
 
+pub(super) mod history;
 mod plan;
+mod references;
 
 use std::ops::Bound;
 use std::sync::Arc;
 
-use chronon_core::builtin::{BuiltinQuery, BuiltinView};
+use chronon_core::builtin::BuiltinQuery;
 use chronon_core::collections::PersistentMap;
 use chronon_core::collections::sorted::{Order as _, SortedSet};
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{
     BATCH_MAX, Carried, EventsAnswer, EventsCommand, EventsQuery, EventsView, FateQuery, FateView, Held,
-    HeldPlace, Holder, TopicConfig,
+    Holder, TopicConfig,
 };
 use chronon_core::node::{Freshness, PinnedArchive};
 use chronon_core::types::slices::ItemPlace;
@@ -26,6 +28,7 @@ use crate::task::{Context, Next, Step};
 use crate::topics;
 use crate::units::{u64_of, usize_of};
 use plan::{Overhead, Planner, Survey};
+use references::held;
 
 /// The totals of one compaction.
 #[derive(Clone, Copy, Debug, Default)]
@@ -55,8 +58,13 @@ pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
     let interval = cx.config().timeouts.reconcile * 2;
     cx.repeat((Planner::new(archiving), interval), |cx, (planner, pause)| {
         cx.sleep(std::mem::replace(pause, interval))?;
-        let (began, PinnedArchive { cuts, lacks_space, has_runs, .. }) =
+        let (began, PinnedArchive { mut cuts, lacks_space, has_runs, .. }) =
             cx.once(|shared| (shared.now(), pinned(shared, group)))?;
+        if !cuts.is_empty() && !lacks_space {
+            let limit = cx.attempt("compact an archive", |cx| history::compaction_limit(cx, group))?;
+            let Some(limit) = limit else { return Ok(Next::Again) };
+            cuts.retain(|cut| limit.is_none_or(|limit| cut.below <= limit));
+        }
         let Some(survey) = planner.plan(began, &cuts, lacks_space) else { return Ok(Next::Again) };
         let reason = survey.reason;
         let compacted = cx.attempt("compact an archive", |cx| {
@@ -166,21 +174,6 @@ fn next_step(oldest: &References, moved_to: Option<ItemPlace>) -> Vec<Held> {
     }
     step.order_by(|one, other| place(one).cmp(&place(other)));
     step
-}
-
-/// Returns one page of references.
-fn held(
-    cx: &mut Context<'_>,
-    group: GroupId,
-    below: Op,
-    after: Option<HeldPlace>,
-) -> Step<(Arc<Vec<Held>>, Option<HeldPlace>)> {
-    let query = || BuiltinQuery::Events(EventsQuery::Held { below, after });
-    let (_, page) = cx.query((group, Freshness::Stale), query, |view| match view {
-        BuiltinView::Events(EventsView::Held { held, next }) => Ok((Arc::new(held), next)),
-        other => Err(Refused::unexpected(&other)),
-    })?;
-    Ok(page)
 }
 
 /// Returns the partitions of these references whose settled events may be dropped. If a topic's owner has said

@@ -1,6 +1,7 @@
 //! `chronon cluster backup` and `restore`: write topics to a file, verify it, and read them back.
 
 mod encryption;
+mod remote;
 mod summary;
 
 use std::fs::File;
@@ -27,11 +28,12 @@ use chronon_wire::internal::ext::backup_record::What;
 use chronon_wire::internal::ext::cluster_service_client::ClusterServiceClient;
 use chronon_wire::internal::ext::{BackupRecord, BackupRequest, RestoreResponse};
 use encryption::{Decrypting, Encrypting, Key};
+use remote::Local;
 
 #[derive(Args, Debug)]
 pub(crate) struct BackupArgs {
-    /// The file to write. It appears only when complete, and only its owner can read it, because it
-    /// holds the endpoints' secrets.
+    /// The file to write, or an object such as s3://BUCKET/NAME. It appears only when complete. Only its owner
+    /// can read a file, because it holds the endpoints' secrets.
     file: PathBuf,
     /// Write nothing: check the existing file without a cluster, and show what it holds.
     #[arg(long, conflicts_with_all = ["topics", "backup_format", "partial"])]
@@ -57,7 +59,7 @@ pub(crate) struct BackupArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct RestoreArgs {
-    /// A file written by `chronon cluster backup`. After an interruption, give the same file again.
+    /// A file or an s3:// object written by `chronon cluster backup`. After an interruption, give the same one again.
     file: PathBuf,
     /// Pause the restored topics until `chronon topic resume`. Use this while the original cluster
     /// may still deliver the same events.
@@ -87,16 +89,24 @@ pub(crate) fn backup(args: &BackupArgs) -> anyhow::Result<Answer> {
     if args.partial && args.backup_format == 1 {
         bail!("format 1 cannot say that a backup is partial; omit --partial or --backup-format");
     }
+    let Written { records, events, left_out } = match remote::url_of(&args.file) {
+        Some(url) => remote::store(url, |path| write(path, args))?,
+        None => write_and_rename(args)?,
+    };
+    let text = format!("{} in {}", counted(events, "event"), args.file.display());
+    let answer = Answer::line(text, json!({ "file": args.file, "events": events, "records": records }));
+    Ok(summary::with_left_out(answer, &left_out))
+}
+
+fn write_and_rename(args: &BackupArgs) -> anyhow::Result<Written> {
     let unfinished = args.file.with_added_extension("partial");
-    let Written { records, events, left_out } = write(&unfinished, args).inspect_err(|_| {
+    let written = write(&unfinished, args).inspect_err(|_| {
         // An unfinished file is useless.
         let _may_not_be_there = std::fs::remove_file(&unfinished);
     })?;
     std::fs::rename(&unfinished, &args.file)
         .with_context(|| format!("cannot rename {} to {}", unfinished.display(), args.file.display()))?;
-    let text = format!("{} in {}", counted(events, "event"), args.file.display());
-    let answer = Answer::line(text, json!({ "file": args.file, "events": events, "records": records }));
-    Ok(summary::with_left_out(answer, &left_out))
+    Ok(written)
 }
 
 fn verify(args: &BackupArgs) -> anyhow::Result<Answer> {
@@ -111,7 +121,8 @@ fn verify(args: &BackupArgs) -> anyhow::Result<Answer> {
     }
     let cannot = || format!("cannot verify {}", args.file.display());
     let key = args.key_file.as_deref().map(Key::read).transpose()?;
-    let file = open(&args.file, key.as_ref()).with_context(cannot)?;
+    let local = Local::fetch(&args.file).with_context(cannot)?;
+    let file = open(&local.path, key.as_ref()).with_context(cannot)?;
     let contents = Contents::read(file).with_context(cannot)?;
     if let Some(warning) = &contents.warning {
         warn(format_args!("{warning}"));
@@ -170,12 +181,13 @@ pub(crate) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
     let cannot = || format!("cannot restore {}", args.file.display());
     let mut latest = Latest::default();
     let key = args.key_file.as_deref().map(Key::read).transpose()?;
-    read(&args.file, key.as_ref(), |record| {
+    let local = Local::fetch(&args.file).with_context(cannot)?;
+    read(&local.path, key.as_ref(), |record| {
         warn_of_losses(&record);
         latest.note(&record);
     })
     .with_context(cannot)?;
-    let path = args.file.clone();
+    let path = local.path.clone();
     let mut restoring = Restoring::new(latest, args.paused);
     if args.without_access {
         restoring.leave_out_access();

@@ -13,6 +13,7 @@ use super::model::Command;
 use super::name::EventHashes;
 use super::partition::Partition;
 use super::recurring::Plan;
+use super::schedule::Slot;
 use super::{
     BATCH_MAX, Bounds, CLAIM_MAX, CREDITS_MAX, EventStatus, EventsAnswer, EventsCommand, EventsError,
     EventsState, GrantId, LEASE_MS_MAX, LEASE_MS_MIN, MemberId, NameHash, OCCURRENCES_MAX, Published,
@@ -139,6 +140,7 @@ impl EventsState {
                 let (partition, agenda) = self.partition(&topic)?;
                 let (offset, due_ms) = partition.reschedule(&event, due, moment, agenda)?;
                 partition.grant(None, moment, agenda);
+                self.note_rescheduled(&topic, Slot { due_ms, offset });
                 Ok(EventsAnswer::Rescheduled { offset, due_ms })
             }
             EventsCommand::Recur { topic, schedule, rule, event } => {

@@ -11,6 +11,7 @@ use crate::events::api::command::{
 };
 use crate::events::api::job_calls::{JobAnswer, JobCommand};
 use crate::events::api::planning::Declaration;
+use crate::events::history::api::HistoryCommand;
 use crate::events::name::EventName;
 use crate::events::split::{InheritedGroup, KeyHalf};
 use crate::types::Op;
@@ -136,6 +137,9 @@ pub enum ExtendedCommand {
         /// The command.
         command: JobCommand,
     },
+    /// A command about object storage, which concerns all topics. It is malformed until schema 3 is active.
+    #[doc(hidden)]
+    History(HistoryCommand),
 }
 
 /// The answer to an [`ExtendedCommand`].
@@ -164,6 +168,9 @@ pub enum ExtendedAnswer {
     /// The answer to a command about jobs.
     #[doc(hidden)]
     Job(JobAnswer),
+    /// False if the command came too late, and has changed nothing.
+    #[doc(hidden)]
+    History(bool),
 }
 
 impl ExtendedCommand {
@@ -180,6 +187,7 @@ impl ExtendedCommand {
             | Self::Inherit { .. }
             | Self::Fence { .. }
             | Self::NoteStale { .. }
+            | Self::History(_)
             | Self::Job { .. } => Vec::new(),
         }
     }
@@ -191,6 +199,7 @@ impl ExtendedCommand {
             Self::Settle { .. }
                 | Self::Cancel { .. }
                 | Self::NoteStale { .. }
+                | Self::History(_)
                 | Self::Job {
                     command: JobCommand::CancelNamed(_)
                         | JobCommand::CancelAt(_)

@@ -61,6 +61,7 @@ impl EventsState {
                 let (partition, agenda) = self.partition(&topic)?;
                 let due_ms = partition.reschedule_one((&event, offset), (due, ttl_ms), moment, agenda)?;
                 partition.grant(None, moment, agenda);
+                self.note_rescheduled(&topic, Slot { due_ms, offset });
                 Ok(ExtendedAnswer::Base(EventsAnswer::Rescheduled { offset, due_ms }))
             }
             ExtendedCommand::Replace { topic, event, rearms } => {
@@ -99,6 +100,9 @@ impl EventsState {
                 partition.groups.get_mut(&number).expect("the group was just found").stale_at =
                     Some(moment.now);
                 Ok(ExtendedAnswer::Noted)
+            }
+            ExtendedCommand::History(command) => {
+                Ok(ExtendedAnswer::History(self.change_history(command, moment.op)))
             }
             ExtendedCommand::Job { topic, command } => {
                 self.execute_job(&topic, command, moment).map(ExtendedAnswer::Job)

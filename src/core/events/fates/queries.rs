@@ -13,6 +13,7 @@ use crate::events::api::log_view::{Hold, LogPage, LogRead, ProducerView};
 use crate::events::api::planning::{PlanCursor, UnplannedPage};
 use crate::events::api::view::{EventView, EventsQuery, EventsView, RecurringView};
 use crate::events::group::DeliveryAttempt;
+use crate::events::history::api::{HistoryObject, HistoryView};
 use crate::events::name::EventName;
 use crate::events::rebuild::Inventory;
 use crate::events::references::Payloads;
@@ -141,6 +142,12 @@ pub enum FateQuery {
     /// schema 3 know this query.
     #[doc(hidden)]
     ColdPayloads(Vec<Op>),
+    /// Asks how much of the log is in object storage. Only builds that support schema 3 know this query.
+    #[doc(hidden)]
+    History,
+    /// Finds the object that holds an entry. Only builds that support schema 3 know this query.
+    #[doc(hidden)]
+    HistoryObject(Op),
 }
 
 /// The answer to a [`FateQuery`].
@@ -206,6 +213,12 @@ pub enum FateView {
     /// A count for each op.
     #[doc(hidden)]
     ColdPayloads(Vec<Payloads>),
+    /// The progress of the uploads.
+    #[doc(hidden)]
+    History(HistoryView),
+    /// The object, if there is one.
+    #[doc(hidden)]
+    HistoryObject(Option<HistoryObject>),
 }
 
 /// The work that a transaction has staged in one consensus group.

@@ -21,6 +21,8 @@ impl EventsState {
             FateQuery::Holds(wanted) => Some(FateView::Holds(self.holds(wanted))),
             FateQuery::Producers(log) => Some(FateView::Producers(self.producers(log))),
             FateQuery::ColdPayloads(ops) => Some(FateView::ColdPayloads(self.cold_payloads_below(ops))),
+            FateQuery::History => Some(FateView::History(self.history_view())),
+            FateQuery::HistoryObject(op) => Some(FateView::HistoryObject(self.history.object_of(*op))),
             FateQuery::ForgottenIds => Some(self.forgotten_ids()),
             FateQuery::Staged { transaction, after } => {
                 Some(FateView::Staged(self.staged(*transaction, *after)))

@@ -151,6 +151,7 @@ impl Family for ExtendedCommand {
             | Self::NoteStale { topic, .. }
             | Self::Job { topic, .. } => named(vec![topic]),
             Self::Declare(declaration) => named(vec![&mut declaration.topic]),
+            Self::History(_) => named(Vec::new()),
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::collections::PersistentMap;
 use crate::events::api::log_view::{Cleaning, Hold};
 use crate::events::name::{NameHash, NameTag};
 use crate::events::schedule::Record;
-use crate::types::TimeReset;
+use crate::types::{Op, TimeReset};
 pub(in crate::events) use participants::{ParticipantKey, ParticipantRow, Participants};
 use producers::{Producer, Producers};
 pub(in crate::events) use time_index::PAGE as TIME_PAGE;
@@ -99,6 +99,11 @@ impl LogRow {
 impl LogState {
     pub(in crate::events) fn staged_count(&self) -> usize {
         self.staged.len()
+    }
+
+    /// Returns the first entry with a staged event.
+    pub(in crate::events) fn first_staged_op(&self) -> Option<Op> {
+        self.staged.values().map(|event| event.record.stored.op).min()
     }
 
     /// Returns the transaction and the offset of a staged event with this name.

@@ -67,6 +67,7 @@ impl Command<'_> {
             Self::Extended(ExtendedCommand::Declare(_)) => Some(Feature::ScheduleContinuity),
             Self::Extended(ExtendedCommand::NoteStale { .. }) => Some(Feature::StaleSettlements),
             Self::Extended(ExtendedCommand::Job { .. }) => Some(Feature::Jobs),
+            Self::Extended(ExtendedCommand::History(_)) => Some(Feature::History),
             Self::Extended(_) => Some(Feature::Fates),
             Self::Log(LogCommand::Hold { .. } | LogCommand::Readmit { .. }) => Some(Feature::LogHolds),
             Self::Log(_) => Some(Feature::Logs),

@@ -25,6 +25,8 @@ use crate::types::{Op, TimeReset, Timestamp};
 pub(in crate::events) struct Cold {
     pub table: ColdTable,
     pub references: ColdReferences,
+    /// The first of those. It stays as it is while a query admits rows to its copy of the state.
+    pub first_reference: Option<Op>,
     /// Empty while the table is.
     pub(super) resets: Vec<Timestamp>,
 }
@@ -168,6 +170,7 @@ impl Partition {
     /// Notes the first rows on disk. The earliest due time stays as it was, so no alarm changes.
     pub(in crate::events) fn follow_table(&mut self) {
         self.follow_retained();
+        self.cold.first_reference = self.cold.references.first();
         let Cold { table, resets, .. } = &mut self.cold;
         self.schedule.first_cold = table.first(SCHEDULED).map(|row| slot_of(row.key));
         self.ids.cold.oldest =

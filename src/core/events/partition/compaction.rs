@@ -6,7 +6,7 @@
 //! the payload changes.
 
 use alloc::vec::Vec;
-use core::ops::Bound;
+use core::ops::{Bound, Range};
 
 use crate::events::EventsState;
 use crate::events::agenda::Agenda;
@@ -22,6 +22,11 @@ use crate::types::Op;
 impl EventsState {
     /// Returns the op from which the log must be retained.
     pub(in crate::events) fn oldest_referenced_op(&self) -> Option<Op> {
+        self.first_reference().map(|first| first.max(self.history.progress.released))
+    }
+
+    /// Returns an op below which no payload is needed, whether from a node or from object storage.
+    pub(in crate::events) fn first_reference(&self) -> Option<Op> {
         let open = self.partitions.values().filter(|partition| partition.closes.is_none());
         open.filter_map(Partition::first_reference).min()
     }
@@ -41,7 +46,9 @@ impl EventsState {
     pub(in crate::events) fn cold_payloads_below(&self, ops: &[Op]) -> Vec<Payloads> {
         let ops = &ops[..ops.len().min(PREFIXES_MAX)];
         let mut totals = alloc::vec![Payloads::default(); ops.len()];
-        let spans = self.partitions.values().flat_map(|partition| partition.cold.references.spans());
+        // Earlier events may be in object storage, and need no copy.
+        let from = self.history.progress.uploaded;
+        let spans = self.partitions.values().flat_map(|partition| partition.cold.references.spans_from(from));
         for (end, payloads) in spans.take(SPANS_MAX) {
             for (_, total) in ops.iter().zip(&mut totals).filter(|(op, _)| end <= **op) {
                 total.events += payloads.events;
@@ -52,7 +59,7 @@ impl EventsState {
     }
 
     /// Returns one page of the references to entries below `below`, and the cursor for the next
-    /// page. The work for each query is bounded.
+    /// page. The work for each query is bounded. It leaves out the events that object storage serves.
     pub(in crate::events) fn held_below(
         &self,
         below: Op,
@@ -66,16 +73,17 @@ impl EventsState {
             let is_cold = partition.has_cold_references_below(below);
             cold_partitions += usize::from(is_cold);
             if cold_partitions > COLD_PARTITIONS_MAX {
-                return (held, cursor);
+                return (held, Some((partition.number, BEFORE_ALL)));
             }
             let mut cold_rows = 0;
             let last = last.filter(|_| partition.number == topic);
-            let edge = partition.backlog.cold.next(first_ready_after(last)).filter(|_| is_cold);
-            let is_before_edge = |holder: Holder| edge.is_none_or(|seq| holder < Holder::Ready { seq });
-            for (holder, stored, bytes, ended) in
-                partition.holders(last).take_while(|row| is_before_edge(row.0))
-            {
-                if stored.op < below {
+            let first_ready = self.first_ready_to_list(partition, below, last);
+            let edge = partition.backlog.cold.next(first_ready).filter(|_| is_cold);
+            let first_awaited = partition.first_awaited();
+            let is_covered = |event: &(u64, Ready)| self.history.progress.covers(event, first_awaited);
+            let holders = partition.holders(last, first_ready..edge.unwrap_or(u64::MAX), is_covered);
+            for Reference { holder, stored, bytes, ended, is_covered } in holders {
+                if stored.op < below && !is_covered {
                     let (topic, id) = (partition.name.clone(), partition.id);
                     held.push(Held { topic, id, holder, stored, bytes, ended });
                 }
@@ -92,44 +100,68 @@ impl EventsState {
         }
         (held, None)
     }
+
+    /// Returns the sequence number from which a page of references looks at the ready events of a partition.
+    pub(in crate::events) fn first_ready_to_list(
+        &self,
+        partition: &Partition,
+        below: Op,
+        last: Option<Holder>,
+    ) -> u64 {
+        let next = if let Some(Holder::Ready { seq }) = last { seq.saturating_add(1) } else { 0 };
+        if below <= self.history.progress.uploaded { next.max(partition.first_awaited()) } else { next }
+    }
 }
 
-/// Returns the lowest sequence number of the ready events that follow a holder.
-pub(in crate::events) fn first_ready_after(holder: Option<Holder>) -> u64 {
-    if let Some(Holder::Ready { seq }) = holder { seq.saturating_add(1) } else { 0 }
+/// A reference of a partition into the log.
+struct Reference {
+    holder: Holder,
+    stored: Stored,
+    bytes: u32,
+    /// True for a settled event of a queue.
+    ended: bool,
+    /// True if object storage serves it.
+    is_covered: bool,
 }
 
 impl Partition {
     pub(in crate::events) fn has_cold_references_below(&self, below: Op) -> bool {
-        self.cold.references.first().is_some_and(|first| first < below)
+        self.cold.first_reference.is_some_and(|first| first < below)
     }
 
-    /// Returns the references into the log that follow `after`.
-    fn holders(&self, after: Option<Holder>) -> impl Iterator<Item = (Holder, Stored, u32, bool)> {
-        let is_behind = move |holder: &Holder| after.is_none_or(|after| *holder > after);
-        let recurring = self.recurring.iter().map(|(schedule, known)| {
-            (Holder::Recurring { schedule: *schedule, revision: known.revision }, known.made, 0, false)
+    /// Returns the references into the log that follow `after`, with the ready events in memory among `seqs`.
+    fn holders(
+        &self,
+        after: Option<Holder>,
+        seqs: Range<u64>,
+        is_covered: impl Fn(&(u64, Ready)) -> bool,
+    ) -> impl Iterator<Item = Reference> {
+        let pending =
+            |holder, stored, bytes| Reference { holder, stored, bytes, ended: false, is_covered: false };
+        let recurring = self.recurring.iter().map(move |(schedule, known)| {
+            pending(Holder::Recurring { schedule: *schedule, revision: known.revision }, known.made, 0)
         });
-        let recurring = recurring.filter(move |(holder, ..)| is_behind(holder));
+        let recurring = recurring.filter(move |reference| after.is_none_or(|after| reference.holder > after));
         let slot = match after {
             Some(Holder::Scheduled { due_ms, offset }) => Some(Slot { due_ms, offset }),
             _ => None,
         };
         let scheduled = (!matches!(after, Some(Holder::Ready { .. }))).then(|| self.schedule.saved(slot));
-        let scheduled = scheduled.into_iter().flatten().map(|record| {
-            let (due_ms, offset) = (record.due_ms, record.offset);
-            (Holder::Scheduled { due_ms, offset }, record.stored, record.bytes, false)
-        });
-        let seq = if let Some(Holder::Ready { seq }) = after { Some(seq) } else { None };
-        let ready = self.backlog.in_memory(seq);
-        let ready = ready.map(|(seq, ready)| {
-            let Ready { record, ended, .. } = ready;
-            (
-                Holder::Ready { seq },
+        let scheduled = scheduled.into_iter().flatten().map(move |record| {
+            pending(
+                Holder::Scheduled { due_ms: record.due_ms, offset: record.offset },
                 record.stored,
                 record.bytes,
-                ended && self.config.retention() != Retention::Log,
             )
+        });
+        let ready =
+            self.backlog.in_memory(seqs.start.checked_sub(1)).take_while(move |(seq, _)| *seq < seqs.end);
+        let ready = ready.map(move |event @ (seq, Ready { record, ended, .. })| Reference {
+            holder: Holder::Ready { seq },
+            stored: record.stored,
+            bytes: record.bytes,
+            ended: ended && self.config.retention() != Retention::Log,
+            is_covered: is_covered(&event),
         });
         recurring.chain(scheduled).chain(ready)
     }
@@ -161,6 +193,8 @@ impl Partition {
     }
 }
 
+/// A cursor before every reference of a partition.
+const BEFORE_ALL: Holder = Holder::Recurring { schedule: 0, revision: Op::GENESIS };
 /// The maximum number of references that one query examines.
 const LOOKED_AT_MAX: usize = 50_000;
 /// The maximum number of references that one query returns.

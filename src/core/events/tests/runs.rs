@@ -226,8 +226,12 @@ fn more_due_events_than_one_wake_up_takes_fire_in_their_order() {
 #[test]
 fn the_pages_of_references_list_each_event_on_disk_once() {
     let mut twins = with_cold_events(4, 2100);
-    // With a low op, pages end at their limits of work, and not when they are full.
-    for below in [Op::new(7), Op::new(1000)] {
+    // With a low op, pages end at their limits of work, and not when they are full. The events then become ready in
+    // two steps.
+    for (below, pause_ms) in [(7, 0), (1000, 0), (1000, 100), (7, 10), (1000, 0)] {
+        let below = Op::new(below);
+        twins.pass(pause_ms);
+        twins.build_all();
         let mut pages = |has_runs: bool| {
             let mut all: Vec<Held> = Vec::new();
             let mut after = None;
@@ -239,6 +243,7 @@ fn the_pages_of_references_list_each_event_on_disk_once() {
                     panic!("another answer")
                 };
                 all.extend(held);
+                assert!(next.is_none() || next > after, "each page goes further");
                 after = next;
                 if next.is_none() {
                     return all;

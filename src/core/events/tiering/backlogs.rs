@@ -199,6 +199,7 @@ impl BacklogUse {
             | ExtendedCommand::Remember { .. }
             | ExtendedCommand::Fence { .. }
             | ExtendedCommand::Declare(_)
+            | ExtendedCommand::History(_)
             | ExtendedCommand::NoteStale { .. } => {}
         }
     }

@@ -198,6 +198,7 @@ impl<'a> Declaration<'a> {
             }
             | ExtendedCommand::Settle { .. }
             | ExtendedCommand::NoteStale { .. }
+            | ExtendedCommand::History(_)
             | ExtendedCommand::Inherit { .. }
             | ExtendedCommand::Fence { .. } => {}
         }

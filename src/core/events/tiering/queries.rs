@@ -12,7 +12,7 @@ use crate::events::fates::{FateQuery, NAMED_EVENTS_MAX};
 use crate::events::name::{EventName, NameHash};
 use crate::events::partition::Partition;
 use crate::events::partition::cold::{FINISHED, SCHEDULED, bare_id_tag, finished_key, key_of};
-use crate::events::partition::compaction::{COLD_PARTITIONS_MAX, COLD_ROWS_MAX, first_ready_after};
+use crate::events::partition::compaction::{COLD_PARTITIONS_MAX, COLD_ROWS_MAX};
 use crate::events::query::ROWS_MAX;
 use crate::events::schedule::Slot;
 use crate::events::{EventsState, OCCURRENCES_MAX};
@@ -125,6 +125,8 @@ impl EventsState {
             | FateQuery::InventoryAfter(_)
             | FateQuery::Holds(_)
             | FateQuery::Producers(_)
+            | FateQuery::History
+            | FateQuery::HistoryObject(_)
             | FateQuery::ColdPayloads(_) => {}
         }
     }
@@ -158,7 +160,7 @@ impl EventsState {
         let cold = partitions.filter(|partition| partition.has_cold_references_below(below));
         for partition in cold.take(COLD_PARTITIONS_MAX) {
             let last = after.filter(|(number, _)| *number == partition.number).map(|(_, holder)| holder);
-            partition.declare_window(first_ready_after(last), COLD_ROWS_MAX, needs);
+            partition.declare_window(self.first_ready_to_list(partition, below, last), COLD_ROWS_MAX, needs);
             let last = match last {
                 None | Some(Holder::Recurring { .. }) => None,
                 Some(Holder::Scheduled { due_ms, offset }) => Some(Slot { due_ms, offset }),

@@ -83,7 +83,7 @@ async fn build(channels: &[Channel], state: State, events: u64) -> anyhow::Resul
 
 const TOPIC: &str = "bench";
 const PAYLOAD_BYTES: usize = 256;
-/// The default limit of a partition's scheduled events and message ids.
+/// The most events of one run.
 pub(super) const EVENTS_MAX: u64 = 20_000_000;
 const DAY_MS: u64 = 24 * 3_600_000;
 /// A multiplier that scatters consecutive numbers.

@@ -1,0 +1,171 @@
+//! The log entries that are in object storage. See `docs/internals/history.md`.
+//!
+//! Invariants:
+//! * Each entry below `uploaded` that an event refers to is in an object.
+//! * `released` never passes `uploaded`, and neither falls.
+
+pub(super) mod api;
+#[cfg(test)]
+mod tests;
+
+use alloc::vec::Vec;
+use core::ops::Bound;
+
+use super::EventsState;
+use super::backlog::Ready;
+use super::group::Group;
+use super::partition::Partition;
+use super::schedule::Slot;
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::collections::PersistentMap;
+use crate::model::Retention;
+use crate::types::{Op, u64_of};
+use api::{HistoryCommand, HistoryObject, HistoryView};
+
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub(super) struct History {
+    pub progress: Progress,
+    /// By their ends.
+    objects: PersistentMap<Op, HistoryObject>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(super) struct Progress {
+    pub uploaded: Op,
+    pub released: Op,
+    revision: u64,
+    /// The first uploaded entry whose event was rescheduled since the last release. A scan of the schedule may have
+    /// missed that event.
+    first_moved: Option<Op>,
+}
+
+/// A snapshot row. A group that has never uploaded has none.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(super) enum HistoryRow {
+    Object(HistoryObject),
+    Progress(Progress),
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(super) enum HistoryKey {
+    Object(Op),
+    Progress,
+}
+
+impl History {
+    /// Returns the object that covers an op.
+    pub(super) fn object_of(&self, op: Op) -> Option<HistoryObject> {
+        let (_, object) = self.objects.range(Bound::Excluded(&op)).next()?;
+        (object.first <= op).then_some(*object)
+    }
+
+    /// Returns the snapshot rows after `after`, in ascending order.
+    pub(super) fn saved(&self, after: Option<HistoryKey>) -> impl Iterator<Item = (HistoryKey, HistoryRow)> {
+        let from = match after {
+            None => Some(Bound::Unbounded),
+            Some(HistoryKey::Object(end)) => Some(Bound::Excluded(end)),
+            Some(HistoryKey::Progress) => None,
+        };
+        let has_progress = from.is_some() && self.progress != Progress::default();
+        let objects = from.into_iter().flat_map(|from| self.objects.range(from.as_ref()));
+        objects
+            .map(|(end, object)| (HistoryKey::Object(*end), HistoryRow::Object(*object)))
+            .chain(has_progress.then_some((HistoryKey::Progress, HistoryRow::Progress(self.progress))))
+    }
+
+    pub(super) fn restore(&mut self, row: HistoryRow) {
+        match row {
+            HistoryRow::Object(object) => _ = self.objects.insert(object.end, object),
+            HistoryRow::Progress(progress) => self.progress = progress,
+        }
+    }
+}
+
+impl EventsState {
+    /// Returns false if the command came too late, and has changed nothing.
+    pub(super) fn change_history(&mut self, command: HistoryCommand, op: Op) -> bool {
+        let first_reference = self.first_reference().unwrap_or(op);
+        let History { progress, objects } = &mut self.history;
+        match command {
+            HistoryCommand::Record(object) => {
+                let follows =
+                    (progress.uploaded..=progress.uploaded.max(first_reference)).contains(&object.first);
+                if !follows || object.end <= object.first || op < object.end {
+                    return false;
+                }
+                objects.insert(object.end, object);
+                progress.uploaded = object.end;
+            }
+            HistoryCommand::Release { below, revision } => {
+                if revision != progress.revision {
+                    return false;
+                }
+                let below = below.min(progress.first_moved.take().unwrap_or(progress.uploaded));
+                progress.released = progress.released.max(below);
+                progress.revision += 1;
+            }
+            HistoryCommand::Forget(end) => {
+                while objects.first().is_some_and(|(first_end, _)| *first_end <= end.min(first_reference)) {
+                    objects.pop_first();
+                }
+            }
+        }
+        assert!(progress.released <= progress.uploaded, "the nodes drop only entries that are uploaded");
+        true
+    }
+
+    /// Notes that an event has moved to this slot of a topic's schedule.
+    pub(super) fn note_rescheduled(&mut self, topic: &str, slot: Slot) {
+        let record = self.partition_of(topic).and_then(|partition| partition.schedule.get(slot));
+        let progress = &mut self.history.progress;
+        if let Some(op) = record.map(|record| record.stored.op).filter(|op| *op < progress.uploaded) {
+            progress.first_moved = Some(progress.first_moved.map_or(op, |first| first.min(op)));
+        }
+    }
+
+    pub(super) fn history_view(&self) -> HistoryView {
+        let Progress { uploaded, released, revision, .. } = self.history.progress;
+        let first_reference = self.first_reference();
+        let objects = self.history.objects.values().copied().take(UNUSED_MAX);
+        let unused = objects.take_while(|object| first_reference.is_none_or(|first| object.end <= first));
+        let open = || self.partitions.values().filter(|partition| partition.closes.is_none());
+        let with_history = open().filter(|partition| partition.has_history());
+        HistoryView {
+            uploaded,
+            released,
+            revision,
+            objects: u64_of(self.history.objects.len()),
+            unused: Vec::from_iter(unused),
+            first_reference,
+            first_with_history: with_history.filter_map(Partition::first_reference).min(),
+            first_staged: open().filter_map(|partition| partition.log.first_staged_op()).min(),
+        }
+    }
+}
+
+impl Partition {
+    /// Returns the first retained event that a consumer may be waiting for. Kafka's consumers settle nothing, so a log
+    /// without a consumer group has none.
+    pub(super) fn first_awaited(&self) -> u64 {
+        let without_groups =
+            if self.config.retention() == Retention::Log { self.backlog.next_seq() } else { 0 };
+        self.present().map(|(_, group)| Group::first_unfinished(group)).min().unwrap_or(without_groups)
+    }
+
+    fn has_history(&self) -> bool {
+        self.backlog.ended_count() > 0 || self.backlog.first_seq() < self.first_awaited()
+    }
+}
+
+impl Progress {
+    /// Returns true if a retained event needs no copy on the nodes. One that a seek has brought back is not copied back.
+    pub(super) fn covers(self, (seq, ready): &(u64, Ready), first_awaited: u64) -> bool {
+        let is_history = ready.ended || *seq < first_awaited;
+        ready.record.stored.op < if is_history { self.uploaded } else { self.released }
+    }
+}
+
+const UNUSED_MAX: usize = 256;

@@ -1,0 +1,171 @@
+"""Settled events and backups in object storage."""
+
+import json
+import random
+import subprocess
+import unittest
+
+import launcher
+import nodes
+from api_client import Client
+from nodes import Node, until
+from store import BUCKET, Store
+
+TOPIC = "/v1/topics/t"
+EVENTS = 600
+BATCH = 20
+PAYLOAD_BYTES = 8000
+HISTORY = [f"--history-url=s3://{BUCKET}/history", "--history-local=0", "--history-grace=1s"]
+store = None
+
+
+def setUpModule():
+    global store
+    store = Store(unittest.addModuleCleanup)
+
+
+def run(*arguments, environment=None):
+    command = [nodes.BINARY, *arguments]
+    environment = store.environment | (environment or {})
+    return subprocess.run(command, env=environment, capture_output=True, text=True, check=False, timeout=300)
+
+
+def payload_of(id):
+    return random.Random(id).randbytes(PAYLOAD_BYTES // 2).hex()
+
+
+def publish(api, events):
+    def is_stored():
+        response = api.exchange("POST", f"{TOPIC}/batch", {"events": events})
+        return response.status == 200 and not response.json["refused"]
+
+    until(is_stored)
+
+
+def consume(api, group, count):
+    """Acknowledges events until it has had `count` different ones. Returns their payloads by id."""
+    payloads = {}
+
+    def claim():
+        response = api.exchange("POST", f"{TOPIC}/groups/{group}/claim", {"wait": "2s", "count": 50})
+        deliveries = response.json["deliveries"] if response.status == 200 else []
+        payloads.update((delivery["id"], delivery["payload"]) for delivery in deliveries)
+        acks = [{"delivery_id": delivery["delivery_id"], "action": "ack"} for delivery in deliveries]
+        if acks:
+            api.post("/v1/settlements", {"settlements": acks})
+        return len(payloads) >= count
+
+    until(claim, f"{group} gets {count} events", 120)
+    return payloads
+
+
+def has_dropped(member):
+    """Each batch fills a chunk, and a node drops the oldest first."""
+    chunks = [path.name for path in (member.data_dir / "archive").glob("*.chunk")]
+    return len(chunks) < EVENTS / BATCH / 3
+
+
+class History(unittest.TestCase):
+    def cluster(self):
+        members = [
+            self.enterContext(launcher.Node(nodes.BINARY, id=id, env=store.environment)) for id in [1, 2, 3]
+        ]
+        for member in members:
+            member.format("--voters=1,2,3", "--archive=65536:256")
+            member.flags = (launcher.peers_flag(enumerate(members, 1)), "--http-api", *HISTORY)
+            member.start()
+        for member in members:
+            member.wait_ready()
+        return members
+
+    def warnings(self, member):
+        health = json.loads(run("health", "--nodes", member.address("http"), "--json").stdout)
+        return [warning for warning in health["warnings"] if "object storage" in warning]
+
+    def test_settled_events_leave_the_disks_and_are_replayed_saved_and_deleted(self):
+        members = self.cluster()
+        clients = [Client(member.ports["http"]) for member in members]
+        api = clients[0]
+        api.put(TOPIC, {"partitions": 1})
+        api.put(f"{TOPIC}/groups/first", {}, 204)
+        expected = {f"e{number}": payload_of(number) for number in range(EVENTS)}
+        events = [{"id": id, "payload": payload} for id, payload in expected.items()]
+        publish(api, [{"id": "timer", "in": "1d", "payload": "soon"}])
+        for start in range(0, EVENTS, BATCH):
+            publish(api, events[start : start + BATCH])
+        self.assertEqual(consume(api, "first", EVENTS), expected)
+
+        until(lambda: sum(store.sizes("history").values()) > EVENTS * PAYLOAD_BYTES * 0.8, "the uploads", 60)
+        until(lambda: all(map(has_dropped, members)), "the nodes drop the uploaded entries", 60)
+        for member in members:
+            member.kill()
+        for member in members:
+            member.start()
+        for member in members:
+            member.wait_ready()
+
+        # No timer waits for the store, although this one was published before all the uploaded events.
+        store.kill()
+        until(lambda: api.exchange("PATCH", f"{TOPIC}/events/timer", {"in": "0s"}).status == 200)
+        self.assertEqual(consume(api, "first", 1), {"timer": "soon"})
+        self.assertEqual(api.exchange("GET", f"{TOPIC}/events/e0").status, 503)
+        until(lambda: self.warnings(members[0]), "health warns")
+        store.start()
+        until(lambda: not self.warnings(members[0]), "the warning ends", 60)
+
+        expected["timer"] = "soon"
+        clients[1].put(f"{TOPIC}/groups/second", {"from": "earliest"}, 204)
+        self.assertEqual(consume(clients[1], "second", len(expected)), expected)
+
+        backup = f"s3://{BUCKET}/backups/whole"
+        saved = run("cluster", "backup", backup, "--server", members[2].address("grpc"))
+        self.assertEqual(saved.returncode, 0, saved.stderr)
+        target = Node(self.addCleanup)
+        restored = run("cluster", "restore", backup, "--server", target.grpc)
+        self.assertEqual(restored.returncode, 0, restored.stderr)
+        target.api.put(f"{TOPIC}/groups/third", {"from": "earliest"}, 204)
+        self.assertEqual(consume(target.api, "third", len(expected)), expected)
+
+        api.delete(f"{TOPIC}?confirm=t")
+        until(lambda: not any(store.sizes("history").values()), "the objects are deleted", 60)
+
+
+class Backups(unittest.TestCase):
+    def setUp(self):
+        self.node = Node(self.addCleanup)
+
+    def test_an_encrypted_backup_of_several_parts_verifies(self):
+        self.node.api.put(TOPIC, {"partitions": 1})
+        for number in range(9):
+            publish(self.node.api, [{"id": f"e{number}", "payload": random.randbytes(1 << 20).hex()}])
+        key = self.node.folder / "key"
+        key.write_text("ab" * 32)
+        backup = f"s3://{BUCKET}/parts/a b"
+
+        saved = run("cluster", "backup", backup, "--key-file", key, "--server", self.node.grpc)
+        self.assertEqual(saved.returncode, 0, saved.stderr)
+        self.assertGreater(store.sizes("parts")["parts/a b"], 16 << 20)
+        verified = run("cluster", "backup", "--verify", backup, "--key-file", key, "--json")
+        self.assertEqual(json.loads(verified.stdout)["events"], 9, verified.stderr)
+
+    def test_a_failure_names_its_cause_and_leaves_no_object(self):
+        backup = ["cluster", "backup", f"s3://{BUCKET}/failed/backup", "--server", self.node.grpc]
+        for arguments, environment, cause in [
+            (backup, {"AWS_SECRET_ACCESS_KEY": "wrong"}, "403"),
+            (backup, {"AWS_ACCESS_KEY_ID": ""}, "AWS_ACCESS_KEY_ID"),
+            ([*backup, "--topic", "missing"], {}, "missing"),
+            (
+                ["cluster", "backup", f"s3://{BUCKET}/failed/", "--server", self.node.grpc],
+                {},
+                "must name an object",
+            ),
+            (["cluster", "restore", f"s3://{BUCKET}/failed/backup", "--server", self.node.grpc], {}, "404"),
+            (["serve", "--dev", "--history-local=1GiB"], {}, "history_url"),
+            (["serve", "--dev", *HISTORY], {"AWS_SECRET_ACCESS_KEY": ""}, "AWS_SECRET_ACCESS_KEY"),
+        ]:
+            with self.subTest(cause):
+                failed = run(*arguments, environment=environment)
+                self.assertNotEqual(failed.returncode, 0)
+                self.assertIn(cause, failed.stderr)
+                self.assertNotIn("X-Amz", failed.stderr)
+        self.assertEqual(store.sizes("failed"), {})
