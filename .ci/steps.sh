@@ -15,7 +15,7 @@ CORES=$(getconf _NPROCESSORS_ONLN)
 readonly CORES
 readonly SUITE_SECONDS_MAX=900
 # Short seeds that have every feature between them. A unit test of the simulator checks that.
-readonly SMOKE_SEEDS=(3 4 6 11 17 61)
+readonly SMOKE_SEEDS=(3 4 6 11 17 40 61)
 
 # Every cargo command resolves the same features, so that each crate is compiled once. For that it
 # must also name a test or an example, because dev-dependencies add features.

@@ -144,9 +144,10 @@ impl ObjectStore {
 
 impl Course {
     fn applied_to(self, bytes: Bytes) -> Bytes {
-        let (Self::Damaged(place), 1..) = (self, bytes.len()) else { return bytes };
+        let Self::Damaged(place) = self else { return bytes };
+        let Some(index) = (place as usize).checked_rem(bytes.len()) else { return bytes };
         let mut damaged = bytes.to_vec();
-        damaged[place as usize % bytes.len()] ^= 1;
+        damaged[index] ^= 1;
         damaged.into()
     }
 }

@@ -1,6 +1,8 @@
 //! Sends requests to object storage, and reads the log entries that only it still has.
 //!
-//! Those reads have slots of their own, so a slow store holds up no read from a node.
+//! Those reads have slots of their own, so a slow store holds up no read from a node. Once reads have
+//! failed for a request timeout, new ones fail at once. Their consumers then give their deliveries back, which would
+//! otherwise time out and use up their attempts.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,6 +25,8 @@ pub(crate) struct Objects {
     pub settings: Option<HistorySettings>,
     /// The reason why the last request failed, if it did.
     pub problem: Option<String>,
+    /// The time from which no read has succeeded, and the latest reason.
+    outage: Option<(Duration, String)>,
     /// Each with its deadline. There are few.
     pending: SortedMap<RequestId, (Duration, Purpose)>,
     queue: VecDeque<Read>,
@@ -44,7 +48,7 @@ enum Purpose {
 struct Read {
     lookup: LookupJob,
     object: HistoryObject,
-    until: Duration,
+    began_at: Duration,
 }
 
 impl Objects {
@@ -103,8 +107,15 @@ impl Router {
         lookup: LookupJob,
         object: HistoryObject,
     ) {
-        let until = scheduler.now + self.config.timeouts.request;
-        self.objects.queue.push_back(Read { lookup, object, until });
+        let read = Read { lookup, object, began_at: scheduler.now };
+        if let Some(why) = self.lasting_outage(scheduler.now) {
+            self.fail_read(scheduler, &read, &why);
+            // One read goes on without its caller, and ends the outage if it succeeds.
+            if self.objects.reads() > 0 {
+                return;
+            }
+        }
+        self.objects.queue.push_back(read);
         self.start_reads(scheduler);
     }
 
@@ -120,6 +131,7 @@ impl Router {
         };
         match purpose {
             Purpose::Task(waiter) => {
+                self.objects.outage.take_if(|_| result.is_ok());
                 self.objects.note_problem(scheduler, result.clone().err());
                 scheduler.wake(waiter, Outcome::Object(result));
             }
@@ -144,6 +156,7 @@ impl Router {
                     index.entries_from(read.lookup.op, &bytes.0).ok_or_else(|| damaged(&read))
                 }) {
                     Ok(entries) => {
+                        self.objects.outage = None;
                         self.objects.note_problem(scheduler, None);
                         self.end_lookup(scheduler, &read.lookup, &Ok(LogData::Entries(Arc::new(entries))));
                     }
@@ -188,12 +201,21 @@ impl Router {
     }
 
     fn retry_read(&mut self, scheduler: &mut Scheduler, read: Read, why: String) {
-        if scheduler.now < read.until {
-            self.objects.track(scheduler, PAUSE, Purpose::Pause(read));
+        let since = self.objects.outage.take().map_or(read.began_at, |(since, _)| since);
+        self.objects.outage = Some((since, why.clone()));
+        let is_overdue = scheduler.now >= read.began_at + self.config.timeouts.request;
+        if is_overdue || self.lasting_outage(scheduler.now).is_some() {
+            let queued = std::mem::take(&mut self.objects.queue);
+            queued.iter().chain([&read]).for_each(|read| self.fail_read(scheduler, read, &why));
         } else {
-            self.fail_read(scheduler, &read, &why);
+            self.objects.track(scheduler, PAUSE, Purpose::Pause(read));
         }
         self.objects.note_problem(scheduler, Some(why));
+    }
+
+    fn lasting_outage(&self, now: Duration) -> Option<String> {
+        let (since, why) = self.objects.outage.as_ref()?;
+        (now >= *since + self.config.timeouts.request).then(|| why.clone())
     }
 
     fn fail_read(&mut self, scheduler: &mut Scheduler, read: &Read, why: &str) {

@@ -213,6 +213,11 @@ impl Backlog {
         !self.events.has_at_least(count, from..cold)
     }
 
+    /// Returns the sequence number that follows the first `count` events in memory from `from` on.
+    pub(in crate::events) fn end_of_first(&self, count: u64, from: u64) -> u64 {
+        self.events.from(from).nth(usize_of(count)).map_or(u64::MAX, |(seq, _)| seq)
+    }
+
     /// Returns true if one of the first `count` ended events is on disk.
     pub(in crate::events) fn lacks_ended(&self, count: u64) -> bool {
         let Some((cold, _)) = self.cold.first_of(Stage::Ended) else { return false };

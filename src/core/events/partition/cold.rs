@@ -84,7 +84,14 @@ impl Partition {
         self.references.first().into_iter().chain(self.cold.references.first()).min()
     }
 
-    pub(in crate::events) fn list_rows(&self, lane: u8, after: Option<RowKey>, batch: &mut RowBatch) {
+    /// `ahead` is the window of retention.
+    pub(in crate::events) fn list_rows(
+        &self,
+        lane: u8,
+        after: Option<RowKey>,
+        ahead: u64,
+        batch: &mut RowBatch,
+    ) {
         let mut value = Vec::new();
         if lane == SCHEDULED {
             for record in self.schedule.saved(after.map(slot_of)) {
@@ -105,7 +112,7 @@ impl Partition {
                 );
             }
         } else if let Some(stage) = stage_of(lane) {
-            self.list_retained(stage, after, batch);
+            self.list_retained(stage, after, ahead, batch);
         } else {
             for (offset, name) in self.ids.hot_finished(after.map(|key| key.id)) {
                 if batch.is_full() {

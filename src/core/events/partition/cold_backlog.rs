@@ -1,9 +1,11 @@
 //! Moves a partition's retained events between memory and runs, each with its id and its options.
 //!
 //! These stay in memory, because other state refers to them: events that a consumer group is working on or holds as
-//! dead letters, expired events, singletons, and events that share their id with another.
+//! dead letters, expired events, singletons, and events that share their id with another. So do the events that the next
+//! entry would admit again, or else the renewals of an idle consumer would move them back and forth for ever.
 
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use super::Partition;
 use super::cold::{OWN_ROW, lane_of, name_tag};
@@ -11,10 +13,19 @@ use super::cold_rows::{Holder, RetainedRow};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::backlog::{Ready, Stage};
 use crate::events::ids::Fate;
+use crate::events::job_state::Lanes;
 use crate::kernel::runs::{Row, RowBatch, RowKey};
 
 impl Partition {
-    pub(super) fn list_retained(&self, stage: Stage, after: Option<RowKey>, batch: &mut RowBatch) {
+    /// `ahead` is the window of retention.
+    pub(super) fn list_retained(
+        &self,
+        stage: Stage,
+        after: Option<RowKey>,
+        ahead: u64,
+        batch: &mut RowBatch,
+    ) {
+        let windows = self.standing_windows(ahead);
         let mut value = Vec::new();
         let events = self.backlog.in_memory(after.map(|key| key.position));
         for (seq, ready) in events.filter(|(_, ready)| Stage::of(ready) == stage) {
@@ -22,7 +33,8 @@ impl Partition {
                 return;
             }
             let key = RowKey { position: seq, id: ready.record.offset };
-            let Some(row) = self.retained_row(seq, ready) else {
+            let is_in_window = windows.iter().any(|window| window.contains(&seq));
+            let Some(row) = (!is_in_window).then(|| self.retained_row(seq, ready)).flatten() else {
                 batch.skip(key);
                 continue;
             };
@@ -84,6 +96,21 @@ impl Partition {
         }
     }
 
+    /// Returns the windows that any entry for this partition may declare, even one that changes nothing.
+    fn standing_windows(&self, ahead: u64) -> Vec<Range<u64>> {
+        let sorts = self.jobs.head.lanes != Lanes::Unused;
+        let active = self.present().filter(|(_, group)| !self.config.is_paused && !group.head.is_paused);
+        let of_groups = active.map(|(_, group)| (group.head.next, group.reach(group.credits() + 1, sorts)));
+        let is_near_limit = self.config.retain_bytes.is_some_and(|most| self.bytes_after_an_entry() > most);
+        let walks = of_groups.chain(is_near_limit.then_some((0, ahead)));
+        walks.map(|(from, count)| from..self.backlog.end_of_first(count, from)).collect()
+    }
+
+    /// Returns about the most bytes that the partition retains after the next entry.
+    pub(in crate::events) fn bytes_after_an_entry(&self) -> u64 {
+        self.backlog.bytes().saturating_add(NEW_BYTES_MAX)
+    }
+
     /// Returns `None` for an event that must stay in memory.
     fn retained_row(&self, seq: u64, ready: Ready) -> Option<RetainedRow> {
         let record = ready.record;
@@ -104,3 +131,5 @@ impl Partition {
         Some(RetainedRow { ready, holder, job: job.cloned() })
     }
 }
+
+const NEW_BYTES_MAX: u64 = 64 << 20;

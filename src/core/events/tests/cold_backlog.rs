@@ -248,12 +248,12 @@ fn with_cold_backlog(config: TopicConfig, count: u64) -> Twins<Builtin> {
 
 #[test]
 fn commands_and_queries_get_the_same_answers_with_ready_events_on_disk() {
+    let mut cold_steps = 0;
     for seed in 0..24 {
         let twins = Twins::new(Builtin, "events", seed);
         let mut users = Users { twins, draw: Prng::from_key([seed; 32]), revision: 0, published: 0 };
         let opening = users.open();
         users.twins.execute(&[opening]);
-        let mut cold_steps = 0;
         for step in 0..150 {
             let bodies: Vec<_> = (0..users.draw.between(1, 3)).map(|_| users.command()).collect();
             users.twins.execute(&bodies);
@@ -270,8 +270,8 @@ fn commands_and_queries_get_the_same_answers_with_ready_events_on_disk() {
             }
         }
         users.twins.assert_equal_states();
-        assert!(cold_steps > 0, "seed {seed} moved no ready event");
     }
+    assert!(cold_steps > 1000, "only {cold_steps} steps had ready events on disk");
 }
 
 #[test]
@@ -293,6 +293,30 @@ fn a_consumer_drains_a_backlog_of_which_only_its_window_is_in_memory() {
         twins.build_all();
     }
     twins.assert_equal_states();
+}
+
+#[test]
+fn the_renewals_of_a_full_consumer_move_no_rows() {
+    let mut twins = with_cold_backlog(TopicConfig::default(), 1);
+    let group = "g".to_string();
+    let options = options(Mode::Shared);
+    let attach = EventsCommand::Attach {
+        topic: topic(),
+        group,
+        options,
+        insists: false,
+        member: MEMBER,
+        credits: 10,
+        lease: LEASE,
+    };
+    let change_counts = [(); 3].map(|()| {
+        twins.execute(&[body(attach.clone())]);
+        twins.build_all();
+        twins.change_count
+    });
+
+    assert_eq!(change_counts, [change_counts[0]; 3]);
+    assert!(hot_rows(&twins) < 30);
 }
 
 #[test]

@@ -63,6 +63,14 @@ struct Window {
     count: u64,
 }
 
+impl EventsState {
+    /// Returns the events of a partition that wait in memory for retention. All partitions together keep few.
+    pub(super) fn retention_ahead(&self) -> u64 {
+        (WINDOWS_EVENTS_MAX / u64_of(self.partitions.len().max(1)))
+            .clamp(WINDOW_EVENTS_MIN, RETENTION_AHEAD_MAX)
+    }
+}
+
 impl<'a> BacklogUses<'a> {
     pub(super) fn new(state: &'a EventsState) -> Self {
         Self { state, uses: BTreeMap::new() }
@@ -109,9 +117,7 @@ impl<'a> BacklogUses<'a> {
     }
 
     pub(super) fn declare(self, now: Timestamp, needs: &mut Needs) {
-        // The next freeze writes these rows again, so all partitions together keep few of them.
-        let retention_ahead = (WINDOWS_EVENTS_MAX / u64_of(self.state.partitions.len().max(1)))
-            .clamp(WINDOW_EVENTS_MIN, RETENTION_AHEAD_MAX);
+        let retention_ahead = self.state.retention_ahead();
         let mut windows = Vec::new();
         for (number, effect) in &self.uses {
             let partition = self.state.partitions.get(number).expect("it was just found");
@@ -270,7 +276,7 @@ impl Partition {
         let bounds = self.retention_bounds(now);
         let count = effect.finished
             + if self.awaits_disk(&bounds) && effect.is_wakeup { EVENTS_AT_ONCE } else { ahead };
-        let bytes = self.backlog.bytes().saturating_add(NEW_BYTES_MAX);
+        let bytes = self.bytes_after_an_entry();
         let may_reach = |stage: &Stage| {
             let Some((seq, ready)) = self.backlog.cold.first_of(*stage) else { return false };
             match stage {
@@ -303,7 +309,8 @@ impl Partition {
         let mut walks = Vec::new();
         for group in self.groups.values() {
             let name = &group.head.name;
-            if if group.retiring() { effect.is_wakeup } else { effect.retires(name) } {
+            let is_releasing = if group.retiring() { effect.is_wakeup } else { effect.retires(name) };
+            if is_releasing {
                 walks.push((group.head.start, BATCH_MAX + finished));
             }
             let is_paused = (self.config.is_paused || group.head.is_paused) && !effect.is_unpredictable;
@@ -337,9 +344,6 @@ impl Partition {
 /// The windows of one entry share this many events.
 const WINDOWS_EVENTS_MAX: u64 = 65_536;
 const WINDOW_EVENTS_MIN: u64 = 16;
-/// The events that wait in memory for retention to reach them.
 const RETENTION_AHEAD_MAX: u64 = 1024;
-/// About the most that an entry adds to the retained bytes of a partition.
-const NEW_BYTES_MAX: u64 = 64 << 20;
 /// Few names have more unfinished events.
 const EVENTS_OF_A_NAME: u64 = 16;

@@ -36,7 +36,7 @@ impl Tiered for EventsState {
 
     fn list(&self, table: u64, lane: u8, after: Option<RowKey>, batch: &mut RowBatch) {
         if let Some(partition) = self.owner_of(table) {
-            partition.list_rows(lane, after, batch);
+            partition.list_rows(lane, after, self.retention_ahead(), batch);
         }
     }
 

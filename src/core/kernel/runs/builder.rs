@@ -147,6 +147,10 @@ impl Builder {
         {
             return Some(payload);
         }
+        // Commands are waiting for this freeze.
+        if self.pressure == Pressure::TooManyHotRows && self.freezing.is_some() {
+            return self.step_freeze(state, tuning);
+        }
         self.step_freeze(state, tuning)
             .or_else(|| self.step_merge(state, source, tuning))
             .or_else(|| self.step_move(state, source))
