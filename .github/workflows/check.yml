@@ -26,10 +26,13 @@ jobs:
           - { name: lints, steps: format python-lints console-lints clippy rustdoc }
           - { name: simulator, steps: units doctests scenarios smoke seeds report }
           - { name: processes, steps: tests real-faults }
-          - { name: protocols, steps: launcher grpc http ingest managed kafka stored-kafka }
+          - { name: protocols, steps: launcher grpc http ingest objects managed kafka stored-kafka }
           - { name: clients, steps: client-lints clients packages console manual }
     steps:
       - uses: actions/checkout@v4
+      # The step `objects` installs its S3 server with it.
+      - if: contains(matrix.steps, 'objects')
+        uses: mamba-org/setup-micromamba@v2
       - uses: ./.github/actions/check
         with:
           name: ${{ matrix.name }}

@@ -27,7 +27,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { name: long-tests, steps: units tests real-faults seeds grpc http ingest managed kafka stored-kafka packages }
+          - { name: long-tests, steps: units tests real-faults seeds grpc http ingest objects managed kafka stored-kafka packages }
           - { name: other-builds, steps: no-features fuzz-targets guest peers-bench semver }
           - { name: openraft, steps: openraft }
           - { name: stores, steps: stores }

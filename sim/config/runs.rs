@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use chronon_core::kernel::runs::Tuning;
 use chronon_core::types::NodeId;
 
-use super::RunConfig;
+use super::{CalmTrial, RunConfig};
 use crate::random::{Purpose, Randomness};
 
 impl RunConfig {
@@ -27,6 +27,11 @@ impl RunConfig {
         tuning.piece_bytes = *draw.pick(&[200, 1000, 4096, 1 << 16]);
         tuning.merge_runs = *draw.pick(&[2, 3, 4, 8]);
         tuning.listed_rows = *draw.pick(&[1, 4, 64, 8192]);
+        // Tenants measure delays, so their commands must not wait for runs of a few rows.
+        let mut trials = self.broker.iter().flat_map(|broker| &broker.calm);
+        if trials.all(|trial| *trial == CalmTrial::Rest) {
+            tuning.slack_rows = 0;
+        }
         tuning
     }
 }

@@ -91,8 +91,9 @@ impl Builder {
         }
         let hot_rows: u64 = tables.iter().map(|(_, rows)| rows).sum();
         let hot_rows_max = tuning.hot_rows_max.unwrap_or(u64::MAX);
-        self.pressure = if hot_rows / 2 > hot_rows_max { Pressure::TooManyHotRows } else { Pressure::Low };
-        self.excess_rows = hot_rows.saturating_sub(hot_rows_max.saturating_mul(2));
+        self.excess_rows =
+            hot_rows.saturating_sub(hot_rows_max.saturating_mul(2).saturating_add(tuning.slack_rows));
+        self.pressure = if self.excess_rows > 0 { Pressure::TooManyHotRows } else { Pressure::Low };
         if self.in_flight.is_none() && self.freezing.is_none() && hot_rows > hot_rows_max {
             let largest = tables.iter().max_by_key(|(_, rows)| *rows);
             self.freezing = largest.map(|(id, _)| Freezing::new(*id, tuning));

@@ -8,6 +8,9 @@ use crate::types::{u64_of, usize_of};
 pub struct Tuning {
     /// A group that this node leads writes a run once it has more hot rows than this. `None` writes none.
     pub hot_rows_max: Option<u64>,
+    /// Commands wait for a freeze only beyond twice `hot_rows_max` and this many rows. A small share would otherwise
+    /// make each batch wait for several tiny runs.
+    pub slack_rows: u64,
     /// The blocks of runs that stay in memory.
     pub cache_bytes: usize,
     /// The unit in which runs are read.
@@ -24,6 +27,7 @@ impl Default for Tuning {
     fn default() -> Self {
         Self {
             hot_rows_max: None,
+            slack_rows: 1024,
             cache_bytes: 64 << 20,
             block_bytes: 4096,
             piece_bytes: 512 << 10,

@@ -44,6 +44,7 @@ impl<A: ChrApplication> Twins<A> {
         let mut pick = |sizes: [usize; 3]| sizes[usize_of(draw.below(3))];
         let tuning = Tuning {
             hot_rows_max: Some([0, 3, 8][pick([0, 1, 2])]),
+            slack_rows: 0,
             cache_bytes: pick([0, 1000, 1 << 20]),
             block_bytes: pick([40, 200, 4096]),
             piece_bytes: pick([100, 400, 1 << 16]),
