@@ -59,7 +59,9 @@ def fetch_sizes(node, topic, partitions):
     """Fetches up to 1 MiB from the start of each partition (Fetch, version 4). Returns each error code and size."""
     wanted = b"".join(struct.pack(">iqi", index, 0, 1 << 20) for index in range(partitions))
     topics = one(text(topic) + struct.pack(">i", partitions))
-    answer = call(node, (1, 4), struct.pack(">iiiib", -1, 0, 1, 50 << 20, 0) + topics + wanted)[4 + len(topics) :]
+    answer = call(node, (1, 4), struct.pack(">iiiib", -1, 0, 1, 50 << 20, 0) + topics + wanted)[
+        4 + len(topics) :
+    ]
     head = struct.Struct(">ihqqii")
     sizes = []
     while answer:

@@ -30,7 +30,9 @@ class Backup(unittest.TestCase):
         self.assertEqual(source.api.get("/v1/backup?topic=absent", 404)["code"], "not_found")
         self.assertIn("formats 1 and 2", source.api.get("/v1/backup?format=3", 400)["detail"])
         response = source.api.exchange("GET", "/v1/backup?topic=a")
-        self.assertEqual((response.status, response.headers["content-type"]), (200, "application/octet-stream"))
+        self.assertEqual(
+            (response.status, response.headers["content-type"]), (200, "application/octet-stream")
+        )
         file = response.body
         self.assertEqual(file[:17], b"chronon backup 2\n")
 
@@ -58,7 +60,9 @@ class Backup(unittest.TestCase):
         source.api.post("/v1/topics/t/batch", {"events": events})
         chronon("topic", "alter", "t", "--payload-bytes", "10", "--pending", "2", "--server", source.grpc)
         self.assertEqual(target.api.post("/v1/restore", download(source))["events"], 5)
-        self.assertEqual(target.api.get("/v1/topics/t")["settings"], source.api.get("/v1/topics/t")["settings"])
+        self.assertEqual(
+            target.api.get("/v1/topics/t")["settings"], source.api.get("/v1/topics/t")["settings"]
+        )
 
     def test_fencing_tokens_rise_and_delivery_keys_stay_across_restores(self):
         first, second, third, sibling = (Node(self.addCleanup) for _ in range(4))

@@ -23,7 +23,9 @@ class ConcurrentChanges(unittest.TestCase):
             for value in range(11, 21):
                 # Every other round goes through one node.
                 apis = self.apis if value % 2 else self.apis[:1] * 3
-                calls = [pool.submit(api.send, method, path, {field: value}) for api, field in zip(apis, fields)]
+                calls = [
+                    pool.submit(api.send, method, path, {field: value}) for api, field in zip(apis, fields)
+                ]
                 self.assertEqual([call.result().status for call in calls], [200] * 3)
                 settings = settings_of(self.apis[0].get(path))
                 self.assertEqual([settings[field] for field in fields], [value] * 3)

@@ -30,7 +30,9 @@ class Placement(unittest.TestCase):
         self.turn_on()
         self.api.patch("/v1/placement", {"replace_after": "1h"}, 204)
         placement = self.api.get("/v1/placement")
-        self.assertEqual((placement["settings"]["replicas"], placement["settings"]["replace_after"]), (1, "1h"))
+        self.assertEqual(
+            (placement["settings"]["replicas"], placement["settings"]["replace_after"]), (1, "1h")
+        )
         self.assertEqual([(of["zone"], of["replicas"]) for of in placement["nodes"]], [("west", 9)])
         self.assertIn("last active node", self.api.post("/v1/placement/nodes/1/drain", None, 400)["detail"])
         self.assertEqual(self.api.put("/v1/placement/nodes/2", {"address": "x"}, 400)["field"], "address")

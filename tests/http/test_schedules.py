@@ -59,7 +59,9 @@ class Keys(SharedNodeTest):
         def change_keys(turn):
             while time.monotonic() < end:
                 turn += 1
-                self.assertIn(self.api.send("PATCH", self.path, {"key": self.keys[turn % 3]}).status, (200, 503))
+                self.assertIn(
+                    self.api.send("PATCH", self.path, {"key": self.keys[turn % 3]}).status, (200, 503)
+                )
                 self.assertEqual(self.names(), ["s"])
                 time.sleep(0.05)
 
@@ -92,7 +94,11 @@ class Keys(SharedNodeTest):
 
     def test_concurrent_declarations_with_different_keys_make_one_schedule(self):
         with ThreadPoolExecutor() as pool:
-            list(pool.map(lambda key: self.api.put(self.path, {"cron": daily_in_12_hours(), "key": key}), self.keys))
+            list(
+                pool.map(
+                    lambda key: self.api.put(self.path, {"cron": daily_in_12_hours(), "key": key}), self.keys
+                )
+            )
         self.assertEqual(self.names(), ["s"])
         until(lambda: self.api.get(self.topic)["counters"]["scheduled"] == 16)
         self.api.delete(self.path, 204)
@@ -105,7 +111,9 @@ class Keys(SharedNodeTest):
             self.api.patch(self.path, {"key": key})
             shown = self.api.get(self.path)
             self.assertEqual((shown["key"], shown["paused"]), (key, True))
-            self.api.post(f"{self.path}/backfill", {"from": "2000-06-01T00:00:00Z", "to": f"200{count}-06-01T00:00:00Z"})
+            self.api.post(
+                f"{self.path}/backfill", {"from": "2000-06-01T00:00:00Z", "to": f"200{count}-06-01T00:00:00Z"}
+            )
             self.assertEqual(len(self.occurrences()), count)
         self.api.post(f"{self.path}/resume")
         until(lambda: self.api.get(self.topic)["counters"]["scheduled"] == 16)
@@ -119,7 +127,9 @@ class Edits(SharedNodeTest):
         self.api.patch(path, {"cron": "0 10 * * *", "meta": {"b": "2"}})
         shown = self.api.get(path)
         self.assertEqual({name: shown[name] for name in fields}, fields)
-        self.assertEqual((shown["cron"], shown["meta"]), ("0 10 * * *", {"b": "2", "content-type": "application/json"}))
+        self.assertEqual(
+            (shown["cron"], shown["meta"]), ("0 10 * * *", {"b": "2", "content-type": "application/json"})
+        )
         self.api.patch(path, {"payload": "12", "catch_up": "all"})
         shown = self.api.get(path)
         self.assertEqual((shown["payload"], shown["meta"], shown["grace"]), ("12", {"b": "2"}, None))
@@ -143,8 +153,12 @@ class Edits(SharedNodeTest):
         self.assertEqual(fired(self.api, self.name), 60)
         events = self.api.post(f"{self.topic}-open/groups/g/claim", {"count": 1000})["deliveries"]
         for policy in policies:
-            dues = sorted(datetime.fromisoformat(event["due"]) for event in events if event["id"].startswith(policy))
-            self.assertEqual({later - earlier for earlier, later in pairwise(dues)}, {timedelta(milliseconds=100)})
+            dues = sorted(
+                datetime.fromisoformat(event["due"]) for event in events if event["id"].startswith(policy)
+            )
+            self.assertEqual(
+                {later - earlier for earlier, later in pairwise(dues)}, {timedelta(milliseconds=100)}
+            )
 
     def test_a_full_topic_holds_up_no_schedule(self):
         self.api.put(self.topic, {"max_pending": 1})
@@ -174,7 +188,9 @@ class Backlogs(unittest.TestCase):
         topics = {"all": 40, "latest": 2, "skip": 1, "paused": 0}
         for topic in topics:
             policy = topic if topic in ("latest", "skip") else "all"
-            source.api.put(f"/v1/topics/{topic}/schedules/s", {"cron": daily_in_12_hours(), "catch_up": policy})
+            source.api.put(
+                f"/v1/topics/{topic}/schedules/s", {"cron": daily_in_12_hours(), "catch_up": policy}
+            )
         source.api.post("/v1/topics/paused/schedules/s/pause")
         source.api.post("/v1/dev/clock", {"advance": "1d"})
         source.api.put("/v1/topics/unfired/schedules/s", {"cron": daily_in_12_hours(), "catch_up": "latest"})

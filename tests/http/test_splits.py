@@ -108,7 +108,11 @@ class Splits(SharedNodeTest):
         for key in keys:
             self.api.post(f"{self.topic}/schedules/of-{key}/trigger")
         with self.api.stream(f"{self.topic}/replay") as events:
-            fired = {data["key"]: data["partition"] for kind, _, data in events if kind is None and "@" in data["id"]}
+            fired = {
+                data["key"]: data["partition"]
+                for kind, _, data in events
+                if kind is None and "@" in data["id"]
+            }
         self.assertEqual(fired, places)
 
     def test_an_endpoint_a_tail_and_a_paused_group_extend_to_the_child(self):
@@ -124,7 +128,9 @@ class Splits(SharedNodeTest):
         self.assertEqual({receiver.next()[2].decode() for _ in ids}, ids)
         self.assertEqual(self.api.post(f"{group}/claim", {})["deliveries"], [])
         self.api.send("POST", f"{group}/resume")
-        self.assertEqual({of["id"] for of in self.api.post(f"{group}/claim", {"count": 99})["deliveries"]}, ids)
+        self.assertEqual(
+            {of["id"] for of in self.api.post(f"{group}/claim", {"count": 99})["deliveries"]}, ids
+        )
 
     def test_a_split_with_the_expected_count_happens_once(self):
         server = ["--server", f"http://{self.node.grpc}", "--json"]

@@ -20,7 +20,9 @@ class StoredForm(unittest.TestCase):
             """The broker uses the folded form until it has seen schema 3, shortly after the start."""
             name = next(names)
             node.api.put(f"/v1/topics/{name}", {"partitions": 7})
-            node.api.put(f"/v1/topics/{name}/endpoints/hook", {"target": receiver.url, "headers": {name: "value"}})
+            node.api.put(
+                f"/v1/topics/{name}/endpoints/hook", {"target": receiver.url, "headers": {name: "value"}}
+            )
             events = [{"id": str(number), "in": "1h"} for number in range(40)]
             node.api.post(f"/v1/topics/{name}/batch", {"events": events})
             self.assertTrue(stored(name))

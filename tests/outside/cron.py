@@ -1,7 +1,7 @@
 """Compare a node's cron times with cronsim and Python's zoneinfo around clock changes.
 
-    pip install cronsim tzdata
-    python tests/outside/cron.py target/debug/chronon [CASES]
+pip install cronsim tzdata
+python tests/outside/cron.py target/debug/chronon [CASES]
 """
 
 import json
@@ -33,7 +33,9 @@ def ask(node, *words):
 def changes(zone):
     """List the days of 2022 to 2024 on which the zone's offset changes."""
     days = [datetime(2022, 1, 1, tzinfo=UTC) + nth * DAY for nth in range(3 * 365)]
-    return [day for day in days if day.astimezone(zone).utcoffset() != (day + DAY).astimezone(zone).utcoffset()]
+    return [
+        day for day in days if day.astimezone(zone).utcoffset() != (day + DAY).astimezone(zone).utcoffset()
+    ]
 
 
 def draw(dice):
@@ -68,7 +70,9 @@ def compare(chronon):
         expected.append({at for at in takewhile(end.__ge__, times) if at >= start})
         cases.append(f"{expression!r} in {zone} on {day:%F}")
         chronon("publish", TOPIC, "x", "--id", str(number), "--cron", expression, "--zone", zone.key)
-        chronon("schedule", "backfill", TOPIC, str(number), "--from", start.isoformat(), "--to", end.isoformat())
+        chronon(
+            "schedule", "backfill", TOPIC, str(number), "--from", start.isoformat(), "--to", end.isoformat()
+        )
         chronon("schedule", "delete", TOPIC, str(number))
 
     found = [set() for _ in cases]
@@ -79,7 +83,9 @@ def compare(chronon):
     differing = [row for row in zip(cases, found, expected, strict=True) if row[1] != row[2]]
     for case, ours, theirs in differing:
         print(case, "| only Chronon:", *sorted(ours - theirs), "| only cronsim:", *sorted(theirs - ours))
-    print(f"{len(cases)} cases, {len(zones)} zones, {sum(map(len, found))} instants, {len(differing)} cases differ")
+    print(
+        f"{len(cases)} cases, {len(zones)} zones, {sum(map(len, found))} instants, {len(differing)} cases differ"
+    )
     assert not differing
 
 

@@ -81,7 +81,11 @@ class Safety(ConsoleTest):
             ("group", {"topic": topic, "group": group}, ["Concurrency", group, f"w{MARKUP}", f"f{MARKUP}"]),
             ("event", {"topic": topic, "id": "failed"}, [MARKUP * 9, f"w{MARKUP}", f"f{MARKUP}"]),
             ("event", {"topic": topic, "id": "done"}, [f"Result of {group}"]),
-            ("search", {"topic": topic, "group": group, "state": "resting", "flow": f"f{MARKUP}"}, ["failed", f"f{MARKUP}"]),
+            (
+                "search",
+                {"topic": topic, "group": group, "state": "resting", "flow": f"f{MARKUP}"},
+                ["failed", f"f{MARKUP}"],
+            ),
             ("endpoints", {}, ["1 endpoint", topic]),
             ("endpoint", {"topic": topic, "name": "hook"}, ["Concurrency", topic]),
             ("dead-letters", {"topic": topic, "group": group}, ["1 dead letter", group, "<script>alert(2)"]),

@@ -93,7 +93,9 @@ def restart_all(cluster: Cluster) -> None:
 
 def wait_replaced(cluster: Cluster, node: int) -> None:
     def is_replaced() -> bool:
-        return (node, "dead", 0) in [(of["node"], of["state"], of["replicas"]) for of in plan(cluster)["nodes"]]
+        return (node, "dead", 0) in [
+            (of["node"], of["state"], of["replicas"]) for of in plan(cluster)["nodes"]
+        ]
 
     wait_until(f"node {node} is replaced", is_replaced)
 

@@ -32,7 +32,14 @@ def build_release(revision: str) -> Path:
         if not binary.exists():
             with scratch() as source:
                 prepare(revision, source)
-                command = ["cargo", "build", "-q", "--locked", "--bin=chronon", f"--target-dir={FOLDER}/build"]
+                command = [
+                    "cargo",
+                    "build",
+                    "-q",
+                    "--locked",
+                    "--bin=chronon",
+                    f"--target-dir={FOLDER}/build",
+                ]
                 env = {name: value for name, value in os.environ.items() if "CARGO_PROFILE_" not in name}
                 subprocess.run(command, cwd=source, env=env, check=True)
             # Cargo's output is a hard link into its cache. The rename publishes only a whole copy.

@@ -112,7 +112,9 @@ def collect(nodes: list[Node]) -> dict[str, Metric]:
         missing = [
             name
             for name in registered
-            if not any(f"chronon_{name}{suffix}" in metrics for suffix in ("", "_total", "_seconds", "_bytes"))
+            if not any(
+                f"chronon_{name}{suffix}" in metrics for suffix in ("", "_total", "_seconds", "_bytes")
+            )
         ]
         if not missing:
             return metrics

@@ -21,7 +21,9 @@ class FailingJobs(SharedNodeTest):
         for _ in range(25):
             [job] = self.api.post(f"{group}/claim", {"wait": "10s"})["deliveries"]
             outcome = {"action": "ack"} if job["id"] in good else {"action": "fail", "retry_in": "1ms"}
-            self.api.post("/v1/settlements", {"settlements": [{"delivery_id": job["delivery_id"], **outcome}]})
+            self.api.post(
+                "/v1/settlements", {"settlements": [{"delivery_id": job["delivery_id"], **outcome}]}
+            )
             good.discard(job["id"])
             time.sleep(0.02)
         self.assertEqual(good, set())
@@ -67,7 +69,9 @@ class SlowConsumers(unittest.TestCase):
         def is_paced():
             settlement = {"delivery_id": delivery["delivery_id"], "action": "ack"}
             self.elsewhere.post("/v1/settlements", {"settlements": [settlement]})
-            return any("gets fewer" in line and self.name in line for line in self.home.log.read_text().splitlines())
+            return any(
+                "gets fewer" in line and self.name in line for line in self.home.log.read_text().splitlines()
+            )
 
         until(is_paced)
 

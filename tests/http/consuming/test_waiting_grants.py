@@ -16,7 +16,9 @@ class WaitingGrants(SharedNodeTest):
             until(lambda: self.api.get(group)["open"] == 2)
             self.assertLess(self.api.send("POST", f"{group}/pause").status, 300)
             time.sleep(1)
-            self.api.post("/v1/settlements", {"settlements": [{"delivery_id": first["delivery_id"], "action": "ack"}]})
+            self.api.post(
+                "/v1/settlements", {"settlements": [{"delivery_id": first["delivery_id"], "action": "ack"}]}
+            )
             until(lambda: self.api.get(group)["open"] == 0)
             self.assertLess(self.api.send("POST", f"{group}/resume").status, 300)
             self.assertEqual(next(events)[2]["attempt"], 1)
@@ -31,7 +33,9 @@ class WaitingGrants(SharedNodeTest):
 
         def is_paced():
             self.api.post("/v1/settlements", {"settlements": [left_over]})
-            return any("gets fewer" in line and self.name in line for line in self.node.log.read_text().splitlines())
+            return any(
+                "gets fewer" in line and self.name in line for line in self.node.log.read_text().splitlines()
+            )
 
         with self.api.stream("/v1/groups/g/subscribe", request):
             until(is_paced)

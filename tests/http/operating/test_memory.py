@@ -104,7 +104,7 @@ class EventsOnDisk(unittest.TestCase):
     def test_a_backlog_on_disk_outlasts_a_kill_and_is_delivered_in_order(self):
         node = Node(self.addCleanup, MEMORY)
         api = node.api
-        ids = [f"e{number}" for number in range(EVENTS // 2)]
+        ids = [f"e{number}" for number in range(EVENTS)]
         dues = dict.fromkeys(ids, "2020-01-01T00:00:00Z")
         api.put(TOPIC, {"partitions": 1})
         for start in range(0, len(ids), BATCH):

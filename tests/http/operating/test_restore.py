@@ -125,7 +125,9 @@ class Restore(test_issuers.CommandTest):
         source.api.post("/v1/topics/a/events", {"id": "input"}, 201)
         [delivery] = source.api.post("/v1/topics/a/groups/g/claim", {"wait": "15s"})["deliveries"]
         self.assertTrue(step(source, "Begin", "x"))
-        self.assertTrue(succeeds(source, "EventService/Ack", {2: delivery["delivery_id"].encode(), 3: True}, "x"))
+        self.assertTrue(
+            succeeds(source, "EventService/Ack", {2: delivery["delivery_id"].encode(), 3: True}, "x")
+        )
         self.assertTrue(step(source, "Prepare", "x"))
         api = self.target.api
         api.post("/v1/restore", download(source.api))
