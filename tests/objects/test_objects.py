@@ -16,6 +16,8 @@ EVENTS = 600
 BATCH = 20
 PAYLOAD_BYTES = 8000
 HISTORY = [f"--history-url=s3://{BUCKET}/history", "--history-local=0", "--history-grace=1s"]
+# Otherwise the journal would still have all of so few entries, and no read would go to the store.
+SHORT_LOG = "--raft-snapshot-threshold=4"
 store = None
 
 
@@ -71,15 +73,15 @@ class History(unittest.TestCase):
             self.enterContext(launcher.Node(nodes.BINARY, id=id, env=store.environment)) for id in [1, 2, 3]
         ]
         for member in members:
-            member.format("--voters=1,2,3", "--archive=65536:256")
-            member.flags = (launcher.peers_flag(enumerate(members, 1)), "--http-api", *HISTORY)
+            member.format("--voters=1,2,3", "--archive=65536:256", "--consensus=raft")
+            member.flags = (launcher.peers_flag(enumerate(members, 1)), "--http-api", SHORT_LOG, *HISTORY)
             member.start()
         for member in members:
             member.wait_ready()
         return members
 
     def warnings(self, member):
-        health = json.loads(run("health", "--nodes", member.address("http"), "--json").stdout)
+        health = json.loads(run("health", "--nodes", member.address("requests"), "--json").stdout)
         return [warning for warning in health["warnings"] if "object storage" in warning]
 
     def test_settled_events_leave_the_disks_and_are_replayed_saved_and_deleted(self):
