@@ -16,6 +16,15 @@ impl RunConfig {
         self.hot_rows = hot_rows.filter(|_| is_forced || draw.below(5) < 2);
     }
 
+    /// Tenants measure delays, so a backup must be able to catch up. Tiny runs add an entry in each round trip, which
+    /// is all that the least limit repairs.
+    pub(super) fn let_repair_outpace_runs(&mut self) {
+        let mut trials = self.broker.iter().flat_map(|broker| &broker.calm);
+        if self.hot_rows.is_some() && trials.any(|trial| *trial != CalmTrial::Rest) {
+            self.limits.repair_entries_max = self.limits.repair_entries_max.max(4);
+        }
+    }
+
     /// Draws the sizes of one node. Replicas must agree whatever theirs are.
     pub(crate) fn run_tuning(&self, node: NodeId) -> Tuning {
         let mut tuning = Tuning::default();
@@ -27,11 +36,7 @@ impl RunConfig {
         tuning.piece_bytes = *draw.pick(&[200, 1000, 4096, 1 << 16]);
         tuning.merge_runs = *draw.pick(&[2, 3, 4, 8]);
         tuning.listed_rows = *draw.pick(&[1, 4, 64, 8192]);
-        // Tenants measure delays, so their commands must not wait for runs of a few rows.
-        let mut trials = self.broker.iter().flat_map(|broker| &broker.calm);
-        if trials.all(|trial| *trial == CalmTrial::Rest) {
-            tuning.slack_rows = 0;
-        }
+        tuning.slack_rows = 0;
         tuning
     }
 }

@@ -114,11 +114,10 @@ impl Index {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use chronon_core::types::{Entry, EntryKind, GroupId, Op, Timestamp, View};
-    use proptest::prelude::*;
+    use chronon_core::types::{Entry, EntryKind, GroupId, Op, Prng, Timestamp, View};
 
     use super::{Index, encode};
-    use crate::units::usize_of;
+    use crate::units::{u64_of, usize_of};
 
     /// Returns entries from op 5 on. Those without a payload are wake-ups.
     fn log(sizes: &[usize]) -> Vec<Entry> {
@@ -133,34 +132,35 @@ mod tests {
         entries.collect()
     }
 
-    proptest! {
-        #[test]
-        fn a_range_gives_the_stored_entries_and_no_damaged_one(
-            sizes in prop::collection::vec(0_usize..4, 1..12),
-            read_ahead in 0_u64..800,
-            damage in any::<prop::sample::Index>(),
-        ) {
+    #[test]
+    fn a_range_gives_the_stored_entries_and_no_damaged_one() {
+        let mut random = Prng::from_key([4; 32]);
+        for _ in 0..256 {
+            let sizes = Vec::from_iter((0..=random.below(11)).map(|_| usize_of(random.below(4))));
+            let read_ahead = random.below(800);
             let entries = log(&sizes);
             let (object, content) = encode(&entries);
+            let damage = usize_of(random.below(u64_of(content.len())));
             let mut damaged = content.to_vec();
-            damaged[damage.index(content.len())] ^= 1;
+            damaged[damage] ^= 1;
             let index_bytes = usize_of(object.index_bytes);
             let index = Index::of(&object, &content[..index_bytes]).unwrap();
-            prop_assert_eq!(Index::of(&object, &damaged[..index_bytes]).is_some(), damage.index(content.len()) >= index_bytes);
+            assert_eq!(Index::of(&object, &damaged[..index_bytes]).is_some(), damage >= index_bytes);
 
             for (position, entry) in entries.iter().enumerate() {
                 let Some(range) = index.range_from(entry.op(), read_ahead) else {
-                    prop_assert!(entry.payload().is_empty());
+                    assert!(entry.payload().is_empty());
                     continue;
                 };
                 let range = usize_of(range.start)..usize_of(range.end);
                 let read = index.entries_from(entry.op(), &content.slice(range.clone())).unwrap();
                 let expected = entries[position..].iter().filter(|entry| !entry.payload().is_empty());
-                prop_assert!(read.iter().eq(expected.take(read.len())));
+                assert!(read.iter().eq(expected.take(read.len())));
 
-                let intact = index.entries_from(entry.op(), &damaged[range.clone()].to_vec().into()).unwrap_or_default();
-                prop_assert!(read.starts_with(&intact));
-                prop_assert_eq!(intact.len() < read.len(), range.contains(&damage.index(content.len())));
+                let damaged_range = damaged[range.clone()].to_vec().into();
+                let intact = index.entries_from(entry.op(), &damaged_range).unwrap_or_default();
+                assert!(read.starts_with(&intact));
+                assert_eq!(intact.len() < read.len(), range.contains(&damage));
             }
         }
     }

@@ -100,7 +100,8 @@ mod tests {
                 .find(|(known, _)| *known == name)
                 .map(|(_, value)| (*value).to_owned())
         };
-        Location::read(url, &environment).map(|found| found.bucket.object_url(&found.path).to_string())
+        let found = Location::read(url, &environment)?;
+        Ok(found.bucket.object_url(&found.path).unwrap().to_string())
     }
 
     #[test]
