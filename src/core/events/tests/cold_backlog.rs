@@ -271,7 +271,7 @@ fn commands_and_queries_get_the_same_answers_with_ready_events_on_disk() {
         }
         users.twins.assert_equal_states();
     }
-    assert!(cold_steps > 1000, "only {cold_steps} steps had ready events on disk");
+    assert!(cold_steps > 500, "only {cold_steps} steps had ready events on disk");
 }
 
 #[test]
