@@ -4,13 +4,15 @@ use core::ops::Bound;
 
 use super::flows::Place;
 use super::members::Member;
-use super::sorting::SORTED_MAX;
 use super::{Group, GroupKey, Moment, Open};
 use crate::collections::NumberRun;
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::{GrantId, MemberId, Mode};
 use crate::events::job_state::{Job, JobState, Lane, Lanes};
 use crate::types::{Timestamp, u64_of, usize_of};
+
+/// The maximum number of events that one log entry sorts. It exceeds what a command can publish.
+pub(in crate::events) const SORTED_MAX: u32 = 16_384;
 
 /// The backlog's state of an event that is about to be granted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

@@ -36,7 +36,7 @@ use core::ops::Bound;
 
 use attempts::Success;
 pub use attempts::{ATTEMPT_REASON_BYTES_MAX, ATTEMPTS_KEPT, AttemptOutcome, DeliveryAttempt};
-pub(in crate::events) use grant::Candidate;
+pub(in crate::events) use grant::{Candidate, SORTED_MAX};
 pub(in crate::events) use jobs::JobNews;
 use late::Overdue;
 pub(in crate::events) use lifecycle::Retirement;
@@ -44,7 +44,6 @@ pub(in crate::events) use members::Member;
 use repeats::Repeats;
 pub(in crate::events) use saved::{GroupRow, GroupRowKey};
 pub(in crate::events) use settle::Ended;
-pub(in crate::events) use sorting::SORTED_MAX;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{IntervalSet, PersistentMap, RunMap};

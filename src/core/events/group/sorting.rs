@@ -6,7 +6,7 @@
 
 use super::Group;
 use super::flows::Place;
-use super::grant::Candidate;
+use super::grant::{Candidate, SORTED_MAX};
 use crate::events::api::command::Mode;
 use crate::events::job_state::{JobState, Lane};
 
@@ -52,6 +52,3 @@ impl Group {
         Some(seq)
     }
 }
-
-/// The maximum number of events that one log entry sorts. It exceeds what a command can publish.
-pub(in crate::events) const SORTED_MAX: u32 = 16_384;
