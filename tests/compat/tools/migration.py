@@ -54,7 +54,7 @@ def run(new: Path, revision: str) -> None:
             upgrade(cluster, new, list(cluster.nodes), [kill_during_migration], serve)
         repeated = cluster.lines("publish", BACKLOG, f"--file={file}", client=new)[-1]
         require("duplicates", repeated["duplicates"], len(rows))
-        listed = cluster.lines("schedule", "list", BACKLOG, client=new)
+        listed = cluster.lines("schedule", "list", BACKLOG, client=new)[-1]
         require("scheduled", [event["id"] for event in listed], scheduled)
         delivered = cluster.lines("subscribe", BACKLOG, "--group=late", f"--count={EVENTS}", client=new)
         require("delivered", [event["payload"] for event in delivered], ready)
