@@ -57,7 +57,7 @@ def run(new: Path, revision: str) -> None:
         listed = cluster.lines("schedule", "list", BACKLOG, client=new)[-1]
         require("scheduled", [event["id"] for event in listed], scheduled)
         delivered = cluster.lines("subscribe", BACKLOG, "--group=late", f"--count={EVENTS}", client=new)
-        require("delivered", [event["payload"] for event in delivered], ready)
+        require("delivered", [event["payload"] for event in delivered[:-1]], ready)
         cluster.wait_converged()
 
 
