@@ -230,7 +230,7 @@ impl Context<'_> {
                 result
             },
         )?;
-        Ok(result.map_err(|why| Refused::Unavailable(format!("object storage has failed: {why}")))?)
+        Ok(result.map_err(|reason| Refused::Unavailable(format!("object storage has failed: {reason}")))?)
     }
 
     #[track_caller]

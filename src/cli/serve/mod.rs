@@ -577,7 +577,7 @@ pub(super) fn settings(args: &ServeArgs, given: &ArgMatches) -> anyhow::Result<S
 
 fn open_history(settings: &Settings) -> anyhow::Result<Option<(ObjectStore, HistorySettings)>> {
     let Some((url, rules)) = chronon_server::config::history(settings)? else { return Ok(None) };
-    let store = ObjectStore::open(&url).map_err(|why| anyhow::anyhow!("key `history_url`: {why}"))?;
+    let store = ObjectStore::open(&url).map_err(|reason| anyhow::anyhow!("key `history_url`: {reason}"))?;
     Ok(Some((store, rules)))
 }
 

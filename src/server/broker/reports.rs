@@ -128,7 +128,7 @@ impl Reports {
     }
 
     fn set_object_storage(&self, problem: Option<String>) {
-        let warning = problem.map(|why| format!("cannot use object storage: {why}"));
+        let warning = problem.map(|reason| format!("cannot use object storage: {reason}"));
         match &warning {
             Some(warning) => {
                 tracing::warn!("{warning}; settled events stay on the disk, and replays of older ones wait")

@@ -67,7 +67,7 @@ fn runtime() -> std::io::Result<Runtime> {
 }
 
 fn open(url: &str) -> anyhow::Result<ObjectStore> {
-    let store = ObjectStore::open(url).map_err(|why| anyhow!(why))?;
+    let store = ObjectStore::open(url).map_err(|reason| anyhow!(reason))?;
     if store.path().is_empty() || url.trim_end().ends_with('/') {
         bail!("the URL must name an object, such as s3://BUCKET/chronon.backup");
     }
