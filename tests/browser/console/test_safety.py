@@ -119,8 +119,11 @@ class Safety(ConsoleTest):
         expect(self.page.get_by_role("alert")).to_be_visible()
         self.log_in(reader["token"])
         expect(self.row("lost")).to_be_visible()
-        stores = self.page.evaluate("[Object.values(sessionStorage), localStorage.length]")
-        self.assertEqual((stores, self.page.context.cookies()), ([[reader["token"]], 0], []))
+        session, local_count = self.page.evaluate("[{...sessionStorage}, localStorage.length]")
+        # The charts store their first sample in the background, at any time after the login.
+        self.assertNotIn(reader["token"], session.pop("chronon.samples", ""))
+        self.assertEqual(list(session.values()), [reader["token"]])
+        self.assertEqual((local_count, self.page.context.cookies()), (0, []))
 
         # No page makes a call that the node refuses, or the harness would see a 403.
         expect(self.button("Advance clock")).to_be_disabled()
