@@ -36,7 +36,7 @@ impl RunConfig {
         tuning.piece_bytes = *draw.pick(&[200, 1000, 4096, 1 << 16]);
         tuning.merge_runs = *draw.pick(&[2, 3, 4, 8]);
         tuning.listed_rows = *draw.pick(&[1, 4, 64, 8192]);
-        tuning.slack_rows = 0;
+        tuning.slack_rows = *draw.pick(&[0, 0, 0, tuning.slack_rows]);
         tuning
     }
 }

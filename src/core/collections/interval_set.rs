@@ -1,16 +1,26 @@
 //! A set of integers that stores runs of consecutive values compactly.
 
-use core::ops::Bound;
+use core::iter;
+use core::ops::{Bound, RangeInclusive};
 
 use super::PersistentMap;
 
-/// A set of integers stored as runs of consecutive values, such as the positions of events
-/// acknowledged in order. Its size depends only on the number of gaps. Cloning takes constant time.
+/// A set of integers, such as the positions of acknowledged events. A run of consecutive values takes constant
+/// space, and scattered ones share a bitmap with their neighbours. Cloning takes constant time.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct IntervalSet {
-    /// Maps the last number of each interval to its first. Intervals are never adjacent.
-    intervals: PersistentMap<u64, u64>,
+    /// The first word and the bits of each stretch, by its last word. Full stretches are never adjacent.
+    stretches: PersistentMap<u64, (u64, u64)>,
     len: u64,
+}
+
+/// A part of a set: some of the 64 numbers of one *word*, or all numbers of consecutive words.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct Stretch {
+    pub first_word: u64,
+    pub last_word: u64,
+    /// Never zero.
+    pub bits: u64,
 }
 
 impl IntervalSet {
@@ -26,85 +36,49 @@ impl IntervalSet {
 
     /// Returns the lowest number.
     pub fn first(&self) -> Option<u64> {
-        self.intervals.first().map(|(_, first)| *first)
+        self.stretches.first().map(|entry| Stretch::of_entry(entry).first())
     }
 
     /// Returns the highest number.
     pub fn last(&self) -> Option<u64> {
-        self.intervals.last().map(|(last, _)| *last)
+        self.stretches.last().map(|entry| Stretch::of_entry(entry).last())
     }
 
     /// Returns true if the set contains `number`.
     pub fn contains(&self, number: u64) -> bool {
-        self.reaching(number).is_some_and(|(first, _)| first <= number)
+        self.bits_of(number / WORD) >> (number % WORD) & 1 == 1
     }
 
     /// Adds a number. Returns true if it was absent.
     pub fn insert(&mut self, number: u64) -> bool {
-        if self.last().is_some_and(|last| number.checked_sub(last) == Some(1)) {
-            self.intervals.raise_last_key(number);
-            self.len += 1;
-            return true;
-        }
-        let next = self.reaching(number);
-        if next.is_some_and(|(first, _)| first <= number) {
-            return false;
-        }
-        // Merge with the adjacent interval on either side, if there is one.
-        let before = number.checked_sub(1).and_then(|end| self.intervals.remove(&end));
-        let behind = next.filter(|(first, _)| first.checked_sub(1) == Some(number));
-        self.intervals.insert(behind.map_or(number, |(_, last)| last), before.unwrap_or(number));
-        self.len += 1;
-        true
+        let len = self.len;
+        self.change_word(number / WORD, |bits| bits | 1 << (number % WORD));
+        self.len > len
     }
 
     /// Removes a number. Returns true if it was present.
     pub fn remove(&mut self, number: u64) -> bool {
-        let around = self.reaching(number).filter(|(first, _)| *first <= number);
-        around.map(|interval| self.cut(interval, number, number)).is_some()
-    }
-
-    /// Adds the numbers from `first` to `last`, of which the set has none.
-    pub(crate) fn insert_interval(&mut self, first: u64, last: u64) {
-        let next = self.reaching(first);
-        assert!(
-            first <= last && next.is_none_or(|(begin, _)| last < begin),
-            "the set has none of the numbers"
-        );
-        let before = first.checked_sub(1).and_then(|end| self.intervals.remove(&end));
-        let behind = next.filter(|(begin, _)| begin - 1 == last);
-        self.intervals.insert(behind.map_or(last, |(_, end)| end), before.unwrap_or(first));
-        self.len += last - first + 1;
-    }
-
-    /// Removes the numbers from `first` to `last`, of which the set has all.
-    pub(crate) fn remove_interval(&mut self, first: u64, last: u64) {
-        let around = self.reaching(first).filter(|(begin, end)| *begin <= first && last <= *end);
-        self.cut(around.expect("the set has all of the numbers"), first, last);
-    }
-
-    fn cut(&mut self, (begin, end): (u64, u64), first: u64, last: u64) {
-        if last == end {
-            self.intervals.remove(&end);
-        } else {
-            self.intervals.insert(end, last + 1);
+        let len = self.len;
+        if len > 0 {
+            self.change_word(number / WORD, |bits| bits & !(1 << (number % WORD)));
         }
-        if begin < first {
-            self.intervals.insert(first - 1, begin);
-        }
-        self.len -= last - first + 1;
+        self.len < len
     }
 
     /// Removes the interval that starts exactly at `first` and returns the number after its end.
     /// Returns `None` if no interval starts there, or if it ends at `u64::MAX`.
     pub fn remove_from(&mut self, first: u64) -> Option<u64> {
-        let (begin, last) = self.reaching(first)?;
-        if begin != first {
+        if !self.contains(first) || first.checked_sub(1).is_some_and(|below| self.contains(below)) {
             return None;
         }
-        self.intervals.remove(&last);
-        self.len -= last - first + 1;
-        last.checked_add(1)
+        let mut next = first;
+        while let Some(stretch) = self.around(next / WORD).filter(|_| self.contains(next)) {
+            let bits = lowest_run(stretch.bits & FULL << (next % WORD));
+            let removed = Stretch { bits, ..stretch };
+            self.remove_stretch(removed);
+            next = removed.last().checked_add(1)?;
+        }
+        Some(next)
     }
 
     /// Counts the elements greater than or equal to `number`.
@@ -118,14 +92,154 @@ impl IntervalSet {
         from.into_iter().flat_map(|from| self.intervals_from(from)).flat_map(|(first, last)| first..=last)
     }
 
-    /// Iterates over the intervals, clipped to start at `number` or later.
-    pub(crate) fn intervals_from(&self, number: u64) -> impl Iterator<Item = (u64, u64)> + use<'_> {
-        let intervals = self.intervals.range(Bound::Included(&number));
-        intervals.map(move |(last, first)| (number.max(*first), *last))
+    /// Returns the lowest number from `number` on.
+    pub(crate) fn ceiling(&self, number: u64) -> Option<u64> {
+        let word = number / WORD;
+        match self.bits_of(word) >> (number % WORD) {
+            0 => self.stretches.ceiling(&(word + 1)).map(|entry| Stretch::of_entry(entry).first()),
+            bits => Some(number + u64::from(bits.trailing_zeros())),
+        }
     }
 
-    /// Returns the first interval that ends at or after `number`. No other can contain it.
-    fn reaching(&self, number: u64) -> Option<(u64, u64)> {
-        self.intervals.ceiling(&number).map(|(last, first)| (*first, *last))
+    /// Looks at the first `most` numbers within a range. Returns their count and the last of them.
+    pub(crate) fn measure(&self, range: RangeInclusive<u64>, most: u64) -> Option<(u64, u64)> {
+        let mut found = None;
+        let mut count = 0;
+        for (first, last) in self.intervals_from(*range.start()) {
+            if count == most || first > *range.end() {
+                break;
+            }
+            let last = last.min(*range.end()).min(first.saturating_add(most - count - 1));
+            count += last - first + 1;
+            found = Some((count, last));
+        }
+        found
+    }
+
+    /// Iterates over the stretches that follow the one whose last number is `after`.
+    pub(crate) fn stretches(&self, after: Option<u64>) -> impl Iterator<Item = Stretch> + use<'_> {
+        let from = after.map_or(0, |last| last / WORD + 1);
+        self.stretches.range(Bound::Included(&from)).map(Stretch::of_entry)
+    }
+
+    /// Adds the numbers of a stretch, of which the set has none.
+    pub(crate) fn insert_stretch(&mut self, stretch: Stretch) {
+        let Stretch { first_word, last_word, bits } = stretch;
+        if bits != FULL {
+            return self.change_word(first_word, |before| before | bits);
+        }
+        let next = self.ceiling(stretch.first());
+        assert!(next.is_none_or(|next| next > stretch.last()), "the set has none of the numbers");
+        let full_around = |word| self.around(word).filter(|neighbour| neighbour.bits == FULL);
+        let before = first_word.checked_sub(1).and_then(full_around);
+        let behind = full_around(last_word + 1);
+        if let Some(before) = before {
+            self.stretches.remove(&before.last_word);
+        }
+        self.stretches
+            .insert(behind.unwrap_or(stretch).last_word, (before.unwrap_or(stretch).first_word, FULL));
+        self.len += stretch.len();
+    }
+
+    /// Removes the numbers of a stretch, of which the set has all.
+    pub(crate) fn remove_stretch(&mut self, stretch: Stretch) {
+        let Stretch { first_word, last_word, bits } = stretch;
+        if bits != FULL {
+            return self.change_word(first_word, |before| before & !bits);
+        }
+        let around =
+            self.around(first_word).filter(|around| around.bits == FULL && around.last_word >= last_word);
+        let around = around.expect("the set has all of the numbers");
+        if last_word == around.last_word {
+            self.stretches.remove(&last_word);
+        } else {
+            self.stretches.insert(around.last_word, (last_word + 1, FULL));
+        }
+        if around.first_word < first_word {
+            self.stretches.insert(first_word - 1, (around.first_word, FULL));
+        }
+        self.len -= stretch.len();
+    }
+
+    #[inline]
+    fn change_word(&mut self, word: u64, change: impl Fn(u64) -> u64) {
+        let is_partial = |bits| bits != 0 && bits != FULL;
+        if let Some((_, bits)) = self.stretches.get_mut(&word)
+            && is_partial(*bits)
+            && is_partial(change(*bits))
+        {
+            self.len -= u64::from(bits.count_ones());
+            *bits = change(*bits);
+            self.len += u64::from(bits.count_ones());
+            return;
+        }
+        let before = self.bits_of(word);
+        if change(before) != before {
+            self.replace_word(word, before, change(before));
+        }
+    }
+
+    fn replace_word(&mut self, word: u64, before: u64, after: u64) {
+        let whole = Stretch { first_word: word, last_word: word, bits: FULL };
+        if before == FULL {
+            self.remove_stretch(whole);
+        } else if before != 0 {
+            self.stretches.remove(&word);
+            self.len -= u64::from(before.count_ones());
+        }
+        if after == FULL {
+            self.insert_stretch(whole);
+        } else if after != 0 {
+            self.stretches.insert(word, (word, after));
+            self.len += u64::from(after.count_ones());
+        }
+    }
+
+    /// Iterates over intervals that hold the numbers from `number` on. Two of them may be adjacent.
+    fn intervals_from(&self, number: u64) -> impl Iterator<Item = (u64, u64)> + use<'_> {
+        let stretches = self.stretches.range(Bound::Included(&(number / WORD))).map(Stretch::of_entry);
+        let intervals = stretches.flat_map(Stretch::intervals).filter(move |(_, last)| *last >= number);
+        intervals.map(move |(first, last)| (number.max(first), last))
+    }
+
+    fn bits_of(&self, word: u64) -> u64 {
+        self.around(word).map_or(0, |stretch| stretch.bits)
+    }
+
+    fn around(&self, word: u64) -> Option<Stretch> {
+        self.stretches.ceiling(&word).map(Stretch::of_entry).filter(|stretch| stretch.first_word <= word)
     }
 }
+
+impl Stretch {
+    fn of_entry((&last_word, &(first_word, bits)): (&u64, &(u64, u64))) -> Self {
+        Self { first_word, last_word, bits }
+    }
+
+    fn first(self) -> u64 {
+        self.first_word * WORD + u64::from(self.bits.trailing_zeros())
+    }
+
+    pub(crate) fn last(self) -> u64 {
+        self.last_word * WORD + u64::from(self.bits.ilog2())
+    }
+
+    fn len(self) -> u64 {
+        (self.last_word - self.first_word + 1) * u64::from(self.bits.count_ones())
+    }
+
+    fn intervals(self) -> impl Iterator<Item = (u64, u64)> {
+        let rests = iter::successors(Some(self.bits), |bits| {
+            Some(bits ^ lowest_run(*bits)).filter(|rest| *rest != 0)
+        });
+        rests.map(move |rest| Self { bits: lowest_run(rest), ..self }).map(|run| (run.first(), run.last()))
+    }
+}
+
+/// Returns the lowest consecutive bits that are set.
+fn lowest_run(bits: u64) -> u64 {
+    bits & !bits.wrapping_add(bits & bits.wrapping_neg())
+}
+
+const WORD: u64 = 64;
+const FULL: u64 = u64::MAX;

@@ -14,6 +14,7 @@ mod walk;
 
 pub use chunked_deque::ChunkedDeque;
 pub use interval_set::IntervalSet;
+pub(crate) use interval_set::Stretch;
 pub use persistent_map::{Iter, PersistentMap};
 pub use radix_map::{Numbered, RadixMap};
 pub(crate) use run_map::{NumberRun, RunMap};

@@ -170,23 +170,6 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
         self.remove(&key).map(|value| (key, value))
     }
 
-    /// Replaces the highest key, if there is one, with a higher one.
-    pub(super) fn raise_last_key(&mut self, key: K) {
-        let mut node = Some(&mut self.root);
-        while let Some(current) = node {
-            match Arc::make_mut(current) {
-                Node::Branch { children, .. } => node = children.last_mut(),
-                Node::Leaf { keys, .. } => {
-                    if let Some(last) = keys.last_mut() {
-                        assert!(*last < key, "the keys stay in order");
-                        *last = key;
-                    }
-                    return;
-                }
-            }
-        }
-    }
-
     /// Returns the value at `key`, mutably.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let mut node = Arc::make_mut(&mut self.root);

@@ -213,6 +213,35 @@ proptest! {
     }
 
     #[test]
+    fn an_interval_set_joins_and_splits_whole_words(
+        acts in prop::collection::vec((0_u8..4, 0_u64..500, 1_u64..200), 0..20),
+    ) {
+        let mut set = IntervalSet::default();
+        let mut model = BTreeSet::new();
+        for (act, first, count) in acts {
+            match act {
+                0 | 1 => (first..first + count).for_each(|number| assert_eq!(set.insert(number), model.insert(number))),
+                2 => (first..first + count / 8).for_each(|number| assert_eq!(set.remove(number), model.remove(&number))),
+                _ => if let Some(lowest) = set.first() {
+                    prop_assert_eq!(set.remove_from(lowest), (lowest..1000).find(|number| !model.remove(number)));
+                }
+            }
+            prop_assert_eq!(set.len(), u64_of(model.len()));
+            prop_assert_eq!(set.ceiling(first), model.range(first..).next().copied());
+            let counted = (1..=count).zip(model.range(first..=first + 150).copied());
+            prop_assert_eq!(set.measure(first..=first + 150, count), counted.last());
+        }
+        let mut copy = IntervalSet::default();
+        while let Some(stretch) = set.stretches(copy.last()).next() {
+            copy.insert_stretch(stretch);
+        }
+        prop_assert_eq!(&copy, &set);
+        set.stretches(None).for_each(|stretch| copy.remove_stretch(stretch));
+        prop_assert_eq!(copy, IntervalSet::default());
+        prop_assert!(set.behind(None).eq(model));
+    }
+
+    #[test]
     fn a_chunked_deque_matches_its_model(acts in moves()) {
         let (mut queue, mut model) = (ChunkedDeque::default(), VecDeque::new());
         for act in acts {

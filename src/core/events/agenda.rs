@@ -3,12 +3,15 @@
 //! The agenda is derived state. Each alarm belongs to a record that holds its time, and is set and
 //! cleared with that record. A partition's schedule has one alarm, for its earliest event.
 //! Snapshots therefore omit the agenda, and a restored replica rebuilds the same one.
+//!
+//! The backoffs and expiry times of events on disk are in packed queues. Only the first of each has its alarm.
 
 use alloc::collections::BTreeSet;
 use core::ops::Bound;
 
 use crate::collections::{NumberRun, PersistentMap};
 use crate::events::api::command::MemberId;
+use crate::events::seqs::PackedQueue;
 use crate::types::Timestamp;
 
 /// A timed action. Alarms with the same time fire in the order of these variants.
@@ -127,6 +130,27 @@ impl Agenda {
         *bits ^= mask;
         if *bits == 0 {
             self.alarms.remove(&(at, run));
+        }
+    }
+
+    /// Changes the timers of events on disk, and keeps the alarm of the first. `alarm` takes its sequence number.
+    pub(in crate::events) fn change_timers(
+        &mut self,
+        timers: &mut PackedQueue,
+        alarm: impl Fn(u64) -> Alarm,
+        change: impl FnOnce(&mut PackedQueue),
+    ) {
+        let before = timers.first();
+        change(timers);
+        let after = timers.first();
+        if before == after {
+            return;
+        }
+        if let Some(timer) = before {
+            self.clear(timer.time(), alarm(timer.seq));
+        }
+        if let Some(timer) = after {
+            self.set(timer.time(), alarm(timer.seq));
         }
     }
 

@@ -53,6 +53,7 @@ mod recurring;
 mod references;
 mod released;
 mod schedule;
+mod seqs;
 mod snapshot;
 mod split;
 mod status;

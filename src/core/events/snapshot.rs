@@ -43,6 +43,7 @@ use crate::events::partition::splitting::Splits;
 use crate::events::rebuild::Rebuilds;
 use crate::events::recurring::Recurring;
 use crate::events::schedule::{Record, Slot};
+use crate::events::seqs::{SavedStretch, parts_of};
 use crate::events::topic::TopicConfig;
 use crate::kernel::{Chunk, Cursor, NoRows, Schema, read_rows, write_rows};
 use crate::model::{Feature, Rejection};
@@ -79,6 +80,7 @@ enum Row {
     Job(Box<JobRow>),
     Cold(ColdRow),
     History(Box<HistoryRow>),
+    ManyAcknowledgedEarlier(SavedStretch),
 }
 
 /// The fields of a partition other than its collections.
@@ -196,6 +198,7 @@ impl Row {
             | Self::TracksFates
             | Self::Keyed(..)
             | Self::AcknowledgedEarlier(_)
+            | Self::ManyAcknowledgedEarlier(_)
             | Self::Transaction(_)
             | Self::Received(..)
             | Self::ForgottenIds(_)
@@ -304,14 +307,14 @@ fn sections_of(partition: &Partition, after: RowKey) -> Vec<Section<'_>> {
     let (group, place) =
         if let RowKey::Group(group, place) = after { (group, Some(place)) } else { (0, None) };
     let begun = place.and_then(|place| Some((partition.groups.get(&group)?, place))).into_iter();
-    let begun = begun.flat_map(move |(known, place)| rows_of_group(number, group, known, place));
+    let begun = begun.flat_map(move |(known, place)| rows_of_group(partition, group, known, place));
     let later = partition.groups.range((Bound::Excluded(group), Bound::Unbounded));
     let later = later.flat_map(move |(group, known)| {
         let head = (
             (number, RowKey::Group(*group, GroupRowKey::Head)),
             Row::Group(*group, Box::new(known.head.clone())),
         );
-        core::iter::once(head).chain(rows_of_group(number, *group, known, GroupRowKey::Head))
+        core::iter::once(head).chain(rows_of_group(partition, *group, known, GroupRowKey::Head))
     });
     let fates = rows_of_fates(partition, after).map(move |(place, row)| ((number, place), row));
     vec![
@@ -342,7 +345,9 @@ fn rows_of_fates(partition: &Partition, after: RowKey) -> impl Iterator<Item = (
     };
     let duplicates = duplicates.into_iter().flat_map(|last| partition.ids.duplicates.saved(last));
     let keyed = keyed.into_iter().flat_map(|last| partition.ids.keyed.saved(last));
-    let acknowledged = acknowledged.into_iter().flat_map(|last| partition.acknowledged_earlier.behind(last));
+    let acknowledged = acknowledged
+        .into_iter()
+        .flat_map(|last| parts_of(&partition.acknowledged_earlier, last, partition.schema));
     let gaps = (after == RowKey::Head && !partition.gaps.is_empty())
         .then(|| (RowKey::Gaps, Row::Gaps(Box::new(partition.gaps.clone()))));
     let forgotten = (after < RowKey::ForgottenIds && partition.ids.forgotten_early > 0)
@@ -358,7 +363,12 @@ fn rows_of_fates(partition: &Partition, after: RowKey) -> impl Iterator<Item = (
         .chain(log.map(|(key, row)| (RowKey::Log(key), Row::Log(Box::new(row)))))
         .chain(duplicates.map(|(key, named)| (RowKey::Duplicate(key), Row::Duplicate(key.0, named))))
         .chain(keyed.map(|(id, slot)| (RowKey::Keyed((id, slot.offset)), Row::Keyed(id, slot))))
-        .chain(acknowledged.map(|seq| (RowKey::AcknowledgedEarlier(seq), Row::AcknowledgedEarlier(seq))))
+        .chain(acknowledged.map(|part| {
+            (
+                RowKey::AcknowledgedEarlier(part.last()),
+                part.row(Row::AcknowledgedEarlier, Row::ManyAcknowledgedEarlier),
+            )
+        }))
 }
 
 /// Returns the rows of forwarding sources after `after`.
@@ -384,13 +394,15 @@ fn received_row(schema: Schema, seq: u64, received: Received) -> Row {
     Row::FoldedReceived(seq, received.granted, refusal)
 }
 
-fn rows_of_group(
-    partition: u32,
+fn rows_of_group<'a>(
+    partition: &'a Partition,
     number: u32,
-    group: &Group,
+    group: &'a Group,
     after: GroupRowKey,
 ) -> impl Iterator<Item = ((u32, RowKey), Row)> {
-    group.saved(after).map(move |row| ((partition, RowKey::Group(number, row.place())), Row::Of(row)))
+    group
+        .saved(after, partition.schema)
+        .map(move |row| ((partition.number, RowKey::Group(number, row.place())), Row::Of(row)))
 }
 
 /// Restores one row. Returns `None` if its partition, source or group is missing.
@@ -452,6 +464,7 @@ fn take(state: &mut EventsState, schema: Schema, row: Row) -> Option<()> {
         Row::AcknowledgedEarlier(seq) => {
             partition.acknowledged_earlier.insert(seq);
         }
+        Row::ManyAcknowledgedEarlier(seqs) => seqs.restore(&mut partition.acknowledged_earlier),
         Row::Name(name, named) => partition.ids.restore(name, named),
         Row::Scheduled(record) => {
             let before = partition.schedule.next();

@@ -1,23 +1,25 @@
-//! The retained events that are on disk. Memory keeps their sequence numbers, their expiry times, and one time of
+//! The retained events that are on disk. Memory keeps their sequence numbers, the order of their expiry, and one time of
 //! readiness for each page.
 
 use core::ops::{Bound, RangeInclusive};
 
 use super::{Backlog, Ready};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::{IntervalSet, PersistentMap, RunMap};
+use crate::collections::{IntervalSet, PersistentMap};
+use crate::events::seqs::{PackedQueue, Page, Queued, SavedStretch};
 use crate::types::{TimeReset, Timestamp, usize_of};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct ColdEvents {
     /// By [`Stage`].
     seqs: [IntervalSet; 2],
-    /// The first event of each stage, without its expiry time.
+    /// The first event of each stage.
     firsts: [Option<(u64, Ready)>; 2],
     bytes: u64,
     /// For each page with an event on disk, the time at which some event of that page became ready.
     marks: PersistentMap<u64, Timestamp>,
-    expiries: RunMap<Timestamp>,
+    /// The partition changes it, together with the agenda.
+    pub expiries: PackedQueue,
 }
 
 /// Retention takes the oldest event of either stage, so each is a lane of its own.
@@ -29,12 +31,12 @@ pub(in crate::events) enum Stage {
 }
 
 /// A snapshot row.
-#[derive(Clone, Copy, Debug, Encode, Decode)]
+#[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) enum ColdPart {
-    Events { stage: Stage, first: u64, last: u64 },
+    Events { stage: Stage, seqs: SavedStretch },
     Mark { page: u64, at: Timestamp },
-    Expiry { seq: u64, at: Timestamp },
+    Expiries(Page),
     Bytes(u64),
 }
 
@@ -43,7 +45,7 @@ pub(in crate::events) enum ColdPart {
 pub(in crate::events) enum ColdPartKey {
     Events { stage: Stage, last: u64 },
     Mark(u64),
-    Expiry(u64),
+    Expiries(Option<Queued>),
     Bytes,
 }
 
@@ -63,16 +65,16 @@ impl ColdPart {
     pub(in crate::events) fn reset_time(&mut self, reset: TimeReset) {
         match self {
             Self::Mark { at, .. } => reset.clamp(at),
-            Self::Expiry { at, .. } => Ready::reset_expiry(at, reset),
+            Self::Expiries(page) => page.change_times(|at| Ready::reset_expiry(at, reset)),
             Self::Events { .. } | Self::Bytes(_) => {}
         }
     }
 
-    fn key(self) -> ColdPartKey {
+    fn key(&self) -> ColdPartKey {
         match self {
-            Self::Events { stage, last, .. } => ColdPartKey::Events { stage, last },
-            Self::Mark { page, .. } => ColdPartKey::Mark(page),
-            Self::Expiry { seq, .. } => ColdPartKey::Expiry(seq),
+            Self::Events { stage, seqs } => ColdPartKey::Events { stage: *stage, last: seqs.last() },
+            Self::Mark { page, .. } => ColdPartKey::Mark(*page),
+            Self::Expiries(page) => ColdPartKey::Expiries(page.last()),
             Self::Bytes(_) => ColdPartKey::Bytes,
         }
     }
@@ -98,7 +100,17 @@ impl ColdEvents {
 
     /// Returns the first event of a stage from `from` on.
     pub(in crate::events) fn next_of(&self, stage: Stage, from: u64) -> Option<u64> {
-        self.seqs[stage.index()].intervals_from(from).next().map(|(first, _)| first)
+        self.seqs[stage.index()].ceiling(from)
+    }
+
+    /// Looks at the first `most` events of a stage in a range. Returns their number and the last of them.
+    pub(in crate::events) fn measure(
+        &self,
+        stage: Stage,
+        seqs: RangeInclusive<u64>,
+        most: u64,
+    ) -> Option<(u64, u64)> {
+        self.seqs[stage.index()].measure(seqs, most)
     }
 
     /// Returns the first event from `from` on.
@@ -133,11 +145,11 @@ impl ColdEvents {
     pub(super) fn last_before(&self, at: Timestamp) -> Option<u64> {
         let [page, _] = self.pages_around(at);
         let page = page?;
-        let intervals = self
-            .seqs
+        self.seqs
             .iter()
-            .flat_map(|seqs| seqs.intervals_from(*page.start()).take_while(|(first, _)| first <= page.end()));
-        intervals.map(|(_, last)| last.min(*page.end())).max()
+            .filter_map(|seqs| seqs.measure(page.clone(), PAGE_EVENTS))
+            .map(|(_, last)| last)
+            .max()
     }
 
     /// Returns the snapshot rows after `after`, in ascending order.
@@ -145,36 +157,35 @@ impl ColdEvents {
         &self,
         after: Option<ColdPartKey>,
     ) -> impl Iterator<Item = (ColdPartKey, ColdPart)> {
-        // Returns the first number whose key follows `after`.
+        // Returns the last number that a section has written, or `None` if the section has ended.
         let resume = move |key_of: &dyn Fn(u64) -> ColdPartKey| match after {
             Some(key) if key >= key_of(u64::MAX) => None,
-            Some(
-                key @ (ColdPartKey::Events { last: number, .. }
-                | ColdPartKey::Mark(number)
-                | ColdPartKey::Expiry(number)),
-            ) if key == key_of(number) => Some(number + 1),
-            _ => Some(0),
+            Some(key @ (ColdPartKey::Events { last: number, .. } | ColdPartKey::Mark(number))) => {
+                Some((key == key_of(number)).then_some(number))
+            }
+            _ => Some(None),
         };
         let events = Stage::ALL.into_iter().flat_map(move |stage| {
-            let from = resume(&|last| ColdPartKey::Events { stage, last });
-            let intervals =
-                from.into_iter().flat_map(move |from| self.seqs[stage.index()].intervals_from(from));
-            intervals.map(move |(first, last)| ColdPart::Events { stage, first, last })
+            let last = resume(&|last| ColdPartKey::Events { stage, last });
+            let stretches = last.into_iter().flat_map(move |last| self.seqs[stage.index()].stretches(last));
+            stretches.map(move |stretch| ColdPart::Events { stage, seqs: SavedStretch::of(stretch) })
         });
         let marks = resume(&ColdPartKey::Mark).into_iter();
-        let marks = marks.flat_map(|from| self.marks.range(Bound::Included(&from)));
-        let expiries = resume(&ColdPartKey::Expiry).into_iter().flat_map(|from| self.expiries.from(from));
+        let marks =
+            marks.flat_map(|last| self.marks.range(last.as_ref().map_or(Bound::Unbounded, Bound::Excluded)));
+        let last_expiry = if let Some(ColdPartKey::Expiries(last)) = after { last } else { None };
         let has_bytes = !self.is_empty() && after != Some(ColdPartKey::Bytes);
+        let expiries = has_bytes.then(|| self.expiries.saved(last_expiry)).into_iter().flatten();
         events
             .chain(marks.map(|(page, at)| ColdPart::Mark { page: *page, at: *at }))
-            .chain(expiries.map(|(seq, at)| ColdPart::Expiry { seq, at }))
+            .chain(expiries.map(ColdPart::Expiries))
             .chain(has_bytes.then_some(ColdPart::Bytes(self.bytes)))
             .map(|part| (part.key(), part))
     }
 }
 
 impl Backlog {
-    /// Removes an event from memory, without forgetting it. Its alarm stays.
+    /// Removes an event from memory, without forgetting it.
     pub(in crate::events) fn evict(&mut self, seq: u64) {
         let ready = self.events.remove(seq).expect("only an event in memory is evicted");
         let cold = &mut self.cold;
@@ -182,9 +193,6 @@ impl Backlog {
         cold.bytes += u64::from(ready.record.bytes);
         if !cold.marks.contains_key(&(seq / PAGE_EVENTS)) {
             cold.marks.insert(seq / PAGE_EVENTS, ready.at);
-        }
-        if let Some(at) = ready.expires {
-            cold.expiries.insert(seq, at);
         }
     }
 
@@ -198,7 +206,7 @@ impl Backlog {
         if cold.next(*page.start()).is_none_or(|next| !page.contains(&next)) {
             cold.marks.remove(&(seq / PAGE_EVENTS));
         }
-        self.events.insert(seq, Ready { expires: cold.expiries.remove(&seq), ..ready });
+        self.events.insert(seq, ready);
     }
 
     /// Notes the first row of a stage in the runs.
@@ -224,25 +232,24 @@ impl Backlog {
         self.ended.behind(None).nth(usize_of(count)).is_none_or(|seq| cold < seq)
     }
 
-    /// Forgets the events on disk of a deleted topic. Returns their expiry times.
-    pub(in crate::events) fn forget_cold(&mut self) -> RunMap<Timestamp> {
-        let ColdEvents { seqs: [_, ended], bytes, expiries, .. } = core::mem::take(&mut self.cold);
-        ended.intervals_from(0).for_each(|(first, last)| self.ended.remove_interval(first, last));
+    /// Forgets the events on disk of a deleted topic.
+    pub(in crate::events) fn forget_cold(&mut self) {
+        let ColdEvents { seqs: [_, ended], bytes, .. } = core::mem::take(&mut self.cold);
+        ended.stretches(None).for_each(|stretch| self.ended.remove_stretch(stretch));
         self.bytes -= bytes;
-        expiries
     }
 
     /// Restores a snapshot row, after the events in memory.
     pub(in crate::events) fn restore_cold(&mut self, part: ColdPart) {
         match part {
-            ColdPart::Events { stage, first, last } => {
-                self.cold.seqs[stage.index()].insert_interval(first, last);
+            ColdPart::Events { stage, seqs } => {
+                seqs.restore(&mut self.cold.seqs[stage.index()]);
                 if stage == Stage::Ended {
-                    self.ended.insert_interval(first, last);
+                    seqs.restore(&mut self.ended);
                 }
             }
             ColdPart::Mark { page, at } => _ = self.cold.marks.insert(page, at),
-            ColdPart::Expiry { seq, at } => _ = self.cold.expiries.insert(seq, at),
+            ColdPart::Expiries(page) => self.cold.expiries.restore(page),
             ColdPart::Bytes(bytes) => {
                 self.cold.bytes = bytes;
                 self.bytes += bytes;

@@ -32,7 +32,9 @@ impl EventsState {
             let agenda = &mut self.agenda;
             match (alarm, group.and_then(|number| partition.groups.get_mut(&number))) {
                 (Alarm::Due { .. }, _) => handled = partition.fire(at, left, moment, agenda),
-                (Alarm::Expires { seq, .. }, _) if partition.backlog.cold.contains(seq) => {
+                (Alarm::Expires { seq, .. } | Alarm::BackoffEnded { seq, .. }, _)
+                    if partition.backlog.cold.contains(seq) =>
+                {
                     agenda.set(at, alarm);
                     handled = 0;
                 }

@@ -5,10 +5,14 @@
 //! * A more urgent priority goes first, but at most [`STREAK_MAX`] times in a row while a less urgent one waits.
 //! * Only a lane with events has a turn. One with events and no turn is *parked*: its flow is at a limit.
 
+use alloc::vec::Vec;
+use core::ops::Bound;
+
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
 use crate::events::api::jobs::PRIORITY_LOWEST;
 use crate::events::job_state::Lane;
+use crate::events::seqs::{PackedQueue, Queued, merged};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(super) struct Flows {
@@ -16,6 +20,8 @@ pub(super) struct Flows {
     pub places: PersistentMap<u64, Place>,
     /// The lane, the order and the sequence number of each event.
     queue: PersistentMap<(Lane, u64, u64), ()>,
+    /// For each level of priority, the events on disk. The two maps above have only those in memory.
+    pub cold: [PackedQueue; LEVELS],
     /// For each level of priority, the flows by their tickets.
     pub turns: [PersistentMap<u64, u64>; LEVELS],
     tickets: PersistentMap<Lane, u64>,
@@ -38,7 +44,7 @@ pub(in crate::events) struct Place {
 
 impl Flows {
     pub(super) fn len(&self) -> usize {
-        self.places.len()
+        self.places.len() + self.cold.iter().map(PackedQueue::len).sum::<usize>()
     }
 
     /// Returns true unless all lanes are parked.
@@ -56,21 +62,49 @@ impl Flows {
 
     /// Takes the event whose turn it is. Returns its sequence number and its attempts so far.
     pub(super) fn pop(&mut self) -> Option<(u64, u32)> {
-        let level = self.next_level()?;
-        let (_, flow) = self.turns[usize::from(level)].first()?;
-        let lane = Lane { flow: *flow, level };
-        let seq = self.first_of(lane).expect("only a lane with events has a turn");
+        let (lane, streaks) = self.next_turn()?;
+        self.streaks = streaks;
+        let seq = self.first_in_memory(lane).expect("only a lane with events has a turn").seq;
         self.delist(lane);
         let attempts = self.remove(seq)?;
         self.enlist(lane);
         Some((seq, attempts))
     }
 
+    /// Returns true if the event whose turn it is lies on disk.
+    pub(super) fn awaits_disk(&self) -> bool {
+        self.next_turn().is_some_and(|(lane, _)| {
+            self.first_on_disk(lane)
+                .is_some_and(|cold| self.first_in_memory(lane).is_none_or(|hot| cold < hot))
+        })
+    }
+
+    /// Returns up to `most` events that these flows of a level give in as many rounds of turns.
+    pub(super) fn in_rounds(
+        &self,
+        level: u8,
+        flows: impl Iterator<Item = u64>,
+        rounds: usize,
+        most: usize,
+    ) -> Vec<u64> {
+        let mut lanes: Vec<_> = flows.map(|flow| self.events_of(Lane { flow, level }).take(rounds)).collect();
+        let mut seqs = Vec::new();
+        while seqs.len() < most && !lanes.is_empty() {
+            lanes.retain_mut(|events| {
+                let next = events.next();
+                seqs.extend(next);
+                next.is_some()
+            });
+        }
+        seqs.truncate(most);
+        seqs
+    }
+
     /// Removes an event. Returns its attempts so far.
     pub(super) fn remove(&mut self, seq: u64) -> Option<u32> {
         let Place { lane, order, attempts } = self.places.remove(&seq)?;
         self.queue.remove(&(lane, order, seq));
-        if self.first_of(lane).is_none() {
+        if !self.has_events(lane) {
             self.delist(lane);
         }
         Some(attempts)
@@ -78,7 +112,7 @@ impl Flows {
 
     /// Gives a lane the last turn of its level, unless it has a turn or no event.
     pub(super) fn enlist(&mut self, lane: Lane) {
-        if !self.tickets.contains_key(&lane) && self.first_of(lane).is_some() {
+        if !self.tickets.contains_key(&lane) && self.has_events(lane) {
             let ticket = self.turns[usize::from(lane.level)].last().map_or(0, |(last, _)| last + 1);
             self.restore_turn(lane, ticket);
         }
@@ -103,18 +137,40 @@ impl Flows {
         }
     }
 
-    fn first_of(&self, lane: Lane) -> Option<u64> {
-        self.queue
-            .ceiling(&(lane, 0, 0))
-            .filter(|((first, ..), ())| *first == lane)
-            .map(|((.., seq), ())| *seq)
+    fn has_events(&self, lane: Lane) -> bool {
+        self.first_in_memory(lane).is_some() || self.first_on_disk(lane).is_some()
     }
 
-    fn next_level(&mut self) -> Option<u8> {
+    fn first_in_memory(&self, lane: Lane) -> Option<Queued> {
+        self.queue.ceiling(&(lane, 0, 0)).and_then(|(place, ())| entry_in(lane, *place))
+    }
+
+    fn first_on_disk(&self, lane: Lane) -> Option<Queued> {
+        self.cold[usize::from(lane.level)].first_of(lane.flow)
+    }
+
+    fn events_of(&self, lane: Lane) -> impl Iterator<Item = u64> {
+        let hot = self
+            .queue
+            .range(Bound::Included(&(lane, 0, 0)))
+            .map_while(move |(place, ())| entry_in(lane, *place));
+        let cold = self.cold[usize::from(lane.level)].from(Queued::by_name(lane.flow, 0));
+        merged(hot, cold.take_while(move |entry| entry.name == lane.flow))
+    }
+
+    /// Returns the lane whose turn it is, and the streaks after that turn.
+    fn next_turn(&self) -> Option<(Lane, Streaks)> {
+        let mut streaks = self.streaks;
+        let level = self.next_level(&mut streaks)?;
+        let (_, flow) = self.turns[usize::from(level)].first()?;
+        Some((Lane { flow: *flow, level }, streaks))
+    }
+
+    fn next_level(&self, streaks: &mut Streaks) -> Option<u8> {
         let mut waiting =
             (0..PRIORITY_LOWEST).filter(|level| !self.turns[usize::from(*level)].is_empty()).peekable();
         while let Some(level) = waiting.next() {
-            let streak = &mut self.streaks[usize::from(level)];
+            let streak = &mut streaks[usize::from(level)];
             if waiting.peek().is_none() {
                 *streak = 0;
                 return Some(level);
@@ -127,6 +183,10 @@ impl Flows {
         }
         None
     }
+}
+
+fn entry_in(wanted: Lane, (lane, order, seq): (Lane, u64, u64)) -> Option<Queued> {
+    (lane == wanted).then_some(Queued { name: lane.flow, order, seq })
 }
 
 /// The number of priorities.

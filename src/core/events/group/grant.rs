@@ -9,6 +9,7 @@ use crate::collections::NumberRun;
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::{GrantId, MemberId, Mode};
 use crate::events::job_state::{Job, JobState, Lane, Lanes};
+use crate::events::seqs::Queued;
 use crate::types::{Timestamp, u64_of, usize_of};
 
 /// The maximum number of events that one log entry sorts. It exceeds what a command can publish.
@@ -69,9 +70,11 @@ impl Group {
         let share = self.buffered(end).min(room).div_ceil(u64::max(with_room, 1));
         let mut run: Option<(MemberId, u64)> = None;
         let mut steps = 0;
+        let has_cold_queues = self.cold_count() > 0;
         let mut granted: Option<(NumberRun, Open)> = None;
         while room > 0 && self.has_buffered(end) {
-            if steps == STEPS_MAX || (edge..end).contains(&self.head.next) {
+            let awaits_queues = has_cold_queues && self.awaits_queues();
+            if steps == STEPS_MAX || (edge..end).contains(&self.head.next) || awaits_queues {
                 self.defer_work(place, moment, agenda);
                 break;
             }
@@ -127,7 +130,7 @@ impl Group {
 
     /// Returns the most new events that the group's grants look at, if it gains `credits`.
     pub(in crate::events) fn reach(&self, credits: u64, sorts: bool) -> u64 {
-        let room = credits + self.members.values().map(Member::room).sum::<u64>();
+        let room = credits + self.room();
         let passed_over = self.settled.behind(self.head.next.checked_sub(1)).take(usize_of(STEPS_MAX.into()));
         if sorts || self.limits_flows() {
             SORTED_MAX.into()
@@ -139,6 +142,11 @@ impl Group {
             // Reaching the edge defers the grants, even if the last credit has gone to a retry.
             room + u64_of(passed_over.count()) + 1
         }
+    }
+
+    /// Sums the free credits of the members.
+    pub(super) fn room(&self) -> u64 {
+        self.members.values().map(Member::room).sum()
     }
 
     /// Sums the credits of the members.
@@ -216,7 +224,7 @@ impl Group {
 
     fn buffered(&self, end: u64) -> u64 {
         let in_lanes = if self.jobs.flows.has_turn() { self.jobs.flows.len() } else { 0 };
-        u64_of(self.again.len() + self.repeats.len() + in_lanes) + self.count_new(end)
+        u64_of(self.count_retries() + in_lanes) + self.count_new(end)
     }
 
     fn has_room(&self, member: MemberId) -> bool {
@@ -255,7 +263,7 @@ impl Group {
     }
 
     pub(in crate::events) fn has_repeats(&self) -> bool {
-        self.repeats.len() > 0
+        self.repeats.len() + self.cold.repeats.len() > 0
     }
 
     /// Returns true if another event blocks the key, and queues this one behind it. Otherwise this
@@ -281,12 +289,13 @@ impl Group {
             return;
         }
         self.busy.remove(&key);
-        let next = self.held.range(Bound::Included(&(key, 0))).next();
-        let next = next.filter(|((of, _), _)| *of == key).map(|((_, seq), attempts)| (*seq, *attempts));
-        if let Some((seq, attempts)) = next {
-            self.held.remove(&(key, seq));
-            self.busy.insert(key, seq);
+        let Some(seq) = self.next_held(key) else { return };
+        self.busy.insert(key, seq);
+        if let Some(attempts) = self.held.remove(&(key, seq)) {
             self.again.insert(seq, attempts);
+        } else {
+            self.cold.held.remove(Queued::by_name(key, seq));
+            self.cold.again.insert(Queued::by_seq(seq));
         }
     }
 
@@ -330,4 +339,4 @@ impl Group {
 }
 
 /// The maximum number of events that one log entry grants or queues behind their keys.
-const STEPS_MAX: u32 = 4096;
+pub(super) const STEPS_MAX: u32 = 4096;

@@ -49,6 +49,10 @@ impl Group {
         (is_named && is_verdict).then_some(overdue)
     }
 
+    pub(in crate::events) fn is_overdue(&self, seq: u64) -> bool {
+        self.overdue.contains_key(&seq)
+    }
+
     /// Applies a settlement if it is an acceptable late acknowledgement. A late nack or term stays
     /// stale, but the attempt can no longer be acknowledged.
     pub(super) fn settle_late(

@@ -53,12 +53,13 @@ impl Group {
         group.jobs.allowance = self.jobs.allowance.clone();
         group.jobs.workers = self.jobs.workers.clone();
         (group.successes, group.histories) = (self.successes.clone(), self.histories.clone());
-        for (seq, _) in self.dead.iter() {
-            if *seq < start {
-                group.earlier.insert(*seq);
+        group.cold.dead = self.cold.dead.clone();
+        for seq in self.dead_seqs(0) {
+            if seq < start {
+                group.earlier.insert(seq);
             } else {
                 // Only a redrive delivers a dead letter again.
-                group.settled.insert(*seq);
+                group.settled.insert(seq);
             }
         }
         group.raise_floor();
@@ -99,6 +100,11 @@ impl Group {
             count += 1;
         }
         count
+    }
+
+    /// Returns the events that the group holds from before its starting position.
+    pub(in crate::events) fn earlier_seqs(&self) -> impl Iterator<Item = u64> {
+        self.earlier.behind(None)
     }
 
     /// Releases the first event that the group holds from before its starting position.

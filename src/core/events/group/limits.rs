@@ -116,6 +116,13 @@ impl Group {
         self.limits().is_some_and(|limits| limits.flow_concurrency.is_some() || limits.flow_rate.is_some())
     }
 
+    /// Returns the most grants that one flow can get at once, if flows are limited.
+    pub(super) fn flow_burst(&self) -> Option<u64> {
+        let by_rate =
+            self.interval(Some(0)).map(|interval| BURST.as_nanos() / interval.as_nanos().max(1) + 1);
+        by_rate.into_iter().chain(self.limits()?.flow_concurrency.map(u64::from)).min()
+    }
+
     pub(super) fn is_at_limit(&self, flow: u64) -> bool {
         let Some(limits) = self.limits() else { return false };
         let open_count = self.jobs.open_by_flow.get(&flow).copied().unwrap_or(0);

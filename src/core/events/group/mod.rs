@@ -14,6 +14,7 @@
 //! and `late.rs` the acknowledgement of an attempt that has timed out.
 
 mod attempts;
+mod cold;
 mod flows;
 mod grant;
 mod jobs;
@@ -36,6 +37,7 @@ use core::ops::Bound;
 
 use attempts::Success;
 pub use attempts::{ATTEMPT_REASON_BYTES_MAX, ATTEMPTS_KEPT, AttemptOutcome, DeliveryAttempt};
+pub(in crate::events) use cold::{DeliveryRow, Endings};
 pub(in crate::events) use grant::{Candidate, SORTED_MAX};
 pub(in crate::events) use jobs::JobNews;
 use late::Overdue;
@@ -164,6 +166,8 @@ pub(in crate::events) struct Group {
     gaps: Gaps,
     /// See `jobs.rs`. Empty before schema 3.
     jobs: jobs::Jobs,
+    /// The maps above have only the events in memory. See `cold/`.
+    cold: cold::ColdDeliveries,
 }
 
 impl Group {
@@ -209,6 +213,7 @@ impl Group {
             members: BTreeMap::new(),
             gaps: Gaps::default(),
             jobs: jobs::Jobs::default(),
+            cold: cold::ColdDeliveries::default(),
         }
     }
 
@@ -238,8 +243,18 @@ impl Group {
 
     /// Counts the deliveries that are open, backing off, queued again and dead.
     pub(in crate::events) fn counts(&self) -> Counts {
-        let again = self.again.len() + self.repeats.len() + self.held.len() + self.jobs.flows.len();
-        Counts { open: self.open.len(), resting: self.resting.len(), again, dead: self.dead.len() }
+        Counts {
+            open: self.open.len(),
+            resting: self.resting.len() + self.cold.resting.len(),
+            again: self.count_retries() + self.held.len() + self.cold.held.len() + self.jobs.flows.len(),
+            dead: self.dead.len() + self.cold.dead.len(),
+        }
+    }
+
+    /// Counts the events in `again` and `repeats`.
+    #[inline]
+    fn count_retries(&self) -> usize {
+        self.again.len() + self.cold.again.len() + self.repeats.len() + self.cold.repeats.len()
     }
 
     /// Returns the lowest sequence number that may be unfinished. Only a redrive or seek can reopen
@@ -281,11 +296,6 @@ impl Group {
     pub(in crate::events) fn is_settled(&self, seq: u64, key: u64) -> bool {
         let is_passed = seq < self.head.floor || self.settled.contains(seq);
         is_passed && !self.is_in_progress(seq, key)
-    }
-
-    /// Returns true if the group may come back to the event other than by reaching it in the ready sequence.
-    pub(in crate::events) fn is_working_on(&self, seq: u64, key: u64) -> bool {
-        self.is_in_progress(seq, key) || self.dead.contains_key(&seq) || self.earlier.contains(seq)
     }
 
     fn is_in_progress(&self, seq: u64, key: u64) -> bool {

@@ -34,6 +34,12 @@ impl Repeats {
         self.backoff_ends.contains_key(&seq)
     }
 
+    /// Returns the end of a repeat's backoff, and its attempts so far.
+    pub(super) fn get(&self, seq: u64) -> Option<(Timestamp, u32)> {
+        let backoff_end = *self.backoff_ends.get(&seq)?;
+        Some((Timestamp::from_nanos(backoff_end), *self.queue.get(&(backoff_end, seq))?))
+    }
+
     pub(super) fn queue(&self) -> &PersistentMap<RepeatKey, u32> {
         &self.queue
     }

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
+use super::cold::{QueueRow, QueueRowKey};
 use super::repeats::RepeatKey;
 use super::saved_jobs::{JobsKey, JobsRow};
 use super::{
@@ -13,7 +14,9 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{IntervalSet, PersistentMap, RunMap};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::MemberId;
+use crate::events::seqs::{SavedStretch, SetPart, parts_of};
 use crate::events::status::EventStatus;
+use crate::kernel::Schema;
 use crate::types::{TimeReset, Timestamp};
 
 /// A snapshot row, including its key.
@@ -39,6 +42,10 @@ pub(in crate::events) enum GroupRow {
     RepeatsYield,
     StaleAt(Timestamp),
     Jobs(Box<JobsRow>),
+    Queue(QueueRow),
+    ManySettled(SavedStretch),
+    ManyEarlier(SavedStretch),
+    ManyRevived(SavedStretch),
 }
 
 /// The key of a row within its group. Rows are written in this order.
@@ -65,6 +72,7 @@ pub(in crate::events) enum GroupRowKey {
     RepeatsYield,
     StaleAt,
     Jobs(JobsKey),
+    Queue(QueueRowKey),
 }
 
 impl GroupRow {
@@ -79,6 +87,7 @@ impl GroupRow {
             }
             Self::StaleAt(at) => reset.clamp(at),
             Self::Jobs(row) => row.reset_time(reset),
+            Self::Queue(row) => row.reset_time(reset),
             // The times of attempts and dead letters are only shown, and stay as they were recorded.
             Self::Dead(..) | Self::Success(..) | Self::History(..) => {}
             Self::Again(..)
@@ -88,6 +97,9 @@ impl GroupRow {
             | Self::Unsettled(..)
             | Self::Earlier(_)
             | Self::Revived(_)
+            | Self::ManySettled(_)
+            | Self::ManyEarlier(_)
+            | Self::ManyRevived(_)
             | Self::Outcome(..)
             | Self::RepeatsYield => {}
         }
@@ -114,13 +126,21 @@ impl GroupRow {
             Self::RepeatsYield => GroupRowKey::RepeatsYield,
             Self::StaleAt(_) => GroupRowKey::StaleAt,
             Self::Jobs(row) => GroupRowKey::Jobs(row.key()),
+            Self::Queue(row) => GroupRowKey::Queue(row.key()),
+            Self::ManySettled(seqs) => GroupRowKey::Settled(seqs.last()),
+            Self::ManyEarlier(seqs) => GroupRowKey::Earlier(seqs.last()),
+            Self::ManyRevived(seqs) => GroupRowKey::Revived(seqs.last()),
         }
     }
 }
 
 impl Group {
     /// Returns the rows after `after`.
-    pub(in crate::events) fn saved(&self, after: GroupRowKey) -> impl Iterator<Item = GroupRow> {
+    pub(in crate::events) fn saved(
+        &self,
+        after: GroupRowKey,
+        schema: Schema,
+    ) -> impl Iterator<Item = GroupRow> {
         let last = match after {
             GroupRowKey::Head => Some(None),
             GroupRowKey::Member(last) => Some(Some(last)),
@@ -129,8 +149,15 @@ impl Group {
         let members = last.map(|last| self.saved_members(last)).into_iter().flatten();
         let members = members.map(|(member, known)| GroupRow::Member(member, known.clone()));
         let last_job = if let GroupRowKey::Jobs(key) = after { Some(key) } else { None };
-        let jobs = self.saved_jobs(last_job).map(|row| GroupRow::Jobs(Box::new(row)));
-        members.chain(self.saved_deliveries(after)).chain(self.saved_by_schema_3(after)).chain(jobs)
+        let last_queue = if let GroupRowKey::Queue(key) = after { Some(key) } else { None };
+        let jobs = last_queue.is_none().then(|| self.saved_jobs(last_job)).into_iter().flatten();
+        let jobs = jobs.map(|row| GroupRow::Jobs(Box::new(row)));
+        let queues = self.saved_queues(last_queue).map(GroupRow::Queue);
+        members
+            .chain(self.saved_deliveries(after, schema))
+            .chain(self.saved_by_schema_3(after))
+            .chain(jobs)
+            .chain(queues)
     }
 
     fn saved_by_schema_3(&self, after: GroupRowKey) -> impl Iterator<Item = GroupRow> {
@@ -143,7 +170,7 @@ impl Group {
         repeats.chain(singles.into_iter().flatten().filter(move |row| row.place() > after))
     }
 
-    fn saved_deliveries(&self, after: GroupRowKey) -> impl Iterator<Item = GroupRow> {
+    fn saved_deliveries(&self, after: GroupRowKey, schema: Schema) -> impl Iterator<Item = GroupRow> {
         use GroupRowKey::{
             Again, Backoff, Busy, Dead, Earlier, Held, History, Open, Outcome, Overdue, Revived, Settled,
             Success, Unsettled,
@@ -157,6 +184,7 @@ impl Group {
             | GroupRowKey::Repeat(_)
             | GroupRowKey::RepeatsYield
             | GroupRowKey::StaleAt
+            | GroupRowKey::Queue(_)
             | GroupRowKey::Jobs(_) => 0,
         };
         let last = last(after);
@@ -171,16 +199,16 @@ impl Group {
             .map(|(place, attempts)| GroupRow::Held(*place, *attempts));
         let busy = section(&self.busy, after, (Busy(0), Busy(u64::MAX)), &last)
             .map(|(key, seq)| GroupRow::Busy(*key, *seq));
-        let settled =
-            numbers(&self.settled, after, (Settled(0), Settled(u64::MAX)), last).map(GroupRow::Settled);
+        let settled = numbers(&self.settled, after, (Settled(0), Settled(u64::MAX)), last, schema)
+            .map(|part| part.row(GroupRow::Settled, GroupRow::ManySettled));
         let dead = section(&self.dead, after, (Dead(0), Dead(u64::MAX)), &last)
             .map(|(seq, dead)| GroupRow::Dead(*seq, dead.clone()));
         let unsettled = section(&self.unsettled, after, (Unsettled(0), Unsettled(u64::MAX)), &last)
             .map(|(seq, why)| GroupRow::Unsettled(*seq, *why));
-        let earlier =
-            numbers(&self.earlier, after, (Earlier(0), Earlier(u64::MAX)), last).map(GroupRow::Earlier);
-        let revived =
-            numbers(&self.revived, after, (Revived(0), Revived(u64::MAX)), last).map(GroupRow::Revived);
+        let earlier = numbers(&self.earlier, after, (Earlier(0), Earlier(u64::MAX)), last, schema)
+            .map(|part| part.row(GroupRow::Earlier, GroupRow::ManyEarlier));
+        let revived = numbers(&self.revived, after, (Revived(0), Revived(u64::MAX)), last, schema)
+            .map(|part| part.row(GroupRow::Revived, GroupRow::ManyRevived));
         let outcomes = section(&self.outcomes, after, (Outcome(0), Outcome(u64::MAX)), &last)
             .map(|(seq, status)| GroupRow::Outcome(*seq, *status));
         let overdue = section(&self.overdue, after, (Overdue(0), Overdue(u64::MAX)), &last)
@@ -247,6 +275,10 @@ impl Group {
             GroupRow::RepeatsYield => self.repeats.yields = true,
             GroupRow::StaleAt(at) => self.stale_at = Some(at),
             GroupRow::Jobs(row) => self.restore_jobs(place, *row, agenda),
+            GroupRow::Queue(row) => self.restore_queue(place, row, agenda),
+            GroupRow::ManySettled(seqs) => seqs.restore(&mut self.settled),
+            GroupRow::ManyEarlier(seqs) => seqs.restore(&mut self.earlier),
+            GroupRow::ManyRevived(seqs) => seqs.restore(&mut self.revived),
         }
     }
 }
@@ -269,9 +301,10 @@ fn numbers(
     after: GroupRowKey,
     (first, last): (GroupRowKey, GroupRowKey),
     number: u64,
-) -> impl Iterator<Item = u64> + use<'_> {
+    schema: Schema,
+) -> impl Iterator<Item = SetPart> + use<'_> {
     let from = (after >= first).then_some(number);
-    (after <= last).then(|| set.behind(from)).into_iter().flatten()
+    (after <= last).then(|| parts_of(set, from, schema)).into_iter().flatten()
 }
 
 /// Like [`section`], for a map of runs.

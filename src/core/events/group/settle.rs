@@ -230,9 +230,9 @@ impl Group {
         Some(Ended { seq })
     }
 
-    /// Drops the oldest dead letter if there are more than `most`.
+    /// Drops the oldest dead letter if there are more than `most`, unless it is on disk.
     pub(in crate::events) fn drop_oldest_letter(&mut self, most: u32) -> Option<Ended> {
-        if u64_of(self.dead.len()) <= u64::from(most) {
+        if u64_of(self.counts().dead) <= u64::from(most) || self.awaits_oldest_letter(most) {
             return None;
         }
         let (seq, _) = self.dead.pop_first()?;
@@ -327,9 +327,14 @@ impl Group {
 
     /// Drops the records of an event that has left the backlog.
     pub(in crate::events) fn forget(&mut self, seq: u64) {
+        self.earlier.remove(seq);
+        self.forget_outcome(seq);
+    }
+
+    #[inline]
+    pub(super) fn forget_outcome(&mut self, seq: u64) {
         self.unsettled.remove(&seq);
         self.outcomes.remove(&seq);
-        self.earlier.remove(seq);
         self.successes.remove(&seq);
         self.histories.remove(&seq);
     }

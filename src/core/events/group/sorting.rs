@@ -11,9 +11,12 @@ use crate::events::api::command::Mode;
 use crate::events::job_state::{JobState, Lane};
 
 impl Group {
-    /// Returns false if more events wait than one log entry may sort.
+    /// Returns false if more events wait than one log entry may sort, or the next is on disk.
     pub(super) fn sort(&mut self, end: u64, candidate: &impl Fn(u64) -> Candidate, jobs: &JobState) -> bool {
         for _ in 0..SORTED_MAX {
+            if self.awaits_again() {
+                return false;
+            }
             let (seq, attempts) = match self.again.pop_first() {
                 Some(retry) => retry,
                 None => match self.take_new(end) {

@@ -7,6 +7,7 @@ use crate::events::api::command::{GroupChange, Start};
 use crate::events::api::error::EventsError;
 use crate::events::group::{Group, GroupKey, Moment, Retirement};
 use crate::events::partition::{GROUPS_MAX, Partition, check_options};
+use crate::model::Feature;
 use crate::types::u64_of;
 
 impl Partition {
@@ -66,7 +67,10 @@ impl Partition {
         let (number, group) = self.group_mut(name)?;
         let place = GroupKey { topic: anew.topic, group: number };
         let closed = u64_of(group.counts().open);
-        let group = group.restart_at((place, anew), start, moment.op, agenda);
+        let mut group = group.restart_at((place, anew), start, moment.op, agenda);
+        if !self.backlog.cold.is_empty() {
+            group.inherit_rows(&self.groups[&number], number);
+        }
         self.groups.insert(next, group);
         self.continue_retirement(number, moment, agenda);
         self.grant(Some(next), moment, agenda);
@@ -114,8 +118,9 @@ impl Partition {
             if self.is_next_release_on_disk(number) {
                 break;
             }
-            if !self.release_next(number) {
+            if !self.release_next(number, agenda) {
                 if let Some(mut group) = self.groups.remove(&number) {
+                    assert!(group.cold_count() == 0, "a group releases its events on disk too");
                     group.clear_alarm(place, agenda);
                 }
                 self.apply_retention(moment, agenda);
@@ -130,12 +135,14 @@ impl Partition {
 
     fn is_next_release_on_disk(&self, number: u32) -> bool {
         let group = self.groups.get(&number).filter(|_| !self.backlog.cold.is_empty());
-        let next = group.and_then(|group| self.backlog.next_retained(group.head.start));
+        let next = group.and_then(|group| {
+            group.earlier_seqs().next().or_else(|| self.backlog.next_retained(group.head.start))
+        });
         next.is_some_and(|seq| self.backlog.cold.contains(seq))
     }
 
     /// Releases one event of a retiring group. Returns false if none is left.
-    fn release_next(&mut self, number: u32) -> bool {
+    fn release_next(&mut self, number: u32, agenda: &mut Agenda) -> bool {
         let Some(group) = self.groups.get_mut(&number) else { return false };
         let seq = if let Some(seq) = group.release_earlier() {
             seq
@@ -149,6 +156,11 @@ impl Partition {
         let alone = group.head.retiring == Some(Retirement::Sought);
         self.keep_acknowledgement(number, seq);
         self.backlog.release(seq, had_settled, self.groups_that_hold(seq), alone);
+        // The walk would otherwise gather the records of all events on disk in memory.
+        let place = self.place(number);
+        if let Some(group) = self.groups.get_mut(&number).filter(|_| self.schema.has(Feature::Runs)) {
+            group.drop_records(place, seq, key, agenda);
+        }
         true
     }
 

@@ -28,7 +28,7 @@ pub(in crate::events) struct Cold {
     /// The first of those. It stays as it is while a query admits rows to its copy of the state.
     pub first_reference: Option<Op>,
     /// Empty while the table is.
-    pub(super) resets: Vec<Timestamp>,
+    pub(super) resets: Vec<TimeReset>,
 }
 
 /// A snapshot row. A partition without runs has none.
@@ -56,13 +56,14 @@ pub(in crate::events) struct Summary {
     scheduled: u64,
     names: u64,
     finished: u64,
-    resets: Vec<Timestamp>,
+    /// The times before and after each.
+    resets: Vec<(Timestamp, Timestamp)>,
 }
 
 impl ColdRow {
     pub(in crate::events) fn reset_time(&mut self, reset: TimeReset) {
         match self {
-            Self::Summary(summary) => summary.resets.push(reset.to),
+            Self::Summary(summary) => summary.resets.push((reset.from, reset.to)),
             Self::Retained(part) => part.reset_time(reset),
             Self::Table(_) | Self::Reference(..) => {}
         }
@@ -130,9 +131,9 @@ impl Partition {
     }
 
     /// Returns false if the event has changed since it was listed.
-    pub(in crate::events) fn evict_row(&mut self, row: Row<'_>) -> bool {
+    pub(in crate::events) fn evict_row(&mut self, row: Row<'_>, agenda: &mut Agenda) -> bool {
         if let Some(stage) = stage_of(row.lane) {
-            return self.evict_retained(stage, row);
+            return self.evict_retained(stage, row, agenda);
         }
         let offset = row.key.id;
         let mut value = Vec::with_capacity(row.value.len());
@@ -160,9 +161,9 @@ impl Partition {
         true
     }
 
-    pub(in crate::events) fn admit_row(&mut self, row: Row<'_>) {
+    pub(in crate::events) fn admit_row(&mut self, row: Row<'_>, agenda: &mut Agenda) {
         if let Some(stage) = stage_of(row.lane) {
-            return self.admit_retained(stage, row);
+            return self.admit_retained(stage, row, agenda);
         }
         let holder = if row.lane == SCHEDULED {
             self.admit_scheduled(ScheduledRow::of(row.key, row.value, &self.cold.resets).expect(OWN_ROW))
@@ -219,7 +220,7 @@ impl Partition {
             scheduled: self.schedule.cold_count,
             names: self.ids.cold.names,
             finished: self.ids.cold.finished,
-            resets: self.cold.resets.clone(),
+            resets: self.cold.resets.iter().map(|reset| (reset.from, reset.to)).collect(),
         });
         parts
             .map(|(key, part)| (ColdRowKey::Table(key), ColdRow::Table(part)))
@@ -237,18 +238,16 @@ impl Partition {
         match row {
             ColdRow::Table(part) => self.cold.table.restore(part).then_some(())?,
             ColdRow::Reference(span, payloads) => self.cold.references.restore(span, payloads),
-            ColdRow::Retained(part) => {
-                self.backlog.restore_cold(part);
-                if let ColdPart::Expiry { seq, at } = part {
-                    agenda.set(at, Alarm::Expires { topic: self.number, seq });
-                }
-            }
+            ColdRow::Retained(part) => self.backlog.restore_cold(part),
             ColdRow::Summary(summary) => {
                 let Summary { scheduled, names, finished, resets } = *summary;
                 let before = self.schedule.next();
                 self.schedule.cold_count = scheduled;
                 self.ids.cold = ColdIds { names, finished, oldest: None };
-                self.cold.resets = resets;
+                self.cold.resets = resets.into_iter().map(|(from, to)| TimeReset { from, to }).collect();
+                if let Some(expiry) = self.backlog.cold.expiries.first() {
+                    agenda.set(expiry.time(), Alarm::Expires { topic: self.number, seq: expiry.seq });
+                }
                 self.follow_table();
                 self.update_due_alarm(before, agenda);
             }

@@ -1,9 +1,10 @@
-//! Moves a partition's retained events between memory and runs, each with its id and its options.
+//! Moves a partition's retained events between memory and runs, each with its id, its options and its deliveries.
 //!
-//! These stay in memory, because other state refers to them: events that a consumer group is working on or holds as
-//! dead letters, expired events, singletons, and events that share their id with another. So do the events that the next
-//! entry would admit again, or else the renewals of an idle consumer would move them back and forth for ever.
+//! These stay in memory, because other state refers to them: events with an open delivery, expired events, singletons,
+//! and events that share their id with another. So do the events that the next entry would admit again, or else the
+//! renewals of an idle consumer would move them back and forth for ever.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::ops::Range;
 
@@ -12,8 +13,10 @@ use super::cold::{OWN_ROW, lane_of, name_tag};
 use super::cold_rows::{Holder, RetainedRow};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::backlog::{Ready, Stage};
+use crate::events::group::{Endings, Group, GroupKey};
 use crate::events::ids::Fate;
 use crate::events::job_state::Lanes;
+use crate::events::seqs::{PackedQueue, Queued};
 use crate::kernel::runs::{Row, RowBatch, RowKey};
 
 impl Partition {
@@ -26,56 +29,80 @@ impl Partition {
         batch: &mut RowBatch,
     ) {
         let windows = self.standing_windows(ahead);
-        let mut value = Vec::new();
+        let fronts = self.standing_fronts();
         let events = self.backlog.in_memory(after.map(|key| key.position));
-        for (seq, ready) in events.filter(|(_, ready)| Stage::of(ready) == stage) {
-            if batch.is_full() {
-                return;
-            }
-            let key = RowKey { position: seq, id: ready.record.offset };
-            let is_in_window = windows.iter().any(|window| window.contains(&seq));
-            let Some(row) = (!is_in_window).then(|| self.retained_row(seq, ready)).flatten() else {
+        let rows = events.filter(|(_, ready)| Stage::of(ready) == stage).map(|(seq, ready)| {
+            let is_wanted = fronts.contains(&seq) || windows.iter().any(|window| window.contains(&seq));
+            let row = if is_wanted { None } else { self.retained_row(seq, ready) };
+            (RowKey { position: seq, id: ready.record.offset }, row)
+        });
+        let mut rows = rows.peekable();
+        let mut value = Vec::new();
+        while !batch.is_full()
+            && let Some((key, row)) = rows.next()
+        {
+            let Some(mut row) = row else {
                 batch.skip(key);
                 continue;
             };
+            while let Some((_, Some(next))) = rows.peek()
+                && row.absorb(next)
+            {
+                rows.next();
+            }
             value.clear();
             row.put(&self.cold.resets, &mut value);
-            batch.push(key, [row.holder.map(|holder| name_tag(holder.name)), None], &value);
+            let tag = row.holder.as_ref().map(|holder| name_tag(holder.name));
+            batch.push_joined(row.key(), [tag, None], &value, row.followers.len() + 1);
         }
     }
 
-    /// Returns false if the event has changed since it was listed.
-    pub(super) fn evict_retained(&mut self, stage: Stage, row: Row<'_>) -> bool {
-        let seq = row.key.position;
-        let ready = self.backlog.get_in_memory(seq).filter(|ready| Stage::of(ready) == stage);
-        let Some(retained) = ready.and_then(|ready| self.retained_row(seq, ready)) else { return false };
-        let mut value = Vec::with_capacity(row.value.len());
-        retained.put(&self.cold.resets, &mut value);
-        if value != row.value {
-            return false;
+    /// Returns false if an event has changed since it was listed.
+    pub(super) fn evict_retained(&mut self, stage: Stage, row: Row<'_>, agenda: &mut Agenda) -> bool {
+        let Some(retained) = self.unchanged_row(stage, row) else { return false };
+        let topic = self.number;
+        for (seq, Ready { record, expires, .. }) in retained.events() {
+            self.backlog.evict(seq);
+            self.references.remove(record.stored.op);
+            self.cold.references.add(record.stored.op, record.bytes);
+            if let Some(at) = expires {
+                agenda.clear(at, Alarm::Expires { topic, seq });
+                self.change_expiries(agenda, |expiries| expiries.insert(Queued::by_time(at, seq)));
+            }
+            for delivery in &retained.deliveries {
+                let place = self.place(delivery.writer());
+                let group = self.groups.get_mut(&place.group).expect("the group has just written the row");
+                group.evict(place, (seq, record.key), delivery, agenda);
+            }
         }
-        let record = retained.ready.record;
-        self.backlog.evict(seq);
-        self.references.remove(record.stored.op);
-        self.cold.references.add(record.stored.op, record.bytes);
-        self.jobs.forget(seq);
+        self.jobs.forget(retained.seq);
         if let Some(holder) = retained.holder {
             self.ids.evict(holder.name);
         }
         true
     }
 
-    pub(super) fn admit_retained(&mut self, stage: Stage, row: Row<'_>) {
-        let seq = row.key.position;
-        let RetainedRow { ready, holder, job } =
-            RetainedRow::of(stage, row.key, row.value, &self.cold.resets).expect(OWN_ROW);
-        self.backlog.admit(seq, ready);
-        self.references.add(ready.record.stored.op);
-        self.cold.references.remove(ready.record.stored.op, ready.record.bytes);
-        if let Some(job) = job {
-            self.jobs.make_ready(seq, job);
+    pub(super) fn admit_retained(&mut self, stage: Stage, row: Row<'_>, agenda: &mut Agenda) {
+        let retained = RetainedRow::of(stage, row.key, row.value, &self.cold.resets).expect(OWN_ROW);
+        let topic = self.number;
+        for (seq, ready @ Ready { record, expires, .. }) in retained.events() {
+            self.backlog.admit(seq, ready);
+            self.references.add(record.stored.op);
+            self.cold.references.remove(record.stored.op, record.bytes);
+            if let Some(at) = expires {
+                self.change_expiries(agenda, |expiries| expiries.remove(Queued::by_time(at, seq)));
+                agenda.set(at, Alarm::Expires { topic, seq });
+            }
+            for delivery in &retained.deliveries {
+                for (number, group) in &mut self.groups {
+                    group.admit(GroupKey { topic, group: *number }, (seq, record.key), delivery, agenda);
+                }
+            }
         }
-        if let Some(Holder { name, named }) = holder {
+        if let Some(job) = retained.job {
+            self.jobs.make_ready(retained.seq, job);
+        }
+        if let Some(Holder { name, named }) = retained.holder {
             self.ids.admit(name, named);
         }
     }
@@ -84,23 +111,63 @@ impl Partition {
         for stage in Stage::ALL {
             let first = self.cold.table.first(lane_of(stage)).map(|row| {
                 let retained = RetainedRow::of(stage, row.key, row.value, &self.cold.resets).expect(OWN_ROW);
-                (row.key.position, retained.ready)
+                (retained.seq, retained.ready)
             });
             self.backlog.follow_first_cold(stage, first);
+        }
+        if self.backlog.cold.is_empty() {
+            self.groups.values_mut().for_each(Group::forget_predecessors);
         }
     }
 
     pub(super) fn forget_cold_retained(&mut self, agenda: &mut Agenda) {
-        for (seq, at) in self.backlog.forget_cold().from(0) {
-            agenda.clear(at, Alarm::Expires { topic: self.number, seq });
+        self.change_expiries(agenda, |expiries| *expiries = PackedQueue::default());
+        self.backlog.forget_cold();
+        for (number, group) in &mut self.groups {
+            group.forget_cold(GroupKey { topic: self.number, group: *number }, agenda);
         }
+    }
+
+    fn change_expiries(&mut self, agenda: &mut Agenda, change: impl FnOnce(&mut PackedQueue)) {
+        let topic = self.number;
+        agenda.change_timers(&mut self.backlog.cold.expiries, |seq| Alarm::Expires { topic, seq }, change);
+    }
+
+    /// Builds a listed row again from the events in memory. Returns `None` if it comes out differently.
+    fn unchanged_row(&self, stage: Stage, listed: Row<'_>) -> Option<RetainedRow> {
+        let row_of = |seq| {
+            self.retained_row(seq, self.backlog.get_in_memory(seq).filter(|ready| Stage::of(ready) == stage)?)
+        };
+        // The key has the last sequence number and the first offset, and both count up within a row.
+        let last = listed.key.position;
+        let follower_count = self.backlog.get_in_memory(last)?.record.offset.checked_sub(listed.key.id)?;
+        let mut row = row_of(last.checked_sub(follower_count)?)?;
+        for seq in row.seq + 1..=last {
+            if !row.absorb(&row_of(seq)?) {
+                return None;
+            }
+        }
+        let mut value = Vec::with_capacity(listed.value.len());
+        row.put(&self.cold.resets, &mut value);
+        (value == listed.value).then_some(row)
+    }
+
+    fn granting_groups(&self) -> impl Iterator<Item = &Group> {
+        self.present().map(|(_, group)| group).filter(|group| !self.config.is_paused && !group.head.is_paused)
+    }
+
+    /// Like [`Self::standing_windows`], for the queues of the consumer groups.
+    fn standing_fronts(&self) -> BTreeSet<u64> {
+        let sorts = self.jobs.head.lanes != Lanes::Unused;
+        let fronts = |group: &Group| group.fronts(group.credits() + 1, sorts, &Endings::default());
+        self.granting_groups().flat_map(fronts).flatten().collect()
     }
 
     /// Returns the windows that any entry for this partition may declare, even one that changes nothing.
     fn standing_windows(&self, ahead: u64) -> Vec<Range<u64>> {
         let sorts = self.jobs.head.lanes != Lanes::Unused;
-        let active = self.present().filter(|(_, group)| !self.config.is_paused && !group.head.is_paused);
-        let of_groups = active.map(|(_, group)| (group.head.next, group.reach(group.credits() + 1, sorts)));
+        let of_groups =
+            self.granting_groups().map(|group| (group.head.next, group.reach(group.credits() + 1, sorts)));
         let is_near_limit = self.config.retain_bytes.is_some_and(|most| self.bytes_after_an_entry() > most);
         let walks = of_groups.chain(is_near_limit.then_some((0, ahead)));
         walks.map(|(from, count)| from..self.backlog.end_of_first(count, from)).collect()
@@ -117,7 +184,7 @@ impl Partition {
         let job = self.jobs.of(seq);
         let is_pinned = ready.expired
             || job.is_some_and(|job| job.terms().singleton.is_some())
-            || self.groups.values().any(|group| group.is_working_on(seq, record.key))
+            || self.groups.values().any(|group| group.pins(seq))
             || self.ids.duplicates.get(record.name, record.offset).is_some();
         if is_pinned {
             return None;
@@ -128,7 +195,16 @@ impl Partition {
             holder.as_ref().is_none_or(|holder| holder.named.fate == Fate::Ready { seq }),
             "the id of the retained event {seq} refers to it"
         );
-        Some(RetainedRow { ready, holder, job: job.cloned() })
+        let deliveries =
+            self.present().filter_map(|(number, group)| group.delivery_row(number, seq, record.key));
+        Some(RetainedRow {
+            seq,
+            ready,
+            holder,
+            job: job.cloned(),
+            deliveries: deliveries.collect(),
+            followers: Vec::new(),
+        })
     }
 }
 

@@ -2,13 +2,14 @@
 //!
 //! ```text
 //! scheduled  flags | name and acceptance, or else the name's tag | op | command | item | bytes | key hash | options
-//! retained   flags | ready time | due time | name and acceptance, or else any tag | op | command | item | bytes
-//!            | settlements | any key hash | options
+//! retained   flags | any followers | ready time | due time | any expiry | name and acceptance, or else any tag
+//!            | op | command | item | bytes | settlements | any key hash | any options and deliveries
+//! follower   bytes, and a bit for the next field | any key hash
 //! finished   name and acceptance | fate
 //! ```
 //!
 //! Hashes and times have a fixed size. The key of a row has the event's offset, and the due time of a scheduled one
-//! or the sequence number of a retained one.
+//! or the last sequence number of a retained row.
 
 use alloc::vec::Vec;
 
@@ -16,12 +17,13 @@ use super::NANOS_PER_MS;
 use crate::codec::{self, wire};
 use crate::events::api::command::Stored;
 use crate::events::backlog::{Ready, Stage};
+use crate::events::group::DeliveryRow;
 use crate::events::ids::{Fate, Named};
 use crate::events::job_state::Job;
 use crate::events::name::{NameHash, NameTag};
 use crate::events::schedule::Record;
 use crate::kernel::runs::{RowKey, varint};
-use crate::types::{Op, Timestamp, u64_of, usize_of};
+use crate::types::{Op, TimeReset, Timestamp, u64_of, usize_of};
 
 pub(super) struct ScheduledRow {
     pub record: Record,
@@ -33,12 +35,22 @@ pub(super) struct ScheduledRow {
     pub job: Option<Job>,
 }
 
-/// The row of a ready event that has not expired. Its expiry time stays in memory.
+/// The row of a ready event that has not expired, or of consecutive records of a Kafka batch.
 pub(super) struct RetainedRow {
+    pub seq: u64,
     pub ready: Ready,
     /// `None` for a Kafka record without a message id, and for an event that has given up its name.
     pub holder: Option<Holder>,
     pub job: Option<Job>,
+    pub deliveries: Vec<DeliveryRow>,
+    pub followers: Vec<Follower>,
+}
+
+/// The fields in which a further record differs from the first of its row, other than by its position.
+#[derive(Clone, Copy)]
+pub(super) struct Follower {
+    key: u64,
+    bytes: u32,
 }
 
 /// A name, and its entry in the id table.
@@ -47,8 +59,8 @@ pub(super) struct Holder {
     pub named: Named,
 }
 
-/// The times to which the log was set back while the partition had runs. A row says how many of them it has followed.
-pub(super) type Resets<'a> = &'a [Timestamp];
+/// The steps by which the log was set back while the partition had runs. A row says how many of them it has followed.
+pub(super) type Resets<'a> = &'a [TimeReset];
 
 impl ScheduledRow {
     pub(super) fn put(&self, resets: Resets<'_>, out: &mut Vec<u8>) {
@@ -99,17 +111,65 @@ impl ScheduledRow {
 }
 
 impl RetainedRow {
+    pub(super) fn key(&self) -> RowKey {
+        RowKey { position: self.seq + u64_of(self.followers.len()), id: self.ready.record.offset }
+    }
+
+    /// Adds the event of another row, and returns true, if it is the next record of the same batch.
+    pub(super) fn absorb(&mut self, next: &Self) -> bool {
+        let Record { key, bytes, .. } = next.ready.record;
+        let follower = Follower { key, bytes };
+        let distance = u32::try_from(self.followers.len() + 1).expect("a row has few events");
+        let follows = self.is_plain()
+            && next.is_plain()
+            && !next.seq.is_multiple_of(ROW_EVENTS_MAX)
+            && self.event_at(distance, follower) == (next.seq, next.ready)
+            && self.deliveries == next.deliveries;
+        if follows {
+            self.followers.push(follower);
+        }
+        follows
+    }
+
+    pub(super) fn events(&self) -> impl Iterator<Item = (u64, Ready)> {
+        let followers =
+            (1..).zip(&self.followers).map(|(distance, follower)| self.event_at(distance, *follower));
+        core::iter::once((self.seq, self.ready)).chain(followers)
+    }
+
+    /// Returns true if nothing asks for this event alone: neither a name nor a queue.
+    fn is_plain(&self) -> bool {
+        self.holder.is_none() && self.job.is_none() && !self.deliveries.iter().any(DeliveryRow::is_queued)
+    }
+
+    fn event_at(&self, distance: u32, Follower { key, bytes }: Follower) -> (u64, Ready) {
+        let first = self.ready.record;
+        let stored = Stored { item: first.stored.item.wrapping_add(distance), ..first.stored };
+        let record = Record { offset: first.offset + u64::from(distance), stored, key, bytes, ..first };
+        (self.seq + u64::from(distance), Ready { record, ..self.ready })
+    }
+
     pub(super) fn put(&self, resets: Resets<'_>, out: &mut Vec<u8>) {
-        let Ready { record, settled_by, at, .. } = self.ready;
+        let Ready { record, settled_by, at, expires, .. } = self.ready;
+        let has_options = self.job.is_some() || !self.deliveries.is_empty();
         let has_tag = self.holder.is_none() && record.name != NameTag::default();
         out.push(
             flag(self.holder.is_some(), HAS_NAME)
                 | flag(has_tag, HAS_TAG_ALONE)
                 | flag(record.key != 0, HAS_KEY)
-                | flag(self.job.is_some(), HAS_OPTIONS),
+                | flag(expires.is_some(), HAS_EXPIRY)
+                | flag(!self.followers.is_empty(), HAS_FOLLOWERS)
+                | flag(has_options, HAS_OPTIONS),
         );
+        if !self.followers.is_empty() {
+            varint::put(out, u64_of(self.followers.len()));
+            self.followers.iter().for_each(|follower| follower.put(out));
+        }
         put_time(at, resets, out);
         varint::put(out, (at.as_nanos() / NANOS_PER_MS).wrapping_sub(record.due_ms.cast_unsigned()));
+        if let Some(expires) = expires {
+            varint::put(out, expires.as_nanos().wrapping_sub(at.as_nanos()));
+        }
         if let Some(Holder { name, named }) = self.holder {
             out.extend(name.to_bytes());
             varint::put(out, at.as_nanos().wrapping_sub(named.accepted_at.as_nanos()));
@@ -121,23 +181,28 @@ impl RetainedRow {
         if record.key != 0 {
             out.extend(record.key.to_le_bytes());
         }
-        if let Some(job) = &self.job {
-            codec::encode_to(job, out);
+        if has_options {
+            codec::encode_to(&(&self.job, &self.deliveries), out);
         }
     }
 
     pub(super) fn of(stage: Stage, key: RowKey, mut value: &[u8], resets: Resets<'_>) -> Option<Self> {
         let rest = &mut value;
         let flags = *rest.split_off_first()?;
+        let follower_count = if flags & HAS_FOLLOWERS != 0 { varint::take(rest)? } else { 0 };
+        let followers = (0..follower_count).map(|_| Follower::take(rest)).collect::<Option<_>>()?;
+        let seq = key.position.checked_sub(follower_count)?;
         let (at, later_resets) = take_time(rest, resets)?;
         let due_ms = (at.as_nanos() / NANOS_PER_MS).wrapping_sub(varint::take(rest)?).cast_signed();
+        let lifetime = if flags & HAS_EXPIRY != 0 { Some(varint::take(rest)?) } else { None };
+        let mut expires = lifetime.map(|nanos| Timestamp::from_nanos(at.as_nanos().wrapping_add(nanos)));
         let mut holder = None;
         let mut tag = NameTag::default();
         if flags & HAS_NAME != 0 {
             let name = NameHash::from_bytes(take_array(rest)?);
             let accepted_at = Timestamp::from_nanos(at.as_nanos().wrapping_sub(varint::take(rest)?));
             let accepted_at = after_resets(accepted_at, later_resets);
-            let fate = Fate::Ready { seq: key.position };
+            let fate = Fate::Ready { seq };
             holder = Some(Holder { name, named: Named { offset: key.id, accepted_at, fate } });
             tag = name.tag();
         } else if flags & HAS_TAG_ALONE != 0 {
@@ -146,16 +211,36 @@ impl RetainedRow {
         let (stored, bytes) = take_payload(rest)?;
         let settled_by = take_u32(rest)?;
         let key_hash = if flags & HAS_KEY != 0 { u64::from_le_bytes(take_array(rest)?) } else { 0 };
-        let job = if flags & HAS_OPTIONS != 0 { Some(decode(rest)?) } else { None };
+        let (job, mut deliveries): (_, Vec<DeliveryRow>) =
+            if flags & HAS_OPTIONS != 0 { decode(rest)? } else { (None, Vec::new()) };
+        for reset in later_resets {
+            expires.iter_mut().for_each(|at| Ready::reset_expiry(at, *reset));
+            deliveries.iter_mut().for_each(|delivery| delivery.reset_time(*reset));
+        }
         let ready = Ready {
             record: Record { offset: key.id, due_ms, stored, name: tag, key: key_hash, bytes },
             settled_by,
             ended: stage == Stage::Ended,
             at: after_resets(at, later_resets),
-            expires: None,
+            expires,
             expired: false,
         };
-        Some(Self { ready, holder, job })
+        Some(Self { seq, ready, holder, job, deliveries, followers })
+    }
+}
+
+impl Follower {
+    fn put(self, out: &mut Vec<u8>) {
+        varint::put(out, u64::from(self.bytes) << 1 | u64::from(self.key != 0));
+        if self.key != 0 {
+            out.extend(self.key.to_le_bytes());
+        }
+    }
+
+    fn take(rest: &mut &[u8]) -> Option<Self> {
+        let head = varint::take(rest)?;
+        let key = if head & 1 == 1 { u64::from_le_bytes(take_array(rest)?) } else { 0 };
+        Some(Self { key, bytes: (head >> 1).try_into().ok()? })
     }
 }
 
@@ -193,7 +278,7 @@ fn take_time<'a>(rest: &mut &[u8], resets: Resets<'a>) -> Option<(Timestamp, Res
 }
 
 fn after_resets(time: Timestamp, resets: Resets<'_>) -> Timestamp {
-    resets.iter().copied().fold(time, Timestamp::min)
+    resets.iter().map(|reset| reset.to).fold(time, Timestamp::min)
 }
 
 fn put_payload(record: Record, out: &mut Vec<u8>) {
@@ -236,3 +321,7 @@ const HAS_BARE_ID: u8 = 2;
 const HAS_OPTIONS: u8 = 4;
 const HAS_TAG_ALONE: u8 = 8;
 const HAS_KEY: u8 = 16;
+const HAS_EXPIRY: u8 = 32;
+const HAS_FOLLOWERS: u8 = 64;
+/// No row crosses a multiple of this sequence number.
+pub(in crate::events) const ROW_EVENTS_MAX: u64 = 128;

@@ -6,7 +6,7 @@ mod batches;
 mod cancellation;
 pub(super) mod cold;
 mod cold_backlog;
-mod cold_rows;
+pub(super) mod cold_rows;
 pub(super) mod compaction;
 pub(super) mod deletion;
 pub(super) mod expiry;
@@ -452,6 +452,11 @@ impl Partition {
             {
                 self.note_outcome(number, ended.seq(), EventStatus::Dropped);
                 self.settled(&ended);
+            }
+            if let Some(group) = self.groups.get_mut(&number)
+                && group.awaits_oldest_letter(self.config.dead_max)
+            {
+                group.defer_work(place, moment, agenda);
             }
         }
         self.apply_retention(moment, agenda);

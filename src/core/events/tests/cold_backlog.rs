@@ -14,8 +14,8 @@ use crate::events::{
     FateQuery, FateView, GrantId, GroupOptions, Holder, KeptFrom, LOG_KEPT_MAX, LogCommand, LogId, LogRead,
     MemberId, Mode, NewEvent, PartitionView, RecordBatch, Settlement, Start, TopicConfig, snapshot,
 };
-use crate::kernel::runs::Tuning;
 use crate::kernel::runs::tests::twins::Twins;
+use crate::kernel::runs::{self, Tuning};
 use crate::types::{Blob, Nanos, Op, Prng, Timestamp};
 
 struct Users {
@@ -154,9 +154,9 @@ impl Users {
     }
 }
 
-const MEMBER: MemberId = MemberId(1);
+pub(super) const MEMBER: MemberId = MemberId(1);
 
-fn topic() -> String {
+pub(super) fn topic() -> String {
     "t".to_string()
 }
 
@@ -180,7 +180,7 @@ fn read_from(from: u64) -> BuiltinQuery {
     BuiltinQuery::fates(&FateQuery::Logs { reads: vec![read], bytes_max: 5000 })
 }
 
-fn claim(group: &str, options: GroupOptions, count: u32) -> Vec<u8> {
+pub(super) fn claim(group: &str, options: GroupOptions, count: u32) -> Vec<u8> {
     let group = group.to_string();
     body(EventsCommand::Claim {
         topic: topic(),
@@ -193,7 +193,7 @@ fn claim(group: &str, options: GroupOptions, count: u32) -> Vec<u8> {
     })
 }
 
-fn open_deliveries(twins: &mut Twins<Builtin>, group: &str) -> Vec<Delivery> {
+pub(super) fn open_deliveries(twins: &mut Twins<Builtin>, group: &str) -> Vec<Delivery> {
     let query = EventsQuery::Deliveries {
         topic: topic(),
         group: group.to_string(),
@@ -203,7 +203,7 @@ fn open_deliveries(twins: &mut Twins<Builtin>, group: &str) -> Vec<Delivery> {
     if let EventsView::Deliveries(open) = ask(twins, query) { open.deliveries } else { Vec::new() }
 }
 
-fn settle(group: &str, open: &[Delivery], disposition: &Disposition) -> Vec<u8> {
+pub(super) fn settle(group: &str, open: &[Delivery], disposition: &Disposition) -> Vec<u8> {
     let settlements = open.iter().map(|delivery| Settlement {
         seq: delivery.grant.seq,
         attempt: delivery.attempt,
@@ -220,11 +220,11 @@ fn settle(group: &str, open: &[Delivery], disposition: &Disposition) -> Vec<u8> 
     })
 }
 
-fn hot_rows(twins: &Twins<Builtin>) -> u64 {
+pub(super) fn hot_rows(twins: &Twins<Builtin>) -> u64 {
     twins.tiered.tiered().unwrap().tables().iter().map(|(_, hot_rows)| hot_rows).sum()
 }
 
-fn partition(twins: &mut Twins<Builtin>) -> PartitionView {
+pub(super) fn partition(twins: &mut Twins<Builtin>) -> PartitionView {
     let EventsView::Partition(view) = ask(twins, EventsQuery::Partition { topic: topic() }) else {
         panic!("another answer")
     };
@@ -232,7 +232,7 @@ fn partition(twins: &mut Twins<Builtin>) -> PartitionView {
 }
 
 /// Returns a topic with 500 ready events from each of `count` milliseconds, all on disk.
-fn with_cold_backlog(config: TopicConfig, count: u64) -> Twins<Builtin> {
+pub(super) fn with_cold_backlog(config: TopicConfig, count: u64) -> Twins<Builtin> {
     let tuning = Tuning { hot_rows_max: Some(0), ..Tuning::default() };
     let mut twins = Twins::with_tuning(Builtin, "events", 0, tuning);
     twins.execute(&[body(EventsCommand::Open { topic: topic(), config, id: 1 })]);
@@ -363,6 +363,8 @@ fn the_pages_of_a_log_on_disk_have_each_record_once() {
     }
     twins.build_all();
     assert_eq!(hot_rows(&twins), 0);
+    let bytes = runs::bytes_in_runs(twins.tiered.tiered().unwrap());
+    assert!(bytes < 2 * 7008, "the records of a batch share their rows, yet take {bytes} bytes");
 
     let mut seqs = Vec::new();
     let mut from = 0;

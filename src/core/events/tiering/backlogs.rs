@@ -8,14 +8,14 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::events::agenda::Alarm;
-use crate::events::api::command::{EventsCommand, GroupOptions, Holder, Start};
+use crate::events::api::command::{Disposition, EventsCommand, GroupOptions, Holder, Settlement, Start};
 use crate::events::api::job_calls::{EventPlace, JobCommand};
 use crate::events::api::log_command::LogCommand;
 use crate::events::backlog::Stage;
 use crate::events::backlog::cold::PAGE_EVENTS;
 use crate::events::bounds::Bounds;
 use crate::events::fates::ExtendedCommand;
-use crate::events::group::{Group, SORTED_MAX};
+use crate::events::group::{Endings, Group, SORTED_MAX};
 use crate::events::job_state::Lanes;
 use crate::events::model::Command;
 use crate::events::partition::Partition;
@@ -34,7 +34,7 @@ pub(super) struct BacklogUses<'a> {
 
 /// Upper bounds on the effect of an entry on one partition.
 #[derive(Debug, Default)]
-struct BacklogUse {
+pub(super) struct BacklogUse {
     /// The events that it names by sequence number.
     seqs: BTreeSet<u64>,
     /// The events that it may settle, expire or cancel. Each frees a credit or is passed over, and may end.
@@ -51,6 +51,9 @@ struct BacklogUse {
     searched: Vec<(String, u64)>,
     /// It may change the retention, or resume a group.
     is_unpredictable: bool,
+    pub endings: Endings,
+    /// It may end other deliveries than those in `endings`, or change their limits.
+    has_other_endings: bool,
     may_add_lanes: bool,
     is_wakeup: bool,
 }
@@ -77,12 +80,26 @@ impl<'a> BacklogUses<'a> {
     }
 
     pub(super) fn add_wakeup(&mut self, now: Timestamp) {
+        let mut timers_left = WINDOWS_EVENTS_MAX / 2;
         for alarm in self.state.agenda.due(now).take(usize_of(ALARMS_MAX.into())) {
-            let Some(effect) = self.effect_on(self.state.partitions.get(&alarm.topic())) else { continue };
-            effect.is_wakeup = true;
-            effect.finished += 1;
-            if let Alarm::Expires { seq, .. } = alarm {
-                effect.seqs.insert(seq);
+            let Some(partition) = self.state.partitions.get(&alarm.topic()) else { continue };
+            let Some(effect) = self.effect_on(Some(partition)) else { continue };
+            effect.add_alarm(alarm);
+            // The alarm of an event on disk also stands for the later timers there.
+            let timers = match alarm {
+                Alarm::Expires { seq, .. } if partition.backlog.cold.contains(seq) => {
+                    &partition.backlog.cold.expiries
+                }
+                Alarm::BackoffEnded { group, seq, .. } if partition.backlog.cold.contains(seq) => {
+                    partition.groups[&group].cold_backoffs()
+                }
+                _ => continue,
+            };
+            let count = timers_left.clamp(WINDOW_EVENTS_MIN, ALARMS_MAX.into());
+            for timer in timers.iter().take_while(|timer| timer.time() <= now).take(usize_of(count)) {
+                effect.seqs.insert(timer.seq);
+                effect.finished += 1;
+                timers_left = timers_left.saturating_sub(1);
             }
         }
     }
@@ -94,7 +111,7 @@ impl<'a> BacklogUses<'a> {
             Command::Log(LogCommand::Stage { parts, .. }) => {
                 for part in parts {
                     let Some(effect) = self.effect_on(state.partition_of(&part.log.topic)) else { continue };
-                    effect.finished += u64_of(part.acks.len());
+                    effect.finish_others(u64_of(part.acks.len()));
                     effect.may_add_lanes |= has_jobs;
                 }
             }
@@ -102,7 +119,7 @@ impl<'a> BacklogUses<'a> {
                 let numbers = decisions.iter().flat_map(|(number, _)| state.transactions.partitions(*number));
                 for partition in numbers.filter_map(|number| state.partitions.get(number)) {
                     if let Some(effect) = self.effect_on(Some(partition)) {
-                        effect.finished += u64_of(partition.log.acks.len());
+                        effect.finish_others(u64_of(partition.log.acks.len()));
                     }
                 }
             }
@@ -119,9 +136,11 @@ impl<'a> BacklogUses<'a> {
     pub(super) fn declare(self, now: Timestamp, needs: &mut Needs) {
         let retention_ahead = self.state.retention_ahead();
         let mut windows = Vec::new();
+        let mut fronts = Vec::new();
         for (number, effect) in &self.uses {
             let partition = self.state.partitions.get(number).expect("it was just found");
             partition.declare_seqs(effect.seqs.iter().copied(), needs);
+            partition.declare_seqs(partition.late_seqs(effect), needs);
             partition.declare_whole_walks(effect, needs);
             let retention = partition.retention_windows(effect, retention_ahead, now);
             // An event that retention expires frees a credit or is passed over, too.
@@ -129,8 +148,15 @@ impl<'a> BacklogUses<'a> {
             let finished = effect.finished + effect.removed + if may_expire { retention_ahead } else { 0 };
             let of_groups = partition.group_windows(effect, finished, needs);
             windows.extend(retention.into_iter().chain(of_groups).map(|window| (partition, window)));
+            fronts.push((partition, partition.cold_fronts(effect, finished, now)));
         }
-        let share = (WINDOWS_EVENTS_MAX / u64_of(windows.len().max(1))).max(WINDOW_EVENTS_MIN);
+        let share = usize_of(share_of(fronts.iter().map(|(_, fronts)| fronts.len()).sum()));
+        for (partition, fronts) in fronts {
+            let seqs: BTreeSet<u64> =
+                fronts.into_iter().flat_map(|front| front.into_iter().take(share)).collect();
+            partition.declare_seqs(seqs.into_iter(), needs);
+        }
+        let share = share_of(windows.len());
         for (partition, Window { stage, from, count }) in windows {
             partition.declare_stage(stage, from..=u64::MAX, count.min(share), needs);
         }
@@ -143,6 +169,48 @@ impl<'a> BacklogUses<'a> {
 }
 
 impl BacklogUse {
+    /// Returns true if the entry may do more to a queue than take from its front and follow `endings`.
+    pub(super) fn is_irregular(&self) -> bool {
+        self.has_other_endings || self.is_unpredictable || self.removed > 0 || !self.retired.is_empty()
+    }
+
+    pub(super) fn new_credits(&self, group: &str) -> u64 {
+        self.credits.get(group).copied().unwrap_or_default()
+    }
+
+    /// Returns true if the group may release events in its retirement.
+    pub(super) fn releases(&self, group: &Group) -> bool {
+        if group.retiring() { self.is_wakeup } else { self.retires(&group.head.name) }
+    }
+
+    fn add_alarm(&mut self, alarm: Alarm) {
+        self.is_wakeup = true;
+        self.finished += 1;
+        match alarm {
+            Alarm::Unsettled { seq, .. } => _ = self.endings.deliveries.insert(seq),
+            Alarm::Paced { flow, .. } => self.endings.paced_flows.extend(flow),
+            Alarm::Expires { .. } | Alarm::LeaseExpired { .. } => self.has_other_endings = true,
+            Alarm::Due { .. }
+            | Alarm::BackoffEnded { .. }
+            | Alarm::Grant { .. }
+            | Alarm::Retain { .. }
+            | Alarm::Plan { .. }
+            | Alarm::Close { .. } => {}
+        }
+    }
+
+    fn settle(&mut self, settlement: &Settlement) {
+        self.finished += 1;
+        if settlement.disposition != Disposition::InProgress {
+            self.endings.deliveries.insert(settlement.seq);
+        }
+    }
+
+    fn finish_others(&mut self, count: u64) {
+        self.finished += count;
+        self.has_other_endings |= count > 0;
+    }
+
     fn add(&mut self, command: &Command<'_>) {
         match command {
             Command::Publish(publish) => {
@@ -159,9 +227,16 @@ impl BacklogUse {
             EventsCommand::Attach { group, options, credits: count, .. }
             | EventsCommand::Claim { group, options, count, .. } => self.join(group, options, *count),
             EventsCommand::MakeGroup { group, options, .. } => self.join(group, options, 0),
-            EventsCommand::Settle { settlements, .. } => self.finished += u64_of(settlements.len()),
-            EventsCommand::Discard { letters, .. } => self.finished += u64_of(letters.len()),
-            EventsCommand::Restore { events, .. } => self.finished += u64_of(events.len()),
+            EventsCommand::Settle { settlements, .. } => {
+                settlements.iter().for_each(|settlement| self.settle(settlement))
+            }
+            EventsCommand::Detach { .. } => self.has_other_endings = true,
+            EventsCommand::Redrive { letters, .. } => self.seqs.extend(letters),
+            EventsCommand::Discard { letters, .. } => {
+                self.seqs.extend(letters);
+                self.finished += u64_of(letters.len());
+            }
+            EventsCommand::Restore { events, .. } => self.finish_others(u64_of(events.len())),
             EventsCommand::Carry { events, ended, .. } => {
                 self.seqs.extend(ended);
                 self.seqs.extend(events.iter().filter_map(|carried| match carried.holder {
@@ -184,16 +259,16 @@ impl BacklogUse {
             | EventsCommand::Occur { .. }
             | EventsCommand::Pause { .. }
             | EventsCommand::Forget { .. }
-            | EventsCommand::Detach { .. }
-            | EventsCommand::Redrive { .. }
             | EventsCommand::AlterGroup { .. } => {}
         }
     }
 
     fn add_extended(&mut self, command: &ExtendedCommand) {
         match command {
-            ExtendedCommand::Settle { settlements, .. } => self.finished += u64_of(settlements.len()),
-            ExtendedCommand::Restore { events, .. } => self.finished += u64_of(events.len()),
+            ExtendedCommand::Settle { settlements, .. } => {
+                settlements.iter().for_each(|(settlement, _)| self.settle(settlement))
+            }
+            ExtendedCommand::Restore { events, .. } => self.finish_others(u64_of(events.len())),
             ExtendedCommand::Inherit { groups, .. } => {
                 groups.iter().for_each(|group| self.join(&group.name, &group.options, 0));
             }
@@ -212,18 +287,22 @@ impl BacklogUse {
 
     fn add_job(&mut self, command: &JobCommand) {
         match command {
-            JobCommand::CancelNamed(_) => self.finished += EVENTS_OF_A_NAME,
+            JobCommand::CancelNamed(_) => self.finish_others(EVENTS_OF_A_NAME),
             JobCommand::CancelAt(places) => {
-                self.finished += u64_of(places.len());
+                self.finish_others(u64_of(places.len()));
                 self.seqs.extend(places.iter().filter_map(|place| match *place {
                     EventPlace::Ready(seq) => Some(seq),
                     EventPlace::Scheduled { .. } => None,
                 }));
             }
-            JobCommand::Limit { .. } => self.may_add_lanes = true,
+            JobCommand::Limit { .. } => {
+                self.may_add_lanes = true;
+                self.has_other_endings = true;
+            }
             JobCommand::Reserve { group, offsets, .. } => {
                 // A restore adds ready events in the order of their offsets, unless their time has yet to come.
                 let count = offsets.iter().max().map_or(0, |offset| offset.saturating_add(BATCH_MAX));
+                self.has_other_endings = true;
                 self.searched.push((group.clone(), count.min(u64_of(SCANNED_MAX))));
             }
             JobCommand::NoticePause { .. } | JobCommand::Noticed(_) => {}
@@ -234,9 +313,9 @@ impl BacklogUse {
         match command {
             LogCommand::Compact { superseded, tombstones, .. } => {
                 self.seqs.extend(superseded.iter().chain(tombstones));
-                self.finished += u64_of(superseded.len() + tombstones.len());
+                self.finish_others(u64_of(superseded.len() + tombstones.len()));
             }
-            LogCommand::Restore { events, .. } => self.finished += u64_of(events.len()),
+            LogCommand::Restore { events, .. } => self.finish_others(u64_of(events.len())),
             LogCommand::Truncate { .. } | LogCommand::Hold { .. } => self.is_unpredictable = true,
             LogCommand::Append { .. }
             | LogCommand::Stage { .. }
@@ -304,18 +383,14 @@ impl Partition {
 
     /// Also declares the pages that a start at a time searches.
     fn group_windows(&self, effect: &BacklogUse, finished: u64, needs: &mut Needs) -> Vec<Window> {
-        let sorts = effect.may_add_lanes || self.jobs.head.lanes != Lanes::Unused;
-        let new_credits = |name: &str| effect.credits.get(name).copied().unwrap_or_default();
         let mut walks = Vec::new();
         for group in self.groups.values() {
-            let name = &group.head.name;
-            let is_releasing = if group.retiring() { effect.is_wakeup } else { effect.retires(name) };
-            if is_releasing {
+            if effect.releases(group) {
                 walks.push((group.head.start, BATCH_MAX + finished));
             }
-            let is_paused = (self.config.is_paused || group.head.is_paused) && !effect.is_unpredictable;
-            if !group.retiring() && !is_paused {
-                walks.push((group.head.next, group.reach(new_credits(name) + finished, sorts)));
+            if self.may_grant(effect, group) {
+                let credits = effect.new_credits(&group.head.name) + finished;
+                walks.push((group.head.next, group.reach(credits, self.may_sort(effect))));
             }
         }
         let created = effect
@@ -328,7 +403,7 @@ impl Partition {
                 Start::Since(at) => self.declare_time(at, needs),
                 Start::Earliest | Start::Latest | Start::At(_) => self.place_of(start),
             };
-            let credits = new_credits(name) + self.present_group(name).map_or(0, Group::credits);
+            let credits = effect.new_credits(name) + self.present_group(name).map_or(0, Group::credits);
             walks.push((from, u64::from(SORTED_MAX) + 2 * PAGE_EVENTS + credits + finished));
         }
         let windows =
@@ -336,12 +411,26 @@ impl Partition {
         windows.filter(|window| self.backlog.lacks(window.stage, window.from, window.count)).collect()
     }
 
-    fn present_group(&self, name: &str) -> Option<&Group> {
+    pub(super) fn may_grant(&self, effect: &BacklogUse, group: &Group) -> bool {
+        let is_paused = self.config.is_paused || group.head.is_paused;
+        !group.retiring() && (!is_paused || effect.is_unpredictable)
+    }
+
+    pub(super) fn may_sort(&self, effect: &BacklogUse) -> bool {
+        effect.may_add_lanes || self.jobs.head.lanes != Lanes::Unused
+    }
+
+    pub(super) fn present_group(&self, name: &str) -> Option<&Group> {
         self.present().map(|(_, group)| group).find(|group| group.head.name == name)
     }
 }
 
-/// The windows of one entry share this many events.
+/// Returns the events that each of this many windows may admit.
+fn share_of(window_count: usize) -> u64 {
+    (WINDOWS_EVENTS_MAX / u64_of(window_count.max(1))).max(WINDOW_EVENTS_MIN)
+}
+
+/// The windows of one entry share this many events, and so do the fronts of its queues.
 const WINDOWS_EVENTS_MAX: u64 = 65_536;
 const WINDOW_EVENTS_MIN: u64 = 16;
 const RETENTION_AHEAD_MAX: u64 = 1024;

@@ -6,15 +6,18 @@
 mod backlogs;
 mod commands;
 mod queries;
+mod queues;
 
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
 use super::EventsState;
+use super::agenda::Agenda;
 use super::backlog::Stage;
 use super::name::NameHash;
 use super::partition::Partition;
 use super::partition::cold::{SCHEDULED, key_of, lane_of, name_tag};
+use super::partition::cold_rows::ROW_EVENTS_MAX;
 use super::schedule::Slot;
 use crate::kernel::runs::{ColdTable, Needs, Row, RowBatch, RowKey, Tiered};
 use crate::types::Timestamp;
@@ -31,7 +34,7 @@ impl Tiered for EventsState {
 
     fn table_mut(&mut self, id: u64) -> Option<&mut ColdTable> {
         self.partitions.may_have_runs = true;
-        Some(&mut self.owner_mut(id)?.cold.table)
+        Some(&mut self.owner_mut(id)?.0.cold.table)
     }
 
     fn list(&self, table: u64, lane: u8, after: Option<RowKey>, batch: &mut RowBatch) {
@@ -41,15 +44,16 @@ impl Tiered for EventsState {
     }
 
     fn evict(&mut self, table: u64, row: Row<'_>) -> bool {
-        self.owner_mut(table).is_some_and(|partition| partition.evict_row(row))
+        self.owner_mut(table).is_some_and(|(partition, agenda)| partition.evict_row(row, agenda))
     }
 
     fn admit(&mut self, table: u64, row: Row<'_>) {
-        self.owner_mut(table).expect("a row on disk has its partition").admit_row(row);
+        let (partition, agenda) = self.owner_mut(table).expect("a row on disk has its partition");
+        partition.admit_row(row, agenda);
     }
 
     fn follow_table(&mut self, table: u64) {
-        self.owner_mut(table).into_iter().for_each(Partition::follow_table);
+        self.owner_mut(table).into_iter().for_each(|(partition, _)| partition.follow_table());
     }
 
     fn has_runs(&self) -> bool {
@@ -63,9 +67,9 @@ impl EventsState {
         (partition.table_id() == table && partition.closes.is_none()).then_some(partition)
     }
 
-    fn owner_mut(&mut self, table: u64) -> Option<&mut Partition> {
+    fn owner_mut(&mut self, table: u64) -> Option<(&mut Partition, &mut Agenda)> {
         let partition = self.partitions.get_mut_unwatched(number_of(table))?;
-        (partition.table_id() == table && partition.closes.is_none()).then_some(partition)
+        (partition.table_id() == table && partition.closes.is_none()).then_some((partition, &mut self.agenda))
     }
 
     /// Returns the partition of this name, if it has runs.
@@ -112,11 +116,13 @@ impl Partition {
 
     /// Declares the first `count` events of a stage that are on disk in this range.
     fn declare_stage(&self, stage: Stage, seqs: RangeInclusive<u64>, count: u64, needs: &mut Needs) {
-        if let Some(first) = self.backlog.cold.next_of(stage, *seqs.start()).filter(|seq| seqs.contains(seq))
-        {
-            let after = first.checked_sub(1).map(|position| RowKey { position, id: u64::MAX });
-            needs.range(self.table_id(), lane_of(stage), after, *seqs.end(), count);
-        }
+        let cold = &self.backlog.cold;
+        let Some(first) = cold.next_of(stage, *seqs.start()) else { return };
+        let Some((count, last)) = cold.measure(stage, seqs, count) else { return };
+        let after = first.checked_sub(1).map(|position| RowKey { position, id: u64::MAX });
+        // The row of a Kafka batch has the position of its last record.
+        let position_max = last - last % ROW_EVENTS_MAX + (ROW_EVENTS_MAX - 1);
+        needs.range(self.table_id(), lane_of(stage), after, position_max, count);
     }
 
     fn declare_slot(&self, slot: Slot, needs: &mut Needs) {

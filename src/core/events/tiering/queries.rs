@@ -52,14 +52,20 @@ impl EventsState {
                     partition.declare_window(*from, u64_of(partition.endings_in_a_page()), needs);
                 }
             }
+            EventsQuery::Dead { topic, group, from } => {
+                if let Some(partition) = self.cold_partition(topic)
+                    && let Some(group) = partition.present_group(group)
+                {
+                    partition.declare_seqs(group.dead_seqs(*from).take(ROWS_MAX), needs);
+                }
+            }
             EventsQuery::Topics
             | EventsQuery::Deliveries { .. }
             | EventsQuery::Buffered { .. }
             | EventsQuery::Partition { .. }
             | EventsQuery::PartitionsAfter(_)
             | EventsQuery::Recurring { .. }
-            | EventsQuery::Unplanned
-            | EventsQuery::Dead { .. } => {}
+            | EventsQuery::Unplanned => {}
         }
     }
 

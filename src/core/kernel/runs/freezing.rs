@@ -37,6 +37,8 @@ struct Listing {
     lane: u8,
     after: Option<RowKey>,
     writer: PieceWriter,
+    /// The hot rows that the piece so far stands for.
+    weight: usize,
     /// A bit for each id so far. A row that has moved is listed twice, but a run can tell rows apart only by id.
     ids: BTreeMap<u64, u64>,
 }
@@ -47,7 +49,7 @@ impl Freezing {
         Self {
             table,
             skipped_rows: 0,
-            listing: Some(Listing { lane: 0, after: None, writer, ids: BTreeMap::new() }),
+            listing: Some(Listing { lane: 0, after: None, writer, weight: 0, ids: BTreeMap::new() }),
             buckets: vec![Vec::new(); 1 << BUCKET_BITS],
             bucket: Vec::new(),
             lane_pieces: VecDeque::new(),
@@ -85,6 +87,7 @@ impl Freezing {
         listing.after = batch.last;
         if !batch.is_full() {
             self.lane_pieces.extend(listing.writer.take());
+            listing.weight = 0;
             listing.lane += 1;
             listing.after = None;
             listing.writer.section = Section::Lane(listing.lane);
@@ -110,7 +113,9 @@ impl Freezing {
         }
         *word |= bit;
         listing.writer.push(row.key, value);
-        if listing.writer.is_full() {
+        listing.weight += row.weight;
+        if listing.writer.is_full() || listing.weight >= PIECE_WEIGHT_MAX {
+            listing.weight = 0;
             self.lane_pieces.extend(listing.writer.take());
         }
         let link = Link { lane: listing.lane, position: row.key.position };
@@ -141,3 +146,5 @@ impl Freezing {
 }
 
 const BUCKET_BITS: u32 = 8;
+/// The hot rows that one entry evicts.
+const PIECE_WEIGHT_MAX: usize = 32_768;

@@ -44,6 +44,8 @@ pub(super) struct ListedRow {
     pub key: RowKey,
     pub tags: [Option<u64>; 2],
     pub value: Range<usize>,
+    /// The hot rows that it stands for.
+    pub weight: usize,
 }
 
 impl RowKey {
@@ -64,7 +66,7 @@ impl RowBatch {
     }
 
     pub(super) fn skipped(&self) -> u64 {
-        u64_of(self.visited - self.rows.len())
+        u64_of(self.visited - self.rows.iter().map(|row| row.weight).sum::<usize>())
     }
 
     /// Returns true once the listing must stop. A later call continues it.
@@ -78,11 +80,17 @@ impl RowBatch {
     /// # Panics
     /// If the keys do not ascend.
     pub fn push(&mut self, key: RowKey, tags: [Option<u64>; 2], value: &[u8]) {
+        self.push_joined(key, tags, value, 1);
+    }
+
+    /// Like [`Self::push`], for a row that joins `weight` hot ones.
+    pub(crate) fn push_joined(&mut self, key: RowKey, tags: [Option<u64>; 2], value: &[u8], weight: usize) {
         self.skip(key);
+        self.visited += weight - 1;
         if value.len() <= VALUE_BYTES_MAX {
             let start = self.values.len();
             self.values.extend_from_slice(value);
-            self.rows.push(ListedRow { key, tags, value: start..self.values.len() });
+            self.rows.push(ListedRow { key, tags, value: start..self.values.len(), weight });
         }
     }
 

@@ -148,7 +148,8 @@ impl Search {
             }
             for (_, need) in needs {
                 let Need::Range { lane, from, until, count } = *need else { continue };
-                let limits = Limits { section: Section::Lane(lane), from, until, read_ahead: READ_AHEAD };
+                let read_ahead = if count > FEW_ROWS { READ_AHEAD } else { 1 };
+                let limits = Limits { section: Section::Lane(lane), from, until, read_ahead };
                 self.tasks
                     .push((id, Task::Rows { lane, scan: Scan::new(table.runs.iter(), limits), left: count }));
             }
@@ -279,3 +280,5 @@ pub fn admit_all(state: &mut dyn Tiered, log: &dyn Fn(Op) -> Option<Bytes>) {
 
 /// The frames of one read, for rows that are admitted in order.
 const READ_AHEAD: u32 = 8;
+/// So few rows mostly lie in one block.
+const FEW_ROWS: u64 = 16;

@@ -159,6 +159,10 @@ impl<A: ChrApplication> Twins<A> {
         while self.build() {}
     }
 
+    pub(crate) fn snapshot_bytes(&self) -> usize {
+        slices(self.tiered.application(), self.tiered.state()).iter().map(Vec::len).sum()
+    }
+
     pub(crate) fn assert_equal_states(&self) {
         let application = self.tiered.application();
         let mut state = self.tiered.state().clone();
@@ -189,7 +193,7 @@ impl<A: ChrApplication> Twins<A> {
         has_work
     }
 
-    fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         let application = self.tiered.application().clone();
         let mut state = application.genesis(self.tiered.init());
         for slice in slices(&application, self.tiered.state()) {
