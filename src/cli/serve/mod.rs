@@ -95,7 +95,7 @@ pub(super) struct ServeArgs {
     )]
     chronosdb: Option<String>,
     /// The memory for events in requests, responses, caches and webhook posts, such as 512MiB
-    /// [default: 1GiB].
+    /// [default: 1GiB, or a quarter of a `memory` below 4GiB].
     #[arg(long, env = "CHRONON_BUFFER_MEMORY", value_name = "SIZE")]
     buffer_memory: Option<String>,
     /// The memory beyond which events and message ids move to disk, such as 1GiB [default: half of the

@@ -348,12 +348,19 @@ pub fn switch(settings: &Settings, key: &'static str) -> Result<bool, ConfigErro
     if settings.contains_key(key) { get(settings, key, parse_switch) } else { Ok(false) }
 }
 
-/// Reads the key `buffer_memory`, or returns its default.
+/// Reads the key `buffer_memory`, or returns its default, which the key `memory` may lower.
 pub fn buffers(settings: &Settings) -> Result<Buffers, ConfigError> {
     const KEY: &str = "buffer_memory";
     let is_allowed = |bytes: &usize| (Buffers::BYTES_MIN..=1 << 40).contains(bytes);
     let parse = |text: &str| parse_size(text).filter(is_allowed).map(Buffers::of);
-    if settings.contains_key(KEY) { get(settings, KEY, parse) } else { Ok(Buffers::default()) }
+    if settings.contains_key(KEY) {
+        get(settings, KEY, parse)
+    } else if settings.contains_key("memory") {
+        let share = usize::try_from(memory(settings)? / 4).unwrap_or(usize::MAX);
+        Ok(Buffers::of(share.clamp(Buffers::BYTES_MIN, Buffers::BYTES_DEFAULT)))
+    } else {
+        Ok(Buffers::default())
+    }
 }
 
 /// Parses a whole number with an optional unit. As in Kubernetes, `M` and `MB` are decimal, and `Mi`

@@ -166,6 +166,22 @@ fn errors_name_the_source_key_value_and_allowed_values() {
 }
 
 #[test]
+fn the_buffers_take_a_quarter_of_a_given_memory() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for (text, mebibytes) in [
+        ("", 1024),
+        ("memory = '1GiB'", 256),
+        ("memory = '64MiB'", 128),
+        ("memory = '64GiB'", 1024),
+        ("memory = '1GiB'\nbuffer_memory = '2GiB'", 2048),
+    ] {
+        std::fs::write(&file, text).unwrap();
+        let buffers = super::buffers(&read_file(file.path()).unwrap()).unwrap();
+        assert_eq!(2 * buffers.requests, mebibytes << 20, "{text}");
+    }
+}
+
+#[test]
 fn a_missing_file_is_named() {
     let error = read_file(&PathBuf::from("/nowhere/c.toml")).unwrap_err().to_string();
     assert_eq!(error, "configuration file /nowhere/c.toml: No such file or directory (os error 2)");

@@ -21,9 +21,9 @@ def time_of(second):
     return f"{START + datetime.timedelta(seconds=second):%Y-%m-%dT%H:%M:%S}.000Z"
 
 
-def publish(api, dues, ids):
+def publish(api, dues, ids, **options):
     """Returns the status of each event, and repeats a batch that meets an election."""
-    events = [{"id": id, "at": dues[id], "payload": id} for id in ids]
+    events = [{"id": id, "at": dues[id], "payload": id} | options for id in ids]
 
     def statuses():
         response = api.exchange("POST", f"{TOPIC}/batch", {"events": events})
@@ -124,3 +124,42 @@ class EventsOnDisk(unittest.TestCase):
             acks = [{"delivery_id": delivery["delivery_id"], "action": "ack"} for delivery in deliveries]
             api.post("/v1/settlements", {"settlements": acks})
         self.assertEqual(payloads, ids)
+
+    def test_lanes_retries_and_dead_letters_on_disk_outlast_a_kill_of_all_nodes(self):
+        members = self.enterContext(cluster(nodes.BINARY, 3, "--http-api", MEMORY))
+        api = Client(members[0].ports["http"])
+        group = f"{TOPIC}/groups/g"
+        api.put(TOPIC, {"partitions": 1})
+        api.put(group, {"backoff": "1h", "max_backoff": "1h", "lease": "10m"}, 204)
+
+        def work(count, **settlement):
+            def claim():
+                response = api.exchange("POST", f"{group}/claim", {"wait": "5s", "count": count})
+                return response.status == 200 and response.json["deliveries"]
+
+            deliveries = until(claim)
+            steps = [{"delivery_id": delivery["delivery_id"]} | settlement for delivery in deliveries]
+            until(lambda: api.exchange("POST", "/v1/settlements", {"settlements": steps}).status == 200)
+            return [delivery["id"] for delivery in deliveries]
+
+        dues = {f"e{number}": "2020-01-01T00:00:00Z" for number in range(EVENTS)}
+        ids = list(dues)
+        publish(api, dues, ids[:BATCH], flow="large")
+        self.assertEqual(work(10, action="fail", reason="later"), ids[:10])
+        self.assertEqual(work(10, action="fail", reason="never", give_up=True), ids[10:20])
+        for start in range(BATCH, EVENTS, BATCH):
+            publish(api, dues, ids[start : start + BATCH], flow="small" if start == 4 * BATCH else "large")
+        until(lambda: bytes_on_disk(api) > 0)
+        for member in members:
+            member.kill()
+        for member in members:
+            member.start()
+        for member in members:
+            member.wait_ready()
+
+        until(lambda: api.exchange("GET", f"{TOPIC}/events/e0").status == 200)
+        self.assertEqual([attempt["reason"] for attempt in api.get(f"{TOPIC}/events/e0")["attempts"]], ["later"])
+        letters = api.get(f"{group}/dead-letters")["dead_letters"]
+        self.assertEqual({letter["id"]: letter["reason"] for letter in letters}, dict.fromkeys(ids[10:20], "never"))
+        self.assertEqual(api.post(f"{group}/redrive", {"all": True})["redriven"], 10)
+        self.assertCountEqual(work(100, action="ack"), ids[10:60] + ids[4 * BATCH : 4 * BATCH + 50])
