@@ -58,8 +58,9 @@ pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
     let interval = cx.config().timeouts.reconcile * 2;
     cx.repeat((Planner::new(archiving), interval), |cx, (planner, pause)| {
         cx.sleep(std::mem::replace(pause, interval))?;
-        let (began, PinnedArchive { mut cuts, lacks_space, has_runs, .. }) =
+        let (began, PinnedArchive { mut cuts, lacks_space, has_runs, run_bytes, .. }) =
             cx.once(|shared| (shared.now(), pinned(shared, group)))?;
+        planner.follow_runs(run_bytes);
         if !cuts.is_empty() && !lacks_space {
             let limit = cx.attempt("compact an archive", |cx| history::compaction_limit(cx, group))?;
             let Some(limit) = limit else { return Ok(Next::Again) };

@@ -16,6 +16,8 @@ const SPARSE_CHUNKS_MIN: u64 = 8;
 const LOSSLESS_ROUNDS: u32 = 2;
 /// The least estimate of the stored size of an event beside its payload and meta.
 const EVENT_OVERHEAD_BYTES: u64 = 128;
+/// The most bytes of runs that one copy accounts for. A large merge may fall into the time of a few copies.
+const ROW_OVERHEAD_BYTES_MAX: u64 = 8192;
 /// An archive that has not changed is surveyed this often: its events may have ended.
 const SURVEY_AGAIN_AFTER: Duration = Duration::from_secs(30);
 /// A survey reads much of the state, so one that finds nothing is followed by a pause this many times as long.
@@ -31,6 +33,10 @@ pub(super) struct Planner {
     free_below: Op,
     full_rounds: u32,
     last_copies: Overhead,
+    /// The bytes of runs that followed from the last copies, or `None` until the round after them.
+    last_rows: Option<u64>,
+    /// The node's count of the bytes of runs, at the start of this round.
+    run_bytes: u64,
     /// The time and the longest prefix of the last survey while there was space.
     surveyed: Option<(Duration, Overlong)>,
     rests_until: Duration,
@@ -87,9 +93,19 @@ impl Planner {
             free_below: Op::GENESIS,
             full_rounds: 0,
             last_copies: Overhead::default(),
+            last_rows: None,
+            run_bytes: 0,
             surveyed: None,
             rests_until: Duration::ZERO,
         }
+    }
+
+    /// Begins a round. A copy changes its event's row, which is then written to a run and merged again. That leaves
+    /// garbage between the copies, for which they must not be copied once more.
+    pub(super) fn follow_runs(&mut self, run_bytes: u64) {
+        let written = run_bytes.saturating_sub(self.run_bytes);
+        self.last_rows.get_or_insert(written.min(self.last_copies.events * ROW_OVERHEAD_BYTES_MAX));
+        self.run_bytes = run_bytes;
     }
 
     /// Returns the survey for this round, if one is due. `cuts` are ordered shortest first.
@@ -117,6 +133,7 @@ impl Planner {
         self.free_below = self.free_below.max(below);
         self.full_rounds = 0;
         self.last_copies = copies;
+        self.last_rows = None;
     }
 
     /// Notes that a survey has found nothing to do.
@@ -132,7 +149,13 @@ impl Planner {
         let candidates: Vec<_> =
             pinned.map(|cut| Candidate { cut: *cut, events: 0, room: budget(cut) }).collect();
         let pinned_chunks = candidates.last()?.cut.chunks;
-        Some(Survey { reason, candidates, last_copies: self.last_copies, pinned_chunks })
+        let row_bytes = match reason {
+            Reason::Sparse | Reason::Overlong => self.last_rows.unwrap_or_default(),
+            // A full disk gets no new runs.
+            Reason::DiskFull | Reason::DiskStillFull => 0,
+        };
+        let last_copies = Overhead { bytes: self.last_copies.bytes + row_bytes, ..self.last_copies };
+        Some(Survey { reason, candidates, last_copies, pinned_chunks })
     }
 }
 
@@ -248,6 +271,21 @@ mod tests {
         assert_eq!(chosen(&mut planner, true, &events), Some(16));
         planner.compacted(Op::GENESIS, Overhead { events: 8000, bytes: 8000 * 2000 });
         assert_eq!(chosen(&mut planner, true, &events), None);
+    }
+
+    #[test]
+    fn the_runs_of_the_last_copies_do_not_cause_the_next() {
+        let events = [(1, 1); 8000];
+        let mut planner = planner(256);
+        planner.follow_runs(1 << 30);
+        planner.compacted(Op::GENESIS, Overhead { events: 8000, bytes: 8000 * 100 });
+        let mut without_runs = planner.clone();
+        without_runs.follow_runs(1 << 30);
+        assert_eq!(chosen(&mut without_runs, false, &events), Some(16));
+
+        planner.follow_runs((1 << 30) + 8000 * 2000);
+        assert_eq!(chosen(&mut planner, false, &events), None);
+        assert_eq!(chosen(&mut planner, true, &events), Some(16));
     }
 
     #[test]

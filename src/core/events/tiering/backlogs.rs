@@ -8,7 +8,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::events::agenda::Alarm;
-use crate::events::api::command::{Disposition, EventsCommand, GroupOptions, Holder, Settlement, Start};
+use crate::events::api::command::{
+    Disposition, EventsCommand, GrantId, GroupOptions, Holder, Settlement, Start,
+};
 use crate::events::api::job_calls::{EventPlace, JobCommand};
 use crate::events::api::log_command::LogCommand;
 use crate::events::backlog::Stage;
@@ -55,7 +57,7 @@ pub(super) struct BacklogUse {
     /// It may end other deliveries than those in `endings`, or change their limits.
     has_other_endings: bool,
     may_add_lanes: bool,
-    is_wakeup: bool,
+    pub is_wakeup: bool,
 }
 
 /// The first events of one stage from a sequence number on.
@@ -84,7 +86,7 @@ impl<'a> BacklogUses<'a> {
         for alarm in self.state.agenda.due(now).take(usize_of(ALARMS_MAX.into())) {
             let Some(partition) = self.state.partitions.get(&alarm.topic()) else { continue };
             let Some(effect) = self.effect_on(Some(partition)) else { continue };
-            effect.add_alarm(alarm);
+            effect.add_alarm(partition, alarm);
             // The alarm of an event on disk also stands for the later timers there.
             let timers = match alarm {
                 Alarm::Expires { seq, .. } if partition.backlog.cold.contains(seq) => {
@@ -183,13 +185,19 @@ impl BacklogUse {
         if group.retiring() { self.is_wakeup } else { self.retires(&group.head.name) }
     }
 
-    fn add_alarm(&mut self, alarm: Alarm) {
+    fn add_alarm(&mut self, partition: &Partition, alarm: Alarm) {
         self.is_wakeup = true;
         self.finished += 1;
         match alarm {
             Alarm::Unsettled { seq, .. } => _ = self.endings.deliveries.insert(seq),
             Alarm::Paced { flow, .. } => self.endings.paced_flows.extend(flow),
-            Alarm::Expires { .. } | Alarm::LeaseExpired { .. } => self.has_other_endings = true,
+            Alarm::LeaseExpired { group, member, .. } => {
+                for seq in partition.groups[&group].in_flight_of(member, GrantId::default()) {
+                    self.endings.deliveries.insert(seq);
+                    self.finished += 1;
+                }
+            }
+            Alarm::Expires { .. } => self.has_other_endings = true,
             Alarm::Due { .. }
             | Alarm::BackoffEnded { .. }
             | Alarm::Grant { .. }

@@ -50,7 +50,7 @@ impl Partition {
         let bounds = self.retention_bounds(now);
         effect.is_irregular()
             || first.is_some_and(|(seq, ready)| bounds.is_exceeded_by(seq, ready.at, self.backlog.bytes()))
-            || effect.endings.deliveries.iter().any(|seq| group.is_overdue(*seq))
+            || effect.endings.deliveries.iter().any(|seq| group.is_overdue(*seq) && !effect.is_wakeup)
     }
 }
 

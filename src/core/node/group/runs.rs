@@ -24,6 +24,10 @@ pub(in crate::node) struct GroupRuns {
     proposed: Op,
     /// The op of the last change that it has applied.
     changed: Op,
+    /// The size of all changes that it has applied since it started.
+    pub written_bytes: u64,
+    /// The number by which recent changes have outnumbered the other entries, up to twice [`LEAD_MAX`].
+    lead: u32,
     /// States that have been or may become the current snapshot, oldest first: their ops and their oldest pieces.
     snapshots: VecDeque<(Op, Option<Op>)>,
     stall: Option<Stall>,
@@ -94,6 +98,16 @@ impl GroupRuns {
         self.builder = Builder::default();
         self.builder.space = space;
         self.surveyed_at = None;
+    }
+
+    /// Lets more rows stay hot while changes fill most of the log. With a share below the rows that its entries use, a
+    /// group would otherwise write those again after each entry, and have no time for its commands.
+    fn damped_tuning(&self) -> Tuning {
+        let spared_rows = if self.lead > LEAD_MAX { SPARED_ROWS } else { 0 };
+        Tuning {
+            hot_rows_max: self.tuning.hot_rows_max.map(|rows| rows.saturating_add(spared_rows)),
+            ..self.tuning
+        }
     }
 
     /// Drops all that belongs to a state which has been replaced.
@@ -173,7 +187,8 @@ impl<A: ChrApplication> Group<A> {
             self.replica.leads() && self.halted.is_none() && self.replica.init().archive.is_some();
         if let Some(state) = self.executor.tiered().filter(|_| may_build && self.runs.surveyed_at != applied)
         {
-            self.runs.builder.survey(state, &self.runs.tuning);
+            let tuning = self.runs.damped_tuning();
+            self.runs.builder.survey(state, &tuning);
             self.runs.surveyed_at = applied;
             self.runs.unsurveyed_bytes = 0;
         }
@@ -186,7 +201,10 @@ impl<A: ChrApplication> Group<A> {
             self.runs.applier.apply(&mut self.executor, entry, source, &mut self.executed, marks)?;
         if entry.header().changes_run() {
             self.runs.changed = entry.op();
+            self.runs.written_bytes += u64::from(entry.header().payload_bytes());
+            self.runs.lead = (self.runs.lead + 1).min(2 * LEAD_MAX);
         } else if applied == Applied::Now {
+            self.runs.lead = self.runs.lead.saturating_sub(1);
             self.runs.unsurveyed_bytes =
                 self.runs.unsurveyed_bytes.saturating_add(entry.header().payload_bytes().into());
         }
@@ -222,6 +240,8 @@ impl<A: ChrApplication> Group<A> {
     }
 }
 
+const LEAD_MAX: u32 = 32;
+const SPARED_ROWS: u64 = 1024;
 const REVIEW_EVERY: Nanos = Nanos::from_secs(1);
 /// A command adds a row with no fewer bytes than about twice this.
 const SURVEY_BYTES_FOR_A_ROW: u64 = 16;

@@ -21,6 +21,8 @@ pub struct PinnedArchive {
     pub journal_room: u64,
     /// Some rows of the group's state may be on disk, so a scan of it is expensive.
     pub has_runs: bool,
+    /// The bytes that runs have added to the log since this node started.
+    pub run_bytes: u64,
 }
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
@@ -35,6 +37,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             lacks_space: running.lacks_space(group, self.config.node, &self.engine),
             journal_room: self.engine.journal_room(),
             has_runs: group.runs.hold().is_some(),
+            run_bytes: group.runs.written_bytes,
         })
     }
 

@@ -96,8 +96,10 @@ impl Group {
         QueueKind::all().map(|kind| self.cold_queue(kind).len()).sum()
     }
 
+    /// Lists the events that wait on disk, except those in their backoff, which only a timer ends.
     pub(in crate::events) fn cold_seqs(&self) -> impl Iterator<Item = u64> {
-        QueueKind::all().flat_map(|kind| self.cold_queue(kind).iter()).map(|entry| entry.seq)
+        let kinds = QueueKind::all().filter(|kind| *kind != QueueKind::Resting);
+        kinds.flat_map(|kind| self.cold_queue(kind).iter()).map(|entry| entry.seq)
     }
 
     pub(in crate::events) fn cold_backoffs(&self) -> &PackedQueue {
