@@ -27,6 +27,7 @@ from launcher import Node
 KINDS = ("flows", "keys", "retries", "dead", "expiring")
 BATCH = 1_000
 CHECKED_MAX = 50_000
+BACKOFF_SECONDS = 36_000
 TOPIC = "/topics/t"
 GROUP = f"{TOPIC}/groups/g"
 # A node tidies up after 10 to 20 quiet seconds.
@@ -54,7 +55,8 @@ def work(api: Api, settlement: dict[str, object], wait: str = "60s") -> list[int
 
 def fill(api: Api, kind: str, count: int) -> None:
     api.call("PUT", TOPIC, {"partitions": 1, "max_dead_letters": count})
-    api.call("PUT", GROUP, {"ordered": kind == "keys", "backoff": "10h", "max_backoff": "10h"})
+    backoff = f"{BACKOFF_SECONDS}s"
+    api.call("PUT", GROUP, {"ordered": kind == "keys", "backoff": backoff, "max_backoff": backoff})
     failure: dict[str, object] = {"action": "fail", "reason": "no database", "give_up": kind == "dead"}
     for first in range(0, count, BATCH):
         events = [event_of(kind, number) for number in range(first, first + BATCH)]
@@ -79,6 +81,7 @@ def megabytes(node: Node, key: str) -> int:
 
 def measure(binary: str, kind: str, count: int) -> None:
     with running(binary, "--memory=512MiB") as node:
+        began = time.monotonic()
         fill(Api(node), kind, count)
         time.sleep(QUIET_SECONDS)
         idle = megabytes(node, "VmRSS")
@@ -88,7 +91,9 @@ def measure(binary: str, kind: str, count: int) -> None:
         node.wait_ready()
         api = Api(node)
         if kind in ("keys", "retries"):
-            api.call("POST", "/dev/clock", {"advance": "11h"})
+            # An advance stops at every timer, so the backoffs themselves end in real time.
+            seconds = int(BACKOFF_SECONDS - (time.monotonic() - began))
+            api.call("POST", "/dev/clock", {"advance": f"{seconds}s"})
         checked = min(count, CHECKED_MAX)
         before = processor_ms(node)
         drain(api, kind, checked)
