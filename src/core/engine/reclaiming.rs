@@ -3,7 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::{DiskOut, Engine, Overlong, Running};
+use super::{DiskOut, Engine, EnginePhase, Overlong, Running};
 use crate::types::{GroupId, Monotonic, Op, Ordinal};
 
 impl Engine {
@@ -39,6 +39,23 @@ impl Engine {
     /// Returns true if the journal has hardly grown for some seconds.
     pub(crate) fn is_calm(&self) -> bool {
         self.running().is_some_and(Running::is_calm)
+    }
+
+    /// Returns true if an allocation has run out of space since the boot.
+    pub(crate) fn is_scarce(&self) -> bool {
+        self.running().is_some_and(Running::is_scarce)
+    }
+
+    /// Returns the size of the reserve on a disk with space.
+    pub(crate) fn reserve_bytes(&self) -> u64 {
+        self.running().map_or(0, Running::reserve_wanted)
+    }
+
+    /// Sets the size of the largest next snapshot among the groups with runs. Only a snapshot frees their chunks.
+    pub(crate) fn reserve_for_runs(&mut self, snapshot_bytes: Option<u64>) {
+        if let EnginePhase::Running(running) = &mut self.phase {
+            running.snapshot_bytes_with_runs = snapshot_bytes;
+        }
     }
 
     /// Returns the bytes that the journal can take without a new file.

@@ -53,6 +53,10 @@ impl ColdReferences {
         self.0.first().map(|(span, _)| Op::new(span * SPAN_OPS))
     }
 
+    pub(in crate::events) fn first_from(&self, from: Op) -> Option<Op> {
+        first_from(&self.0, from)
+    }
+
     /// Returns the op after each span that begins at `from` or later, and the payloads in it.
     pub(in crate::events) fn spans_from(&self, from: Op) -> impl Iterator<Item = (Op, Payloads)> {
         self.0
@@ -100,6 +104,16 @@ impl References {
     pub(in crate::events) fn first(&self) -> Option<Op> {
         self.0.first().map(|(span, _)| Op::new(span * SPAN_OPS))
     }
+
+    pub(in crate::events) fn first_from(&self, from: Op) -> Option<Op> {
+        first_from(&self.0, from)
+    }
+}
+
+/// Returns the first op from `from` on that may be referenced.
+fn first_from<V: Clone>(spans: &PersistentMap<u64, V>, from: Op) -> Option<Op> {
+    let (span, _) = spans.range(Bound::Included(&(from.get() / SPAN_OPS))).next()?;
+    Some(Op::new(span * SPAN_OPS).max(from))
 }
 
 /// Ops of a span. A longer span saves memory, but keeps more unreferenced entries on disk, and an

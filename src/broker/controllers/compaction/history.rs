@@ -92,7 +92,13 @@ pub(super) fn compaction_limit(cx: &mut Context<'_>, group: GroupId) -> Step<Opt
     let view = view_of(cx, group)?;
     let has_uploaded_history =
         |view: &Arc<HistoryView>| view.first_with_history.is_some_and(|first| first < view.uploaded);
-    Ok(view.filter(has_uploaded_history).map(|view| view.uploaded))
+    Ok(view.filter(has_uploaded_history).and_then(|view| view.next_to_upload))
+}
+
+/// Returns true if the group's settled events can leave the disk for object storage.
+pub(super) fn can_upload(shared: &Shared, group: GroupId) -> bool {
+    let objects = &shared.router.objects;
+    objects.settings.is_some() && objects.problem.is_none() && shared.form(group) != Form::Folded
 }
 
 /// Returns `None` until the group has the schema for objects.
@@ -132,7 +138,7 @@ fn upload(
             if archive.lacks_space { 0 } else { local_bytes / u64::from(archiving.chunk_bytes) };
         before_newest(&archive.cuts, local_chunks)
     })?;
-    let first = view.uploaded.max(view.first_reference.unwrap_or_default());
+    let Some(first) = view.next_to_upload else { return Ok(false) };
     let is_due = |below: &Op| {
         *below > first.max(rounds.too_short_below) && view.first_with_history.is_some_and(|op| op < *below)
     };
@@ -188,7 +194,7 @@ fn read_object(
 /// Lets the nodes drop the uploaded entries, up to the first one that an unfinished event refers to.
 fn release(cx: &mut Context<'_>, group: GroupId, view: &HistoryView, rounds: &mut Rounds) -> Step<()> {
     let began = cx.now()?;
-    let dropped = view.released.max(view.first_reference.unwrap_or(view.uploaded));
+    let dropped = view.next_to_release.unwrap_or(view.uploaded);
     let below = view.uploaded.min(view.first_staged.unwrap_or(view.uploaded));
     if below <= dropped || began < rounds.next_release_at {
         return Ok(());

@@ -58,10 +58,17 @@ pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
     let interval = cx.config().timeouts.reconcile * 2;
     cx.repeat((Planner::new(archiving), interval), |cx, (planner, pause)| {
         cx.sleep(std::mem::replace(pause, interval))?;
-        let (began, PinnedArchive { mut cuts, lacks_space, has_runs, run_bytes, .. }) =
+        let (began, PinnedArchive { mut cuts, lacks_space, has_runs, run_bytes, awaits_runs, .. }) =
             cx.once(|shared| (shared.now(), pinned(shared, group)))?;
         planner.follow_runs(run_bytes);
-        if !cuts.is_empty() && !lacks_space {
+        if awaits_runs {
+            return Ok(Next::Again);
+        }
+        let can_upload = lacks_space && cx.once(|shared| history::can_upload(shared, group))?;
+        if can_upload {
+            planner.spare_settled();
+        }
+        if !cuts.is_empty() && (!lacks_space || can_upload) {
             let limit = cx.attempt("compact an archive", |cx| history::compaction_limit(cx, group))?;
             let Some(limit) = limit else { return Ok(Next::Again) };
             cuts.retain(|cut| limit.is_none_or(|limit| cut.below <= limit));
@@ -207,7 +214,8 @@ fn await_journal_room(cx: &mut Context<'_>, group: GroupId, bytes: usize, done: 
         let archive = cx.once(|shared| shared.status.pinned.get(&group).cloned())?;
         let archive = archive
             .ok_or_else(|| Refused::Unavailable(format!("this node no longer leads group {group}")))?;
-        if !archive.lacks_space || ROOM_TIMES * u64_of(*unreported + bytes) <= archive.journal_room {
+        let has_room = ROOM_TIMES * u64_of(*unreported + bytes) <= archive.journal_room;
+        if !archive.lacks_space || (has_room && !archive.awaits_runs) {
             return Ok(Next::Done);
         }
         if cx.now()? >= deadline {

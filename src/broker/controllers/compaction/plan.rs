@@ -108,6 +108,11 @@ impl Planner {
         self.run_bytes = run_bytes;
     }
 
+    /// Keeps this round from dropping settled events.
+    pub(super) fn spare_settled(&mut self) {
+        self.full_rounds = 0;
+    }
+
     /// Returns the survey for this round, if one is due. `cuts` are ordered shortest first.
     pub(super) fn plan(&mut self, now: Duration, cuts: &[Overlong], lacks_space: bool) -> Option<Survey> {
         self.full_rounds = if lacks_space { self.full_rounds.saturating_add(1) } else { 0 };

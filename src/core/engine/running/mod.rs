@@ -71,6 +71,8 @@ pub(in crate::engine) struct Running {
     rewrites: Rewrites,
     scrub: Scrub,
     space: Space,
+    /// See [`crate::engine::Engine::reserve_for_runs`].
+    pub snapshot_bytes_with_runs: Option<u64>,
     calm: Calm,
     reclaiming: Reclaiming,
     /// True if, on a full disk, the spare segment has its turn to allocate before a snapshot.
@@ -115,6 +117,7 @@ impl Running {
             ),
             rewrites: Rewrites::default(),
             space,
+            snapshot_bytes_with_runs: None,
             calm: Calm::default(),
             reclaiming: Reclaiming::default(),
             spare_comes_first: true,
@@ -239,6 +242,10 @@ impl Running {
         self.space.is_full()
     }
 
+    pub(in crate::engine) fn is_scarce(&self) -> bool {
+        self.space.is_scarce()
+    }
+
     /// Maintains the reserve. On a full disk, releases unneeded files and retries.
     pub(in crate::engine) fn keep_space(
         &mut self,
@@ -294,10 +301,12 @@ impl Running {
     }
 
     /// Returns the target size of the reserve: room for the journal, plus two copies of the largest snapshot.
-    fn reserve_wanted(&self) -> u64 {
-        let largest = self.manifest.body().snapshots.iter().map(|meta| meta.name.file_bytes()).max();
-        // A journal whose segments are all lent needs two new ones before it can reuse any.
-        let segments = if self.lends() && self.files.table.has_loans() { 3 } else { 1 };
+    pub(in crate::engine) fn reserve_wanted(&self) -> u64 {
+        let current = self.manifest.body().snapshots.iter().map(|meta| meta.name.file_bytes());
+        let largest = current.chain(self.snapshot_bytes_with_runs).max();
+        // A journal whose segments are all lent needs two new ones before it can reuse any. Moves of runs need as much.
+        let has_loans = self.lends() && self.files.table.has_loans();
+        let segments = if has_loans || self.snapshot_bytes_with_runs.is_some() { 3 } else { 1 };
         (segments * self.config.segment_bytes + 2 * largest.unwrap_or(0))
             .next_multiple_of(self.config.segment_bytes)
     }

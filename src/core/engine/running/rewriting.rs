@@ -116,7 +116,8 @@ impl Running {
             sparse.filter(|(_, slot)| table.borrowers(*slot).all(|chunk| may_rewrite(&chunk))).collect();
         // On a busy node, the oldest segments are about to lose their other chunks too.
         let tolerated = if self.calm.is_on() || self.space.is_scarce() { 0 } else { SPARSE_SEGMENTS_MAX };
-        let emptiest = sparse.iter().min().filter(|_| table.is_complete() && sparse.len() > tolerated);
+        let is_due = table.is_complete() && sparse.len() > tolerated && !self.does_journal_await_chunks();
+        let emptiest = sparse.iter().min().filter(|_| is_due);
         let borrower = emptiest.and_then(|(_, slot)| table.borrowers(*slot).next());
         borrower.or_else(|| {
             self.files.unindexed.iter().copied().find(may_rewrite).filter(|_| !self.space.is_full())

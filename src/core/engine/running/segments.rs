@@ -54,6 +54,14 @@ impl Running {
         oldest.is_some_and(is_pinned) || !self.snapshots.corrupt().is_empty()
     }
 
+    /// Returns true if a disk with space has a journal beyond its limit, which only new chunks can shorten. Groups refuse
+    /// commands meanwhile, so those chunks come before rewrites.
+    pub(super) fn does_journal_await_chunks(&self) -> bool {
+        let is_unsealed = |(group, op)| self.archiving(group).is_some() && self.sealed(group) < op;
+        let oldest = self.journal.sealed().front().filter(|_| !self.space.is_full() && self.is_too_long());
+        oldest.is_some_and(|oldest| oldest.entries().any(is_unsealed))
+    }
+
     /// Truncates orphaned segment files, which an earlier process freed and did not reuse.
     pub(super) fn release_orphan_segments(&mut self) {
         let body = self.manifest.body();

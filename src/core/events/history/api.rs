@@ -54,6 +54,10 @@ pub struct HistoryView {
     pub first_reference: Option<Op>,
     /// Likewise for the partitions that retain settled events.
     pub first_with_history: Option<Op>,
+    /// The first entry from `uploaded` on that an event may refer to.
+    pub next_to_upload: Option<Op>,
+    /// Likewise from `released` on.
+    pub next_to_release: Option<Op>,
     /// The first entry with an event that a transaction has staged.
     pub first_staged: Option<Op>,
 }

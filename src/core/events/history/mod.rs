@@ -88,11 +88,11 @@ impl EventsState {
     /// Returns false if the command came too late, and has changed nothing.
     pub(super) fn change_history(&mut self, command: HistoryCommand, op: Op) -> bool {
         let first_reference = self.first_reference().unwrap_or(op);
+        let next_to_upload = self.first_reference_from(self.history.progress.uploaded).unwrap_or(op);
         let History { progress, objects } = &mut self.history;
         match command {
             HistoryCommand::Record(object) => {
-                let follows =
-                    (progress.uploaded..=progress.uploaded.max(first_reference)).contains(&object.first);
+                let follows = (progress.uploaded..=next_to_upload).contains(&object.first);
                 if !follows || object.end <= object.first || op < object.end {
                     return false;
                 }
@@ -140,6 +140,8 @@ impl EventsState {
             objects: u64_of(self.history.objects.len()),
             unused: Vec::from_iter(unused),
             first_reference,
+            next_to_upload: self.first_reference_from(uploaded),
+            next_to_release: self.oldest_referenced_op(),
             first_with_history: with_history.filter_map(Partition::first_reference).min(),
             first_staged: open().filter_map(|partition| partition.log.first_staged_op()).min(),
         }

@@ -47,7 +47,7 @@ fn release(state: &mut EventsState, below: u64, revision: u64) -> Option<u64> {
 #[test]
 fn an_object_must_leave_out_no_entry_that_an_event_refers_to() {
     let mut state = log();
-    let objects = [(17, 40), (16, 40), (16, 40), (41, 60), (40, 101), (40, 60)];
+    let objects = [(17, 40), (16, 40), (16, 40), (49, 60), (40, 101), (40, 60)];
     let recorded = objects.map(|(first, end)| change(&mut state, HistoryCommand::Record(object(first, end))));
 
     assert_eq!(recorded, [false, true, false, false, false, true]);
@@ -55,6 +55,18 @@ fn an_object_must_leave_out_no_entry_that_an_event_refers_to() {
         [15, 16, 39, 40, 60].map(|op| state.history.object_of(Op::new(op)).map(|object| object.end.get()));
     assert_eq!(found, [None, Some(40), Some(40), Some(60), None]);
     assert!(snapshot::resumes_anywhere(&state));
+}
+
+#[test]
+fn entries_without_events_are_neither_uploaded_nor_kept() {
+    let mut state = log();
+    change(&mut state, HistoryCommand::Record(object(16, 60)));
+    assert_eq!(state.history_view().next_to_upload, Some(Op::new(80)));
+    assert_eq!(release(&mut state, 60, 0), Some(80));
+
+    assert!(change(&mut state, HistoryCommand::Record(object(80, 90))));
+    assert_eq!(state.history_view().next_to_upload, None);
+    assert_eq!(release(&mut state, 90, 1), None);
 }
 
 #[test]

@@ -85,6 +85,18 @@ impl Partition {
         self.references.first().into_iter().chain(self.cold.references.first()).min()
     }
 
+    pub(in crate::events) fn first_reference_from(&self, from: Op) -> Option<Op> {
+        match self.first_reference()? {
+            first if from <= first => Some(first),
+            _ => self
+                .references
+                .first_from(from)
+                .into_iter()
+                .chain(self.cold.references.first_from(from))
+                .min(),
+        }
+    }
+
     /// `ahead` is the window of retention.
     pub(in crate::events) fn list_rows(
         &self,

@@ -22,13 +22,18 @@ use crate::types::Op;
 impl EventsState {
     /// Returns the op from which the log must be retained.
     pub(in crate::events) fn oldest_referenced_op(&self) -> Option<Op> {
-        self.first_reference().map(|first| first.max(self.history.progress.released))
+        self.first_reference_from(self.history.progress.released)
     }
 
     /// Returns an op below which no payload is needed, whether from a node or from object storage.
     pub(in crate::events) fn first_reference(&self) -> Option<Op> {
+        self.first_reference_from(Op::GENESIS)
+    }
+
+    /// Returns the first op from `from` on that may hold a needed payload.
+    pub(in crate::events) fn first_reference_from(&self, from: Op) -> Option<Op> {
         let open = self.partitions.values().filter(|partition| partition.closes.is_none());
-        open.filter_map(Partition::first_reference).min()
+        open.filter_map(|partition| partition.first_reference_from(from)).min()
     }
 
     /// Returns the partitions from this number on that may refer to entries below `below`.
@@ -109,7 +114,12 @@ impl EventsState {
         last: Option<Holder>,
     ) -> u64 {
         let next = if let Some(Holder::Ready { seq }) = last { seq.saturating_add(1) } else { 0 };
-        if below <= self.history.progress.uploaded { next.max(partition.first_awaited()) } else { next }
+        let first_local = partition.first_reference_from(self.history.progress.uploaded);
+        if first_local.is_none_or(|first| below <= first) {
+            next.max(partition.first_awaited())
+        } else {
+            next
+        }
     }
 }
 

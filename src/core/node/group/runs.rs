@@ -28,10 +28,23 @@ pub(in crate::node) struct GroupRuns {
     pub written_bytes: u64,
     /// The number by which recent changes have outnumbered the other entries, up to twice [`LEAD_MAX`].
     lead: u32,
-    /// States that have been or may become the current snapshot, oldest first: their ops and their oldest pieces.
-    snapshots: VecDeque<(Op, Option<Op>)>,
+    /// States that have been or may become the current snapshot, oldest first.
+    snapshots: VecDeque<SnapshotState>,
+    /// On a full disk, moves wait for a snapshot once the changes since the last one have this size.
+    unsaved_bytes_max: u64,
+    /// At the last review, a move or a snapshot was about to free chunks.
+    pub is_leaving_chunks: bool,
+    /// The hot rows at the last review.
+    pub hot_rows: u64,
     stall: Option<Stall>,
     next_review: Monotonic,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct SnapshotState {
+    op: Op,
+    oldest_piece: Option<Op>,
+    written_bytes: u64,
 }
 
 /// The rows for the entry after `applied` could not be read.
@@ -47,12 +60,12 @@ impl GroupRuns {
     pub(in crate::node) fn hold(&self) -> Option<Op> {
         // The oldest piece of a state never gets older, and a first one lies after the state.
         let hold =
-            |&(op, oldest_piece): &(Op, Option<Op>)| oldest_piece.or((self.changed > op).then(|| op.next()));
+            |state: &SnapshotState| state.oldest_piece.or((self.changed > state.op).then(|| state.op.next()));
         self.snapshots.iter().filter_map(hold).min()
     }
 
     pub(in crate::node) fn follow_snapshot(&mut self, saved: Op) {
-        while self.snapshots.get(1).is_some_and(|(op, _)| *op <= saved) {
+        while self.snapshots.get(1).is_some_and(|state| state.op <= saved) {
             self.snapshots.pop_front();
         }
     }
@@ -62,8 +75,22 @@ impl GroupRuns {
         self.cache.resize(tuning.cache_bytes);
     }
 
-    pub(in crate::node) fn set_space(&mut self, space: Space) {
+    pub(in crate::node) fn set_space(&mut self, space: Space, unsaved_bytes_max: u64) {
         self.builder.space = space;
+        self.unsaved_bytes_max = unsaved_bytes_max;
+        self.limit_moves();
+    }
+
+    /// A move frees nothing before the next snapshot, so moves must not take the space for that.
+    pub(in crate::node) fn awaits_snapshot(&self) -> bool {
+        let saved_bytes = self.snapshots.front().map_or(0, |state| state.written_bytes);
+        self.builder.space != Space::Enough && self.written_bytes - saved_bytes > self.unsaved_bytes_max
+    }
+
+    fn limit_moves(&mut self) {
+        if self.awaits_snapshot() {
+            self.builder.space = Space::Nothing;
+        }
     }
 
     pub(in crate::node) fn set_move_below(&mut self, op: Op) {
@@ -100,10 +127,10 @@ impl GroupRuns {
         self.surveyed_at = None;
     }
 
-    /// Lets more rows stay hot while changes fill most of the log. With a share below the rows that its entries use, a
-    /// group would otherwise write those again after each entry, and have no time for its commands.
-    fn damped_tuning(&self) -> Tuning {
-        let spared_rows = if self.lead > LEAD_MAX { SPARED_ROWS } else { 0 };
+    /// Lets more rows stay hot while changes fill most of the log, or the journal is over its quota. With a share below the
+    /// rows that its entries use, a group would otherwise write those again after each entry, and have no room for its commands.
+    fn damped_tuning(&self, is_over_quota: bool) -> Tuning {
+        let spared_rows = if is_over_quota || self.lead > LEAD_MAX { SPARED_ROWS } else { 0 };
         Tuning {
             hot_rows_max: self.tuning.hot_rows_max.map(|rows| rows.saturating_add(spared_rows)),
             ..self.tuning
@@ -125,7 +152,11 @@ impl<A: ChrApplication> Group<A> {
 
     /// Records that the present state may become the current snapshot.
     pub(in crate::node) fn note_snapshot_state(&mut self) {
-        let state = (self.executor.applied(), self.executor.oldest_piece());
+        let state = SnapshotState {
+            op: self.executor.applied(),
+            oldest_piece: self.executor.oldest_piece(),
+            written_bytes: self.runs.written_bytes,
+        };
         if self.runs.snapshots.len() >= SNAPSHOTS_MAX {
             self.runs.snapshots.pop_back();
         }
@@ -187,7 +218,7 @@ impl<A: ChrApplication> Group<A> {
             self.replica.leads() && self.halted.is_none() && self.replica.init().archive.is_some();
         if let Some(state) = self.executor.tiered().filter(|_| may_build && self.runs.surveyed_at != applied)
         {
-            let tuning = self.runs.damped_tuning();
+            let tuning = self.runs.damped_tuning(self.keeps_too_much);
             self.runs.builder.survey(state, &tuning);
             self.runs.surveyed_at = applied;
             self.runs.unsurveyed_bytes = 0;
@@ -203,6 +234,7 @@ impl<A: ChrApplication> Group<A> {
             self.runs.changed = entry.op();
             self.runs.written_bytes += u64::from(entry.header().payload_bytes());
             self.runs.lead = (self.runs.lead + 1).min(2 * LEAD_MAX);
+            self.runs.limit_moves();
         } else if applied == Applied::Now {
             self.runs.lead = self.runs.lead.saturating_sub(1);
             self.runs.unsurveyed_bytes =

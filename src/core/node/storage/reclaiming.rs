@@ -23,6 +23,8 @@ pub struct PinnedArchive {
     pub has_runs: bool,
     /// The bytes that runs have added to the log since this node started.
     pub run_bytes: u64,
+    /// Space is lacking, and runs are leaving the oldest chunks. Until they have, other copies free nothing.
+    pub awaits_runs: bool,
 }
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
@@ -32,9 +34,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let Lifecycle::Running(running) = &self.lifecycle else { return None };
         let group = self.group(id).filter(|group| group.replica.leads())?;
         let cuts = self.engine.archive_cuts(id, group.releases_payloads_below()?);
+        let lacks_space = running.lacks_space(group, self.config.node, &self.engine);
         Some(PinnedArchive {
             cuts,
-            lacks_space: running.lacks_space(group, self.config.node, &self.engine),
+            lacks_space,
+            awaits_runs: lacks_space && group.runs.hold().is_some() && group.runs.is_leaving_chunks,
             journal_room: self.engine.journal_room(),
             has_runs: group.runs.hold().is_some(),
             run_bytes: group.runs.written_bytes,

@@ -16,6 +16,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let group_count = running.groups.iter().filter(|group| group.may_have_runs()).count();
         let tuning = self.run_tuning.share(group_count, self.config.limits.batch_bytes_max);
+        let unsaved_bytes_max = self.engine.reserve_bytes() / (RESERVE_TIMES * u64_of(group_count.max(1)));
         let now = self.now.monotonic;
         let mut retrying = Vec::new();
         let mut outdated = Vec::new();
@@ -32,26 +33,39 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             }
             group.runs.set_tuning(tuning);
             let has_room = self.engine.journal_room() >= ROOM_TIMES * u64_of(tuning.piece_bytes);
-            group.runs.set_space(match (lacks_space, has_room) {
+            let space = match (lacks_space, has_room) {
                 (false, _) => Space::Enough,
                 (true, true) => Space::ForMoves,
                 (true, false) => Space::Nothing,
-            });
-            if group.runs.is_review_due(now) {
-                let below = prefix_to_leave(group, &self.engine, lacks_space);
-                group.runs.set_move_below(below.unwrap_or_default());
-                outdated.extend(does_snapshot_pin_chunks(group, &self.engine).then_some(id));
+            };
+            group.runs.set_space(space, unsaved_bytes_max);
+            let is_outdated = group.runs.is_review_due(now) && review(group, &self.engine, lacks_space);
+            if is_outdated || group.runs.awaits_snapshot() {
+                outdated.push(id);
             }
             group.survey_runs();
         }
+        let with_runs = running.groups.iter().filter(|group| group.runs.hold().is_some());
+        self.engine.reserve_for_runs(with_runs.map(|group| group.runs.hot_rows * SAVED_ROW_BYTES).max());
         outdated.into_iter().for_each(|id| self.save_snapshot(id));
         retrying.into_iter().for_each(|id| self.with_group(id, effects, |_, _| {}));
     }
 }
 
+/// Plans the moves of a group. Returns true if it should take a snapshot. A busy node with space soon does so anyway.
+fn review<A: ChrApplication>(group: &mut Group<A>, engine: &Engine, lacks_space: bool) -> bool {
+    let below = prefix_to_leave(group, engine, lacks_space);
+    let is_outdated = (lacks_space || engine.is_calm()) && does_snapshot_pin_chunks(group, engine);
+    let tables = group.executor().tiered().map(|state| state.tables()).unwrap_or_default();
+    group.runs.hot_rows = tables.iter().map(|(_, rows)| rows).sum();
+    group.runs.is_leaving_chunks = below.is_some() || is_outdated;
+    group.runs.set_move_below(below.unwrap_or_default());
+    is_outdated
+}
+
 /// Returns the end of a prefix of the archive that only pieces keep, and that is mostly garbage.
 ///
-/// The shares are those of archive compaction. The copies take less than the prefix, so this comes to rest.
+/// The copies take less than the prefix, so this comes to rest.
 fn prefix_to_leave<A: ChrApplication>(group: &Group<A>, engine: &Engine, lacks_space: bool) -> Option<Op> {
     let state = group.executor().tiered().filter(|_| group.replica.leads())?;
     let Archiving { chunk_bytes, chunks_max } = group.replica.init().archive?;
@@ -62,6 +76,7 @@ fn prefix_to_leave<A: ChrApplication>(group: &Group<A>, engine: &Engine, lacks_s
         let live_eighths_max = match cut.chunks {
             _ if lacks_space => 7,
             chunks if chunks >= u64::from(chunks_max) => 4,
+            chunks if chunks >= SPARSE_CHUNKS_MIN && engine.is_scarce() => 4,
             chunks if chunks >= SPARSE_CHUNKS_MIN => 2,
             _ => return None,
         };
@@ -73,9 +88,9 @@ fn prefix_to_leave<A: ChrApplication>(group: &Group<A>, engine: &Engine, lacks_s
     cuts.filter_map(|cut| Some((room(&cut)?, cut.below))).max().map(|(_, below)| below)
 }
 
-/// Returns true if chunks stay only for the runs of the current snapshot. A busy node takes another soon anyway.
+/// Returns true if chunks stay only for the runs of the current snapshot.
 fn does_snapshot_pin_chunks<A: ChrApplication>(group: &Group<A>, engine: &Engine) -> bool {
-    let Some(hold) = group.runs.hold().filter(|_| engine.is_calm() || engine.is_full()) else { return false };
+    let Some(hold) = group.runs.hold() else { return false };
     let Some(needed) = group.releases_payloads_below() else { return false };
     let needed = group.executor().oldest_piece().map_or(needed, |oldest| oldest.min(needed));
     hold < needed && engine.archive_cuts(group.id(), hold).first().is_some_and(|cut| cut.below <= needed)
@@ -83,6 +98,10 @@ fn does_snapshot_pin_chunks<A: ChrApplication>(group: &Group<A>, engine: &Engine
 
 /// On a full disk, a copy takes at most the journal's room divided by this.
 const ROOM_TIMES: u64 = 4;
+/// The moves between two snapshots then take at most the released reserve divided by this, in the journal and in the archive.
+const RESERVE_TIMES: u64 = 8;
+/// An estimate of a hot row's size in a snapshot.
+const SAVED_ROW_BYTES: u64 = 128;
 const SPARSE_CHUNKS_MIN: u64 = 8;
 /// An entry's header and its place in a chunk's index.
 const ENTRY_OVERHEAD_BYTES: u64 = 256;
