@@ -64,8 +64,21 @@ fn choose(
     partitions: &[Partition],
 ) -> Step<Arc<Vec<LetterId>>> {
     let named = cx.once(|_| Arc::new(request.letters.iter().copied().collect::<SortedSet<_>>()))?;
-    let ((), chosen) =
-        scan(cx, (partitions, &request.group), (0, 0), (), |cx, partition, dead, (), chosen| {
+    let next_wanted = |partition: &Partition, seq| {
+        let next_of = |partition_id| {
+            named.range(LetterId { partition_id, seq }..=LetterId { partition_id, seq: u64::MAX }).next()
+        };
+        let next =
+            [partition.id, partition.shown_id].into_iter().filter_map(next_of).map(|letter| letter.seq).min();
+        if named.is_empty() { seq } else { next.unwrap_or(u64::MAX) }
+    };
+    let ((), chosen) = scan(
+        cx,
+        (partitions, &request.group),
+        (0, 0),
+        next_wanted,
+        (),
+        |cx, partition, dead, (), chosen| {
             let is_named = |seq| {
                 let ids = [partition.id, partition.shown_id];
                 named.is_empty()
@@ -94,7 +107,8 @@ fn choose(
                 )?;
             }
             Ok(Next::Again)
-        })?;
+        },
+    )?;
     Ok(chosen)
 }
 

@@ -50,6 +50,7 @@ fn list_newest(
         cx,
         (&partitions, &request.group),
         (0, 0),
+        |_, from| from,
         start,
         |_, partition, dead, newest, _: &mut Vec<()>| {
             let newest = Arc::make_mut(newest);
@@ -98,8 +99,13 @@ fn list_by_position(
         (0, if partitions.get(index).is_some_and(|partition| outage.spares(partition)) { seq } else { 0 });
     let partitions = outage.spared(&partitions[index..]);
     let state = (PageSize::default(), String::new());
-    let ((_, next), rows) =
-        scan(cx, (&partitions, group), start, state, |cx, partition, dead, (size, next), rows| {
+    let ((_, next), rows) = scan(
+        cx,
+        (&partitions, group),
+        start,
+        |_, from| from,
+        state,
+        |cx, partition, dead, (size, next), rows| {
             let room = limit - rows.len();
             let (grown, letters) = cx.collect(*size, |cx, size, letters| {
                 let Some(row) = dead.get(letters.len()).filter(|_| letters.len() < room) else {
@@ -118,7 +124,8 @@ fn list_by_position(
                 .map(|row| format!("{}:{}", partition.id, row.seq))
                 .unwrap_or_default();
             Ok(Next::again_if(next.is_empty()))
-        })?;
+        },
+    )?;
     Ok(Page { rows: rows.to_vec(), next })
 }
 
@@ -151,6 +158,7 @@ pub(crate) fn resolve(cx: &mut Context<'_>, request: &ResolveDead) -> Step<u32> 
             cx,
             (&outage.spared(&partitions), group),
             (0, 0),
+            |_, from| from,
             0,
             |cx, partition, dead, count, _: &mut Vec<()>| {
                 *count += resolve_in(
@@ -185,17 +193,20 @@ pub(crate) fn resolve(cx: &mut Context<'_>, request: &ResolveDead) -> Step<u32> 
 }
 
 /// Passes each page of a group's dead letters from `start` on to `visit`, until that is done.
+///
+/// `next_wanted` returns the first sequence number of interest from the given one on.
 pub(crate) fn scan<S: Value, T: Value>(
     cx: &mut Context<'_>,
     (partitions, group): (&[Partition], &str),
     start: Cursor,
+    next_wanted: impl Fn(&Partition, u64) -> u64,
     state: S,
     mut visit: impl FnMut(&mut Context<'_>, &Partition, &[DeadView], &mut S, &mut Vec<T>) -> Step<Next>,
 ) -> Step<(S, Arc<Vec<T>>)> {
     let ((_, is_known, state), output) =
         cx.collect((start, false, state), |cx, (cursor, is_known, state), output| {
             let Some(partition) = partitions.get(cursor.0) else { return Ok(Next::Done) };
-            let view = page(cx, partition, group, cursor.1)?;
+            let view = page(cx, partition, group, next_wanted(partition, cursor.1))?;
             *is_known |= matches!(*view, EventsView::Dead(_));
             if let EventsView::Dead(dead) = &*view
                 && let Some(last) = dead.last()

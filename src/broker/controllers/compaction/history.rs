@@ -96,7 +96,7 @@ pub(super) fn compaction_limit(cx: &mut Context<'_>, group: GroupId) -> Step<Opt
 }
 
 /// Returns true if the group's settled events can leave the disk for object storage.
-pub(super) fn can_upload(shared: &Shared, group: GroupId) -> bool {
+pub(super) fn can_upload(shared: &mut Shared, group: GroupId) -> bool {
     let objects = &shared.router.objects;
     objects.settings.is_some() && objects.problem.is_none() && shared.form(group) != Form::Folded
 }

@@ -1,19 +1,24 @@
 //! A log of notes about events that keeps the newest within a budget of bytes.
 //!
 //! A note outlasts its event, because a caller may ask for a result after retention has removed the event.
+//!
+//! A note's *position* is the size of all notes before it, so its position alone says whether it is still kept. It is stored
+//! in *parts*, each of which can move to a run as one row.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::ops::Bound;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::codec;
+use crate::codec::wire::{self, DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
 use crate::events::api::job_calls::AttemptDetail;
-use crate::types::Blob;
+use crate::types::{Blob, u64_of};
 
 /// A note that a [`Journal`] can hold.
-pub(in crate::events) trait Note: Clone {
+pub(in crate::events) trait Note: wire::Encode + wire::Decode<()> {
     /// The budget of a journal, in bytes.
-    const BYTES_MAX: usize;
+    const BYTES_MAX: u64;
 
     /// Returns the size of its texts.
     fn bytes(&self) -> usize;
@@ -27,62 +32,135 @@ pub(in crate::events) struct JobResult {
     pub result: Blob,
 }
 
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub(in crate::events) struct Journal<T> {
-    /// Each note with its event's offset, numbered in the order of arrival.
-    notes: PersistentMap<u64, (u64, T)>,
-    /// The offset and the number of each note.
+/// Holds notes of one type.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub(in crate::events) struct Journal {
+    pub(super) head: JournalHead,
+    /// The parts in memory. Each has the position of its note plus its index.
+    parts: PersistentMap<u64, Part>,
+    /// Their offsets and positions.
     by_offset: PersistentMap<(u64, u64), ()>,
-    bytes: usize,
+    /// The sum of their weights.
+    hot_rows: u64,
+    /// The highest offset in each page of notes, by the position of its first note.
+    pub(super) pages: PersistentMap<u64, u64>,
 }
 
-impl<T> Default for Journal<T> {
-    fn default() -> Self {
-        Self { notes: PersistentMap::default(), by_offset: PersistentMap::default(), bytes: 0 }
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) struct JournalHead {
+    /// The notes below this position are displaced.
+    start: u64,
+    /// The position of the next note.
+    end: u64,
+    /// No displaced note has a higher offset.
+    lost_to: Option<u64>,
+}
+
+/// A piece of an encoded note.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) struct Part {
+    /// The offset of the note's event.
+    pub offset: u64,
+    index: u32,
+    bytes: Blob,
+}
+
+impl Part {
+    /// Returns the number of events that take as much memory.
+    pub(in crate::events) fn weight(&self) -> usize {
+        1 + self.bytes.as_slice().len() / NOTE_BYTES
     }
 }
 
-impl<T: Note> Journal<T> {
-    /// Adds a note. Returns the highest offset of the notes that it has displaced.
-    pub(in crate::events) fn push(&mut self, offset: u64, note: T) -> Option<u64> {
-        self.restore(self.notes.last().map_or(0, |(last, _)| last + 1), offset, note);
-        let mut displaced = None;
-        while self.bytes > T::BYTES_MAX {
-            displaced = displaced.max(self.forget_oldest());
+impl Journal {
+    pub(in crate::events) fn push<T: Note>(&mut self, offset: u64, note: &T) {
+        let position = self.head.end;
+        for (index, bytes) in (0..).zip(codec::encode(note).chunks(PART_BYTES)) {
+            self.admit(position + u64::from(index), Part { offset, index, bytes: bytes.to_vec().into() });
         }
-        displaced
+        let page = self.pages.last().filter(|(first, _)| position - **first < PAGE_BYTES);
+        let (first, offset_max) = page.map_or((position, offset), |(first, max)| (*first, offset.max(*max)));
+        self.pages.insert(first, offset_max);
+        self.head.end += u64_of(note.bytes() + NOTE_BYTES);
+        self.head.start = self.head.end.saturating_sub(T::BYTES_MAX);
+        self.drop_displaced();
     }
 
-    /// Returns the notes of an event, newest first.
-    pub(in crate::events) fn of(&self, offset: u64) -> impl Iterator<Item = &T> {
+    /// Returns the last `count` notes of an event, newest first. All their parts must be in memory.
+    pub(in crate::events) fn newest<T: Note>(&self, offset: u64, count: usize) -> Vec<T> {
         let keys = self.by_offset.range(Bound::Included(&(offset, 0))).map(|(key, ())| *key);
-        keys.take_while(move |key| key.0 == offset)
-            .filter_map(|key| self.notes.get(&!key.1))
-            .map(|(_, note)| note)
+        let parts = keys.take_while(|key| key.0 == offset).filter_map(|key| self.parts.get(&key.1));
+        let parts: Vec<&Part> = parts.collect();
+        let decode = |parts: &[&Part]| {
+            let slices: Vec<&[u8]> = parts.iter().map(|part| part.bytes.as_slice()).collect();
+            codec::decode(&slices.concat()).expect("a note has all its parts")
+        };
+        parts.chunk_by(|_, next| next.index > 0).rev().take(count).map(decode).collect()
     }
 
-    pub(in crate::events) fn notes(&self) -> &PersistentMap<u64, (u64, T)> {
-        &self.notes
+    pub(in crate::events) fn may_have_lost(&self, offset: u64) -> bool {
+        self.head.lost_to >= Some(offset)
     }
 
-    pub(in crate::events) fn restore(&mut self, number: u64, offset: u64, note: T) {
-        self.bytes += note.bytes() + NOTE_BYTES;
-        // The inverted number puts the newest first.
-        self.by_offset.insert((offset, !number), ());
-        self.notes.insert(number, (offset, note));
+    pub(in crate::events) fn start(&self) -> u64 {
+        self.head.start
     }
 
-    /// Returns the offset of the note that it has removed.
-    pub(in crate::events) fn forget_oldest(&mut self) -> Option<u64> {
-        let (number, (offset, note)) = self.notes.pop_first()?;
-        self.by_offset.remove(&(offset, !number));
-        self.bytes -= note.bytes() + NOTE_BYTES;
-        Some(offset)
+    pub(in crate::events) fn parts(&self) -> &PersistentMap<u64, Part> {
+        &self.parts
+    }
+
+    pub(in crate::events) fn hot_rows(&self) -> u64 {
+        self.hot_rows
+    }
+
+    /// Puts a part into memory, unless its note has been displaced.
+    pub(in crate::events) fn admit(&mut self, position: u64, part: Part) {
+        if !self.is_displaced(position, &part) {
+            self.hot_rows += u64_of(part.weight());
+            self.by_offset.insert((part.offset, position), ());
+            let replaced = self.parts.insert(position, part);
+            assert!(replaced.is_none(), "each part has its own position");
+        }
+    }
+
+    /// Returns false if the part is not in memory.
+    pub(in crate::events) fn evict(&mut self, position: u64) -> bool {
+        let Some(part) = self.parts.remove(&position) else { return false };
+        self.by_offset.remove(&(part.offset, position));
+        self.hot_rows -= u64_of(part.weight());
+        true
+    }
+
+    /// Drops one part of a deleted topic. Returns false if there is none.
+    pub(in crate::events) fn forget_any(&mut self) -> bool {
+        let first = self.parts.first().map(|(position, _)| *position);
+        first.is_some_and(|position| self.evict(position))
+    }
+
+    fn drop_displaced(&mut self) {
+        while let Some((&position, part)) = self.parts.first()
+            && self.is_displaced(position, part)
+        {
+            self.evict(position);
+        }
+        while let Some((&first, &offset_max)) = self.pages.first()
+            && first < self.head.start
+        {
+            self.head.lost_to = self.head.lost_to.max(Some(offset_max));
+            self.pages.pop_first();
+        }
+    }
+
+    fn is_displaced(&self, position: u64, part: &Part) -> bool {
+        position < self.head.start + u64::from(part.index)
     }
 }
 
 impl Note for AttemptDetail {
-    const BYTES_MAX: usize = 4 << 20;
+    const BYTES_MAX: u64 = 4 << 20;
 
     fn bytes(&self) -> usize {
         self.group.len() + self.worker.len() + self.trace.len()
@@ -90,7 +168,7 @@ impl Note for AttemptDetail {
 }
 
 impl Note for JobResult {
-    const BYTES_MAX: usize = 16 << 20;
+    const BYTES_MAX: u64 = 16 << 20;
 
     fn bytes(&self) -> usize {
         self.group.len() + self.result.as_slice().len()
@@ -99,3 +177,6 @@ impl Note for JobResult {
 
 /// The memory of a note beside its texts.
 const NOTE_BYTES: usize = 160;
+/// With its offset and index, a part fits into a row.
+const PART_BYTES: usize = 2000;
+const PAGE_BYTES: u64 = 16 << 10;

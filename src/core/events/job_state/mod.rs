@@ -10,7 +10,7 @@ mod notices;
 mod saved;
 
 pub(in crate::events) use job::{Job, Lane, Terms};
-pub(in crate::events) use journal::JobResult;
+pub(in crate::events) use journal::{JobResult, Journal};
 pub(in crate::events) use saved::{JobRow, JobRowKey, Rows, rows_after};
 
 use core::cmp::Reverse;
@@ -18,8 +18,6 @@ use core::cmp::Reverse;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
 use crate::events::api::command::GrantId;
-use crate::events::api::job_calls::AttemptDetail;
-use journal::Journal;
 use notices::Notices;
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -33,8 +31,10 @@ pub(in crate::events) struct JobState {
     pub singletons: PersistentMap<u64, u64>,
     /// The sequence numbers of the latest events that were cancelled while a consumer held them.
     revoked: PersistentMap<u64, ()>,
-    pub attempts: Journal<AttemptDetail>,
-    pub results: Journal<JobResult>,
+    /// Of `AttemptDetail`s.
+    pub attempts: Journal,
+    /// Of [`JobResult`]s.
+    pub results: Journal,
     pub notices: Notices,
 }
 
@@ -42,8 +42,6 @@ pub(in crate::events) struct JobState {
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) struct JobHead {
     pub lanes: Lanes,
-    /// The highest offset of an event whose result was displaced.
-    pub results_lost_to: Option<u64>,
     /// Of the cancelled deliveries with the latest grant, the one with the lowest sequence number.
     pub last_revoked: Option<GrantId>,
 }
@@ -120,8 +118,8 @@ impl JobState {
             || self.ready.pop_first().is_some()
             || self.singletons.pop_first().is_some()
             || self.revoked.pop_first().is_some()
-            || self.attempts.forget_oldest().is_some()
-            || self.results.forget_oldest().is_some()
+            || self.attempts.forget_any()
+            || self.results.forget_any()
             || self.notices.forget_any()
     }
 }

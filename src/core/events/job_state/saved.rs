@@ -5,12 +5,12 @@ use alloc::vec;
 use core::ops::Bound;
 
 use super::job::Job;
-use super::journal::JobResult;
+use super::journal::{JournalHead, Part};
 use super::notices::NoticeCounts;
 use super::{JobHead, JobState};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
-use crate::events::api::job_calls::{AttemptDetail, Notice};
+use crate::events::api::job_calls::Notice;
 use crate::types::TimeReset;
 
 /// The key of a row: its section, and its key there. Rows are written in this order.
@@ -25,20 +25,24 @@ pub(in crate::events) enum Section {
     Singleton,
     Revoked,
     Attempt,
+    AttemptPage,
     Result,
+    ResultPage,
     Notice,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) enum JobRow {
-    Head(JobHead, NoticeCounts),
+    Head(JobHead, NoticeCounts, Box<[JournalHead; 2]>),
     Pending(u64, Job),
     Ready(u64, Job),
     Singleton(u64, u64),
     Revoked(u64),
-    Attempt(u64, (u64, AttemptDetail)),
-    Result(u64, (u64, JobResult)),
+    Attempt(u64, Part),
+    AttemptPage(u64, u64),
+    Result(u64, Part),
+    ResultPage(u64, u64),
     Notice(u64, Notice),
 }
 
@@ -48,15 +52,19 @@ pub(in crate::events) type Rows<'a, S, R> = Box<dyn Iterator<Item = ((S, u64), R
 impl JobState {
     /// Returns the rows after `after`.
     pub(in crate::events) fn saved(&self, after: Option<JobRowKey>) -> Rows<'_, Section, JobRow> {
-        let head = JobRow::Head(self.head, self.notices.counts);
-        let has_head = after.is_none() && head != JobRow::Head(JobHead::default(), NoticeCounts::default());
+        let head =
+            JobRow::Head(self.head, self.notices.counts, Box::new([self.attempts.head, self.results.head]));
+        let has_head = after.is_none()
+            && head != JobRow::Head(JobHead::default(), NoticeCounts::default(), Box::default());
         let sections = vec![
             rows_after(&self.pending, Section::Pending, after, JobRow::Pending),
             rows_after(&self.ready, Section::Ready, after, JobRow::Ready),
             rows_after(&self.singletons, Section::Singleton, after, JobRow::Singleton),
             rows_after(&self.revoked, Section::Revoked, after, |seq, ()| JobRow::Revoked(seq)),
-            rows_after(self.attempts.notes(), Section::Attempt, after, JobRow::Attempt),
-            rows_after(self.results.notes(), Section::Result, after, JobRow::Result),
+            rows_after(self.attempts.parts(), Section::Attempt, after, JobRow::Attempt),
+            rows_after(&self.attempts.pages, Section::AttemptPage, after, JobRow::AttemptPage),
+            rows_after(self.results.parts(), Section::Result, after, JobRow::Result),
+            rows_after(&self.results.pages, Section::ResultPage, after, JobRow::ResultPage),
             rows_after(&self.notices.by_number, Section::Notice, after, JobRow::Notice),
         ];
         Box::new(
@@ -66,7 +74,8 @@ impl JobState {
 
     pub(in crate::events) fn restore(&mut self, row: JobRow) {
         match row {
-            JobRow::Head(head, counts) => {
+            JobRow::Head(head, counts, journals) => {
+                [self.attempts.head, self.results.head] = *journals;
                 self.head = head;
                 self.notices.counts = counts;
             }
@@ -74,8 +83,10 @@ impl JobState {
             JobRow::Ready(seq, job) => _ = self.ready.insert(seq, job),
             JobRow::Singleton(key, seq) => _ = self.singletons.insert(key, seq),
             JobRow::Revoked(seq) => _ = self.revoked.insert(seq, ()),
-            JobRow::Attempt(number, (offset, detail)) => self.attempts.restore(number, offset, detail),
-            JobRow::Result(number, (offset, result)) => self.results.restore(number, offset, result),
+            JobRow::Attempt(position, part) => self.attempts.admit(position, part),
+            JobRow::AttemptPage(first, offset_max) => _ = self.attempts.pages.insert(first, offset_max),
+            JobRow::Result(position, part) => self.results.admit(position, part),
+            JobRow::ResultPage(first, offset_max) => _ = self.results.pages.insert(first, offset_max),
             JobRow::Notice(number, notice) => self.notices.restore(number, notice),
         }
     }

@@ -9,6 +9,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use super::Partition;
+use super::cold_notes::NOTE_LANES;
 use super::cold_rows::{Holder, ScheduledRow};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
@@ -77,7 +78,8 @@ impl Partition {
     }
 
     pub(in crate::events) fn hot_rows(&self) -> u64 {
-        self.schedule.hot_count() + self.backlog.hot_count() + self.ids.hot_finished_count()
+        let notes = self.jobs.attempts.hot_rows() + self.jobs.results.hot_rows();
+        notes + self.schedule.hot_count() + self.backlog.hot_count() + self.ids.hot_finished_count()
     }
 
     /// Returns an op below which no payload is needed.
@@ -126,6 +128,8 @@ impl Partition {
             }
         } else if let Some(stage) = stage_of(lane) {
             self.list_retained(stage, after, ahead, batch);
+        } else if NOTE_LANES.contains(&lane) {
+            self.list_notes(lane, after, batch);
         } else {
             for (offset, name) in self.ids.hot_finished(after.map(|key| key.id)) {
                 if batch.is_full() {
@@ -146,6 +150,9 @@ impl Partition {
     pub(in crate::events) fn evict_row(&mut self, row: Row<'_>, agenda: &mut Agenda) -> bool {
         if let Some(stage) = stage_of(row.lane) {
             return self.evict_retained(stage, row, agenda);
+        }
+        if NOTE_LANES.contains(&row.lane) {
+            return self.evict_note(row);
         }
         let offset = row.key.id;
         let mut value = Vec::with_capacity(row.value.len());
@@ -176,6 +183,9 @@ impl Partition {
     pub(in crate::events) fn admit_row(&mut self, row: Row<'_>, agenda: &mut Agenda) {
         if let Some(stage) = stage_of(row.lane) {
             return self.admit_retained(stage, row, agenda);
+        }
+        if NOTE_LANES.contains(&row.lane) {
+            return self.admit_note(row);
         }
         let holder = if row.lane == SCHEDULED {
             self.admit_scheduled(ScheduledRow::of(row.key, row.value, &self.cold.resets).expect(OWN_ROW))

@@ -67,7 +67,7 @@ impl Partition {
         let Some(group) = self.groups.get_mut(&number) else { return };
         for news in group.take_news() {
             match news {
-                JobNews::Attempt { seq, detail } => self.record_attempt(seq, detail),
+                JobNews::Attempt { seq, detail } => self.record_attempt(seq, &detail),
                 JobNews::DeadLetter { seq, attempts, why } => {
                     let Some(ready) = self.backlog.get(seq) else { continue };
                     let subject = NoticeSubject::DeadLetter { seq, offset: ready.record.offset, attempts };
@@ -77,7 +77,7 @@ impl Partition {
         }
     }
 
-    pub(super) fn record_attempt(&mut self, seq: u64, detail: AttemptDetail) {
+    pub(super) fn record_attempt(&mut self, seq: u64, detail: &AttemptDetail) {
         if let Some(ready) = self.backlog.get(seq) {
             self.jobs.attempts.push(ready.record.offset, detail);
         }
@@ -94,17 +94,13 @@ impl Partition {
         let AttemptReport { mut trace, result, .. } = report;
         if !trace.is_empty() {
             trace.truncate(trace.floor_char_boundary(TRACE_BYTES_MAX));
-            trace.shrink_to_fit();
             self.jobs.attempts.push(
                 offset,
-                AttemptDetail { group: group.into(), at: moment.now, trace, ..AttemptDetail::default() },
+                &AttemptDetail { group: group.into(), at: moment.now, trace, ..AttemptDetail::default() },
             );
         }
         if let Some(result) = result {
-            // A copy, because a slice would keep its whole log entry in memory.
-            let result = JobResult { group: group.into(), result: result.as_slice().to_vec().into() };
-            let displaced = self.jobs.results.push(offset, result);
-            self.jobs.head.results_lost_to = self.jobs.head.results_lost_to.max(displaced);
+            self.jobs.results.push(offset, &JobResult { group: group.into(), result });
         }
     }
 
@@ -134,20 +130,17 @@ impl Partition {
 
     pub(in crate::events) fn outcome(&self, offset: u64) -> EventOutcome {
         let mut attempts: Vec<AttemptDetail> = Vec::new();
-        for note in self.jobs.attempts.of(offset).take(NOTES_SHOWN_MAX) {
+        for note in self.jobs.attempts.newest::<AttemptDetail>(offset, NOTES_SHOWN_MAX) {
             // The trace of an attempt is a note of its own, which follows the one with its worker.
             match attempts.iter_mut().find(|later| later.group == note.group && later.at == note.at) {
-                Some(later) => {
-                    *later = AttemptDetail { trace: core::mem::take(&mut later.trace), ..note.clone() }
-                }
-                None => attempts.push(note.clone()),
+                Some(later) => *later = AttemptDetail { trace: core::mem::take(&mut later.trace), ..note },
+                None => attempts.push(note),
             }
         }
         attempts.reverse();
-        let results = self.jobs.results.of(offset).take(RESULTS_SHOWN_MAX);
-        let mut results: Vec<_> = results.map(|kept| (kept.group.clone(), kept.result.clone())).collect();
-        results.reverse();
-        EventOutcome { attempts, results, may_lack_results: self.jobs.head.results_lost_to >= Some(offset) }
+        let results = self.jobs.results.newest::<JobResult>(offset, RESULTS_SHOWN_MAX);
+        let results = results.into_iter().rev().map(|kept| (kept.group, kept.result)).collect();
+        EventOutcome { attempts, results, may_lack_results: self.jobs.results.may_have_lost(offset) }
     }
 
     /// Grants the events with these offsets to a member. Returns the deliveries of those that it then holds.

@@ -79,7 +79,7 @@ impl Partition {
                         group.note_status(seq, status);
                     }
                     if let Some(detail) = detail {
-                        self.record_attempt(seq, detail);
+                        self.record_attempt(seq, &detail);
                     }
                     if let Some(ended) = ended {
                         if is_filtered {

@@ -2,6 +2,7 @@
 
 mod administration;
 mod cold_backlog;
+mod cold_notes;
 mod cold_queues;
 mod fields;
 mod forms;

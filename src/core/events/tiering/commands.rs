@@ -21,7 +21,7 @@ use crate::types::{Timestamp, u64_of, usize_of};
 struct Declaration<'a> {
     state: &'a EventsState,
     needs: &'a mut Needs,
-    /// By partition number.
+    /// By number, for each partition with runs that the entry names.
     id_tables: BTreeMap<u32, IdTableUse>,
     backlogs: BacklogUses<'a>,
 }
@@ -57,7 +57,9 @@ impl EventsState {
         let Declaration { needs, id_tables, backlogs, .. } = declaration;
         backlogs.declare(now, needs);
         for (number, id_table) in id_tables {
-            self.partitions.get(&number).expect("it was just found").declare_oldest_ids(id_table, now, needs);
+            let partition = self.partitions.get(&number).expect("it was just found");
+            partition.declare_oldest_ids(id_table, now, needs);
+            partition.declare_displaced_notes(needs);
         }
     }
 
@@ -98,6 +100,9 @@ impl<'a> Declaration<'a> {
     fn add_command(&mut self, body: &[u8]) {
         let Ok((mut command, envelope)) = Command::decode_with_envelope(body) else { return };
         self.backlogs.add_command(&mut command, envelope.events.0.iter().any(|row| row.fields.job.is_some()));
+        if let Some(topic) = command.partition_name() {
+            self.id_table(topic);
+        }
         match command {
             Command::Publish(publish) if envelope.hashes.is_empty() => {
                 self.add_names(&publish.topic, publish.events.iter().map(EventInPlace::name));

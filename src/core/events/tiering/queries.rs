@@ -104,6 +104,11 @@ impl EventsState {
                 }
             }
             FateQuery::Logs { reads, bytes_max } => self.declare_reads(reads, *bytes_max, needs),
+            FateQuery::Jobs(JobQuery::Outcome { topic, offset }) => {
+                self.cold_partition(topic)
+                    .into_iter()
+                    .for_each(|partition| partition.declare_notes(*offset, needs));
+            }
             FateQuery::Jobs(JobQuery::Notices { after }) => {
                 let Some(partition) = self.partition_with_notices(*after) else { return };
                 let notices = partition.jobs.notices.oldest();
@@ -116,7 +121,6 @@ impl EventsState {
             FateQuery::Jobs(
                 JobQuery::Limits(_)
                 | JobQuery::Group { .. }
-                | JobQuery::Outcome { .. }
                 | JobQuery::Revoked { .. }
                 | JobQuery::StagedAcks { .. },
             )

@@ -106,6 +106,6 @@ impl RowBatch {
 }
 
 /// The lanes of a table. Each is a sorted sequence of rows.
-pub const LANES: u8 = 4;
+pub const LANES: u8 = 6;
 /// The largest value that moves to disk.
 pub const VALUE_BYTES_MAX: usize = 2048;

@@ -37,7 +37,7 @@ pub(super) enum Role {
 }
 
 /// The first live row of each lane.
-pub(super) type Heads = [Option<Head>; 4];
+pub(super) type Heads = [Option<Head>; 6];
 
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]

@@ -1,0 +1,70 @@
+//! Tests results and stack traces on disk.
+
+use alloc::string::ToString;
+use alloc::vec;
+use alloc::vec::Vec;
+
+use super::cold_backlog::{MEMBER, claim, hot_rows, open_deliveries, topic, with_cold_backlog};
+use super::options;
+use super::runs::TAGGED;
+use crate::builtin::{Builtin, BuiltinQuery};
+use crate::events::api::job_calls::{EventOutcome, JobQuery, JobView};
+use crate::events::api::jobs::AttemptReport;
+use crate::events::{Disposition, ExtendedCommand, FateQuery, FateView, Mode, Settlement, TopicConfig};
+use crate::kernel::runs::bytes_in_runs;
+use crate::kernel::runs::tests::twins::Twins;
+
+const RESULT_BYTES: usize = 60_000;
+
+fn result_of(offset: u64) -> Vec<u8> {
+    offset.to_le_bytes().repeat(RESULT_BYTES / 8)
+}
+
+fn finish_next(twins: &mut Twins<Builtin>) {
+    twins.execute(&[claim("g", options(Mode::Shared), 1)]);
+    let grant = open_deliveries(twins, "g")[0].grant;
+    let settlement =
+        Settlement { seq: grant.seq, attempt: 1, granted: grant.op, disposition: Disposition::Ack };
+    let command = ExtendedCommand::Settle {
+        topic: topic(),
+        group: "g".to_string(),
+        member: MEMBER,
+        settlements: vec![(settlement, false)],
+        statuses: Vec::new(),
+        after: None,
+    };
+    let report =
+        AttemptReport { index: 0, trace: grant.seq.to_string(), result: Some(result_of(grant.seq).into()) };
+    twins.execute(&[TAGGED.encode_with_reports(command, vec![report]).as_slice().to_vec()]);
+}
+
+fn outcome(twins: &mut Twins<Builtin>, offset: u64) -> EventOutcome {
+    let query = FateQuery::Jobs(JobQuery::Outcome { topic: topic(), offset });
+    match twins.query(&BuiltinQuery::fates(&query)).fates() {
+        Some(FateView::Jobs(JobView::Outcome(outcome))) => outcome,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn the_newest_results_stay_on_disk_and_the_others_leave_it() {
+    let mut twins = with_cold_backlog(TopicConfig::default(), 1);
+    for _ in 0..5 {
+        (0..100).for_each(|_| finish_next(&mut twins));
+        twins.build_all();
+        assert!(hot_rows(&twins) < 10, "only the window of the group stays");
+        assert!(twins.snapshot_bytes() < RESULT_BYTES);
+        twins.restart();
+    }
+    assert!(bytes_in_runs(twins.tiered.tiered().unwrap()) < 20 << 20);
+
+    // 16 MiB hold 278 of these results.
+    for offset in [0, 221, 222, 499] {
+        let outcome = outcome(&mut twins, offset);
+        let expected = (offset >= 222).then(|| ("g".to_string(), result_of(offset).into()));
+        assert_eq!(outcome.may_lack_results, expected.is_none());
+        assert!(outcome.results == Vec::from_iter(expected), "the result of {offset} differs");
+        assert_eq!(outcome.attempts[0].trace, offset.to_string());
+    }
+    twins.assert_equal_states();
+}
