@@ -478,7 +478,10 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("LastValueKept", "key compaction removes only superseded records and old tombstones"),
     ("LateEndRefused", "a delayed request never ends a later transaction"),
     ("LogStartJustified", "a log's start rises only by truncation or retention, and retention does act"),
-    ("NoWriteCycle", "all partitions agree on one order of batches and transactions"),
+    (
+        "NoWriteCycle",
+        "all partitions agree on one order of batches and of the transactions that get their offsets at the commit",
+    ),
     ("OffsetOnce", "producers and readers all see the same record at an offset"),
     ("OffsetsKept", "a Kafka group's offset is that of its last commit"),
     ("OneOwner", "a generation gives each partition to one member"),

@@ -246,7 +246,7 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         SetScramKeys(request) => access::set_scram_keys(cx, request),
         GetScramKeys(request) => access::scram_keys(cx, request),
 
-        AdvertiseKafka(at) => cx.once(|shared| shared.kafka_address = Some((at.host.clone(), at.port))),
+        AdvertiseKafka(at) => cx.once(|shared| { shared.kafka_address = Some((at.host.clone(), at.port)); shared.kafka_listeners.clone_from(&at.listeners); }),
         DescribeLogs(request) => logs::describe(cx, viewer, request),
         CreateLog(request) => logs::admin::create(cx, viewer, request),
         ConfigureLog(request) => logs::admin::configure(cx, request),

@@ -66,6 +66,8 @@ pub enum Report {
     Audit(Box<AuditRecord>),
     /// The lag of Kafka groups in the partitions of the local replicas.
     KafkaLag(Vec<KafkaLag>),
+    /// Kafka records have found no scheduled event to cancel or move.
+    ChangesMissed { topic: String, count: usize, first_id: String },
     /// This node cannot use object storage for this reason, or with `None`, can use it again.
     ObjectStorage(Option<String>),
     /// The settled events of a group have taken a step towards object storage, or out of it.

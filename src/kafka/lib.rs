@@ -22,5 +22,5 @@ mod server;
 mod session;
 mod wire;
 
-pub use server::{Options, start};
+pub use server::{Options, start, start_with_listeners};
 pub use wire::is_request;

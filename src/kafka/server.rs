@@ -15,6 +15,7 @@ use chronon_frontend::shared::host::{Client, Host};
 use chronon_frontend::shared::tls::ServerTls;
 use chronon_server::metrics::Metrics;
 use chronon_server::net::listening::{Listening, is_warning_due};
+use futures_util::future::try_join_all;
 use tokio::task::{LocalSet, spawn_local};
 use tokio_stream::StreamExt as _;
 
@@ -41,24 +42,49 @@ type Warned = RefCell<BTreeMap<&'static str, Option<Instant>>>;
 /// # Errors
 /// The thread or its runtime cannot be started.
 pub fn start(options: Options, serving: &Serving, metrics: Metrics) -> io::Result<()> {
-    options.listener.set_nonblocking(true)?;
+    start_with_listeners(options, BTreeMap::new(), serving, &metrics)
+}
+
+/// Like [`start`], with further listeners by their names.
+///
+/// # Errors
+/// The thread or its runtime cannot be started.
+pub fn start_with_listeners(
+    main: Options,
+    further: BTreeMap<String, Options>,
+    serving: &Serving,
+    metrics: &Metrics,
+) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .max_blocking_threads(VERIFIERS_MAX)
         .thread_name("kafka-verify")
         .build()?;
-    let node = Node { host: Host::of(serving), cluster: options.cluster, metrics };
+    let (host, port) = main.advertised.clone();
+    let listeners =
+        further.iter().map(|(name, options)| (name.clone(), options.advertised.clone())).collect();
+    let addresses = AdvertiseKafka { host, port, listeners };
+    let mut ports = Vec::new();
+    for (listener, options) in
+        further.into_iter().map(|(name, options)| (Some(name), options)).chain([(None, main)])
+    {
+        options.listener.set_nonblocking(true)?;
+        ports.push((
+            Node { listener, host: Host::of(serving), cluster: options.cluster, metrics: metrics.clone() },
+            options,
+        ));
+    }
     thread::Builder::new().name("kafka".to_owned()).spawn(move || {
-        if let Err(error) = LocalSet::new().block_on(&runtime, accept(Rc::new(node), options)) {
+        let ports = ports.into_iter().map(|(node, options)| accept(Rc::new(node), options, addresses.clone()));
+        if let Err(error) = LocalSet::new().block_on(&runtime, try_join_all(ports)) {
             tracing::error!(%error, "the Kafka port has stopped, so this node serves no Kafka clients until it is restarted");
         }
     })?;
     Ok(())
 }
 
-async fn accept(node: Rc<Node>, options: Options) -> io::Result<()> {
-    let (host, port) = options.advertised;
-    let advertising = node.host.broker().begin(Credential::None, None, AdvertiseKafka { host, port });
+async fn accept(node: Rc<Node>, options: Options, addresses: AdvertiseKafka) -> io::Result<()> {
+    let advertising = node.host.broker().begin(Credential::None, None, addresses);
     advertising.reply().await.map_err(io::Error::other)?;
     let listening = Listening::new(options.listener, "Kafka", options.connections_max)?;
     let (mut clients, warned) = (node.host.clients(listening, options.tls), Rc::default());

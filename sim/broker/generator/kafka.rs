@@ -19,12 +19,26 @@ use super::scene::Scene;
 use super::topics::PARTITIONS_MAX;
 
 pub(super) fn advertise(scene: &mut Scene<'_>) -> Option<AdvertiseKafka> {
-    Some(AdvertiseKafka { host: "kafka.invalid".to_owned(), port: scene.draw.between(9092, 9094) as u16 })
+    let listeners = scene
+        .draw
+        .coin()
+        .then(|| ("outside".to_owned(), ("outside.invalid".to_owned(), 443)))
+        .into_iter()
+        .collect();
+    Some(AdvertiseKafka {
+        listeners,
+        host: "kafka.invalid".to_owned(),
+        port: scene.draw.between(9092, 9094) as u16,
+    })
 }
 
 pub(super) fn describe_logs(scene: &mut Scene<'_>) -> Option<DescribeLogs> {
     let topics = scene.draw.coin().then(|| vec![scene.any_topic(), scene.nearby_topic()]);
-    Some(DescribeLogs { topics, creates: scene.draw.coin() })
+    Some(DescribeLogs {
+        listener: scene.one_in(3).then(|| "outside".to_owned()),
+        topics,
+        creates: scene.draw.coin(),
+    })
 }
 
 pub(super) fn create_log(scene: &mut Scene<'_>) -> Option<CreateLog> {
@@ -87,6 +101,7 @@ pub(super) fn list_offset(scene: &mut Scene<'_>) -> Option<ListOffset> {
     let choices = [
         SoughtOffset::Start,
         SoughtOffset::End,
+        SoughtOffset::StableEnd,
         SoughtOffset::Newest,
         SoughtOffset::Since(scene.recent_ms()),
     ];

@@ -210,6 +210,7 @@ fn request_of(record: &BackupRecord) -> Option<Request> {
         | BackupRecord::Access(_)
         | BackupRecord::LeftOut(_)
         | BackupRecord::KafkaSettings(_)
+        | BackupRecord::KafkaSavings(..)
         | BackupRecord::Event(_)
         | BackupRecord::Ids { .. }
         | BackupRecord::Kafka(KafkaRecord::Offsets { .. }) => return None,

@@ -5,11 +5,11 @@ use chronon_core::catalog::{Endpoint, TopicEntry};
 use chronon_core::coordinator::{
     CoordinatorAnswer, CoordinatorQuery, KafkaGroup, TransactionKey, TransactionView,
 };
-use chronon_core::events::internal::{GroupLimits, JobQuery, JobView, ScheduleRole};
+use chronon_core::events::internal::{GroupLimits, JobQuery, JobView, ScheduleRole, StablePage};
 use chronon_core::events::{
     DeadView, EventName, EventStatus, Events, EventsQuery, EventsState, EventsView, FateQuery, FateReport,
-    FateView, GroupView, KeptFrom, KeptView, LogId, LogPage, LogRead, NamedEvents, PartitionView,
-    RecurringView, ScheduledView, Statuses,
+    FateView, GroupView, KeptFrom, KeptView, LogId, LogRead, NamedEvents, PartitionView, RecurringView,
+    ScheduledView, Statuses,
 };
 use chronon_core::kernel::{ChrApplication, QueryContext};
 use chronon_core::types::Op;
@@ -250,11 +250,11 @@ impl<'a> Window<'a> {
     }
 
     /// Reads a partition as a Kafka log.
-    pub(crate) fn pages(self, place: &Place) -> Vec<LogPage> {
+    pub(crate) fn pages(self, place: &Place) -> Vec<StablePage> {
         let log = LogId { topic: place.name.clone(), id: number_of(place.id) };
         let reads = vec![LogRead { log, from: 0, since_ms: None, bytes_max: u32::MAX }];
         let page =
-            |view| if let FateView::Logs(mut pages) = view { pages.remove(0) } else { LogPage::default() };
+            |view: FateView| view.into_log_pages().and_then(|mut pages| pages.pop()).unwrap_or_default();
         self.fates(place, &FateQuery::Logs { reads, bytes_max: u32::MAX }).into_iter().map(page).collect()
     }
 

@@ -87,6 +87,14 @@ impl Groups {
                 group.news.has_heartbeat |= matches!(request, GroupStep::Heartbeat(_));
                 group.members.get_mut(&member.id).into_iter().for_each(|known| known.hear(step.now));
             }
+            (GroupStep::Heard(heartbeats), Ok(_)) => {
+                for (id, age) in heartbeats {
+                    let Some(known) = group.members.get_mut(id) else { continue };
+                    let heard_at = step.now.saturating_sub(age.as_nanos());
+                    known.heard_at = known.heard_at.max(heard_at);
+                    known.heard_by = known.heard_by.max(heard_at);
+                }
+            }
             (GroupStep::Leave(members), Ok(CoordinatorAnswer::Each(results))) => {
                 let count = group.members.len();
                 for (member, _) in members.iter().zip(results).filter(|(_, result)| result.is_ok()) {
@@ -242,7 +250,7 @@ impl Group {
                 }
                 _ => None,
             },
-            GroupStep::Leave(_) => None,
+            GroupStep::Leave(_) | GroupStep::Heard(_) => None,
             _ => unreachable!("the model knows every step"),
         };
         expect(verdict.as_ref().err() == refusal.as_ref(), || {

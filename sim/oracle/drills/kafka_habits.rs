@@ -2,14 +2,17 @@
 
 use chronon_broker::api::internal::{
     Backup, BackupRecord, CommitOffsets, ConfigureKafka, Coverage, CreateGroup, CreateLog, CreateTopic,
-    DeleteOffsets, DeleteTopic, DescribeLogs, GetKafkaSettings, InitProducer, Item, ListOffset, LogError,
-    Produce, Restore, RestoreProgress, SeekGroup, SoughtOffset,
+    DeleteOffsets, DeleteTopic, DescribeLogs, GetKafkaSettings, Item, ListOffset, LogError, Produce, Restore,
+    RestoreProgress, SeekGroup, SoughtOffset,
 };
 use chronon_broker::records::{BatchWriter, Headers, ProducedBatch, Record};
 use chronon_core::coordinator::{CommittedOffset, MemberRef, TopicPartition};
 use chronon_core::events::{AppendError, ProducerSequence, Start, TopicConfig};
 use chronon_core::types::Nanos;
 
+use super::kafka_records::{
+    change_by_headers, expect, expect_compressed, fall_silent, fill_compressed, new_producer,
+};
 use super::site::{GROUP, Site, creation, event, group_options};
 use crate::time::SECOND;
 
@@ -17,6 +20,9 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     let site = &mut Site::start(seed, &[1, 3])?;
     outlive_a_topic(site)?;
     create_by_settings(site)?;
+    change_by_headers(site)?;
+    fill_compressed(site)?;
+    fall_silent(site)?;
     fill_a_queue(site)?;
     let records = back_up(site)?;
     follow_the_slowest_group(site)?;
@@ -26,6 +32,7 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     expect("the settings after a restore", restored.call(&GetKafkaSettings)?, site.call(&GetKafkaSettings)?)?;
     restored.run_for(CATCHING_UP_NS);
     expect_start(restored, "after a restore", SLOW_OFFSET)?;
+    expect_compressed(restored)?;
     follow_the_slowest_group(restored)
 }
 
@@ -49,7 +56,8 @@ fn outlive_a_topic(site: &mut Site) -> Result<(), String> {
 }
 
 fn create_by_settings(site: &mut Site) -> Result<(), String> {
-    let first_use = DescribeLogs { topics: Some(vec!["first-use".to_owned()]), creates: true };
+    let first_use =
+        DescribeLogs { topics: Some(vec!["first-use".to_owned()]), creates: true, listener: None };
     expect("a topic before the setting", site.call(&first_use)?.topics[0].1.is_ok(), false)?;
     let settings =
         [("auto.create.topics.enable", "true"), ("num.partitions", "3"), ("log.retention.ms", "90000")];
@@ -116,11 +124,6 @@ fn back_up(site: &mut Site) -> Result<Vec<BackupRecord>, String> {
     Ok(records.collect())
 }
 
-fn new_producer(site: &mut Site) -> Result<i64, String> {
-    let init = InitProducer { transactional_id: None, timeout: Nanos::from_secs(1), current: None };
-    Ok(site.call(&init)?.map_err(|error| error.to_string())?.0)
-}
-
 fn produce(site: &mut Site, id: i64, first: i32) -> Result<Result<Option<u64>, LogError>, String> {
     let mut writer = BatchWriter::of_producer(ProducerSequence { id, epoch: 0, first }, false);
     let mut buffer = Vec::new();
@@ -143,10 +146,6 @@ fn commit(site: &mut Site, group: &str, offset: u64) -> Result<(), String> {
 fn expect_start(site: &mut Site, moment: &str, offset: u64) -> Result<(), String> {
     let start = site.call(&ListOffset { partition: queue_partition(), sought: SoughtOffset::Start })?;
     expect(&format!("the start of a queue {moment}"), start.map(|(start, _)| start), Some(offset))
-}
-
-fn expect<T: PartialEq + std::fmt::Debug>(subject: &str, actual: T, expected: T) -> Result<(), String> {
-    if actual == expected { Ok(()) } else { Err(format!("{expected:?} for {subject}, but got {actual:?}")) }
 }
 
 fn queue_partition() -> TopicPartition {

@@ -7,6 +7,7 @@ mod backlog;
 mod clocks;
 mod cluster;
 mod kafka_habits;
+mod kafka_records;
 mod late_group;
 mod lost_majority;
 mod partial_outage;

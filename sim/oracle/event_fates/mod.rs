@@ -40,10 +40,10 @@ use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{DiskOp, FileId};
-use chronon_core::events::internal::FamilyAnswer;
+use chronon_core::events::internal::{FamilyAnswer, StablePage};
 use chronon_core::events::{
     ALARMS_MAX, EventName, Events, EventsAnswer, EventsQuery, EventsState, EventsView, ExtendedAnswer,
-    FateQuery, FateView, KeptFrom, LogCommand, LogId, LogPage, LogRead,
+    FateQuery, FateView, KeptFrom, LogCommand, LogId, LogRead,
 };
 use chronon_core::kernel::{
     Batch, ChrApplication, Command, Executor, Outcome, QueryContext, Schema, commands,
@@ -421,7 +421,14 @@ impl Ledger {
                     let before = (executor_before.as_ref()?, &head_before);
                     holder_after(before, entry, &sent[..=index as usize], batch, name)
                 };
-                let logged = Logged { index, command, field_sizes, outcome: &done.outcome, holder_after };
+                let logged = Logged {
+                    schema: self.schema,
+                    index,
+                    command,
+                    field_sizes,
+                    outcome: &done.outcome,
+                    holder_after,
+                };
                 self.steps.record(self.model.log_command(&logged, compared)?, field_sizes);
                 continue;
             }
@@ -574,6 +581,7 @@ impl Ledger {
         let BuiltinState::Events(state) = executor.state() else { return Ok(()) };
         let read = |log| read_log(state, log, u32::MAX);
         self.model.audit_logs(|question| ask(executor, question), read, compared)?;
+        logs::audit_listings(&self.model.topics, state)?;
         fences::audit(&self.model.topics, state, compared)?;
         self.model.audit_results(state, compared)?;
         self.model.audit_fates(|question| state.fates(question), compared)
@@ -635,15 +643,23 @@ fn holder_after(
 }
 
 /// Reads a log from its start.
-fn read_log(state: &EventsState, log: LogId, bytes_max: u32) -> LogPage {
+fn read_log(state: &EventsState, log: LogId, bytes_max: u32) -> StablePage {
     let reads = vec![LogRead { log, from: 0, since_ms: None, bytes_max }];
-    match state.fates(&FateQuery::Logs { reads, bytes_max }) {
-        FateView::Logs(mut pages) => pages.pop().unwrap_or_default(),
-        _ => LogPage::default(),
-    }
+    state
+        .fates(&FateQuery::Logs { reads, bytes_max })
+        .into_log_pages()
+        .and_then(|mut pages| pages.pop())
+        .unwrap_or_default()
 }
 
+/// Its listings also have the records of open transactions, which count for retention.
 fn ask(executor: &Executor<Builtin>, question: EventsQuery) -> EventsView {
+    if let (BuiltinState::Events(state), EventsQuery::Kept { topic, group, from }) =
+        (executor.state(), &question)
+        && let Some(view) = state.kept_with_uncommitted(topic, group, *from)
+    {
+        return view;
+    }
     let ctx = &mut QueryContext { op: executor.applied() };
     match Builtin.query(executor.state(), BuiltinQuery::Events(question), ctx) {
         BuiltinView::Events(view) => view,

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use chronon_core::builtin::BuiltinError;
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::Declaration;
+use chronon_core::events::internal::{Declaration, StablePage};
 use chronon_core::events::{
     Carried, EventName, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, ExtendedAnswer,
-    ExtendedCommand, FateQuery, FateView, Forwarded, Holder, KeptFrom, LogId, LogPage, Settlement, Stored,
+    ExtendedCommand, FateQuery, FateView, Forwarded, Holder, KeptFrom, LogId, Settlement, Stored,
 };
 use chronon_core::kernel::{Outcome, Schema};
 use chronon_core::model::Feature;
@@ -648,7 +648,7 @@ impl Model {
     pub(super) fn audit_logs(
         &self,
         ask: impl Fn(EventsQuery) -> EventsView,
-        read: impl Fn(LogId) -> LogPage,
+        read: impl Fn(LogId) -> StablePage,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         self.logs.audit(&self.topics, ask, read, self.at(), compared)

@@ -43,6 +43,10 @@ pub(super) struct Topic {
     pub(super) ready: SortedMap<u64, u64>,
     pub(super) seqs: SortedMap<u64, u64>,
     pub(super) order: ReadyOrder,
+    /// The records of open transactions by position, each with its transaction and its offset.
+    pub(super) uncommitted: SortedMap<u64, (u64, u64)>,
+    /// The timestamps from which a log counts the age of some records, by offset.
+    pub(super) timestamps: SortedMap<u64, u64>,
     pub(super) due: SortedMap<u64, u64>,
     /// Events that were not yet due when they were accepted or last rescheduled.
     pub(super) waited: SortedSet<u64>,
@@ -118,6 +122,18 @@ impl Topic {
         self.is_protected(known.accepted_at, now) || !is_due && !self.cancelled.contains(&known.offset)
     }
 
+    /// Returns the position at which consumers must wait for a transaction, or else the next one.
+    pub(super) fn stable_end(&self) -> u64 {
+        self.uncommitted.first_key_value().map_or(self.order.next_seq(), |(seq, _)| *seq)
+    }
+
+    /// A timestamp counts to the minute.
+    pub(super) fn note_timestamp(&mut self, offset: u64, timestamp_ms: i64, now: u64) {
+        if timestamp_ms >= 0 && timestamp_ms.abs_diff((now / NANOS_PER_MS) as i64) > 60_000 {
+            self.timestamps.insert(offset, nanos((timestamp_ms as u64).next_multiple_of(60_000) as i64));
+        }
+    }
+
     pub(super) fn is_due_at(&mut self, offset: u64, due: u64, now: u64) {
         self.due.insert(offset, due);
         self.order.set_due(offset, due, now);
@@ -180,6 +196,13 @@ impl Topic {
                     delivery.grant.op
                 );
                 return Err(Broken::new("PauseHolds", what));
+            }
+            if let Some((first, (owner, _))) = self.uncommitted.range(..=seq).next().filter(|_| !is_reserved)
+            {
+                let what = format!(
+                    "expected position {seq} to wait for transaction {owner}, which is open at {first}, but it was delivered"
+                );
+                return Err(Broken::new("NeverEarly", what));
             }
             self.check_not_cancelled(offset, compared)?;
             self.note_ready(seq, offset, compared)?;
@@ -287,6 +310,8 @@ impl Topic {
             return Ok(());
         }
         let ready_at = self.due.get(&known.offset).copied().unwrap_or_default().max(known.accepted_at);
+        let ready_at =
+            self.timestamps.get(&known.offset).map_or(ready_at, |timestamp| ready_at.min(*timestamp));
         let is_old = self.config.retain_age.is_some_and(|age| ready_at.saturating_add(age.as_nanos()) <= now)
             || self.aged_until.is_some_and(|until| ready_at <= until);
         if !is_old && self.config.retain_bytes.is_none() && seq >= self.deleted_below {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::coordinator::{CoordinatorError, TopicPartition};
+use chronon_core::coordinator::{CoordinatorError, Listeners, TopicPartition};
 use chronon_core::events::AppendError;
 use chronon_core::types::{Blob, GroupId, NodeId};
 
@@ -48,6 +48,7 @@ pub enum LogError {
 pub struct AdvertiseKafka {
     pub host: String,
     pub port: u16,
+    pub listeners: Listeners,
 }
 
 /// Lists the nodes that serve Kafka clients, and the partitions of topics.
@@ -58,6 +59,8 @@ pub struct DescribeLogs {
     pub topics: Option<Vec<String>>,
     /// True to create missing topics, if the node allows it and the caller may publish to them.
     pub creates: bool,
+    /// The name of a further listener. Only the nodes that have it are then listed, with its addresses.
+    pub listener: Option<String>,
 }
 
 /// The result of a [`DescribeLogs`]. Its coordinator and its routes have only nodes of `nodes`.
@@ -174,8 +177,10 @@ pub struct FetchFrom {
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct Fetched {
     pub start: u64,
-    /// The high watermark, and the last stable offset.
+    /// The high watermark.
     pub end: u64,
+    /// The last stable offset.
+    pub stable_end: u64,
     /// Whole record batches.
     pub batches: Blob,
 }
@@ -194,6 +199,8 @@ pub struct ListOffset {
 pub enum SoughtOffset {
     Start,
     End,
+    /// The first offset of an open transaction, or else the end.
+    StableEnd,
     /// The first record with this timestamp or a later one.
     Since(i64),
     /// The first record with the highest timestamp.

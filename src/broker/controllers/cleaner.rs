@@ -10,7 +10,8 @@ use std::sync::Arc;
 
 use chronon_core::collections::PersistentMap;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{Grace, LogAnswer, LogCommand, LogPage, PartitionView};
+use chronon_core::events::internal::StablePage;
+use chronon_core::events::{Grace, LogAnswer, LogCommand, PartitionView};
 use chronon_core::types::{GroupId, Hash, Nanos, Timestamp};
 
 use crate::api::internal::{LogSettings, Partition, Refused};
@@ -67,7 +68,7 @@ pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
 
 fn clean(cx: &mut Context<'_>, partition: &Partition, last: Option<&Blocked>) -> Step<Option<Blocked>> {
     let head = topics::read_log(cx, partition.group, topics::log_read(partition, 0, 0))?;
-    if head.cleaning.below.max(head.start) >= head.end && head.cleaning.grace.is_none() {
+    if head.cleaning.below.max(head.start) >= head.stable_end && head.cleaning.grace.is_none() {
         return Ok(None);
     }
     // The policy is read after the end of the log, so it is no older than any record of the pass.
@@ -122,7 +123,7 @@ fn clean(cx: &mut Context<'_>, partition: &Partition, last: Option<&Blocked>) ->
 
 impl Pass<'_> {
     /// Returns true if enough of the log is dirty, or the first dirty record is old.
-    fn is_due(&self, cx: &mut Context<'_>, head: &LogPage) -> Step<bool> {
+    fn is_due(&self, cx: &mut Context<'_>, head: &StablePage) -> Step<bool> {
         let page = topics::read_log(
             cx,
             self.partition.group,
@@ -137,21 +138,21 @@ impl Pass<'_> {
     }
 
     /// Returns the keys of the dirty records that are old enough, and the offset below which they lie.
-    fn read_dirty(&self, cx: &mut Context<'_>, head: &LogPage) -> Step<(u64, Latest)> {
+    fn read_dirty(&self, cx: &mut Context<'_>, head: &StablePage) -> Step<(u64, Latest)> {
         // Small pages also make short passes.
         let keys_max = KEYS_MAX.min(cx.config().limits.page_bytes);
         cx.repeat((head.cleaning.below, Latest::default()), |cx, (from, latest)| {
             let page = self.page(cx, *from)?;
-            let old = page
-                .runs
-                .partition_point(|run| run.seq < head.end && self.is_older(run.at, "min.compaction.lag.ms"));
+            let old = page.runs.partition_point(|run| {
+                run.seq < head.stable_end && self.is_older(run.at, "min.compaction.lag.ms")
+            });
             for (offset, (key, _)) in
                 logs::map_records(cx, self.partition.group, &page.runs[..old], key_of)?.iter()
             {
                 key.iter().for_each(|key| _ = latest.insert(*key, *offset));
             }
             *from = page.runs.get(old).map_or(page.next, |run| run.seq);
-            Ok(Next::again_if(old == page.runs.len() && *from < head.end && latest.len() < keys_max))
+            Ok(Next::again_if(old == page.runs.len() && *from < head.stable_end && latest.len() < keys_max))
         })
     }
 
@@ -207,7 +208,7 @@ impl Pass<'_> {
         Ok((left, has_tombstones))
     }
 
-    fn page(&self, cx: &mut Context<'_>, from: u64) -> Step<Arc<LogPage>> {
+    fn page(&self, cx: &mut Context<'_>, from: u64) -> Step<Arc<StablePage>> {
         let bytes_max = u32_of(cx.config().limits.page_bytes.div_ceil(4));
         topics::read_log(cx, self.partition.group, topics::log_read(self.partition, from, bytes_max))
     }

@@ -1,6 +1,6 @@
-//! The coordinator's background work: it finishes decided transactions, and registers this node's address.
+//! The coordinator's background work: it finishes decided transactions, records heartbeats, and registers this node's addresses.
 
-use chronon_core::coordinator::CoordinatorCommand;
+use chronon_core::coordinator::{CoordinatorCommand, Listeners};
 use chronon_core::node::Freshness;
 
 use crate::api::internal::Refused;
@@ -23,26 +23,41 @@ pub(super) fn resolve(cx: &mut Context<'_>) -> Step<()> {
     Ok(())
 }
 
-/// Keeps the catalog's Kafka address of this node equal to the front end's.
+pub(super) fn record_heartbeats(cx: &mut Context<'_>) -> Step<()> {
+    cx.repeat((), |cx, ()| {
+        cx.sleep(cx.config().timeouts.reconcile)?;
+        cx.attempt("record the heartbeats of a Kafka group", coordination::groups::record_heartbeats)?;
+        Ok(Next::Again)
+    })
+}
+
+/// Keeps the catalog's Kafka addresses of this node equal to the front end's.
 pub(super) fn advertise(cx: &mut Context<'_>) -> Step<()> {
     cx.repeat(None, |cx, registered| {
         cx.sleep(cx.config().timeouts.reconcile)?;
-        let address = cx.once(|shared| shared.kafka_address.clone())?;
+        let addresses = cx.once(|shared| (shared.kafka_address.clone(), shared.kafka_listeners.clone()))?;
         let has_coordinator = cx.once(|shared| shared.access.is_active)?;
-        if (address.is_some() || has_coordinator) && registered.as_ref() != Some(&address) {
-            *registered = cx.attempt("register the Kafka address", |cx| {
-                let node = cx.config().node;
-                if coordination::summary(cx, Freshness::Linearizable)?.addresses.get(&node)
-                    != address.as_ref()
-                {
-                    let answer =
-                        coordination::execute(cx, &CoordinatorCommand::Advertise(node, address.clone()))?;
-                    answer.map_err(|error| Refused::invalid(error.to_string()))?;
-                }
-                Ok(address)
+        if (addresses.0.is_some() || has_coordinator) && registered.as_ref() != Some(&addresses) {
+            let outcome = cx.attempt("register the Kafka address", |cx| {
+                register(cx, addresses.0.as_ref(), &addresses.1)
             })?;
+            *registered = outcome.map(|()| addresses);
         }
         Ok(Next::Again)
     })?;
+    Ok(())
+}
+
+fn register(cx: &mut Context<'_>, address: Option<&(String, u16)>, listeners: &Listeners) -> Step<()> {
+    let node = cx.config().node;
+    if coordination::summary(cx, Freshness::Linearizable)?.addresses.get(&node) != address {
+        let answer = coordination::execute(cx, &CoordinatorCommand::Advertise(node, address.cloned()))?;
+        answer.map_err(|error| Refused::invalid(error.to_string()))?;
+    }
+    if coordination::listeners(cx, Freshness::Linearizable)?.remove(&node).unwrap_or_default() != *listeners {
+        let command = CoordinatorCommand::AdvertiseListeners(node, listeners.clone());
+        let answer = coordination::execute_newest(cx, "the key `kafka_listeners`", &command)?;
+        answer.map_err(|error| Refused::invalid(error.to_string()))?;
+    }
     Ok(())
 }

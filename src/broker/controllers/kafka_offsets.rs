@@ -94,10 +94,10 @@ fn lags_in(
     }
     let reads = partitions.iter().map(|partition| topics::log_read(partition, 0, 0)).collect();
     let view = topics::fates_as(cx, group, Freshness::Stale, &FateQuery::Logs { reads, bytes_max: 0 })?;
-    let FateView::Logs(heads) = &*view else { return Err(Refused::unexpected(&view).into()) };
+    let heads = FateView::clone(&view).into_log_pages().ok_or_else(|| Refused::unexpected(&view))?;
     cx.once(|_| {
         let places = partitions.iter().map(|partition| (partition.topic.name.clone(), partition.position()));
-        let heads: SortedMap<_, _> = places.zip(heads).collect();
+        let heads: SortedMap<_, _> = places.zip(&heads).collect();
         let mut sums = SortedMap::<(&String, &String), u64>::new();
         for (name, at, offset) in offsets_in(pages) {
             if let Some(head) = heads.get(at) {

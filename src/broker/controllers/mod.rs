@@ -47,9 +47,13 @@ impl Controllers {
         for task in [placement::follow, placement::report, placement::control, schema::follow_forms] {
             tasks.spawn(shared, task, |ended| ended);
         }
-        for task in
-            [coordinator::resolve, coordinator::advertise, kafka_offsets::run, compaction::history::probe]
-        {
+        for task in [
+            coordinator::resolve,
+            coordinator::advertise,
+            coordinator::record_heartbeats,
+            kafka_offsets::run,
+            compaction::history::probe,
+        ] {
             tasks.spawn(shared, task, |ended| ended);
         }
         let mut controllers = Self { tasks, of_groups: SortedMap::new(), version: None };

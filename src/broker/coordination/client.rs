@@ -1,11 +1,14 @@
 //! Sends commands and queries to the coordinator.
 
+use std::collections::BTreeMap;
+
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::coordinator::{
-    Coordinated, CoordinatorAnswer, CoordinatorCommand, CoordinatorError, CoordinatorQuery, Summary,
-    TransactionKey, TransactionStep, TransactionView,
+    Coordinated, CoordinatorAnswer, CoordinatorCommand, CoordinatorError, CoordinatorQuery, Listeners,
+    Summary, TransactionKey, TransactionStep, TransactionView,
 };
 use chronon_core::node::Freshness;
+use chronon_core::types::NodeId;
 
 use crate::access::Viewer;
 use crate::api::internal::{Refused, Verdict};
@@ -30,7 +33,7 @@ pub(crate) fn execute(cx: &mut Context<'_>, command: &CoordinatorCommand) -> Ste
 }
 
 /// Like [`execute`], for a command of schema 3.
-pub(super) fn execute_newest(
+pub(crate) fn execute_newest(
     cx: &mut Context<'_>,
     feature: &str,
     command: &CoordinatorCommand,
@@ -76,6 +79,15 @@ pub(super) fn ask(cx: &mut Context<'_>, freshness: Freshness, query: &Coordinato
 pub(crate) fn summary(cx: &mut Context<'_>, freshness: Freshness) -> Step<Summary> {
     match ask(cx, freshness, &CoordinatorQuery::Summary)? {
         Ok(CoordinatorAnswer::Summary(summary)) => Ok(summary),
+        other => Err(Refused::unexpected(&other).into()),
+    }
+}
+
+/// Returns the further listeners of all nodes.
+pub(crate) fn listeners(cx: &mut Context<'_>, freshness: Freshness) -> Step<BTreeMap<NodeId, Listeners>> {
+    match ask_if_known(cx, freshness, &CoordinatorQuery::Listeners)? {
+        Some(CoordinatorAnswer::Listeners(listeners)) => Ok(listeners),
+        None => Ok(BTreeMap::new()),
         other => Err(Refused::unexpected(&other).into()),
     }
 }

@@ -4,6 +4,8 @@
 //! for every topic that the group uses. Heartbeats are protected by their random member ids.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use chronon_core::catalog::access::Action;
 use chronon_core::coordinator::{
@@ -12,7 +14,7 @@ use chronon_core::coordinator::{
 };
 use chronon_core::node::Freshness;
 
-use super::client::{ask, execute, execute_newest, summary, unwrap_answer};
+use super::client::{ask, ask_if_known, execute, execute_newest, summary, unwrap_answer};
 use super::holds;
 use crate::access::Viewer;
 use crate::api::internal::{
@@ -42,8 +44,41 @@ pub(crate) fn sync(cx: &mut Context<'_>, viewer: &Viewer, call: &SyncKafkaGroup)
     )
 }
 
+/// Answers most heartbeats of a stable group from a read.
 pub(crate) fn heartbeat(cx: &mut Context<'_>, call: &KafkaHeartbeat) -> Step<Verdict<()>> {
-    Ok(step(cx, &call.group, GroupStep::Heartbeat(call.member.clone()))?.map(drop))
+    let member = (call.group.clone(), call.member.id.clone());
+    let query = CoordinatorQuery::Session(call.group.clone(), call.member.clone());
+    let timeout = match ask_if_known(cx, Freshness::Linearizable, &query)? {
+        Some(CoordinatorAnswer::Session(Some(timeout))) => Duration::from_nanos(timeout.as_nanos()),
+        _ => Duration::ZERO,
+    };
+    let now = cx.now()?;
+    if cx.once(|shared| shared.heartbeats.defer(&member, timeout, now))? {
+        return Ok(Ok(()));
+    }
+    let verdict = step(cx, &call.group, GroupStep::Heartbeat(call.member.clone()))?.map(drop);
+    if verdict.is_ok() {
+        cx.once(|shared| shared.heartbeats.recorded(&member, timeout, now))?;
+    }
+    Ok(verdict)
+}
+
+/// Records the deferred heartbeats of members that have fallen silent, with one command for each group.
+pub(crate) fn record_heartbeats(cx: &mut Context<'_>) -> Step<()> {
+    let due = cx.once(|shared| Arc::new(shared.heartbeats.due(shared.now())))?;
+    let groups = Vec::from_iter(due.chunk_by(|((one, _), ..), ((next, _), ..)| one == next));
+    cx.each(&groups, |cx, members| {
+        let now = cx.now()?;
+        let ages = members.iter().map(|((_, id), heard_at, _)| (id.clone(), nanos(now - *heard_at)));
+        let ((group, _), ..) = &members[0];
+        step(cx, group, GroupStep::Heard(ages.collect()))?.map_err(|error| Refused::unexpected(&error))?;
+        cx.once(|shared| {
+            members.iter().for_each(|(member, heard_at, timeout)| {
+                shared.heartbeats.recorded(member, *timeout, *heard_at)
+            })
+        })
+    })?;
+    Ok(())
 }
 
 pub(crate) fn leave(

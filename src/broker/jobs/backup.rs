@@ -381,6 +381,11 @@ impl Reading<'_> {
         let (_, Some(_)) = latest(cx, self.states, self.partition)? else { return Ok(()) };
         let bounds =
             self.is_numbered.then(|| kafka_backup::bounds(cx, self.states, self.partition)).transpose()?;
+        if self.is_numbered {
+            kafka_backup::write_savings(cx, self.states, self.partition, |cx, record| {
+                write(cx, self.call, record)
+            })?;
+        }
         let next_seq = self.write_ready(cx, 0, None)?;
         bounds.into_iter().try_for_each(|bounds| write(cx, self.call, BackupRecord::Kafka(bounds)))?;
         if let States::Frozen(_) = self.states {

@@ -9,9 +9,10 @@ use chronon_core::collections::sorted::SortedSet;
 use chronon_core::coordinator::{
     CoordinatorAnswer, CoordinatorQuery, KafkaSettings, MemberRef, TopicPartition,
 };
-use chronon_core::events::internal::EventData;
+use chronon_core::events::internal::{EventData, Saving};
 use chronon_core::events::{FateQuery, FateView, LogCommand};
-use chronon_core::model::Retention;
+use chronon_core::model::{Form, Retention};
+use chronon_core::node::Freshness;
 
 use super::cut::States;
 use super::{restored_schema, resume};
@@ -97,7 +98,7 @@ pub(super) fn numbered_topics(topics: &[Arc<KnownTopic>], committed: &[KafkaReco
 pub(super) fn bounds(cx: &mut Context<'_>, states: &States, partition: &Partition) -> Step<KafkaRecord> {
     let query = FateQuery::Logs { reads: vec![topics::log_read(partition, 0, 0)], bytes_max: 0 };
     let view = states.fates(cx, partition, &query)?;
-    let FateView::Logs(pages) = &*view else { return Err(Refused::unexpected(&view).into()) };
+    let pages = FateView::clone(&view).into_log_pages().ok_or_else(|| Refused::unexpected(&view))?;
     let page = pages
         .first()
         .filter(|page| !page.is_deleted)
@@ -107,6 +108,53 @@ pub(super) fn bounds(cx: &mut Context<'_>, states: &States, partition: &Partitio
         start: page.start,
         end: page.end,
     })
+}
+
+/// Writes the savings of a log. Without them, its limit of bytes would remove most of the restored records.
+pub(super) fn write_savings(
+    cx: &mut Context<'_>,
+    states: &States,
+    partition: &Partition,
+    write: impl Fn(&mut Context<'_>, BackupRecord) -> Step<()>,
+) -> Step<()> {
+    if !matches!(states, States::Frozen(_))
+        && topics::ask_form(cx, partition.group, Freshness::Linearizable)? == Form::Folded
+    {
+        return Ok(());
+    }
+    cx.repeat(0, |cx, page| {
+        let view = states.fates(cx, partition, &FateQuery::Savings(topics::log_id(partition), *page))?;
+        let FateView::Savings(savings) = &*view else { return Err(Refused::unexpected(&view).into()) };
+        let Some(last) = savings.last() else { return Ok(Next::Done) };
+        *page = last.page + 1;
+        let place = (partition.topic.name.clone(), partition.position());
+        write(cx, BackupRecord::KafkaSavings(place, savings.clone()))?;
+        Ok(Next::Again)
+    })?;
+    Ok(())
+}
+
+pub(super) fn restore_savings(
+    cx: &mut Context<'_>,
+    progress: &mut RestoreProgress,
+    place: &TopicPartition,
+    savings: &[Saving],
+) -> Step<()> {
+    // The bounds of such a log end the restore.
+    if progress.repartitioned.contains_key(&place.0) {
+        return Ok(());
+    }
+    let partition = topics::at_position(cx, place)?;
+    let has_schema = |cx: &mut Context<'_>| {
+        Ok(topics::ask_form(cx, partition.group, Freshness::Linearizable)? == Form::Tagged)
+    };
+    if !restored_schema::with_newest_schema(cx, progress, partition.group, &has_schema)? {
+        progress.notices.add("retention.bytes counts the restored records without compression, because the cluster lacks schema 3");
+        return Ok(());
+    }
+    let command =
+        || LogCommand::RestoreSavings { log: topics::log_id(&partition), savings: savings.to_vec() };
+    topics::log_command(cx, std::slice::from_ref(&partition), command).map(drop)
 }
 
 /// Returns the timestamp of an event's record, and false if the broker has made up its message id.

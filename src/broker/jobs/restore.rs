@@ -100,6 +100,9 @@ pub(crate) fn restore(
                 }
             }
             BackupRecord::Kafka(record) => kafka_backup::restore(cx, progress, record)?,
+            BackupRecord::KafkaSavings(place, savings) => {
+                kafka_backup::restore_savings(cx, progress, place, savings)?
+            }
             BackupRecord::KafkaSettings(saved) => {
                 kafka_backup::restore_cluster_settings(cx, progress, saved)?
             }

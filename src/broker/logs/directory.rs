@@ -20,7 +20,13 @@ use crate::{coordination, topics};
 type Addresses = BTreeMap<NodeId, (String, u16)>;
 
 pub(crate) fn describe(cx: &mut Context<'_>, viewer: &Viewer, call: &DescribeLogs) -> Step<LogDirectory> {
-    let mut addresses = coordination::summary(cx, Freshness::Stale)?.addresses;
+    let mut addresses = match &call.listener {
+        None => coordination::summary(cx, Freshness::Stale)?.addresses,
+        Some(name) => {
+            let nodes = coordination::listeners(cx, Freshness::Stale)?.into_iter();
+            nodes.filter_map(|(node, mut listeners)| Some((node, listeners.remove(name)?))).collect()
+        }
+    };
     let found = match &call.topics {
         Some(names) => {
             cx.each(names, |cx, name| Ok((name.clone(), look_up(cx, viewer, name, call.creates)?)))?.to_vec()
@@ -37,7 +43,11 @@ pub(crate) fn describe(cx: &mut Context<'_>, viewer: &Viewer, call: &DescribeLog
             is_reachable(shared, *node)
                 || shared.reached_at.get(node).is_some_and(|at| shared.now() < *at + LISTED_WHILE_DOWN)
         });
-        addresses.insert(shared.config.node, shared.kafka_address.clone().unwrap_or_default());
+        let own = call
+            .listener
+            .as_ref()
+            .map_or(shared.kafka_address.as_ref(), |name| shared.kafka_listeners.get(name));
+        addresses.insert(shared.config.node, own.cloned().unwrap_or_default());
         let coordinator = closest(shared, &addresses, shared.placement.catalog)[0];
         let mut offline = BTreeMap::new();
         let mut routes = |topic: Arc<KnownTopic>| {

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::events::{LogPage, LogRun};
+use chronon_core::events::LogRun;
+use chronon_core::events::internal::StablePage;
 use chronon_core::types::{Blob, GroupId};
 
 use super::scan::{Cursor, Piece, nth};
@@ -16,7 +17,7 @@ use crate::topics;
 use crate::units::{u32_of, u64_of, usize_of};
 
 /// A partition with its page, in the order of the call.
-type Listed = Result<(Partition, Arc<LogPage>), LogError>;
+type Listed = Result<(Partition, Arc<StablePage>), LogError>;
 
 /// The order in which the partitions are filled.
 #[derive(Clone, Copy, Eq, PartialEq)]
@@ -110,7 +111,7 @@ fn fetch_in_order(
                         *left = 0;
                     }
                     *takes_any &= batches.0.is_empty();
-                    Fetched { start: page.start, end: page.end, batches }
+                    Fetched { start: page.start, end: page.end, stable_end: page.stable_end, batches }
                 })
             }
             Err(error) => Err(error.clone()),
@@ -146,7 +147,10 @@ fn wait_for_records(
         }
         let polls = listed.iter().flatten().map(|(partition, page)| {
             // A paused partition reports news as soon as it is resumed.
-            (partition.group, topics::log_read(partition, if page.is_paused { 0 } else { page.end }, 0))
+            (
+                partition.group,
+                topics::log_read(partition, if page.is_paused { 0 } else { page.stable_end }, 0),
+            )
         });
         match cx.long_poll_any(&topics::log_queries(polls, 0), deadline).catch()? {
             // A Kafka client cannot choose another node, so at the limit of long polls it polls instead.
@@ -192,8 +196,8 @@ fn is_enough(call: &Fetch, listed: &[Listed]) -> bool {
     let mut bytes = 0;
     for (from, listed) in call.partitions.iter().zip(listed) {
         match listed {
-            Ok((_, page)) if page.is_paused || page.end == from.offset.cast_unsigned() => {}
-            Ok((_, page)) if page.next == page.end && !page.runs.is_empty() => {
+            Ok((_, page)) if page.is_paused || page.stable_end <= from.offset.cast_unsigned() => {}
+            Ok((_, page)) if page.next == page.stable_end && !page.runs.is_empty() => {
                 bytes += page.runs.iter().map(|run| run.bytes).sum::<u64>()
             }
             _ => return true,
@@ -205,7 +209,7 @@ fn is_enough(call: &Fetch, listed: &[Listed]) -> bool {
 fn read(
     cx: &mut Context<'_>,
     group: GroupId,
-    (from, page): (u64, &LogPage),
+    (from, page): (u64, &StablePage),
     later: &[Listed],
     room: Room,
     patience: Patience,

@@ -18,11 +18,12 @@ pub(crate) fn list_offset(cx: &mut Context<'_>, call: &ListOffset) -> Step<Optio
     match call.sought {
         SoughtOffset::Start => Ok(Some((page.start, -1))),
         SoughtOffset::End => Ok(Some((page.end, -1))),
-        SoughtOffset::Since(at) => search(cx, &partition, page.end, at, false),
+        SoughtOffset::StableEnd => Ok(Some((page.stable_end, -1))),
+        SoughtOffset::Since(at) => search(cx, &partition, page.stable_end, at, false),
         SoughtOffset::Newest => {
-            match search(cx, &partition, page.end, page.timestamp_max.unwrap_or(0), false)? {
+            match search(cx, &partition, page.stable_end, page.timestamp_max.unwrap_or(0), false)? {
                 // The record with the index's highest timestamp has been removed.
-                None => search(cx, &partition, page.end, 0, true),
+                None => search(cx, &partition, page.stable_end, 0, true),
                 found => Ok(found),
             }
         }

@@ -1,6 +1,9 @@
 //! Appends a producer's batches to a partition.
 
+use std::sync::Arc;
+
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorError, CoordinatorQuery, ProducerEpoch};
+use chronon_core::events::internal::RecordChange;
 use chronon_core::events::{AppendError, LogAnswer, LogCommand, RecordBatch};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
@@ -9,13 +12,27 @@ use crate::access::Viewer;
 use crate::api::internal::{LogError, LogSettings, Partition, Produce, Refused, Verdict};
 use crate::coordination::producers::open_in;
 use crate::records::{BatchError, ProducedBatch};
+use crate::report::Report;
 use crate::router::stall_reason;
 use crate::task::{Catch, Context, Step};
-use crate::units::u64_of;
+use crate::units::{u32_of, u64_of};
 use crate::{coordination, topics};
 
 /// The verdict of a partition on one batch.
 type Appended = Result<Option<u64>, AppendError>;
+
+/// A valid batch.
+struct Checked {
+    /// Its place in the call.
+    index: usize,
+    transaction: Option<u64>,
+    /// The batch for the log, if that differs from the producer's.
+    stamped: Option<RecordBatch>,
+    changes: Vec<RecordChange>,
+}
+
+/// A batch for the log, with its changes.
+type Outgoing<'a> = (&'a RecordBatch, &'a [RecordChange]);
 
 pub(crate) fn produce(
     cx: &mut Context<'_>,
@@ -28,11 +45,23 @@ pub(crate) fn produce(
         call.transactional_id.as_ref().filter(|_| call.batches.iter().any(|batch| batch.is_transactional));
     let open = id.map(|id| open_in(cx, viewer, id, partition.group)).transpose()?;
     let settings = LogSettings::of(&partition.topic);
-    let checks: Vec<_> = call.batches.iter().map(|batch| check(batch, &settings, open.clone())).collect();
+    let append_time = settings.has_append_time().then(|| cx.wall_ms()).transpose()?;
+    let checks: Arc<[Result<Checked, LogError>]> = cx.once(|_| {
+        let checks = call.batches.iter().enumerate().map(|(index, produced)| {
+            Ok(Checked {
+                index,
+                transaction: check(produced, &settings, open.clone())?,
+                stamped: append_time.map(|time| produced.stamped(time)).transpose()?,
+                changes: produced.changes(partition.topic.topic.partitions > 1)?,
+            })
+        });
+        checks.collect()
+    })?;
     let mut answers = Vec::new();
-    if let Some(&transaction) = checks.iter().flatten().next() {
-        let valid = call.batches.iter().zip(&checks).filter(|(_, check)| check.is_ok());
-        let batches = Vec::from_iter(valid.map(|(produced, _)| &produced.batch));
+    if let Some(&Checked { transaction, .. }) = checks.iter().flatten().next() {
+        let batches = Vec::from_iter(checks.iter().flatten().map(|checked| {
+            (checked.stamped.as_ref().unwrap_or(&call.batches[checked.index].batch), &checked.changes[..])
+        }));
         answers = append(cx, &partition, transaction, &batches)?;
         // Other batches of the call may be stored by now, so no failure from here on may say that none is.
         readmit_producers(cx, &partition, transaction, &batches, &mut answers)
@@ -41,8 +70,13 @@ pub(crate) fn produce(
     }
     let mut answers = answers.into_iter();
     Ok(checks
-        .into_iter()
-        .map(|check| check.and_then(|_| Ok(answers.next().expect("the count was checked")?)))
+        .iter()
+        .map(|check| {
+            check
+                .as_ref()
+                .map_err(Clone::clone)
+                .and_then(|_| Ok(answers.next().expect("the count was checked")?))
+        })
         .collect())
 }
 
@@ -50,15 +84,39 @@ fn append(
     cx: &mut Context<'_>,
     partition: &Partition,
     transaction: Option<u64>,
-    batches: &[&RecordBatch],
+    batches: &[Outgoing<'_>],
 ) -> Step<Vec<Appended>> {
+    let mut changes = Vec::new();
+    let mut first_item = 0;
+    for (batch, own) in batches {
+        changes.extend(
+            own.iter().map(|change| RecordChange { item: first_item + change.item, ..change.clone() }),
+        );
+        first_item += u32_of(batch.records.len());
+    }
+    if !changes.is_empty() {
+        topics::require_jobs(cx, partition.group)?;
+    }
     let command = || LogCommand::Append {
         log: topics::log_id(partition),
         transaction,
-        batches: batches.iter().copied().cloned().collect(),
+        batches: batches.iter().map(|(batch, _)| RecordBatch::clone(batch)).collect(),
     };
-    match topics::log_command(cx, std::slice::from_ref(partition), command)? {
+    let partitions = std::slice::from_ref(partition);
+    match topics::execute_log(cx, partitions, &|encoding| {
+        encoding.encode_with_changes(command(), changes.clone())
+    })? {
         LogAnswer::Appended(answers) if answers.len() == batches.len() => Ok(answers),
+        LogAnswer::AppendedWithMisses(answers, missed) if answers.len() == batches.len() => {
+            let first = changes.into_iter().find(|change| Some(&change.item) == missed.first());
+            let first_id = first.map(|change| change.event.message_id).unwrap_or_default();
+            cx.report(Report::ChangesMissed {
+                topic: partition.topic.name.clone(),
+                count: missed.len(),
+                first_id,
+            })?;
+            Ok(answers)
+        }
         other => Err(Refused::unexpected(&other).into()),
     }
 }
@@ -70,7 +128,7 @@ fn readmit_producers(
     cx: &mut Context<'_>,
     partition: &Partition,
     transaction: Option<u64>,
-    batches: &[&RecordBatch],
+    batches: &[Outgoing<'_>],
     answers: &mut [Appended],
 ) -> Step<()> {
     if !answers.contains(&Err(AppendError::UnknownProducer)) {
@@ -84,7 +142,7 @@ fn readmit_producers(
     };
     let is_readmitted = |index: &usize| {
         answers[*index] == Err(AppendError::UnknownProducer)
-            && batches[*index].producer.is_some_and(|producer| producer.id <= producer_max)
+            && batches[*index].0.producer.is_some_and(|producer| producer.id <= producer_max)
     };
     let indexes = Vec::from_iter((0..batches.len()).filter(is_readmitted));
     if indexes.is_empty() {

@@ -113,8 +113,11 @@ impl Records {
     }
 
     pub(crate) fn get(&self, index: usize) -> Option<(i64, Record<'_>)> {
-        let (delta, record) =
+        let (delta, mut record) =
             Record::take(&mut &self.body[usize_of(*self.bounds.get(index)?)..], self.header.base_timestamp)?;
+        if self.header.attributes & APPEND_TIME != 0 {
+            record.timestamp = self.header.timestamp_max;
+        }
         Some((self.header.base.wrapping_add(delta), record))
     }
 
@@ -125,7 +128,7 @@ impl Records {
 }
 
 impl Header {
-    fn parse(batch: &[u8]) -> Result<Self, BatchError> {
+    pub(super) fn parse(batch: &[u8]) -> Result<Self, BatchError> {
         if matches!(batch.get(16), Some(0 | 1)) {
             return Err(BatchError::OldFormat);
         }
@@ -229,6 +232,7 @@ pub(super) const HEADER_BYTES: usize = 61;
 const MAGIC: u8 = 2;
 /// Bits of the attributes.
 pub(super) const CODEC: i16 = 0x07;
+pub(super) const APPEND_TIME: i16 = 0x08;
 pub(super) const TRANSACTIONAL: i16 = 0x10;
 pub(super) const CONTROL: i16 = 0x20;
 /// The version and the type of a control record.

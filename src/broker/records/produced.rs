@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::events::{Due, MarkedRecord, RecordBatch, ordering_hash};
+use chronon_core::events::internal::RecordChange;
+use chronon_core::events::{Due, EventName, MarkedRecord, RecordBatch, ordering_hash};
 
-use super::batch::{CODEC, CONTROL, HEADER_BYTES, Header, Records, TRANSACTIONAL, split_batch};
+use super::batch::{APPEND_TIME, CODEC, CONTROL, HEADER_BYTES, Header, Records, TRANSACTIONAL, split_batch};
 use super::record::Record;
 use super::{BATCH_BYTES_MAX, BatchError};
 use crate::units::usize_of;
@@ -20,6 +21,29 @@ pub struct ProducedBatch {
     pub has_null_key: bool,
 }
 
+/// The meaning of a record's headers.
+enum Purpose<'a> {
+    Event {
+        id: Option<&'a str>,
+        due: Option<Due>,
+    },
+    /// It moves the event with this id, or without a due time cancels it.
+    Change {
+        id: &'a str,
+        due: Option<Due>,
+    },
+}
+
+impl Purpose<'_> {
+    fn mark(&self, index: u32) -> Option<MarkedRecord> {
+        match *self {
+            Self::Event { id: None, due: None } => None,
+            Self::Event { id, due } => Some(MarkedRecord { index, due, message_id: id.map(str::to_owned) }),
+            Self::Change { .. } => Some(MarkedRecord { index, due: None, message_id: None }),
+        }
+    }
+}
+
 impl ProducedBatch {
     /// Verifies the records that a Produce request has for one partition.
     ///
@@ -30,7 +54,9 @@ impl ProducedBatch {
             return Err(BatchError::TooLarge(format!("a batch has at most {BATCH_BYTES_MAX} bytes")));
         }
         let mut rest = bytes.clone();
-        let parsed = Records::parse(&split_batch(&mut rest).ok_or(BatchError::Corrupt)?)?;
+        let mut parsed = Records::parse(&split_batch(&mut rest).ok_or(BatchError::Corrupt)?)?;
+        // The topic chooses the type of the timestamps.
+        parsed.header.attributes &= !APPEND_TIME;
         let header = parsed.header;
         check_header(&header, rest.is_empty()).map_err(|why| BatchError::Invalid(why.to_owned()))?;
         let (mut records, mut marked) = (Vec::with_capacity(usize_of(header.count)), Vec::new());
@@ -47,7 +73,11 @@ impl ProducedBatch {
                     "a record's key and headers have at most {DETAILS_BYTES_MAX} bytes"
                 )));
             }
-            marked.extend(mark_of(index, &record).map_err(invalid)?);
+            let purpose = purpose_of(&record).map_err(invalid)?;
+            if matches!(purpose, Purpose::Change { .. }) && header.attributes & TRANSACTIONAL != 0 {
+                return Err(invalid("chronon-cancel and chronon-reschedule cannot be part of a transaction"));
+            }
+            marked.extend(purpose.mark(index));
             records.push((record.key.map_or(salt.wrapping_add(index.into()), ordering_hash), size));
             (timestamp_max, has_null_key) =
                 (timestamp_max.max(record.timestamp), has_null_key || record.key.is_none());
@@ -62,8 +92,40 @@ impl ProducedBatch {
 
     /// Returns an upper bound on the batch's size in a command.
     pub fn bytes(&self) -> usize {
-        let marks = self.batch.marked.iter().map(|mark| 26 + mark.message_id.as_ref().map_or(0, String::len));
+        let marks = self.batch.marked.iter().map(|mark| {
+            26 + mark.message_id.as_ref().map_or(0, String::len)
+                + usize::from(is_change(mark)) * CHANGE_BYTES_MAX
+        });
         48 + self.batch.bytes.0.len() + 12 * self.batch.records.len() + marks.sum::<usize>()
+    }
+
+    /// Returns its records that change scheduled events. Where a topic has several partitions, only a key finds the right one.
+    pub(crate) fn changes(&self, needs_keys: bool) -> Result<Vec<RecordChange>, BatchError> {
+        let mut changes = Vec::new();
+        if !self.batch.marked.iter().any(is_change) {
+            return Ok(changes);
+        }
+        for (item, (_, record)) in (0..).zip(Records::parse(&self.batch.bytes.0)?.iter()) {
+            let Ok(Purpose::Change { id, due }) = purpose_of(&record) else { continue };
+            if needs_keys && record.key.is_none() {
+                return Err(BatchError::Invalid(format!(
+                    "record {item}: the topic has several partitions, so give it the key of the record that it cancels or reschedules"
+                )));
+            }
+            let event = EventName { partition_key: String::new(), message_id: id.to_owned() };
+            changes.push(RecordChange { item, event, due });
+        }
+        Ok(changes)
+    }
+
+    /// Returns the batch with this timestamp for all records, as `LogAppendTime` asks.
+    pub(crate) fn stamped(&self, timestamp_max: i64) -> Result<RecordBatch, BatchError> {
+        let bytes = self.batch.bytes.as_slice();
+        let header = Header::parse(bytes)?;
+        let mut stored = Vec::new();
+        Header { attributes: header.attributes | APPEND_TIME, timestamp_max, ..header }
+            .put(&bytes[HEADER_BYTES..], &mut stored);
+        Ok(RecordBatch { bytes: stored.into(), timestamp_max, ..self.batch.clone() })
     }
 
     /// Returns the size of its records after decompression.
@@ -76,7 +138,7 @@ impl Record<'_> {
     /// Unstable: returns the reason why the scheduling headers are invalid, if they are.
     #[doc(hidden)]
     pub fn header_error(&self) -> Option<&'static str> {
-        mark_of(0, self).err()
+        purpose_of(self).err()
     }
 
     pub(crate) fn has_id(&self) -> bool {
@@ -101,26 +163,34 @@ fn check_header(header: &Header, is_alone: bool) -> Result<(), &'static str> {
     }
 }
 
+/// Only a change has scheduling headers, and yet no due time or id of its own.
+fn is_change(mark: &MarkedRecord) -> bool {
+    mark.due.is_none() && mark.message_id.is_none()
+}
+
 /// Reads the scheduling headers. As usual in Kafka, the last header of a name counts.
-fn mark_of(index: u32, record: &Record<'_>) -> Result<Option<MarkedRecord>, &'static str> {
-    let mut values = [None; 3];
+fn purpose_of<'a>(record: &Record<'a>) -> Result<Purpose<'a>, &'static str> {
+    let mut values = [None; 5];
     for (name, value) in record.headers.iter() {
-        if let Some(at) = [DUE_HEADER, DELAY_HEADER, ID_HEADER].iter().position(|own| is_header(name, own)) {
+        if let Some(at) = [DUE_HEADER, DELAY_HEADER, ID_HEADER, CANCEL_HEADER, RESCHEDULE_HEADER]
+            .iter()
+            .position(|own| is_header(name, own))
+        {
             values[at] = Some(value.and_then(|value| str::from_utf8(value).ok()).unwrap_or_default().trim());
         } else if is_misspelled(name) {
             return Err(
-                "a header's name is almost chronon-delay-ms, chronon-deliver-at or chronon-id; correct it",
+                "a header's name is almost chronon-delay-ms, chronon-deliver-at, chronon-id, chronon-cancel or chronon-reschedule; correct it",
             );
         }
     }
     let number = |text: &str| text.parse::<i64>().ok().filter(|ms| (0..=MS_MAX).contains(ms));
     let due = match values {
-        [Some(_), Some(_), _] => {
+        [Some(_), Some(_), ..] => {
             return Err(
                 "give chronon-deliver-at or chronon-delay-ms, not both; a consumed record may have the first",
             );
         }
-        [Some(text), None, _] => {
+        [Some(text), None, ..] => {
             let at = number(text)
                 .ok_or("chronon-deliver-at must be decimal milliseconds since 1970, before the year 2500")?;
             if LIKE_SECONDS.contains(&at) {
@@ -132,20 +202,36 @@ fn mark_of(index: u32, record: &Record<'_>) -> Result<Option<MarkedRecord>, &'st
             // Backups cannot hold the time 0.
             Some(Due::At(at.max(1)))
         }
-        [None, Some(text), _] if number(text).is_some_and(|ms| ms >= LIKE_TIME) => {
+        [None, Some(text), ..] if number(text).is_some_and(|ms| ms >= LIKE_TIME) => {
             return Err("chronon-delay-ms looks like a time; use chronon-deliver-at for that");
         }
-        [None, Some(text), _] => Some(Due::In(
+        [None, Some(text), ..] => Some(Due::In(
             number(text)
                 .ok_or("chronon-delay-ms must be a whole decimal number of milliseconds, 0 or more")?
                 .cast_unsigned(),
         )),
-        [None, None, _] => None,
+        [None, None, ..] => None,
     };
-    if values[2].is_some_and(|id| validate::check_message_id(id).is_err()) {
+    let [_, _, id, cancelled, rescheduled] = values;
+    if id.is_some_and(|id| validate::check_message_id(id).is_err()) {
         return Err("chronon-id must be 1 to 128 bytes of UTF-8");
     }
-    Ok((values != [None; 3]).then(|| MarkedRecord { index, due, message_id: values[2].map(str::to_owned) }))
+    match (id, cancelled, rescheduled, due) {
+        (_, None, None, _) => Ok(Purpose::Event { id, due }),
+        (None, Some(id), None, None) | (None, None, Some(id), Some(_)) => {
+            match validate::check_message_id(id) {
+                Ok(()) => Ok(Purpose::Change { id, due }),
+                Err(_) => {
+                    Err("chronon-cancel and chronon-reschedule take the chronon-id of a scheduled record")
+                }
+            }
+        }
+        (None, None, Some(_), None) => Err("chronon-reschedule needs chronon-delay-ms or chronon-deliver-at"),
+        (None, Some(_), None, Some(_)) => {
+            Err("chronon-cancel takes no time; use chronon-reschedule to move a record")
+        }
+        _ => Err("give only one of chronon-id, chronon-cancel and chronon-reschedule"),
+    }
 }
 
 /// Returns true for a name such as `chronon_delay` or `chronon-id: 7`, which must not be ignored.
@@ -153,7 +239,11 @@ fn is_misspelled(name: &[u8]) -> bool {
     let name = name.iter().take_while(|byte| !b":=".contains(byte));
     let letters = name.filter(|byte| byte.is_ascii_alphanumeric()).map(u8::to_ascii_lowercase);
     let starts_with = |start: &str| letters.clone().take(start.len()).eq(start.bytes());
-    starts_with("chronondelay") || starts_with("chronondeliverat") || letters.eq("chrononid".bytes())
+    starts_with("chronondelay")
+        || starts_with("chronondeliverat")
+        || ["chrononid", "chrononcancel", "chrononreschedule"]
+            .iter()
+            .any(|own| letters.clone().eq(own.bytes()))
 }
 
 /// Compares a name with one of Chronon's. Another case must not deliver a record early.
@@ -167,6 +257,12 @@ pub const DUE_HEADER: &str = "chronon-deliver-at";
 pub const DELAY_HEADER: &str = "chronon-delay-ms";
 /// The header with a record's message id.
 pub const ID_HEADER: &str = "chronon-id";
+/// The header with the message id of a scheduled record to cancel.
+const CANCEL_HEADER: &str = "chronon-cancel";
+/// The header with the message id of a scheduled record to move.
+const RESCHEDULE_HEADER: &str = "chronon-reschedule";
+/// The size of a `RecordChange` with the longest id.
+const CHANGE_BYTES_MAX: usize = 176;
 /// The size of a record's key and headers. In base64 they fit `RECORD_META_BYTES_MAX`.
 const DETAILS_BYTES_MAX: usize = 512 << 10;
 /// The start of the year 2500.

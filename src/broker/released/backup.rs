@@ -97,6 +97,7 @@ impl BackupRecord {
             | Working::GroupLimits(_)
             | Working::LeftOut(_)
             | Working::KafkaSettings(_)
+            | Working::KafkaSavings(..)
             | Working::Transaction(_)
             | Working::Access(_) => return None,
         })

@@ -9,6 +9,7 @@ mod calls;
 mod clock;
 mod errors;
 mod events;
+mod logs;
 mod subscriptions;
 mod table;
 
@@ -21,5 +22,6 @@ pub use events::{
     Delivered, Inspected, Letter, ListedEvent, Publish, PublishBatch, ReplaceEvent, SetSchedule, Settle,
     Settlements, Stage, StoredEvent, Transact, delivery_bytes, event_bytes, read_state_name, routing_key,
 };
+pub use logs::{AdvertiseKafka, DescribeLogs, Fetched, ListOffset, SoughtOffset};
 pub use subscriptions::{Subscribe, SubscribeTopics};
 pub use table::{Call, Item, Request, Response};

@@ -16,6 +16,7 @@ use super::events::{
     Delivered, Inspected, Letter, ListedEvent, Publish, PublishBatch, ReplaceEvent, SetSchedule, Settle,
     Settlements, Stage, StoredEvent, Transact,
 };
+use super::logs::{AdvertiseKafka, DescribeLogs, Fetched, ListOffset, fetched};
 use super::subscriptions::{Subscribe, SubscribeTopics};
 use crate::api::internal::{self, *};
 use crate::drain::CallClass;
@@ -220,7 +221,7 @@ calls! {
     GrowLog -> Result<(), LogError> = log_result;
     TruncateLog -> Result<u64, LogError> = log_result;
     Produce -> Vec<Result<Option<u64>, LogError>> = log_results;
-    Fetch -> Vec<Result<Fetched, LogError>> = log_results;
+    Fetch -> Vec<Result<Fetched, LogError>> = fetched;
     ListOffset -> Option<(u64, i64)>;
 
     JoinKafkaGroup -> Verdict<Generation>;

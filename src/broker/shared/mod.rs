@@ -4,6 +4,7 @@ mod access;
 mod backup_names;
 mod bucket;
 mod catalog;
+mod heartbeats;
 mod map;
 mod payloads;
 mod prompt_claims;
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::coordinator::Listeners;
 use chronon_core::events::{Delivery, Published};
 use chronon_core::kernel::Schema;
 use chronon_core::model::{Feature, Form};
@@ -26,6 +28,7 @@ use crate::io::{Effect, LocalStatus, Zone};
 use crate::report::{GroupSurvey, Holdings, Report};
 use crate::router::Router;
 use crate::scheduler::{Outcome, Scheduler, Waiter};
+use crate::shared::heartbeats::Heartbeats;
 use crate::trace_context::Traced;
 pub(crate) use access::{AccessCopy, AccessUse};
 use backup_names::BackupNames;
@@ -79,6 +82,8 @@ pub(crate) struct Shared {
     pub staged_acks: Vec<Acknowledgement>,
     /// The host and port at which Kafka clients reach this node.
     pub kafka_address: Option<(String, u16)>,
+    pub kafka_listeners: Listeners,
+    pub heartbeats: Heartbeats,
 }
 
 /// The state that only a development node has, for advancing its clock.
@@ -133,6 +138,8 @@ impl Shared {
             staged_acks: Vec::new(),
             reached_at: SortedMap::new(),
             kafka_address: None,
+            kafka_listeners: Listeners::new(),
+            heartbeats: Heartbeats::default(),
             config,
         })
     }

@@ -6,10 +6,8 @@ use chronon_core::builtin::{BuiltinError, BuiltinQuery};
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::TopicPartition;
-use chronon_core::events::internal::Encoding;
-use chronon_core::events::{
-    EventsError, FateQuery, FateView, LogAnswer, LogCommand, LogId, LogPage, LogRead,
-};
+use chronon_core::events::internal::{Encoding, StablePage};
+use chronon_core::events::{EventsError, FateQuery, FateView, LogAnswer, LogCommand, LogId, LogRead};
 use chronon_core::types::{Blob, GroupId};
 
 use super::activation::activate_schema;
@@ -83,12 +81,14 @@ pub(crate) fn read_logs(
     reads: &[(GroupId, LogRead)],
     bytes_max: u32,
     patience: Patience,
-) -> Step<Vec<Result<Arc<LogPage>, Refused>>> {
+) -> Step<Vec<Result<Arc<StablePage>, Refused>>> {
     cx.scope(|cx| {
         let queries = log_queries(reads.iter().cloned(), bytes_max);
-        let answers = cx.try_query_each(&queries, patience, Clone::clone, |view| match view.fates() {
-            Some(FateView::Logs(pages)) => Ok(pages.into_iter().map(Arc::new).collect::<Vec<_>>()),
-            _ => Err(Refused::unexpected(&view)),
+        let answers = cx.try_query_each(&queries, patience, Clone::clone, |view| {
+            match view.fates().and_then(FateView::into_log_pages) {
+                Some(pages) => Ok(pages.into_iter().map(Arc::new).collect::<Vec<_>>()),
+                None => Err(Refused::unexpected(&view)),
+            }
         })?;
         let mut pages: SortedMap<_, _> = queries
             .iter()
@@ -125,7 +125,7 @@ pub(crate) fn read_logs(
 }
 
 /// Like [`read_logs`], for one partition.
-pub(crate) fn read_log(cx: &mut Context<'_>, group: GroupId, read: LogRead) -> Step<Arc<LogPage>> {
+pub(crate) fn read_log(cx: &mut Context<'_>, group: GroupId, read: LogRead) -> Step<Arc<StablePage>> {
     Ok(read_logs(cx, &[(group, read)], u32::MAX, Patience::Full)?.swap_remove(0)?)
 }
 

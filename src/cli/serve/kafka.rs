@@ -1,5 +1,6 @@
 //! Opens the Kafka port of `serve`.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 
 use anyhow::Context as _;
@@ -38,18 +39,12 @@ pub(super) fn open(
             }
         },
         None => {
-            if settings.advertise.is_some() || settings.tls.is_some() {
+            if settings.advertise.is_some() || settings.tls.is_some() || !settings.listeners.is_empty() {
                 tracing::warn!("the other `kafka_` keys are unused, because `kafka` is off");
             }
             return Ok(None);
         }
     };
-    let tls = settings
-        .tls
-        .as_ref()
-        .map(ServerTls::read_for_kafka)
-        .transpose()
-        .context("cannot serve Kafka over TLS")?;
     let local = reachable(listener.local_addr().context("cannot serve Kafka")?);
     let advertised = settings.advertise.clone().unwrap_or_else(|| (local.ip().to_string(), local.port()));
     let connections_max = if is_implied && room.grpc < GRPC_FEW {
@@ -58,7 +53,37 @@ pub(super) fn open(
         room.grpc /= 2;
         room.grpc
     };
-    Ok(Some(Options { listener, advertised, tls, cluster: config.cluster, connections_max }))
+    Ok(Some(Options {
+        listener,
+        advertised,
+        tls: tls_of(settings)?,
+        cluster: config.cluster,
+        connections_max,
+    }))
+}
+
+/// Binds the further listeners. They have the certificate of the `main` port, and equal shares of its connections.
+pub(super) fn open_further(
+    settings: &KafkaSettings,
+    main: Option<&mut Options>,
+) -> anyhow::Result<BTreeMap<String, Options>> {
+    let mut further = BTreeMap::new();
+    let Some(main) = main else { return Ok(further) };
+    main.connections_max = main.connections_max.div_ceil(settings.listeners.len() + 1);
+    for (name, wanted) in &settings.listeners {
+        let options = Options {
+            listener: bind("kafka_listeners", wanted.listen)?,
+            advertised: wanted.advertise.clone(),
+            tls: tls_of(settings)?,
+            ..*main
+        };
+        further.insert(name.clone(), options);
+    }
+    Ok(further)
+}
+
+fn tls_of(settings: &KafkaSettings) -> anyhow::Result<Option<ServerTls>> {
+    settings.tls.as_ref().map(ServerTls::read_for_kafka).transpose().context("cannot serve Kafka over TLS")
 }
 
 const DEV_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9092);

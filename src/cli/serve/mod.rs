@@ -255,6 +255,10 @@ pub(super) struct ServeArgs {
     /// Require Kafka clients to present a certificate signed by this CA (PEM).
     #[arg(long, env = "CHRONON_KAFKA_CLIENT_CA", value_name = "FILE")]
     kafka_client_ca: Option<String>,
+    /// Further Kafka ports for clients on other networks, such as outside=0.0.0.0:9094/node-1.example.com:9094. Each has
+    /// a name, a listen address and an advertised one. Separate several with commas.
+    #[arg(long, env = "CHRONON_KAFKA_LISTENERS", value_name = "LIST")]
+    kafka_listeners: Option<String>,
     /// Publish the UDP datagrams that arrive at this address. They are not encrypted [default: off].
     #[arg(long, env = "CHRONON_UDP", value_name = "ADDRESS")]
     udp: Option<String>,
@@ -344,7 +348,7 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let memory = chronon_server::config::memory(&launch.settings)?;
     let history = open_history(&launch.settings)?;
     let udp = chronon_server::config::udp_address(&launch.settings)?;
-    let kafka = KafkaSettings::resolve(&launch.settings)?;
+    let kafka_settings = KafkaSettings::resolve(&launch.settings)?;
     let raft = RaftSettings::resolve(&launch.settings)?;
     let tls_settings = TlsSettings::resolve(&launch.settings)?;
     let record = RecordSettings::resolve(&launch.settings)?;
@@ -380,7 +384,7 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let protocols = directory.protocols()?;
     raft::check_groups(&launch.settings, &protocols)?;
     let mut protection = Protection::start(&tls_settings, &config, &raft, &groups)?;
-    protection.check_kafka(&kafka, &config);
+    protection.check_kafka(&kafka_settings, &config);
     // A release without Raft has no TLS either, so it can only be a peer over plain TCP.
     if protection.mode() != TlsMode::Require {
         raft::check_first_start(&directory, &protocols, &config.peers)?;
@@ -430,7 +434,8 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let grpc_address = grpc.as_ref().map(TcpListener::local_addr).transpose().context("cannot serve gRPC")?;
     let http_address = http_listener.local_addr().context("cannot serve HTTP")?;
     let mut room = ConnectionLimits::claim();
-    let kafka = kafka::open(&kafka, &launch, &config, grpc.is_some(), &mut room)?;
+    let mut kafka = kafka::open(&kafka_settings, &launch, &config, grpc.is_some(), &mut room)?;
+    let kafka_listeners = kafka::open_further(&kafka_settings, kafka.as_mut())?;
     let kafka_address =
         kafka.as_ref().map(|port| port.listener.local_addr()).transpose().context("cannot serve Kafka")?;
     let mut assembly = Assembly::new(config.cluster, gateway, webhooks, room);
@@ -481,7 +486,8 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
         grpc.map(|listener| broker.start(listener, tls)).transpose().context("cannot serve gRPC")?;
     udp.map(|address| telemetry::listen_on_udp(address, serving.as_ref(), &metrics)).transpose()?;
     if let Some((options, serving)) = kafka.zip(serving.as_ref()) {
-        chronon_kafka::start(options, serving, metrics.clone()).context("cannot serve Kafka")?;
+        chronon_kafka::start_with_listeners(options, kafka_listeners, serving, &metrics)
+            .context("cannot serve Kafka")?;
     }
     let is_api_on = serving.is_some() && http_api.is_always_on.unwrap_or(launch.dev);
     let api = serving.as_ref().map(|serving| ApiOptions::new(serving, is_api_on, http_api.hosts));

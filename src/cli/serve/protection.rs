@@ -78,7 +78,9 @@ impl Protection {
 
     /// Adds the warnings about the Kafka port.
     pub(super) fn check_kafka(&mut self, kafka: &KafkaSettings, config: &ServeConfig) {
-        let Some(address) = kafka.listen else { return };
+        let Some(main) = kafka.listen else { return };
+        let further = kafka.listeners.values().map(|listener| listener.listen);
+        let address = [main].into_iter().chain(further).find(is_exposed).unwrap_or(main);
         if is_exposed(&address) && kafka.tls.is_none() {
             self.warnings.push(format!(
                 "the Kafka port {address} is unprotected: it accepts plain TCP beyond loopback, so anyone on \

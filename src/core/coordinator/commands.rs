@@ -49,7 +49,14 @@ pub enum CoordinatorCommand {
         /// The new settings.
         settings: KafkaSettings,
     },
+    /// Unstable: replaces the further listeners of a node. It needs schema 3.
+    #[doc(hidden)]
+    AdvertiseListeners(NodeId, Listeners),
 }
+
+/// Unstable: the advertised host and port of each further listener of a node, by the listener's name.
+#[doc(hidden)]
+pub type Listeners = alloc::collections::BTreeMap<String, (String, u16)>;
 
 /// An action on a Kafka group.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -71,6 +78,9 @@ pub enum GroupStep {
     /// Unstable: deletes offsets in topics to which no member subscribes. It needs schema 3.
     #[doc(hidden)]
     DeleteOffsets(Vec<TopicPartition>),
+    /// Unstable: renews the sessions of the members with these ids, as of heartbeats so long ago. It needs schema 3.
+    #[doc(hidden)]
+    Heard(Vec<(String, Nanos)>),
 }
 
 /// A member as its client names it.

@@ -1,15 +1,16 @@
-//! The coordinator's state of schema 3: the settings for Kafka clients, and its memory of deleted topics.
+//! The coordinator's state of schema 3: the settings for Kafka clients, the further listeners, and its memory of deleted topics.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::error::CoordinatorError as Error;
+use super::commands::Listeners;
+use super::error::{CoordinatorError as Error, check_id};
 use super::kafka_settings::KafkaSettings;
 use super::views::CoordinatorAnswer;
 use super::{Coordinated, Coordinator};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::types::Timestamp;
+use crate::types::{NodeId, Timestamp};
 
 /// The state that schema 3 adds. It is one snapshot row.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
@@ -18,6 +19,7 @@ pub(super) struct Extension {
     settings: KafkaSettings,
     /// The id of the last producer at the deletion of a topic, by the topic's name.
     deleted_topics: BTreeMap<String, i64>,
+    listeners: BTreeMap<NodeId, Listeners>,
 }
 
 impl Coordinator {
@@ -43,6 +45,18 @@ impl Coordinator {
 
     pub(super) fn last_producer_before_deletion(&self, topic: &String) -> Option<i64> {
         self.extension.as_ref()?.deleted_topics.get(topic).copied()
+    }
+
+    pub(super) fn listeners(&self) -> BTreeMap<NodeId, Listeners> {
+        self.extension.as_ref().map(|extension| extension.listeners.clone()).unwrap_or_default()
+    }
+
+    pub(super) fn set_listeners(&mut self, node: NodeId, listeners: Listeners) -> Result<(), Error> {
+        listeners.iter().try_for_each(|(name, (host, _))| check_id(name).and(check_id(host)))?;
+        let known = &mut self.extension.get_or_insert_default().listeners;
+        known.insert(node, listeners);
+        known.retain(|_, listeners| !listeners.is_empty());
+        Ok(())
     }
 
     pub(super) fn settings(&self) -> KafkaSettings {

@@ -37,6 +37,10 @@ impl Coordinator {
                 members.sync(&member, given, room, now).map(|()| ticket(member, true))
             }
             GroupStep::Heartbeat(member) => members.heartbeat(&member, now).map(|()| Answer::Done),
+            GroupStep::Heard(heartbeats) => {
+                heartbeats.iter().for_each(|(id, age)| members.renew_as_of(id, *age, now));
+                Ok(Answer::Done)
+            }
             GroupStep::Leave(all) => {
                 Ok(Answer::Each(all.iter().map(|member| members.leave(member, now)).collect()))
             }

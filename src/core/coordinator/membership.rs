@@ -158,6 +158,19 @@ impl Membership {
         if self.state == PreparingRebalance { Err(Error::Rebalancing) } else { Ok(()) }
     }
 
+    /// Returns the session timeout of a current member of a stable group.
+    pub(super) fn stable_session(&self, member: &MemberRef) -> Option<Nanos> {
+        let is_current = self.state == Stable && self.check_generation(member).is_ok();
+        self.members.get(&member.id).filter(|_| is_current).map(|known| known.join.session_timeout)
+    }
+
+    pub(super) fn renew_as_of(&mut self, id: &String, age: Nanos, now: Timestamp) {
+        if let Some(member) = self.members.get_mut(id) {
+            let heard_at = Timestamp::from_nanos(now.as_nanos().saturating_sub(age.as_nanos()));
+            member.expires = member.expires.max(heard_at.after(member.join.session_timeout));
+        }
+    }
+
     pub(super) fn leave(&mut self, member: &MemberRef, now: Timestamp) -> Result<(), Error> {
         if self.invited.remove(&member.id).is_some() {
             return Ok(());

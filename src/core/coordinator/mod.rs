@@ -29,8 +29,8 @@ use crate::collections::PersistentMap;
 use crate::model::NUMBERS_SKIPPED;
 use crate::types::{GroupId, TimeReset, Timestamp, usize_of};
 pub use commands::{
-    CommittedOffset, CoordinatorCommand, GroupStep, Join, Link, MemberRef, ProducerEpoch, TopicPartition,
-    TransactionKey, TransactionStep,
+    CommittedOffset, CoordinatorCommand, GroupStep, Join, Link, Listeners, MemberRef, ProducerEpoch,
+    TopicPartition, TransactionKey, TransactionStep,
 };
 pub use error::{CoordinatorError, Phase};
 use extension::Extension;
@@ -111,6 +111,7 @@ impl Coordinator {
                 error::check_id(&address.0)?;
                 self.summary.addresses.insert(node, address);
             }
+            CoordinatorCommand::AdvertiseListeners(node, listeners) => self.set_listeners(node, listeners)?,
             CoordinatorCommand::Group(name, step) => return self.step_group(name, step, cluster, now),
             CoordinatorCommand::NewProducer => return Ok(CoordinatorAnswer::Producer(self.new_producer())),
             CoordinatorCommand::Transaction { key, caller, step } => {
@@ -152,6 +153,11 @@ impl Coordinator {
             CoordinatorQuery::UnfinishedAmong(numbers) => CoordinatorAnswer::Unfinished(
                 numbers.iter().copied().filter(|number| self.unfinished.contains_key(number)).collect(),
             ),
+            CoordinatorQuery::Session(name, member) => {
+                let group = self.groups.get(name).filter(|_| self.extension.is_some());
+                CoordinatorAnswer::Session(group.and_then(|group| group.membership.stable_session(member)))
+            }
+            CoordinatorQuery::Listeners => CoordinatorAnswer::Listeners(self.listeners()),
             CoordinatorQuery::Settings => CoordinatorAnswer::Settings(self.settings()),
             CoordinatorQuery::PositionsAfter(name) => {
                 CoordinatorAnswer::Positions(self.positions_after(name))

@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::commands::{CommittedOffset, MemberRef, ProducerEpoch, TopicPartition, TransactionKey};
+use super::commands::{CommittedOffset, Listeners, MemberRef, ProducerEpoch, TopicPartition, TransactionKey};
 use super::error::{CoordinatorError, Phase};
 use super::kafka_settings::KafkaSettings;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
@@ -48,6 +48,12 @@ pub enum CoordinatorQuery {
     /// Asks for the id of the last producer at the latest deletion of a topic with this name.
     #[doc(hidden)]
     ProducerAtDeletion(String),
+    /// Unstable: asks whether a heartbeat of this member of a group would only renew its session.
+    #[doc(hidden)]
+    Session(String, MemberRef),
+    /// Unstable: lists the further listeners of all nodes.
+    #[doc(hidden)]
+    Listeners,
 }
 
 /// The result of a command or a query.
@@ -97,6 +103,12 @@ pub enum CoordinatorAnswer {
     /// The producer's id, unless no such deletion is known.
     #[doc(hidden)]
     ProducerAtDeletion(Option<i64>),
+    /// Unstable: the member's session timeout, if its heartbeat may be recorded later.
+    #[doc(hidden)]
+    Session(Option<Nanos>),
+    /// Unstable: the nodes that have further listeners.
+    #[doc(hidden)]
+    Listeners(BTreeMap<NodeId, Listeners>),
 }
 
 /// The committed offsets of some Kafka groups.

@@ -14,6 +14,8 @@ pub(in crate::events) struct Bounds {
     pub held_from: Option<u64>,
     /// Events that became ready at or before this time are too old.
     pub since: Option<Timestamp>,
+    /// If set, the age of a Kafka record counts from its timestamp, but from no more than this before it became ready.
+    pub backdating_max: Option<Nanos>,
     /// The maximum of retained bytes.
     pub bytes: Option<u64>,
     /// The lowest sequence number to retain.
@@ -30,6 +32,10 @@ impl Bounds {
             },
             held_from: None,
             since: config.retain_age.and_then(|age| before(now, age)),
+            backdating_max: config
+                .retain_age
+                .filter(|_| config.retention() == Retention::Log)
+                .map(|age| Nanos::from_nanos(age.as_nanos().saturating_sub(OLD_RECORDS_KEPT.as_nanos()))),
             bytes: config.retain_bytes,
             below: None,
         }
@@ -42,7 +48,7 @@ impl Bounds {
         bytes: Option<u64>,
         below: Option<u64>,
     ) -> Self {
-        Self { kept_max: None, held_from: None, since: age.and_then(|age| before(now, age)), bytes, below }
+        Self { since: age.and_then(|age| before(now, age)), bytes, below, ..Self::default() }
     }
 
     /// Returns true if an event that became ready at `at` exceeds a bound. `ended` and `bytes` are
@@ -63,3 +69,6 @@ impl Bounds {
 fn before(now: Timestamp, age: Nanos) -> Option<Timestamp> {
     now.as_nanos().checked_sub(age.as_nanos()).map(Timestamp::from_nanos)
 }
+
+/// Kafka checks its retention this often, so its consumers do get records that arrive too old.
+const OLD_RECORDS_KEPT: Nanos = Nanos::from_secs(300);

@@ -9,15 +9,18 @@ use alloc::vec::Vec;
 use super::{BATCH_MAX, EventsState, check_range};
 use crate::events::agenda::Agenda;
 use crate::events::api::answer::{Published, Settled};
-use crate::events::api::command::Stored;
+use crate::events::api::command::{EventsCommand, Stored};
 use crate::events::api::error::EventsError;
-use crate::events::api::log_command::{LogAnswer, LogCommand, LogId, RECORDS_MAX, RecordBatch, StagedPart};
+use crate::events::api::log_command::{
+    LogAnswer, LogCommand, LogId, RECORDS_MAX, RecordBatch, RecordChange, Saving, StagedPart,
+};
 use crate::events::api::log_view::{Hold, LogPage, LogRead, ProducerView};
 use crate::events::event::FieldTable;
 use crate::events::group::Moment;
-use crate::events::partition::Partition;
+use crate::events::name::NameHash;
+use crate::events::partition::{Changes, Partition};
 use crate::model::PublishOutcome;
-use crate::types::u64_of;
+use crate::types::{u64_of, usize_of};
 
 impl EventsState {
     pub(super) fn execute_log(
@@ -30,7 +33,7 @@ impl EventsState {
         let first = Stored { op: moment.op, index, item: 0 };
         match command {
             LogCommand::Append { log, transaction, batches } => {
-                self.append(&log, transaction, &batches, first, moment)
+                self.append(&log, transaction, &batches, &[], first, moment)
             }
             LogCommand::Stage { transaction, parts } => {
                 self.stage(transaction, &parts, fields, first, moment)
@@ -79,6 +82,16 @@ impl EventsState {
                 partition.move_hold(change, revision, moment, agenda);
                 Ok(LogAnswer::Done)
             }
+            LogCommand::RestoreSavings { log, savings } => {
+                check_range("savings", u64_of(savings.len()), 0, BATCH_MAX)?;
+                for saving in &savings {
+                    check_range("a page", saving.page, 0, SEQ_MAX)?;
+                    check_range("expanded bytes", saving.expanded_bytes, saving.saved_bytes, PAGE_BYTES_MAX)?;
+                }
+                let partition = self.log(&log)?.0;
+                savings.into_iter().for_each(|saving| partition.backlog.savings.set(saving));
+                Ok(LogAnswer::Done)
+            }
             LogCommand::Readmit { log, producer_max } => {
                 self.log(&log)?.0.log.producers.readmit(producer_max);
                 Ok(LogAnswer::Done)
@@ -115,6 +128,12 @@ impl EventsState {
             .collect()
     }
 
+    pub(super) fn savings(&self, log: &LogId, page: u64) -> Vec<Saving> {
+        let savings =
+            self.partition_with(log).into_iter().flat_map(|partition| partition.backlog.savings.from(page));
+        savings.take(usize_of(BATCH_MAX)).collect()
+    }
+
     pub(super) fn producers(&self, log: &LogId) -> Vec<ProducerView> {
         self.partition_with(log).map(|partition| partition.log.producers.views()).unwrap_or_default()
     }
@@ -122,7 +141,7 @@ impl EventsState {
     /// Returns true if a partition has been deleted, or is not paused and has grown beyond a read's start.
     pub(super) fn has_log_news(&self, LogRead { log, from, .. }: &LogRead) -> bool {
         match self.partition_with(log) {
-            Some(partition) => !partition.config.is_paused && partition.backlog.next_seq() > *from,
+            Some(partition) => !partition.config.is_paused && partition.stable_end() > *from,
             None => self.closed.contains_key(&log.id),
         }
     }
@@ -131,11 +150,13 @@ impl EventsState {
         self.partition_of(&log.topic).filter(|known| known.id == log.id)
     }
 
-    fn append(
+    /// A batch makes its `changes` when it is accepted, so a retry repeats none.
+    pub(super) fn append(
         &mut self,
         log: &LogId,
         transaction: Option<u64>,
         batches: &[RecordBatch],
+        changes: &[RecordChange],
         mut stored: Stored,
         moment: Moment,
     ) -> Result<LogAnswer, EventsError> {
@@ -143,14 +164,54 @@ impl EventsState {
         check_range("records", records, 1, u64_of(RECORDS_MAX))?;
         let number = self.log(log)?.0.number;
         let is_open = transaction.is_none_or(|transaction| self.enrol(transaction, &[number]));
-        let (partition, agenda) = self.log(log)?;
+        let mut changes = Changes { asked: changes, accepted: Vec::new() };
+        let mut missed = Vec::new();
         let mut results = Vec::with_capacity(batches.len());
         for batch in batches {
-            results.push(partition.append(batch, (transaction, is_open), stored, moment, agenda));
+            let (partition, agenda) = self.log(log)?;
+            results.push(partition.append(
+                batch,
+                &mut changes,
+                (transaction, is_open),
+                stored,
+                moment,
+                agenda,
+            ));
             stored.item += u32::try_from(batch.records.len()).unwrap_or_default();
+            for (change, next_offset) in changes.accepted.drain(..) {
+                missed.extend(
+                    (!self.change_scheduled(log, change, next_offset, moment)).then_some(change.item),
+                );
+            }
         }
+        let (partition, agenda) = self.log(log)?;
         partition.grant(None, moment, agenda);
-        Ok(LogAnswer::Appended(results))
+        Ok(if missed.is_empty() {
+            LogAnswer::Appended(results)
+        } else {
+            LogAnswer::AppendedWithMisses(results, missed)
+        })
+    }
+
+    /// Returns true if it has cancelled or moved an event below `next_offset`. A later one has come after the change.
+    fn change_scheduled(
+        &mut self,
+        log: &LogId,
+        change: &RecordChange,
+        next_offset: u64,
+        moment: Moment,
+    ) -> bool {
+        let holder =
+            self.partition_with(log).and_then(|partition| partition.ids.get(NameHash::of(&change.event)));
+        let topic = log.topic.clone();
+        let event = change.event.clone();
+        let command = match change.due {
+            Some(due) => EventsCommand::Reschedule { topic, event, due },
+            None => EventsCommand::Cancel { topic, event },
+        };
+        holder.is_some_and(|named| named.offset < next_offset)
+            && self.protect_occurrences(&command, moment).is_ok()
+            && self.execute(command, &FieldTable::default(), 0, moment).is_ok()
     }
 
     fn stage(
@@ -231,3 +292,5 @@ const AT_ONCE: u64 = 0;
 const RUNS_MAX: usize = 20_000;
 /// Leaves room to count on within Kafka's signed offsets.
 const SEQ_MAX: u64 = 1 << 62;
+/// 1,024 records of 16 MiB.
+const PAGE_BYTES_MAX: u64 = 1 << 34;

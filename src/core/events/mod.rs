@@ -125,8 +125,8 @@ pub mod internal {
         AttemptReport, BadOption, GroupLimits, JobOptions, PRIORITY_LOWEST, RESULT_BYTES_MAX, Rate, Share,
         TRACE_BYTES_MAX, WORKER_BYTES_MAX,
     };
-    pub use super::api::log_command::HoldChange;
-    pub use super::api::log_view::{Hold, ProducerView};
+    pub use super::api::log_command::{HoldChange, RecordChange, Saving};
+    pub use super::api::log_view::{Hold, ProducerView, StablePage};
     pub use super::api::planning::{
         CatchUp, Declaration, PlanCursor, Room, ScheduleGuard, ScheduleOptions, ScheduleRole, ScheduleTerms,
         Transfer, UnplannedPage,

@@ -21,6 +21,15 @@ use crate::events::schedule::{Record, Slot};
 use crate::types::{Op, u64_of};
 
 impl EventsState {
+    /// Unstable: like [`EventsQuery::Kept`], with the records of open transactions. Returns `None` if the topic has none.
+    #[doc(hidden)]
+    pub fn kept_with_uncommitted(&self, topic: &str, group: &str, from: KeptFrom) -> Option<EventsView> {
+        let mut copy =
+            self.partition_of(topic).filter(|partition| partition.log.uncommitted.first().is_some())?.clone();
+        copy.log.uncommitted = Default::default();
+        Some(copy.kept(group, from))
+    }
+
     pub(crate) fn view(&self, query: &EventsQuery) -> EventsView {
         match query {
             EventsQuery::Topics => {
@@ -164,7 +173,7 @@ impl Partition {
 
     /// Returns true if a claim on this consumer group might get a delivery now.
     pub(super) fn has_buffered(&self, number: u32) -> bool {
-        let may_grant = |group: &Group| !group.head.is_paused && group.has_buffered(self.backlog.next_seq());
+        let may_grant = |group: &Group| !group.head.is_paused && group.has_buffered(self.stable_end());
         !self.config.is_paused && self.groups.get(&number).is_some_and(may_grant)
     }
 
@@ -199,7 +208,7 @@ impl Partition {
             scheduled: self.schedule.len(),
             ready: self.backlog.len(),
             kept: self.backlog.kept(),
-            kept_bytes: self.backlog.bytes(),
+            kept_bytes: self.backlog.stored_bytes(),
             first_seq: self.backlog.first_seq(),
             ids: self.ids.len(),
             ids_since: self.ids.next_eviction(self.id_limits()),
@@ -246,9 +255,9 @@ impl Partition {
             KeptFrom::Time(at) => self.backlog.since(at),
         };
         let row = |(seq, ready)| kept_seen(seq, &ready, group);
-        let rows: Vec<KeptView> = self.backlog.from(seq).take(ROWS_MAX).map(row).collect();
+        let rows: Vec<KeptView> = self.listed(seq, ROWS_MAX).map(row).collect();
         let next = rows.last().map_or(seq, |row| row.seq + 1);
-        EventsView::Kept { rows, is_end: self.backlog.next_retained(next).is_none() }
+        EventsView::Kept { rows, is_end: self.first_listed(next).is_none() }
     }
 
     fn endings(&self, from: u64) -> EventsView {
@@ -269,9 +278,9 @@ impl Partition {
             });
             (kept_seen(seq, &ready, None), endings.collect())
         };
-        let rows: Vec<_> = self.backlog.from(from).take(self.endings_in_a_page()).map(row).collect();
+        let rows: Vec<_> = self.listed(from, self.endings_in_a_page()).map(row).collect();
         let next = rows.last().map_or(from, |(row, _)| row.seq + 1);
-        EventsView::Endings { rows, is_end: self.backlog.next_retained(next).is_none() }
+        EventsView::Endings { rows, is_end: self.first_listed(next).is_none() }
     }
 
     pub(super) fn endings_in_a_page(&self) -> usize {

@@ -355,8 +355,10 @@ fn rows_of_fates(partition: &Partition, after: RowKey) -> impl Iterator<Item = (
     let splits = (after < RowKey::Splits && partition.splits != Splits::default())
         .then(|| (RowKey::Splits, Row::Splits(Box::new((partition.splits.clone(), partition.ids.older)))));
     let last = if let RowKey::Log(last) = after { Some(last) } else { None };
-    let log =
-        (after <= RowKey::Splits || last.is_some()).then(|| partition.log.saved(last)).into_iter().flatten();
+    let log = (after <= RowKey::Splits || last.is_some())
+        .then(|| partition.log.saved(&partition.backlog, last))
+        .into_iter()
+        .flatten();
     gaps.into_iter()
         .chain(forgotten)
         .chain(splits)
@@ -455,7 +457,7 @@ fn take(state: &mut EventsState, schema: Schema, row: Row) -> Option<()> {
             if let LogRow::Staged(_, event) = &*row {
                 partition.references.add(event.record.stored.op);
             }
-            partition.log.restore(*row);
+            partition.log.restore(&mut partition.backlog, *row);
         }
         Row::Duplicate(tag, named) => partition.ids.duplicates.put(tag, named),
         Row::Splits(splits) => (partition.splits, partition.ids.older) = *splits,

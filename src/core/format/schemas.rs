@@ -35,6 +35,8 @@ impl Feature {
             | Self::LogHolds
             | Self::Runs
             | Self::History
+            | Self::StableOffsets
+            | Self::RecordRetention
             | Self::Allotments
             | Self::Enrolment
             | Self::TimedProducerIds => 3,

@@ -64,4 +64,8 @@ pub enum Feature {
     Runs,
     /// The payloads of settled events can move to object storage.
     History,
+    /// A log gives the records of a transaction their offsets at once, and has a last stable offset.
+    StableOffsets,
+    /// Retention counts Kafka's records by their timestamps and their compressed size.
+    RecordRetention,
 }

@@ -135,6 +135,7 @@ impl Contents {
             }
             BackupRecord::Kafka(KafkaRecord::Settings { .. } | KafkaRecord::Bounds { .. })
             | BackupRecord::KafkaSettings(_)
+            | BackupRecord::KafkaSavings(..)
             | BackupRecord::Limits(_)
             | BackupRecord::PausedTopic(_)
             | BackupRecord::PausedGroup(_)

@@ -44,6 +44,7 @@ pub(super) fn write_first(record: BackupRecord) -> Option<What> {
         | BackupRecord::Transaction(_)
         | BackupRecord::Access(_)
         | BackupRecord::KafkaSettings(_)
+        | BackupRecord::KafkaSavings(..)
         | BackupRecord::GroupLimits(_) => {
             return None;
         }

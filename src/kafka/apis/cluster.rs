@@ -62,6 +62,7 @@ pub(super) async fn metadata(
         }
     }
     let call = DescribeLogs {
+        listener: session.node.listener.clone(),
         topics: wanted.is_some().then_some(names),
         creates: request.allow_auto_topic_creation,
     };
@@ -137,12 +138,24 @@ pub(super) async fn describe(
 
 /// Looks up one topic, without creating it.
 pub(super) async fn routes(session: &Session, topic: &str) -> Result<LogRoutes, Failure> {
-    let reply = session.call(DescribeLogs { topics: Some(vec![topic.to_owned()]), creates: false }).await;
+    let reply = session
+        .call(DescribeLogs {
+            listener: session.node.listener.clone(),
+            topics: Some(vec![topic.to_owned()]),
+            creates: false,
+        })
+        .await;
     Family::Admin.flatten(reply.map(|mut directory| directory.topics.remove(0).1))
 }
 
 pub(super) async fn nodes(session: &Session) -> Result<LogDirectory, Refused> {
-    session.call(DescribeLogs { topics: Some(Vec::new()), creates: false }).await
+    session
+        .call(DescribeLogs {
+            listener: session.node.listener.clone(),
+            topics: Some(Vec::new()),
+            creates: false,
+        })
+        .await
 }
 
 /// Clients ask every node for a list and join the answers, so only the node that Metadata prefers lists anything.

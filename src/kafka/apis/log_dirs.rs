@@ -22,7 +22,9 @@ pub(super) async fn describe(
         wanted.extend(topic.partitions.iter().map(|index| (topic.topic.as_str(), *index)));
     }
     let local = session.node.host.config().node;
-    let directory = session.call(DescribeLogs { topics: None, creates: false }).await?;
+    let directory = session
+        .call(DescribeLogs { listener: session.node.listener.clone(), topics: None, creates: false })
+        .await?;
     let routes = BTreeMap::from_iter(directory.topics);
     let mut result = DescribeLogDirsResult::default().with_log_dir(text(DIRECTORY));
     for topic in session.call(DescribeTopics { topic: None }).await? {

@@ -80,7 +80,7 @@ pub(super) async fn fetch(session: &Session, version: i16, request: FetchRequest
                 Ok(fetched) => data
                     .with_log_start_offset(fetched.start.cast_signed())
                     .with_high_watermark(fetched.end.cast_signed())
-                    .with_last_stable_offset(fetched.end.cast_signed())
+                    .with_last_stable_offset(fetched.stable_end.cast_signed())
                     .with_records(Some(cover_hole(fetched.batches.0, from.fetch_offset))),
                 Err(code) => data.with_error_code(code.code()).with_high_watermark(-1),
             }
@@ -112,7 +112,10 @@ async fn fetched_topics(
 pub(super) async fn list_offsets(session: &Session, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let mut response = ListOffsetsResponse::default();
     for topic in request.topics {
-        let calls = topic.partitions.iter().map(|wanted| list_offset(session, &topic.name, wanted));
+        let calls = topic
+            .partitions
+            .iter()
+            .map(|wanted| list_offset(session, &topic.name, wanted, request.isolation_level));
         let partitions = stream::iter(calls).buffered(CALLS_MAX).collect().await;
         response
             .topics
@@ -145,9 +148,11 @@ async fn list_offset(
     session: &Session,
     topic: &str,
     wanted: &ListOffsetsPartition,
+    isolation_level: i8,
 ) -> ListOffsetsPartitionResponse {
     let response = ListOffsetsPartitionResponse::default().with_partition_index(wanted.partition_index);
     let sought = match wanted.timestamp {
+        -1 if isolation_level == READ_COMMITTED => SoughtOffset::StableEnd,
         -1 => SoughtOffset::End,
         -2 => SoughtOffset::Start,
         -3 => SoughtOffset::Newest,
@@ -166,3 +171,4 @@ async fn list_offset(
 pub(super) const CALLS_MAX: usize = 32;
 /// From this version on, a Fetch names its topics by their ids.
 const FETCH_BY_ID_VERSION: i16 = 13;
+const READ_COMMITTED: i8 = 1;

@@ -31,7 +31,9 @@ pub(super) async fn current_ids(session: &Session, names: Vec<String>) -> Result
 }
 
 async fn look_up(session: &Session, names: Option<Vec<String>>) -> Result<BTreeMap<Uuid, String>, Refused> {
-    let directory = session.call(DescribeLogs { topics: names, creates: false }).await?;
+    let directory = session
+        .call(DescribeLogs { listener: session.node.listener.clone(), topics: names, creates: false })
+        .await?;
     let found = directory.topics.into_iter().filter_map(|(name, routes)| Some((name, routes.ok()?)));
     Ok(found.map(|(name, routes)| (ids::topic(session.node.cluster, &routes.topic), name)).collect())
 }

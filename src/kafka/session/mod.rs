@@ -23,8 +23,10 @@ use uuid::Uuid;
 use crate::errors::Close;
 pub(crate) use memory::{Lease, Memory};
 
-/// The state that all connections share.
+/// The state that all connections of a listener share.
 pub(crate) struct Node {
+    /// `None` for the listener of the key `kafka`.
+    pub listener: Option<String>,
     pub host: Host,
     pub cluster: ClusterId,
     pub metrics: Metrics,

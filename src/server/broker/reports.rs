@@ -95,6 +95,14 @@ impl Reports {
             Report::Endpoints(endpoints) => self.set_endpoints(endpoints),
             Report::Endpoint { topic, endpoint, change } => log_endpoint(&topic, &endpoint, change),
             Report::Survey(groups) => self.survey = Some(groups),
+            Report::ChangesMissed { topic, count, first_id } => {
+                tracing::info!(
+                    topic,
+                    count,
+                    first_id,
+                    "chronon-cancel or chronon-reschedule has had no effect: the record is no longer scheduled, would expire first, or is in another partition"
+                );
+            }
             Report::KafkaLag(lags) => self.new_lags = Some(lags),
             Report::PartitionReconciled { topic, group, revision } => {
                 tracing::info!(topic, %group, revision, "applied the topic's latest configuration to a partition that lacked it");

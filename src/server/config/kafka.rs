@@ -1,5 +1,6 @@
 //! The settings of the Kafka port.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use super::{ConfigError, Settings, TlsFiles, get, server_files};
@@ -15,6 +16,18 @@ pub struct KafkaSettings {
     pub advertise: Option<(String, u16)>,
     /// Without these files, the port is unencrypted.
     pub tls: Option<TlsFiles>,
+    /// The further listeners, by their names in lower case.
+    pub listeners: BTreeMap<String, KafkaListener>,
+}
+
+/// A further Kafka port, whose clients are sent to the port of the same name on each node.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct KafkaListener {
+    /// The listen address.
+    pub listen: SocketAddr,
+    /// The host and port that its clients are told.
+    pub advertise: (String, u16),
 }
 
 impl KafkaSettings {
@@ -28,10 +41,15 @@ impl KafkaSettings {
         let advertise =
             settings.contains_key(ADVERTISE).then(|| get(settings, ADVERTISE, parse_place)).transpose()?;
         let tls = server_files(settings, ["kafka_certificate", "kafka_key", "kafka_client_ca"])?;
-        if !settings.contains_key(LISTEN) && (advertise.is_some() || tls.is_some()) {
+        let listeners = settings
+            .contains_key(LISTENERS)
+            .then(|| get(settings, LISTENERS, parse_listeners))
+            .transpose()?
+            .unwrap_or_default();
+        if !settings.contains_key(LISTEN) && (advertise.is_some() || tls.is_some() || !listeners.is_empty()) {
             return Err(ConfigError::Missing { key: LISTEN });
         }
-        Ok(Self { listen, advertise, tls })
+        Ok(Self { listen, advertise, tls, listeners })
     }
 }
 
@@ -45,6 +63,42 @@ fn parse_place(text: &str) -> Option<(String, u16)> {
     is_callable.then(|| (place.host().trim_matches(['[', ']']).to_owned(), place.port()))
 }
 
+fn parse_listeners(text: &str) -> Option<BTreeMap<String, KafkaListener>> {
+    let mut listeners = BTreeMap::new();
+    for entry in text.split(',').filter(|entry| !entry.trim().is_empty()) {
+        let (name, addresses) = entry.split_once('=')?;
+        let name = name.trim().to_ascii_lowercase();
+        let (listen, advertise) = addresses.split_once('/').unwrap_or((addresses, addresses));
+        let listener =
+            KafkaListener { listen: listen.trim().parse().ok()?, advertise: parse_place(advertise)? };
+        let is_name = (1..=NAME_BYTES_MAX).contains(&name.len())
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+        if !is_name || listeners.len() == LISTENERS_MAX || listeners.insert(name, listener).is_some() {
+            return None;
+        }
+    }
+    Some(listeners)
+}
+
+const LISTENERS: &str = "kafka_listeners";
+const LISTENERS_MAX: usize = 8;
+const NAME_BYTES_MAX: usize = 32;
 const LISTEN: &str = "kafka";
 const ADVERTISE: &str = "kafka_advertise";
 const HOST_BYTES_MAX: usize = 253;
+
+#[cfg(test)]
+mod tests {
+    use super::parse_listeners;
+
+    #[test]
+    fn listeners_need_distinct_names_and_addresses_that_clients_can_call() {
+        let listeners =
+            parse_listeners(" Outside = 0.0.0.0:9094 / a.example.com:443, v6=[::1]:9095,").unwrap();
+        assert_eq!(listeners["outside"].advertise, ("a.example.com".to_owned(), 443));
+        assert_eq!(listeners["v6"].advertise, ("::1".to_owned(), 9095));
+        for text in ["a=0.0.0.0:1", "=[::1]:1", "a=[::1]:1,A=[::1]:2", "OUTSIDE://0.0.0.0:9094"] {
+            assert_eq!(parse_listeners(text), None, "{text}");
+        }
+    }
+}

@@ -32,7 +32,7 @@ use crate::disk::backend::{Backend, HAS_IO_URING};
 use crate::net::peer_resolver::Place;
 pub use history::history;
 pub use http_api::HttpApiSettings;
-pub use kafka::KafkaSettings;
+pub use kafka::{KafkaListener, KafkaSettings};
 pub use memory::memory;
 pub use raft::RaftSettings;
 pub use record::RecordSettings;
@@ -148,6 +148,10 @@ const OTHER_KEYS: [(&str, &str); 34] = [
     ("kafka_certificate", "the path of a certificate in PEM"),
     ("kafka_key", "the path of a private key in PEM"),
     ("kafka_client_ca", AUTHORITY),
+    (
+        "kafka_listeners",
+        "up to 8 of NAME=ADDRESS/ADVERTISED with different names and commas between them, such as outside=0.0.0.0:9094/node-1.example.com:9094",
+    ),
     ("udp", "an IP address and a port, such as 127.0.0.1:9400"),
     ("record", "the path of a directory for recordings"),
     ("record_limit", "a size from 1MiB to 1024GiB, such as 512MiB or 2GiB"),

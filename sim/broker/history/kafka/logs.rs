@@ -7,10 +7,10 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::TopicPartition;
 use chronon_core::types::GroupId;
 
-use super::super::super::names::{INPUT, OUTPUT, WINDOW, WINDOW_RECORD_BYTES};
+use super::super::super::names::{INPUT, OUTPUT, TABLE, WINDOW, WINDOW_RECORD_BYTES};
 use super::super::super::tuning::{self, LogTuning, Retention};
 use super::super::findings::Findings;
-use super::records::Records;
+use super::records::{Receipt, Records, Sent};
 use super::timeline::{Moment, Rising};
 use crate::config::BrokerSetup;
 
@@ -26,6 +26,7 @@ pub(super) struct Log {
     pub group: Option<GroupId>,
     pub start: Rising<u64>,
     pub end: Rising<u64>,
+    pub stable_end: Rising<u64>,
     /// By offset: the record's number, its timestamp, and the moment at which a fetch first left it out.
     pub numbers: SortedMap<u64, usize>,
     pub timestamps: SortedMap<u64, i64>,
@@ -41,7 +42,7 @@ pub(super) struct Log {
 #[derive(Clone, Debug)]
 pub(super) struct Search {
     pub sought: SoughtOffset,
-    /// A lower bound on the end of the log when it began.
+    /// A lower bound on the last stable offset when it began.
     pub end: u64,
     pub found: Option<(u64, i64)>,
 }
@@ -92,6 +93,9 @@ impl Logs {
             if ![INPUT, OUTPUT].contains(&at.0.as_str()) {
                 log.check_count(&at.0, records, findings);
             }
+            if at.0 != TABLE {
+                log.check_holes(at, records, findings);
+            }
             for search in &log.searches {
                 findings.check("TimeSearchExact", log.confirms(search), || {
                     format!("expected the first matching record of {at:?}, but got {search:?}")
@@ -122,11 +126,29 @@ impl Log {
     fn check_count(&self, topic: &str, records: &Records, findings: &mut Findings) {
         let writes = || records.sent.iter().filter(|sent| sent.topic == topic).map(|sent| sent.write);
         let least = writes().filter(|write| records.must_appear(*write)).count() as u64;
-        let (most, end) =
-            (writes().filter(|write| records.may_appear(*write)).count() as u64, self.end.last());
+        let may_have_offset =
+            |sent: &&Sent| records.may_appear(sent.write) || records.may_precede_commit(sent);
+        let most =
+            records.sent.iter().filter(|sent| sent.topic == topic).filter(may_have_offset).count() as u64;
+        let end = self.end.last();
         let what = || format!("expected {least} to {most} offsets in {topic}, but it has {end}");
         findings.check("AcknowledgedRead", least <= end, what);
         findings.check("RecordOnce", end <= most, what);
+    }
+
+    /// Without key compaction, only an aborted transaction leaves holes.
+    fn check_holes(&self, at: &TopicPartition, records: &Records, findings: &mut Findings) {
+        let own = records.sent.iter().filter(|sent| sent.topic == at.0 && sent.position == Some(at.1));
+        let aborted = own.filter(|sent| records.may_precede_commit(sent) && !records.must_appear(sent.write));
+        let receipts = Vec::from_iter(aborted.map(|sent| sent.receipt));
+        let unexplained =
+            Vec::from_iter(self.holes.keys().filter(|offset| !receipts.contains(&Receipt::Offset(**offset))));
+        let unanswered = receipts.iter().filter(|receipt| **receipt == Receipt::Unknown).count();
+        let holds = unexplained.len() <= unanswered
+            && self.holes.keys().all(|offset| !self.numbers.contains_key(offset));
+        findings.check("ReadsInOrder", holds, || {
+            format!("expected only aborted records to be missing from {at:?}, but a fetch has skipped {unexplained:?}")
+        });
     }
 
     fn confirms(&self, &Search { sought, end, found }: &Search) -> bool {

@@ -6,13 +6,13 @@ use chronon_broker::api::internal::{
 use chronon_broker::records::Record;
 use chronon_core::coordinator::TopicPartition;
 
-use super::super::super::names::{TABLE, WINDOW, WINDOW_RECORD_BYTES};
+use super::super::super::names::{WINDOW, WINDOW_RECORD_BYTES};
 use super::super::super::tuning::Retention;
 use super::super::findings::Findings;
 use super::super::log_times::LogTimes;
 use super::compaction;
 use super::logs::{Logs, Search};
-use super::records::{NUMBER_HEADER, Records, batches_of, number_of};
+use super::records::{NUMBER_HEADER, Receipt, Records, batches_of, number_of};
 use super::timeline::Span;
 use crate::config::KAFKA_TOPICS;
 
@@ -50,9 +50,10 @@ impl Reading<'_> {
             (Request::ListOffset(call), &Response::ListOffset(found)) => match (call.sought, found) {
                 (SoughtOffset::Start, Some((start, _))) => self.start(&call.partition, start),
                 (SoughtOffset::End, Some((end, _))) => self.end(&call.partition, end),
+                (SoughtOffset::StableEnd, Some((end, _))) => self.stable_end(&call.partition, end),
                 (sought, _) => {
                     let log = self.logs.entry(&call.partition);
-                    log.searches.push(Search { sought, end: log.end.before(self.span.began), found });
+                    log.searches.push(Search { sought, end: log.stable_end.before(self.span.began), found });
                 }
             },
             _ => {}
@@ -61,12 +62,15 @@ impl Reading<'_> {
 
     fn produced(&mut self, call: &Produce, results: &[Result<Option<u64>, LogError>]) {
         for (produced, result) in call.batches.iter().zip(results) {
-            let Ok(Some(base)) = result else { continue };
+            let Ok(base) = result else { continue };
             for (_, batch) in batches_of(&produced.batch.bytes) {
-                for (offset, number) in
-                    (*base..).zip(batch.iter().filter_map(|(_, record)| number_of(&record)))
-                {
-                    self.locate(number, &call.partition, offset);
+                for (index, number) in (0..).zip(batch.iter().filter_map(|(_, record)| number_of(&record))) {
+                    let offset = base.map(|base| base + index);
+                    if produced.is_transactional {
+                        self.records.sent[number].receipt = offset.map_or(Receipt::Staged, Receipt::Offset);
+                    } else if let Some(offset) = offset {
+                        self.locate(number, &call.partition, offset);
+                    }
                 }
             }
         }
@@ -97,6 +101,7 @@ impl Reading<'_> {
                 || format!("expected {from:?} to be out of range exactly if it is outside {start} to {end}"),
             );
             let Ok(fetched) = result else { continue };
+            self.stable_end(&from.partition, fetched.stable_end);
             let own = self.page(from, fetched);
             let is_first = sizes.is_empty() && own.len() == 1;
             self.findings.check(
@@ -105,7 +110,7 @@ impl Reading<'_> {
                 || format!("expected the limit of {from:?} to hold, but got batches of {own:?} bytes"),
             );
             sizes.extend(own);
-            is_behind |= (from.offset as u64) < end;
+            is_behind |= (from.offset as u64) < fetched.stable_end;
             advances |= !fetched.batches.0.is_empty();
         }
         let fits = sizes.len() <= 1 || sizes.iter().sum::<usize>() <= call.bytes_max as usize;
@@ -125,11 +130,11 @@ impl Reading<'_> {
         let (at, mut next, mut sizes, mut valid) = (&from.partition, from.offset as u64, Vec::new(), 0);
         for (bytes, batch) in batches_of(&fetched.batches) {
             for (offset, record) in batch.iter() {
-                self.advance(at, (next, offset as u64), fetched.end);
+                self.advance(at, (next, offset as u64), fetched.stable_end);
                 self.record(at, offset as u64, &record);
                 next = offset as u64 + 1;
             }
-            self.advance(at, (next, batch.offsets().end as u64), fetched.end);
+            self.advance(at, (next, batch.offsets().end as u64), fetched.stable_end);
             (next, valid) = (batch.offsets().end as u64, valid + bytes);
             sizes.extend(batch.iter().next().map(|_| bytes));
         }
@@ -141,7 +146,7 @@ impl Reading<'_> {
 
     /// Checks a reader's step over offsets without records.
     fn advance(&mut self, at: &TopicPartition, (from, to): (u64, u64), end: u64) {
-        self.findings.check("ReadsInOrder", to <= end && (from == to || from < to && at.0 == TABLE), || {
+        self.findings.check("ReadsInOrder", to <= end && from <= to, || {
             format!("expected offset {from} of {at:?}, which ends at {end}, but the fetch continues at {to}")
         });
         let times = (self.now_ms(at), self.logs.tuning.grace_ms);
@@ -227,6 +232,15 @@ impl Reading<'_> {
             )
         });
         log.end.raise(self.span.ended, end);
+    }
+
+    fn stable_end(&mut self, at: &TopicPartition, end: u64) {
+        let log = self.logs.entry(at);
+        let least = log.stable_end.before(self.span.began);
+        self.findings.check("BoundsNeverFall", end >= least, || {
+            format!("expected {at:?} to be stable up to {least}, but it is up to {end}")
+        });
+        log.stable_end.raise(self.span.ended, end);
     }
 
     fn now_ms(&self, at: &TopicPartition) -> i64 {

@@ -41,6 +41,17 @@ pub(crate) struct Sent {
     pub offset_min: u64,
     /// Its offset, once a reply has shown it.
     pub offset: Option<u64>,
+    pub receipt: Receipt,
+}
+
+/// The answer to the batch of a record in a Kafka transaction.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub(crate) enum Receipt {
+    #[default]
+    Unknown,
+    /// It gets its offset at the commit.
+    Staged,
+    Offset(u64),
 }
 
 /// A client's knowledge of a write.
@@ -126,6 +137,11 @@ impl Records {
         matches!(self.writes[write].outcome, Outcome::Unknown | Outcome::Committed)
     }
 
+    /// Returns true if a record may have taken an offset before the end of its transaction.
+    pub(super) fn may_precede_commit(&self, sent: &Sent) -> bool {
+        self.writes[sent.write].is_transaction && sent.producer.is_some() && sent.receipt != Receipt::Staged
+    }
+
     pub(super) fn must_appear(&self, write: usize) -> bool {
         self.writes[write].outcome == Outcome::Committed || self.writes[write].has_appeared
     }
@@ -169,6 +185,16 @@ impl Records {
         findings.check("RecordOnce", first == (&at.0, at.1, offset), || {
             format!("expected record {number} only at {first:?}, but it is at offset {offset} of {at:?}")
         });
+        findings.check(
+            "OffsetOnce",
+            !matches!(sent.receipt, Receipt::Offset(told) if told != offset),
+            || {
+                format!(
+                    "expected record {number} at the offset of its receipt, {:?}, but it is at {offset}",
+                    sent.receipt
+                )
+            },
+        );
         if let Some(id) = sent.id {
             let first = *self.ids.entry((sent.partition(), id)).or_insert(number);
             findings.check("RecordOnce", first == number, || {
@@ -228,8 +254,11 @@ impl Records {
                     format!("expected record {number} of producer {producer:?} before its record {before:?}")
                 });
             }
+            // As in Kafka, open transactions interleave in a log.
+            let ordered = Vec::from_iter(log.iter().filter(|(_, sent)| !self.may_precede_commit(sent)));
             edges.extend(
-                log.windows(2)
+                ordered
+                    .windows(2)
                     .map(|pair| (pair[0].1.write, pair[1].1.write))
                     .filter(|(one, next)| one != next),
             );

@@ -12,7 +12,8 @@ use chronon_core::coordinator::{
     CoordinatorAnswer, CoordinatorQuery, KafkaGroup, Phase, PreparedTransaction, TopicPartition,
     TransactionKey,
 };
-use chronon_core::events::{Disposition, LogPage, Settled, Settlement, Stored};
+use chronon_core::events::internal::StablePage;
+use chronon_core::events::{Disposition, Settled, Settlement, Stored};
 use chronon_core::types::Nanos;
 
 use super::super::super::names::{BAD_SETTING, START_MS};
@@ -37,6 +38,9 @@ impl Judge<'_> {
             }
             None => self.listed_topics(&names, Viewer::sees),
         }
+        let domain = format!("{}.invalid", call.listener.as_deref().unwrap_or("kafka"));
+        let is_of_listener = directory.nodes.iter().all(|(_, host, _)| host.is_empty() || *host == domain);
+        self.expect(is_of_listener, || format!("addresses in {domain}, not {:?}", directory.nodes));
         let is_listed = |node| directory.nodes.iter().any(|(listed, ..)| *listed == node);
         for (name, routes) in &directory.topics {
             let is_true = match routes {
@@ -141,7 +145,8 @@ impl Judge<'_> {
             let topic = &from.partition.0;
             let Some(place) = self.place_at(&from.partition) else { continue };
             let pages = self.window.pages(&place);
-            let is_outside = |page: &LogPage| !(page.start as i64..=page.end as i64).contains(&from.offset);
+            let is_outside =
+                |page: &StablePage| !(page.start as i64..=page.end as i64).contains(&from.offset);
             let is_true = match result {
                 Ok(fetched) => {
                     self.fetched(&place, &pages, from, fetched);
@@ -166,7 +171,10 @@ impl Judge<'_> {
         let is_true = match (call.sought, found) {
             (SoughtOffset::Start, Some((offset, _))) => pages.iter().any(|page| page.start == offset),
             (SoughtOffset::End, Some((offset, _))) => pages.iter().any(|page| page.end == offset),
-            (SoughtOffset::Start | SoughtOffset::End, None) => false,
+            (SoughtOffset::StableEnd, Some((offset, _))) => {
+                pages.iter().any(|page| page.stable_end == offset)
+            }
+            (SoughtOffset::Start | SoughtOffset::End | SoughtOffset::StableEnd, None) => false,
             (SoughtOffset::Since(since_ms), Some((offset, at_ms))) => is_kept(offset) && at_ms >= since_ms,
             (SoughtOffset::Since(_), None) => true,
             (SoughtOffset::Newest, Some((offset, _))) => is_kept(offset),
@@ -327,8 +335,10 @@ impl Judge<'_> {
     }
 
     /// Checks the records of one partition: they are those of the log, and none is left out.
-    fn fetched(&mut self, place: &Place, pages: &[LogPage], from: &FetchFrom, fetched: &Fetched) {
-        let has_bounds = pages.iter().any(|page| (page.start, page.end) == (fetched.start, fetched.end));
+    fn fetched(&mut self, place: &Place, pages: &[StablePage], from: &FetchFrom, fetched: &Fetched) {
+        let has_bounds = pages.iter().any(|page| {
+            (page.start, page.stable_end, page.end) == (fetched.start, fetched.stable_end, fetched.end)
+        });
         self.expect(has_bounds, || format!("the bounds of partition {}, not {fetched:?}", place.id));
         let stored: SortedMap<u64, Stored> = pages.iter().flat_map(records_of).collect();
         let mut offsets = Vec::new();
@@ -362,7 +372,7 @@ pub(super) fn has_bad_setting(settings: &[(String, Option<String>)]) -> bool {
 }
 
 /// Returns the position in the log of each record, by its offset.
-fn records_of(page: &LogPage) -> SortedMap<u64, Stored> {
+fn records_of(page: &StablePage) -> SortedMap<u64, Stored> {
     let records = page.runs.iter().flat_map(|run| {
         (0..run.count)
             .map(|index| (run.seq + u64::from(index), Stored { item: run.stored.item + index, ..run.stored }))
@@ -370,7 +380,7 @@ fn records_of(page: &LogPage) -> SortedMap<u64, Stored> {
     records.collect()
 }
 
-fn lasting_offsets(pages: &[LogPage]) -> Vec<u64> {
+fn lasting_offsets(pages: &[StablePage]) -> Vec<u64> {
     let versions: Vec<_> = pages.iter().map(records_of).collect();
     versions[0]
         .keys()

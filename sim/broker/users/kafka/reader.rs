@@ -80,7 +80,8 @@ impl Reader {
         let partition = turn.draw.pick(&all).clone();
         let sought = match turn.draw.below(24) {
             0 => SoughtOffset::Start,
-            1 | 2 => SoughtOffset::End,
+            1 => SoughtOffset::End,
+            2 => SoughtOffset::StableEnd,
             3 => SoughtOffset::Newest,
             4 => SoughtOffset::Since(turn.wall_ms - turn.draw.below(10_000) as i64),
             // A time that a record has, exactly.

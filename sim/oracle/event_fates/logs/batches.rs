@@ -96,6 +96,7 @@ impl Target<'_> {
             );
             return Err(Broken::new("RefusalJustified", what));
         }
+        let stager = transaction.filter(|transaction| !self.appends_at_once(*transaction, batch));
         let nulls = null_values(batch);
         let base = self.topic.order.next_seq();
         let mut marks = batch.marked.iter().peekable();
@@ -116,7 +117,13 @@ impl Target<'_> {
                 expires: None,
             };
             self.topic.accepted += 1;
-            match transaction {
+            if mark.is_none_or(|mark| mark.due.is_none()) {
+                self.log.timestamps.insert(arrival.offset, batch.timestamp_max);
+            }
+            if let Some(transaction) = transaction.filter(|_| stager.is_none()) {
+                self.topic.uncommitted.insert(self.topic.order.next_seq(), (transaction, arrival.offset));
+            }
+            match stager {
                 Some(transaction) => self.hold(transaction, arrival, bytes.into()),
                 None => self.admit(arrival, bytes.into()),
             }

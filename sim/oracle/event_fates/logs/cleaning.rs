@@ -1,10 +1,8 @@
 //! Checks truncation, key compaction, and the log that Kafka clients read.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::HoldChange;
-use chronon_core::events::{
-    EventsQuery, EventsView, Grace, KeptFrom, KeptView, LogId, LogPage, LogRun, Stored,
-};
+use chronon_core::events::internal::{HoldChange, StablePage};
+use chronon_core::events::{EventsQuery, EventsView, Grace, KeptFrom, KeptView, LogId, LogRun, Stored};
 use chronon_core::types::{Nanos, Timestamp};
 
 use super::{Log, Logs, Target};
@@ -56,7 +54,11 @@ impl Target<'_> {
         let content_at = |seq: &u64| self.topic.ready.get(seq).and_then(content);
         let has_successor = |seq: &u64| {
             let key = content_at(seq).and_then(|content| content.key);
-            let later = self.topic.ready.range(seq + 1..);
+            let later = self
+                .topic
+                .ready
+                .range(seq + 1..)
+                .filter(|(seq, _)| !self.topic.uncommitted.contains_key(seq));
             key.is_some() && later.filter_map(|(_, offset)| content(offset)).any(|other| other.key == key)
         };
         let is_tombstone =
@@ -98,7 +100,7 @@ impl Logs {
         &self,
         topics: &SortedMap<String, Topic>,
         ask: impl Fn(EventsQuery) -> EventsView,
-        read: impl Fn(LogId) -> LogPage,
+        read: impl Fn(LogId) -> StablePage,
         times: Times,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
@@ -120,8 +122,17 @@ impl Logs {
 }
 
 impl Log {
-    fn check_head(&self, topic: &Topic, page: &LogPage) -> Result<(), Broken> {
+    fn check_head(&self, topic: &Topic, page: &StablePage) -> Result<(), Broken> {
         let end = topic.order.next_seq();
+        let stable_end = topic.stable_end().max(page.start);
+        if page.stable_end != stable_end
+            || page.runs.iter().any(|run| run.seq + u64::from(run.count) > stable_end)
+        {
+            return Err(Broken::new(
+                "KeptInOrder",
+                format!("expected a read to stop at the last stable offset {stable_end}, but it is {page:?}"),
+            ));
+        }
         if page.end != end || page.cleaning != self.cleaning || page.is_paused != topic.config.is_paused {
             let what = format!(
                 "expected the log to end at {end}, with {:?} and paused = {}, but it ends at {}, with {:?} and paused = {}",
@@ -136,7 +147,7 @@ impl Log {
 /// Checks that a read has exactly the retained events below `below` that have not expired.
 fn check_runs(
     topic: &Topic,
-    page: &LogPage,
+    page: &StablePage,
     (rows, below): (&[KeptView], u64),
     times: Times,
 ) -> Result<(), Broken> {

@@ -9,6 +9,7 @@ mod cleaning;
 mod producers;
 mod staging;
 mod transactions;
+mod uncommitted;
 
 use chronon_core::builtin::BuiltinError;
 use chronon_core::codec;
@@ -18,8 +19,8 @@ use chronon_core::events::{
     Cleaning, EventName, EventsAnswer, EventsCommand, EventsError, ExtendedCommand, LogAnswer, LogCommand,
     LogId, NameHash, PlacedEvent, Published, Stored,
 };
-use chronon_core::kernel::Outcome;
-use chronon_core::model::{PublishOutcome, Rejection};
+use chronon_core::kernel::{Outcome, Schema};
+use chronon_core::model::{Feature, PublishOutcome, Rejection};
 use chronon_core::types::{Op, Timestamp};
 
 use super::Compared;
@@ -34,6 +35,7 @@ use crate::oracle::time_step::StepBack;
 use crate::workload::variant_name;
 use producers::Producers;
 use transactions::Transactions;
+pub(super) use uncommitted::audit_listings;
 
 /// The state behind the commands about logs, for all topics of one consensus group.
 #[derive(Clone, Debug, Default)]
@@ -48,6 +50,8 @@ struct Log {
     producers: Producers,
     /// The staged events with their sizes, by transaction and offset.
     staged: SortedMap<(u64, u64), (Arrival, u64)>,
+    /// The highest timestamp in the batch of each record that is not ready yet and has no due time, by offset.
+    timestamps: SortedMap<u64, i64>,
     cleaning: Cleaning,
     /// The first position that Kafka groups hold, and the highest revision that has moved it.
     held_from: Option<u64>,
@@ -56,6 +60,7 @@ struct Log {
 
 /// One command about logs in its log entry.
 pub(super) struct Logged<'a> {
+    pub schema: Schema,
     /// Its position in the entry.
     pub index: u32,
     pub command: &'a LogCommand,
@@ -81,6 +86,7 @@ pub(super) struct Execution<'a> {
 
 /// The same, for one of the topics that the command names.
 struct Target<'a> {
+    schema: Schema,
     log: &'a mut Log,
     topic: &'a mut Topic,
     history: &'a mut History,
@@ -256,6 +262,7 @@ impl Execution<'_> {
         let first = self.first_item();
         let fields = self.fields;
         self.act_on(log, |target| {
+            let counts_timestamps = target.is_log_with(Feature::RecordRetention);
             let Target { topic, history, times, compared, effects, .. } = target;
             history.record((&command, &answer), Some(&extended), (times.now, true));
             for (item, (placed, result)) in (0..).zip(events.iter().zip(results)) {
@@ -266,6 +273,13 @@ impl Execution<'_> {
                     times.now,
                     compared,
                 )?;
+                if let Published::Accepted { offset, .. } = result
+                    && counts_timestamps
+                    && !topic.waited.contains(offset)
+                    && super::topic::nanos(placed.timestamp) > times.now
+                {
+                    topic.note_timestamp(*offset, placed.timestamp, times.now);
+                }
                 // The id of such a record was made up. It is free again once the record is ready.
                 if let Published::Accepted { offset, .. } = result
                     && !placed.is_named
@@ -293,6 +307,7 @@ impl Execution<'_> {
         step: impl FnOnce(&mut Target<'_>) -> Result<(), Broken>,
     ) -> Result<(), Broken> {
         let mut target = Target {
+            schema: self.logged.schema,
             log: self.logs.logs.entry(log.topic.clone()).or_default(),
             topic: self.topics.get_mut(&log.topic).expect("the command's topics exist"),
             history: self.histories.entry(log.topic.clone()).or_default(),
@@ -325,6 +340,11 @@ impl Target<'_> {
     /// Makes a committed event, or a record outside transactions, scheduled or ready.
     fn admit(&mut self, arrival: Arrival, bytes: u64) {
         let now = self.times.now;
+        if let Some(timestamp) = self.log.timestamps.remove(&arrival.offset)
+            && self.is_log_with(Feature::RecordRetention)
+        {
+            self.topic.note_timestamp(arrival.offset, timestamp, now);
+        }
         if let Some(name) = &arrival.name {
             self.topic.crowding.add(&self.topic.config, arrival.shares_name, now);
             self.history.admit(name, arrival.offset, arrival.due_ms, now);

@@ -121,7 +121,10 @@ impl Execution<'_> {
         for (name, log) in &self.logs.logs {
             let groups = self.topics.get(name).into_iter().flat_map(|topic| topic.groups.values());
             let stagers = log.staged.keys().map(|(transaction, _)| *transaction);
-            let mut stagers = stagers.chain(groups.flat_map(|group| group.holders()));
+            let records = self.topics.get(name).into_iter().flat_map(|topic| topic.uncommitted.values());
+            let mut stagers = stagers
+                .chain(records.map(|(owner, _)| *owner))
+                .chain(groups.flat_map(|group| group.holders()));
             if let Some(stager) = stagers.find(|stager| *stager < floor) {
                 let what = format!(
                     "expected a decision for the work that transaction {stager} has staged in topic {name}, but all transactions below {floor} count as complete without it"
@@ -229,6 +232,7 @@ impl Target<'_> {
 
     /// Commits or aborts the work that a transaction has staged.
     fn resolve(&mut self, transaction: u64, commits: bool) {
+        self.resolve_records(transaction, commits);
         let staged = self.log.staged.remove_where(|(stager, _), _| *stager == transaction);
         for (_, (arrival, bytes)) in staged.filter(|_| commits) {
             self.topic.unadmitted -= 1;

@@ -90,7 +90,7 @@ impl Users {
         let mut later_keys = Vec::new();
         let mut superseded = Vec::new();
         let mut tombstones = Vec::new();
-        for row in rows.iter().rev() {
+        for row in rows.iter().rev().filter(|row| row.seq < topic.stable_end()) {
             let content = topic.contents[&row.offset];
             let Some(key) = content.key else { continue };
             if later_keys.contains(&key) {
@@ -127,7 +127,9 @@ impl Users {
                 marked.push(MarkedRecord { index, due, message_id });
             }
         }
-        RecordBatch { producer, marked, ..batch(&records) }
+        // None, 1970 or 2100.
+        let timestamp_max = if self.one_in(16) { 4_102_444_800_000 } else { self.pick(&[-1, 0]) };
+        RecordBatch { producer, marked, timestamp_max, ..batch(&records) }
     }
 
     /// Returns the producer of a batch and its number of records. It follows or repeats a recent batch,

@@ -30,6 +30,10 @@ pub(in crate::oracle::event_fates) enum Effect {
         seq: u64,
     },
     AckRefused(StagedAck),
+    /// A record leaves the log, because its transaction has aborted.
+    Aborted {
+        seq: u64,
+    },
     AckResolved {
         group: String,
         seq: u64,
@@ -100,6 +104,7 @@ impl Act {
                         | Effect::Compacted { .. }
                         | Effect::Held { .. }
                         | Effect::Placed
+                        | Effect::Aborted { .. }
                 )
             }),
         }

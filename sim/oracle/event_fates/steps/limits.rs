@@ -169,7 +169,7 @@ impl Limits {
                 matches!(command, EventsCommand::Retain { age, below, .. }
                     if is_old(row, *age, now) || row.seq < below.unwrap_or_default())
             });
-            is_ordered || is_old(row, config.retain_age, now) || row.seq < change.floor
+            is_ordered || has_aged(row, change) || row.seq < change.floor
         };
         let old: u64 = removed.iter().filter(|row| is_stale(row)).map(bytes).sum();
         let is_big =
@@ -244,8 +244,7 @@ fn check_kept(before: &Picture, change: &Change<'_>) -> Result<(), Broken> {
     let surplus = ended.clone().nth(config.kept_max as usize);
     let surplus = surplus.filter(|_| ended.clone().next().is_some_and(|oldest| !is_held(oldest, change)));
     let oldest = if is_first_unprotected(change) { after.rows.first() } else { ended.next() };
-    let exceeds =
-        |row: &&KeptView| is_big || row.seq < change.floor || is_old(row, config.retain_age, change.step.now);
+    let exceeds = |row: &&KeptView| is_big || row.seq < change.floor || has_aged(row, change);
     match surplus.or(oldest.filter(exceeds)) {
         None => Ok(()),
         Some(row) => {
@@ -397,6 +396,20 @@ pub(in crate::oracle::event_fates) fn event_bytes(event: &NewEvent) -> u64 {
 
 fn meta_bytes(event: &NewEvent) -> usize {
     event.meta.iter().map(|(key, value)| key.len() + value.len()).sum()
+}
+
+/// A log counts from a record's timestamp, but keeps one that arrives too old for five minutes.
+fn has_aged(row: &KeptView, change: &Change<'_>) -> bool {
+    let now = change.step.now;
+    let timestamp =
+        change.history().timestamps.get(&row.offset).filter(|_| change.config.retention() == Retention::Log);
+    match change.config.retain_age.zip(timestamp) {
+        Some((age, timestamp)) => {
+            timestamp.saturating_add(age.as_nanos()) <= now
+                && is_old(row, Some(age.min(Nanos::from_secs(300))), now)
+        }
+        None => is_old(row, change.config.retain_age, now),
+    }
 }
 
 fn is_old(row: &KeptView, age: Option<Nanos>, now: u64) -> bool {

@@ -122,7 +122,7 @@ impl Steps {
         for (name, acts) in &acts {
             let acts = self.open_and_close(name, acts);
             let Some(topic) = self.topics.get_mut(name) else { continue };
-            let Some(after) = Picture::take(name, step.ask) else { continue };
+            let Some(after) = Picture::take(name, step) else { continue };
             topic.limits.field_bytes = field_bytes.remove(name).unwrap_or_default();
             let previous = topic.before.take();
             if !self.is_blind {
@@ -188,6 +188,7 @@ impl Topic {
                     match effect {
                         Effect::Admitted { arrival, bytes } => self.limits.admit(arrival, *bytes),
                         Effect::Truncated { below, .. } => self.floor = self.floor.max(*below),
+                        Effect::Aborted { seq } => self.cancel(*seq),
                         Effect::Held { from } => self.held_from = *from,
                         _ => deliveries::effect(&mut self.groups, effect, step.now),
                     }

@@ -55,6 +55,8 @@ pub(super) struct Change<'a> {
 #[derive(Clone)]
 pub(super) struct Picture {
     pub view: PartitionView,
+    /// By the history, no consumer gets an event from this position on.
+    pub stable_end: u64,
     /// False if the topic has too many events to list them after every entry.
     pub is_whole: bool,
     /// The retained events, in sequence order.
@@ -85,7 +87,8 @@ impl Change<'_> {
 
 impl Picture {
     /// Returns `None` if the topic does not exist, which the audits report.
-    pub(super) fn take(topic: &str, ask: Ask<'_>) -> Option<Self> {
+    pub(super) fn take(topic: &str, step: &Step<'_>) -> Option<Self> {
+        let ask = step.ask;
         let EventsView::Partition(view) = ask(EventsQuery::Partition { topic: topic.to_owned() }) else {
             return None;
         };
@@ -107,7 +110,7 @@ impl Picture {
                 rows = list("");
             }
         }
-        Some(Self { view, is_whole, rows, states })
+        Some(Self { stable_end: step.topics.get(topic)?.stable_end(), view, is_whole, rows, states })
     }
 
     pub(super) fn row(&self, seq: u64) -> Option<&KeptView> {
@@ -119,7 +122,7 @@ impl Picture {
     pub(super) fn first_from(&self, start: Start) -> u64 {
         let is_for = |row: &&KeptView| match start {
             Start::Earliest => true,
-            Start::Latest => false,
+            Start::Latest => row.seq >= self.stable_end,
             Start::At(seq) => row.seq >= seq,
             Start::Since(at) => row.at >= at,
         };

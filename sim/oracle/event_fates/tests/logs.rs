@@ -8,6 +8,8 @@ use chronon_core::events::{
     RecordBatch, Settled, Settlement, StagedAck, StagedPart, Start, TopicConfig,
 };
 use chronon_core::kernel::Outcome;
+use chronon_core::kernel::Schema;
+use chronon_core::model::Feature;
 use chronon_core::model::{Form, Retention};
 use chronon_core::types::{Nanos, Op};
 
@@ -39,8 +41,14 @@ fn broken_by_answer(history: &[Order], command: Order, answer: &LogAnswer) -> Op
     let Order::Log(command) = command else { panic!("{command:?} is not about logs") };
     let mut run = accepted(history);
     let outcome = &Outcome::Done(codec::encode(answer).into());
-    let logged =
-        Logged { index: 1, command: &command, field_sizes: &[], outcome, holder_after: &|_, _| None };
+    let logged = Logged {
+        schema: Schema::introducing(Feature::Logs),
+        index: 1,
+        command: &command,
+        field_sizes: &[],
+        outcome,
+        holder_after: &|_, _| None,
+    };
     name_of(run.ledger.model.log_command(&logged, &mut run.compared).map(drop))
 }
 

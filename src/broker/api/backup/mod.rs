@@ -13,7 +13,7 @@ use chronon_core::catalog::access::SavedAccess;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::PersistentMap;
 use chronon_core::coordinator::{CommittedOffset, KafkaSettings, TopicPartition};
-use chronon_core::events::internal::EventData;
+use chronon_core::events::internal::{EventData, Saving};
 use chronon_core::events::{Ending, EventStatus, PastName};
 use chronon_core::types::{Protocol, Timestamp};
 
@@ -93,6 +93,8 @@ pub enum BackupRecord {
     LeftOut(LeftOutPartitions),
     /// Only a backup of all topics has it, and only if a setting differs from its default.
     KafkaSettings(KafkaSettings),
+    /// It precedes the events of a log that has compressed batches.
+    KafkaSavings(TopicPartition, Vec<Saving>),
 }
 
 /// A prepared transaction in a backup.

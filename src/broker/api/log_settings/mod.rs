@@ -109,6 +109,10 @@ impl LogSettings {
         self.has_policy("compact")
     }
 
+    pub(crate) fn has_append_time(&self) -> bool {
+        self.given("message.timestamp.type").eq_ignore_ascii_case(APPEND_TIME)
+    }
+
     /// Returns a setting that is a number from 0 on.
     pub(crate) fn number(&self, key: &str) -> u64 {
         self.given(key).parse().unwrap_or_default()
@@ -204,6 +208,7 @@ const BYTES: &str = "retention.bytes";
 const BATCH_BYTES: &str = "max.message.bytes";
 /// The same as `BATCH_BYTES_MAX`.
 const BATCH_BYTES_LIMIT: u64 = 4 << 20;
+const APPEND_TIME: &str = "LogAppendTime";
 const WEEK: Nanos = Nanos::from_secs(7 * 24 * 3600);
 const VALUE_BYTES_MAX: usize = 32;
 const NEVER: &str = "9223372036854775807";
@@ -222,7 +227,7 @@ const KEYS: &[(&str, &str, Kind)] = &[
     ("max.compaction.lag.ms", NEVER, Kind::AtLeast(1)),
     ("min.cleanable.dirty.ratio", "0.5", Kind::Ratio),
     (BATCH_BYTES, "1048588", Kind::Between(0, BATCH_BYTES_LIMIT.cast_signed())),
-    ("message.timestamp.type", "CreateTime", Kind::OneOf(&["CreateTime"])),
+    ("message.timestamp.type", "CreateTime", Kind::OneOf(&["CreateTime", APPEND_TIME])),
     (
         "compression.type",
         "producer",

@@ -6,7 +6,7 @@
 use chronon_core::codec::fields::Fields;
 use chronon_core::codec::{self, CodecError};
 use chronon_core::coordinator::CommittedOffset;
-use chronon_core::events::internal::{EventData, OptionalFields};
+use chronon_core::events::internal::{EventData, OptionalFields, Saving};
 use chronon_core::events::{DeadLetter, Ending, EventName};
 use chronon_core::types::Blob;
 
@@ -87,6 +87,9 @@ pub fn encode(record: &BackupRecord) -> Vec<u8> {
             of_fields(GROUP_LIMITS, &[(2, topic), (4, group), (6, &Blob::from(codec::encode(limits)))])
         }
         BackupRecord::LeftOut(partitions) => of_struct(LEFT_OUT, partitions),
+        BackupRecord::KafkaSavings((topic, position), savings) => {
+            of_fields(KAFKA_SAVINGS, &[(2, topic), (4, position), (6, savings)])
+        }
         BackupRecord::KafkaSettings(settings) => {
             let given = kafka_setting_texts(settings).into_iter();
             let pairs: Vec<_> = given.filter_map(|(key, value)| Some((key.to_owned(), value?))).collect();
@@ -216,6 +219,7 @@ fn read_variant(kind: u8, mut all: Fields<'_>) -> Result<BackupRecord, RecordErr
             id: take(fields, 2)?,
             reason: take(fields, 4)?,
         }),
+        KAFKA_SAVINGS => BackupRecord::KafkaSavings((take(fields, 2)?, take(fields, 4)?), take(fields, 6)?),
         KAFKA_CLUSTER_SETTINGS => {
             let pairs: Vec<(String, String)> = take(fields, 2)?;
             let settings = pairs.into_iter().map(|(key, value)| (key, Some(value))).collect();
@@ -316,6 +320,7 @@ tagged!(EventData {
 });
 tagged!(EventName { 2: partition_key, 4: message_id });
 tagged!(SavedAck { 2: group, 4: partition_id, 6: offset });
+tagged!(Saving { 2: page, 4: expanded_bytes, 6: saved_bytes });
 tagged!(Ending { 2: group, 4: dead });
 tagged!(DeadLetter { 2: attempts, 4: at, 6: why });
 tagged!(CommittedOffset { 2: offset, 4: leader_epoch, 6: metadata });
@@ -343,5 +348,6 @@ const STAGED_ACK: u8 = 20;
 const GROUP_LIMITS: u8 = 21;
 const LEFT_OUT: u8 = 22;
 const KAFKA_CLUSTER_SETTINGS: u8 = 23;
+const KAFKA_SAVINGS: u8 = 24;
 
 const DEDUP_WINDOW_NS_MIN: u64 = 1_000_000;

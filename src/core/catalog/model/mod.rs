@@ -33,7 +33,8 @@ impl Command {
             }
             Self::Coordinator(
                 CoordinatorCommand::Configure { .. }
-                | CoordinatorCommand::Group(_, GroupStep::DeleteOffsets(_)),
+                | CoordinatorCommand::AdvertiseListeners(..)
+                | CoordinatorCommand::Group(_, GroupStep::DeleteOffsets(_) | GroupStep::Heard(_)),
             ) => Some(Feature::KafkaSettings),
             Self::Access(_) => Some(Feature::AccessControl),
             Self::Coordinator(_) => Some(Feature::Coordinator),

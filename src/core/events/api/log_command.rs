@@ -7,6 +7,7 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::answer::{Published, Settled};
 use crate::events::api::command::{Due, GrantId, MemberId, NewEvent, RestoredEvent};
 use crate::events::api::error::Refusal;
+use crate::events::name::EventName;
 use crate::events::status::EventStatus;
 use crate::types::{Blob, Nanos, Timestamp};
 
@@ -96,6 +97,26 @@ pub enum LogCommand {
         /// The highest id of a producer that may have written to an earlier topic of the same name.
         producer_max: i64,
     },
+    /// Unstable: lets the records of a backup count at their former size. It precedes them, and needs schema 3.
+    #[doc(hidden)]
+    RestoreSavings {
+        /// The partition.
+        log: LogId,
+        /// At most 4,096.
+        savings: Vec<Saving>,
+    },
+}
+
+/// The effect of compression on the retained records among 1,024 sequence numbers.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct Saving {
+    /// The first sequence number, divided by 1,024.
+    pub page: u64,
+    /// The size of those records that came in compressed batches, after decompression.
+    pub expanded_bytes: u64,
+    /// The part of that which takes no space.
+    pub saved_bytes: u64,
 }
 
 /// A move of a partition's [`Hold`](crate::events::internal::Hold).
@@ -130,6 +151,9 @@ pub enum LogAnswer {
     Restored(Vec<Published>),
     /// The command has no result.
     Done,
+    /// Unstable: like [`Self::Appended`], with the items of the changes that have had no effect.
+    #[doc(hidden)]
+    AppendedWithMisses(Vec<Result<Option<u64>, AppendError>>, Vec<u32>),
 }
 
 /// A partition as its group knows it.
@@ -180,6 +204,18 @@ pub struct MarkedRecord {
     pub due: Option<Due>,
     /// Its message id.
     pub message_id: Option<String>,
+}
+
+/// A record that cancels or moves a scheduled event of its partition, and becomes no event itself.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct RecordChange {
+    /// The record's index, counted across the batches of its command.
+    pub item: u32,
+    /// The event.
+    pub event: EventName,
+    /// Its new due time, or `None` to cancel it.
+    pub due: Option<Due>,
 }
 
 /// The reason that a batch was refused.

@@ -46,6 +46,31 @@ pub struct LogPage {
     pub timestamp_max: Option<i64>,
 }
 
+/// A [`LogPage`] with its last stable offset.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub struct StablePage {
+    /// It has no events from `stable_end` on.
+    pub page: LogPage,
+    /// The first sequence number of an open transaction, or else the end. It is not below the start.
+    pub stable_end: u64,
+}
+
+impl From<LogPage> for StablePage {
+    fn from(page: LogPage) -> Self {
+        Self { stable_end: page.end, page }
+    }
+}
+
+impl core::ops::Deref for StablePage {
+    type Target = LogPage;
+
+    fn deref(&self) -> &LogPage {
+        &self.page
+    }
+}
+
 /// Events that are consecutive in the ready sequence and in one command.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]

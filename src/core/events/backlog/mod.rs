@@ -7,6 +7,8 @@
 
 pub(super) mod cold;
 mod ready_map;
+mod savings;
+mod stamps;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::IntervalSet;
@@ -17,6 +19,8 @@ use crate::types::{TimeReset, Timestamp};
 use cold::ColdEvents;
 pub(in crate::events) use cold::Stage;
 use ready_map::ReadyMap;
+use savings::Savings;
+use stamps::Stamps;
 
 /// An event that is ready.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
@@ -62,6 +66,8 @@ pub(in crate::events) struct Backlog {
     /// The total bytes of payloads and meta.
     bytes: u64,
     pub(in crate::events) cold: ColdEvents,
+    pub(in crate::events) savings: Savings,
+    pub(in crate::events) stamps: Stamps,
 }
 
 impl Backlog {
@@ -115,6 +121,39 @@ impl Backlog {
 
     pub(in crate::events) fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// Like [`Self::bytes`], with Kafka's batches at their compressed size.
+    pub(in crate::events) fn stored_bytes(&self) -> u64 {
+        self.bytes.saturating_sub(self.savings.total_bytes())
+    }
+
+    /// Returns the time from which these bounds count the age of an event.
+    #[inline]
+    pub(in crate::events) fn born_at(&self, bounds: &Bounds, seq: u64, ready: &Ready) -> Timestamp {
+        let Some(backdating_max) = bounds.backdating_max else { return ready.at };
+        let earliest = Timestamp::from_nanos(ready.at.as_nanos().saturating_sub(backdating_max.as_nanos()));
+        self.stamps.of(seq).map_or(ready.at, |stamp| stamp.max(earliest))
+    }
+
+    /// Returns true if an event exceeds a bound other than the count.
+    pub(in crate::events) fn exceeds(&self, bounds: &Bounds, seq: u64, ready: &Ready) -> bool {
+        bounds.is_exceeded_by(seq, self.born_at(bounds, seq, ready), self.stored_bytes())
+    }
+
+    /// Returns true if an ended event exceeds any bound.
+    #[inline]
+    pub(in crate::events) fn is_surplus(&self, bounds: &Bounds, seq: u64, ready: &Ready) -> bool {
+        bounds.evicts(seq, self.born_at(bounds, seq, ready), self.ended.len(), self.stored_bytes())
+    }
+
+    /// Drops the savings and timestamps before the first event.
+    pub(in crate::events) fn prune(&mut self) {
+        if self.savings.total_bytes() > 0 || !self.stamps.is_empty() {
+            let first = self.first_seq();
+            self.savings.drop_below(first);
+            self.stamps.drop_below(first);
+        }
     }
 
     /// Returns the oldest ended event.
@@ -226,7 +265,7 @@ impl Backlog {
     ) -> Option<(u64, Ready)> {
         loop {
             let (seq, ready) = self.first_ended()?;
-            if !bounds.evicts(seq, ready.at, self.ended.len(), self.bytes) || self.cold.contains(seq) {
+            if !self.is_surplus(bounds, seq, &ready) || self.cold.contains(seq) {
                 return None;
             }
             let goes = ready.settled_by >= holders(seq, &ready);
@@ -234,6 +273,7 @@ impl Backlog {
             if goes {
                 let ready = self.events.remove(seq)?;
                 self.bytes -= u64::from(ready.record.bytes);
+                self.savings.remove(seq, ready.record.bytes);
                 return Some((seq, ready));
             }
             self.events.update(seq, |ready| ready.ended = false)?;
@@ -252,6 +292,7 @@ impl Backlog {
     pub(in crate::events) fn drop_ended(&mut self, seq: u64, holders: u32) -> Option<Ready> {
         let ready = self.get(seq).filter(|ready| ready.ended && ready.settled_by >= holders)?;
         self.bytes -= u64::from(ready.record.bytes);
+        self.savings.remove(seq, ready.record.bytes);
         self.ended.remove(seq);
         self.events.remove(seq)
     }
@@ -268,6 +309,7 @@ impl Backlog {
         self.events.remove(seq);
         self.ended.remove(seq);
         self.bytes -= u64::from(ready.record.bytes);
+        self.savings.remove(seq, ready.record.bytes);
         Some((seq, ready))
     }
 

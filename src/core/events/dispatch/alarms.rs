@@ -45,7 +45,7 @@ impl EventsState {
                         self.partitions.remove(&topic);
                     }
                 }
-                (Alarm::Retain { .. }, _) => partition.retain_alarm_was_taken(),
+                (Alarm::Retain { .. }, _) => partition.retain_alarm_was_taken(agenda),
                 (Alarm::Plan { schedule, .. }, _) => partition.wants_plan(schedule, agenda),
                 (_, None) => {}
                 (Alarm::BackoffEnded { seq, .. }, Some(group)) => group.end_backoff(seq, self.schema),

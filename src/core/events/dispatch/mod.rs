@@ -19,6 +19,7 @@ use super::{
     EventsState, GrantId, LEASE_MS_MAX, LEASE_MS_MIN, MemberId, NameHash, OCCURRENCES_MAX, Published,
     RestoredEvent, Settlement, Stored, TOPICS_MAX, TopicConfig, check_name, check_range, ms,
 };
+use crate::events::api::log_command::LogCommand;
 use crate::model::{Feature, Form, PublishOutcome};
 use crate::types::u64_of;
 
@@ -58,6 +59,13 @@ impl EventsState {
                 }
                 _ => Err(EventsError::Malformed),
             };
+        }
+        if !envelope.changes.is_empty() {
+            let Command::Log(LogCommand::Append { log, transaction: None, batches }) = command else {
+                return Err(EventsError::Malformed);
+            };
+            let first = Stored { op: moment.op, index, item: 0 };
+            return Ok(form.answer(self.append(&log, None, &batches, &envelope.changes, first, moment)?));
         }
         let fields = envelope.events;
         Ok(match command {

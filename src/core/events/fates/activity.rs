@@ -81,7 +81,9 @@ impl Partition {
             has_subscriber: group.saved_members(None).any(|(_, member)| member.credits > 0),
             has_buffered: self.has_buffered(number),
             open: u64_of(group.counts().open),
-            unfinished: if group.limits().is_some() && !group.has_buffered(self.backlog.next_seq()) {
+            unfinished: if (group.limits().is_some() || self.log.uncommitted.first().is_some())
+                && !group.has_buffered(self.stable_end())
+            {
                 u64_of(group.counts().open)
             } else {
                 group.lag(self.backlog.next_seq()) - u64_of(group.counts().resting)

@@ -8,8 +8,8 @@ use super::activity::Activity;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::command::{Source, Stored};
 use crate::events::api::job_calls::{JobQuery, JobView};
-use crate::events::api::log_command::LogId;
-use crate::events::api::log_view::{Hold, LogPage, LogRead, ProducerView};
+use crate::events::api::log_command::{LogId, Saving};
+use crate::events::api::log_view::{Hold, LogPage, LogRead, ProducerView, StablePage};
 use crate::events::api::planning::{PlanCursor, UnplannedPage};
 use crate::events::api::view::{EventView, EventsQuery, EventsView, RecurringView};
 use crate::events::group::DeliveryAttempt;
@@ -148,6 +148,9 @@ pub enum FateQuery {
     /// Finds the object that holds an entry. Only builds that support schema 3 know this query.
     #[doc(hidden)]
     HistoryObject(Op),
+    /// Lists some savings of a partition, from this page on. Only builds that support schema 3 know this query.
+    #[doc(hidden)]
+    Savings(LogId, u64),
 }
 
 /// The answer to a [`FateQuery`].
@@ -219,6 +222,24 @@ pub enum FateView {
     /// The object, if there is one.
     #[doc(hidden)]
     HistoryObject(Option<HistoryObject>),
+    /// It stands for [`Self::Logs`] while one of those logs has an open transaction.
+    #[doc(hidden)]
+    StableLogs(Vec<StablePage>),
+    /// In ascending order. An empty list is the last.
+    #[doc(hidden)]
+    Savings(Vec<Saving>),
+}
+
+impl FateView {
+    /// Unstable: returns the answer to [`FateQuery::Logs`].
+    #[doc(hidden)]
+    pub fn into_log_pages(self) -> Option<Vec<StablePage>> {
+        match self {
+            Self::Logs(pages) => Some(pages.into_iter().map(StablePage::from).collect()),
+            Self::StableLogs(pages) => Some(pages),
+            _ => None,
+        }
+    }
 }
 
 /// The work that a transaction has staged in one consensus group.

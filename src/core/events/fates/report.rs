@@ -5,8 +5,10 @@ use alloc::vec::Vec;
 use super::status::delivery_status;
 use super::{EventStatus, FateQuery, FateReport, FateView, NamedEvents, StagedPage, StagedRow, Statuses};
 use crate::collections::sorted::Order as _;
+use crate::events::api::log_view::{LogRead, StablePage};
 use crate::events::api::view::{EventsQuery, EventsView};
 use crate::events::ids::{Fate, Named};
+use crate::events::log_state::Owner;
 use crate::events::name::{EventName, NameHash};
 use crate::events::partition::Partition;
 use crate::events::{EventsState, LogId};
@@ -41,7 +43,8 @@ impl EventsState {
                 FateView::Cancelled(cancelled.copied().collect())
             }),
             FateQuery::Rows(query) => self.rows(query),
-            FateQuery::Logs { reads, bytes_max } => Some(FateView::Logs(self.read_logs(reads, *bytes_max))),
+            FateQuery::Logs { reads, bytes_max } => Some(self.logs_view(reads, *bytes_max)),
+            FateQuery::Savings(log, page) => Some(FateView::Savings(self.savings(log, *page))),
             FateQuery::MayKnow { topic, source, events } => {
                 self.partition_of(topic).map(|partition| FateView::MayKnow {
                     events: events.iter().map(|event| partition.may_know(source.as_ref(), event)).collect(),
@@ -95,6 +98,19 @@ impl EventsState {
         }
     }
 
+    fn logs_view(&self, reads: &[LogRead], bytes_max: u32) -> FateView {
+        let pages = self.read_logs(reads, bytes_max);
+        let first_open = |read: &LogRead| self.partition_with(&read.log)?.log.uncommitted.first();
+        if reads.iter().all(|read| first_open(read).is_none()) {
+            return FateView::Logs(pages);
+        }
+        let pages = pages.into_iter().zip(reads).map(|(page, read)| StablePage {
+            stable_end: first_open(read).map_or(page.end, |first| first.max(page.start)),
+            page,
+        });
+        FateView::StableLogs(pages.collect())
+    }
+
     fn staged(&self, transaction: u64, after: Option<(u32, u64)>) -> StagedPage {
         let mut page = StagedPage::default();
         let partitions =
@@ -102,8 +118,8 @@ impl EventsState {
         for partition in partitions.filter(|known| known.closes.is_none()) {
             let first_ack = partition.log.acks.ceiling(&(transaction, 0, 0));
             let has_acks = first_ack.is_some_and(|(key, ())| key.0 == transaction);
-
-            if has_acks || partition.log.staged_from(transaction, 0).next().is_some() {
+            let has_records = partition.log.uncommitted.of(Owner::Transaction(transaction)).next().is_some();
+            if has_acks || has_records || partition.log.staged_from(transaction, 0).next().is_some() {
                 page.topic_ids.push(partition.id);
             }
             let from = match after {

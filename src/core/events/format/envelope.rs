@@ -15,6 +15,7 @@ use crate::codec::wire::error::{DecodeError, EncodeError};
 use crate::codec::wire::{self, Decode, Decoder, Encode, Encoder};
 use crate::codec::{self, CodecError};
 use crate::events::api::jobs::AttemptReport;
+use crate::events::api::log_command::RecordChange;
 use crate::events::api::planning::ScheduleGuard;
 use crate::events::event::FieldTable;
 use crate::events::name::EventHashes;
@@ -35,6 +36,7 @@ const WORKER: u8 = 14;
 const REPORTS: u8 = 16;
 /// This tag is odd, because a replica can compute the hashes itself.
 const HASHES: u8 = 17;
+const CHANGES: u8 = 18;
 
 /// The tagged fields of a command.
 #[derive(Clone, Debug, Default)]
@@ -57,6 +59,8 @@ pub struct Envelope {
     pub reports: Vec<AttemptReport>,
     /// Empty, or the hashes of each event of a publish.
     pub(in crate::events) hashes: Vec<EventHashes>,
+    /// The records of a `LogCommand::Append` that change scheduled events, in ascending order.
+    pub changes: Vec<RecordChange>,
 }
 
 /// The values of a command into which the folded form puts the fields of an [`Envelope`].
@@ -130,7 +134,18 @@ impl Envelope {
     }
 
     pub(super) fn to_bytes(&self) -> Vec<u8> {
-        let Self { positions, is_log, events, topic_id, guard, revision_max, worker, reports, hashes } = self;
+        let Self {
+            positions,
+            is_log,
+            events,
+            topic_id,
+            guard,
+            revision_max,
+            worker,
+            reports,
+            hashes,
+            changes,
+        } = self;
         let mut bytes = Vec::new();
         if !positions.is_empty() {
             put(&mut bytes, POSITIONS, positions);
@@ -159,6 +174,9 @@ impl Envelope {
         if !hashes.is_empty() {
             put(&mut bytes, HASHES, hashes);
         }
+        if !changes.is_empty() {
+            put(&mut bytes, CHANGES, changes);
+        }
         bytes
     }
 
@@ -173,6 +191,7 @@ impl Envelope {
         let worker = reader.take(WORKER)?;
         let reports = reader.take(REPORTS)?.unwrap_or_default();
         let hashes = reader.take(HASHES)?.unwrap_or_default();
+        let changes = reader.take(CHANGES)?.unwrap_or_default();
         reader.finish()?;
         Ok(Self {
             positions,
@@ -184,6 +203,7 @@ impl Envelope {
             worker,
             reports,
             hashes,
+            changes,
         })
     }
 }

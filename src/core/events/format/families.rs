@@ -8,7 +8,7 @@ use super::envelope::{Carriers, Envelope};
 use crate::codec::{self, wire};
 use crate::events::api::command::EventsCommand;
 use crate::events::api::jobs::{AttemptReport, WORKER_BYTES_MAX};
-use crate::events::api::log_command::LogCommand;
+use crate::events::api::log_command::{LogCommand, RecordChange};
 use crate::events::api::planning::ScheduleGuard;
 use crate::events::event::FieldTable;
 use crate::events::fates::ExtendedCommand;
@@ -72,14 +72,25 @@ impl Encoding {
         self.encode_in(Envelope { reports, ..Envelope::default() }, command)
     }
 
+    /// Returns the body of batches of which some records change scheduled events. Only the tagged form can name those.
+    pub fn encode_with_changes(mut self, command: LogCommand, changes: Vec<RecordChange>) -> Blob {
+        if !changes.is_empty() {
+            self.form = Form::Tagged;
+        }
+        self.encode_in(Envelope { changes, ..Envelope::default() }, command)
+    }
+
     fn encode_in<F: Family>(
         self,
-        Envelope { events, worker, reports, .. }: Envelope,
+        Envelope { events, worker, reports, changes, .. }: Envelope,
         mut command: F,
     ) -> Blob {
         match self.form {
             Form::Folded => {
-                assert!(events.0.is_empty(), "only the tagged form has optional fields");
+                assert!(
+                    events.0.is_empty() && changes.is_empty(),
+                    "only the tagged form has optional fields"
+                );
                 codec::encode(&(F::PREFIX, &command)).into()
             }
             Form::Tagged => {
@@ -90,6 +101,7 @@ impl Encoding {
                     revision_max: self.revision_max,
                     worker,
                     reports,
+                    changes,
                     ..Envelope::lift(command.carriers())
                 };
                 codec::encode(&(tags::TAGGED, &envelope, F::PREFIX, &command)).into()
@@ -168,6 +180,7 @@ impl Family for LogCommand {
             | Self::Cleaned { log, .. }
             | Self::Hold { log, .. }
             | Self::Readmit { log, .. }
+            | Self::RestoreSavings { log, .. }
             | Self::Restore { log, .. } => named(vec![&mut log.topic]),
             Self::Stage { parts, .. } => named(parts.iter_mut().map(|part| &mut part.log.topic).collect()),
             Self::Seal(_) | Self::Resolve { .. } => Carriers::default(),

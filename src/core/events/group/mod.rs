@@ -288,7 +288,8 @@ impl Group {
 
     /// Counts the sequence numbers below `end` that the group has yet to reach.
     fn count_new(&self, end: u64) -> u64 {
-        end.saturating_sub(self.head.next) - self.gaps.count_from(self.head.next)
+        let end = end.max(self.head.next);
+        end - self.head.next + self.gaps.count_from(end) - self.gaps.count_from(self.head.next)
     }
 
     /// Returns true if the group has finished with the event and will not deliver it again. `key`

@@ -3,19 +3,24 @@
 mod participants;
 mod producers;
 mod time_index;
+mod uncommitted;
 
-use core::ops::Bound;
+use core::ops::{Bound, Range};
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
+use crate::events::api::log_command::Saving;
 use crate::events::api::log_view::{Cleaning, Hold};
+use crate::events::backlog::Backlog;
 use crate::events::name::{NameHash, NameTag};
 use crate::events::schedule::Record;
-use crate::types::{Op, TimeReset};
+use crate::types::{Op, TimeReset, Timestamp};
 pub(in crate::events) use participants::{ParticipantKey, ParticipantRow, Participants};
 use producers::{Producer, Producers};
 pub(in crate::events) use time_index::PAGE as TIME_PAGE;
 use time_index::TimeIndex;
+pub(in crate::events) use uncommitted::Owner;
+use uncommitted::Uncommitted;
 
 /// A partition's producers, staged work and log bounds.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -24,6 +29,7 @@ pub(in crate::events) struct LogState {
     pub hold: Hold,
     pub producers: Producers,
     pub times: TimeIndex,
+    pub uncommitted: Uncommitted,
     /// By transaction and offset.
     staged: PersistentMap<(u64, u64), Incoming>,
     /// The names and keys of `staged`.
@@ -66,6 +72,9 @@ pub(in crate::events) enum LogRow {
     Staged(u64, Incoming),
     Ack((u64, u32, u64)),
     Hold(Hold),
+    Uncommitted(Range<u64>, Owner),
+    Saving(Saving),
+    Stamp(Range<u64>, Timestamp),
 }
 
 /// The key of a row. Rows are written in this order.
@@ -78,6 +87,9 @@ pub(in crate::events) enum LogKey {
     Staged((u64, u64)),
     Ack((u64, u32, u64)),
     Hold,
+    Uncommitted(u64),
+    Saving(u64),
+    Stamp(u64),
 }
 
 impl LogRow {
@@ -91,7 +103,13 @@ impl LogRow {
             Self::Staged(_, event) if event.record.due() <= reset.from => {
                 event.record.due_ms = event.record.due_ms.min(reset.to_ms());
             }
-            Self::Staged(..) | Self::Time(..) | Self::Ack(_) | Self::Hold(_) => {}
+            Self::Staged(..)
+            | Self::Time(..)
+            | Self::Ack(_)
+            | Self::Hold(_)
+            | Self::Uncommitted(..)
+            | Self::Saving(_)
+            | Self::Stamp(..) => {}
         }
     }
 }
@@ -148,7 +166,11 @@ impl LogState {
     }
 
     /// Returns the rows after `after`.
-    pub(in crate::events) fn saved(&self, after: Option<LogKey>) -> impl Iterator<Item = (LogKey, LogRow)> {
+    pub(in crate::events) fn saved(
+        &self,
+        backlog: &Backlog,
+        after: Option<LogKey>,
+    ) -> impl Iterator<Item = (LogKey, LogRow)> {
         use Bound::{Excluded, Unbounded};
         let (producers, times, staged, acks) = match after {
             None | Some(LogKey::Head) => (Some(Unbounded), Some(0), Some(Unbounded), Some(Unbounded)),
@@ -156,7 +178,9 @@ impl LogState {
             Some(LogKey::Time(page)) => (None, Some(page + 1), Some(Unbounded), Some(Unbounded)),
             Some(LogKey::Staged(key)) => (None, None, Some(Excluded(key)), Some(Unbounded)),
             Some(LogKey::Ack(key)) => (None, None, None, Some(Excluded(key))),
-            Some(LogKey::Hold) => (None, None, None, None),
+            Some(LogKey::Hold | LogKey::Uncommitted(_) | LogKey::Saving(_) | LogKey::Stamp(_)) => {
+                (None, None, None, None)
+            }
         };
         let has_head = after.is_none() && (self.head, self.producers.forgotten) != Default::default();
         let head = has_head.then_some((LogKey::Head, LogRow::Head(self.head, self.producers.forgotten)));
@@ -164,16 +188,38 @@ impl LogState {
         let times = times.into_iter().flat_map(|from| self.times.pages(from));
         let staged = staged.into_iter().flat_map(|from| self.staged.range(from.as_ref()));
         let acks = acks.into_iter().flat_map(|from| self.acks.range(from.as_ref()));
-        let has_hold = after != Some(LogKey::Hold) && self.hold != Hold::default();
+        let has_hold = after < Some(LogKey::Hold) && self.hold != Hold::default();
         head.into_iter()
             .chain(producers.map(|(id, known)| (LogKey::Producer(*id), LogRow::Producer(*id, known.clone()))))
             .chain(times.map(|(page, max)| (LogKey::Time(page), LogRow::Time(page, max))))
             .chain(staged.map(|(key, event)| (LogKey::Staged(*key), LogRow::Staged(key.0, *event))))
             .chain(acks.map(|(key, ())| (LogKey::Ack(*key), LogRow::Ack(*key))))
             .chain(has_hold.then_some((LogKey::Hold, LogRow::Hold(self.hold))))
+            .chain(self.saved_stretches(backlog, after))
     }
 
-    pub(in crate::events) fn restore(&mut self, row: LogRow) {
+    fn saved_stretches(
+        &self,
+        backlog: &Backlog,
+        after: Option<LogKey>,
+    ) -> impl Iterator<Item = (LogKey, LogRow)> {
+        // No stretch or page has the highest key.
+        let (first_uncommitted, first_page, first_stamped) = match after {
+            Some(LogKey::Uncommitted(last)) => (last + 1, 0, 0),
+            Some(LogKey::Saving(last)) => (u64::MAX, last + 1, 0),
+            Some(LogKey::Stamp(last)) => (u64::MAX, u64::MAX, last + 1),
+            _ => (0, 0, 0),
+        };
+        let uncommitted = self.uncommitted.stretches.range(Bound::Included(&first_uncommitted));
+        let savings = backlog.savings.from(first_page);
+        let stamps = backlog.stamps.from(first_stamped);
+        uncommitted
+            .map(|(&end, &(first, owner))| (LogKey::Uncommitted(end), LogRow::Uncommitted(first..end, owner)))
+            .chain(savings.map(|saving| (LogKey::Saving(saving.page), LogRow::Saving(saving))))
+            .chain(stamps.map(|(seqs, stamp)| (LogKey::Stamp(seqs.end), LogRow::Stamp(seqs, stamp))))
+    }
+
+    pub(in crate::events) fn restore(&mut self, backlog: &mut Backlog, row: LogRow) {
         match row {
             LogRow::Head(head, forgotten) => (self.head, self.producers.forgotten) = (head, forgotten),
             LogRow::Producer(id, known) => self.producers.insert(id, known),
@@ -181,6 +227,9 @@ impl LogState {
             LogRow::Staged(transaction, event) => self.stage(transaction, event),
             LogRow::Ack(key) => _ = self.acks.insert(key, ()),
             LogRow::Hold(hold) => self.hold = hold,
+            LogRow::Uncommitted(seqs, owner) => self.uncommitted.insert(owner, seqs),
+            LogRow::Saving(saving) => backlog.savings.set(saving),
+            LogRow::Stamp(seqs, stamp) => backlog.stamps.insert(seqs, stamp),
         }
     }
 }

@@ -70,6 +70,7 @@ impl Command<'_> {
             Self::Extended(ExtendedCommand::History(_)) => Some(Feature::History),
             Self::Extended(_) => Some(Feature::Fates),
             Self::Log(LogCommand::Hold { .. } | LogCommand::Readmit { .. }) => Some(Feature::LogHolds),
+            Self::Log(LogCommand::RestoreSavings { .. }) => Some(Feature::RecordRetention),
             Self::Log(_) => Some(Feature::Logs),
         }
     }

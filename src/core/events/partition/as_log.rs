@@ -15,8 +15,9 @@ use crate::events::group::Moment;
 use crate::events::ids::Fate;
 use crate::events::name::NameHash;
 use crate::events::partition::Partition;
+use crate::events::schedule::at_ms;
 use crate::model::Feature;
-use crate::types::{Nanos, Timestamp};
+use crate::types::{Nanos, Timestamp, u64_of};
 
 impl Partition {
     pub(in crate::events) fn read_log(&self, read: &LogRead, bytes_max: u64, runs_max: usize) -> LogPage {
@@ -24,8 +25,10 @@ impl Partition {
         let from = self.first_read(read);
         let mut runs = Vec::<LogRun>::new();
         let mut bytes = 0;
-        let mut next = self.backlog.cold.next(from).unwrap_or(end);
-        for (examined, (seq, Ready { record, at, expired, .. })) in self.backlog.from(from).enumerate() {
+        let stable_end = self.stable_end().max(start);
+        let mut next = self.backlog.cold.next(from).unwrap_or(end).min(stable_end);
+        let events = self.backlog.from(from).take_while(|(seq, _)| *seq < stable_end);
+        for (examined, (seq, Ready { record, at, expired, .. })) in events.enumerate() {
             let size = u64::from(record.bytes.max(1));
             let continues = |run: &&mut LogRun| {
                 let stored = Stored { item: run.stored.item + run.count, ..run.stored };
@@ -173,6 +176,14 @@ impl Partition {
                 self.restore((restored, statuses), fields, Stored { item, ..first }, moment, agenda)?.into(),
             );
             self.log.times.note(seq, *timestamp);
+            if let Some(ready) = self.backlog.get_in_memory(seq) {
+                let value_bytes = u64_of(restored.event.payload.as_slice().len());
+                self.backlog.savings.add_restored(seq, u64::from(ready.record.bytes) - value_bytes);
+            }
+            // A restore starts the retention anew, but must not shorten it.
+            if self.retains_as_kafka() && seq < self.backlog.next_seq() && at_ms(*timestamp) > moment.now {
+                self.backlog.stamps.note(seq, *timestamp, moment.now);
+            }
             let name = NameHash::of(&restored.event.name);
             if !is_named && self.ids.get(name).is_some_and(|named| named.fate == Fate::Ready { seq }) {
                 self.ids.free(name);

@@ -1,17 +1,35 @@
 //! Accepts the records of a Kafka batch as events.
 
 use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
 
 use crate::events::agenda::Agenda;
 use crate::events::api::command::{Due, Stored};
-use crate::events::api::log_command::{AppendError, RecordBatch, STAGED_MAX};
+use crate::events::api::log_command::{AppendError, RecordBatch, RecordChange, STAGED_MAX};
 use crate::events::group::Moment;
-use crate::events::log_state::Incoming;
+use crate::events::log_state::{Incoming, Owner};
 use crate::events::name::NameHash;
 use crate::events::partition::{IDS_FORGOTTEN_AT_ONCE, Partition, due_ms};
 use crate::events::schedule::{EVENT_BYTES_MAX, Record, at_ms};
 use crate::model::Rejection;
 use crate::types::u64_of;
+
+/// The records of one command that change scheduled events.
+pub(in crate::events) struct Changes<'a> {
+    /// By ascending item.
+    pub asked: &'a [RecordChange],
+    /// Those of the last batch, each with the offset of the event after it.
+    pub accepted: Vec<(&'a RecordChange, u64)>,
+}
+
+impl Changes<'_> {
+    /// Returns false for a record that is no change.
+    fn accept(&mut self, item: u32, next_offset: u64) -> bool {
+        let index = self.asked.binary_search_by_key(&item, |change| change.item).ok();
+        self.accepted.extend(index.map(|index| (&self.asked[index], next_offset)));
+        index.is_some()
+    }
+}
 
 impl Partition {
     /// Accepts or stages a batch, without the records whose message ids are known. Returns its first
@@ -19,6 +37,7 @@ impl Partition {
     pub(in crate::events) fn append(
         &mut self,
         batch: &RecordBatch,
+        changes: &mut Changes<'_>,
         (transaction, is_open): (Option<u64>, bool),
         first: Stored,
         moment: Moment,
@@ -32,13 +51,19 @@ impl Partition {
         if !is_open {
             return Err(AppendError::TransactionOver);
         }
+        let stager = transaction.filter(|transaction| !self.appends_at_once(*transaction, batch));
+        if transaction.is_some() && self.log.uncommitted.stretch_count() >= STAGED_MAX {
+            return Err(AppendError::Refused(Rejection::TooManyStaged.into()));
+        }
         let duplicates = self
-            .check_batch(batch, transaction, moment)
+            .check_batch(batch, stager, moment)
             .map_err(|rejection| AppendError::Refused(rejection.into()))?;
         let (base, mut marks) = (self.backlog.next_seq(), batch.marked.iter().peekable());
         for (index, &(key, bytes)) in (0..).zip(&batch.records) {
             let mark = marks.next_if(|mark| mark.index == index);
-            if mark.is_some() && duplicates.contains(&index) {
+            if mark.is_some()
+                && (duplicates.contains(&index) || changes.accept(first.item + index, self.next_offset))
+            {
                 continue;
             }
             let due = mark.and_then(|mark| mark.due);
@@ -53,12 +78,18 @@ impl Partition {
             };
             let timestamp = due.is_none().then_some(batch.timestamp_max);
             let event = Incoming { record, name, bare_id: None, expires_ms: None, timestamp };
-            match transaction {
+            match stager {
                 Some(transaction) => self.log.stage(transaction, event),
                 None => self.admit(event, moment, agenda),
             }
         }
         let answer = (self.backlog.next_seq() - base == u64_of(count)).then_some(base);
+        if let Some(transaction) = transaction.filter(|_| stager.is_none()) {
+            self.log.uncommitted.extend(Owner::Transaction(transaction), base..self.backlog.next_seq());
+        }
+        if answer.is_some() && self.retains_as_kafka() {
+            self.backlog.savings.add(base, batch);
+        }
         if let Some(producer) = batch.producer {
             self.log.producers.note(producer, count, answer, moment.now);
         }

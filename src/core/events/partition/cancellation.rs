@@ -9,6 +9,7 @@ use crate::events::BATCH_MAX;
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::GrantId;
 use crate::events::api::job_calls::{CancelledEvent, CancelledStage, EventPlace};
+use crate::events::backlog::Ready;
 use crate::events::group::GroupKey;
 use crate::events::ids::{Fate, Named};
 use crate::events::name::NameHash;
@@ -51,6 +52,11 @@ impl Partition {
 
     fn cancel_ready(&mut self, seq: u64, agenda: &mut Agenda) -> Option<CancelledEvent> {
         let ready = self.backlog.get(seq).filter(|_| self.is_unfinished(seq))?;
+        Some(CancelledEvent { offset: ready.record.offset, stage: self.remove_ready(seq, &ready, agenda) })
+    }
+
+    /// Removes a retained event from all consumer groups, and from the partition.
+    pub(super) fn remove_ready(&mut self, seq: u64, ready: &Ready, agenda: &mut Agenda) -> CancelledStage {
         let topic = self.number;
         let mut stage = CancelledStage::Waiting;
         let mut ended_count = 0;
@@ -76,6 +82,6 @@ impl Partition {
         }
         self.evict_ended(seq, agenda);
         assert!(self.backlog.get(seq).is_none(), "no consumer group holds the cancelled event {seq}");
-        Some(CancelledEvent { offset: ready.record.offset, stage })
+        stage
     }
 }

@@ -175,7 +175,7 @@ impl Partition {
 
     /// Returns about the most bytes that the partition retains after the next entry.
     pub(in crate::events) fn bytes_after_an_entry(&self) -> u64 {
-        self.backlog.bytes().saturating_add(NEW_BYTES_MAX)
+        self.backlog.stored_bytes().saturating_add(NEW_BYTES_MAX)
     }
 
     /// Returns `None` for an event that must stay in memory.

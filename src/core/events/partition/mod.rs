@@ -17,6 +17,7 @@ pub(super) mod planning;
 pub(super) mod retention;
 mod settlement;
 pub(super) mod splitting;
+mod stability;
 mod staging;
 pub(super) mod table;
 
@@ -50,6 +51,7 @@ use crate::events::topic::{KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, 
 use crate::kernel::Schema;
 use crate::model::{Feature, PublishOutcome, Rejection};
 use crate::types::{Nanos, Timestamp, u64_of};
+pub(in crate::events) use batches::Changes;
 
 /// A partition. Its consumer groups are numbered in order of creation.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -386,7 +388,7 @@ impl Partition {
     pub(in crate::events) fn place_of(&self, start: Start) -> u64 {
         match start {
             Start::Earliest => self.backlog.first_seq(),
-            Start::Latest => self.backlog.next_seq(),
+            Start::Latest => self.stable_end().max(self.backlog.first_seq()),
             Start::At(seq) => seq.clamp(self.backlog.first_seq(), self.backlog.next_seq()),
             Start::Since(at) => self.backlog.since(at),
         }
@@ -431,12 +433,14 @@ impl Partition {
                 self.continue_retirement(number, moment, agenda);
                 continue;
             }
-            let (place, end) = (self.place(number), self.backlog.next_seq());
+            let place = self.place(number);
+            let stable_end = self.stable_end();
             let Some(group) = self.groups.get_mut(&number) else { continue };
+            let end = stable_end.max(group.head.next);
             let backlog = &self.backlog;
             // Without their keys, the grants of one entry are equal, and the group stores them as a run.
             let needs_keys = group.head.options.mode == Mode::Ordered || !self.schema.has(Feature::GrantRuns);
-            let edge = backlog.cold.next(group.head.next).unwrap_or(end);
+            let edge = backlog.cold.next(group.head.next).map_or(end, |edge| edge.min(end));
             let candidate = |seq| match backlog.get(seq) {
                 None => Candidate::Gone,
                 Some(ready) if ready.expired => Candidate::Expired,

@@ -23,14 +23,27 @@ impl Partition {
     /// Applies the topic's retention to a bounded number of events. Later log entries continue.
     pub(in crate::events) fn apply_retention(&mut self, moment: Moment, agenda: &mut Agenda) {
         let bounds = self.retention_bounds(moment.now);
+        if !self.backlog.stamps.is_empty() {
+            // The next event may be older than the one for which the alarm was set.
+            self.clear_retain_alarm(agenda);
+        }
         // A record batch or a truncation can leave more than one log entry removes.
-        if (self.evict(&bounds, EVENTS_AT_ONCE, agenda).0 == EVENTS_AT_ONCE || self.awaits_disk(&bounds))
+        if (self.evict(&bounds, EVENTS_AT_ONCE, agenda).0 == EVENTS_AT_ONCE
+            || self.awaits_disk(&bounds)
+            || self.has_aborted())
             && self.schema.has(Feature::ResumedRetention)
         {
             self.clear_retain_alarm(agenda);
             agenda.set(*self.retain_at.insert(moment.now.next()), Alarm::Retain { topic: self.number });
         }
-        self.set_retain_alarm(moment, agenda);
+        self.backlog.prune();
+        self.set_retain_alarm(&bounds, moment, agenda);
+    }
+
+    /// Returns true if new records count by their timestamps and their compressed size.
+    #[inline]
+    pub(super) fn retains_as_kafka(&self) -> bool {
+        self.schema.has(Feature::RecordRetention) && self.config.retention() == Retention::Log
     }
 
     pub(in crate::events) fn retention_bounds(&self, now: Timestamp) -> Bounds {
@@ -51,9 +64,9 @@ impl Partition {
         let is_cold = |(seq, _): &(u64, Ready)| backlog.cold.contains(*seq);
         let goes = |(seq, ready): (u64, Ready)| {
             if ready.ended {
-                bounds.evicts(seq, ready.at, backlog.ended_count(), backlog.bytes())
+                backlog.is_surplus(bounds, seq, &ready)
             } else {
-                self.may_expire(seq) && bounds.is_exceeded_by(seq, ready.at, backlog.bytes())
+                self.may_expire(seq) && backlog.exceeds(bounds, seq, &ready)
             }
         };
         [backlog.first(), backlog.first_ended()].into_iter().flatten().filter(is_cold).any(goes)
@@ -73,6 +86,11 @@ impl Partition {
             if keeps_order {
                 self.reopen_first(bounds);
                 self.expire_first(bounds, agenda);
+                if !self.backlog.stamps.is_empty()
+                    && self.backlog.first().is_some_and(|(seq, ready)| !ready.ended && self.may_expire(seq))
+                {
+                    break;
+                }
             }
             if let Some(oldest) = self.take_oldest(bounds) {
                 gone.push(oldest);
@@ -94,9 +112,10 @@ impl Partition {
         (u64_of(gone.len()), gone.iter().map(|(_, ready)| u64::from(ready.record.bytes)).sum())
     }
 
-    /// Records that the retention alarm has fired.
-    pub(in crate::events) fn retain_alarm_was_taken(&mut self) {
+    /// Records that the retention alarm has fired, which also continues an abort.
+    pub(in crate::events) fn retain_alarm_was_taken(&mut self, agenda: &mut Agenda) {
         self.retain_at = None;
+        self.remove_aborted(agenda);
     }
 
     /// Clears the retention alarm, for example because the configuration has changed.
@@ -122,7 +141,7 @@ impl Partition {
     fn reopen_first(&mut self, bounds: &Bounds) {
         if let Some((seq, ready)) = self.backlog.first()
             && ready.ended
-            && bounds.is_exceeded_by(seq, ready.at, self.backlog.bytes())
+            && self.backlog.exceeds(bounds, seq, &ready)
         {
             self.backlog.reopen_if_held(seq, self.groups_that_hold(seq));
         }
@@ -131,7 +150,7 @@ impl Partition {
     /// Ends the first event if it exceeds the bounds and no consumer group protects it.
     fn expire_first(&mut self, bounds: &Bounds, agenda: &mut Agenda) -> bool {
         let Some((seq, ready)) = self.backlog.first() else { return false };
-        let goes = !ready.ended && bounds.is_exceeded_by(seq, ready.at, self.backlog.bytes());
+        let goes = !ready.ended && self.backlog.exceeds(bounds, seq, &ready);
         if !goes || !self.may_expire(seq) {
             return false;
         }
@@ -161,11 +180,13 @@ impl Partition {
         self.jobs.forget(seq);
     }
 
-    fn set_retain_alarm(&mut self, moment: Moment, agenda: &mut Agenda) {
+    fn set_retain_alarm(&mut self, bounds: &Bounds, moment: Moment, agenda: &mut Agenda) {
         let (Some(age), None) = (self.config.retain_age, self.retain_at) else { return };
         let oldest = self.backlog.first().filter(|(seq, ready)| ready.ended || self.may_expire(*seq));
-        let Some((_, ready)) = oldest.or_else(|| self.backlog.first_ended()) else { return };
-        let at = Timestamp::from_nanos(ready.at.as_nanos().saturating_add(age.as_nanos()));
+        let Some((seq, ready)) = oldest.or_else(|| self.backlog.first_ended()) else { return };
+        let at = Timestamp::from_nanos(
+            self.backlog.born_at(bounds, seq, &ready).as_nanos().saturating_add(age.as_nanos()),
+        );
         let at = at.max(moment.now.next());
         self.retain_at = Some(at);
         agenda.set(at, Alarm::Retain { topic: self.number });

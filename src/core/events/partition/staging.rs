@@ -52,6 +52,7 @@ impl Partition {
         moment: Moment,
         agenda: &mut Agenda,
     ) {
+        self.resolve_records(transaction, commits, agenda);
         while let Some(event) = self.log.take_staged(transaction) {
             if commits {
                 self.admit(event, moment, agenda);
@@ -85,6 +86,9 @@ impl Partition {
                     self.schedule.accept(record, moment.now).expect("a record without a due time is due");
                 let seq = self.backlog.open(&due, moment.now, None);
                 self.log.times.note(seq, timestamp);
+                if self.retains_as_kafka() {
+                    self.backlog.stamps.note(seq, timestamp, moment.now);
+                }
                 Fate::Ready { seq }
             }
             None => self.wait(record, moment, agenda),

@@ -19,6 +19,7 @@ use crate::events::bounds::Bounds;
 use crate::events::fates::ExtendedCommand;
 use crate::events::group::{Endings, Group, SORTED_MAX};
 use crate::events::job_state::Lanes;
+use crate::events::log_state::Owner;
 use crate::events::model::Command;
 use crate::events::partition::Partition;
 use crate::events::partition::jobs::SCANNED_MAX;
@@ -49,6 +50,8 @@ pub(super) struct BacklogUse {
     retired: Vec<(String, Option<Start>)>,
     /// The events that an operator may remove.
     removed: u64,
+    /// The aborted records that it removes.
+    aborted: Vec<Window>,
     /// The groups whose reservations search this many events.
     searched: Vec<(String, u64)>,
     /// It may change the retention, or resume a group.
@@ -118,10 +121,14 @@ impl<'a> BacklogUses<'a> {
                 }
             }
             Command::Log(LogCommand::Resolve { decisions, .. }) => {
-                let numbers = decisions.iter().flat_map(|(number, _)| state.transactions.partitions(*number));
-                for partition in numbers.filter_map(|number| state.partitions.get(number)) {
-                    if let Some(effect) = self.effect_on(Some(partition)) {
+                for &(transaction, commits) in decisions {
+                    let numbers = state.transactions.partitions(transaction);
+                    for partition in numbers.filter_map(|number| state.partitions.get(number)) {
+                        let Some(effect) = self.effect_on(Some(partition)) else { continue };
                         effect.finish_others(u64_of(partition.log.acks.len()));
+                        if !commits {
+                            effect.remove_records(partition, Owner::Transaction(transaction));
+                        }
                     }
                 }
             }
@@ -150,6 +157,7 @@ impl<'a> BacklogUses<'a> {
             let finished = effect.finished + effect.removed + if may_expire { retention_ahead } else { 0 };
             let of_groups = partition.group_windows(effect, finished, needs);
             windows.extend(retention.into_iter().chain(of_groups).map(|window| (partition, window)));
+            windows.extend(effect.aborted.iter().map(|window| (partition, *window)));
             fronts.push((partition, partition.cold_fronts(effect, finished, now)));
         }
         let share = usize_of(share_of(fronts.iter().map(|(_, fronts)| fronts.len()).sum()));
@@ -197,11 +205,11 @@ impl BacklogUse {
                     self.finished += 1;
                 }
             }
+            Alarm::Retain { .. } => self.remove_records(partition, Owner::Aborted),
             Alarm::Expires { .. } => self.has_other_endings = true,
             Alarm::Due { .. }
             | Alarm::BackoffEnded { .. }
             | Alarm::Grant { .. }
-            | Alarm::Retain { .. }
             | Alarm::Plan { .. }
             | Alarm::Close { .. } => {}
         }
@@ -211,6 +219,15 @@ impl BacklogUse {
         self.finished += 1;
         if settlement.disposition != Disposition::InProgress {
             self.endings.deliveries.insert(settlement.seq);
+        }
+    }
+
+    fn remove_records(&mut self, partition: &Partition, owner: Owner) {
+        let stretches = partition.log.uncommitted.of(owner).take(usize_of(EVENTS_AT_ONCE));
+        if let Some(seqs) = stretches.reduce(|first, later| first.start..later.end) {
+            let count = (seqs.end - seqs.start).min(EVENTS_AT_ONCE);
+            self.aborted.extend(Stage::ALL.map(|stage| Window { stage, from: seqs.start, count }));
+            self.finished += count;
         }
     }
 
@@ -330,6 +347,7 @@ impl BacklogUse {
             | LogCommand::Seal(_)
             | LogCommand::Resolve { .. }
             | LogCommand::Cleaned { .. }
+            | LogCommand::RestoreSavings { .. }
             | LogCommand::Readmit { .. } => {}
         }
     }
@@ -366,16 +384,17 @@ impl Partition {
         let bytes = self.bytes_after_an_entry();
         let may_reach = |stage: &Stage| {
             let Some((seq, ready)) = self.backlog.cold.first_of(*stage) else { return false };
+            let born_at = self.backlog.born_at(&bounds, seq, &ready);
             match stage {
                 Stage::Unended => {
-                    let may_go = self.may_expire(seq) && bounds.is_exceeded_by(seq, ready.at, bytes);
+                    let may_go = self.may_expire(seq) && bounds.is_exceeded_by(seq, born_at, bytes);
                     (is_unpredictable || may_go) && self.backlog.lacks(*stage, 0, count)
                 }
                 Stage::Ended => {
                     let ended = self.backlog.ended_count()
                         + effect.finished
                         + self.expiring_count(&bounds, bytes, ahead);
-                    (is_unpredictable || bounds.evicts(seq, ready.at, ended, bytes))
+                    (is_unpredictable || bounds.evicts(seq, born_at, ended, bytes))
                         && self.backlog.lacks_ended(count)
                 }
             }
@@ -386,7 +405,13 @@ impl Partition {
     /// Returns about as many events as retention may end, which can then displace older ones.
     fn expiring_count(&self, bounds: &Bounds, bytes: u64, ahead: u64) -> u64 {
         let first = self.backlog.first();
-        if first.is_some_and(|(seq, ready)| bounds.is_exceeded_by(seq, ready.at, bytes)) { ahead } else { 0 }
+        if first.is_some_and(|(seq, ready)| {
+            bounds.is_exceeded_by(seq, self.backlog.born_at(bounds, seq, &ready), bytes)
+        }) {
+            ahead
+        } else {
+            0
+        }
     }
 
     /// Also declares the pages that a start at a time searches.

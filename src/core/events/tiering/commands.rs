@@ -102,6 +102,7 @@ impl<'a> Declaration<'a> {
         self.backlogs.add_command(&mut command, envelope.events.0.iter().any(|row| row.fields.job.is_some()));
         if let Some(topic) = command.partition_name() {
             self.id_table(topic);
+            envelope.changes.iter().for_each(|change| self.add_change(topic, &change.event));
         }
         match command {
             Command::Publish(publish) if envelope.hashes.is_empty() => {
@@ -238,6 +239,7 @@ impl<'a> Declaration<'a> {
             | LogCommand::Compact { .. }
             | LogCommand::Cleaned { .. }
             | LogCommand::Hold { .. }
+            | LogCommand::RestoreSavings { .. }
             | LogCommand::Readmit { .. } => {}
         }
     }

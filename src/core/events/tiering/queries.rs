@@ -45,11 +45,16 @@ impl EventsState {
                         (partition.declare_time(at, needs), u64_of(ROWS_MAX) + 2 * PAGE_EVENTS)
                     }
                 };
-                partition.declare_window(from, count, needs);
+                partition.declare_listed(from, count, needs);
+                if count > u64_of(ROWS_MAX) && partition.log.uncommitted.first().is_some() {
+                    // The search for the time may end in a long transaction, which the page passes.
+                    let latest = partition.backlog.end_of_first(2 * PAGE_EVENTS, from);
+                    partition.declare_listed(latest, u64_of(ROWS_MAX), needs);
+                }
             }
             EventsQuery::Endings { topic, from } => {
                 if let Some(partition) = self.cold_partition(topic) {
-                    partition.declare_window(*from, u64_of(partition.endings_in_a_page()), needs);
+                    partition.declare_listed(*from, u64_of(partition.endings_in_a_page()), needs);
                 }
             }
             EventsQuery::Dead { topic, group, from } => {
@@ -135,6 +140,7 @@ impl EventsState {
             | FateQuery::InventoryAfter(_)
             | FateQuery::Holds(_)
             | FateQuery::Producers(_)
+            | FateQuery::Savings(..)
             | FateQuery::History
             | FateQuery::HistoryObject(_)
             | FateQuery::ColdPayloads(_) => {}
@@ -147,7 +153,12 @@ impl EventsState {
         let cold = reads.iter().filter_map(|read| {
             let partition = self.partition_with(&read.log)?;
             let from = partition.first_read(read);
-            partition.backlog.cold.next(from).map(|_| (partition, from, read.bytes_max.min(bytes_max)))
+            partition
+                .backlog
+                .cold
+                .next(from)
+                .filter(|seq| *seq < partition.stable_end())
+                .map(|_| (partition, from, read.bytes_max.min(bytes_max)))
         });
         let cold: Vec<(&Partition, u64, u32)> = cold.collect();
         let share = (READ_EVENTS_MAX / u64_of(cold.len().max(1))).max(1);
@@ -182,6 +193,10 @@ impl EventsState {
 }
 
 impl Partition {
+    fn declare_listed(&self, from: u64, count: u64, needs: &mut Needs) {
+        self.first_listed(from).into_iter().for_each(|first| self.declare_window(first, count, needs));
+    }
+
     fn declare_schedule_page(&self, after: Option<Slot>, count: u64, needs: &mut Needs) {
         needs.range(self.table_id(), SCHEDULED, after.and_then(key_of), u64::MAX, count);
     }

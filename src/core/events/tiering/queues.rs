@@ -49,7 +49,7 @@ impl Partition {
         let first = self.backlog.first().filter(|_| self.config.expires_unsettled);
         let bounds = self.retention_bounds(now);
         effect.is_irregular()
-            || first.is_some_and(|(seq, ready)| bounds.is_exceeded_by(seq, ready.at, self.backlog.bytes()))
+            || first.is_some_and(|(seq, ready)| self.backlog.exceeds(&bounds, seq, &ready))
             || effect.endings.deliveries.iter().any(|seq| group.is_overdue(*seq) && !effect.is_wakeup)
     }
 }

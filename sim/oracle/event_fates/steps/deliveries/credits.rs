@@ -46,6 +46,7 @@ impl Group {
         };
         let mut waiting = self.stages.iter().filter(|(seq, stage)| {
             matches!(stage, Stage::Waiting { .. })
+                && **seq < change.after.stable_end
                 && !is_held_repeat(stage)
                 && !self.jobs.may_hold(**seq, change)
         });

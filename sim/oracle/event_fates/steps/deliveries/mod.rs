@@ -409,7 +409,9 @@ impl Group {
                 (Some(Stage::Waiting { .. }), Some(Stage::Open { attempt, .. })) => {
                     grants.granted.push((row.seq, attempt))
                 }
-                (_, Some(Stage::Waiting { attempts })) => grants.waiting.push((row.seq, attempts)),
+                (_, Some(Stage::Waiting { attempts })) if row.seq < after.stable_end => {
+                    grants.waiting.push((row.seq, attempts))
+                }
                 _ => {}
             }
             self.stages.extend(seen.map(|seen| (row.seq, seen)));

@@ -465,7 +465,8 @@ impl GroupJobs {
         change: &Change<'_>,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
-        let eligible = self.find_eligible(seen);
+        let mut eligible = self.find_eligible(seen);
+        eligible.retain(|seq| *seq < change.after.stable_end);
         let were_eligible = std::mem::replace(&mut self.eligible, eligible);
         // An event whose expiry timer is due uses the turn of its lane.
         let expires = &change.history().expires;

@@ -37,10 +37,7 @@ impl Topic {
         match (command, answer) {
             (_, JobAnswer::Cancelled(events)) => {
                 for seq in events.iter().filter_map(|event| history.seqs.get(&event.offset)) {
-                    self.groups.values_mut().for_each(|group| group.cancel(*seq));
-                    if self.config.retention() == Retention::Log {
-                        self.bounds.iter_mut().for_each(|bounds| bounds.pin());
-                    }
+                    self.cancel(*seq);
                 }
             }
             (JobCommand::Noticed(numbers), _) => self.notices.remove(numbers),
@@ -55,6 +52,13 @@ impl Topic {
                 .into_iter()
                 .for_each(|group| group.job_command(command, is_alone, now)),
             _ => unreachable!("the model knows {command:?}"),
+        }
+    }
+
+    pub(super) fn cancel(&mut self, seq: u64) {
+        self.groups.values_mut().for_each(|group| group.cancel(seq));
+        if self.config.retention() == Retention::Log {
+            self.bounds.iter_mut().for_each(|bounds| bounds.pin());
         }
     }
 
