@@ -1,7 +1,7 @@
 //! Checks the reports from which a node derives its metrics and its audit trail, against the calls and effects
 //! of the same broker.
 
-use chronon_broker::api::internal::{CallId, Item, Refused, Request, Response};
+use chronon_broker::api::internal::{CallId, ClaimedRecords, Item, Refused, Request, Response};
 use chronon_broker::io::{Effect, Input};
 use chronon_broker::report::{AuditOutcome, Report};
 use chronon_core::collections::sorted::SortedMap;
@@ -57,7 +57,12 @@ impl Reports {
                     self.delivered(deliveries.len(), findings)
                 }
                 Effect::Respond {
-                    result: Ok(Response::Claim(claimed) | Response::ClaimTopics(claimed)),
+                    result:
+                        Ok(
+                            Response::Claim(claimed)
+                            | Response::ClaimTopics(claimed)
+                            | Response::ClaimRecords(ClaimedRecords { claimed, .. }),
+                        ),
                     ..
                 } => {
                     self.delivered(claimed.deliveries.len(), findings);

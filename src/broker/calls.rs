@@ -198,6 +198,7 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         SeekGroup(request) => groups::seek(cx, call, request),
         DeleteGroup(request) => groups::delete(cx, request),
         Claim(request) => consumer::claim(cx, call, request),
+        ClaimRecords(request) => consumer::claim_records(cx, call, request),
         ClaimTopics(request) => consumer::claim_topics(cx, call, request),
         ListDead(request) => dead_letters::list(cx, call, request),
         GetDead(request) => dead_letters::get(cx, call, request),

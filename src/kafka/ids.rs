@@ -22,9 +22,18 @@ pub(crate) fn node(node: NodeId) -> BrokerId {
 
 /// A topic's number is never reused, so a topic that is created again has another id.
 pub(crate) fn topic(cluster: ClusterId, topic: &KnownTopic) -> Uuid {
+    topic_by_number(cluster, topic.topic.number)
+}
+
+/// Returns `None` for an id that no topic of this cluster can have.
+pub(crate) fn topic_number(cluster: ClusterId, id: Uuid) -> Option<u32> {
+    u32::try_from(id.as_u128() ^ topic_by_number(cluster, 0).as_u128()).ok()
+}
+
+pub(crate) fn topic_by_number(cluster: ClusterId, number: u32) -> Uuid {
     // Without the top bit, the base64 form never starts with a hyphen, which Kafka avoids too.
     let base = u128::from_be_bytes(hash(&cluster.get().to_be_bytes())) >> 1;
-    Uuid::from_u128(base ^ u128::from(topic.topic.number))
+    Uuid::from_u128(base ^ u128::from(number))
 }
 
 /// Names a partition for the broker. A negative index or an overlong name gives one that cannot exist.

@@ -11,6 +11,7 @@ MESSAGES = {
 }
 NUMBERS = {"acks": 1, "resource_type": 2, "session_timeout_ms": 1000, "transaction_timeout_ms": 1000}
 DELETE_TOPICS = 20
+SHARE_APIS = (76, 78, 79)
 
 
 class Versions(KafkaCase):
@@ -39,7 +40,9 @@ class Versions(KafkaCase):
     def test_every_version_gets_a_well_formed_answer(self):
         self.create()
         apis = self.exchange(metadata.ApiVersionsRequest.API_KEY, 0).api_keys
-        self.assertEqual(len(apis), 37)
+        self.assertEqual(len(apis), 40)
+        # kafka-python has no share groups, which test_shares.py covers.
+        apis = [api for api in apis if api.api_key not in SHARE_APIS]
         for api in sorted(apis, key=lambda api: api.api_key == DELETE_TOPICS):
             for version in range(api.min_version, api.max_version + 1):
                 with self.subTest(key=api.api_key, version=version):

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    Acknowledgement, AlterGroup, BeginTransaction, Claim, ClaimTopics, CreateGroup, DeleteGroup, Delivered,
-    EndTransaction, GetDead, GroupRequest, LetterId, LetterOrder, ListDead, ListPrepared, PauseGroup,
-    RedriveMatching, Resolution, ResolveDead, SeekGroup, SetCredits, Settle, Stage, Subscribe,
-    SubscribeTopics, Transact, TransactionEnd,
+    Acknowledgement, AlterGroup, BeginTransaction, Claim, ClaimRecords, ClaimTopics, CreateGroup,
+    DeleteGroup, Delivered, EndTransaction, GetDead, GroupRequest, LetterId, LetterOrder, ListDead,
+    ListPrepared, PauseGroup, RedriveMatching, Resolution, ResolveDead, SeekGroup, SetCredits, Settle, Stage,
+    Subscribe, SubscribeTopics, Transact, TransactionEnd,
 };
 use chronon_core::events::{Disposition, GroupChange, Mode, Start};
 use chronon_core::types::Nanos;
@@ -93,6 +93,15 @@ pub(super) fn claim(scene: &mut Scene<'_>) -> Option<Claim> {
         count: *scene.draw.pick(&[0, 1, 3, 8]),
         wait: Duration::from_millis(*scene.draw.pick(&[0, 0, 100, 800])),
     })
+}
+
+/// It names the first positions in each topic that has ever existed, or only one.
+pub(super) fn claim_records(scene: &mut Scene<'_>) -> Option<ClaimRecords> {
+    let Claim { topic, group, worker, count, wait, .. } = claim(scene)?;
+    let positions = scene.draw.pick(&[0..1, 1..2, 0..3, 0..3]).clone();
+    let partitions =
+        (0..64).flat_map(|number| positions.clone().map(move |position| (number, position))).collect();
+    Some(ClaimRecords { topics: vec![topic], partitions, group, worker, count, wait })
 }
 
 pub(super) fn claim_topics(scene: &mut Scene<'_>) -> Option<ClaimTopics> {

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 
 use chronon_broker::api::internal::{
-    BackupRecord, CallId, Claimed, Delivered, Item, Publish, Request, Response, SetGroupLimits,
-    TransactionEnd, TransactionRecord,
+    BackupRecord, CallId, Claimed, ClaimedRecords, Delivered, Item, Publish, Request, Response,
+    SetGroupLimits, TransactionEnd, TransactionRecord,
 };
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::collections::sorted::SortedMap;
@@ -81,6 +81,7 @@ impl Memory {
             (
                 _,
                 Response::Claim(Claimed { deliveries, .. })
+                | Response::ClaimRecords(ClaimedRecords { claimed: Claimed { deliveries, .. }, .. })
                 | Response::ClaimTopics(Claimed { deliveries, .. }),
             ) => {
                 if self.has_jobs && !deliveries.is_empty() && draw.below(4) == 0 {

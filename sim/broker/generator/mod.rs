@@ -429,7 +429,7 @@ fn must_pass(request: &Request, refusal: &Refused) -> bool {
         // These may name a node that never answers.
         R::TransferLeader(_) | R::ChangeNodes(_) | R::ChangePlacement(_) => false,
         // Other users may hold all long polls.
-        R::Claim(_) | R::ClaimTopics(_) | R::Fetch(_) | R::AwaitOutcome(_) => {
+        R::Claim(_) | R::ClaimTopics(_) | R::ClaimRecords(_) | R::Fetch(_) | R::AwaitOutcome(_) => {
             matches!(refusal, Refused::Unavailable(_))
         }
         _ => matches!(refusal, Refused::Unavailable(_) | Refused::Overloaded(_)),

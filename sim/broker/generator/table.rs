@@ -149,6 +149,7 @@ kinds! {
     GetKafkaSettings: 1, kafka::get_settings;
     ConfigureKafka: 1, kafka::configure;
     ListKafkaTransactions: 1, kafka::list_transactions;
+    ClaimRecords: 3, consumers::claim_records;
     DescribeProducers: 1, kafka::describe_producers;
 
     CancelUnfinished: 7, jobs::cancel;

@@ -378,7 +378,8 @@ impl Model {
                 Request::Subscribe(_)
                 | Request::SubscribeTopics(_)
                 | Request::Claim(_)
-                | Request::ClaimTopics(_) => true,
+                | Request::ClaimTopics(_)
+                | Request::ClaimRecords(_) => true,
                 _ => false,
             },
             Refused::Replaced => match request {

@@ -35,6 +35,7 @@ pub(super) fn is_malformed(request: &Request) -> bool {
         R::SubscribeTopics(call) => call.credits == 0,
         R::SetCredits(call) => call.credits == 0,
         R::Claim(call) => call.worker.is_empty(),
+        R::ClaimRecords(call) => call.worker.is_empty(),
         R::ClaimTopics(call) => {
             let has_pattern = call.topics.iter().any(|name| name.ends_with('*'));
             call.worker.is_empty() || has_pattern && call.options.start == Some(Start::Latest)
@@ -127,6 +128,7 @@ pub(super) fn lacks_its_object(request: &Request, window: Window<'_>) -> bool {
         R::Claim(call) => lacks_group(&call.topic, &call.group),
         R::SubscribeTopics(call) => matching(window, &call.topics).any(|name| lacks_group(name, &call.group)),
         R::ClaimTopics(call) => matching(window, &call.topics).any(|name| lacks_group(name, &call.group)),
+        R::ClaimRecords(call) => matching(window, &call.topics).any(|name| lacks_group(name, &call.group)),
         R::AlterGroup(call) => lacks_group(&call.topic, &call.group),
         R::PauseGroup(call) => lacks_group(&call.topic, &call.group),
         R::DeleteGroup(call) => lacks_group(&call.topic, &call.group),
@@ -255,6 +257,7 @@ pub(super) fn conflicts(request: &Request, window: Window<'_>) -> bool {
         R::Claim(call) => has_other_options(window, &call.topic, &call.group, &call.options),
         R::SubscribeTopics(call) => in_any_topic(&call.topics, &call.group, &call.options),
         R::ClaimTopics(call) => in_any_topic(&call.topics, &call.group, &call.options),
+        R::ClaimRecords(call) => in_any_topic(&call.topics, &call.group, &GroupRequest::default()),
         R::AlterGroup(call) => is_endpoints(&call.group) || is_uneven(&call.topic, &call.group),
         R::PauseGroup(call) => is_uneven(&call.topic, &call.group),
         R::SetGroupLimits(call) => is_uneven(&call.topic, &call.group),

@@ -237,6 +237,7 @@ pub(super) fn needs(request: &Request) -> Vec<Need<'_>> {
         R::Claim(call) => member(Scope::Topic(&call.topic), &call.group),
         R::SubscribeTopics(call) => return members(&call.topics, &call.group),
         R::ClaimTopics(call) => return members(&call.topics, &call.group),
+        R::ClaimRecords(call) => return members(&call.topics, &call.group),
         R::Settle(call) => settling(&call.membership),
         R::AlterGroup(call) => group(Manage, &call.topic, &call.group),
         R::PauseGroup(call) => group(Manage, &call.topic, &call.group),

@@ -24,7 +24,7 @@ mod setup;
 mod splitter;
 mod tenants;
 
-use chronon_broker::api::internal::{CallId, Item, Refused, Request, Response};
+use chronon_broker::api::internal::{CallId, ClaimedRecords, Item, Refused, Request, Response};
 use chronon_broker::io::{Input, Post, PostOutcome};
 use chronon_core::types::{GroupInit, NodeId};
 
@@ -436,7 +436,12 @@ impl Scene<'_> {
         }
         let (turn, request) = (&mut self.turn, open.request);
         turn.history.cuts.answered((call, &request), &open.items, &result, &mut turn.history.findings);
-        if let Ok(Response::Claim(claimed) | Response::ClaimTopics(claimed)) = &result {
+        if let Ok(
+            Response::Claim(claimed)
+            | Response::ClaimTopics(claimed)
+            | Response::ClaimRecords(ClaimedRecords { claimed, .. }),
+        ) = &result
+        {
             turn.history.anyone_received(&claimed.deliveries);
             for delivered in &claimed.deliveries {
                 turn.history.handovers.claimed(turn.now, delivered, &mut turn.history.findings);

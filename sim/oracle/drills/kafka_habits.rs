@@ -11,7 +11,7 @@ use chronon_core::events::{AppendError, ProducerSequence, Start, TopicConfig};
 use chronon_core::types::Nanos;
 
 use super::kafka_records::{
-    change_by_headers, expect, expect_compressed, fall_silent, fill_compressed, new_producer,
+    change_by_headers, expect, expect_compressed, fall_silent, fill_compressed, new_producer, share_records,
 };
 use super::site::{GROUP, Site, creation, event, group_options};
 use crate::time::SECOND;
@@ -25,6 +25,7 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     fall_silent(site)?;
     fill_a_queue(site)?;
     let records = back_up(site)?;
+    share_records(site)?;
     follow_the_slowest_group(site)?;
 
     let restored = &mut Site::start(seed, &[1, 3])?;

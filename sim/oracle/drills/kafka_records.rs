@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    CreateLog, DescribeKafkaGroup, Fetch, FetchFrom, InitProducer, JoinKafkaGroup, KafkaHeartbeat, Produce,
-    SyncKafkaGroup,
+    ClaimRecords, CreateLog, DescribeKafkaGroup, Fetch, FetchFrom, InitProducer, JoinKafkaGroup,
+    KafkaHeartbeat, Produce, SyncKafkaGroup,
 };
+use chronon_broker::kafka::{Code, ShareSession};
 use chronon_broker::records::{BatchWriter, Headers, ProducedBatch, Record, Records, split_batch};
 use chronon_core::coordinator::{Join, MemberRef};
 use chronon_core::events::ProducerSequence;
@@ -38,6 +39,50 @@ pub(super) fn change_by_headers(site: &mut Site) -> Result<(), String> {
         vec!["plain", "moved", "kept"],
     )?;
     expect("a timestamp near the append", records[0].1.abs_diff(records[1].1) < 60_000, true)
+}
+
+/// A member accepts, releases and rejects a record each, and leaves with the fourth. The next one gets two of them.
+pub(super) fn share_records(site: &mut Site) -> Result<(), String> {
+    let partitions = Vec::from_iter((0..16).map(|number| (number, 0)));
+    let mut claim = ClaimRecords {
+        topics: vec![COMPRESSED.to_owned()],
+        partitions,
+        group: "share".to_owned(),
+        worker: "first".to_owned(),
+        count: 10,
+        wait: Duration::ZERO,
+    };
+    let mut session = ShareSession::default();
+    let entered =
+        [1, ShareSession::OPENING, 2, 1].map(|epoch| session.enter(&claim.group, &claim.worker, epoch).err());
+    expect(
+        "the epochs of a session",
+        entered,
+        [Some(Code::ShareSessionNotFound), None, Some(Code::InvalidShareSessionEpoch), None],
+    )?;
+    let deliveries = site.call(&claim)?.claimed.deliveries;
+    expect("the acquired records", deliveries.len(), 4)?;
+    session.acquire(&deliveries);
+    let partition = (deliveries[0].partition.topic.topic.number, 0);
+    expect(
+        "offsets that are not held",
+        session.acknowledge(partition, &[(0..=i64::MAX, &[1])]).err(),
+        Some(Code::InvalidRecordState),
+    )?;
+    let acknowledgement =
+        session.acknowledge(partition, &[(0..=2, &[1, 2, 3])]).map_err(|code| format!("no {code:?}"))?;
+    for call in acknowledgement.into_iter().chain(session.close()) {
+        site.call(&call)?;
+    }
+    site.run_for(3 * SECOND);
+    "second".clone_into(&mut claim.worker);
+    let again = site
+        .call(&claim)?
+        .claimed
+        .deliveries
+        .into_iter()
+        .map(|delivered| (delivered.delivery.grant.seq, delivered.delivery.attempt));
+    expect("the offsets and attempts of the next member", again.collect(), vec![(1, 2), (3, 1)])
 }
 
 /// Fills a log whose records exceed its limit only without their compression.

@@ -4,7 +4,8 @@
 //! own is listed by its name.
 
 use chronon_broker::api::internal::{
-    CallId, Delivered, Item, Membership, Receipt, Refused, Request, Response, Transact, TransactionEnd,
+    CallId, ClaimedRecords, Delivered, Item, Membership, Receipt, Refused, Request, Response, Transact,
+    TransactionEnd,
 };
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
@@ -55,7 +56,10 @@ impl CallLog {
             Err(refused) => return self.fail(now, call, &format!("failed: {refused}")),
         };
         let Some(open) = self.open.remove(&call) else { return };
-        if let Response::Claim(claimed) | Response::ClaimTopics(claimed) = response {
+        if let Response::Claim(claimed)
+        | Response::ClaimTopics(claimed)
+        | Response::ClaimRecords(ClaimedRecords { claimed, .. }) = response
+        {
             return self.deliver(now, open.node, &claimed.deliveries);
         }
         for (index, subject) in self.subjects(&open.request).iter().enumerate() {
@@ -187,9 +191,12 @@ pub(crate) fn count_reply(tally: &mut Tally, request: &Request, response: &Respo
             let stored = call.batches.iter().zip(results).filter(|(_, result)| result.is_ok());
             (BROKER_PUBLISHES, stored.map(|(produced, _)| produced.batch.records.len()).sum())
         }
-        (_, Response::Claim(claimed) | Response::ClaimTopics(claimed)) => {
-            (BROKER_DELIVERIES, claimed.deliveries.len())
-        }
+        (
+            _,
+            Response::Claim(claimed)
+            | Response::ClaimTopics(claimed)
+            | Response::ClaimRecords(ClaimedRecords { claimed, .. }),
+        ) => (BROKER_DELIVERIES, claimed.deliveries.len()),
         (_, Response::Transact(staged)) => (BROKER_TRANSACTIONS, usize::from(staged.is_accepted())),
         (Request::EndTransaction(call), _) if call.end == TransactionEnd::Commit => (BROKER_TRANSACTIONS, 1),
         (Request::EndKafkaTransaction(call), Response::EndKafkaTransaction(Ok(()))) if call.commits => {

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use chronon_broker::api::internal::{
-    Delivered, Item, LogError, Receipt, Refused, Request, Response, TransactionEnd,
+    ClaimedRecords, Delivered, Item, LogError, Receipt, Refused, Request, Response, TransactionEnd,
 };
 use chronon_broker::io::{Effect, ObjectRequest};
 use chronon_broker::report::{EndpointChange, Report, ScheduleNotice};
@@ -97,9 +97,12 @@ fn feature_of_reply(request: &Request, response: &Response) -> Option<Feature> {
         (_, Response::Backup(())) => Some(Feature::Backup),
         (_, Response::Restore(_)) => Some(Feature::Restore),
         (_, Response::SplitTopic(_) | Response::GrowLog(Ok(()))) => Some(Feature::Splits),
-        (_, Response::Claim(claimed) | Response::ClaimTopics(claimed)) => {
-            feature_of_deliveries(&claimed.deliveries)
-        }
+        (
+            _,
+            Response::Claim(claimed)
+            | Response::ClaimTopics(claimed)
+            | Response::ClaimRecords(ClaimedRecords { claimed, .. }),
+        ) => feature_of_deliveries(&claimed.deliveries),
         _ => None,
     }
 }

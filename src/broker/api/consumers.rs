@@ -11,7 +11,7 @@ use chronon_core::events::internal::{AttemptReport, PRIORITY_LOWEST, RESULT_BYTE
 use chronon_core::events::{
     DeadLetter, Delivery, GroupChange, GroupOptions, MemberId, Mode, Settled, Settlement, Start,
 };
-use chronon_core::types::{Nanos, Timestamp};
+use chronon_core::types::{Blob, Nanos, Timestamp};
 
 use super::CallId;
 use super::error::Refused;
@@ -172,6 +172,31 @@ pub struct ClaimTopics {
     pub worker: String,
     pub count: u32,
     pub wait: Duration,
+}
+
+/// Like [`ClaimTopics`], for a member of a Kafka share group. It creates no topic.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct ClaimRecords {
+    pub topics: Vec<String>,
+    /// The partitions of those topics to claim from, ascending. Those that do not exist are passed over.
+    pub partitions: Vec<SharePartition>,
+    pub group: String,
+    pub worker: String,
+    pub count: u32,
+    pub wait: Duration,
+}
+
+/// The number of a topic, and a position in it.
+pub type SharePartition = (u32, u32);
+
+/// The answer to a [`ClaimRecords`].
+#[derive(Clone, Debug, Default, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct ClaimedRecords {
+    pub claimed: Claimed,
+    /// For each delivery, a batch with its record.
+    pub batches: Vec<Blob>,
 }
 
 /// The answer to a claim.

@@ -31,6 +31,13 @@ use crate::task::{Catch, Context, Next, Patience, Step};
 use crate::topics;
 use crate::units::{u32_of, u64_of, usize_of};
 
+/// The partitions that a claim covers. Whole topics include those that a split adds meanwhile.
+#[derive(Clone, Copy)]
+pub(super) enum Extent {
+    WholeTopics,
+    NamedPartitions,
+}
+
 /// The answer to a claim so far.
 #[derive(Clone, Copy, Debug, Default)]
 struct Answer {
@@ -84,7 +91,7 @@ pub(crate) fn claim(cx: &mut Context<'_>, call: CallId, request: &Claim) -> Step
     let topic = topics::get(cx, &request.topic)?;
     let member = member_id(cx, &request.worker)?;
     let joins = whole_topic_joins(cx, &topic, (&request.group, &request.options), member)?;
-    claim_until(cx, call, (request, joins), deadline)
+    claim_until(cx, call, (request, joins), Extent::WholeTopics, deadline)
 }
 
 pub(crate) fn claim_topics(cx: &mut Context<'_>, call: CallId, request: &ClaimTopics) -> Step<Claimed> {
@@ -99,14 +106,15 @@ pub(crate) fn claim_topics(cx: &mut Context<'_>, call: CallId, request: &ClaimTo
         let (found, member) = (topic_set::resolve(cx, &topics)?, member_id(cx, &request.worker)?);
         topic_set::joins(cx, &found, (&request.group, &request.options), member)
     })?;
-    claim_until(cx, call, (&request, joins), deadline)
+    claim_until(cx, call, (&request, joins), Extent::WholeTopics, deadline)
 }
 
 /// Claims from the partitions of `joins`, whatever topic the request names.
-fn claim_until(
+pub(super) fn claim_until(
     cx: &mut Context<'_>,
     call: CallId,
     (request, joins): (&Claim, Vec<Join>),
+    extent: Extent,
     deadline: Duration,
 ) -> Step<Claimed> {
     if cx.config().clock_ahead.is_some() && !request.wait.is_zero() {
@@ -122,7 +130,10 @@ fn claim_until(
 
     let start = Search { is_first: true, ..Search::default() };
     let (search, claimed) = cx.collect(start, |cx, search, claimed| {
-        let added = cx.once(|shared| added_joins(shared, joins.iter()))?;
+        let added = match extent {
+            Extent::WholeTopics => cx.once(|shared| added_joins(shared, joins.iter()))?,
+            Extent::NamedPartitions => Vec::new(),
+        };
         let joins =
             if added.is_empty() { Cow::from(&joins) } else { Cow::from([&joins[..], &added].concat()) };
         // A conflict with the options of an empty group must be reported too.
@@ -509,7 +520,7 @@ fn buffered(join: &Join) -> EventsQuery {
     EventsQuery::Buffered { topic, group }
 }
 
-fn check(claim: &Claim) -> Result<(), Refused> {
+pub(super) fn check(claim: &Claim) -> Result<(), Refused> {
     let (field, why) = if claim.group.is_empty() {
         (Field::Group, "consumer_group is required".to_owned())
     } else if claim.worker.is_empty() {

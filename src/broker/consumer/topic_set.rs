@@ -54,7 +54,7 @@ pub(super) fn check_count(topics: usize) -> Result<(), Refused> {
     ))
 }
 
-fn check(set: &[String]) -> Result<(), Refused> {
+pub(super) fn check(set: &[String]) -> Result<(), Refused> {
     if !(1..=ENTRIES_MAX).contains(&set.len()) {
         return Err(Refused::invalid_field(
             Field::Topics,

@@ -41,6 +41,8 @@ codes! {
         FetchSessionIdNotFound = 70,
         UnstableOffsetCommit = 88,
         UnknownTopicId = 100,
+        ShareSessionNotFound = 122,
+        InvalidShareSessionEpoch = 123,
     }
     other {
         UnknownServerError = -1,
@@ -88,5 +90,6 @@ codes! {
         ProducerFenced = 90,
         TransactionalIdNotFound = 105,
         MismatchedEndpointType = 114,
+        InvalidRecordState = 121,
     }
 }

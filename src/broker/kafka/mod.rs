@@ -7,6 +7,7 @@ mod codes;
 mod connection;
 mod errors;
 mod lane;
+mod share;
 #[cfg(test)]
 mod tests;
 
@@ -14,3 +15,4 @@ pub use codes::Code;
 pub use connection::{ConnectionState, Reaction};
 pub use errors::{Failure, Family, TransactionApi, each};
 pub use lane::{Flight, Lane, Outcome, QueuedBatch};
+pub use share::{Acknowledged, ShareSession};

@@ -10,6 +10,8 @@ mod membership;
 mod offsets;
 mod producers;
 mod records;
+mod share_members;
+mod share_records;
 mod topic_ids;
 mod topics;
 mod transactions;
@@ -66,6 +68,10 @@ pub(crate) async fn answer(session: &Session, head: &Head, request: Request) -> 
         DescribeGroups(request) => groups::describe(session, *request).await,
         ListGroups(request) => groups::list(session, &request).await,
         DeleteGroups(request) => groups::delete(session, *request).await,
+
+        ShareGroupHeartbeat(request) => share_members::heartbeat(session, &request).await,
+        ShareFetch(request) => share_records::fetch(session, &request).await,
+        ShareAcknowledge(request) => share_records::acknowledge(session, &request).await,
 
         CreateTopics(request) => topics::create(session, &request).await,
         DeleteTopics(request) => topics::delete(session, *request).await?,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_broker::api::internal::{Authorize, Call, Credential, Handshake, Refused};
-use chronon_broker::kafka::{ConnectionState, Reaction};
+use chronon_broker::kafka::{ConnectionState, Reaction, ShareSession};
 use chronon_core::types::ClusterId;
 use chronon_frontend::host::CertificateNames;
 use chronon_frontend::host::Host;
@@ -44,6 +44,9 @@ pub(crate) struct Session {
     pub closing: SetOnce<Close>,
     /// The topics that the connection has fetched by their ids.
     pub topic_names: Cell<BTreeMap<Uuid, String>>,
+    pub share: RefCell<ShareSession>,
+    /// The id of the member of a share group that sends its heartbeats here, and its topics.
+    pub subscription: RefCell<Option<(String, Vec<String>)>>,
     connection: Connection,
     certificate: CertificateNames,
     credential: RefCell<Credential>,
@@ -67,6 +70,8 @@ impl Session {
             hangup,
             closing: SetOnce::new(),
             topic_names: Cell::default(),
+            share: RefCell::default(),
+            subscription: RefCell::default(),
             connection: node.host.broker().connection(),
             credential: RefCell::new(certificate.credential()),
             certificate,

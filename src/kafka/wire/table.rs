@@ -132,9 +132,14 @@ apis! {
     DescribeProducers(DescribeProducersRequest) 0..=0 => [PARTITIONS],
     DescribeTransactions(DescribeTransactionsRequest) 0..=0 => [Values(&Text)],
     ListTransactions(ListTransactionsRequest) 0..=1 => [Values(&Text), Values(&Fixed(8)), Since(1, &Fixed(8))],
+    ShareGroupHeartbeat(ShareGroupHeartbeatRequest) 1..=1 => [Text, Text, Fixed(4), Text, Values(&Text)],
+    ShareFetch(ShareFetchRequest) 1..=1 => [Text, Text, Fixed(24), ACKNOWLEDGED, List(&[Fixed(16), Values(&Fixed(4))])],
+    ShareAcknowledge(ShareAcknowledgeRequest) 1..=1 => [Text, Text, Fixed(4), ACKNOWLEDGED],
 }
 
 /// Topics, each with the indexes of some partitions.
 const PARTITIONS: Field = List(&[Text, Values(&Fixed(4))]);
 const FETCH_PARTITION: &[Field] =
     &[Fixed(4), Since(9, &Fixed(4)), Fixed(8), Since(12, &Fixed(4)), Since(5, &Fixed(8)), Fixed(4)];
+/// Topic ids, each with partitions and their batches of acknowledgements.
+const ACKNOWLEDGED: Field = List(&[Fixed(16), List(&[Fixed(4), List(&[Fixed(16), Values(&Fixed(1))])])]);

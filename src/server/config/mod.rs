@@ -117,7 +117,7 @@ pub const KEYS: [(&str, &str); 17] = [
 ];
 
 /// Keys that the command line reads itself, because [`ServeConfig`] has no field for them.
-const OTHER_KEYS: [(&str, &str); 34] = [
+const OTHER_KEYS: [(&str, &str); 35] = [
     ("advertise", "host names or IP addresses without ports, such as 10.0.0.1 or node-1.example.com"),
     (
         "webhook_networks",

@@ -257,6 +257,7 @@ impl Judge<'_> {
             Request::Claim(call) => (std::slice::from_ref(&call.topic), &call.group, -1),
             Request::SubscribeTopics(call) => (&call.topics[..], &call.group, -1),
             Request::ClaimTopics(call) => (&call.topics[..], &call.group, -1),
+            Request::ClaimRecords(call) => (&call.topics[..], &call.group, -1),
             _ => unreachable!("only these calls get deliveries"),
         };
         let is_asked = patterns.iter().any(|pattern| matches_pattern(pattern, &partition.topic.name))
@@ -341,6 +342,7 @@ fn names_group(request: &Request, group: &str) -> bool {
         Request::SubscribeTopics(call) => call.group == group,
         Request::Claim(call) => call.group == group,
         Request::ClaimTopics(call) => call.group == group,
+        Request::ClaimRecords(call) => call.group == group,
         _ => false,
     }
 }

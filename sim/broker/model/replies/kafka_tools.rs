@@ -1,8 +1,10 @@
 //! The replies to Kafka's administrative tools: settings, single offsets, transactions and producers.
 
 use chronon_broker::api::internal::{
-    ConfigureKafka, DeleteOffsets, DescribeProducers, ListKafkaTransactions, LogError, Verdict,
+    ClaimRecords, ClaimedRecords, ConfigureKafka, DeleteOffsets, DescribeProducers, ListKafkaTransactions,
+    LogError, Verdict,
 };
+use chronon_broker::records::Records;
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, KafkaSettings, KafkaTransaction};
 use chronon_core::events::internal::ProducerView;
 use chronon_core::events::{FateQuery, FateView, LogId};
@@ -82,6 +84,25 @@ impl Judge<'_> {
         self.expect(is_true && is_whole && is_ordered, || {
             format!("the transactions of the caller, not {rows:?}")
         });
+    }
+
+    pub(super) fn claimed_records(
+        &mut self,
+        call: &ClaimRecords,
+        ClaimedRecords { claimed, batches }: &ClaimedRecords,
+    ) {
+        self.claimed(call.count, claimed);
+        self.expect(batches.len() == claimed.deliveries.len(), || "a batch for each delivery".to_owned());
+        for (delivered, batch) in claimed.deliveries.iter().zip(batches) {
+            let place = (delivered.partition.topic.topic.number, delivered.partition.position());
+            let records = Records::parse(&batch.0).expect("a broker sends valid batches");
+            let values =
+                records.iter().map(|(offset, record)| (offset as u64, record.value.unwrap_or_default()));
+            let is_true = values.eq([(delivered.delivery.grant.seq, delivered.event.payload.as_slice())]);
+            self.expect(is_true && call.partitions.contains(&place), || {
+                format!("a record of a named partition for {delivered:?}")
+            });
+        }
     }
 
     pub(super) fn describe_producers(&mut self, call: &DescribeProducers, producers: &[ProducerView]) {

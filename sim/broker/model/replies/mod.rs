@@ -96,6 +96,7 @@ impl<'a> Judge<'a> {
             SubscribeTopics(call, ()) => self.subscription_ended(call.deliveries_max),
             SetCredits(_, ()) => {},
             Claim(call, claimed) => self.claimed(call.count, claimed),
+            ClaimRecords(call, records) => self.claimed_records(call, records),
             ClaimTopics(call, claimed) => self.claimed(call.count, claimed),
             Settle(call, settlements) => self.settle(call, settlements),
             GetDead(call, letter) => self.get_dead(call, letter),

@@ -3,8 +3,8 @@
 use chronon_core::events::internal::EventData;
 
 use crate::api::internal::{
-    Claimed, Inspected, Letter, ListedEvent, Page, Publish, PublishBatch, ReplaceEvent, Schedule,
-    SetSchedule, Stage, StoredEvent, Transact, UpdateSchedule,
+    Claimed, ClaimedRecords, Inspected, Letter, ListedEvent, Page, Publish, PublishBatch, ReplaceEvent,
+    Schedule, SetSchedule, Stage, StoredEvent, Transact, UpdateSchedule,
 };
 use crate::validate::check_job;
 use crate::validate::{InvalidEvent, check_meta_keys};
@@ -137,6 +137,12 @@ impl HasEvents for Inspected {
 impl HasEvents for Claimed {
     fn redact(&mut self, hide: Hide) {
         self.deliveries.iter_mut().for_each(|delivered| delivered.event.edit_fields(hide));
+    }
+}
+
+impl HasEvents for ClaimedRecords {
+    fn redact(&mut self, hide: Hide) {
+        self.claimed.redact(hide);
     }
 }
 

@@ -186,6 +186,7 @@ define::calls! { |call|
     ConfigureKafka -> Result<(), LogError>: Other, Unary, Counted, Plain, [Admin];
     ListKafkaTransactions -> Vec<KafkaTransaction>: Other, Unary, Counted, Plain, [Identity];
     DescribeProducers -> Vec<ProducerView>: Other, Unary, Counted, Plain, [topic(Read, &call.partition.0)];
+    ClaimRecords -> ClaimedRecords: Other, Poll, Counted, Redacted, consuming_each(&call.topics, &call.group);
 }
 
 impl Request {

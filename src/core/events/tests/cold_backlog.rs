@@ -160,7 +160,7 @@ pub(super) fn topic() -> String {
     "t".to_string()
 }
 
-fn log() -> LogId {
+pub(super) fn log() -> LogId {
     LogId { topic: topic(), id: 1 }
 }
 

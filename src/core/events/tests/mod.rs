@@ -8,6 +8,7 @@ mod fields;
 mod forms;
 mod forwarding;
 mod jobs;
+mod kafka_logs;
 mod late;
 mod limits;
 mod logs;

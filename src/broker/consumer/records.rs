@@ -1,0 +1,52 @@
+//! Claims for the members of Kafka's share groups, which get their deliveries as records.
+
+use super::claims::{Extent, check, claim_until};
+use super::joining::member_id;
+use super::topic_set;
+use crate::api::internal::{CallId, Claim, ClaimRecords, ClaimedRecords, Delivered, GroupRequest};
+use crate::records::{BatchWriter, with_record};
+use crate::task::{Context, Step};
+use crate::topics;
+
+pub(crate) fn claim_records(
+    cx: &mut Context<'_>,
+    call: CallId,
+    request: &ClaimRecords,
+) -> Step<ClaimedRecords> {
+    let claim = Claim {
+        topic: String::new(),
+        group: request.group.clone(),
+        options: GroupRequest::default(),
+        worker: request.worker.clone(),
+        count: request.count,
+        wait: request.wait,
+    };
+    check(&claim)?;
+    topic_set::check(&request.topics)?;
+    let deadline = cx.now()? + claim.wait;
+    let joins = cx.scope(|cx| {
+        let found = cx.each(&request.topics, |cx, name| topics::find(cx, name))?;
+        let found = Vec::from_iter(found.iter().flatten().cloned());
+        let member = member_id(cx, &claim.worker)?;
+        let mut joins = topic_set::joins(cx, &found, (&claim.group, &claim.options), member)?;
+        joins.retain(|join| {
+            request
+                .partitions
+                .binary_search(&(join.partition.topic.topic.number, join.partition.position()))
+                .is_ok()
+        });
+        Ok(joins)
+    })?;
+    let mut claimed = claim_until(cx, call, (&claim, joins), Extent::NamedPartitions, deadline)?;
+    claimed.deliveries.sort_by_key(|delivered| (delivered.partition.id, delivered.delivery.grant.seq));
+    let batches = claimed.deliveries.iter().map(|delivered| batch_of(delivered).into()).collect();
+    Ok(ClaimedRecords { claimed, batches })
+}
+
+fn batch_of(Delivered { delivery, event, .. }: &Delivered) -> Vec<u8> {
+    let mut writer = BatchWriter::new(delivery.grant.seq);
+    with_record(event, delivery.due_ms, |record| writer.push(delivery.grant.seq, record));
+    let mut batch = Vec::new();
+    writer.finish(&mut batch);
+    batch
+}
