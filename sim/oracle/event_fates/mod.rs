@@ -463,7 +463,7 @@ impl Ledger {
         let mut states = self.states.iter().rev().map(|(_, state)| state);
         let Some(after) = states.next() else { return Ok(()) };
         let (before, op, now) = (states.next().unwrap_or(after), entry.op(), entry.header().timestamp());
-        let ask = |state, question| Events.query(state, question, &mut QueryContext { op });
+        let ask = |state, question| logs::ask_with_uncommitted(state, question, op);
         let step = Step {
             op,
             now: now.as_nanos(),
@@ -652,17 +652,9 @@ fn read_log(state: &EventsState, log: LogId, bytes_max: u32) -> StablePage {
         .unwrap_or_default()
 }
 
-/// Its listings also have the records of open transactions, which count for retention.
 fn ask(executor: &Executor<Builtin>, question: EventsQuery) -> EventsView {
-    if let (BuiltinState::Events(state), EventsQuery::Kept { topic, group, from }) =
-        (executor.state(), &question)
-        && let Some(view) = state.kept_with_uncommitted(topic, group, *from)
-    {
-        return view;
-    }
-    let ctx = &mut QueryContext { op: executor.applied() };
-    match Builtin.query(executor.state(), BuiltinQuery::Events(question), ctx) {
-        BuiltinView::Events(view) => view,
+    match executor.state() {
+        BuiltinState::Events(state) => logs::ask_with_uncommitted(state, question, executor.applied()),
         _ => EventsView::Unknown,
     }
 }

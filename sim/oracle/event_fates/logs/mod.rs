@@ -35,7 +35,7 @@ use crate::oracle::time_step::StepBack;
 use crate::workload::variant_name;
 use producers::Producers;
 use transactions::Transactions;
-pub(super) use uncommitted::audit_listings;
+pub(super) use uncommitted::{ask_with_uncommitted, audit_listings};
 
 /// The state behind the commands about logs, for all topics of one consensus group.
 #[derive(Clone, Debug, Default)]

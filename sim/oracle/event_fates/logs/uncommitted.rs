@@ -1,8 +1,7 @@
 //! Follows the records that transactions append to a log at once.
 
-use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{EventsQuery, EventsState, EventsView, KeptFrom, RecordBatch};
+use chronon_core::events::{Events, EventsQuery, EventsState, EventsView, KeptFrom, RecordBatch};
 use chronon_core::kernel::{ChrApplication, QueryContext};
 use chronon_core::model::{Feature, Retention};
 use chronon_core::types::Op;
@@ -35,6 +34,20 @@ impl Target<'_> {
     }
 }
 
+/// Its listings also have the records of open transactions, which count for retention.
+pub(in crate::oracle::event_fates) fn ask_with_uncommitted(
+    state: &EventsState,
+    question: EventsQuery,
+    op: Op,
+) -> EventsView {
+    if let EventsQuery::Kept { topic, group, from } = &question
+        && let Some(view) = state.kept_with_uncommitted(topic, group, *from)
+    {
+        return view;
+    }
+    Events.query(state, question, &mut QueryContext { op })
+}
+
 /// Checks that listings and backups have all retained events except the records of open transactions.
 pub(in crate::oracle::event_fates) fn audit_listings(
     topics: &SortedMap<String, Topic>,
@@ -46,14 +59,10 @@ pub(in crate::oracle::event_fates) fn audit_listings(
             continue;
         };
         expected.retain(|seq| !topic.uncommitted.contains_key(seq));
-        let state = BuiltinState::Events(state.clone());
         let kept = EventsQuery::Kept { topic: name.clone(), group: String::new(), from: KeptFrom::Seq(0) };
         for query in [kept, EventsQuery::Endings { topic: name.clone(), from: 0 }] {
-            let view =
-                Builtin.query(&state, BuiltinQuery::Events(query), &mut QueryContext { op: Op::GENESIS });
-            if let BuiltinView::Events(view) = view
-                && let Some(listed) = seqs_of(view).filter(|listed| *listed != expected)
-            {
+            let view = Events.query(state, query, &mut QueryContext { op: Op::GENESIS });
+            if let Some(listed) = seqs_of(view).filter(|listed| *listed != expected) {
                 let what = format!(
                     "expected topic {name} to list the committed events {expected:?}, but it lists {listed:?}"
                 );

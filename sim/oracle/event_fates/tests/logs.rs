@@ -7,10 +7,8 @@ use chronon_core::events::{
     GroupOptions, KeptFrom, LogAnswer, LogCommand, LogId, MarkedRecord, Mode, ProducerSequence, Published,
     RecordBatch, Settled, Settlement, StagedAck, StagedPart, Start, TopicConfig,
 };
-use chronon_core::kernel::Outcome;
-use chronon_core::kernel::Schema;
-use chronon_core::model::Feature;
-use chronon_core::model::{Form, Retention};
+use chronon_core::kernel::{Outcome, Schema};
+use chronon_core::model::{Feature, Form, Retention};
 use chronon_core::types::{Nanos, Op};
 
 use super::super::mixes::run::{Line, Order, Run};
