@@ -197,8 +197,7 @@ impl Topic {
                 );
                 return Err(Broken::new("PauseHolds", what));
             }
-            if let Some((first, (owner, _))) = self.uncommitted.range(..=seq).next().filter(|_| !is_reserved)
-            {
+            if let Some((first, (owner, _))) = self.uncommitted.range(..=seq).next() {
                 let what = format!(
                     "expected position {seq} to wait for transaction {owner}, which is open at {first}, but it was delivered"
                 );

@@ -156,9 +156,11 @@ impl Partition {
     ) -> Result<Vec<Delivery>, EventsError> {
         let number = self.group_named(group)?;
         let place = self.place(number);
+        let stable_end = self.stable_end();
         let group = self.groups.get_mut(&number).expect("the group was just found");
         let wanted: SortedSet<u64> = offsets.iter().copied().collect();
-        let scanned = self.backlog.from(group.first_unfinished()).take(SCANNED_MAX);
+        let retained = self.backlog.from(group.first_unfinished());
+        let scanned = retained.take_while(|(seq, _)| *seq < stable_end).take(SCANNED_MAX);
         let found: Vec<_> =
             scanned.filter(|(_, ready)| wanted.contains(&ready.record.offset)).take(wanted.len()).collect();
         let count = u32::try_from(found.len()).unwrap_or(u32::MAX);

@@ -6,7 +6,6 @@ mod batches;
 mod cancellation;
 pub(super) mod cold;
 mod cold_backlog;
-mod cold_notes;
 pub(super) mod cold_rows;
 pub(super) mod compaction;
 pub(super) mod deletion;

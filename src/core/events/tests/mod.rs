@@ -8,7 +8,6 @@ mod fields;
 mod forms;
 mod forwarding;
 mod jobs;
-mod kafka_logs;
 mod late;
 mod limits;
 mod logs;

@@ -5,11 +5,13 @@
 //!
 //! Events that share their id with another stay in memory. `cold_backlog.rs` moves the ready events.
 
+mod notes;
+
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
+use self::notes::NOTE_LANES;
 use super::Partition;
-use super::cold_notes::NOTE_LANES;
 use super::cold_rows::{Holder, ScheduledRow};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};

@@ -2,11 +2,11 @@
 
 use alloc::vec;
 
-use super::cold_backlog::{claim, hot_rows, log, open_deliveries, topic, with_cold_backlog};
-use super::options;
-use super::runs::TAGGED;
 use crate::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
 use crate::events::internal::StablePage;
+use crate::events::tests::cold_backlog::{claim, hot_rows, log, open_deliveries, topic, with_cold_backlog};
+use crate::events::tests::options;
+use crate::events::tests::runs::TAGGED;
 use crate::events::{
     EventsQuery, EventsView, FateQuery, KeptFrom, LOG_KEPT_MAX, LogCommand, LogRead, Mode, RecordBatch,
     TopicConfig, snapshot,

@@ -4,8 +4,7 @@
 
 use core::ops::Bound;
 
-use super::Partition;
-use super::cold::OWN_ROW;
+use super::{OWN_ROW, Partition};
 use crate::codec;
 use crate::events::job_state::Journal;
 use crate::kernel::runs::{Needs, Row, RowBatch, RowKey};

@@ -1,5 +1,7 @@
 //! Record batches, staging, and the bounds of a log.
 
+mod large;
+
 use alloc::vec;
 use alloc::vec::Vec;
 
