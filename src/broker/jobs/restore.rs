@@ -363,6 +363,11 @@ fn accept(
     })?;
     let mut again = Vec::new();
     for (one, result) in prepared.iter().zip(results) {
+        if let Published::Duplicate { offset } = result
+            && !progress.origins.contains_key(&(partition.id, offset))
+        {
+            progress.displaced.insert(one.origin, ());
+        }
         match result {
             Published::Accepted { offset, .. } => {
                 progress.origins.insert((partition.id, offset), one.origin);

@@ -18,6 +18,14 @@ pub(super) struct Inputs {
     offsets: Vec<u64>,
 }
 
+/// Returns true if an event of this cluster has the message id of an input. The transaction must then be left out: it
+/// must not acknowledge an event that it never saw, and the consumer of that event repeats its work.
+pub(super) fn has_displaced_input(progress: &RestoreProgress, work: &[StagedWork]) -> bool {
+    work.iter().any(|part| {
+        matches!(part, StagedWork::Ack(ack) if progress.displaced.contains_key(&(ack.partition_id, ack.offset)))
+    })
+}
+
 /// Returns the inputs of each transaction. An event that was not restored has expired, and needs no acknowledgement.
 pub(super) fn locate<'a>(
     progress: &RestoreProgress,

@@ -117,7 +117,16 @@ fn events_of(work: &[StagedWork]) -> impl Iterator<Item = (&String, &EventData)>
 /// Prepares the transactions and ends the restore, in one command. Until then no client can end one, so a resumed
 /// restore finds none of them.
 pub(super) fn prepare_all(cx: &mut Context<'_>, progress: &mut RestoreProgress) -> Step<()> {
-    let held = std::mem::take(&mut progress.prepared);
+    let mut held = std::mem::take(&mut progress.prepared);
+    let displaced = cx.once(|_| {
+        let affected =
+            held.iter().filter(|(_, (_, work))| restored_acks::has_displaced_input(progress, work));
+        Vec::from_iter(affected.map(|(id, _)| id.clone()))
+    })?;
+    for id in &displaced {
+        held.remove(id);
+        note_left_out(progress, id, "another event has taken the message id of one that it acknowledges");
+    }
     if held.is_empty() || !await_catalog(cx, progress)? {
         held.iter().for_each(|(id, _)| note_left_out(progress, id, "it needs schema 3"));
         return resume::end(cx, progress);

@@ -169,6 +169,7 @@ impl Encode for RestoreProgress {
             staged_bytes,
             enables_access,
             notices,
+            displaced,
         } = self;
         let schedules = Vec::from_iter(schedules.iter());
         let (repartitioned, origins) = (Vec::from_iter(repartitioned.iter()), Vec::from_iter(origins.iter()));
@@ -200,6 +201,7 @@ impl Encode for RestoreProgress {
             staged_bytes,
             enables_access,
             notices,
+            Vec::from_iter(displaced.iter()),
         )
             .encode(encoder)
     }
@@ -220,7 +222,7 @@ impl<C> Decode<C> for RestoreProgress {
             starts_schedules_at_once,
         ) = Decode::decode(decoder)?;
         let (mark, resumed, present, removals, foreign_offsets, namesakes) = Decode::decode(decoder)?;
-        let (staged, prepared, staged_bytes, enables_access, notices) = Decode::decode(decoder)?;
+        let (staged, prepared, staged_bytes, enables_access, notices, displaced) = Decode::decode(decoder)?;
         let (repartitioned, origins) = (map_of(repartitioned), map_of(origins));
         Ok(Self {
             topics,
@@ -244,6 +246,7 @@ impl<C> Decode<C> for RestoreProgress {
             staged_bytes,
             enables_access,
             notices,
+            displaced: map_of(displaced),
         })
     }
 }

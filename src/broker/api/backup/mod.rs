@@ -196,6 +196,8 @@ pub struct RestoreProgress {
     pub(crate) repartitioned: PersistentMap<String, ()>,
     /// The partition and offset in the backup of each restored event, by its new ones.
     pub(crate) origins: PersistentMap<(i32, u64), (i32, u64)>,
+    /// The partition and offset in the backup of each event whose message id an event of this cluster has taken.
+    pub(crate) displaced: PersistentMap<(i32, u64), ()>,
     /// The mark of its topics in the catalog, while another attempt could resume it.
     pub(crate) mark: Option<RestoreMark>,
     /// The topics that it has taken over from an earlier attempt.
