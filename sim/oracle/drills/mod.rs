@@ -49,4 +49,10 @@ mod tests {
             Vec::from_iter((0..count).filter_map(|seed| Some((seed, super::run(seed).err()?.what))).take(8));
         assert_eq!(failures, []);
     }
+
+    /// In this seed, the outage begins 14 s after the reset of the time.
+    #[test]
+    fn ids_of_schedules_are_copied_within_seconds() {
+        assert_eq!(super::wrong_boot::run(21_532), Ok(()));
+    }
 }

@@ -63,10 +63,11 @@ impl IdCopy<'_> {
             self.after_ms.unwrap_or(now_ms).min(now_ms) - signed(self.series.terms.options.jitter_ms);
         let accepted_at = Timestamp::from_nanos(u64::try_from(now_ms).unwrap_or_default() * NANOS_PER_MS);
         let sources = self.sources_at(cx, now_ms)?;
-        let (copied_ms, _, is_current) =
-            cx.repeat((start_ms, 0, true), |cx, (after_ms, pages, is_current)| {
+        let wide_page = cx.config().limits.page_items(WIDE_PAGE_INSTANTS).max(PAGE_INSTANTS);
+        let (copied_ms, .., is_current) =
+            cx.repeat((start_ms, 0, PAGE_INSTANTS, true), |cx, (after_ms, covered, width, is_current)| {
                 let instants =
-                    cx.once(|_| self.series.instants(*after_ms, PAGE_INSTANTS))?.map_err(Refused::invalid)?;
+                    cx.once(|_| self.series.instants(*after_ms, *width))?.map_err(Refused::invalid)?;
                 let Some(last) = instants.last() else {
                     *after_ms = i64::MAX;
                     return Ok(Next::Done);
@@ -74,6 +75,11 @@ impl IdCopy<'_> {
                 let holders = holders_of(cx, &sources, self.series.name, &instants)?;
                 let known: Vec<(i64, usize)> =
                     instants.iter().zip(holders).filter_map(|(at, holder)| Some((*at, holder?))).collect();
+                *width = if known.is_empty() { wide_page } else { PAGE_INSTANTS };
+                // One command holds the ids of a narrow page only.
+                if known.len() > PAGE_INSTANTS {
+                    return Ok(Next::Again);
+                }
                 let names = cx.each(&known, |cx, (at, holder)| {
                     let event = occurrence_name(self.series.name, *at);
                     let end = match event_view(cx, &sources[*holder], &event)?.map(|event| event.state) {
@@ -92,11 +98,11 @@ impl IdCopy<'_> {
                     command(cx, self.target, &remember)?;
                 }
                 *after_ms = *last;
-                *pages += 1;
+                *covered += instants.len();
                 // The planner asks about any instants before `left_ms` that these pages do not reach.
                 let is_ahead = self.left_ms.is_some_and(|left_ms| now_ms.max(*last) < left_ms);
                 let may_have_more = is_ahead || !names.is_empty() || instants[0] <= self.stopped_ms;
-                Ok(Next::again_if(*pages < PAGES_MAX && may_have_more))
+                Ok(Next::again_if(*covered < INSTANTS_MAX && may_have_more))
             })?;
         Ok(is_current.then_some(copied_ms))
     }
@@ -199,6 +205,9 @@ fn holders_of(
 
 /// A page covers more than the occurrences that are planned ahead.
 const PAGE_INSTANTS: usize = 64;
+/// The page after one without ids. Each page takes a round trip, and until the copy ends, an outage of another
+/// partition stops the schedule.
+const WIDE_PAGE_INSTANTS: usize = 1024;
 /// These cover one backfill.
-const PAGES_MAX: usize = 160;
+const INSTANTS_MAX: usize = 10_240;
 const NANOS_PER_MS: u64 = 1_000_000;
