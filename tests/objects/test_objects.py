@@ -1,6 +1,7 @@
 """Settled events and backups in object storage."""
 
 import json
+import os
 import random
 import subprocess
 import unittest
@@ -65,6 +66,33 @@ def has_dropped(member):
     """Each batch fills a chunk, and a node drops the oldest first."""
     chunks = [path.name for path in (member.data_dir / "archive").glob("*.chunk")]
     return len(chunks) < EVENTS / BATCH / 3
+
+
+@unittest.skipUnless(os.environ.get("CHRONON_FULL"), "it runs only with CHRONON_FULL=1")
+class SmallDisk(unittest.TestCase):
+    def test_a_node_retains_and_replays_twice_its_disk(self):
+        disk_bytes = 1 << 30
+        flags = [f"--history-url=s3://{BUCKET}/small", "--history-local=128MiB", "--memory=1GiB"]
+        node = self.enterContext(launcher.Node(nodes.BINARY, *flags, env=store.environment))
+        node.data_dir.mkdir()
+        mount = f'mount -t tmpfs -o size={disk_bytes} disk "$0" && exec "$@"'
+        node.start(["unshare", "--map-root-user", "--mount", "sh", "-c", mount, node.data_dir])
+        node.wait_ready()
+        api = Client(node.ports["http"])
+        api.put(TOPIC, {"partitions": 1, "max_retained": 10**9})
+        api.put(f"{TOPIC}/groups/first", {}, 204)
+        starts = range(0, 2 * disk_bytes // PAYLOAD_BYTES, 200)
+        for start in starts:
+            expected = {str(number): payload_of(number) for number in range(start, start + starts.step)}
+            publish(api, [{"id": id, "payload": payload} for id, payload in expected.items()])
+            self.assertTrue(consume(api, "first", starts.step) == expected, start)
+
+        api.put(f"{TOPIC}/groups/second", {"from": "earliest"}, 204)
+        missing = set(range(len(starts) * starts.step))
+        while missing:
+            for id, payload in consume(api, "second", 1).items():
+                missing.remove(int(id))
+                self.assertTrue(payload == payload_of(int(id)), id)
 
 
 class History(unittest.TestCase):
