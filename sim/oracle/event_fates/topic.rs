@@ -197,7 +197,10 @@ impl Topic {
                 );
                 return Err(Broken::new("PauseHolds", what));
             }
-            if let Some((first, (owner, _))) = self.uncommitted.range(..=seq).next() {
+            // A redriven event has left the order of the log. A restore can put its dead letter behind an open transaction.
+            let is_redriven = self.groups.get(group).is_some_and(|group| group.is_revived(seq));
+            let awaited = if is_redriven { seq..=seq } else { 0..=seq };
+            if let Some((first, (owner, _))) = self.uncommitted.range(awaited).next() {
                 let what = format!(
                     "expected position {seq} to wait for transaction {owner}, which is open at {first}, but it was delivered"
                 );
