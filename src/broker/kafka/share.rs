@@ -136,9 +136,9 @@ fn disposition_of(kind: i8) -> Result<Disposition, Code> {
 /// Makes one call for each partition.
 fn calls_of(settlements: &[(Arc<Membership>, Settlement)]) -> Vec<Settle> {
     let partitions = settlements.chunk_by(|one, next| one.0 == next.0);
-    let calls = partitions.map(|own| Settle {
-        membership: Membership::clone(&own[0].0),
-        settlements: own.iter().map(|(_, settlement)| settlement.clone()).collect(),
+    let calls = partitions.map(|partition_settlements| Settle {
+        membership: Membership::clone(&partition_settlements[0].0),
+        settlements: partition_settlements.iter().map(|(_, settlement)| settlement.clone()).collect(),
         reports: Vec::new(),
     });
     calls.collect()

@@ -174,7 +174,7 @@ fn purpose_of<'a>(record: &Record<'a>) -> Result<Purpose<'a>, &'static str> {
     for (name, value) in record.headers.iter() {
         if let Some(at) = [DUE_HEADER, DELAY_HEADER, ID_HEADER, CANCEL_HEADER, RESCHEDULE_HEADER]
             .iter()
-            .position(|own| is_header(name, own))
+            .position(|header| is_header(name, header))
         {
             values[at] = Some(value.and_then(|value| str::from_utf8(value).ok()).unwrap_or_default().trim());
         } else if is_misspelled(name) {
@@ -243,7 +243,7 @@ fn is_misspelled(name: &[u8]) -> bool {
         || starts_with("chronondeliverat")
         || ["chrononid", "chrononcancel", "chrononreschedule"]
             .iter()
-            .any(|own| letters.clone().eq(own.bytes()))
+            .any(|spelling| letters.clone().eq(spelling.bytes()))
 }
 
 /// Compares a name with one of Chronon's. Another case must not deliver a record early.
