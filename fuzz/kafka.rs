@@ -18,7 +18,7 @@ pub fn kafka_batches(data: &[u8]) {
 
 /// Returns true for a valid batch, whose stored form must have the same records.
 fn is_batch(data: Vec<u8>) -> bool {
-    let Ok(produced) = ProducedBatch::parse(&data.into()) else { return false };
+    let Ok(produced) = ProducedBatch::parse_any_format(&data.into()) else { return false };
     let stored = Records::parse(&produced.batch.bytes.0).expect("a stored batch is valid");
     assert_eq!(stored.iter().count(), produced.batch.records.len());
     assert!(produced.expanded_bytes() <= EXPANDED_BYTES_MAX);

@@ -205,10 +205,6 @@ impl Reader {
             Request::SaslAuthenticate(request) => {
                 head.answer(&self.sasl.authenticate(&session, &request).await?)
             }
-            Request::Produce(request) if head.is_legacy() && request.acks == 0 => {
-                Err(Close::Unsupported("Produce needs version 3 or later".to_owned()))
-            }
-            Request::Produce(request) if head.is_legacy() => head.refuse_old_produce(&request),
             Request::Produce(request) => return Ok(Box::pin(self.lanes.begin(head, *request, lease).await?)),
             other => {
                 return Ok(Box::pin(async move {

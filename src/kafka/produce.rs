@@ -61,7 +61,7 @@ impl Lanes {
             let mut partitions = Vec::new();
             for data in topic.partition_data {
                 let records = data.records.unwrap_or_default();
-                let verified = verify(request.acks, records.clone(), lease).await?;
+                let verified = verify(&head, request.acks, records.clone(), lease).await?;
                 // librdkafka does not show the reason to its user.
                 if let Some(why) = message(&verified)
                     && !self.has_logged_refusal.replace(true)
@@ -108,7 +108,7 @@ impl Lanes {
                 response.responses.push(topic);
             }
             response.throttle_time_ms = session.take_throttle_ms();
-            if is_acknowledged { head.answer(&response) } else { Ok(Vec::new()) }
+            if is_acknowledged { head.answer_produce(&response) } else { Ok(Vec::new()) }
         })
     }
 
@@ -155,7 +155,12 @@ impl Lanes {
 }
 
 /// Verifies a batch. One that may take long goes to another thread, so that it delays no other client.
-async fn verify(acks: i16, records: Bytes, lease: &Lease) -> Result<Result<ProducedBatch, Failure>, Close> {
+async fn verify(
+    head: &Head,
+    acks: i16,
+    records: Bytes,
+    lease: &Lease,
+) -> Result<Result<ProducedBatch, Failure>, Close> {
     if !(-1..=1).contains(&acks) {
         return Ok(Err(Failure::new(Code::InvalidRequiredAcks, "acks must be 0, 1 or all")));
     } else if lease.bytes() > VERIFIED_BYTES_MAX {
@@ -165,11 +170,13 @@ async fn verify(acks: i16, records: Bytes, lease: &Lease) -> Result<Result<Produ
         )));
     }
     let is_compressed = records.get(CODEC_POSITION).is_some_and(|attributes| attributes & 7 != 0);
-    let parsed = if is_compressed || records.len() > INLINE_BYTES_MAX {
-        let parsing = spawn_blocking(move || ProducedBatch::parse(&records));
+    let parse = if head.is_legacy() { ProducedBatch::parse_any_format } else { ProducedBatch::parse };
+    // Any message of a set may be compressed.
+    let parsed = if head.is_legacy() || is_compressed || records.len() > INLINE_BYTES_MAX {
+        let parsing = spawn_blocking(move || parse(&records));
         parsing.await.map_err(|error| Close::Internal(error.to_string()))?
     } else {
-        ProducedBatch::parse(&records)
+        parse(&records)
     };
     lease.grow(parsed.as_ref().map_or(0, ProducedBatch::bytes)).await?;
     Ok(Family::Produce.flatten(Ok(parsed)))

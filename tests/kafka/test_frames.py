@@ -5,6 +5,7 @@ import struct
 import nodes
 from confluent_kafka.admin import NewTopic
 from kafka.record.default_records import DefaultRecordBatchBuilder
+from kafka.record.legacy_records import LegacyRecordBatchBuilder
 from kafka_case import WAIT, KafkaCase, frame, kafka_node, sized, string
 
 PRODUCE, FETCH, METADATA, API_VERSIONS, INIT_PRODUCER, ADD_OFFSETS, END_TXN = 0, 1, 3, 18, 22, 25, 26
@@ -51,11 +52,24 @@ class Frames(KafkaCase):
                 nodes.until(lambda series=series, before=before: self.metric(series) == before + 1)
         self.assertEqual(bystander.ask(API_VERSIONS, 0)[:2], b"\0\0")
 
-    def test_old_and_future_versions_get_error_35(self):
+    def test_a_future_version_gets_error_35(self):
         connection = self.raw()
         self.assertEqual(connection.ask(API_VERSIONS, 99), b"\0\x23" + connection.ask(API_VERSIONS, 0)[2:])
-        for version in range(3):
-            self.assertEqual(self.outcome(connection.ask(PRODUCE, version, self.produce(b"")[2:])), (35, -1))
+
+    def test_old_versions_of_produce_take_message_sets(self):
+        self.create()
+        connection = self.raw()
+        expected = []
+        for version, magic, codec in [(0, 0, 0), (1, 0, 1), (2, 1, 0), (2, 1, 1)]:
+            builder = LegacyRecordBatchBuilder(magic, codec, 1 << 20)
+            records = [(b"key", bytes([version]) * 500), (None, None)]
+            for offset, (key, value) in enumerate(records):
+                builder.append(offset, None, key, value)
+            body = self.produce(bytes(builder.build()))
+            self.assertEqual(self.outcome(connection.ask(PRODUCE, 3, body)), (43, -1))
+            self.assertEqual(self.outcome(connection.ask(PRODUCE, version, body[2:])), (0, len(expected)))
+            expected += records
+        self.assertEqual([(record.key(), record.value()) for record in self.take(8)], expected)
 
     def test_each_batch_gets_its_error_and_offset(self):
         self.create()

@@ -89,6 +89,24 @@ class Habits(KafkaCase):
         base, attributes, last_delta, count = struct.unpack_from(">q13xhi30xi", header)
         self.assertEqual((base, attributes, last_delta, count), (0, CONTROL_BATCH, 1, 1))
 
+    def test_a_group_commits_past_an_aborted_transaction_at_the_end(self):
+        self.create()
+        self.send(self.producer(), b"plain")
+        producer = self.producer(transactional_id=self.name)
+        producer.init_transactions(WAIT)
+        producer.begin_transaction()
+        self.send(producer, b"aborted")
+        producer.abort_transaction(WAIT)
+        consumer = self.consumer(enable_auto_commit=True, auto_commit_interval_ms=50)
+        consumer.assign([ck.TopicPartition(self.name, 0, 0)])
+        self.assertEqual(self.values(1, consumer), [b"plain"])
+
+        def committed():
+            self.assertIsNone(consumer.poll(0.05))
+            return consumer.committed([ck.TopicPartition(self.name, 0)], WAIT)[0].offset
+
+        nodes.until(lambda: committed() == 2)
+
     def test_a_queue_keeps_what_a_kafka_group_has_yet_to_read(self):
         self.command("topic", "create", self.name, "--partitions=1")
         self.command("topic", "alter", self.name, "--retained=2")

@@ -40,7 +40,7 @@ class Versions(KafkaCase):
     def test_every_version_gets_a_well_formed_answer(self):
         self.create()
         apis = self.exchange(metadata.ApiVersionsRequest.API_KEY, 0).api_keys
-        self.assertEqual(len(apis), 40)
+        self.assertEqual(len(apis), 43)
         # kafka-python has no share groups, which test_shares.py covers.
         apis = [api for api in apis if api.api_key not in SHARE_APIS]
         for api in sorted(apis, key=lambda api: api.api_key == DELETE_TOPICS):

@@ -11,7 +11,7 @@ use std::ops::Range;
 use bytes::{Buf, BufMut, Bytes};
 use chronon_core::events::{ProducerSequence, RECORDS_MAX};
 
-use super::record::{Headers, Record};
+use super::record::Record;
 use super::{BatchError, codecs};
 use crate::units::{signed, u32_of, usize_of};
 
@@ -38,8 +38,8 @@ pub(super) struct Header {
 /// Encodes an uncompressed batch.
 #[derive(Debug)]
 pub struct BatchWriter {
-    header: Header,
-    body: Vec<u8>,
+    pub(super) header: Header,
+    pub(super) body: Vec<u8>,
 }
 
 /// Removes the first batch from a sequence of batches. Returns `None` unless a whole one is left.
@@ -52,31 +52,6 @@ pub fn split_batch(batches: &mut Bytes) -> Option<Bytes> {
 pub(crate) fn copy_batch(batch: &[u8], base: u64, out: &mut Vec<u8>) {
     out.put_u64(base);
     out.extend_from_slice(batch.get(8..).unwrap_or_default());
-}
-
-/// Adapts an answer that has only a hole to clients that cannot pass a batch without records.
-///
-/// kafka-go goes back to offset 1 after such an answer. Every client skips the records before the offset `from` that
-/// it has asked for, and then passes the rest of their batch. So the hole follows a control record at `from - 1`.
-pub fn cover_hole(batches: Bytes, from: i64) -> Bytes {
-    let hole = (batches.len() == HEADER_BYTES && from > 0).then(|| Header::parse(&batches).ok()).flatten();
-    let Some(hole) = hole else { return batches };
-    let base = from - 1;
-    let mut buffer = Vec::new();
-    let marker = Record {
-        timestamp: 0,
-        key: Some(&COMMIT_MARKER_KEY),
-        value: Some(&MARKER_VALUE),
-        headers: Headers::encode(&[], &mut buffer),
-    };
-    let mut writer = BatchWriter::new(base.cast_unsigned());
-    writer.push(base.cast_unsigned(), &marker);
-    writer.header.attributes = CONTROL;
-    // The next fetch passes the rest of a longer hole.
-    writer.header.last_delta = i32::try_from(hole.base - base).unwrap_or(i32::MAX);
-    let mut out = Vec::new();
-    writer.finish(&mut out);
-    out.into()
 }
 
 impl Records {
@@ -235,7 +210,3 @@ pub(super) const CODEC: i16 = 0x07;
 pub(super) const APPEND_TIME: i16 = 0x08;
 pub(super) const TRANSACTIONAL: i16 = 0x10;
 pub(super) const CONTROL: i16 = 0x20;
-/// The version and the type of a control record.
-const COMMIT_MARKER_KEY: [u8; 4] = [0, 0, 0, 1];
-/// Its version, and the epoch of its coordinator.
-const MARKER_VALUE: [u8; 6] = [0; 6];

@@ -1,4 +1,4 @@
-//! Bounded decompression of a batch's records.
+//! Compression and bounded decompression of a batch's records.
 
 use std::io::Read;
 
@@ -10,7 +10,7 @@ use crate::units::{u64_of, usize_of};
 pub(super) fn expand(codec: i16, body: Bytes) -> Result<Bytes, BatchError> {
     let expanded = match codec {
         0 => return Ok(body),
-        1 => read_bounded(flate2::bufread::MultiGzDecoder::new(&body[..])),
+        GZIP => read_bounded(flate2::bufread::MultiGzDecoder::new(&body[..])),
         2 => snappy(&body),
         3 => read_bounded(lz4_flex::frame::FrameDecoder::new(&body[..])),
         // The library refuses a window above 128 MiB, and touches no more of it than it has output.
@@ -19,10 +19,18 @@ pub(super) fn expand(codec: i16, body: Bytes) -> Result<Bytes, BatchError> {
     };
     let expanded = expanded
         .map_err(|error| BatchError::Invalid(format!("the records cannot be decompressed: {error}")))?;
-    let too_large = || {
-        BatchError::TooLarge(format!("a batch has at most {EXPANDED_BYTES_MAX} bytes after decompression"))
-    };
     expanded.map(|bytes| bytes.into_boxed_slice().into()).ok_or_else(too_large)
+}
+
+pub(super) fn too_large() -> BatchError {
+    BatchError::TooLarge(format!("a batch has at most {EXPANDED_BYTES_MAX} bytes after decompression"))
+}
+
+pub(super) fn gzip(body: &[u8]) -> Vec<u8> {
+    let mut compressed = Vec::new();
+    let mut encoder = flate2::bufread::GzEncoder::new(body, flate2::Compression::default());
+    encoder.read_to_end(&mut compressed).expect("reading from memory cannot fail");
+    compressed
 }
 
 /// Returns `None` if the output exceeds the limit.
@@ -53,3 +61,5 @@ fn snappy(mut body: &[u8]) -> std::io::Result<Option<Vec<u8>>> {
     }
     Ok(Some(out))
 }
+
+pub(super) const GZIP: i16 = 1;

@@ -3,6 +3,8 @@
 mod batch;
 mod codecs;
 mod events;
+mod holes;
+mod message_sets;
 mod produced;
 mod record;
 #[cfg(test)]
@@ -11,9 +13,10 @@ mod tests;
 use chronon_core::codec::wire::EncodeDerive as Encode;
 
 pub(crate) use batch::copy_batch;
-pub use batch::{BatchWriter, Records, cover_hole, split_batch};
+pub use batch::{BatchWriter, Records, split_batch};
 pub use events::RECORD_DETAILS_KEY;
 pub(crate) use events::{event_of, reveal, scheduled_view, with_record};
+pub use holes::{cover_hole, mark_hole};
 pub use produced::{DELAY_HEADER, DUE_HEADER, ID_HEADER, ProducedBatch};
 pub use record::{Headers, Record};
 

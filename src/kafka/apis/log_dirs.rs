@@ -48,4 +48,4 @@ pub(super) async fn describe(
 }
 
 /// Any identity may ask, so the answer does not show the node's real path.
-const DIRECTORY: &str = "/chronon";
+pub(super) const DIRECTORY: &str = "/chronon";

@@ -10,6 +10,7 @@ mod membership;
 mod offsets;
 mod producers;
 mod records;
+mod replicas;
 mod share_members;
 mod share_records;
 mod topic_ids;
@@ -51,6 +52,9 @@ pub(crate) async fn answer(session: &Session, head: &Head, request: Request) -> 
         FindCoordinator(request) => cluster::find_coordinator(session, version, *request).await,
         DescribeCluster(request) => cluster::describe(session, &request).await?,
         DescribeLogDirs(request) => log_dirs::describe(session, &request).await?,
+        ElectLeaders(request) => replicas::elect(session, *request).await?,
+        AlterPartitionReassignments(request) => replicas::reassign(session, *request).await?,
+        AlterReplicaLogDirs(request) => replicas::move_to_directories(session, &request).await?,
         // No request creates an ACL or a reassignment, so both lists are empty.
         DescribeAcls(_) => DescribeAclsResponse::default().with_error_message(None),
         ListPartitionReassignments(_) => ListPartitionReassignmentsResponse::default().with_error_message(None),

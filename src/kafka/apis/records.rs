@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chronon_broker::api::internal::{Fetch, FetchFrom, ListOffset, SoughtOffset, TruncateLog};
-use chronon_broker::records::cover_hole;
+use chronon_broker::records::{cover_hole, mark_hole};
 use futures_util::{StreamExt as _, stream};
 use kafka_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
@@ -62,6 +62,7 @@ pub(super) async fn fetch(session: &Session, version: i16, request: FetchRequest
     } else {
         None
     };
+    let hides_markers = version >= MARKERS_VERSION && request.isolation_level == READ_COMMITTED;
     let topics = request.topics.into_iter().zip(names).map(|(topic, name)| {
         let identity = match &ids {
             Some(Ok(ids)) if !ids.contains(&topic.topic_id) => Err(Code::UnknownTopicId),
@@ -81,7 +82,11 @@ pub(super) async fn fetch(session: &Session, version: i16, request: FetchRequest
                     .with_log_start_offset(fetched.start.cast_signed())
                     .with_high_watermark(fetched.end.cast_signed())
                     .with_last_stable_offset(fetched.stable_end.cast_signed())
-                    .with_records(Some(cover_hole(fetched.batches.0, from.fetch_offset))),
+                    .with_records(Some(if hides_markers {
+                        mark_hole(fetched.batches.0)
+                    } else {
+                        cover_hole(fetched.batches.0, from.fetch_offset)
+                    })),
                 Err(code) => data.with_error_code(code.code()).with_high_watermark(-1),
             }
         });
@@ -171,4 +176,6 @@ async fn list_offset(
 pub(super) const CALLS_MAX: usize = 32;
 /// From this version on, a Fetch names its topics by their ids.
 const FETCH_BY_ID_VERSION: i16 = 13;
+/// kafka-go's reader sends earlier versions of Fetch, and would deliver a control record.
+const MARKERS_VERSION: i16 = 11;
 const READ_COMMITTED: i8 = 1;

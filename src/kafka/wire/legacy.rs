@@ -4,8 +4,7 @@
 //! for the two that are encoded here.
 
 use bytes::{BufMut as _, Bytes};
-use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{ApiKey, DescribeConfigsResponse, ProduceRequest};
+use kafka_protocol::messages::{ApiKey, DescribeConfigsResponse, ProduceResponse};
 
 use super::shape::{Walk, Walked};
 use super::{DEFAULT_SOURCE, Head, end_frame};
@@ -16,22 +15,25 @@ impl Head {
         self.version < library_version_min(self.api.key)
     }
 
-    /// Encodes the refusal of Produce 0 to 2.
-    pub(crate) fn refuse_old_produce(&self, request: &ProduceRequest) -> Result<Vec<u8>, Close> {
+    /// Encodes the response of any Produce. Version 1 lacks the append times, and version 0 also the throttle time.
+    pub(crate) fn answer_produce(&self, response: &ProduceResponse) -> Result<Vec<u8>, Close> {
+        if self.version >= 2 {
+            return self.answer(response);
+        }
         let mut frame = self.begin_frame(0);
-        frame.put_uint(request.topic_data.len() as u64, 4);
-        for topic in &request.topic_data {
+        frame.put_uint(response.responses.len() as u64, 4);
+        for topic in &response.responses {
             put_text(&mut frame, Some(topic.name.as_str()));
-            frame.put_uint(topic.partition_data.len() as u64, 4);
-            for partition in &topic.partition_data {
+            frame.put_uint(topic.partition_responses.len() as u64, 4);
+            for partition in &topic.partition_responses {
                 frame.put_i32(partition.index);
-                frame.put_i16(ResponseError::UnsupportedVersion.code());
-                // The offset and, from version 2, the append time are -1.
-                frame.put_bytes(0xff, if self.version >= 2 { 16 } else { 8 });
+                frame.put_i16(partition.error_code);
+                frame.put_i64(partition.base_offset);
             }
         }
-        // The throttle time.
-        frame.put_bytes(0, if self.version >= 1 { 4 } else { 0 });
+        if self.version == 1 {
+            frame.put_i32(response.throttle_time_ms);
+        }
         end_frame(frame)
     }
 

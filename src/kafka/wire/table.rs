@@ -37,7 +37,6 @@ macro_rules! apis {
 }
 
 apis! {
-    // Versions 0 to 2 are refused. Unless they are advertised, librdkafka 2.0 does not compress.
     Produce(ProduceRequest) 0..=9 => [Since(3, &Text), Fixed(6), List(&[Text, List(&[Fixed(4), Data])])],
     // Version 17 has a tag inside an array, whose size the library's decoder would not check.
     Fetch(FetchRequest) 4..=16 => [
@@ -117,14 +116,19 @@ apis! {
         List(&[Fixed(1), Text, Values(&Text)]), Since(1, &Fixed(1)), Since(3, &Fixed(1)),
     ],
     AlterConfigs(AlterConfigsRequest) 0..=2 => [List(&[Fixed(1), Text, List(&[Text, Text])]), Fixed(1)],
+    AlterReplicaLogDirs(AlterReplicaLogDirsRequest) 1..=2 => [List(&[Text, PARTITIONS])],
     DescribeLogDirs(DescribeLogDirsRequest) 0..=4 => [PARTITIONS],
     SaslAuthenticate(SaslAuthenticateRequest) 0..=2 => [Data],
     CreatePartitions(CreatePartitionsRequest) 0..=3 => [
         List(&[Text, Fixed(4), List(&[Values(&Fixed(4))])]), Fixed(5),
     ],
     DeleteGroups(DeleteGroupsRequest) 0..=2 => [Values(&Text)],
+    ElectLeaders(ElectLeadersRequest) 0..=2 => [Since(1, &Fixed(1)), PARTITIONS, Fixed(4)],
     IncrementalAlterConfigs(IncrementalAlterConfigsRequest) 0..=1 => [
         List(&[Fixed(1), Text, List(&[Text, Fixed(1), Text])]), Fixed(1),
+    ],
+    AlterPartitionReassignments(AlterPartitionReassignmentsRequest) 0..=0 => [
+        Fixed(4), List(&[Text, List(&[Fixed(4), Values(&Fixed(4))])]),
     ],
     ListPartitionReassignments(ListPartitionReassignmentsRequest) 0..=0 => [Fixed(4), PARTITIONS],
     OffsetDelete(OffsetDeleteRequest) 0..=0 => [Text, List(&[Text, List(&[Fixed(4)])])],

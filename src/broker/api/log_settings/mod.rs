@@ -47,6 +47,8 @@ enum Kind {
     OneOf(&'static [&'static str]),
     Policy,
     Ratio,
+    /// A version of Kafka, such as `0.10.2` or `3.0-IV1`.
+    Version,
 }
 
 impl LogSettings {
@@ -166,7 +168,7 @@ impl SettingType {
             Kind::Only(value, _) if value.parse::<i64>().is_ok() => Self::Integer,
             Kind::Ratio => Self::Decimal,
             Kind::Policy => Self::List,
-            Kind::OneOf(_) | Kind::Only(..) => Self::Text,
+            Kind::OneOf(_) | Kind::Only(..) | Kind::Version => Self::Text,
         })
     }
 }
@@ -193,9 +195,15 @@ impl Kind {
                 "compact, delete or both".to_owned(),
             ),
             Self::Ratio => (permille(value).is_some(), "a decimal from 0 to 1".to_owned()),
+            Self::Version => (is_version(value), "a version of Kafka, such as 3.0-IV1".to_owned()),
         };
         if is_valid && value.len() <= VALUE_BYTES_MAX { Ok(value.replace(' ', "")) } else { Err(allowed) }
     }
+}
+
+fn is_version(text: &str) -> bool {
+    let (release, revision) = text.split_once("-IV").unwrap_or((text, "0"));
+    release.contains('.') && release.split('.').chain([revision]).all(|part| part.parse::<u8>().is_ok())
 }
 
 fn permille(ratio: &str) -> Option<u64> {
@@ -249,6 +257,8 @@ const KEYS: &[(&str, &str, Kind)] = &[
     ("compression.zstd.level", "3", Kind::Between(-131_072, 22)),
     // Only Fetch before version 4 needs a conversion.
     ("message.downconversion.enable", "true", Kind::OneOf(&["true", "false"])),
+    // Kafka 3 also takes any version, and stores batches of format 2 (KIP-724).
+    ("message.format.version", "3.0-IV1", Kind::Version),
     only("message.timestamp.after.max.ms", NEVER, ANY_TIMESTAMP),
     only("message.timestamp.before.max.ms", NEVER, ANY_TIMESTAMP),
     only("message.timestamp.difference.max.ms", NEVER, ANY_TIMESTAMP),
@@ -307,6 +317,14 @@ mod tests {
         let mut log = LogSettings::new_log(&TopicConfig::default());
         log.stored.insert(BATCH_BYTES.to_owned(), "10000000".to_owned());
         assert_eq!(set(&log, "segment.ms", "5").unwrap().get(BATCH_BYTES), BATCH_BYTES_MAX.to_string());
+    }
+
+    #[test]
+    fn a_format_version_must_look_like_one() {
+        let log = LogSettings::new_log(&TopicConfig::default());
+        let is_valid = |value| set(&log, "message.format.version", value).is_ok();
+        assert_eq!(["0.10.0.0", "2.8", " 3.0-IV1 "].map(is_valid), [true; 3]);
+        assert_eq!(["", "2", "3.", "3.0-IV", "latest"].map(is_valid), [false; 5]);
     }
 
     #[test]
