@@ -465,7 +465,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("AcknowledgedRead", "every record of an acknowledged batch is read, unless its topic may remove it"),
     (
         "BoundsNeverFall",
-        "a log's start and end never fall, and its end covers all that was acknowledged or read",
+        "a log's start and end never fall, and its end covers all that was acknowledged or read. Only an open \
+         transaction keeps its stable offset below that",
     ),
     ("ClientsRecover", "after the faults, every producer writes again and every group reaches the end"),
     (

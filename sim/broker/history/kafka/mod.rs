@@ -63,6 +63,7 @@ impl Kafka {
     pub(crate) fn conclude(&mut self, write: usize, outcome: Outcome, findings: &mut Findings) {
         self.records.conclude(write, outcome, findings);
         if outcome == Outcome::Committed {
+            self.records.committed(write, self.now);
             self.coordinator.committed(write, self.now);
             let ready = self.records.of_write(write).filter(|sent| sent.due.is_none() && sent.id.is_none());
             ready.filter_map(Sent::partition).for_each(|at| self.logs.acknowledged(&at, self.now));

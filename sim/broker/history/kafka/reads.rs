@@ -102,14 +102,14 @@ impl Reading<'_> {
             );
             let Ok(fetched) = result else { continue };
             self.stable_end(&from.partition, fetched.stable_end);
-            let own = self.page(from, fetched);
-            let is_first = sizes.is_empty() && own.len() == 1;
+            let page_sizes = self.page(from, fetched);
+            let is_first = sizes.is_empty() && page_sizes.len() == 1;
             self.findings.check(
                 "FetchFits",
-                is_first || own.iter().sum::<usize>() <= from.bytes_max as usize,
-                || format!("expected the limit of {from:?} to hold, but got batches of {own:?} bytes"),
+                is_first || page_sizes.iter().sum::<usize>() <= from.bytes_max as usize,
+                || format!("expected the limit of {from:?} to hold, but got batches of {page_sizes:?} bytes"),
             );
-            sizes.extend(own);
+            sizes.extend(page_sizes);
             is_behind |= (from.offset as u64) < fetched.stable_end;
             advances |= !fetched.batches.0.is_empty();
         }
@@ -239,6 +239,13 @@ impl Reading<'_> {
         let least = log.stable_end.before(self.span.began);
         self.findings.check("BoundsNeverFall", end >= least, || {
             format!("expected {at:?} to be stable up to {least}, but it is up to {end}")
+        });
+        // Truncation and retention may have removed the transaction's first records.
+        let first = if end <= log.truncated || at.0 == WINDOW { 0 } else { end };
+        let known_end = log.end.before(self.span.began);
+        let has_cause = end >= known_end || self.records.may_be_open(at, first..=end, self.span.began);
+        self.findings.check("BoundsNeverFall", has_cause, || {
+            format!("expected {at:?} to be stable up to {known_end}, because no open transaction has its offset {end}")
         });
         log.stable_end.raise(self.span.ended, end);
     }

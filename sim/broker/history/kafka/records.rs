@@ -1,5 +1,7 @@
 //! Every record that a user has sent, and its *write*: the batch or transaction that is all or nothing.
 
+use std::ops::RangeInclusive;
+
 use chronon_broker::records::{self, DELAY_HEADER, DUE_HEADER, ID_HEADER, Record, split_batch};
 use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
 use chronon_core::coordinator::{ProducerEpoch, TopicPartition};
@@ -8,6 +10,7 @@ use chronon_core::types::Blob;
 
 use super::super::super::names::{INPUT, OUTPUT};
 use super::super::findings::Findings;
+use super::timeline::Moment;
 
 /// Records and writes, each numbered in the order of their creation.
 #[derive(Clone, Default)]
@@ -70,6 +73,8 @@ struct Write {
     is_transaction: bool,
     /// True once one of its records or offsets has appeared.
     has_appeared: bool,
+    /// The moment at which its client learnt of the commit.
+    committed_at: Option<Moment>,
     records: Vec<usize>,
 }
 
@@ -119,7 +124,13 @@ impl Sent {
 impl Records {
     pub(crate) fn begin(&mut self, is_transaction: bool) -> usize {
         let outcome = if is_transaction { Outcome::Open } else { Outcome::Unknown };
-        self.writes.push(Write { outcome, is_transaction, has_appeared: false, records: Vec::new() });
+        self.writes.push(Write {
+            outcome,
+            is_transaction,
+            has_appeared: false,
+            committed_at: None,
+            records: Vec::new(),
+        });
         self.writes.len() - 1
     }
 
@@ -140,6 +151,29 @@ impl Records {
     /// Returns true if a record may have taken an offset before the end of its transaction.
     pub(super) fn may_precede_commit(&self, sent: &Sent) -> bool {
         self.writes[sent.write].is_transaction && sent.producer.is_some() && sent.receipt != Receipt::Staged
+    }
+
+    pub(super) fn committed(&mut self, write: usize, now: Moment) {
+        self.writes[write].committed_at.get_or_insert(now);
+    }
+
+    /// Returns true if a transaction may have been open at the moment `since`, with a record at one of these offsets.
+    pub(super) fn may_be_open(
+        &self,
+        at: &TopicPartition,
+        offsets: RangeInclusive<u64>,
+        since: Moment,
+    ) -> bool {
+        self.sent.iter().rev().any(|sent| {
+            let is_within = match (sent.receipt, sent.offset) {
+                (Receipt::Offset(offset), _) | (_, Some(offset)) => offsets.contains(&offset),
+                _ => sent.offset_min <= *offsets.end(),
+            };
+            is_within
+                && self.may_precede_commit(sent)
+                && (&sent.topic, sent.position) == (&at.0, Some(at.1))
+                && self.writes[sent.write].committed_at.is_none_or(|moment| moment >= since)
+        })
     }
 
     pub(super) fn must_appear(&self, write: usize) -> bool {

@@ -6,7 +6,7 @@ use super::super::super::names::{OUTPUT, TABLE};
 use super::super::findings::Findings;
 use super::compaction::check_removal;
 use super::connections::LaneHistory;
-use super::records::{Outcome, Records, Sent};
+use super::records::{Outcome, Receipt, Records, Sent};
 
 /// Two transactions write to two partitions: the first has records 0 and 1, and the second 2 and 3.
 /// Returns the first violation after some records have appeared at these offsets.
@@ -77,4 +77,23 @@ fn a_refused_batch_needs_the_right_code_and_is_not_overtaken() {
         let invariant = findings.violations.first().map(|violation| violation.invariant.to_string());
         assert_eq!(invariant.as_deref(), expected);
     }
+}
+
+#[test]
+fn a_transaction_explains_a_stable_offset_only_at_its_records_and_until_its_commit() {
+    let mut records = Records::default();
+    let write = records.begin(true);
+    records.add(Sent {
+        write,
+        topic: OUTPUT.to_owned(),
+        position: Some(0),
+        producer: Some(Default::default()),
+        receipt: Receipt::Offset(5),
+        ..Sent::default()
+    });
+    records.committed(write, 10);
+    let explains =
+        |position, offset, since| records.may_be_open(&(OUTPUT.to_owned(), position), offset..=offset, since);
+    assert!(explains(0, 5, 10));
+    assert!(!explains(0, 5, 11) && !explains(0, 4, 10) && !explains(1, 5, 10));
 }
