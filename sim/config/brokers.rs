@@ -126,8 +126,6 @@ impl BrokerSetup {
         let schedules = (0..schedule_count).map(|_| draw_cron(&mut draw)).collect();
         let kafka =
             KafkaUser::draw(&mut draw, features.has(Feature::Kafka), features.has(Feature::Transactions));
-        // A member that has lost its disk never reports its new build.
-        let may_keep_old_schema = world.protocol < ProtocolVersion::LATEST && world.has(Feature::Wipes);
         let mut setup = Self {
             placement: None,
             groups,
@@ -149,14 +147,14 @@ impl BrokerSetup {
             webhook_fail_ppm: *draw.pick(&[0, 100_000, 500_000]),
             operator_every_ns: *draw.pick(&[0, SECOND, 4 * SECOND]),
             restore: features.has(Feature::Backup) || features.has(Feature::Restore),
-            edits: draw.below(4) > 0 && !may_keep_old_schema,
+            edits: draw.below(4) > 0,
             drain_every_ns: *draw.pick(&[0, 0, 10 * SECOND]),
             outage_every_ns: *draw.pick(&[0, 0, 5 * SECOND, 20 * SECOND]),
             remove_node,
             node_changes: Vec::new(),
             edge_events: 0,
             access: features.has(Feature::Access),
-            customer: draw.below(4) == 0 && !features.keeps_old_builds && !may_keep_old_schema,
+            customer: draw.below(4) == 0 && !features.keeps_old_builds,
             kafka_late_ppm: if kafka.is_empty() { 0 } else { *draw.pick(&[20_000, 100_000, 250_000]) },
             kafka,
             generator: None,
@@ -246,6 +244,18 @@ fn make_room(world: &mut RunConfig) {
     let least = flush_bytes_least(&world.limits) as u32;
     world.engine.flush_bytes_max = world.engine.flush_bytes_max.max(least);
     world.heal_ns = HEAL_NS;
+}
+
+impl RunConfig {
+    /// A member that has lost its disk never reports its new build, so its groups may stay at schema 1. The editor and the
+    /// customer need schema 2.
+    pub(super) fn drop_users_of_a_blocked_schema(&mut self) {
+        let may_keep_old_schema = self.protocol < ProtocolVersion::LATEST && self.has(Feature::Wipes);
+        if let Some(setup) = self.broker.as_mut().filter(|_| may_keep_old_schema) {
+            setup.edits = false;
+            setup.customer = false;
+        }
+    }
 }
 
 fn add_groups(world: &mut RunConfig, draw: &mut Draw) -> Vec<GroupId> {

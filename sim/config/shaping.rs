@@ -86,6 +86,7 @@ impl RunConfig {
         if features.has(Feature::NodeChanges) && !LARGE.contains(&run.seed) {
             run.draw_node_changes();
         }
+        run.drop_users_of_a_blocked_schema();
         run.draw_enrolments();
         run.draw_edge_events();
         run.draw_generator(&features, forced);
