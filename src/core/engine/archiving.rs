@@ -58,10 +58,25 @@ impl Engine {
         }
     }
 
-    /// Returns true if a chunk from a peer can be written now: no other chunk write is in flight,
+    /// Returns true if any chunk from a peer can be written now: no other chunk write is in flight,
     /// and there may be space.
     pub fn can_write_chunk(&self) -> bool {
         self.running().is_some_and(|running| running.can_write_chunk())
+    }
+
+    /// Returns the number of the chunk that follows the writes in flight.
+    pub(crate) fn coming_chunk(&self, group: GroupId) -> u64 {
+        self.running().map_or(1, |running| running.coming_chunk(group))
+    }
+
+    /// Returns true if this chunk of a peer must wait until no other is being written.
+    pub(crate) fn is_written_alone(&self, chunk: (GroupId, u64)) -> bool {
+        self.running().is_none_or(|running| running.is_written_alone(chunk))
+    }
+
+    /// Returns true if this chunk of a peer can be written now.
+    pub(crate) fn can_take_chunk(&self, chunk: (GroupId, u64)) -> bool {
+        self.running().is_some_and(|running| running.can_take_chunk(chunk))
     }
 
     /// Returns true if [`Engine::seal_chunk`] can be called for `group` now. Starts any reads that

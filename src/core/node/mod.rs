@@ -159,7 +159,7 @@ struct Running<A: ChrApplication> {
     chunk_senders: SortedMap<GroupId, NodeId>,
     /// Chunks that no peer could supply, each with the end of its backoff.
     chunk_backoffs: SortedMap<(GroupId, u64), Monotonic>,
-    /// True while the last fetched chunk is being written. The next fetch waits for that write.
+    /// True while a fetched chunk is being written alone. The next fetch waits for that write.
     is_storing_fetched: bool,
     /// The last corrupt chunk that was requested.
     last_corrupt_chunk: (GroupId, u64),

@@ -5,32 +5,18 @@ use bytes::Bytes;
 
 use super::Running;
 use super::changes::Changes;
-use crate::engine::EngineConfig;
 use crate::engine::archive::{
-    ArchiveMeta, Asker, At, LogLookup, LookupResult, Overlong, Sealed, meta_of, open, reaches,
+    ArchiveMeta, Asker, At, ChunkHead, LogLookup, LookupResult, Overlong, Sealed, meta_of, open, reaches,
 };
 use crate::engine::disk::{DiskOpId, DiskOut};
-use crate::engine::manifest::ManifestBody;
 use crate::engine::manifest::store::ManifestStore;
 use crate::types::{Archiving, GroupId, Mark, Marks, NodeId, Op, u64_of};
 
-/// Maximum number of chunks that one manifest update adds, normally and in large-segment mode.
+/// Maximum number of chunks that one manifest update adds, normally and in a hurry.
 const CHUNKS_AHEAD_MAX: u64 = 2;
-const LARGE_MODE_CHUNKS_AHEAD_MAX: u64 = 16;
-/// In large-segment mode, another chunk is sealed while those in flight total less than this many
-/// maximum-size flushes.
-const LARGE_MODE_FLUSHES: u64 = 4;
-
-/// Returns true while the journal has large segments. Several chunks are then written concurrently,
-/// so that the disk syncs them together and one manifest update adds many.
-fn has_large_segments(config: &EngineConfig, manifest: &ManifestBody) -> bool {
-    manifest.segments.iter().any(|meta| meta.bytes > config.segment_bytes)
-}
-
-/// Returns the maximum number of chunks that the next manifest may add.
-fn chunks_ahead_max(config: &EngineConfig, manifest: &ManifestBody) -> u64 {
-    if has_large_segments(config, manifest) { LARGE_MODE_CHUNKS_AHEAD_MAX } else { CHUNKS_AHEAD_MAX }
-}
+const HURRIED_CHUNKS_AHEAD_MAX: u64 = 16;
+/// In a hurry, another chunk is sealed while those in flight total less than this many maximum-size flushes.
+const HURRIED_FLUSHES: u64 = 4;
 
 /// Returns the durable archive of `group`, even if the current manifest does not list all of it
 /// yet. `changes` is newest first.
@@ -82,6 +68,11 @@ impl Running {
         self.archive_meta(group).map_or(1, |meta| meta.newest.number + 1)
     }
 
+    /// Returns the number of the chunk that follows the writes in flight.
+    pub(in crate::engine) fn coming_chunk(&self, group: GroupId) -> u64 {
+        self.coming_meta(group).map_or(1, |meta| meta.newest.number + 1)
+    }
+
     /// Returns the number of the oldest retained chunk of `group`.
     pub(in crate::engine) fn first_chunk(&self, group: GroupId) -> Option<u64> {
         self.archive_meta(group).map(|meta| meta.first)
@@ -126,18 +117,41 @@ impl Running {
         !self.archive.is_writing() && self.can_seal_chunk()
     }
 
+    /// Returns true if a peer's chunk needs the disk for itself. One that extends the archive does not, because a
+    /// replica must fetch faster than its peers seal.
+    pub(in crate::engine) fn is_written_alone(&self, (group, number): (GroupId, u64)) -> bool {
+        self.space.is_scarce() || number != self.coming_chunk(group)
+    }
+
+    /// Fetched chunks take half of the limits of a hurry, so that other groups can still seal theirs.
+    pub(in crate::engine) fn can_take_chunk(&self, chunk: (GroupId, u64)) -> bool {
+        if self.is_written_alone(chunk) {
+            return self.can_write_chunk();
+        }
+        let (chunks, bytes) = self.archive.in_flight();
+        2 * bytes < HURRIED_FLUSHES * u64::from(self.config.flush_bytes_max)
+            && 2 * (self.pending.chunks + u64_of(chunks)) < HURRIED_CHUNKS_AHEAD_MAX
+            && self.space.may_allocate()
+    }
+
     fn can_seal_chunk(&self) -> bool {
         let (chunks, bytes) = self.archive.in_flight();
-        let (config, manifest) = (&self.config, self.manifest.body());
+        let is_hurried = chunks > 1 || self.is_archive_hurried();
+        let has_room = bytes < HURRIED_FLUSHES * u64::from(self.config.flush_bytes_max);
         // If space is scarce, later chunks could take the space that an earlier one needs. An
         // abandoned write must also finish before its chunk is sealed again.
-        let may_overlap = || {
-            let has_room = bytes < LARGE_MODE_FLUSHES * u64::from(config.flush_bytes_max);
-            has_room && has_large_segments(config, manifest) && !self.space.is_scarce()
-        };
-        (chunks == 0 || may_overlap())
-            && self.pending.chunks + u64_of(chunks) < chunks_ahead_max(config, manifest)
+        let may_overlap = is_hurried && has_room && !self.space.is_scarce();
+        let ahead_max = if is_hurried { HURRIED_CHUNKS_AHEAD_MAX } else { CHUNKS_AHEAD_MAX };
+        (chunks == 0 || may_overlap)
+            && self.pending.chunks + u64_of(chunks) < ahead_max
             && self.space.may_allocate()
+    }
+
+    /// Returns true while the journal has large segments, or is too long for lack of chunks. Several chunks are then
+    /// written concurrently, so that the disk syncs them together and one manifest update adds many.
+    fn is_archive_hurried(&self) -> bool {
+        self.manifest.body().segments.iter().any(|meta| meta.bytes > self.config.segment_bytes)
+            || self.does_journal_await_chunks()
     }
 
     /// Returns true if a chunk of `group` can be sealed now. Starts any reads that it needs first.
@@ -191,10 +205,12 @@ impl Running {
         out: &mut DiskOut<'_>,
     ) -> bool {
         let Some(Archiving { chunks_max, .. }) = self.archiving(group) else { return false };
-        if !self.can_write_chunk() {
+        let may_overlap =
+            || ChunkHead::read(file).is_some_and(|head| self.can_take_chunk((group, head.name.number)));
+        if !self.can_write_chunk() && !may_overlap() {
             return false;
         }
-        let before = self.archive_meta(group).copied();
+        let before = self.coming_meta(group).copied();
         let verified = |file: Bytes| Some((open(group, &file)?, file));
         let Some(chunk) = verified(file.clone()).or_else(|| verified(self.salvage(file)?)) else {
             out.marks.hit(Mark::ChunkRefused);

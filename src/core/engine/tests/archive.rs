@@ -339,7 +339,7 @@ fn last_op(chunk: &[Sealed]) -> Op {
 fn concurrent_chunk_writes_behave_like_sequential_ones() {
     let chunks = chunks(&log(60));
     let (mut concurrent, puts) = sealing_at_once(&chunks[..3]);
-    assert!(!concurrent.engine.can_write_chunk(), "a peer's chunk waits for all pending writes");
+    assert!(!concurrent.engine.can_write_chunk(), "a repair waits for all pending writes");
     for (put, reaches) in [(2, Op::GENESIS), (0, last_op(&chunks[0])), (1, last_op(&chunks[2]))] {
         concurrent.drain(vec![puts[put].clone()]).expect("the disk is perfect");
         assert_eq!((concurrent.engine.sealed(GROUP), concurrent.engine.archived(GROUP)), (reaches, reaches));
@@ -347,6 +347,30 @@ fn concurrent_chunk_writes_behave_like_sequential_ones() {
     let mut calm = bench(archiving(1000));
     calm.seal(&chunks[..3]);
     assert!((1..=3).all(|number| concurrent.file(number) == calm.file(number)));
+}
+
+#[test]
+fn fetched_chunks_overlap_unless_they_skip() {
+    let chunks = chunks(&log(60));
+    let mut peer = bench(archiving(1000));
+    peer.seal(&chunks[..4]);
+    let mut joiner = bench(archiving(1000));
+    let mut puts = Vec::new();
+    for (number, is_taken) in [(1, true), (2, true), (2, false), (4, false)] {
+        let out = &mut DiskOut { ops: &mut puts, marks: &mut NoMarks };
+        assert_eq!(
+            joiner.engine.take_chunk_file(GROUP, &peer.file(number), true, out),
+            is_taken,
+            "chunk {number}"
+        );
+    }
+    assert_eq!((joiner.engine.next_chunk(GROUP), joiner.engine.coming_chunk(GROUP)), (1, 3));
+    for (put, reaches) in [(1, Op::GENESIS), (0, last_op(&chunks[1]))] {
+        joiner.drain(vec![puts[put].clone()]).expect("the disk is perfect");
+        assert_eq!(joiner.engine.archived(GROUP), reaches);
+    }
+    joiner.seal(&chunks[2..4]);
+    assert!((1..=4).all(|number| joiner.file(number) == peer.file(number)));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //!
 //! A chunk is fetched if it is corrupt, or if a snapshot has left a gap between the archive's end
 //! and the log's start. A node fetches one chunk at a time, in pieces, and asks its peers in turn.
-//! It verifies the chunk once it is complete.
+//! It verifies the chunk once it is complete, and asks for the next while that one is being written.
 
 use alloc::vec::Vec;
 use core::iter::successors;
@@ -27,11 +27,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     pub(in crate::node) fn archive(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
-        // A fetched chunk can be stored only while no other chunk write is in flight, so sealing
-        // yields to it.
-        let fetches =
-            running.is_storing_fetched || running.fetch.as_ref().is_some_and(ChunkFetch::is_complete);
-        let yields = fetches && !self.engine.can_write_chunk();
+        // Sealing yields to a fetched chunk that needs the disk for itself.
+        let is_exclusive = running.is_storing_fetched
+            || complete_chunk(running.fetch.as_ref())
+                .is_some_and(|chunk| self.engine.is_written_alone(chunk));
+        let yields = is_exclusive && !self.engine.can_write_chunk();
         let count = running.groups.len();
         let first = running.next_to_seal;
         for index in (first..first + count).map(|turn| turn % count) {
@@ -67,7 +67,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         if let Some(fetch) = &mut running.fetch {
             let is_corrupt = self.engine.is_chunk_rotten(fetch.group, fetch.number);
-            let is_here = !is_corrupt && fetch.number < self.engine.next_chunk(fetch.group);
+            let is_here = !is_corrupt && fetch.number < self.engine.coming_chunk(fetch.group);
             if is_here || (fetch.is_exhausted() && !fetch.is_complete()) {
                 let chunk = (fetch.group, fetch.begun_with);
                 if fetch.repairs && !fetch.gone.is_empty() {
@@ -112,7 +112,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     fn begin_fetch(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
-        // Until the last fetched chunk is written, it would still count as missing.
+        // Until a repaired chunk is written, it would still count as corrupt.
         if running.is_storing_fetched {
             return;
         }
@@ -126,7 +126,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let lacking =
             running.groups.iter().filter(|group| group.chunk.is_lacking()).filter(may_copy).map(Group::id);
         let lacking: Vec<_> =
-            lacking.map(|group| (group, self.engine.next_chunk(group))).filter(is_due).collect();
+            lacking.map(|group| (group, self.engine.coming_chunk(group))).filter(is_due).collect();
         // Rotate through all missing and corrupt chunks, since some may be unavailable on every
         // peer.
         running.fetches = running.fetches.wrapping_add(1);
@@ -226,12 +226,14 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     /// Passes a complete chunk to the engine, which verifies and stores it. The chunk waits if
-    /// another is being written.
+    /// other writes leave no room.
     fn store_fetched_chunk(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let Some(mut fetch) = running.fetch.take() else { return };
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
-        if !self.engine.can_write_chunk() {
+        let chunk = (fetch.group, fetch.number);
+        let is_written_alone = self.engine.is_written_alone(chunk);
+        if !self.engine.can_take_chunk(chunk) {
             out.marks.hit(Mark::ChunkWaits);
             running.fetch = Some(fetch);
             return;
@@ -245,7 +247,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             running.fetch = Some(fetch);
             return self.ask_for_piece(effects);
         }
-        running.is_storing_fetched = true;
+        running.is_storing_fetched = is_written_alone;
         let is_move = running.groups.iter().any(|group| group.id() == fetch.group && !group.replica.votes());
         if let Some(rate) =
             running.assignment.as_ref().map(|of| of.copy_rate).filter(|rate| is_move && *rate > 0)
@@ -256,7 +258,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             let span = Nanos::from_nanos(u64_of(file.len()).saturating_mul(1_000_000_000) / rate);
             running.copies_from = running.copies_from.max(Monotonic::from_nanos(earliest)).after(span);
         }
-        self.emit_disk_ops(effects);
+        // This also finds out whether the group lacks a further chunk.
+        self.archive(effects);
+        self.begin_fetch(effects);
     }
 
     /// Stores a fetched chunk that had to wait, and starts the next fetch as soon as it is on disk,
@@ -264,8 +268,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// otherwise starve it.
     pub(in crate::node) fn fetch_next(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
-        let waits = running.fetch.as_ref().is_some_and(ChunkFetch::is_complete);
-        if (running.is_storing_fetched || waits) && self.engine.can_write_chunk() {
+        let has_turn =
+            complete_chunk(running.fetch.as_ref()).is_some_and(|chunk| self.engine.can_take_chunk(chunk));
+        if has_turn || (running.is_storing_fetched && self.engine.can_write_chunk()) {
             running.is_storing_fetched = false;
             self.drive_chunk_fetch(effects);
         }
@@ -310,6 +315,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         };
         effects.push(NodeEffect::Found { route, found });
     }
+}
+
+fn complete_chunk(fetch: Option<&ChunkFetch>) -> Option<(GroupId, u64)> {
+    fetch.filter(|fetch| fetch.is_complete()).map(|fetch| (fetch.group, fetch.number))
 }
 
 /// Backoff for a chunk that no peer could supply, in resend intervals. It is several times the
