@@ -256,7 +256,7 @@ impl ArchiveStore {
         self.lengths.learn(group, &[name]);
         let meta = self.lengths.with(before, group, name, chunks_max);
         self.names.insert(group, names_after(name, &names));
-        self.put(WritingChunk { id, group, name, meta: Some(meta) }, file, out);
+        self.put(WritingChunk { id, group, name, meta: Some(meta), is_fetched: false }, file, out);
     }
 
     /// Accepts a verified chunk from a peer and returns true if it is used.
@@ -288,8 +288,12 @@ impl ArchiveStore {
         self.lengths.learn(group, &[name]);
         let meta = self.lengths.with(before, group, name, chunks_max);
         self.names.insert(group, names_after(name, &head.earlier));
-        self.put(WritingChunk { id, group, name, meta: Some(meta) }, Blob(file), out);
+        self.put(WritingChunk { id, group, name, meta: Some(meta), is_fetched: true }, Blob(file), out);
         true
+    }
+
+    pub(in crate::engine) fn is_writing_fetched(&self) -> bool {
+        self.writes.has_fetched()
     }
 
     /// Writes a new file for a chunk that the archive has.
@@ -301,7 +305,7 @@ impl ArchiveStore {
         id: DiskOpId,
         out: &mut DiskOut<'_>,
     ) {
-        self.put(WritingChunk { id, group, name, meta: None }, Blob(chunk), out);
+        self.put(WritingChunk { id, group, name, meta: None, is_fetched: false }, Blob(chunk), out);
     }
 
     fn put(&mut self, chunk: WritingChunk, data: Blob, out: &mut DiskOut<'_>) {

@@ -18,6 +18,8 @@ pub(super) struct WritingChunk {
     pub name: ChunkName,
     /// The archive for the manifest after this write. `None` if the write repairs a corrupt chunk.
     pub meta: Option<ArchiveMeta>,
+    /// True if it extends the archive with a peer's chunk.
+    pub is_fetched: bool,
 }
 
 /// The writes in flight, oldest first.
@@ -46,6 +48,10 @@ impl ChunkWrites {
 
     pub(super) fn has(&self, group: GroupId) -> bool {
         self.0.iter().any(|write| write.chunk.group == group)
+    }
+
+    pub(super) fn has_fetched(&self) -> bool {
+        self.0.iter().any(|write| write.chunk.is_fetched)
     }
 
     pub(super) fn bytes(&self) -> u64 {

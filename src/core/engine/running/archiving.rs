@@ -136,7 +136,7 @@ impl Running {
 
     fn can_seal_chunk(&self) -> bool {
         let (chunks, bytes) = self.archive.in_flight();
-        let is_hurried = chunks > 1 || self.is_archive_hurried();
+        let is_hurried = self.is_archive_hurried();
         let has_room = bytes < HURRIED_FLUSHES * u64::from(self.config.flush_bytes_max);
         // If space is scarce, later chunks could take the space that an earlier one needs. An
         // abandoned write must also finish before its chunk is sealed again.
@@ -147,10 +147,11 @@ impl Running {
             && self.space.may_allocate()
     }
 
-    /// Returns true while the journal has large segments, or is too long for lack of chunks. Several chunks are then
-    /// written concurrently, so that the disk syncs them together and one manifest update adds many.
+    /// Returns true while the journal has large segments or is too long for lack of chunks, or a replica catches up.
+    /// Several chunks are then written concurrently, so that the disk syncs them together and one manifest update adds many.
     fn is_archive_hurried(&self) -> bool {
         self.manifest.body().segments.iter().any(|meta| meta.bytes > self.config.segment_bytes)
+            || self.archive.is_writing_fetched()
             || self.does_journal_await_chunks()
     }
 

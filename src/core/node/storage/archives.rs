@@ -27,11 +27,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     pub(in crate::node) fn archive(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
-        // Sealing yields to a fetched chunk that needs the disk for itself.
-        let is_exclusive = running.is_storing_fetched
-            || complete_chunk(running.fetch.as_ref())
-                .is_some_and(|chunk| self.engine.is_written_alone(chunk));
-        let yields = is_exclusive && !self.engine.can_write_chunk();
+        // Sealing yields to a fetched chunk that waits for its turn, and has its own once that chunk is stored.
+        let yields = (running.is_storing_fetched && !self.engine.can_write_chunk())
+            || complete_chunk(running.fetch.as_ref()).is_some_and(|chunk| !self.engine.can_take_chunk(chunk));
         let count = running.groups.len();
         let first = running.next_to_seal;
         for index in (first..first + count).map(|turn| turn % count) {
@@ -65,6 +63,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// off if no peer can help.
     pub(in crate::node) fn drive_chunk_fetch(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
+        running.fetch.take_if(|fetch| is_ahead(fetch, &self.engine));
         if let Some(fetch) = &mut running.fetch {
             let is_corrupt = self.engine.is_chunk_rotten(fetch.group, fetch.number);
             let is_here = !is_corrupt && fetch.number < self.engine.coming_chunk(fetch.group);
@@ -142,7 +141,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.marks.hit(Mark::ChunkFetchBegun);
         // No chunk can be sealed after a corrupt newest chunk, until that is repaired or a later
         // chunk replaces it.
-        let repairs = corrupt == Some((group, number)) && number + 1 < self.engine.next_chunk(group);
+        let repairs = corrupt == Some((group, number)) && number + 1 < self.engine.coming_chunk(group);
         let peers = PeerRotation::new(peers, running.chunk_senders.get(&group).copied());
         running.fetch = Some(ChunkFetch::new((group, number), repairs, peers));
         self.ask_for_piece(effects);
@@ -229,7 +228,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// other writes leave no room.
     fn store_fetched_chunk(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
-        let Some(mut fetch) = running.fetch.take() else { return };
+        let Some(mut fetch) = running.fetch.take().filter(|fetch| !is_ahead(fetch, &self.engine)) else {
+            return;
+        };
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
         let chunk = (fetch.group, fetch.number);
         let is_written_alone = self.engine.is_written_alone(chunk);
@@ -315,6 +316,12 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         };
         effects.push(NodeEffect::Found { route, found });
     }
+}
+
+/// Returns true if an earlier chunk has found no space since the fetch began. The engine would refuse the peers' intact
+/// copies, and the fetch would then skip chunks that they still have.
+fn is_ahead(fetch: &ChunkFetch, engine: &Engine) -> bool {
+    fetch.begun_with > engine.coming_chunk(fetch.group)
 }
 
 fn complete_chunk(fetch: Option<&ChunkFetch>) -> Option<(GroupId, u64)> {
