@@ -121,6 +121,18 @@ class Notices(QueueTest):
         self.assertEqual(queue.next()["payload"]["id"], "ordinary")
         self.assertEqual(self.api.get(self.failures.topic)["counters"]["due_total"], 2)
 
+    def test_notices_pass_a_topic_that_takes_one_at_a_time(self) -> None:
+        self.api.patch(self.failures.topic, {"max_dedup_ids": 1, "strict": True, "dedup_window": "1s"})
+        queue = self.queue.create()
+        queue.limit(failure_topic=self.failures.name)
+        queue.fill(*({"id": id} for id in "abc"))
+        for delivery in [queue.next() for _ in "abc"]:
+            queue.settle(delivery, "fail", give_up=True)
+        for id in "abc":
+            notice = self.failures.next()
+            self.assertEqual(notice["payload"]["id"], id)
+            self.failures.settle(notice, "ack")
+
     def test_an_endpoint_that_is_gone_is_announced(self) -> None:
         endpoint = f"{self.topic}/endpoints/e"
         self.api.put(endpoint, {"target": f"{Receiver(self.addCleanup).url}/410"})
