@@ -267,7 +267,9 @@ impl Isolation {
             let is_down =
                 self.unanswered_since.is_some_and(|at| open.asked_at > at.after(REQUEST_NS + SLACK_NS));
             allowed_ns += match open.request {
-                Request::Produce(_) if is_down => 0,
+                Request::Produce(_) if is_down && open.asked_at < silence.end => 0,
+                // The group is back, but the batch queues behind a command that the silence has lost.
+                Request::Produce(_) if is_down => STALL_NS,
                 Request::PublishBatch(_) => REQUEST_NS + STALL_NS,
                 // It may first wait for half of a request behind other publishes.
                 Request::Publish(_) => 3 * REQUEST_NS / 2 + STALL_NS,

@@ -197,7 +197,18 @@ impl Tenant {
 
     /// Opens a new stream, and goes on with the deliveries of the old one.
     pub(super) fn resubscribe(&mut self, turn: &mut Turn<'_>) {
-        if let Some(call) = turn.line.find(self.index, |open| open.aim == Aim::Receive) {
+        // Closing the stream gives its deliveries back, and only ballast may arrive twice.
+        let settles_good_event = |open: &OpenCall| {
+            let Request::Settle(call) = &open.request else { return false };
+            let mut labels = call
+                .settlements
+                .iter()
+                .map(|settlement| self.handled[&(call.membership.partition, settlement.seq)]);
+            labels.any(|label| !matches!(label, Label::Ballast(_)))
+        };
+        if turn.line.find(self.index, settles_good_event).is_some() {
+            self.agenda.insert(Act::Intervene, turn.now.after(IDLE_PAUSE_NS));
+        } else if let Some(call) = turn.line.find(self.index, |open| open.aim == Aim::Receive) {
             turn.line.cancel(call);
             self.ask_for_events(turn);
         }
