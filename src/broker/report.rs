@@ -72,6 +72,8 @@ pub enum Report {
     ObjectStorage(Option<String>),
     /// The settled events of a group have taken a step towards object storage, or out of it.
     History { group: GroupId, command: HistoryCommand },
+    /// A failure topic is missing, or refuses notices.
+    NoticesWait { topic: String, error: Refused },
 }
 
 /// The offsets that a Kafka group has yet to read in the partitions of one topic and consensus group.

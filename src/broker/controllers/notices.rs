@@ -19,7 +19,7 @@ use serde_json::json;
 use crate::api::internal::{Partition, Refused, error_text, topic_of};
 use crate::recurrence::label;
 use crate::report::Report;
-use crate::task::{Context, Next, Step};
+use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
 use crate::units::{millis, usize_of};
 
@@ -83,7 +83,14 @@ fn publish_page(cx: &mut Context<'_>, group: GroupId, page: &NoticePage, pauses:
     let by_target: Vec<&[Row]> = page.rows.chunk_by(|one, next| one.1.target == next.1.target).collect();
     let key_of = |rows: &[Row]| (page.partition_number, rows[0].1.target.clone());
     let outcomes = cx.each(&by_target, |cx, rows| {
-        cx.attempt(ACTION, |cx| publish(cx, &source, rows, pauses.get(&key_of(rows))))
+        let report = match publish(cx, &source, rows, pauses.get(&key_of(rows))).catch()? {
+            Ok(outcome) => return Ok(Some(outcome)),
+            Err(error @ (Refused::NotFound(_) | Refused::Invalid(_))) => {
+                Report::NoticesWait { topic: rows[0].1.target.clone(), error }
+            }
+            Err(error) => Report::Retrying { action: ACTION, error },
+        };
+        cx.report(report).map(|()| None)
     })?;
     for (rows, outcome) in by_target.iter().zip(outcomes.iter()) {
         match outcome {
@@ -129,7 +136,7 @@ fn publish(cx: &mut Context<'_>, source: &Partition, rows: &[Row], pause: Option
     })?;
     let refusals: SortedMap<u64, Refusal> = refusals.iter().flatten().cloned().collect();
     if let Some(refusal) = refusals.values().next() {
-        cx.report(Report::Retrying { action: ACTION, error: refused(&target.name, refusal) })?;
+        cx.report(Report::NoticesWait { topic: target.name.clone(), error: refused(&target.name, refusal) })?;
     }
     // A notice that stayed with the refused ones would be published again once its id is forgotten.
     let taken = Vec::from_iter(

@@ -1,8 +1,9 @@
 //! Turns the broker's reports into log lines, metrics and spans.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use chronon_broker::api::internal::Partition;
+use chronon_broker::api::internal::{Partition, Refused};
 use chronon_broker::report::{
     AuditOutcome, AuditRecord, CompactionReason, EndpointChange, GroupSurvey, KafkaLag, Repair, Report,
     ScheduleNotice, Skipped,
@@ -17,6 +18,8 @@ use crate::metrics::GatewayMetrics;
 use crate::status_cell::StatusCell;
 use chronon_wire::status::{BreakerReport, EndpointReport};
 
+const NOTICES_WARNED_EVERY: Duration = Duration::from_secs(60);
+
 /// The destinations of reports.
 #[derive(Debug)]
 pub(super) struct Reports {
@@ -28,6 +31,7 @@ pub(super) struct Reports {
     /// Likewise.
     new_lags: Option<Vec<KafkaLag>>,
     lags: KafkaLags,
+    notices_warned_at: Option<Instant>,
 }
 
 impl Reports {
@@ -39,6 +43,7 @@ impl Reports {
             samples: Samples::default(),
             new_lags: None,
             lags: KafkaLags::default(),
+            notices_warned_at: None,
         }
     }
 
@@ -53,12 +58,20 @@ impl Reports {
         }
     }
 
+    fn warn_of_notices(&mut self, topic: &str, error: &Refused) {
+        if self.notices_warned_at.is_none_or(|at| at.elapsed() >= NOTICES_WARNED_EVERY) {
+            self.notices_warned_at = Some(Instant::now());
+            tracing::warn!(topic, %error, "notices wait for their failure topic");
+        }
+    }
+
     pub(super) fn take(&mut self, report: Report) {
         if let Some(spans) = self.status.spans() {
             spans.offer(&report);
         }
         match report {
             Report::Retrying { action, error } => tracing::debug!(%error, "cannot {action} yet"),
+            Report::NoticesWait { topic, error } => self.warn_of_notices(&topic, &error),
             Report::Members(change) => _ = self.metrics.members.inc_by(change),
             Report::Delivered { attempt, late, count } => {
                 (0..count).for_each(|_| self.metrics.delivered(attempt, late))

@@ -122,7 +122,8 @@ class Notices(QueueTest):
         self.assertEqual(self.api.get(self.failures.topic)["counters"]["due_total"], 2)
 
     def test_notices_pass_a_topic_that_takes_one_at_a_time(self) -> None:
-        self.api.patch(self.failures.topic, {"max_dedup_ids": 1, "strict": True, "dedup_window": "1s"})
+        limits = {"max_dedup_ids": 1, "strict": True, "dedup_window": "1s", "max_retained": 0}
+        self.api.patch(self.failures.topic, limits)
         queue = self.queue.create()
         queue.limit(failure_topic=self.failures.name)
         queue.fill(*({"id": id} for id in "abc"))
@@ -132,6 +133,7 @@ class Notices(QueueTest):
             notice = self.failures.next()
             self.assertEqual(notice["payload"]["id"], id)
             self.failures.settle(notice, "ack")
+        self.assertIn("notices wait for their failure topic", self.node.log.read_text())
 
     def test_an_endpoint_that_is_gone_is_announced(self) -> None:
         endpoint = f"{self.topic}/endpoints/e"
