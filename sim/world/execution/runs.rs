@@ -5,7 +5,7 @@ use bytes::Bytes;
 use chronon_core::collections::PersistentMap;
 use chronon_core::kernel::runs::admit_all;
 use chronon_core::kernel::{ChrApplication, Executor};
-use chronon_core::types::{Entry, GroupInit, Hash, Op};
+use chronon_core::types::{Entry, GroupInit, Hash, Op, Timestamp};
 
 use super::slices::saved;
 use crate::panics::GUARD;
@@ -42,7 +42,11 @@ impl<A: ChrApplication> WithRuns<A> {
         if self.executor.digest() != digest {
             return Err(differs("a reply differs; the application may use a row that it has not declared"));
         }
-        if self.executor.next_wakeup() != self.executor.application().next_wakeup(in_memory) {
+        // All overdue times mean the next entry. A deleted table takes its overdue timers with it.
+        let effective = |due: Option<Timestamp>| due.map(|due| due.max(entry.header().timestamp().next()));
+        if effective(self.executor.next_wakeup())
+            != effective(self.executor.application().next_wakeup(in_memory))
+        {
             return Err(differs("the next wake-up differs"));
         }
         self.rests = self.rests.saturating_sub(1);
