@@ -2,9 +2,10 @@
 
 import nodes
 from cluster import cluster
-from kafka import KafkaAdminClient, TopicPartition, errors
 from kafka.structs import TopicPartitionReplica
 from kafka_case import WAIT, KafkaCase
+
+from kafka import KafkaAdminClient, TopicPartition, errors
 
 PREFERRED = 0
 
