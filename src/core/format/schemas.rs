@@ -36,6 +36,7 @@ impl Feature {
             | Self::Runs
             | Self::History
             | Self::StableOffsets
+            | Self::GrantsAfterRetention
             | Self::RecordRetention
             | Self::Allotments
             | Self::Enrolment

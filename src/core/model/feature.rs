@@ -68,4 +68,6 @@ pub enum Feature {
     StableOffsets,
     /// Retention counts Kafka's records by their timestamps and their compressed size.
     RecordRetention,
+    /// A wake-up uses the credits that retention has freed.
+    GrantsAfterRetention,
 }

@@ -145,7 +145,7 @@ impl Group {
     }
 
     /// Sums the free credits of the members.
-    pub(super) fn room(&self) -> u64 {
+    pub(in crate::events) fn room(&self) -> u64 {
         self.members.values().map(Member::room).sum()
     }
 

@@ -12,7 +12,7 @@ use crate::events::BATCH_MAX;
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::backlog::Ready;
 use crate::events::bounds::Bounds;
-use crate::events::group::{Ended, Group, Moment};
+use crate::events::group::{Ended, Group, GroupKey, Moment};
 use crate::events::ids::PREFETCH_MAX;
 use crate::events::log_state::TIME_PAGE;
 use crate::events::partition::Partition;
@@ -27,10 +27,12 @@ impl Partition {
             // The next event may be older than the one for which the alarm was set.
             self.clear_retain_alarm(agenda);
         }
+        let (evicted, _) = self.evict(&bounds, EVENTS_AT_ONCE, agenda);
+        if evicted > 0 && self.config.expires_unsettled && self.schema.has(Feature::GrantsAfterRetention) {
+            self.defer_grants(moment, agenda);
+        }
         // A record batch or a truncation can leave more than one log entry removes.
-        if (self.evict(&bounds, EVENTS_AT_ONCE, agenda).0 == EVENTS_AT_ONCE
-            || self.awaits_disk(&bounds)
-            || self.has_aborted())
+        if (evicted == EVENTS_AT_ONCE || self.awaits_disk(&bounds) || self.has_aborted())
             && self.schema.has(Feature::ResumedRetention)
         {
             self.clear_retain_alarm(agenda);
@@ -38,6 +40,17 @@ impl Partition {
         }
         self.backlog.prune();
         self.set_retain_alarm(&bounds, moment, agenda);
+    }
+
+    /// Lets the next entry use the credits and keys of the deliveries that retention has ended. This one has made its grants.
+    fn defer_grants(&mut self, moment: Moment, agenda: &mut Agenda) {
+        let end = self.stable_end();
+        for (number, group) in &mut self.groups {
+            let is_active = !self.config.is_paused && !group.head.is_paused && !group.retiring();
+            if is_active && group.room() > 0 && group.has_buffered(end) {
+                group.defer_work(GroupKey { topic: self.number, group: *number }, moment, agenda);
+            }
+        }
     }
 
     /// Returns true if new records count by their timestamps and their compressed size.

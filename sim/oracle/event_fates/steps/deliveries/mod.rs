@@ -42,7 +42,7 @@ pub(super) struct Group {
     /// The reported number of expired events.
     expired: u64,
     /// True from an expiry until the next grant. Retention runs after granting, so a credit that it
-    /// frees is used by the next command.
+    /// frees is used by a later entry.
     may_idle: bool,
     turns: Turns,
     pub jobs: GroupJobs,
