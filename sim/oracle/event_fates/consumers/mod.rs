@@ -410,7 +410,8 @@ impl Consumers {
             && self.granted.get(&seq).is_none_or(|(grant, ..)| {
                 grant.op < released_at || grant.op == released_at && self.attempts.may_be_released(seq)
             })
-            && [attempt, next].iter().all(|number| !self.ended.contains(&(seq, *number)))
+            // A redrive numbers the attempts anew.
+            && (self.is_revived(seq) || [attempt, next].iter().all(|number| !self.ended.contains(&(seq, *number))))
     }
 
     /// Records settlements that were rejected because their sender is not a member.
