@@ -470,6 +470,7 @@ impl Ledger {
             schema: self.schema,
             wakes: fires_timers(entry),
             is_timer_due: Events.next_wakeup(after).is_some_and(|at| at <= now),
+            wakes_at_once: Events.next_wakeup(after) == Some(now.next()),
             ask_before: &|question| ask(before, question),
             ask: &|question| ask(after, question),
             is_ready: &|question| Events.is_query_ready(after, &question),

@@ -22,6 +22,8 @@ pub(in crate::oracle::event_fates) struct Step<'a> {
     pub wakes: bool,
     /// True if a timer is still due after the entry.
     pub is_timer_due: bool,
+    /// True if the entry has left work to a wake-up that follows without delay.
+    pub wakes_at_once: bool,
     /// Queries the state before the entry.
     pub ask_before: Ask<'a>,
     /// Queries the state after the entry.

@@ -224,7 +224,7 @@ impl EventsState {
             EventsCommand::Retain { topic, age, bytes, below } => {
                 let (partition, agenda) = self.partition(&topic)?;
                 let bounds = Bounds::ordered(moment.now, age, bytes, below);
-                let (events, bytes) = partition.evict(&bounds, BATCH_MAX, agenda);
+                let (events, bytes) = partition.evict(&bounds, BATCH_MAX, moment, agenda);
                 partition.apply_retention(moment, agenda);
                 Ok(EventsAnswer::Retained { events, bytes })
             }

@@ -27,10 +27,7 @@ impl Partition {
             // The next event may be older than the one for which the alarm was set.
             self.clear_retain_alarm(agenda);
         }
-        let (evicted, _) = self.evict(&bounds, EVENTS_AT_ONCE, agenda);
-        if evicted > 0 && self.config.expires_unsettled && self.schema.has(Feature::GrantsAfterRetention) {
-            self.defer_grants(moment, agenda);
-        }
+        let (evicted, _) = self.evict(&bounds, EVENTS_AT_ONCE, moment, agenda);
         // A record batch or a truncation can leave more than one log entry removes.
         if (evicted == EVENTS_AT_ONCE || self.awaits_disk(&bounds) || self.has_aborted())
             && self.schema.has(Feature::ResumedRetention)
@@ -91,7 +88,13 @@ impl Partition {
     }
 
     /// Removes up to `most` events that exceed the bounds, and stops at one on disk. Returns their number and bytes.
-    pub(in crate::events) fn evict(&mut self, bounds: &Bounds, most: u64, agenda: &mut Agenda) -> (u64, u64) {
+    pub(in crate::events) fn evict(
+        &mut self,
+        bounds: &Bounds,
+        most: u64,
+        moment: Moment,
+        agenda: &mut Agenda,
+    ) -> (u64, u64) {
         let mut gone = Vec::new();
         let keeps_order = self.schema.has(Feature::OldestFirst) && self.config.retention() == Retention::Log;
         while u64_of(gone.len()) < most && !self.awaits_disk(bounds) {
@@ -121,6 +124,10 @@ impl Partition {
             gone.chunk_by(|(one, _), (next, _)| one + 1 == *next && !next.is_multiple_of(TIME_PAGE))
         {
             neighbours.last().into_iter().for_each(|(seq, _)| self.note_evicted(*seq));
+        }
+        if !gone.is_empty() && self.config.expires_unsettled && self.schema.has(Feature::GrantsAfterRetention)
+        {
+            self.defer_grants(moment, agenda);
         }
         (u64_of(gone.len()), gone.iter().map(|(_, ready)| u64::from(ready.record.bytes)).sum())
     }

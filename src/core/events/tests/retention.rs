@@ -141,6 +141,17 @@ fn retain_removes_events_below_a_position() {
 }
 
 #[test]
+fn a_credit_that_retain_frees_goes_to_the_next_event() {
+    let mut fixture = first(&TopicConfig { expires_unsettled: true, ..TopicConfig::default() });
+    fixture.upgrade();
+    fixture.attach("g", 1, 1, GroupOptions { ack_timeout: Nanos::from_secs(60), ..options(Mode::Shared) });
+    let retain = Command::Retain { topic: "t".to_string(), age: None, bytes: None, below: Some(1) };
+    assert_eq!(fixture.ask(retain), Ok(EventsAnswer::Retained { events: 1, bytes: 1 }));
+    fixture.pass(1);
+    assert_eq!(fixture.open("g", 1), [(1, 1)]);
+}
+
+#[test]
 fn a_finished_events_id_is_freed_after_its_window_even_if_retained() {
     let config = TopicConfig { dedup_window: Nanos::from_millis(500), ..TopicConfig::default() };
     let mut fixture = Fixture::keeping(100, config);

@@ -55,6 +55,8 @@ impl Group {
             None => self.may_idle = false,
             // Granting stops at an event whose expiry timer is due.
             Some(_) if self.may_idle || change.step.is_timer_due => {}
+            // Retention runs after granting, so what it frees is left to a wake-up or to the next claim.
+            Some(_) if self.has_expired && (change.step.wakes_at_once || self.claim_has_room) => {}
             Some((seq, _)) => {
                 let what = format!(
                     "expected event {seq} to be delivered, because a member of consumer group {name} has a free credit, but it still waits after op {}",

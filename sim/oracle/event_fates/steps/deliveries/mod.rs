@@ -41,8 +41,9 @@ pub(super) struct Group {
     ever_late: SortedSet<MemberId>,
     /// The reported number of expired events.
     expired: u64,
-    /// True from an expiry until the next grant. Retention runs after granting, so a credit that it
-    /// frees is used by a later entry.
+    /// True if that number has risen in the current entry.
+    has_expired: bool,
+    /// True from a gap in the model's knowledge until the next grant. Before schema 3, an expiry has the same effect.
     may_idle: bool,
     turns: Turns,
     pub jobs: GroupJobs,
@@ -167,6 +168,7 @@ impl Group {
             claim_has_room: false,
             ever_late: SortedSet::new(),
             expired: 0,
+            has_expired: false,
             may_idle: false,
             turns: Turns::default(),
             jobs: GroupJobs::new(name),
@@ -429,8 +431,9 @@ impl Group {
         } else {
             self.turns = Turns::default();
         }
+        self.has_expired = std::mem::replace(&mut self.expired, view.expired) != view.expired;
         self.may_idle |=
-            std::mem::replace(&mut self.expired, view.expired) != view.expired || !after.is_whole;
+            !after.is_whole || (self.has_expired && !change.step.schema.has(Feature::GrantsAfterRetention));
         if !after.is_whole {
             self.ever_late.extend(self.members.keys().copied());
         }
