@@ -1,6 +1,7 @@
 //! Tests of small clusters of complete nodes on fault-free disks and links, including clean
 //! restarts. The simulator tests faults.
 
+mod chunk_fetch;
 mod divergence;
 mod freezes;
 mod invalid_messages;
@@ -23,7 +24,7 @@ use crate::codec::{self, ByteWriter};
 use crate::consensus::VsrMessage;
 use crate::demos::register::{RegisterAnswer, RegisterCommand};
 use crate::engine::perfect_disk::PerfectDisk;
-use crate::engine::{EngineConfig, FileId, Identity, LookupResult, format};
+use crate::engine::{DiskOp, EngineConfig, FileId, Identity, LookupResult, format};
 use crate::kernel::{
     ApplyContext, Attempt, ChrApplication, Chunk, Command, Cursor, Event, Outcome, QueryContext, Schema,
 };
@@ -32,8 +33,8 @@ use crate::node::{
     Request, Role, Route, Timeouts, WorkAnswer,
 };
 use crate::types::{
-    Blob, ClientId, ClusterId, GroupId, GroupInit, Monotonic, NodeId, Now, RequestNumber, SessionId,
-    Timestamp, Wall, usize_of,
+    Archiving, Blob, ClientId, ClusterId, GroupId, GroupInit, Monotonic, NodeId, Now, RequestNumber,
+    SessionId, Timestamp, Wall, usize_of,
 };
 
 const CLUSTER: ClusterId = ClusterId::new(7);
@@ -54,14 +55,19 @@ pub(super) fn config(node: u64) -> NodeConfig {
 }
 
 /// Formats a disk for each voter and each joining node.
-fn formatted_disks(voters: &[NodeId], kind: &str, joining: &[NodeId]) -> Vec<PerfectDisk> {
+fn formatted_disks(
+    voters: &[NodeId],
+    kind: &str,
+    joining: &[NodeId],
+    archive: Option<Archiving>,
+) -> Vec<PerfectDisk> {
     let init = GroupInit {
         cluster: CLUSTER,
         group: GROUP,
         kind: kind.to_string(),
         voters: voters.to_vec(),
         sessions_max: 2,
-        archive: None,
+        archive,
     };
     let formatted = |node: &NodeId| {
         let identity = Identity { cluster: CLUSTER, node: *node, groups: vec![init.clone()] };
@@ -88,6 +94,8 @@ pub(super) struct Cluster {
     pub(super) halts: Option<Vec<(usize, HaltReason)>>,
     /// A node that receives only read indexes, and the other messages that were sent to it.
     pub(super) lagging: Option<(usize, Vec<Input>)>,
+    /// A node whose chunk writes wait, and those writes.
+    held_chunks: Option<(usize, Vec<DiskOp>)>,
     starts: u8,
 }
 
@@ -105,7 +113,10 @@ impl Cluster {
     pub(super) fn with_joining(kind: &str, count: u64, joining: u64) -> Self {
         let nodes = |from: u64, to: u64| (from..=to).map(NodeId::new).collect::<Vec<_>>();
         let (voters, joining) = (nodes(1, count), nodes(count + 1, count + joining));
-        let disks = formatted_disks(&voters, kind, &joining);
+        Self::on_disks(formatted_disks(&voters, kind, &joining, None))
+    }
+
+    fn on_disks(disks: Vec<PerfectDisk>) -> Self {
         let now = Now { monotonic: Monotonic::from_nanos(0), wall: Wall::from_nanos(1_000_000_000) };
         let nodes = disks.iter().map(|_| None).collect();
         let mut cluster = Self {
@@ -120,6 +131,7 @@ impl Cluster {
             worked: Vec::new(),
             halts: None,
             lagging: None,
+            held_chunks: None,
             starts: 0,
         };
         for index in 0..cluster.nodes.len() {
@@ -155,10 +167,10 @@ impl Cluster {
                         _ => self.inputs.push_back((to, input)),
                     }
                 }
-                Effect::Disk(op) => {
-                    let done = self.disks[index].run(op);
-                    self.inputs.push_back((index, Input::Disk(done)));
-                }
+                Effect::Disk(op) => match &mut self.held_chunks {
+                    Some((node, held)) if *node == index && matches!(op, DiskOp::Put { .. }) => held.push(op),
+                    _ => self.inputs.push_back((index, Input::Disk(self.disks[index].run(op)))),
+                },
                 Effect::Reply { reply, .. } => self.replies.push(reply),
                 Effect::Found { found, .. } => self.found.push(found),
                 Effect::Answer { number, answer, .. } => self.answers.push((number, answer)),
@@ -504,7 +516,7 @@ impl ChrApplication for Alarm {
 
 #[test]
 fn an_application_is_woken_at_the_consensus_time_it_asked_for_and_never_early() {
-    let mut disk = formatted_disks(&[NodeId::new(1)], "register", &[]).remove(0);
+    let mut disk = formatted_disks(&[NodeId::new(1)], "register", &[], None).remove(0);
     let mut node = Node::new(config(1), Alarm, [1; 32]);
     let mut inputs = VecDeque::new();
     for ms in 0..2_000_u64 {
@@ -573,7 +585,7 @@ fn an_idle_groups_floor_rises_with_snapshots_and_after_a_full_restart() {
 
 #[test]
 fn a_due_wakeup_behind_a_flush_does_not_spin() {
-    let mut disk = formatted_disks(&[NodeId::new(1)], "register", &[]).remove(0);
+    let mut disk = formatted_disks(&[NodeId::new(1)], "register", &[], None).remove(0);
     let mut node = Node::new(config(1), Alarm, [1; 32]);
     let mut inputs = VecDeque::new();
     let mut idle_steps = 0;
