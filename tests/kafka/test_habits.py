@@ -43,8 +43,8 @@ class Habits(KafkaCase):
         topics = [MetadataRequest.MetadataRequestTopic(name=self.name)]
         return self.ask(MetadataRequest(version=12, topics=topics)).topics[0].topic_id
 
-    def fetch(self, topic_id, offset, connection=None):
-        partition = FetchRequest.FetchTopic.FetchPartition(fetch_offset=offset, partition_max_bytes=1000)
+    def fetch(self, topic_id, offset, connection=None, bytes_max=1000):
+        partition = FetchRequest.FetchTopic.FetchPartition(fetch_offset=offset, partition_max_bytes=bytes_max)
         topics = [FetchRequest.FetchTopic(topic_id=topic_id, partitions=[partition])]
         [topic] = self.ask(FetchRequest(version=16, topics=topics), connection).responses
         self.assertEqual(topic.topic_id, topic_id)
@@ -77,6 +77,13 @@ class Habits(KafkaCase):
         self.assertEqual(self.fetch(first_id, 0, connection).error_code, UNKNOWN_TOPIC_ID)
         self.assertIn(b"second", bytes(self.fetch(self.topic_id(), 0, connection).records))
         self.assertEqual(self.fetch(first_id, 0, connection).error_code, UNKNOWN_TOPIC_ID)
+
+    def test_a_fetch_can_exceed_a_page(self):
+        self.create()
+        producer = self.producer()
+        for _ in range(10):
+            self.send(producer, bytes(900_000))
+        self.assertEqual(len(self.fetch(self.topic_id(), 0, bytes_max=8_000_000).records) // 900_000, 8)
 
     def test_an_answer_with_only_a_hole_has_a_control_record(self):
         self.create()

@@ -41,12 +41,14 @@ pub(crate) fn fetch(
     viewer: &Viewer,
     call: &Fetch,
 ) -> Step<Vec<Result<Fetched, LogError>>> {
-    let bytes_max = usize_of(call.bytes_max).min(cx.config().limits.page_bytes).max(1);
+    let bytes_max = usize_of(call.bytes_max).min(answer_bytes_max(cx)?).max(1);
     let wanted_bytes: usize = call.partitions.iter().map(|from| usize_of(from.bytes_max)).sum();
-    if wanted_bytes.min(usize_of(call.bytes_max)) <= bytes_max || call.partitions.len() < 2 {
+    if wanted_bytes.min(usize_of(call.bytes_max)) <= cx.config().limits.page_bytes
+        || call.partitions.len() < 2
+    {
         return fetch_in_order(cx, id, viewer, call, (bytes_max, Order::OfClient));
     }
-    // This node's limit is lower than the client's. A client whose own limit covers all its partitions
+    // This node's limit may be lower than the client's. A client whose own limit covers all its partitions
     // has no reason to change their order, so the last ones would starve.
     let (first, rotated) = cx.once(|shared| {
         let first = usize_of(shared.scheduler.random_id() % u128::from(u64_of(call.partitions.len())));
@@ -57,6 +59,14 @@ pub(crate) fn fetch(
     let mut results = fetch_in_order(cx, id, viewer, &rotated, (bytes_max, Order::Rotated))?;
     results.rotate_right(first);
     Ok(results)
+}
+
+/// An answer exceeds a page only with memory that other calls leave unused, so late consumers cannot crowd those out.
+fn answer_bytes_max(cx: &mut Context<'_>) -> Step<usize> {
+    let page_bytes = cx.config().limits.page_bytes;
+    cx.once(|shared| {
+        shared.responses.spare_bytes().clamp(page_bytes, page_bytes.saturating_mul(QUARTER_PAGES_MAX) / 4)
+    })
 }
 
 /// Gives `bytes_max` to the partitions in the order of the call.
@@ -73,6 +83,7 @@ fn fetch_in_order(
     let runs =
         || listed.iter().flatten().filter(|(_, page)| !page.is_paused).flat_map(|(_, page)| &page.runs);
     let first = runs().next().map_or(0, |run| usize_of(run.bytes));
+    let bytes_max = bytes_max.min(answer_bytes_max(cx)?);
     let bytes_max = cx.once(|_| runs().map(size).sum::<usize>().min(bytes_max))?;
     if bytes_max > 0 {
         cx.reserved(id, |_| Ok(((), bytes_max.max(first))))?;
@@ -280,6 +291,8 @@ impl Room {
     }
 }
 
+/// With the default page, this is the 55 MiB of Kafka's `fetch.max.bytes`.
+const QUARTER_PAGES_MAX: usize = 55;
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// The header of a batch.
 const BATCH_OVERHEAD: usize = 61;

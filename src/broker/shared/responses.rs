@@ -78,6 +78,11 @@ impl Responses {
         self.accounts.get(&call).is_some_and(|account| account.reserved + account.sent < self.window)
     }
 
+    /// Returns the bytes that are free in the first quarter of the share.
+    pub(crate) fn spare_bytes(&self) -> usize {
+        (self.max / 4).saturating_sub(self.used)
+    }
+
     /// Reserves bytes for the call's next item or its reply. More than the whole share is granted if
     /// nothing else uses it.
     pub(crate) fn try_reserve(&mut self, call: CallId, bytes: usize) -> bool {

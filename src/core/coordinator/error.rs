@@ -47,7 +47,9 @@ pub enum CoordinatorError {
     #[error("the Kafka group is in use; stop its consumers first")]
     GroupInUse,
     /// The group or the transaction would exceed its size.
-    #[error("a Kafka group has at most {MEMBERS_MAX} members and {GROUP_BYTES_MAX} bytes")]
+    #[error(
+        "a Kafka group has at most {GROUP_BYTES_MAX} bytes, and may have no room beyond {MEMBERS_MAX} members"
+    )]
     TooLarge,
     /// An offset's metadata is too long.
     #[error("an offset's metadata has at most {METADATA_BYTES_MAX} bytes")]
@@ -119,6 +121,7 @@ pub(super) fn check_id(id: &str) -> Result<(), CoordinatorError> {
 }
 
 const ID_BYTES_MAX: usize = 255;
+/// Under schema 3, a group takes further members while it has ample room.
 pub(super) const MEMBERS_MAX: usize = 1000;
 /// The size of a group's members and offsets, and of a transaction's offsets.
 pub(super) const GROUP_BYTES_MAX: usize = 3 << 20;

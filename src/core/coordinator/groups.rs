@@ -5,7 +5,9 @@ use alloc::vec::Vec;
 use core::ops::Bound;
 
 use super::commands::{GroupStep, TransactionKey};
-use super::error::{CoordinatorError as Error, GROUP_BYTES_MAX, Phase, STATE_BYTES_MAX, check_id};
+use super::error::{
+    CoordinatorError as Error, GROUP_BYTES_MAX, MEMBERS_MAX, Phase, STATE_BYTES_MAX, check_id,
+};
 use super::records::Group;
 use super::views::{CoordinatorAnswer as Answer, GroupState, KafkaGroup, Ticket};
 use super::{Cluster, Coordinated, Coordinator};
@@ -31,7 +33,9 @@ impl Coordinator {
         }
         let answer = match step {
             GroupStep::Join(join, new_id) => {
-                members.join(join, new_id, room, now).map(|member| ticket(member, false))
+                let has_ample_room = self.extension.is_some() && room >= ASSIGNMENTS_AND_OFFSETS_BYTES;
+                let members_max = if has_ample_room { usize::MAX } else { MEMBERS_MAX };
+                members.join(join, new_id, room, members_max, now).map(|member| ticket(member, false))
             }
             GroupStep::Sync(member, given) => {
                 members.sync(&member, given, room, now).map(|()| ticket(member, true))
@@ -191,6 +195,8 @@ impl Group {
     }
 }
 
+/// The room that members beyond [`MEMBERS_MAX`] leave free, so that the group can still finish a rebalance.
+const ASSIGNMENTS_AND_OFFSETS_BYTES: usize = 1 << 20;
 /// The delay of a wake-up from which the deadlines are extended.
 const OUTAGE_MIN: Nanos = Nanos::from_millis(500);
 /// The time for which a group without members and offsets is kept.

@@ -13,7 +13,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::commands::{Join, MemberRef};
-use super::error::{CoordinatorError as Error, MEMBERS_MAX, SESSION_TIMEOUTS, check_id};
+use super::error::{CoordinatorError as Error, SESSION_TIMEOUTS, check_id};
 use super::views::GroupState::{self, CompletingRebalance, Empty, PreparingRebalance, Stable};
 use super::views::{Assigned, Generation, KafkaMember};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
@@ -60,6 +60,7 @@ impl Membership {
         join: Join,
         new_id: String,
         room: usize,
+        members_max: usize,
         now: Timestamp,
     ) -> Result<MemberRef, Error> {
         let MemberRef { id, instance, .. } = join.member.clone();
@@ -75,7 +76,7 @@ impl Membership {
         self.check_protocols(&join, &former)?;
         let known = self.members.get(&former);
         let is_full =
-            known.is_none() && !is_invited && self.members.len() + self.invited.len() >= MEMBERS_MAX;
+            known.is_none() && !is_invited && self.members.len() + self.invited.len() >= members_max;
         if is_full || join_bytes(&join) > room + known.map_or(0, |known| join_bytes(&known.join)) {
             return Err(Error::TooLarge);
         }

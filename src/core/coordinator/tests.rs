@@ -50,6 +50,10 @@ impl Rig {
     }
 
     fn join(&mut self, instance: Option<&str>, new_id: &str) -> Coordinated {
+        self.group(Self::join_step(instance, new_id))
+    }
+
+    fn join_step(instance: Option<&str>, new_id: &str) -> GroupStep {
         let join = Join {
             member: MemberRef { instance: instance.map(Into::into), ..MemberRef::default() },
             session_timeout: Nanos::from_secs(10),
@@ -58,7 +62,7 @@ impl Rig {
             protocols: vec![("range".into(), Blob::default())],
             ..Join::default()
         };
-        self.group(GroupStep::Join(join, new_id.into()))
+        GroupStep::Join(join, new_id.into())
     }
 
     fn with_member(instance: Option<&str>) -> (Self, MemberRef) {
@@ -126,6 +130,26 @@ fn a_static_member_keeps_its_assignment_and_fences_its_old_id() {
     let Ok(Answer::Synced(synced)) = rig.group(GroupStep::Sync(joined.member, Vec::new())) else { panic!() };
     assert_eq!(synced.assignment.as_slice(), [7]);
     assert_eq!(rig.group(GroupStep::Heartbeat(old)), Err(Error::FencedInstance));
+}
+
+#[test]
+fn under_schema_3_a_group_grows_while_its_assignments_have_room() {
+    let fill = |rig: &mut Rig, first: usize| {
+        (first..).find(|number| {
+            let command = CoordinatorCommand::Group("g".into(), Rig::join_step(None, &number.to_string()));
+            rig.state.execute(command, &(), rig.now) == Err(Error::TooLarge)
+        })
+    };
+    let mut rig = Rig::default();
+    assert_eq!(fill(&mut rig, 0), Some(1000));
+    rig.state.extend();
+    let count = fill(&mut rig, 1000).unwrap();
+    assert!(count > 1800, "{count}");
+    rig.pass(1);
+    let leader = MemberRef { id: "0".into(), instance: None, generation: 1 };
+    let assignments = (0..count).map(|number| (number.to_string(), Blob::from(vec![0; 500])));
+    rig.group(GroupStep::Sync(leader, assignments.collect())).unwrap();
+    assert_eq!(rig.described().state, GroupState::Stable);
 }
 
 #[test]
