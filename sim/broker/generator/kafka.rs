@@ -240,6 +240,7 @@ fn batch(scene: &mut Scene<'_>, partition: &TopicPartition, is_transactional: bo
     let count = scene.draw.between(1, 3);
     let memory = &mut *scene.memory;
     let producer = if is_transactional { &mut memory.transactional } else { &mut memory.idempotent };
+    let is_plain = producer.is_none();
     let mut writer = match producer {
         Some(producer) => {
             let (id, epoch) = producer.epoch;
@@ -249,6 +250,7 @@ fn batch(scene: &mut Scene<'_>, partition: &TopicPartition, is_transactional: bo
         }
         None => BatchWriter::new(0),
     };
+    let mut messages = Vec::new();
     for offset in 0..count {
         let header = match scene.draw.below(8) {
             0 => Some((DELAY_HEADER, scene.draw.below(3000).to_string())),
@@ -267,10 +269,33 @@ fn batch(scene: &mut Scene<'_>, partition: &TopicPartition, is_transactional: bo
             headers: Headers::encode(&pairs, &mut buffer),
         };
         writer.push(offset, &record);
+        if is_plain && header.is_none() {
+            messages.push(old_message(&record));
+        }
+    }
+    if messages.len() as u64 == count {
+        return ProducedBatch::parse_any_format(&messages.concat().into()).expect("the message set is valid");
     }
     let mut bytes = Vec::new();
     writer.finish(&mut bytes);
     ProducedBatch::parse(&bytes.into()).expect("the batch is valid")
+}
+
+/// Encodes a record as Produce 0 to 2 do. Half of the records get the first format, which has no timestamp.
+fn old_message(record: &Record<'_>) -> Vec<u8> {
+    let magic = (record.timestamp & 1) as u8;
+    let mut fields = vec![magic, 0];
+    if magic == 1 {
+        fields.extend(record.timestamp.to_be_bytes());
+    }
+    for field in [record.key, record.value] {
+        fields.extend(field.map_or(-1, |bytes| bytes.len() as i32).to_be_bytes());
+        fields.extend(field.unwrap_or_default());
+    }
+    let mut checksum = flate2::Crc::new();
+    checksum.update(&fields);
+    let length = fields.len() as u32 + 4;
+    [&[0; 8][..], &length.to_be_bytes(), &checksum.sum().to_be_bytes(), &fields].concat()
 }
 
 fn settings(scene: &mut Scene<'_>) -> Vec<(String, Option<String>)> {
