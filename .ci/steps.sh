@@ -40,6 +40,14 @@ step_format() {
   cargo fmt --all --check
 }
 
+# Only --full builds these workspaces, but a new dependency of the product outdates their lock files.
+step_locks() {
+  local lock
+  for lock in fuzz/Cargo.lock benches/*/Cargo.lock guests/*/Cargo.lock guests/redb/later/Cargo.lock; do
+    cargo update -q --workspace --locked --manifest-path "${lock%.lock}.toml"
+  done
+}
+
 step_quick() {
   require_component clippy clippy
   unset CARGO_INCREMENTAL CARGO_PROFILE_DEV_DEBUG
