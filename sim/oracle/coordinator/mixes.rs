@@ -56,8 +56,10 @@ pub(crate) fn run_mix(seed: u64) -> Result<u64, Violation> {
                 1..=8 => clients.draw.below(4 * SECOND),
                 _ => clients.draw.below(pause_ns_max),
             };
-        let timer_ns =
-            Builtin.next_wakeup(clients.scripted.executor.state()).map(|at| at.as_nanos() - START_NS);
+        // Setting the time back can move an overdue timer before the start.
+        let timer_ns = Builtin
+            .next_wakeup(clients.scripted.executor.state())
+            .map(|at| at.as_nanos().saturating_sub(START_NS));
         let entry = if let Some(timer_ns) = timer_ns.filter(|timer_ns| *timer_ns <= next_ns) {
             at_ns = if clients.draw.coin() { timer_ns.max(at_ns + 1) } else { next_ns };
             clients.scripted.wake(at_ns)

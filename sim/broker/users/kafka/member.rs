@@ -70,8 +70,10 @@ impl Member {
             }
             Some(Response::DescribeKafkaGroup(Some(state))) => self.seek(&state.group)?,
             Some(Response::Fetch(_)) => {
+                // An aborted transaction at the end of a log moves a position too.
+                let before = self.positions.0.clone();
                 let (numbers, _) = self.positions.advance(&answer);
-                return if numbers.is_empty() { Err(Action::Rest(50)) } else { Ok(numbers) };
+                return if self.positions.0 == before { Err(Action::Rest(50)) } else { Ok(numbers) };
             }
             Some(
                 Response::JoinKafkaGroup(Err(error))

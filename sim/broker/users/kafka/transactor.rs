@@ -89,6 +89,12 @@ impl Transactor {
         let mut shares = Vec::from_iter(shares);
         turn.draw.shuffle(&mut shares);
         self.requests.clear();
+        // This is AddOffsetsToTxn, which begins a transaction without records.
+        if shares.is_empty() {
+            self.requests.push_back(
+                AddToTransaction { transactional_id: id(), producer, partitions: Vec::new() }.into(),
+            );
+        }
         for added in shares.chunks(*turn.draw.pick(&[1, 8, 8])) {
             let partitions = added.iter().map(|(at, _)| at.clone()).collect();
             self.requests.push_back(AddToTransaction { transactional_id: id(), producer, partitions }.into());
