@@ -84,6 +84,14 @@ impl Intents {
         self.any(|request| carries(request, topic, event))
     }
 
+    pub(super) fn carriers(&self, topic: &str, event: &NewEvent) -> Vec<CallId> {
+        self.0
+            .iter()
+            .filter(|intent| carries(&intent.request, topic, event))
+            .map(|intent| intent.call)
+            .collect()
+    }
+
     /// Returns the options that a call gives the event with this payload, if any call has that event.
     pub(super) fn job_of(&self, payload: &Blob) -> Option<Option<JobOptions>> {
         self.requests().find_map(|request| match request {

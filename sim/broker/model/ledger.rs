@@ -112,6 +112,8 @@ pub(super) struct Declared {
 #[derive(Clone)]
 pub(super) struct Transaction {
     pub author: Author,
+    /// The calls that had its first event. The log does not tell a call from its retry.
+    pub carriers: Vec<CallId>,
     /// The groups that hold its work, and have applied no decision.
     pub undecided: SortedSet<GroupId>,
     pub is_committed: Option<bool>,

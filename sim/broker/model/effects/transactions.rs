@@ -1,6 +1,6 @@
 //! The causes of record batches, of staged work, and of the decisions about transactions.
 
-use chronon_broker::api::internal::{Acknowledgement, Request, TransactionEnd};
+use chronon_broker::api::internal::{Acknowledgement, CallId, Request, TransactionEnd};
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::{Disposition, Published, RecordBatch, Settled, Settlement, StagedAck, StagedPart};
 
@@ -39,7 +39,7 @@ impl Effects<'_> {
             && let Some(Some(id)) = sender
             && !is_repeated
         {
-            self.enrol(number, Author::Kafka(id));
+            self.enrol(number, Author::Kafka(id), Vec::new());
         }
     }
 
@@ -76,7 +76,7 @@ impl Effects<'_> {
                 if let Some(number) = transaction
                     && let Some(author) = author
                 {
-                    self.enrol(number, author);
+                    self.enrol(number, author, self.intents.carriers(&place.topic, event));
                 }
             }
             for (ack, _) in part.acks.iter().zip(ack_results).filter(|(_, result)| **result == Settled::Done)
@@ -89,13 +89,13 @@ impl Effects<'_> {
     pub(super) fn resolved(&mut self, number: u64, commits: bool) {
         let Some(transaction) = self.ledger.transactions.get_mut(&number) else { return };
         transaction.undecided.remove(&self.group);
-        let author = transaction.author.clone();
+        let Transaction { author, carriers, .. } = transaction.clone();
         if let Some(earlier) = transaction.is_committed.replace(commits) {
             return self
                 .require(earlier == commits, || format!("two groups have decided {author:?} differently"));
         }
         if commits {
-            let is_caused = self.is_commit_asked(&author);
+            let is_caused = self.is_commit_asked(&author, &carriers);
             self.require(is_caused, || format!("the transaction of {author:?} has committed"));
         }
     }
@@ -125,12 +125,12 @@ impl Effects<'_> {
         self.ledger.settlements.entry((place.id, ack.member)).or_default().push(settlement);
     }
 
-    fn enrol(&mut self, number: u64, author: Author) {
-        let new = || Transaction { author, undecided: SortedSet::new(), is_committed: None };
+    fn enrol(&mut self, number: u64, author: Author, carriers: Vec<CallId>) {
+        let new = || Transaction { author, carriers, undecided: SortedSet::new(), is_committed: None };
         self.ledger.transactions.entry(number).or_insert_with(new).undecided.insert(self.group);
     }
 
-    fn is_commit_asked(&self, author: &Author) -> bool {
+    fn is_commit_asked(&self, author: &Author, carriers: &[CallId]) -> bool {
         match author {
             Author::Named(id) => self.intents.any(|request| {
                 matches!(request, Request::EndTransaction(call) if call.id == *id && call.end == TransactionEnd::Commit)
@@ -139,7 +139,7 @@ impl Effects<'_> {
                 matches!(request, Request::EndKafkaTransaction(call) if call.transactional_id == *id && call.commits)
             }),
             // All of its events must have been staged, or be duplicates.
-            Author::Call(call) => self.intents.request(*call).is_some_and(|request| {
+            Author::Call(_) => carriers.iter().filter_map(|call| self.intents.request(*call)).any(|request| {
                 events_of(request).into_iter().all(|(_, event)| {
                     let mut verdicts = self.ledger.verdicts.get(event.payload.as_slice()).into_iter().flatten();
                     verdicts.any(|(_, result)| !matches!(result, Published::Refused(_)))
