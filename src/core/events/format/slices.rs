@@ -73,7 +73,8 @@ impl ExcerptContent {
         }
         let mut rest = excerpt.data.as_slice();
         if excerpt.kind == BATCHES {
-            let batches = core::iter::from_fn(|| (!rest.is_empty()).then(|| take(&mut rest)));
+            let batches =
+                core::iter::from_fn(|| (!rest.is_empty()).then(|| take_batch(&excerpt.data.0, &mut rest)));
             return batches.collect::<Option<_>>().map(Self::Batches);
         }
         let mut starts = Vec::new();
@@ -222,6 +223,17 @@ fn skip_element(kind: u8, rest: &mut &[u8]) -> Option<u32> {
         _ => return None,
     }
     Some(1)
+}
+
+/// Decodes a batch without copying its records. `rest` is a part of `data`.
+fn take_batch(data: &Bytes, rest: &mut &[u8]) -> Option<RecordBatch> {
+    Some(RecordBatch {
+        bytes: Blob(data.slice_ref(take(rest)?)),
+        producer: take(rest)?,
+        timestamp_max: take(rest)?,
+        records: take(rest)?,
+        marked: take(rest)?,
+    })
 }
 
 fn take<'a, T: wire::BorrowDecode<'a, ()>>(rest: &mut &'a [u8]) -> Option<T> {
