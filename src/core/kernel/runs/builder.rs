@@ -11,6 +11,7 @@ use super::cache::BlockCache;
 use super::changes::{Change, End};
 use super::freezing::Freezing;
 use super::piece::{DIRECTORY_FRAME, NewPiece, Piece, PieceWriter, Section};
+use super::ration::Ration;
 use super::reader::{Missing, Reader, Reads, Source};
 use super::row::{LANES, RowKey};
 use super::run::{Role, Run};
@@ -37,6 +38,9 @@ pub(crate) struct Builder {
     /// The pieces below this op keep much garbage in the archive.
     pub move_below: Op,
     pub space: Space,
+    pub ration: Ration,
+    /// True if some table has so many runs that merges ignore the ration.
+    is_crowded: bool,
     pressure: Pressure,
     /// The hot rows beyond those at which commands wait.
     excess_rows: u64,
@@ -90,6 +94,8 @@ impl Builder {
             }
         }
         let hot_rows: u64 = tables.iter().map(|(_, rows)| rows).sum();
+        self.ration.follow_rows(hot_rows, tuning);
+        self.is_crowded = false;
         let hot_rows_max = tuning.hot_rows_max.unwrap_or(u64::MAX);
         self.excess_rows =
             hot_rows.saturating_sub(hot_rows_max.saturating_mul(2).saturating_add(tuning.slack_rows));
@@ -107,10 +113,11 @@ impl Builder {
     /// Returns true if [`Self::step`] can make progress.
     pub(crate) fn has_work(&self) -> bool {
         let can_move = self.moving.as_ref().is_some_and(|moving| !moving.reads.is_waiting());
-        let can_merge = self.merging.as_ref().is_some_and(|merging| !merging.reads.is_waiting());
         self.in_flight.is_none()
             && match self.space {
-                Space::Enough => can_move || can_merge || self.order.is_some() || self.freezing.is_some(),
+                Space::Enough => {
+                    can_move || self.can_merge() || self.order.is_some() || self.freezing.is_some()
+                }
                 Space::ForMoves => can_move,
                 Space::Nothing => false,
             }
@@ -174,7 +181,13 @@ impl Builder {
         merging.chain(self.moving.iter_mut().map(|moving| &mut moving.reads))
     }
 
+    fn can_merge(&self) -> bool {
+        self.merging.as_ref().is_some_and(|merging| !merging.reads.is_waiting())
+            && (self.is_crowded || self.ration.has_room())
+    }
+
     fn survey_table(&mut self, id: u64, table: &ColdTable, tuning: &Tuning) {
+        self.is_crowded |= table.runs.len() > RATIONED_RUNS_MAX;
         if table.runs.len() > RUNS_MAX {
             self.pressure = Pressure::TooManyRuns;
         }
@@ -223,13 +236,15 @@ impl Builder {
     }
 
     fn step_merge(&mut self, state: &dyn Tiered, source: &mut Source<'_>, tuning: &Tuning) -> Option<Bytes> {
-        let mut merging = self.merging.take_if(|merging| !merging.reads.is_waiting())?;
+        let can_merge = self.can_merge();
+        let mut merging = self.merging.take_if(|_| can_merge)?;
         let id = merging.table;
         let after = merging.end;
         let table = state.table(id).filter(|table| after.is_of(table, Role::Output))?;
         let payload = match merging.next_piece(table, source, tuning) {
             Ok(None) => return Some(Change::FinishMerge { after }.payload(id, None)),
             Ok(Some(piece)) => {
+                self.ration.spend(piece.frames.len());
                 merging.end.place = Some(piece.shape.place());
                 Some(Change::Merged { after, shape: piece.shape }.payload(id, Some(&piece)))
             }
@@ -317,6 +332,7 @@ fn runs_to_merge(table: &ColdTable, tuning: &Tuning) -> Option<Vec<Op>> {
 
 /// Each new tag is tested against every run of its table. Beyond this many, commands wait for merges.
 const RUNS_MAX: usize = 64;
+const RATIONED_RUNS_MAX: usize = 56;
 const SIMILAR_TIMES: u64 = 4;
 /// The rows of a few wake-ups, so that timers wait only in a flood.
 const EXCESS_ROWS_MAX: u64 = 16_384;

@@ -37,6 +37,9 @@ pub(in crate::node) struct GroupRuns {
     /// The hot rows at the last review.
     pub hot_rows: u64,
     stall: Option<Stall>,
+    /// True if an entry that changes no run was applied since the last heartbeat.
+    has_served: bool,
+    busy_until: Monotonic,
     next_review: Monotonic,
 }
 
@@ -104,8 +107,21 @@ impl GroupRuns {
         let is_due = self.hold().is_some() && self.next_review <= now;
         if is_due {
             self.next_review = now.after(REVIEW_EVERY);
+            self.builder.ration.renew(&self.tuning);
         }
         is_due
+    }
+
+    /// Call it at each heartbeat. Returns true if the group has had commands or timers within about a second.
+    pub(in crate::node) fn follow_load(&mut self, now: Monotonic) -> bool {
+        if core::mem::take(&mut self.has_served) {
+            self.busy_until = now.after(QUIET_AFTER);
+        }
+        now < self.busy_until
+    }
+
+    pub(in crate::node) fn ration_merges(&mut self, is_in_force: bool) {
+        self.builder.ration.is_in_force = is_in_force;
     }
 
     pub(super) fn has_work(&self) -> bool {
@@ -236,6 +252,7 @@ impl<A: ChrApplication> Group<A> {
             self.runs.lead = (self.runs.lead + 1).min(2 * LEAD_MAX);
             self.runs.limit_moves();
         } else if applied == Applied::Now {
+            self.runs.has_served = true;
             self.runs.lead = self.runs.lead.saturating_sub(1);
             self.runs.unsurveyed_bytes =
                 self.runs.unsurveyed_bytes.saturating_add(entry.header().payload_bytes().into());
@@ -274,6 +291,7 @@ impl<A: ChrApplication> Group<A> {
 
 const LEAD_MAX: u32 = 32;
 const SPARED_ROWS: u64 = 1024;
+const QUIET_AFTER: Nanos = Nanos::from_secs(1);
 const REVIEW_EVERY: Nanos = Nanos::from_secs(1);
 /// A command adds a row with no fewer bytes than about twice this.
 const SURVEY_BYTES_FOR_A_ROW: u64 = 16;

@@ -18,6 +18,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let tuning = self.run_tuning.share(group_count, self.config.limits.batch_bytes_max);
         let unsaved_bytes_max = self.engine.reserve_bytes() / (RESERVE_TIMES * u64_of(group_count.max(1)));
         let now = self.now.monotonic;
+        let mut is_busy = false;
+        for group in running.groups.iter_mut() {
+            is_busy |= group.runs.follow_load(now);
+        }
         let mut retrying = Vec::new();
         let mut outdated = Vec::new();
         for index in 0..running.groups.len() {
@@ -32,6 +36,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                 continue;
             }
             group.runs.set_tuning(tuning);
+            // An unfinished merge holds its rows twice.
+            group.runs.ration_merges(is_busy && !self.engine.is_scarce());
             let has_room = self.engine.journal_room() >= ROOM_TIMES * u64_of(tuning.piece_bytes);
             let space = match (lacks_space, has_room) {
                 (false, _) => Space::Enough,
