@@ -23,7 +23,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { name: lints, steps: format python-lints console-lints clippy rustdoc }
+          - { name: lints, steps: format locks python-lints console-lints clippy rustdoc }
           - { name: simulator, steps: units doctests scenarios smoke seeds report }
           - { name: processes, steps: tests real-faults }
           - { name: protocols, steps: launcher grpc http ingest objects managed kafka stored-kafka }
