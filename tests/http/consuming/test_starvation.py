@@ -31,19 +31,20 @@ class FailingJobs(SharedNodeTest):
 
 class KafkaFetches(unittest.TestCase):
     def test_a_client_that_keeps_its_order_of_partitions_gets_records_from_all(self):
-        node = nodes.Node(self.addCleanup, *kafka.FLAGS)
-        node.api.put("/v1/topics/wide", {"partitions": 7})
-        for batch in range(4):
+        # This memory limits a fetch to 8 MiB.
+        node = nodes.Node(self.addCleanup, *kafka.FLAGS, "--buffer-memory=128MiB")
+        node.api.put("/v1/topics/wide", {"partitions": 14})
+        for batch in range(8):
             events = [{"key": f"{batch}-{n}", "payload": "x" * 100_000} for n in range(35)]
             node.api.post("/v1/topics/wide/batch", {"events": events})
         served = set()
         for _ in range(40):
-            sizes = kafka.fetch_sizes(node, "wide", 7)
-            self.assertLess(sum(size > 900_000 for _, size in sizes), 5, "the node's limit applies")
+            sizes = kafka.fetch_sizes(node, "wide", 14)
+            self.assertLess(sum(size > 900_000 for _, size in sizes), 10, "the node's limit applies")
             served |= {index for index, (_, size) in enumerate(sizes) if size > 0}
-            if len(served) == 7:
+            if len(served) == 14:
                 break
-        self.assertEqual(served, set(range(7)))
+        self.assertEqual(served, set(range(14)))
 
 
 class SlowConsumers(unittest.TestCase):
