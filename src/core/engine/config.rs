@@ -93,6 +93,11 @@ impl EngineConfig {
         4 * usize_of(self.flush_bytes_max.into())
     }
 
+    /// Returns the maps of chunks that the census reads in a heartbeat: 64 with the default segments.
+    pub(in crate::engine) fn census_maps(&self) -> usize {
+        usize_of(self.segment_bytes >> 19).max(4)
+    }
+
     /// Returns the size from which a payload is written without being copied into its flush.
     ///
     /// A flush holds few such payloads, so one system call can take all of its buffers. The

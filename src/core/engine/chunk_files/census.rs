@@ -12,6 +12,8 @@ pub(super) struct Census {
     /// The last chunk that this pass has asked for.
     cursor: Option<ChunkId>,
     reads: usize,
+    /// The reads that may start before the next heartbeat.
+    pub allowance: usize,
     failures: SortedMap<ChunkId, Failures>,
 }
 
@@ -25,8 +27,10 @@ struct Failures {
 impl Census {
     /// Returns the next chunk whose map the caller must read.
     pub(super) fn next_read(&mut self, table: &FileTable) -> Option<ChunkId> {
-        let chunk = table.next_unknown(self.cursor).filter(|_| self.reads < READS_MAX)?;
+        let chunk =
+            table.next_unknown(self.cursor).filter(|_| self.reads < READS_MAX && self.allowance > 0)?;
         self.cursor = Some(chunk);
+        self.allowance -= 1;
         self.reads += 1;
         Some(chunk)
     }
@@ -51,7 +55,7 @@ impl Census {
 
     /// Starts another pass, once this one has ended. Returns the chunks that need a repair.
     pub(super) fn repeat(&mut self, table: &FileTable) -> Vec<ChunkId> {
-        if self.reads == 0 {
+        if self.reads == 0 && table.next_unknown(self.cursor).is_none() {
             self.cursor = None;
         }
         self.failures.retain(|chunk, _| table.is_unknown(*chunk));

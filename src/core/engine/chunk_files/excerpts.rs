@@ -1,4 +1,5 @@
-//! Reads items from an archive in up to three rounds: chunk maps, index pages, and the slices themselves.
+//! Reads items from an archive in three rounds: chunk maps, index pages, and the slices themselves. Until the census
+//! has ended, further rounds may search for the chunks.
 //!
 //! An item that cannot be read this way is left out. Its reader then asks for the whole entry, and that
 //! lookup verifies it, and starts a repair if necessary.
@@ -79,6 +80,12 @@ impl ExcerptRead {
             }
             if let Some(chunk) = table.chunk_with(self.group, run.first.op) {
                 self.plan(*run, chunk, cache, &mut room, &mut lacking);
+            } else if let Some(probe) = table.probe_for(self.group, run.first.op)
+                // A map that was read and is still unknown ends the search.
+                && !self.maps.contains_key(&probe)
+            {
+                lacking.maps.insert(probe);
+                room.take(SLICE_BYTES);
             }
         }
         let maps = lacking.maps.iter().map(|chunk| (*chunk, Want::Map));

@@ -136,6 +136,11 @@ impl ChunkFiles {
         self.unindexed.retain(|(other, number)| *other != group || *number >= first);
     }
 
+    /// Sets the number of maps that the census may read from now on.
+    pub(in crate::engine) fn pace_census(&mut self, maps: usize) {
+        self.census.allowance = maps;
+    }
+
     /// Lets the census try again the maps that it could not read. Returns the chunks that keep failing.
     pub(in crate::engine) fn repeat_census(&mut self) -> Vec<ChunkId> {
         self.census.repeat(&self.table)
@@ -188,7 +193,10 @@ impl ChunkFiles {
     fn on_request_read(&mut self, token: u64, read: &ChunkRead, parts: Option<Parts>) {
         let mut request = self.requests.remove(&token).expect("a request waits for all its reads");
         request.outstanding -= 1;
-        parts.iter().for_each(|parts| self.cache.add_map(Arc::clone(&parts.map)));
+        if let Some(parts) = &parts {
+            self.table.learn(&parts.map);
+            self.cache.add_map(Arc::clone(&parts.map));
+        }
         match read.want {
             Want::Map => _ = request.maps.insert(read.chunk, parts.map(|parts| parts.map)),
             Want::Page(number) => {

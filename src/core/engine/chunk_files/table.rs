@@ -1,6 +1,7 @@
 //! The table of this disk's chunk files, and of the journal segments that lend them payloads.
 //!
-//! The table is not stored. After a boot, a *census* reads the map of every chunk in the background.
+//! The table is not stored. After a boot, a *census* reads the map of every chunk in the background. A reader that
+//! needs a chunk earlier finds it by a binary search.
 //!
 //! Invariants:
 //! * A segment is lent from the start of the write of a chunk that borrows from it. It stays lent until a
@@ -97,7 +98,18 @@ impl FileTable {
         self.chunks.get(&chunk).filter(|file| file.first_op <= op).map(|_| chunk)
     }
 
-    /// Records a map that the census has read, unless the chunk was dropped, replaced or written off meanwhile.
+    /// Returns the middle one of the unknown chunks that may have `op`.
+    pub(super) fn probe_for(&self, group: GroupId, op: Op) -> Option<ChunkId> {
+        let earlier = self.numbers.range((group, Op::GENESIS)..(group, op)).next_back();
+        let later = self.numbers.range((group, op)..=(group, Op::new(u64::MAX))).next();
+        let until = later.map_or(u64::MAX, |(_, number)| *number);
+        let from = earlier.map_or(0, |(_, number)| *number).min(until);
+        let mut candidates = self.unknown.range((group, from)..(group, until)).map(|(_, number)| *number);
+        let first = candidates.next()?;
+        Some((group, first.midpoint(candidates.next_back().unwrap_or(first))))
+    }
+
+    /// Records a map that has been read, unless the chunk was dropped, replaced or written off meanwhile.
     pub(super) fn learn(&mut self, map: &ChunkMap) {
         if self.is_unknown(map.id()) && !self.written_off.contains(&map.id()) {
             self.begin_write(map);

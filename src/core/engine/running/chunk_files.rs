@@ -89,6 +89,17 @@ impl Running {
         if 2 * lent_bytes >= payload_bytes { loans } else { Vec::new() }
     }
 
+    /// Call it at each heartbeat. A large archive would otherwise take the disk from a node that is catching up. The
+    /// census hurries only if space is scarce, because no inherited segment is freed before its end.
+    pub(super) fn continue_census(&mut self, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
+        if self.files.table.is_complete() {
+            return;
+        }
+        let is_urgent = self.space.is_scarce() || self.space.is_full();
+        self.files.pace_census(if is_urgent { usize::MAX } else { self.config.census_maps() });
+        self.translate_chunk_ops(out.ops.len(), ids, out);
+    }
+
     /// Starts the repair of the chunks whose maps are unreadable, because no inherited segment is freed until then.
     pub(super) fn repeat_census(&mut self, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
         let from = out.ops.len();

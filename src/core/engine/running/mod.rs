@@ -257,6 +257,7 @@ impl Running {
             self.space.release(meta.file());
         }
         self.calm.observe(now, self.journal.written(), self.config.segment_bytes);
+        self.continue_census(ids, out);
         if self.space.tries(now) {
             self.repeat_census(ids, out);
             self.rewrites.tick();

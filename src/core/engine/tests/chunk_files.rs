@@ -81,6 +81,44 @@ fn the_census_finds_the_loans_of_an_earlier_boot() {
 }
 
 #[test]
+fn a_reader_finds_its_chunk_while_the_census_keeps_its_pace() {
+    const CHUNKS: u64 = 64;
+    let slicer = Slicer { cut, narrow: |_, _| () };
+    let (mut bench, _) = Harness::open(archiving(100)).unwrap();
+    bench.engine.set_slicer(GROUP, slicer);
+    bench.tick(1, &mut |_, done| done);
+    let mut parent = identity().groups[0].genesis();
+    for _ in 0..CHUNKS {
+        let entry = follow_with(&parent, 1, (ITEMS * ITEM_BYTES).try_into().unwrap());
+        parent = *entry.header();
+        bench.seal(&[vec![(parent, Some(entry.into_payload()))]]);
+    }
+    for op in 1..=CHUNKS + 1 {
+        let (mut bench, _) = Harness::open(bench.disk.clone()).unwrap();
+        bench.engine.set_slicer(GROUP, slicer);
+        let run = ItemRun { first: ItemPlace { op: Op::new(op), index: 0, item: 5 }, count: 1 };
+        let mut ops = Vec::new();
+        let out = &mut DiskOut { ops: &mut ops, marks: &mut NoMarks };
+        bench.engine.read_excerpts(1, GROUP, vec![run], ExcerptRoom::new(0), out);
+        let mut read_count = 0;
+        let counting = &mut |_: &DiskOp, done| {
+            read_count += 1;
+            done
+        };
+        bench.drain_with_faults(ops, counting).unwrap();
+        let (_, excerpts) = bench.engine.take_excerpts().unwrap();
+        assert_eq!(excerpts.len(), usize::from(op <= CHUNKS), "op {op}");
+        assert!(read_count <= 10, "{read_count} reads for op {op}");
+    }
+    let (mut bench, _) = Harness::open(bench.disk).unwrap();
+    let heartbeats = (1..100).find(|second| {
+        bench.tick(*second, &mut |_, done| done);
+        bench.files().table.is_complete()
+    });
+    assert_eq!(heartbeats, Some(CHUNKS / u64_of(config().census_maps())));
+}
+
+#[test]
 fn only_a_map_that_stays_corrupt_can_be_written_off() {
     for (seconds, has_read_errors, is_written_off) in
         [(5, false, false), (15, true, false), (15, false, true)]
