@@ -129,6 +129,15 @@ class Habits(KafkaCase):
         self.commit(10)
         nodes.until(lambda: consumer.get_watermark_offsets(first, WAIT) == (8, 10))
 
+    def test_a_queue_keeps_its_start_when_its_first_event_is_cancelled(self):
+        self.command("topic", "create", self.name, "--partitions=1")
+        for name in ("first", "second"):
+            self.node.api.post(f"/v1/topics/{self.name}/events", {"id": name, "payload": name}, 201)
+        self.command("event", "cancel", self.name, "first")
+        consumer = self.consumer(auto_offset_reset="error")
+        consumer.assign([ck.TopicPartition(self.name, 0, 0)])
+        self.assertEqual(self.values(1, consumer), [b"second"])
+
     def test_the_command_line_creates_a_log(self):
         self.command("topic", "create", self.name, "--log")
         described = json.loads(self.command("topic", "describe", self.name, "--json"))

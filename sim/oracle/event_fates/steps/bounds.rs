@@ -21,7 +21,7 @@ impl Bounds {
         Self { start, has_holes: false }
     }
 
-    /// Records that a log keeps its start although a cancel removes an event.
+    /// Records that a topic keeps its start although a cancel removes an event.
     pub(super) fn pin(&mut self) {
         self.has_holes = true;
     }

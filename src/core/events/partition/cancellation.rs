@@ -14,7 +14,6 @@ use crate::events::group::GroupKey;
 use crate::events::ids::{Fate, Named};
 use crate::events::name::NameHash;
 use crate::events::schedule::Slot;
-use crate::model::Retention;
 use crate::types::usize_of;
 
 impl Partition {
@@ -76,10 +75,8 @@ impl Partition {
         self.ids.moved(ready.record.name, ready.record.offset, Fate::Cancelled);
         self.backlog.expire(seq, ended_count);
         self.backlog.end_settled_by(seq, self.groups_that_hold(seq));
-        // The start of a Kafka log stays, as it does when key compaction removes the first record.
-        if self.config.retention() == Retention::Log {
-            self.pin_start();
-        }
+        // A Kafka consumer at the old start would be out of range, and skip to the end. It reads queues too.
+        self.pin_start();
         self.evict_ended(seq, agenda);
         assert!(self.backlog.get(seq).is_none(), "no consumer group holds the cancelled event {seq}");
         stage

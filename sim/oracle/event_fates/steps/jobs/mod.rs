@@ -14,7 +14,6 @@ mod paces;
 
 use chronon_core::events::DeliveryState;
 use chronon_core::events::internal::{CancelledEvent, CancelledStage, EventPlace, JobAnswer, JobCommand};
-use chronon_core::model::Retention;
 
 use super::Topic;
 use super::picture::{Change, Picture};
@@ -57,9 +56,7 @@ impl Topic {
 
     pub(super) fn cancel(&mut self, seq: u64) {
         self.groups.values_mut().for_each(|group| group.cancel(seq));
-        if self.config.retention() == Retention::Log {
-            self.bounds.iter_mut().for_each(|bounds| bounds.pin());
-        }
+        self.bounds.iter_mut().for_each(|bounds| bounds.pin());
     }
 
     /// Checks the entry, after the consumer groups have.
