@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use super::{BATCH_MAX, EventsState, check_range};
 use crate::events::agenda::Agenda;
 use crate::events::api::answer::{Published, Settled};
-use crate::events::api::command::{EventsCommand, Stored};
+use crate::events::api::command::Stored;
 use crate::events::api::error::EventsError;
 use crate::events::api::log_command::{
     LogAnswer, LogCommand, LogId, RECORDS_MAX, RecordBatch, RecordChange, Saving, StagedPart,
@@ -19,6 +19,7 @@ use crate::events::event::FieldTable;
 use crate::events::group::Moment;
 use crate::events::name::NameHash;
 use crate::events::partition::{Changes, Partition};
+use crate::events::schedule::Slot;
 use crate::model::PublishOutcome;
 use crate::types::{u64_of, usize_of};
 
@@ -201,17 +202,19 @@ impl EventsState {
         next_offset: u64,
         moment: Moment,
     ) -> bool {
-        let holder =
-            self.partition_with(log).and_then(|partition| partition.ids.get(NameHash::of(&change.event)));
-        let topic = log.topic.clone();
-        let event = change.event.clone();
-        let command = match change.due {
-            Some(due) => EventsCommand::Reschedule { topic, event, due },
-            None => EventsCommand::Cancel { topic, event },
+        let Ok((partition, agenda)) = self.log(log) else { return false };
+        let holder = partition.ids.get(NameHash::of(&change.event));
+        let is_earlier = holder.is_some_and(|named| named.offset < next_offset);
+        if !is_earlier {
+            return false;
+        }
+        let Some(due) = change.due else { return partition.cancel(&change.event, agenda).is_ok() };
+        // The append grants once at its end, because a grant visits every consumer group.
+        let Ok((offset, due_ms)) = partition.reschedule(&change.event, due, moment, agenda) else {
+            return false;
         };
-        holder.is_some_and(|named| named.offset < next_offset)
-            && self.protect_occurrences(&command, moment).is_ok()
-            && self.execute(command, &FieldTable::default(), 0, moment).is_ok()
+        self.note_rescheduled(&log.topic, Slot { due_ms, offset });
+        true
     }
 
     fn stage(
