@@ -293,6 +293,10 @@ fn refill(cx: &mut Context<'_>, cursors: &mut [Cursor]) -> Step<()> {
             (partition.group, BuiltinQuery::Events(query))
         },
         |view| match view {
+            // The caller would take this page for the end, and leave out the later events.
+            BuiltinView::Events(EventsView::Kept { rows, is_end: false }) if rows.is_empty() => Err(
+                Refused::Unavailable("a partition has listed no event before its end; try again".to_owned()),
+            ),
             // A partition that has never been used is unknown.
             BuiltinView::Events(page @ (EventsView::Kept { .. } | EventsView::Unknown)) => Ok(Arc::new(page)),
             other => Err(Refused::unexpected(&other)),

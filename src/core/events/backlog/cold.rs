@@ -226,6 +226,12 @@ impl Backlog {
         self.events.from(from).nth(usize_of(count)).map_or(u64::MAX, |(seq, _)| seq)
     }
 
+    /// Returns the last of the first `count` events from `from` on, in memory or on disk.
+    pub(in crate::events) fn last_of_first(&self, count: u64, from: u64) -> Option<u64> {
+        let seqs = core::iter::successors(self.next_retained(from), |seq| self.next_retained(seq + 1));
+        seqs.take(usize_of(count)).last()
+    }
+
     /// Returns true if one of the first `count` ended events is on disk.
     pub(in crate::events) fn lacks_ended(&self, count: u64) -> bool {
         let Some((cold, _)) = self.cold.first_of(Stage::Ended) else { return false };

@@ -144,6 +144,11 @@ impl Group {
         }
     }
 
+    /// Returns the most credits that the group gains in an entry that adds some, and finishes this many events.
+    pub(in crate::events) fn gain(&self, new_credits: u64, finished: u64) -> u64 {
+        if new_credits == 0 && self.credits() == 0 { 0 } else { new_credits + finished }
+    }
+
     /// Sums the free credits of the members.
     pub(in crate::events) fn room(&self) -> u64 {
         self.members.values().map(Member::room).sum()

@@ -159,15 +159,17 @@ impl Partition {
     /// Like [`Self::standing_windows`], for the queues of the consumer groups.
     fn standing_fronts(&self) -> BTreeSet<u64> {
         let sorts = self.jobs.head.lanes != Lanes::Unused;
-        let fronts = |group: &Group| group.fronts(group.credits() + 1, sorts, &Endings::default());
+        let fronts =
+            |group: &Group| group.fronts(group.gain(0, group.credits() + 1), sorts, &Endings::default());
         self.granting_groups().flat_map(fronts).flatten().collect()
     }
 
     /// Returns the windows that any entry for this partition may declare, even one that changes nothing.
     fn standing_windows(&self, ahead: u64) -> Vec<Range<u64>> {
         let sorts = self.jobs.head.lanes != Lanes::Unused;
-        let of_groups =
-            self.granting_groups().map(|group| (group.head.next, group.reach(group.credits() + 1, sorts)));
+        let of_groups = self
+            .granting_groups()
+            .map(|group| (group.head.next, group.reach(group.gain(0, group.credits() + 1), sorts)));
         let is_near_limit = self.config.retain_bytes.is_some_and(|most| self.bytes_after_an_entry() > most);
         let walks = of_groups.chain(is_near_limit.then_some((0, ahead)));
         walks.map(|(from, count)| from..self.backlog.end_of_first(count, from)).collect()

@@ -165,6 +165,10 @@ pub(super) fn log() -> LogId {
 }
 
 fn append(count: usize) -> LogCommand {
+    append_in(None, count)
+}
+
+fn append_in(transaction: Option<u64>, count: usize) -> LogCommand {
     let batch = RecordBatch {
         bytes: Blob::default(),
         producer: None,
@@ -172,7 +176,7 @@ fn append(count: usize) -> LogCommand {
         records: vec![(0, 10); count],
         marked: Vec::new(),
     };
-    LogCommand::Append { log: log(), transaction: None, batches: vec![batch] }
+    LogCommand::Append { log: log(), transaction, batches: vec![batch] }
 }
 
 fn read_from(from: u64) -> BuiltinQuery {
@@ -327,6 +331,76 @@ fn a_search_by_time_finds_its_event_on_disk() {
         let kept = ask(&mut twins, EventsQuery::Kept { topic: topic(), group: String::new(), from });
         assert!(matches!(kept, EventsView::Kept { rows, .. } if rows[0].seq == batch * 500));
     }
+}
+
+#[test]
+fn a_search_by_time_passes_a_long_transaction_on_disk() {
+    let mut twins = with_cold_backlog(TopicConfig { kept_max: LOG_KEPT_MAX, ..TopicConfig::default() }, 0);
+    for (transaction, count) in [(None, 100), (Some(1), 10_000), (None, 3000)] {
+        twins.execute(&[TAGGED.encode(append_in(transaction, count)).as_slice().to_vec()]);
+        twins.pass(1);
+    }
+    twins.build_all();
+    assert_eq!(hot_rows(&twins), 0);
+
+    let from = KeptFrom::Time(Timestamp::from_nanos(1_000_001 * 1_000_000));
+    let kept = ask(&mut twins, EventsQuery::Kept { topic: topic(), group: String::new(), from });
+    assert!(matches!(kept, EventsView::Kept { rows, .. } if rows[0].seq == 10_100));
+}
+
+#[test]
+fn events_that_were_open_during_a_freeze_move_after_their_acknowledgement() {
+    let mut twins = with_cold_backlog(TopicConfig::default(), 1);
+    twins.execute(&[claim("g", options(Mode::Shared), 500)]);
+    twins.build_all();
+    twins.recount_pins(2);
+    twins.build_all();
+    assert_eq!(hot_rows(&twins), 500);
+
+    let open = open_deliveries(&mut twins, "g");
+    twins.execute(&[settle("g", &open, &Disposition::Ack)]);
+    twins.recount_pins(2);
+    twins.build_all();
+    assert_eq!(hot_rows(&twins), 0);
+}
+
+#[test]
+fn an_ordered_group_without_credits_keeps_no_window() {
+    let mut twins = with_cold_backlog(TopicConfig::default(), 0);
+    let options = options(Mode::Ordered);
+    twins.execute(&[body(EventsCommand::MakeGroup { topic: topic(), group: "g".to_string(), options })]);
+    let events = (0..500).map(|index| event(&format!("e{index}"), "", Due::In(0))).collect();
+    twins.execute(&[body(EventsCommand::Publish { topic: topic(), events })]);
+    twins.build_all();
+    assert_eq!(hot_rows(&twins), 0);
+}
+
+#[test]
+fn an_event_that_many_groups_have_failed_with_long_reasons_moves() {
+    let mut twins = with_cold_backlog(TopicConfig::default(), 1);
+    let failure = Disposition::Nack { rest: Some(Nanos::from_secs(60)), why: "x".repeat(512) };
+    for group in ["a", "b", "c", "d", "e", "f"] {
+        twins.execute(&[claim(group, options(Mode::Shared), 500)]);
+        let open = open_deliveries(&mut twins, group);
+        twins.execute(&[settle(group, &open, &failure)]);
+    }
+    twins.build_all();
+    assert_eq!(hot_rows(&twins), 0);
+    twins.restart();
+    twins.assert_equal_states();
+}
+
+#[test]
+fn a_reservation_admits_no_more_than_the_events_between_the_floor_and_its_own() {
+    let mut twins = with_cold_backlog(TopicConfig::default(), 40);
+    let options = GroupOptions { start: Start::At(10_000), ..options(Mode::Shared) };
+    twins.execute(&[body(EventsCommand::MakeGroup { topic: topic(), group: "g".to_string(), options })]);
+    twins.build_all();
+    let command = JobCommand::Reserve { group: "g".to_string(), member: MEMBER, offsets: vec![10_500] };
+    twins.execute(&[TAGGED.encode(ExtendedCommand::Job { topic: topic(), command }).as_slice().to_vec()]);
+
+    assert_eq!(open_deliveries(&mut twins, "g")[0].grant.seq, 10_500);
+    assert!(hot_rows(&twins) < 5000, "{} rows are in memory", hot_rows(&twins));
 }
 
 #[test]

@@ -52,7 +52,7 @@ pub(super) struct BacklogUse {
     removed: u64,
     /// The aborted records that it removes.
     aborted: Vec<Window>,
-    /// The groups whose reservations search this many events.
+    /// The groups with a reservation, each with the highest offset that it searches for.
     searched: Vec<(String, u64)>,
     /// It may change the retention, or resume a group.
     is_unpredictable: bool,
@@ -325,10 +325,8 @@ impl BacklogUse {
                 self.has_other_endings = true;
             }
             JobCommand::Reserve { group, offsets, .. } => {
-                // A restore adds ready events in the order of their offsets, unless their time has yet to come.
-                let count = offsets.iter().max().map_or(0, |offset| offset.saturating_add(BATCH_MAX));
                 self.has_other_endings = true;
-                self.searched.push((group.clone(), count.min(u64_of(SCANNED_MAX))));
+                self.searched.extend(offsets.iter().max().map(|offset| (group.clone(), *offset)));
             }
             JobCommand::NoticePause { .. } | JobCommand::Noticed(_) => {}
         }
@@ -369,9 +367,12 @@ impl Partition {
             let count = effect.removed + effect.finished + EVENTS_AT_ONCE;
             Stage::ALL.into_iter().for_each(|stage| self.declare_stage(stage, 0..=u64::MAX, count, needs));
         }
-        for (name, count) in &effect.searched {
+        for (name, offset) in &effect.searched {
             let from = self.present_group(name).map_or(0, Group::first_unfinished);
-            self.declare_window(from, *count, needs);
+            // A restore adds ready events in the order of their offsets, unless their time has yet to come.
+            let earlier_count = self.backlog.kept().saturating_sub(self.backlog.next_seq() - from);
+            let count = offset.saturating_sub(earlier_count).saturating_add(BATCH_MAX);
+            self.declare_window(from, count.min(u64_of(SCANNED_MAX)), needs);
         }
     }
 
@@ -422,7 +423,7 @@ impl Partition {
                 walks.push((group.head.start, BATCH_MAX + finished));
             }
             if self.may_grant(effect, group) {
-                let credits = effect.new_credits(&group.head.name) + finished;
+                let credits = group.gain(effect.new_credits(&group.head.name), finished);
                 walks.push((group.head.next, group.reach(credits, self.may_sort(effect))));
             }
         }

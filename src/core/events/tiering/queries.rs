@@ -48,8 +48,9 @@ impl EventsState {
                 partition.declare_listed(from, count, needs);
                 if count > u64_of(ROWS_MAX) && partition.log.uncommitted.first().is_some() {
                     // The search for the time may end in a long transaction, which the page passes.
-                    let latest = partition.backlog.end_of_first(2 * PAGE_EVENTS, from);
-                    partition.declare_listed(latest, u64_of(ROWS_MAX), needs);
+                    if let Some(latest) = partition.backlog.last_of_first(2 * PAGE_EVENTS + 1, from) {
+                        partition.declare_listed(latest, u64_of(ROWS_MAX), needs);
+                    }
                 }
             }
             EventsQuery::Endings { topic, from } => {

@@ -24,7 +24,7 @@ impl Partition {
                 fronts.push(group.cold_seqs().collect());
             }
             if self.may_grant(effect, group) {
-                let credits = effect.new_credits(&group.head.name) + finished;
+                let credits = group.gain(effect.new_credits(&group.head.name), finished);
                 fronts.extend(group.fronts(credits, self.may_sort(effect), &effect.endings));
             }
             let dead_count = group.counts().dead + effect.endings.deliveries.len();

@@ -2,7 +2,6 @@
 //!
 //! None of this is replicated. A new primary seals the freeze of the old one, and continues its merge.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -11,6 +10,7 @@ use super::cache::BlockCache;
 use super::changes::{Change, End};
 use super::freezing::Freezing;
 use super::piece::{DIRECTORY_FRAME, NewPiece, Piece, PieceWriter, Section};
+use super::pins::Pins;
 use super::ration::Ration;
 use super::reader::{Missing, Reader, Reads, Source};
 use super::row::{LANES, RowKey};
@@ -33,8 +33,7 @@ pub(crate) struct Builder {
     /// The entry that is proposed and not applied yet.
     in_flight: Option<Op>,
     is_freeze_next: bool,
-    /// The rows that the last freeze of each table had to leave in memory. They do not cause another.
-    pinned_rows: BTreeMap<u64, u64>,
+    pins: Pins,
     /// The pieces below this op keep much garbage in the archive.
     pub move_below: Op,
     pub space: Space,
@@ -44,6 +43,10 @@ pub(crate) struct Builder {
     pressure: Pressure,
     /// The hot rows beyond those at which commands wait.
     excess_rows: u64,
+    /// True if the hot rows take about half of the memory, and timers may admit more.
+    is_swamped: bool,
+    /// The pieces of merges since the last entry of commands.
+    merged_pieces: u32,
 }
 
 /// The entries that the disks can take.
@@ -86,19 +89,15 @@ impl Builder {
     /// Looks for work. It visits every table.
     pub(crate) fn survey(&mut self, state: &dyn Tiered, tuning: &Tuning) {
         let mut tables = state.tables();
-        self.pinned_rows.retain(|id, _| state.table(*id).is_some());
-        for (id, hot_rows) in &mut tables {
-            if let Some(pinned) = self.pinned_rows.get_mut(id) {
-                *pinned = (*pinned).min(*hot_rows);
-                *hot_rows -= *pinned;
-            }
-        }
+        self.pins.subtract(state, &mut tables);
         let hot_rows: u64 = tables.iter().map(|(_, rows)| rows).sum();
         self.ration.follow_rows(hot_rows, tuning);
         self.is_crowded = false;
         let hot_rows_max = tuning.hot_rows_max.unwrap_or(u64::MAX);
         self.excess_rows =
             hot_rows.saturating_sub(hot_rows_max.saturating_mul(2).saturating_add(tuning.slack_rows));
+        self.is_swamped = state.has_runs()
+            && hot_rows > hot_rows_max.saturating_mul(SWAMPED_TIMES).saturating_add(EXCESS_ROWS_MAX);
         self.pressure = if self.excess_rows > 0 { Pressure::TooManyHotRows } else { Pressure::Low };
         if self.in_flight.is_none() && self.freezing.is_none() && hot_rows > hot_rows_max {
             let largest = tables.iter().max_by_key(|(_, rows)| *rows);
@@ -108,6 +107,11 @@ impl Builder {
             let tables = tables.iter().filter_map(|(id, _)| Some((*id, state.table(*id)?)));
             tables.for_each(|(id, table)| self.survey_table(id, table, tuning));
         }
+    }
+
+    /// Call it at each heartbeat. Returns true if a survey is due, because rows are no longer pinned.
+    pub(crate) fn recount_pins(&mut self, state: &dyn Tiered, applied: Op, tuning: &Tuning) -> bool {
+        self.freezing.is_none() && self.pins.recount(state, applied, tuning)
     }
 
     /// Returns true if [`Self::step`] can make progress.
@@ -125,12 +129,24 @@ impl Builder {
 
     /// Returns true if commands must wait, because they add rows faster than runs take them.
     pub(crate) fn holds_commands(&self) -> bool {
-        self.pressure != Pressure::Low && (self.in_flight.is_some() || self.has_work())
+        // A large merge takes minutes, and acknowledgements cannot wait for its end.
+        let awaits_merge = self.pressure == Pressure::TooManyRuns && self.merged_pieces < PIECES_FOR_A_TURN;
+        (self.excess_rows > 0 || awaits_merge) && (self.in_flight.is_some() || self.has_work())
+    }
+
+    pub(crate) fn note_commands(&mut self) {
+        self.merged_pieces = 0;
     }
 
     /// Returns true if timers must wait too. They admit rows, as when millions of events fall due at once.
     pub(crate) fn holds_timers(&self) -> bool {
         self.excess_rows > EXCESS_ROWS_MAX && self.holds_commands()
+    }
+
+    /// Returns true if timers must fire slowly, because a full disk takes none of the rows that they admit. They cannot
+    /// stop, because retention and deletions need them to free space.
+    pub(crate) fn slows_timers(&self) -> bool {
+        self.is_swamped && self.space != Space::Enough
     }
 
     /// Does a bounded amount of work. Returns the payload of the next entry, if that is complete. The caller must
@@ -228,7 +244,7 @@ impl Builder {
         if freezing.is_done() {
             // A table that lists nothing would otherwise be chosen again and again.
             let pinned = if payload.is_some() { freezing.skipped_rows } else { u64::MAX };
-            self.pinned_rows.insert(freezing.table, pinned);
+            self.pins.set(freezing.table, pinned);
         } else {
             self.freezing = Some(freezing);
         }
@@ -245,6 +261,7 @@ impl Builder {
             Ok(None) => return Some(Change::FinishMerge { after }.payload(id, None)),
             Ok(Some(piece)) => {
                 self.ration.spend(piece.frames.len());
+                self.merged_pieces = self.merged_pieces.saturating_add(1);
                 merging.end.place = Some(piece.shape.place());
                 Some(Change::Merged { after, shape: piece.shape }.payload(id, Some(&piece)))
             }
@@ -333,6 +350,9 @@ fn runs_to_merge(table: &ColdTable, tuning: &Tuning) -> Option<Vec<Op>> {
 /// Each new tag is tested against every run of its table. Beyond this many, commands wait for merges.
 const RUNS_MAX: usize = 64;
 const RATIONED_RUNS_MAX: usize = 56;
+/// Commands that wait for merges get one entry after this many pieces.
+const PIECES_FOR_A_TURN: u32 = 64;
+const SWAMPED_TIMES: u64 = 8;
 const SIMILAR_TIMES: u64 = 4;
 /// The rows of a few wake-ups, so that timers wait only in a flood.
 const EXCESS_ROWS_MAX: u64 = 16_384;

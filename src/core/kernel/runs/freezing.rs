@@ -77,8 +77,7 @@ impl Freezing {
 
     pub(super) fn list_further(&mut self, state: &dyn Tiered, tuning: &Tuning) {
         let Some(mut listing) = self.listing.take() else { return };
-        let mut batch = RowBatch::with_room(tuning.listed_rows);
-        batch.last = listing.after;
+        let mut batch = RowBatch::after(listing.after, tuning);
         state.list(self.table, listing.lane, listing.after, &mut batch);
         self.skipped_rows += batch.skipped();
         for row in &batch.rows {

@@ -25,6 +25,7 @@ mod filter;
 mod freezing;
 mod needs;
 mod piece;
+mod pins;
 mod ration;
 mod reader;
 mod row;

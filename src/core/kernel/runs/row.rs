@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::ops::Range;
 
+use super::tuning::Tuning;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::u64_of;
 
@@ -37,6 +38,7 @@ pub struct RowBatch {
     pub(super) last: Option<RowKey>,
     room: usize,
     visited: usize,
+    value_bytes_max: usize,
 }
 
 #[derive(Debug)]
@@ -61,12 +63,23 @@ impl RowKey {
 }
 
 impl RowBatch {
-    pub(super) fn with_room(room: usize) -> Self {
-        Self { rows: Vec::new(), values: Vec::new(), last: None, room, visited: 0 }
+    pub(super) fn after(last: Option<RowKey>, tuning: &Tuning) -> Self {
+        Self {
+            rows: Vec::new(),
+            values: Vec::new(),
+            last,
+            room: tuning.listed_rows,
+            visited: 0,
+            value_bytes_max: VALUE_BYTES_MAX.max(tuning.piece_bytes / PIECE_SHARE),
+        }
+    }
+
+    pub(super) fn listed(&self) -> u64 {
+        self.rows.iter().map(|row| u64_of(row.weight)).sum()
     }
 
     pub(super) fn skipped(&self) -> u64 {
-        u64_of(self.visited - self.rows.iter().map(|row| row.weight).sum::<usize>())
+        u64_of(self.visited) - self.listed()
     }
 
     /// Returns true once the listing must stop. A later call continues it.
@@ -75,7 +88,7 @@ impl RowBatch {
     }
 
     /// Adds the next row. [`Needs::tagged`](super::Needs::tagged) will find it by each of its tags, which are
-    /// typically hashes of its names. A value above [`VALUE_BYTES_MAX`] stays in memory.
+    /// typically hashes of its names. A value above [`VALUE_BYTES_MAX`] may stay in memory.
     ///
     /// # Panics
     /// If the keys do not ascend.
@@ -87,7 +100,7 @@ impl RowBatch {
     pub(crate) fn push_joined(&mut self, key: RowKey, tags: [Option<u64>; 2], value: &[u8], weight: usize) {
         self.skip(key);
         self.visited += weight - 1;
-        if value.len() <= VALUE_BYTES_MAX {
+        if value.len() <= self.value_bytes_max {
             let start = self.values.len();
             self.values.extend_from_slice(value);
             self.rows.push(ListedRow { key, tags, value: start..self.values.len(), weight });
@@ -107,5 +120,7 @@ impl RowBatch {
 
 /// The lanes of a table. Each is a sorted sequence of rows.
 pub const LANES: u8 = 6;
-/// The largest value that moves to disk.
+/// The largest value that moves to disk on every node. With the default size of pieces, values of up to 32 KiB do.
 pub const VALUE_BYTES_MAX: usize = 2048;
+/// A larger value may take the size of a piece divided by this.
+const PIECE_SHARE: usize = 16;

@@ -466,6 +466,7 @@ impl<A: ChrApplication> Group<A> {
         };
         if self.wakeup().is_some_and(|at| at <= time) {
             self.waking = Some(self.replica.propose_entry(ctx, time, EntryKind::Wakeup, bytes::Bytes::new()));
+            self.runs.note_wakeup(ctx.now.monotonic);
             return;
         }
         if self.side_effects.wants_to_report() {
@@ -481,6 +482,7 @@ impl<A: ChrApplication> Group<A> {
             ctx.marks.hit(Mark::BatchFull);
         }
         self.replica.propose_entry(ctx, time, EntryKind::Commands, batch);
+        self.runs.note_commands();
     }
 
     /// Returns the size of the queued commands in bytes.

@@ -41,6 +41,8 @@ pub(in crate::node) struct GroupRuns {
     has_served: bool,
     busy_until: Monotonic,
     next_review: Monotonic,
+    /// The time from which slowed timers may have another wake-up, until a heartbeat has seen it pass.
+    timers_resume_at: Option<Monotonic>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -114,6 +116,7 @@ impl GroupRuns {
 
     /// Call it at each heartbeat. Returns true if the group has had commands or timers within about a second.
     pub(in crate::node) fn follow_load(&mut self, now: Monotonic) -> bool {
+        self.timers_resume_at.take_if(|at| *at <= now);
         if core::mem::take(&mut self.has_served) {
             self.busy_until = now.after(QUIET_AFTER);
         }
@@ -133,7 +136,15 @@ impl GroupRuns {
     }
 
     pub(super) fn holds_timers(&self) -> bool {
-        self.builder.holds_timers()
+        self.builder.holds_timers() || (self.builder.slows_timers() && self.timers_resume_at.is_some())
+    }
+
+    pub(super) fn note_wakeup(&mut self, now: Monotonic) {
+        self.timers_resume_at = self.builder.slows_timers().then(|| now.after(SLOW_WAKEUP_EVERY));
+    }
+
+    pub(super) fn note_commands(&mut self) {
+        self.builder.note_commands();
     }
 
     pub(super) fn stop_building(&mut self) {
@@ -227,6 +238,15 @@ impl<A: ChrApplication> Group<A> {
         has_failed
     }
 
+    /// Call it at each heartbeat, before the survey.
+    pub(in crate::node) fn recount_pinned_rows(&mut self) {
+        if let Some(state) = self.executor.tiered().filter(|_| self.replica.leads() && self.halted.is_none())
+            && self.runs.builder.recount_pins(state, self.executor.applied(), &self.runs.tuning)
+        {
+            self.runs.surveyed_at = None;
+        }
+    }
+
     /// Lets the builder look for work, unless nothing has changed.
     pub(in crate::node) fn survey_runs(&mut self) {
         let applied = Some(self.executor.applied());
@@ -292,6 +312,7 @@ impl<A: ChrApplication> Group<A> {
 const LEAD_MAX: u32 = 32;
 const SPARED_ROWS: u64 = 1024;
 const QUIET_AFTER: Nanos = Nanos::from_secs(1);
+const SLOW_WAKEUP_EVERY: Nanos = Nanos::from_secs(1);
 const REVIEW_EVERY: Nanos = Nanos::from_secs(1);
 /// A command adds a row with no fewer bytes than about twice this.
 const SURVEY_BYTES_FOR_A_ROW: u64 = 16;

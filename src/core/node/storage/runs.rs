@@ -49,6 +49,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             if is_outdated || group.runs.awaits_snapshot() {
                 outdated.push(id);
             }
+            group.recount_pinned_rows();
             group.survey_runs();
         }
         let with_runs = running.groups.iter().filter(|group| group.runs.hold().is_some());

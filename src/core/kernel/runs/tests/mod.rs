@@ -7,7 +7,7 @@ pub(crate) mod twins;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::Tuning;
+use super::{Space, Tuning};
 use crate::codec;
 use crate::types::Prng;
 use pantry::{Order, Pantry};
@@ -103,4 +103,45 @@ fn an_executor_without_a_node_refuses_an_entry_that_needs_rows_on_disk() {
     let entry = twins.commands_entry(&[put(1, 2, 1000)]);
     let halt = twins.tiered.apply(&entry, &mut Vec::new(), &mut crate::types::NoMarks).unwrap_err();
     assert!(halt.what.contains("on disk") && !halt.skippable);
+}
+
+#[test]
+fn commands_get_turns_while_too_many_runs_wait_for_a_long_merge() {
+    let mut twins = Twins::with_tuning(Pantry, "pantry", 0, Tuning { piece_bytes: 100, ..tuning_with(0) });
+    let run_count = |twins: &Twins<Pantry>| twins.tiered.state().cold.runs.len();
+    let mut keys = 0..;
+    while run_count(&twins) <= 64 {
+        if twins.tiered.state().hot_rows() == 0 {
+            twins.execute(&Vec::from_iter(keys.by_ref().take(200).map(|key| put(key, key, 1000))));
+        }
+        twins.build();
+    }
+    for _ in 0..2 {
+        twins.builder.note_commands();
+        twins.build();
+        twins.build();
+        assert!(twins.builder.holds_commands());
+        let change_count = twins.change_count;
+        while twins.builder.holds_commands() || twins.change_count < change_count + 60 {
+            twins.build();
+        }
+        assert!(run_count(&twins) > 64, "the merge has ended first");
+    }
+}
+
+#[test]
+fn only_a_full_disk_and_a_flood_of_rows_together_slow_the_timers() {
+    let mut twins = Twins::with_tuning(Pantry, "pantry", 0, tuning_with(10));
+    twins.execute(&Vec::from_iter((0..20).map(|key| put(key, key, 1000))));
+    twins.build_all();
+    for (batches, space, slows) in
+        [(1..2, Space::Nothing, false), (2..20, Space::ForMoves, true), (0..0, Space::Enough, false)]
+    {
+        for batch in batches {
+            twins.execute(&Vec::from_iter((0..1000).map(|index| put(batch * 1000 + index, index, 1000))));
+        }
+        twins.builder.space = space;
+        twins.build();
+        assert_eq!(twins.builder.slows_timers(), slows, "{space:?}");
+    }
 }

@@ -28,7 +28,7 @@ pub(crate) struct Twins<A: ChrApplication> {
     pub may_lag: bool,
     draw: Prng,
     tuning: Tuning,
-    builder: Builder,
+    pub(super) builder: Builder,
     cache: BlockCache,
     /// A change that is built, and waits while other entries overtake it.
     built: Option<Bytes>,
@@ -148,6 +148,7 @@ impl<A: ChrApplication> Twins<A> {
             0 => self.builder = Builder::default(),
             1 => self.restart(),
             2 => self.builder.move_below = self.head.op(),
+            3..=9 => self.recount_pins(3),
             _ => {}
         }
         for _ in 0..self.draw.below(12) {
@@ -157,6 +158,13 @@ impl<A: ChrApplication> Twins<A> {
 
     pub(crate) fn build_all(&mut self) {
         while self.build() {}
+    }
+
+    /// Counts the pinned rows again, as this many heartbeats would.
+    pub(crate) fn recount_pins(&mut self, heartbeats: u32) {
+        for _ in 0..heartbeats {
+            self.builder.recount_pins(self.tiered.tiered().unwrap(), self.head.op(), &self.tuning);
+        }
     }
 
     pub(crate) fn snapshot_bytes(&self) -> usize {
@@ -171,7 +179,7 @@ impl<A: ChrApplication> Twins<A> {
     }
 
     /// Returns false if there was nothing to do.
-    fn build(&mut self) -> bool {
+    pub(super) fn build(&mut self) -> bool {
         if let Some(payload) = self.built.take() {
             let entry = self.entry(StoredKind::Run, payload);
             self.archive.insert(entry.op(), entry.payload().clone());

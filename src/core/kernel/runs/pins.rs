@@ -1,0 +1,89 @@
+//! Counts the hot rows that a freeze must leave in memory. They are outside the budget, or each would cause another freeze.
+//!
+//! A row can become movable without a change in its table's size, as when a delivery is acknowledged. So the counts are
+//! taken again while they matter.
+
+use alloc::collections::BTreeMap;
+
+use super::row::{LANES, RowBatch, RowKey};
+use super::tiered::Tiered;
+use super::tuning::Tuning;
+use crate::types::Op;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Pins {
+    /// By table.
+    counts: BTreeMap<u64, Count>,
+    recount: Option<Recount>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Count {
+    rows: u64,
+    /// The applied op at the start of the last recount.
+    recounted_at: Op,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Recount {
+    table: u64,
+    lane: u8,
+    after: Option<RowKey>,
+    movable_rows: u64,
+}
+
+impl Pins {
+    pub(super) fn set(&mut self, table: u64, rows: u64) {
+        self.counts.insert(table, Count { rows, recounted_at: Op::GENESIS });
+        self.recount.take_if(|recount| recount.table == table);
+    }
+
+    /// Takes the pinned rows off the hot rows of each table.
+    pub(super) fn subtract(&mut self, state: &dyn Tiered, tables: &mut [(u64, u64)]) {
+        self.counts.retain(|id, count| count.rows > 0 && state.table(*id).is_some());
+        for (id, hot_rows) in tables {
+            if let Some(count) = self.counts.get_mut(id) {
+                count.rows = count.rows.min(*hot_rows);
+                *hot_rows -= count.rows;
+            }
+        }
+    }
+
+    /// Lists one batch of rows. Returns true if that has lowered a count.
+    pub(super) fn recount(&mut self, state: &dyn Tiered, applied: Op, tuning: &Tuning) -> bool {
+        let Some(mut recount) = self.recount.take().or_else(|| self.begin_recount(applied, tuning)) else {
+            return false;
+        };
+        while recount.lane < LANES && state.table(recount.table).is_some() {
+            let mut batch = RowBatch::after(recount.after, tuning);
+            state.list(recount.table, recount.lane, recount.after, &mut batch);
+            recount.movable_rows += batch.listed();
+            if batch.is_full() {
+                self.recount = Some(Recount { after: batch.last, ..recount });
+                return false;
+            }
+            recount.lane += 1;
+            recount.after = None;
+        }
+        let table = state.tables().into_iter().find(|(id, _)| *id == recount.table);
+        let pinned_rows = table.map_or(0, |(_, hot_rows)| hot_rows.saturating_sub(recount.movable_rows));
+        let count = self.counts.get_mut(&recount.table).filter(|count| pinned_rows < count.rows);
+        let Some(count) = count else { return false };
+        count.rows = pinned_rows;
+        true
+    }
+
+    fn begin_recount(&mut self, applied: Op, tuning: &Tuning) -> Option<Recount> {
+        let pinned_rows = self.counts.values().fold(0, |sum: u64, count| sum.saturating_add(count.rows));
+        if pinned_rows <= tuning.hot_rows_max? / NEGLIGIBLE_SHARE {
+            return None;
+        }
+        let outdated = self.counts.iter_mut().filter(|(_, count)| count.recounted_at < applied);
+        let (table, count) = outdated.min_by_key(|(_, count)| count.recounted_at)?;
+        count.recounted_at = applied;
+        Some(Recount { table: *table, lane: 0, after: None, movable_rows: 0 })
+    }
+}
+
+/// Pinned rows of up to the budget divided by this are not worth a recount.
+const NEGLIGIBLE_SHARE: u64 = 4;
