@@ -183,6 +183,8 @@ pub struct Fetched {
     pub stable_end: u64,
     /// Whole record batches.
     pub batches: Blob,
+    /// The number of the topic that was read. A topic that is created again has another.
+    pub topic_number: u32,
 }
 
 /// Finds an offset. The reply has it with its record's timestamp, which is -1 for the ends of the log.

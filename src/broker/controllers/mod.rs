@@ -20,6 +20,7 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::GroupId;
 
 use crate::api::internal::Refused;
+use crate::logs;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
 use crate::task::{TaskId, Tasks};
@@ -52,6 +53,7 @@ impl Controllers {
             coordinator::advertise,
             coordinator::record_heartbeats,
             kafka_offsets::run,
+            logs::read_ahead,
             compaction::history::probe,
         ] {
             tasks.spawn(shared, task, |ended| ended);

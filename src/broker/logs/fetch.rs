@@ -122,7 +122,13 @@ fn fetch_in_order(
                         *left = 0;
                     }
                     *takes_any &= batches.0.is_empty();
-                    Fetched { start: page.start, end: page.end, stable_end: page.stable_end, batches }
+                    Fetched {
+                        start: page.start,
+                        end: page.end,
+                        stable_end: page.stable_end,
+                        batches,
+                        topic_number: partition.topic.topic.number,
+                    }
                 })
             }
             Err(error) => Err(error.clone()),
@@ -233,6 +239,10 @@ fn read(
             return Ok(Next::Done);
         }
         room.is_full = room.bytes < BATCH_OVERHEAD && !room.takes_any;
+        // The answer does not wait for a read of records that it may have no room for.
+        if !room.is_full && pieces.iter().any(|piece: &Blob| !piece.0.is_empty()) {
+            room.is_full = cursor.defer(cx, group, &page.runs, room.bytes)?;
+        }
         if !room.is_full {
             let neighbours = later.iter().flatten().filter(|(partition, _)| partition.group == group);
             let runs =

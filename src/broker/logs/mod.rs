@@ -11,4 +11,4 @@ pub(crate) use directory::{describe, note_reachable};
 pub(crate) use fetch::fetch;
 pub(crate) use offsets::list_offset;
 pub(crate) use produce::produce;
-pub(crate) use scan::map_records;
+pub(crate) use scan::{map_records, read_ahead};

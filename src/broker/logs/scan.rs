@@ -7,7 +7,8 @@ use chronon_core::types::GroupId;
 
 use crate::records::Record;
 use crate::shared::CachedEntry;
-use crate::task::{Context, Next, Patience, Step, Value};
+use crate::task::{Catch, Context, Next, Patience, Step, Value};
+use crate::units::usize_of;
 
 /// A position in the runs of a page.
 #[derive(Clone, Copy, Default)]
@@ -57,6 +58,27 @@ impl Cursor {
         Ok(pieces)
     }
 
+    /// Leaves the next records to [`read_ahead`] and returns true, if they exceed `room_bytes` and are not cached.
+    pub(super) fn defer(
+        self,
+        cx: &mut Context<'_>,
+        group: GroupId,
+        runs: &[LogRun],
+        room_bytes: usize,
+    ) -> Step<bool> {
+        let Some(run) = self.rest(runs).filter(|run| self.taken == 0 && usize_of(run.bytes) > room_bytes)
+        else {
+            return Ok(false);
+        };
+        cx.once(|shared| {
+            let is_missing = shared.payloads.holder(group, run.stored).is_none();
+            if is_missing {
+                shared.read_ahead.offer(&mut shared.scheduler, group, run);
+            }
+            is_missing
+        })
+    }
+
     /// Returns the unread part of the current run.
     fn rest(self, runs: &[LogRun]) -> Option<LogRun> {
         let mut rest = *runs.get(self.run)?;
@@ -75,6 +97,20 @@ impl Cursor {
         }
         (rest, holder)
     }
+}
+
+/// Reads records into the cache while their consumers are busy with the previous ones.
+pub(crate) fn read_ahead(cx: &mut Context<'_>) -> Step<()> {
+    cx.repeat((), |cx, ()| {
+        match cx.once(|shared| shared.read_ahead.runs.pop_front())? {
+            // The fetch that needs these records repeats a failed read, and reports its failure.
+            Some((group, run)) => {
+                _ = cx.holder(group, run.stored, [(run.stored, run.count)], Patience::Short).catch()?;
+            }
+            None => cx.await_read_ahead()?,
+        }
+        Ok(Next::Again)
+    })
 }
 
 /// Returns the offset and the location of a run's event.

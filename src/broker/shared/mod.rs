@@ -8,6 +8,7 @@ mod heartbeats;
 mod map;
 mod payloads;
 mod prompt_claims;
+mod read_ahead;
 mod responses;
 mod usage;
 
@@ -37,6 +38,7 @@ pub(crate) use catalog::{Catalog, Placement};
 use map::MapCopy;
 pub(crate) use payloads::{CachedEntry, PayloadCache, UPCOMING_MAX};
 use prompt_claims::PromptClaims;
+use read_ahead::ReadAhead;
 pub(crate) use responses::Responses;
 pub(crate) use usage::{Footprint, Reservation, Usage, Usages};
 
@@ -57,6 +59,7 @@ pub(crate) struct Shared {
     /// The number of surveys of the local partitions so far, and the last one.
     pub survey: (u64, Arc<Vec<GroupSurvey>>),
     pub payloads: PayloadCache,
+    pub read_ahead: ReadAhead,
     pub responses: Responses,
     pub backup_names: BackupNames,
     pub zones: Zones,
@@ -123,6 +126,7 @@ impl Shared {
             reservations: SortedMap::new(),
             survey: Default::default(),
             payloads: PayloadCache::new(config.buffers.cache),
+            read_ahead: ReadAhead::default(),
             responses: Responses::new(&config),
             backup_names: BackupNames::default(),
             zones: Zones::default(),
@@ -152,6 +156,7 @@ impl Shared {
     pub(crate) fn forget_logs(&mut self) {
         self.catalog = Catalog::default();
         self.payloads = PayloadCache::new(self.config.buffers.cache);
+        self.read_ahead.runs.clear();
         self.tracking_fates = SortedSet::new();
         self.tagged_groups = SortedSet::new();
         self.placed.forget_catalog_op();
@@ -248,6 +253,7 @@ impl Shared {
             ("changing endpoints", self.changing_endpoints.len()),
             ("claim commands", self.prompt_claims.len()),
             ("moving schedules", self.moving_schedules.len()),
+            ("runs to read ahead", self.read_ahead.runs.len()),
             ("staged acknowledgements", self.staged_acks.len()),
         ];
         [own, self.router.holdings(), self.responses.holdings()].concat()

@@ -70,6 +70,16 @@ impl Context<'_> {
         self.read_cached((group, first), events.map(|stored| (stored, 1)), Patience::Full, |_| Some(()))
     }
 
+    /// Waits until a Kafka fetch has left a run to be read ahead.
+    #[track_caller]
+    pub(crate) fn await_read_ahead(&mut self) -> Step<()> {
+        let start = |shared: &mut Shared, waiter| {
+            shared.read_ahead.reader = Some(waiter);
+            None
+        };
+        self.wait(start, |_, _| ())
+    }
+
     #[track_caller]
     fn read_cached<T: Value>(
         &mut self,

@@ -56,7 +56,14 @@ pub(super) async fn fetch(session: &Session, version: i16, request: FetchRequest
         }
     };
     // The broker reads by name, so it may have read the successor of a deleted topic.
-    let ids = if version >= FETCH_BY_ID_VERSION && results.len() > 0 {
+    let asked = request.topics.iter().zip(&names).filter(|(_, name)| name.is_ok());
+    let asked_ids = asked.flat_map(|(topic, _)| topic.partitions.iter().map(|_| topic.topic_id));
+    let is_confirmed = asked_ids.zip(results.as_slice()).all(|(id, result)| {
+        result
+            .as_ref()
+            .is_ok_and(|fetched| ids::topic_by_number(session.node.cluster, fetched.topic_number) == id)
+    });
+    let ids = if version >= FETCH_BY_ID_VERSION && !is_confirmed {
         let names = names.iter().flatten().map(ToString::to_string).collect();
         Some(current_ids(session, names).await.map_err(|refused| Family::Read.failure(refused).code))
     } else {

@@ -18,7 +18,7 @@ use chronon_core::types::Nanos;
 
 use super::super::super::names::{BAD_SETTING, START_MS};
 use super::super::ledger::{Author, Transaction};
-use super::super::logs::Place;
+use super::super::logs::{Place, number_of};
 use super::super::rights::Viewer;
 use super::Judge;
 use crate::time::WorldTime;
@@ -339,6 +339,7 @@ impl Judge<'_> {
         let has_bounds = pages.iter().any(|page| {
             (page.start, page.stable_end, page.end) == (fetched.start, fetched.stable_end, fetched.end)
         });
+        let has_bounds = has_bounds && fetched.topic_number == number_of(place.id);
         self.expect(has_bounds, || format!("the bounds of partition {}, not {fetched:?}", place.id));
         let stored: SortedMap<u64, Stored> = pages.iter().flat_map(records_of).collect();
         let mut offsets = Vec::new();
