@@ -53,6 +53,24 @@ class Records(KafkaCase):
             with self.subTest(name), self.refused("INVALID_RECORD"):
                 self.send(self.producer(), key=key, headers={name: "moved"})
 
+    def test_native_meta_cannot_pass_for_a_header_that_cancels(self):
+        self.create()
+        meta = {"Chronon-Cancel": "victim", "chronon-reschedule": "victim", "plain": "kept"}
+        self.node.api.post(f"/v1/topics/{self.name}/events", {"payload": "p", "meta": meta}, 201)
+        self.assertEqual([name for name, _ in self.take(1)[0].headers()], ["plain", "chronon-event-id"])
+
+    def test_a_batch_whose_ids_exceed_a_command_is_too_large(self):
+        self.create()
+        limits = {"batch_num_messages": 65536, "batch_size": 16_000_000, "message_max_bytes": 16_000_000}
+        producer = self.producer(linger_ms=60_000, compression_type="zstd", **limits)
+        producer.list_topics(self.name, WAIT)
+        errors = set()
+        for number in range(40_000):
+            headers = {"chronon-id": f"{number:0128}"}
+            producer.produce(self.name, headers=headers, partition=0, on_delivery=lambda error, _: errors.add(error))
+        self.assertEqual(producer.flush(WAIT), 0)
+        self.assertEqual({error and error.name() for error in errors}, {"MSG_SIZE_TOO_LARGE"})
+
     def test_log_append_time_replaces_the_timestamp(self):
         self.create_with("message.timestamp.type", "LogAppendTime")
         self.send(self.producer(), timestamp=1234)

@@ -48,12 +48,11 @@ pub(crate) fn produce(
     let append_time = settings.has_append_time().then(|| cx.wall_ms()).transpose()?;
     let checks: Arc<[Result<Checked, LogError>]> = cx.once(|_| {
         let checks = call.batches.iter().enumerate().map(|(index, produced)| {
-            Ok(Checked {
-                index,
-                transaction: check(produced, &settings, open.clone())?,
-                stamped: append_time.map(|time| produced.stamped(time)).transpose()?,
-                changes: produced.changes(partition.topic.topic.partitions > 1)?,
-            })
+            let transaction = check(produced, &settings, open.clone())?;
+            let stamped = append_time.map(|time| produced.stamped(time)).transpose()?;
+            let changes = produced.changes(partition.topic.topic.partitions > 1)?;
+            produced.check_command_size(&changes)?;
+            Ok(Checked { index, transaction, stamped, changes })
         });
         checks.collect()
     })?;

@@ -9,7 +9,7 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::internal::{EventData, OptionalFields};
 use chronon_core::events::{Due, EventName, KEY_BYTES_MAX, MarkedRecord};
 
-use super::produced::{DELAY_HEADER, DUE_HEADER, ID_HEADER, is_header};
+use super::produced::{DELAY_HEADER, DUE_HEADER, ID_HEADER, is_change_header, is_header};
 use super::record::{Headers, Record};
 use crate::units::usize_of;
 
@@ -47,7 +47,13 @@ pub(crate) fn with_record<T>(event: &EventData, due_ms: i64, read: impl FnOnce(&
         let value = Some(payload).filter(|payload| record.value.is_some() || !payload.is_empty());
         return read(&scheduled_view(Record { value, ..record }, due_ms, &mut buffer));
     }
-    let is_hidden = |name: &str| name.starts_with('\0') || is_own(name.as_bytes()) || name == EVENT_ID_HEADER;
+    // An application that copies the headers to its output would otherwise cancel or move a record there.
+    let is_hidden = |name: &str| {
+        name.starts_with('\0')
+            || is_own(name.as_bytes())
+            || is_change_header(name.as_bytes())
+            || name == EVENT_ID_HEADER
+    };
     let meta = event.meta.iter().filter(|(name, _)| !is_hidden(name));
     let pairs =
         meta.map(|(name, value)| (name.as_str(), value)).chain([(EVENT_ID_HEADER, &event.name.message_id)]);

@@ -1,7 +1,9 @@
 //! Verifies a producer's batch, and reads its scheduling headers.
 
 use bytes::Bytes;
+use chronon_core::codec;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::consensus::Limits;
 use chronon_core::events::internal::RecordChange;
 use chronon_core::events::{Due, EventName, MarkedRecord, RecordBatch, ordering_hash};
 
@@ -116,6 +118,17 @@ impl ProducedBatch {
             changes.push(RecordChange { item, event, due });
         }
         Ok(changes)
+    }
+
+    /// A command holds the ids of a batch without compression, so a small batch can exceed its limit.
+    pub(crate) fn check_command_size(&self, changes: &[RecordChange]) -> Result<(), BatchError> {
+        let bytes_max = usize_of(Limits::default().command_bytes_max);
+        if self.bytes() > bytes_max && codec::encode(&(&self.batch, changes)).len() > bytes_max {
+            return Err(BatchError::TooLarge(format!(
+                "the batch and its uncompressed message ids have more than {bytes_max} bytes; send smaller batches"
+            )));
+        }
+        Ok(())
     }
 
     /// Returns the batch with this timestamp for all records, as `LogAppendTime` asks.
@@ -249,6 +262,10 @@ fn is_misspelled(name: &[u8]) -> bool {
 /// Compares a name with one of Chronon's. Another case must not deliver a record early.
 pub(super) fn is_header(name: &[u8], own: &str) -> bool {
     name.eq_ignore_ascii_case(own.as_bytes())
+}
+
+pub(super) fn is_change_header(name: &[u8]) -> bool {
+    is_header(name, CANCEL_HEADER) || is_header(name, RESCHEDULE_HEADER)
 }
 
 /// The header with a record's due time, in milliseconds since the Unix epoch.
