@@ -67,6 +67,7 @@ pub(crate) async fn serve(
             biased;
             close = session.closing.wait() => close.clone(),
             Err(close) = reader.run(queue) => close,
+            never = apis::renew_leases(&session) => match never {},
         };
         if !matches!(close, Close::Gone(_)) {
             last.set(Some(close.clone()));

@@ -3,6 +3,7 @@
 import tempfile
 import time
 
+import confluent_kafka as ck
 import ed25519
 from kafka_case import WAIT, KafkaCase, kafka_node, sized, string
 from nodes import chronon, until
@@ -115,6 +116,26 @@ class Sasl(ProtectedCase):
             self.take(1, member)
         self.api.post("/v1/topics/hidden/events", {"id": "a"}, 201)
         self.assertEqual(list(self.admin(**reader).list_topics(timeout=WAIT).topics), [self.name])
+
+    def test_a_share_member_gets_the_topic_that_it_may_consume_beside_one_that_it_may_not(self):
+        other = f"{self.name}-other"
+        self.api.put(f"/v1/topics/{other}", {})
+        self.send(self.producer(**sasl(self.root)), b"job")
+        rights = [{"action": "consume", "topics": self.name}, {"action": "publish", "topics": other}]
+        settings = self.settings({"group_id": "g"} | sasl(self.token("consume", rights=rights)))
+        member = self.enterContext(ck.ShareConsumer(settings))
+        member.subscribe([self.name, other])
+        values = []
+
+        def has_record():
+            try:
+                values.extend(record.value() for record in member.poll(0.1))
+            except ck.KafkaException as error:
+                self.assertIn(f"{other} [", str(error))
+            return values
+
+        until(has_record)
+        self.assertEqual(values, [b"job"])
 
     def test_an_anonymous_client_gets_only_a_few_small_greetings(self):
         self.assertIsNone(self.raw().ask(*METADATA))

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    ClaimRecords, CreateLog, DescribeKafkaGroup, Fetch, FetchFrom, InitProducer, JoinKafkaGroup,
+    ClaimRecords, CreateLog, Delivered, DescribeKafkaGroup, Fetch, FetchFrom, InitProducer, JoinKafkaGroup,
     KafkaHeartbeat, Produce, SyncKafkaGroup,
 };
 use chronon_broker::kafka::{Code, ShareSession};
@@ -63,6 +63,11 @@ pub(super) fn share_records(site: &mut Site) -> Result<(), String> {
     let deliveries = site.call(&claim)?.claimed.deliveries;
     expect("the acquired records", deliveries.len(), 4)?;
     session.acquire(&deliveries);
+    expect("the renewals for short ack timeouts", session.renewals().len(), 0)?;
+    session.acquire(&[Delivered { ack_timeout: Nanos::from_secs(7200), ..deliveries[0].clone() }]);
+    let renewals = session.renewals();
+    expect("the renewals for a long ack timeout", renewals.len(), 1)?;
+    expect("the results of a renewal", site.call(&renewals[0])?.results.len(), 0)?;
     let partition = (deliveries[0].partition.topic.topic.number, 0);
     expect(
         "offsets that are not held",

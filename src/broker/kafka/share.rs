@@ -6,11 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronon_core::events::{BATCH_MAX, Disposition, Settlement};
 
 use super::codes::Code;
-use crate::api::internal::{Delivered, Membership, Settle, SharePartition};
+use crate::api::internal::{Delivered, Membership, Settle, SharePartition, WORKER_LEASE_MAX};
 use crate::units::{u64_of, usize_of};
 
 #[derive(Debug, Default)]
@@ -20,6 +21,8 @@ pub struct ShareSession {
     partitions: BTreeSet<SharePartition>,
     /// The settlements that would release the deliveries, by partition and offset.
     held: BTreeMap<(SharePartition, u64), (Arc<Membership>, Settlement)>,
+    /// True once the ack timeout of a delivery has exceeded the lease of its member.
+    outlasts_leases: bool,
 }
 
 /// Consecutive offsets, with Kafka's type of acknowledgement for all of them or for each.
@@ -30,6 +33,7 @@ impl ShareSession {
     pub const OPENING: i32 = 0;
     /// The epoch of a request that closes it.
     pub const CLOSING: i32 = -1;
+    pub const RENEW_EVERY: Duration = Duration::from_secs(60);
 
     /// Begins a request.
     ///
@@ -70,7 +74,8 @@ impl ShareSession {
     /// Notes the deliveries of a fetch. A member that never acknowledges loses its earlier ones.
     pub fn acquire(&mut self, deliveries: &[Delivered]) {
         while self.held.len() + deliveries.len() > usize_of(BATCH_MAX) && self.held.pop_first().is_some() {}
-        for Delivered { partition, membership, delivery, .. } in deliveries {
+        for Delivered { partition, membership, delivery, ack_timeout, .. } in deliveries {
+            self.outlasts_leases |= *ack_timeout > WORKER_LEASE_MAX;
             let seq = delivery.grant.seq;
             let release = Settlement {
                 seq,
@@ -113,6 +118,14 @@ impl ShareSession {
             (membership, Settlement { disposition, ..release })
         });
         Ok(calls_of(&Vec::from_iter(settled)).pop())
+    }
+
+    /// Returns the calls that keep the deliveries until their ack timeouts. Make them every [`Self::RENEW_EVERY`].
+    pub fn renewals(&self) -> Vec<Settle> {
+        let mut calls =
+            calls_of(&Vec::from_iter(self.held.values().filter(|_| self.outlasts_leases).cloned()));
+        calls.iter_mut().for_each(|call| call.settlements.clear());
+        calls
     }
 
     /// Ends the session. Returns the calls that release its deliveries.

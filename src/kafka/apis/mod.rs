@@ -23,6 +23,7 @@ use crate::errors::Close;
 use crate::session::Session;
 use crate::wire::{Head, Request};
 pub(crate) use commits::Commits;
+pub(crate) use share_records::renew_leases;
 
 /// Serves a request, and returns the frame of its answer.
 pub(crate) async fn answer(session: &Session, head: &Head, request: Request) -> Result<Vec<u8>, Close> {

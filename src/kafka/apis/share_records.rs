@@ -1,6 +1,7 @@
 //! ShareFetch and ShareAcknowledge, as the claims and settlements of a native consumer group.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::time::Duration;
 
 use chronon_broker::api::internal::{ClaimRecords, ClaimedRecords, SharePartition};
@@ -15,6 +16,7 @@ use kafka_protocol::messages::{
     GroupId, ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse,
 };
 use kafka_protocol::protocol::StrBytes;
+use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::records::CALLS_MAX;
@@ -91,17 +93,8 @@ async fn serve_fetch(session: &Session, request: &ShareFetchRequest) -> Result<S
     } else if request.max_records > 0 && request.max_bytes > 0 && !partitions.is_empty() {
         let count = request.max_records.cast_unsigned().min(CLAIM_MAX);
         let wait = Duration::from_millis(request.max_wait_ms.clamp(0, WAIT_MS_MAX).cast_unsigned().into());
-        let result = claim(
-            session,
-            ClaimRecords { topics: Vec::new(), partitions: partitions.clone(), group, worker, count, wait },
-        )
-        .await;
-        for &(number, position) in partitions.iter().filter(|_| result.is_err()) {
-            let part = parts.of(ids::topic_by_number(session.node.cluster, number), position.cast_signed());
-            part.error_code = code(&result);
-            part.error_message = message(&result);
-        }
-        let records = result.unwrap_or_default();
+        let call = ClaimRecords { topics: Vec::new(), partitions, group, worker, count, wait };
+        let records = claim_where_allowed(session, call, &mut parts).await;
         let timeout_ms = records
             .claimed
             .deliveries
@@ -134,6 +127,32 @@ fn enter(
         .ok_or(Code::InvalidRequest)?;
     session.share.borrow_mut().enter(group, member, epoch)?;
     Ok((group.to_string(), member.to_string()))
+}
+
+/// The broker denies a whole claim for one topic. As in Kafka, only the partitions of that topic get the error.
+async fn claim_where_allowed(session: &Session, mut call: ClaimRecords, parts: &mut Parts) -> ClaimedRecords {
+    let is_denial = |result: &Result<ClaimedRecords, Failure>| {
+        result.as_ref().is_err_and(|failure| failure.code == Code::TopicAuthorizationFailed)
+    };
+    let mut result = claim(session, call.clone()).await;
+    if is_denial(&result) {
+        let partitions = std::mem::take(&mut call.partitions);
+        for of_topic in partitions.chunk_by(|one, next| one.0 == next.0) {
+            // No partition has this position, so the call only checks the right.
+            let probe = vec![(of_topic[0].0, u32::MAX)];
+            let verdict =
+                claim(session, ClaimRecords { partitions: probe, wait: Duration::ZERO, ..call.clone() })
+                    .await;
+            if is_denial(&verdict) {
+                parts.note_failure(session, of_topic, &verdict);
+            } else {
+                call.partitions.extend(of_topic);
+            }
+        }
+        result = claim(session, call.clone()).await;
+    }
+    parts.note_failure(session, &call.partitions, &result);
+    result.unwrap_or_default()
 }
 
 /// Adds the names of the call's topics, and makes it.
@@ -200,6 +219,19 @@ async fn settle(
     })
 }
 
+/// Keeps the records of the connection's member for as long as the connection lasts.
+pub(crate) async fn renew_leases(session: &Session) -> Infallible {
+    loop {
+        sleep(ShareSession::RENEW_EVERY).await;
+        let renewals = session.share.borrow().renewals();
+        for renewal in renewals {
+            if let Err(error) = session.call(renewal).await {
+                tracing::debug!(%error, "cannot renew the lease of a share member; the next renewal follows in a minute");
+            }
+        }
+    }
+}
+
 async fn close(session: &Session) {
     let releases = session.share.borrow_mut().close();
     for release in releases {
@@ -220,6 +252,19 @@ impl Parts {
             part.current_leader = part.current_leader.with_leader_id(-1).with_leader_epoch(-1);
             part
         })
+    }
+
+    fn note_failure(
+        &mut self,
+        session: &Session,
+        partitions: &[SharePartition],
+        result: &Result<ClaimedRecords, Failure>,
+    ) {
+        for &(number, position) in partitions.iter().filter(|_| result.is_err()) {
+            let part = self.of(ids::topic_by_number(session.node.cluster, number), position.cast_signed());
+            part.error_code = code(result);
+            part.error_message = message(result);
+        }
     }
 
     fn add_records(&mut self, session: &Session, records: &ClaimedRecords) {
