@@ -124,11 +124,15 @@ fn clean(cx: &mut Context<'_>, partition: &Partition, last: Option<&Blocked>) ->
 impl Pass<'_> {
     /// Returns true if enough of the log is dirty, or the first dirty record is old.
     fn is_due(&self, cx: &mut Context<'_>, head: &StablePage) -> Step<bool> {
-        let page = topics::read_log(
-            cx,
-            self.partition.group,
-            topics::log_read(self.partition, head.cleaning.below, 1),
-        )?;
+        let read = topics::log_read(self.partition, head.cleaning.below, 1);
+        let mut page = topics::read_log(cx, self.partition.group, read)?;
+        // A page of expired records is empty.
+        if page.runs.is_empty() && page.next < head.stable_end {
+            page = cx.repeat(page, |cx, page| {
+                *page = self.page(cx, page.next)?;
+                Ok(Next::again_if(page.runs.is_empty() && page.next < head.stable_end))
+            })?;
+        }
         Ok(page.runs.first().is_some_and(|first| {
             let is_much =
                 (page.end - first.seq).saturating_mul(1000) >= page.kept * self.settings.dirty_permille();
