@@ -128,7 +128,7 @@ struct Reference {
     holder: Holder,
     stored: Stored,
     bytes: u32,
-    /// True for a settled event of a queue.
+    /// True for a settled event of a queue that no Kafka group has yet to read.
     ended: bool,
     /// True if object storage serves it.
     is_covered: bool,
@@ -170,7 +170,9 @@ impl Partition {
             holder: Holder::Ready { seq },
             stored: record.stored,
             bytes: record.bytes,
-            ended: ended && self.config.retention() != Retention::Log,
+            ended: ended
+                && self.config.retention() != Retention::Log
+                && self.log.hold.from.is_none_or(|from| seq < from),
             is_covered: is_covered(&event),
         });
         recurring.chain(scheduled).chain(ready)

@@ -15,7 +15,7 @@ use crate::types::{Op, Timestamp};
 
 impl Fixture {
     /// Returns the references to entries below `op`.
-    fn held(&self, op: u64) -> Vec<Held> {
+    pub(super) fn held(&self, op: u64) -> Vec<Held> {
         match self.state.view(&EventsQuery::Held { below: Op::new(op), after: None }) {
             EventsView::Held { held, next: None } => held,
             other => panic!("{other:?}"),

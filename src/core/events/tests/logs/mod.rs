@@ -5,11 +5,12 @@ mod large;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::{Fixture, event, options};
+use super::{Fixture, event, options, settlement};
+use crate::events::api::log_command::HoldChange;
 use crate::events::{
-    AppendError, Due, EventsCommand, EventsState, LogAnswer, LogCommand, LogId, LogRead, MarkedRecord,
-    MemberId, Mode, ProducerSequence, Published, RecordBatch, Refusal, StagedAck, StagedPart, TopicConfig,
-    snapshot,
+    AppendError, Disposition, Due, EventsCommand, EventsState, LogAnswer, LogCommand, LogId, LogRead,
+    MarkedRecord, MemberId, Mode, ProducerSequence, Published, RecordBatch, Refusal, StagedAck, StagedPart,
+    TopicConfig, snapshot,
 };
 use crate::kernel::Cursor;
 use crate::types::{Blob, Nanos};
@@ -166,4 +167,16 @@ fn compaction_keeps_the_start_and_gives_tombstones_their_grace() {
     assert_eq!(fixture.run(compact()), LogAnswer::Compacted(Some(2)));
     fixture.pass(1000);
     assert_eq!((fixture.run(compact()), fixture.bounds()), (LogAnswer::Compacted(None), (0, 1, 3)));
+}
+
+#[test]
+fn archive_compaction_may_not_drop_what_a_kafka_group_has_yet_to_read() {
+    let mut fixture = fixture();
+    fixture.attach("g", 1, 2, options(Mode::Shared));
+    for (seq, id) in [(0, "read"), (1, "unread")] {
+        fixture.publish(id, "", Due::In(0));
+        fixture.settle("g", 1, vec![settlement(seq, 1, Disposition::Ack)]).unwrap();
+    }
+    fixture.run(LogCommand::Hold { log: log(), change: HoldChange::Set(Some(1)), revision: 1 });
+    assert_eq!(Vec::from_iter(fixture.held(1000).iter().map(|held| held.ended)), [true, false]);
 }
