@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
-use chronon_core::events::{EventsQuery, EventsView, KeptFrom, KeptView};
+use chronon_core::events::{EventsQuery, EventsView, FateQuery, FateView, KeptFrom, KeptView};
+use chronon_core::model::Retention;
 use chronon_core::types::Timestamp;
 
 use crate::api::internal::{
@@ -26,6 +27,8 @@ struct Cursor {
     from: KeptFrom,
     /// The last page, and the number of its rows that were taken.
     page: Option<(Arc<EventsView>, usize)>,
+    /// The rows from this sequence number on are ignored. See [`refill_stable`].
+    stable_end: u64,
     /// True while a tail passes over the partition.
     is_down: bool,
 }
@@ -141,7 +144,7 @@ pub(crate) fn sync(cx: &mut Context<'_>, call: CallId, request: &SyncPartition) 
     cx.repeat((request.from_seq, request.bytes_max), |cx, (next_seq, room)| {
         cx.await_window(call)?;
         let mut cursor = Cursor::new(partition.clone(), KeptFrom::Seq(*next_seq));
-        refill(cx, std::slice::from_mut(&mut cursor))?;
+        refill_stable(cx, std::slice::from_mut(&mut cursor))?;
         let ((_, bytes), events) = cx.collect((PageSize::default(), 0), |cx, (size, bytes), events| {
             let Some(row) = cursor.rows().get(events.len()) else { return Ok(Next::Done) };
             cx.prefetch(partition.group, cursor.rows()[events.len()..].iter().map(|row| row.stored))?;
@@ -228,7 +231,7 @@ impl Tailing {
 
     /// Returns `Next::Done` if the tail has caught up with the partitions that are up.
     fn send_next(&mut self, cx: &mut Context<'_>, call: CallId, is_poll: bool) -> Step<Next> {
-        refill(cx, &mut self.cursors)?;
+        refill_stable(cx, &mut self.cursors)?;
         if is_poll {
             self.polled_at = cx.now()?;
         }
@@ -242,13 +245,15 @@ impl Tailing {
 
 impl Cursor {
     fn new(partition: Partition, from: KeptFrom) -> Self {
-        Self { partition, from, page: None, is_down: false }
+        Self { partition, from, page: None, stable_end: u64::MAX, is_down: false }
     }
 
     /// Returns the rows that were read and not taken.
     fn rows(&self) -> &[KeptView] {
         match self.page.as_ref().map(|(view, taken)| (&**view, *taken)) {
-            Some((EventsView::Kept { rows, .. }, taken)) => &rows[taken..],
+            Some((EventsView::Kept { rows, .. }, taken)) => {
+                &rows[taken..rows.partition_point(|row| row.seq < self.stable_end)]
+            }
             _ => &[],
         }
     }
@@ -269,14 +274,41 @@ impl Cursor {
 
     /// Returns true if the last page is used up and more may follow.
     fn needs_page(&self) -> bool {
-        let has_more =
-            |(view, _): &(Arc<EventsView>, _)| matches!(**view, EventsView::Kept { is_end: false, .. });
+        let has_more = |(view, _): &(Arc<EventsView>, _)| {
+            let is_stable = |row: &KeptView| row.seq < self.stable_end;
+            matches!(&**view, EventsView::Kept { rows, is_end: false } if rows.last().is_none_or(is_stable))
+        };
         !self.is_down && self.page.as_ref().is_none_or(has_more) && self.rows().is_empty()
     }
 }
 
 fn outage_of(cx: &mut Context<'_>, cursors: &[Cursor]) -> Step<Outage> {
     cx.scope(|cx| Outage::among(cx, &Vec::from_iter(cursors.iter().map(|cursor| cursor.partition.clone()))))
+}
+
+/// Like [`refill`], but ends each page of a log at its first open transaction. A page leaves out the records of such a
+/// transaction, so a reader that went on behind them would never see them.
+fn refill_stable(cx: &mut Context<'_>, cursors: &mut [Cursor]) -> Step<()> {
+    let is_log = |cursor: &Cursor| cursor.partition.topic.topic.config.retention() == Retention::Log;
+    let mut logs = Vec::from_iter(cursors.iter_mut().filter(|cursor| cursor.needs_page() && is_log(cursor)));
+    if !logs.is_empty() {
+        let ends = cx.query_each(
+            &logs,
+            |Cursor { partition, .. }| {
+                let reads = vec![topics::log_read(partition, 0, 0)];
+                (partition.group, BuiltinQuery::fates(&FateQuery::Logs { reads, bytes_max: 0 }))
+            },
+            |view| match view.fates().and_then(FateView::into_log_pages).as_deref() {
+                Some([head]) => Ok(if head.is_deleted { u64::MAX } else { head.stable_end }),
+                _ => Err(Refused::unexpected(&view)),
+            },
+        )?;
+        for (cursor, end) in logs.iter_mut().zip(ends.iter()) {
+            cursor.page = None;
+            cursor.stable_end = *end;
+        }
+    }
+    refill(cx, cursors)
 }
 
 /// Reads the next page of each cursor that needs one.

@@ -145,6 +145,10 @@ impl Judge<'_> {
                 self.add_kept(&mut expected, &synced.topic, "", |place, row, _| {
                     place.id == synced.id && row.seq >= call.from_seq
                 });
+                // A sync ends at an open transaction, because the next one would begin behind its records.
+                for page in self.window.pages(&synced).iter().filter(|page| page.stable_end < page.end) {
+                    expected.required.retain(|row| row.rank.2 < page.stable_end);
+                }
                 payload_bytes >= call.bytes_max
             }
             _ => unreachable!("only these calls replay"),
