@@ -1,6 +1,9 @@
 """Key compaction, retention, and backups of logs."""
 
+import json
 import tempfile
+import time
+import urllib.request
 
 import confluent_kafka as ck
 import nodes
@@ -59,3 +62,42 @@ class Logs(KafkaCase):
         restored = admin.describe_configs([topic])[topic].result(WAIT)
         self.assertEqual({key: restored[key].value for key in settings}, settings)
         self.assertEqual(self.node.api.get(f"/v1/topics/{self.name}/events/later")["state"], "scheduled")
+
+    def test_a_restore_keeps_the_uncompressed_records_that_fit_the_limit_of_bytes(self):
+        self.create_with({"retention.bytes": "50000"})
+        producer = self.producer(linger_ms=100)
+        for number in range(1500):
+            producer.produce(self.name, b"v", key=b"%d" % number, headers={"h": "value"})
+        self.assertEqual(producer.flush(WAIT), 0)
+        kept = self.contents()
+        self.assertEqual(len(kept), 1500)
+
+        file = f"{self.enterContext(tempfile.TemporaryDirectory())}/backup"
+        self.command("cluster", "backup", file, f"--topic={self.name}")
+        self.use(kafka_node(self.addCleanup))
+        self.command("cluster", "restore", file)
+        self.assertEqual(self.contents(), kept)
+
+    def test_an_expired_record_does_not_stop_key_compaction(self):
+        self.create_with({"cleanup.policy": "compact", "min.compaction.lag.ms": "1000"})
+        self.command("publish", self.name, "expires", "--key=other", "--ttl=100ms")
+        producer = self.producer()
+        for value in [b"1", b"2"]:
+            self.send(producer, value, key=b"k")
+        nodes.until(lambda: [record[2] for record in self.contents()] == [b"2"])
+
+    def test_a_tail_gets_a_transaction_that_a_later_record_has_overtaken(self):
+        self.create_with({})
+        slow, prompt = self.producer(transactional_id=self.name), self.producer()
+        slow.init_transactions(WAIT)
+        slow.begin_transaction()
+        self.send(slow, b"first")
+        self.send(prompt, b"second")
+        url = f"http://{self.node.address('http')}/v1/topics/{self.name}/tail?from=earliest"
+        with urllib.request.urlopen(url, timeout=WAIT) as stream:
+            # A tail that ignored the transaction would send the second record in this time.
+            time.sleep(0.5)
+            slow.commit_transaction(WAIT)
+            self.send(prompt, b"third")
+            payloads = (json.loads(line[5:])["payload"] for line in stream if line.startswith(b"data:"))
+            self.assertEqual([next(payloads), next(payloads)], ["first", "second"])

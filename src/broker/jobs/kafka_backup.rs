@@ -188,9 +188,14 @@ pub(super) fn restore(
                 events: Vec::new(),
                 end,
             })?;
-            admin::truncate(cx, &TruncateLog { partition, below: Some(start) })?
-                .map(drop)
-                .map_err(|error| error.to_string())
+            let kept_from = admin::truncate(cx, &TruncateLog { partition, below: Some(start) })?;
+            if kept_from.as_ref().is_ok_and(|kept_from| *kept_from > start) {
+                let topic = &found[0].topic.name;
+                progress.notices.add(&format!(
+                    "the retention of topic {topic} has already removed some of its restored records"
+                ));
+            }
+            kept_from.map(drop).map_err(|error| error.to_string())
         }
         KafkaRecord::Offsets { group, mut offsets } => {
             for (partition, committed) in &mut offsets {

@@ -44,11 +44,11 @@ impl Savings {
 
     /// Spares a restored record the bytes beside its value. They take more as an event's fields than they did in its batch.
     pub(in crate::events) fn add_restored(&mut self, seq: u64, field_bytes: u64) {
-        if let Some(mut saving) = self.pages.get(&(seq / PAGE)).copied() {
-            saving.expanded_bytes += field_bytes;
-            saving.saved_bytes += field_bytes;
-            self.set(saving);
-        }
+        let page = seq / PAGE;
+        let mut saving = self.pages.get(&page).copied().unwrap_or(Saving { page, ..Saving::default() });
+        saving.expanded_bytes += field_bytes;
+        saving.saved_bytes += field_bytes;
+        self.set(saving);
     }
 
     /// Takes the share of an event that leaves the backlog.

@@ -176,7 +176,11 @@ impl Partition {
                 self.restore((restored, statuses), fields, Stored { item, ..first }, moment, agenda)?.into(),
             );
             self.log.times.note(seq, *timestamp);
-            if let Some(ready) = self.backlog.get_in_memory(seq) {
+            let is_record = fields.row(item).is_some_and(|row| row.fields.kafka_record.is_some());
+            if is_record
+                && self.retains_as_kafka()
+                && let Some(ready) = self.backlog.get_in_memory(seq)
+            {
                 let value_bytes = u64_of(restored.event.payload.as_slice().len());
                 self.backlog.savings.add_restored(seq, u64::from(ready.record.bytes) - value_bytes);
             }
