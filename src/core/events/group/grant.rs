@@ -1,5 +1,6 @@
 //! Assignment of buffered events to the members of a consumer group, by credits and ordering keys.
 
+use alloc::vec::Vec;
 use core::ops::Bound;
 
 use super::flows::Place;
@@ -45,6 +46,8 @@ impl Group {
     /// Members are served round-robin. Each gets its share as one consecutive run, because
     /// neighbouring payloads are read from the log together. `end` is the end of the ready
     /// sequence, and `candidate` looks up an event in it. `edge` is the group's next event that is on disk, or `end`.
+    ///
+    /// Returns the granted events in the order of their turns if the group sorts them, and otherwise none.
     pub(in crate::events) fn grant(
         &mut self,
         place: GroupKey,
@@ -53,15 +56,17 @@ impl Group {
         jobs: &JobState,
         moment: Moment,
         agenda: &mut Agenda,
-    ) {
+    ) -> Vec<u64> {
         assert!(self.head.floor <= self.head.next, "a consumer group's floor never passes its next event");
         assert!(self.head.next <= end, "a consumer group stays within the ready sequence");
+        let mut turns = Vec::new();
         if self.head.is_paused {
-            return;
+            return turns;
         }
         let sorts = jobs.head.lanes == Lanes::InUse || self.limits_flows();
         if sorts && (!self.sort(edge, &candidate, jobs) || self.head.next < end) {
-            return self.defer_work(place, moment, agenda);
+            self.defer_work(place, moment, agenda);
+            return turns;
         }
         let tracks_jobs = self.tracks_jobs();
         let rooms = self.members.values().map(Member::room).filter(|room| *room > 0);
@@ -121,11 +126,15 @@ impl Group {
                 self.open_deliveries(place, granted.replace((NumberRun::of(seq), open)), agenda);
             }
             room -= 1;
+            if sorts {
+                turns.push(seq);
+            }
             if queue == Queue::Repeats || attempts == 0 {
                 self.repeats.yields = queue == Queue::Repeats;
             }
         }
         self.open_deliveries(place, granted, agenda);
+        turns
     }
 
     /// Returns the most new events that the group's grants look at, if it gains `credits`.
@@ -146,7 +155,7 @@ impl Group {
 
     /// Returns the most credits that the group gains in an entry that adds some, and finishes this many events.
     pub(in crate::events) fn gain(&self, new_credits: u64, finished: u64) -> u64 {
-        if new_credits == 0 && self.credits() == 0 { 0 } else { new_credits + finished }
+        if new_credits == 0 && self.members.is_empty() { 0 } else { new_credits + finished }
     }
 
     /// Sums the free credits of the members.

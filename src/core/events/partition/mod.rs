@@ -416,11 +416,17 @@ impl Partition {
     /// Grants buffered events in one group or in all, then applies the dead letter limit and
     /// retention.
     pub(in crate::events) fn grant(&mut self, group: Option<u32>, moment: Moment, agenda: &mut Agenda) {
+        self.grant_in_turns(group, moment, agenda);
+    }
+
+    /// Like [`Self::grant`]. Returns what [`Group::grant`] returns for the last group.
+    fn grant_in_turns(&mut self, group: Option<u32>, moment: Moment, agenda: &mut Agenda) -> Vec<u64> {
+        let mut turns = Vec::new();
         if let Some(number) = group {
             self.record_news(number, moment);
         }
         if self.closes.is_some() {
-            return;
+            return turns;
         }
         let numbers: Vec<u32> = match group {
             Some(number) => alloc::vec![number],
@@ -449,7 +455,7 @@ impl Partition {
                 Some(ready) => Candidate::Key(if needs_keys { ready.record.key } else { 0 }),
             };
             if !self.config.is_paused {
-                group.grant(place, (edge, end), candidate, &self.jobs, moment, agenda);
+                turns = group.grant(place, (edge, end), candidate, &self.jobs, moment, agenda);
             }
             while let Some(ended) =
                 self.groups.get_mut(&number).and_then(|group| group.drop_oldest_letter(self.config.dead_max))
@@ -464,9 +470,11 @@ impl Partition {
             }
         }
         self.apply_retention(moment, agenda);
+        turns
     }
 
-    /// Grants up to `count` buffered events to a pulling member.
+    /// Grants up to `count` buffered events to a pulling member. Jobs are listed in the order of their turns, because
+    /// a broker releases the last ones if its answer has no room for all.
     ///
     /// # Errors
     /// [`EventsError::TooMany`] if the consumer group is full.
@@ -484,9 +492,13 @@ impl Partition {
             // A member that asks for work is not hung.
             group.set_late(member, false);
         }
-        self.grant(Some(number), moment, agenda);
+        let turns = self.grant_in_turns(Some(number), moment, agenda);
         let claimer = self.groups.get_mut(&number);
-        let granted = claimer.map(|group| group.end_claim(member, &before)).unwrap_or_default();
+        let mut granted = claimer.map(|group| group.end_claim(member, &before)).unwrap_or_default();
+        if !turns.is_empty() {
+            let ranks: BTreeMap<u64, usize> = turns.into_iter().zip(0..).collect();
+            granted.sort_by_key(|seq| ranks.get(seq));
+        }
         if self.groups.get(&number).is_some_and(Group::has_repeats) {
             // They may have waited for the credits that have just ended.
             self.grant(Some(number), moment, agenda);

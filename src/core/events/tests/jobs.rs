@@ -200,6 +200,13 @@ fn flows_take_turns() {
 }
 
 #[test]
+fn a_claim_lists_jobs_in_the_order_of_their_turns() {
+    let mut fixture = with_flows("aaabc");
+    fixture.publish_job("urgent", "", Due::In(0), with_priority(1));
+    assert_eq!(fixture.claim_seqs(6), [5, 0, 3, 4, 1, 2]);
+}
+
+#[test]
 fn a_new_group_reaches_a_flow_behind_a_long_backlog_at_once() {
     let mut fixture = Fixture::keeping(100, TopicConfig::default());
     fixture.upgrade();
