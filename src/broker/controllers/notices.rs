@@ -110,7 +110,8 @@ fn publish(cx: &mut Context<'_>, source: &Partition, rows: &[Row], pause: Option
     if let Some(pause) = pause.filter(|pause| now < pause.until) {
         return Ok(Outcome::Paused(Box::new(pause.clone())));
     }
-    let events = cx.each(rows, |cx, row| event_of(cx, source, row))?;
+    let numbered = Vec::from_iter(rows.iter().enumerate());
+    let events = cx.each(&numbered, |cx, (index, row)| event_of(cx, source, row, &rows[index + 1..]))?;
     // A refusal in the log would cost a write at each try, until somebody raises the limit.
     let max = target.topic.config.payload_bytes_max;
     if events.iter().flatten().any(|event| event.payload.as_slice().len() > usize_of(max)) {
@@ -164,6 +165,7 @@ fn event_of(
     cx: &mut Context<'_>,
     source: &Partition,
     (number, notice, stored): &Row,
+    later: &[Row],
 ) -> Step<Option<Arc<EventData>>> {
     let Notice { group, at, why, subject, dropped_before, .. } = notice;
     let kind = match subject {
@@ -184,7 +186,10 @@ fn event_of(
         body["offset"] = json!(offset);
         body["attempts"] = json!(attempts);
     }
-    if let Some(failed) = stored.map(|stored| cx.event(source.group, stored)).transpose()? {
+    let upcoming = later.iter().filter_map(|(_, _, stored)| *stored);
+    if let Some((_, failed)) =
+        stored.map(|stored| cx.next_event(source.group, stored, upcoming)).transpose()?
+    {
         if failed.meta.iter().any(|(key, _)| key == KIND_KEY) {
             return Ok(None);
         }
