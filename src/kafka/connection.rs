@@ -104,8 +104,10 @@ async fn write(
     output: &mut Output,
     mut queued: mpsc::Receiver<Queued>,
 ) -> Result<(), Close> {
+    // A member of a share group can acknowledge its records only on this connection.
+    let idle_timeout = || IDLE_TIMEOUT.max(session.share.borrow().patience());
     while let Some((answer, lease, _busy)) =
-        timeout(IDLE_TIMEOUT, queued.recv()).await.map_err(|_| Close::Idle)?
+        timeout(idle_timeout(), queued.recv()).await.map_err(|_| Close::Idle)?
     {
         let frame = answer.await?;
         // The broker has charged the records of a Fetch. Other answers are charged here.

@@ -67,6 +67,7 @@ pub(super) fn share_records(site: &mut Site) -> Result<(), String> {
     session.acquire(&[Delivered { ack_timeout: Nanos::from_secs(7200), ..deliveries[0].clone() }]);
     let renewals = session.renewals();
     expect("the renewals for a long ack timeout", renewals.len(), 1)?;
+    expect("the patience of the connection", session.patience(), Duration::from_secs(7200))?;
     expect("the results of a renewal", site.call(&renewals[0])?.results.len(), 0)?;
     let partition = (deliveries[0].partition.topic.topic.number, 0);
     expect(

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::events::{BATCH_MAX, Disposition, Settlement};
+use chronon_core::types::Nanos;
 
 use super::codes::Code;
 use crate::api::internal::{Delivered, Membership, Settle, SharePartition, WORKER_LEASE_MAX};
@@ -21,8 +22,8 @@ pub struct ShareSession {
     partitions: BTreeSet<SharePartition>,
     /// The settlements that would release the deliveries, by partition and offset.
     held: BTreeMap<(SharePartition, u64), (Arc<Membership>, Settlement)>,
-    /// True once the ack timeout of a delivery has exceeded the lease of its member.
-    outlasts_leases: bool,
+    /// The longest ack timeout of its deliveries so far.
+    ack_timeout: Nanos,
 }
 
 /// Consecutive offsets, with Kafka's type of acknowledgement for all of them or for each.
@@ -75,7 +76,7 @@ impl ShareSession {
     pub fn acquire(&mut self, deliveries: &[Delivered]) {
         while self.held.len() + deliveries.len() > usize_of(BATCH_MAX) && self.held.pop_first().is_some() {}
         for Delivered { partition, membership, delivery, ack_timeout, .. } in deliveries {
-            self.outlasts_leases |= *ack_timeout > WORKER_LEASE_MAX;
+            self.ack_timeout = self.ack_timeout.max(*ack_timeout);
             let seq = delivery.grant.seq;
             let release = Settlement {
                 seq,
@@ -122,10 +123,17 @@ impl ShareSession {
 
     /// Returns the calls that keep the deliveries until their ack timeouts. Make them every [`Self::RENEW_EVERY`].
     pub fn renewals(&self) -> Vec<Settle> {
-        let mut calls =
-            calls_of(&Vec::from_iter(self.held.values().filter(|_| self.outlasts_leases).cloned()));
+        if self.ack_timeout <= WORKER_LEASE_MAX {
+            return Vec::new();
+        }
+        let mut calls = calls_of(&Vec::from_iter(self.held.values().cloned()));
         calls.iter_mut().for_each(|call| call.settlements.clear());
         calls
+    }
+
+    /// Returns the time for which the member may work on its records without a request.
+    pub fn patience(&self) -> Duration {
+        if self.held.is_empty() { Duration::ZERO } else { Duration::from_nanos(self.ack_timeout.as_nanos()) }
     }
 
     /// Ends the session. Returns the calls that release its deliveries.

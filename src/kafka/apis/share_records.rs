@@ -131,11 +131,8 @@ fn enter(
 
 /// The broker denies a whole claim for one topic. As in Kafka, only the partitions of that topic get the error.
 async fn claim_where_allowed(session: &Session, mut call: ClaimRecords, parts: &mut Parts) -> ClaimedRecords {
-    let is_denial = |result: &Result<ClaimedRecords, Failure>| {
-        result.as_ref().is_err_and(|failure| failure.code == Code::TopicAuthorizationFailed)
-    };
     let mut result = claim(session, call.clone()).await;
-    if is_denial(&result) {
+    if result.as_ref().is_err_and(|failure| failure.code == Code::TopicAuthorizationFailed) {
         let partitions = std::mem::take(&mut call.partitions);
         for of_topic in partitions.chunk_by(|one, next| one.0 == next.0) {
             // No partition has this position, so the call only checks the right.
@@ -143,7 +140,7 @@ async fn claim_where_allowed(session: &Session, mut call: ClaimRecords, parts: &
             let verdict =
                 claim(session, ClaimRecords { partitions: probe, wait: Duration::ZERO, ..call.clone() })
                     .await;
-            if is_denial(&verdict) {
+            if verdict.is_err() {
                 parts.note_failure(session, of_topic, &verdict);
             } else {
                 call.partitions.extend(of_topic);
