@@ -122,7 +122,7 @@ impl ProducedBatch {
 
     /// A command holds the ids of a batch without compression, so a small batch can exceed its limit.
     pub(crate) fn check_command_size(&self, changes: &[RecordChange]) -> Result<(), BatchError> {
-        let bytes_max = usize_of(Limits::default().command_bytes_max);
+        let bytes_max = usize_of(Limits::default().command_bytes_max) - ENVELOPE_BYTES_MAX;
         if self.bytes() > bytes_max && codec::encode(&(&self.batch, changes)).len() > bytes_max {
             return Err(BatchError::TooLarge(format!(
                 "the batch and its uncompressed message ids have more than {bytes_max} bytes; send smaller batches"
@@ -278,6 +278,8 @@ pub const ID_HEADER: &str = "chronon-id";
 const CANCEL_HEADER: &str = "chronon-cancel";
 /// The header with the message id of a scheduled record to move.
 const RESCHEDULE_HEADER: &str = "chronon-reschedule";
+/// The size of an append beside its batches and changes, with the longest name of a topic.
+const ENVELOPE_BYTES_MAX: usize = 512;
 /// The size of a `RecordChange` with the longest id.
 const CHANGE_BYTES_MAX: usize = 176;
 /// The size of a record's key and headers. In base64 they fit `RECORD_META_BYTES_MAX`.
