@@ -31,6 +31,8 @@ pub(super) struct ExcerptRead {
     /// The request keeps its maps and pages, so it ends however small the cache is. `None` is unreadable.
     pub maps: SortedMap<ChunkId, Option<Arc<ChunkMap>>>,
     pub pages: SortedMap<PageId, Option<Arc<[Row]>>>,
+    /// The chunks that hold its items. It reads the maps of others only to search for these.
+    pub holders: SortedSet<ChunkId>,
     pieces: SortedMap<ChunkId, Vec<Piece>>,
     /// The reads of the current round that have not ended.
     pub outstanding: usize,
@@ -61,6 +63,7 @@ impl ExcerptRead {
             room,
             maps: SortedMap::new(),
             pages: SortedMap::new(),
+            holders: SortedSet::new(),
             pieces: SortedMap::new(),
             outstanding: 0,
             excerpts: Vec::new(),
@@ -79,6 +82,7 @@ impl ExcerptRead {
                 break;
             }
             if let Some(chunk) = table.chunk_with(self.group, run.first.op) {
+                self.holders.insert(chunk);
                 self.plan(*run, chunk, cache, &mut room, &mut lacking);
             } else if let Some(probe) = table.probe_for(self.group, run.first.op)
                 // A map that was read and is still unknown ends the search.

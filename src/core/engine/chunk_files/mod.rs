@@ -228,7 +228,7 @@ impl ChunkFiles {
             return;
         }
         // The cache has only the maps of current files.
-        let maps = request.maps.keys().filter_map(|chunk| self.cache.map(*chunk));
+        let maps = request.holders.iter().filter_map(|chunk| self.cache.map(*chunk));
         self.unindexed.extend(maps.filter(|map| !map.has_index).map(|map| map.id()));
         self.answers.push((token, request.excerpts));
     }

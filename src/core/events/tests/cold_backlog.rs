@@ -365,7 +365,7 @@ fn events_that_were_open_during_a_freeze_move_after_their_acknowledgement() {
 }
 
 #[test]
-fn an_ordered_group_without_credits_keeps_no_window() {
+fn an_ordered_group_without_members_keeps_no_window() {
     let mut twins = with_cold_backlog(TopicConfig::default(), 0);
     let options = options(Mode::Ordered);
     twins.execute(&[body(EventsCommand::MakeGroup { topic: topic(), group: "g".to_string(), options })]);
@@ -408,6 +408,9 @@ fn retention_continues_beyond_its_window() {
     let config = TopicConfig { retain_age: Some(Nanos::from_millis(100)), ..TopicConfig::default() };
     let mut twins = with_cold_backlog(config, 24);
     twins.may_lag = true;
+    let is_due =
+        |ms: u64| twins.tiered.tiered().unwrap().is_deletion_due(Timestamp::from_nanos(ms * 1_000_000));
+    assert!(!is_due(twins.now_ms) && is_due(twins.now_ms + 200));
     twins.pass(200);
 
     assert_eq!(partition(&mut twins).kept, 0);

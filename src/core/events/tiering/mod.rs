@@ -56,6 +56,11 @@ impl Tiered for EventsState {
         self.owner_mut(table).into_iter().for_each(|(partition, _)| partition.follow_table());
     }
 
+    fn is_deletion_due(&self, now: Timestamp) -> bool {
+        let is_due = |partition: &Partition| partition.retain_at.is_some_and(|at| at <= now);
+        self.partitions.values().any(|partition| partition.closes.is_some() || is_due(partition))
+    }
+
     fn has_runs(&self) -> bool {
         self.partitions.may_have_runs
     }

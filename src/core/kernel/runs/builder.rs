@@ -144,7 +144,7 @@ impl Builder {
     }
 
     /// Returns true if timers must fire slowly, because a full disk takes none of the rows that they admit. They cannot
-    /// stop, because retention and deletions need them to free space.
+    /// stop, because consumers need them to free space.
     pub(crate) fn slows_timers(&self) -> bool {
         self.is_swamped && self.space != Space::Enough
     }

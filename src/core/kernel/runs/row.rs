@@ -50,6 +50,9 @@ pub(super) struct ListedRow {
     pub weight: usize,
 }
 
+/// A batch of larger rows has fewer.
+const MEAN_VALUE_BYTES_MAX: usize = 256;
+
 impl RowKey {
     pub(super) const FIRST: Self = Self { position: 0, id: 0 };
     pub(super) const LAST: Self = Self { position: u64::MAX, id: u64::MAX };
@@ -84,7 +87,7 @@ impl RowBatch {
 
     /// Returns true once the listing must stop. A later call continues it.
     pub fn is_full(&self) -> bool {
-        self.visited >= self.room
+        self.visited >= self.room || self.values.len() >= self.room.saturating_mul(MEAN_VALUE_BYTES_MAX)
     }
 
     /// Adds the next row. [`Needs::tagged`](super::Needs::tagged) will find it by each of its tags, which are

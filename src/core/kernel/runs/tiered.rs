@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use super::row::{Row, RowBatch, RowKey};
 use super::run::Run;
 use super::table::ColdTable;
-use crate::types::Op;
+use crate::types::{Op, Timestamp};
 
 /// A state whose rows can move between memory and disk. It has any number of tables, each with an id.
 ///
@@ -32,6 +32,12 @@ pub trait Tiered {
 
     /// Tells the state that [`ColdTable::first`] may have changed. The default does nothing.
     fn follow_table(&mut self, _table: u64) {}
+
+    /// Returns true if a timer that is due at `now` will delete data. The node then does not slow the timers of a
+    /// full disk. The default returns false.
+    fn is_deletion_due(&self, _now: Timestamp) -> bool {
+        false
+    }
 
     /// Returns false if no table has a run. The node asks this before each entry and query, so a state with many
     /// tables should remember the answer. True is always safe.

@@ -466,7 +466,7 @@ impl<A: ChrApplication> Group<A> {
         };
         if self.wakeup().is_some_and(|at| at <= time) {
             self.waking = Some(self.replica.propose_entry(ctx, time, EntryKind::Wakeup, bytes::Bytes::new()));
-            self.runs.note_wakeup(ctx.now.monotonic);
+            self.note_wakeup(ctx.now.monotonic, time);
             return;
         }
         if self.side_effects.wants_to_report() {

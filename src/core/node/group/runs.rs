@@ -139,10 +139,6 @@ impl GroupRuns {
         self.builder.holds_timers() || (self.builder.slows_timers() && self.timers_resume_at.is_some())
     }
 
-    pub(super) fn note_wakeup(&mut self, now: Monotonic) {
-        self.timers_resume_at = self.builder.slows_timers().then(|| now.after(SLOW_WAKEUP_EVERY));
-    }
-
     pub(super) fn note_commands(&mut self) {
         self.builder.note_commands();
     }
@@ -236,6 +232,13 @@ impl<A: ChrApplication> Group<A> {
             }
         });
         has_failed
+    }
+
+    /// Records that a wake-up has been proposed for `time`. Timers fire in order, so a deletion needs all earlier ones.
+    pub(super) fn note_wakeup(&mut self, now: Monotonic, time: Timestamp) {
+        let is_slow = self.runs.builder.slows_timers()
+            && self.executor.tiered().is_some_and(|state| !state.is_deletion_due(time));
+        self.runs.timers_resume_at = is_slow.then(|| now.after(SLOW_WAKEUP_EVERY));
     }
 
     /// Call it at each heartbeat, before the survey.
