@@ -25,7 +25,6 @@ mod filter;
 mod freezing;
 mod needs;
 mod piece;
-mod pins;
 mod ration;
 mod reader;
 mod row;

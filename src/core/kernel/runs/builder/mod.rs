@@ -2,15 +2,17 @@
 //!
 //! None of this is replicated. A new primary seals the freeze of the old one, and continues its merge.
 
+mod pins;
+
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use self::pins::Pins;
 use super::cache::BlockCache;
 use super::changes::{Change, End};
 use super::freezing::Freezing;
 use super::piece::{DIRECTORY_FRAME, NewPiece, Piece, PieceWriter, Section};
-use super::pins::Pins;
 use super::ration::Ration;
 use super::reader::{Missing, Reader, Reads, Source};
 use super::row::{LANES, RowKey};

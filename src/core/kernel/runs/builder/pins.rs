@@ -5,9 +5,9 @@
 
 use alloc::collections::BTreeMap;
 
-use super::row::{LANES, RowBatch, RowKey};
-use super::tiered::Tiered;
-use super::tuning::Tuning;
+use crate::kernel::runs::row::{LANES, RowBatch, RowKey};
+use crate::kernel::runs::tiered::Tiered;
+use crate::kernel::runs::tuning::Tuning;
 use crate::types::Op;
 
 #[derive(Clone, Debug, Default)]
