@@ -99,5 +99,6 @@ class Logs(KafkaCase):
             time.sleep(0.5)
             slow.commit_transaction(WAIT)
             self.send(prompt, b"third")
-            payloads = (json.loads(line[5:])["payload"] for line in stream if line.startswith(b"data:"))
+            events = (json.loads(line[5:]) for line in stream if line.startswith(b"data:"))
+            payloads = (event["payload"] for event in events if event)
             self.assertEqual([next(payloads), next(payloads)], ["first", "second"])

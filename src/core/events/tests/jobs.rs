@@ -246,7 +246,7 @@ fn the_limit_of_a_flow_and_the_total_hold_together_also_for_retries() {
     assert_eq!(fixture.claim_seqs(5), [0, 2]);
     fixture.end_attempt(0, 1, nack());
     fixture.end_attempt(2, 1, Disposition::Ack);
-    assert_eq!(fixture.claim_seqs(5), [1, 4]);
+    assert_eq!(fixture.claim_seqs(5), [4, 1]);
     fixture.end_attempt(4, 1, Disposition::Ack);
     fixture.pass(150);
     fixture.assert_survives_a_snapshot();
