@@ -85,11 +85,13 @@ class Records(KafkaCase):
             producer.produce(self.name, b"v" * 100, headers={"name": "value"})
         self.assertEqual(producer.flush(WAIT), 0)
         self.assertEqual(self.bounds(), (0, 2000))
-        file = self.node.folder / "compressed.backup"
-        nodes.chronon("cluster", "backup", file, "--topic", self.name, "--server", self.node.grpc)
-        self.use(kafka_node(self.addCleanup))
-        nodes.chronon("cluster", "restore", file, "--server", self.node.grpc)
-        self.assertEqual(self.bounds(), (0, 2000))
+        for backup_format in "21":
+            file = self.node.folder / f"compressed-{backup_format}.backup"
+            options = ["--topic", self.name, "--backup-format", backup_format]
+            nodes.chronon("cluster", "backup", file, *options, "--server", self.node.grpc)
+            self.use(kafka_node(self.addCleanup))
+            nodes.chronon("cluster", "restore", file, "--server", self.node.grpc)
+            self.assertEqual(self.bounds(), (0, 2000))
 
     def test_each_listener_tells_its_own_address(self):
         port = reserve_port()

@@ -219,6 +219,7 @@ fn request_of(record: &BackupRecord) -> Option<Request> {
         | BackupRecord::LeftOut(_)
         | BackupRecord::KafkaSettings(_)
         | BackupRecord::KafkaSavings(..)
+        | BackupRecord::Notice(_)
         | BackupRecord::Event(_)
         | BackupRecord::Ids { .. }
         | BackupRecord::Kafka(KafkaRecord::Offsets { .. }) => return None,

@@ -62,6 +62,8 @@ pub(super) struct Ledger {
     pub notices: SortedMap<(i32, u64), (Notice, Option<EventData>)>,
     /// The keys of the published notices, each with the number of the topic that has accepted it.
     pub noticed: SortedSet<((i32, u64), u32)>,
+    /// The message ids of the notices that restores have queued.
+    pub restored_notices: SortedSet<String>,
     /// The payload of each event that a restore has reserved, by partition, member and position.
     pub reserved: SortedMap<(i32, MemberId, u64), Vec<u8>>,
     /// The consumer group and the payload of each acknowledgement that a restore has staged.

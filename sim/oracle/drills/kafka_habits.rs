@@ -2,8 +2,8 @@
 
 use chronon_broker::api::internal::{
     Backup, BackupRecord, CommitOffsets, ConfigureKafka, Coverage, CreateGroup, CreateLog, CreateTopic,
-    DeleteOffsets, DeleteTopic, DescribeLogs, GetKafkaSettings, Item, ListOffset, LogError, Produce, Restore,
-    RestoreProgress, SeekGroup, SoughtOffset,
+    DeleteOffsets, DeleteTopic, DescribeLogs, GetKafkaSettings, Item, KafkaRecord, ListOffset, LogError,
+    Produce, Restore, RestoreProgress, SeekGroup, SoughtOffset,
 };
 use chronon_broker::records::{BatchWriter, Headers, ProducedBatch, Record};
 use chronon_core::coordinator::{CommittedOffset, MemberRef, TopicPartition};
@@ -29,7 +29,8 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     follow_the_slowest_group(site)?;
 
     let restored = &mut Site::start(seed, &[1, 3])?;
-    restored.call(&Restore { progress: RestoreProgress::default(), records, is_last: true })?;
+    let is_format_1 = restored.cluster.draw.coin();
+    restore_slowly(restored, if is_format_1 { as_in_format_1(records) } else { records })?;
     expect("the settings after a restore", restored.call(&GetKafkaSettings)?, site.call(&GetKafkaSettings)?)?;
     restored.run_for(CATCHING_UP_NS);
     expect_start(restored, "after a restore", SLOW_OFFSET)?;
@@ -123,6 +124,27 @@ fn back_up(site: &mut Site) -> Result<Vec<BackupRecord>, String> {
         _ => None,
     });
     Ok(records.collect())
+}
+
+/// Drops the id of a backup, and the compressed sizes of its records.
+fn as_in_format_1(mut records: Vec<BackupRecord>) -> Vec<BackupRecord> {
+    records.retain(|record| !matches!(record, BackupRecord::KafkaSavings(..)));
+    for record in &mut records {
+        if let BackupRecord::Topic { backup, .. } = record {
+            *backup = None;
+        }
+    }
+    records
+}
+
+/// Lets the holds be moved while the events are restored and the offsets are not.
+fn restore_slowly(site: &mut Site, mut records: Vec<BackupRecord>) -> Result<(), String> {
+    let is_offsets =
+        |record: &BackupRecord| matches!(record, BackupRecord::Kafka(KafkaRecord::Offsets { .. }));
+    let rest = records.split_off(records.iter().position(is_offsets).ok_or("offsets in the backup")?);
+    let progress = site.call(&Restore { progress: RestoreProgress::default(), records, is_last: false })?;
+    site.run_for(CATCHING_UP_NS);
+    site.call(&Restore { progress, records: rest, is_last: true }).map(drop)
 }
 
 fn produce(site: &mut Site, id: i64, first: i32) -> Result<Result<Option<u64>, LogError>, String> {

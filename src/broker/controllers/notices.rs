@@ -7,23 +7,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::{
-    EventData, JobCommand, JobQuery, JobView, Notice, NoticePage, NoticeSubject,
-};
-use chronon_core::events::{Due, EventName, FateQuery, Published, Refusal, Stored, TopicConfig};
+use chronon_core::events::internal::{EventData, JobCommand, JobQuery, JobView, NoticePage};
+use chronon_core::events::{FateQuery, Published, Refusal, TopicConfig};
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
-use serde_json::json;
 
 use crate::api::internal::{Partition, Refused, error_text, topic_of};
-use crate::recurrence::label;
+use crate::notices::{self, Row};
 use crate::report::Report;
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
-use crate::units::{millis, usize_of};
-
-type Row = (u64, Notice, Option<Stored>);
+use crate::units::usize_of;
 
 /// The failure topics that refuse notices in the log, by the source's partition number and their name.
 type Pauses = SortedMap<(u32, String), Pause>;
@@ -110,8 +105,10 @@ fn publish(cx: &mut Context<'_>, source: &Partition, rows: &[Row], pause: Option
     if let Some(pause) = pause.filter(|pause| now < pause.until) {
         return Ok(Outcome::Paused(Box::new(pause.clone())));
     }
-    let numbered = Vec::from_iter(rows.iter().enumerate());
-    let events = cx.each(&numbered, |cx, (index, row)| event_of(cx, source, row, &rows[index + 1..]))?;
+    let written = notices::write_all(cx, source, rows)?;
+    let events = cx.once(|_| {
+        Arc::new(Vec::from_iter(written.iter().map(|notice| notice.as_ref().map(notices::event_of))))
+    })?;
     // A refusal in the log would cost a write at each try, until somebody raises the limit.
     let max = target.topic.config.payload_bytes_max;
     if events.iter().flatten().any(|event| event.payload.as_slice().len() > usize_of(max)) {
@@ -124,7 +121,7 @@ fn publish(cx: &mut Context<'_>, source: &Partition, rows: &[Row], pause: Option
         let (_, numbers, events) =
             batches.entry(partition.id).or_insert_with(|| (partition, Vec::new(), Vec::new()));
         numbers.push(*number);
-        events.push(EventData::clone(event));
+        events.push(event.clone());
     }
     let refusals = cx.each(&Vec::from_iter(batches.into_values()), |cx, (partition, numbers, events)| {
         let receipts = topics::publish_all(cx, partition, events.clone())?;
@@ -160,59 +157,5 @@ fn refused(topic: &str, refusal: &Refusal) -> Refused {
     Refused::invalid(format!("topic {topic} refuses a notice: {}", error_text::of_refusal(refusal)))
 }
 
-/// Returns `None` for the failure of a notice, which must not cause another.
-fn event_of(
-    cx: &mut Context<'_>,
-    source: &Partition,
-    (number, notice, stored): &Row,
-    later: &[Row],
-) -> Step<Option<Arc<EventData>>> {
-    let Notice { group, at, why, subject, dropped_before, .. } = notice;
-    let kind = match subject {
-        NoticeSubject::DeadLetter { .. } => "dead_letter",
-        NoticeSubject::PausedEndpoint => "endpoint_paused",
-    };
-    let mut body = json!({
-        "type": kind,
-        "topic": source.topic.name,
-        "partition": source.shown_id,
-        "group": group,
-        "at": label(millis(*at)),
-        "reason": why,
-        "dropped_before": dropped_before,
-    });
-    if let NoticeSubject::DeadLetter { seq, offset, attempts } = subject {
-        body["seq"] = json!(seq);
-        body["offset"] = json!(offset);
-        body["attempts"] = json!(attempts);
-    }
-    let upcoming = later.iter().filter_map(|(_, _, stored)| *stored);
-    if let Some((_, failed)) =
-        stored.map(|stored| cx.next_event(source.group, stored, upcoming)).transpose()?
-    {
-        if failed.meta.iter().any(|(key, _)| key == KIND_KEY) {
-            return Ok(None);
-        }
-        body["id"] = json!(failed.name.message_id);
-        body["partition_key"] = json!(failed.name.partition_key);
-        body["flow"] = json!(failed.flow());
-    }
-    // A restored cluster has the same partition ids, so the time tells its notices apart.
-    let message_id = format!("notice:{}:{number}:{:x}", source.id, at.as_nanos());
-    let meta = [("content-type", "application/json"), (KIND_KEY, kind)];
-    Ok(Some(Arc::new(EventData {
-        name: EventName { partition_key: String::new(), message_id },
-        ordering_key: String::new(),
-        due: Due::In(0),
-        expires: None,
-        payload: body.to_string().into_bytes().into(),
-        meta: meta.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
-        allow_duplicate: false,
-        fields: None,
-    })))
-}
-
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 const ACTION: &str = "publish the notices of failures";
-/// The meta key that marks an event as a notice, and has its type.
-const KIND_KEY: &str = "chronon-notice";

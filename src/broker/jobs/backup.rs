@@ -31,7 +31,7 @@ use chronon_core::types::{Entry, Op};
 
 use super::cut::{self, States, Topics};
 use super::emit::{RECORD_BYTES, emit, item, write};
-use super::{access_backup, kafka_backup, transaction_backup};
+use super::{access_backup, kafka_backup, notice_backup, transaction_backup};
 use crate::api::internal::{
     AlterTopic, BackedUpEvent, Backup, BackupRecord, CallId, CreateGroup, GroupRequest, KafkaRecord,
     KnownTopic, Partition, PauseGroup, PauseSchedule, PauseTopic, Refused, ScheduleOptions, SetEndpoint,
@@ -123,8 +123,14 @@ pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> S
     // A restore must know the rights of the owners of transactions.
     cx.each(&access, |cx, part| write(cx, call, BackupRecord::Access(part.clone())))?;
     cx.scope(|cx| transaction_backup::write_all(cx, call, states, &all, is_whole))?;
-    // A restored endpoint starts at once. Its target must have its events, offsets and ids by then.
-    cx.each(&all, |cx, known| write_endpoints(cx, call, known, |endpoint| endpoint.topic().is_some()))?;
+    // Restored forwards and notices start at once. Their targets must have their events, offsets and ids by then.
+    cx.each(&all, |cx, known| {
+        write_endpoints(cx, call, known, |endpoint| endpoint.topic().is_some())?;
+        cx.each(&states.partitions(cx.placement(), known), |cx, partition| {
+            notice_backup::write_all(cx, call, states, partition)
+        })?;
+        Ok(())
+    })?;
     Ok(())
 }
 

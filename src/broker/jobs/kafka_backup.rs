@@ -228,8 +228,8 @@ fn note_foreign_records(
     end: u64,
 ) -> Step<()> {
     let topic = &partition.topic.name;
-    // Without a mark, restored events may lack the delivery keys by which they differ from the others.
-    if progress.mark.is_none() {
+    // Otherwise restored events may lack the delivery keys by which they differ from the others.
+    if progress.mark.is_none() || !progress.is_resumable {
         return Ok(());
     }
     let log = topics::read_log(cx, partition.group, topics::log_read(partition, 0, 0))?;

@@ -8,6 +8,7 @@ mod cut;
 mod emit;
 mod kafka_backup;
 mod membership;
+mod notice_backup;
 mod redrive;
 mod replay;
 mod restore;

@@ -15,7 +15,7 @@ use chronon_core::types::Protocol;
 
 use super::restored_limits::{Demand, with_room};
 use super::restored_schema::with_newest_schema;
-use super::{access_backup, kafka_backup, restored_schedules, resume, transaction_backup};
+use super::{access_backup, kafka_backup, notice_backup, restored_schedules, resume, transaction_backup};
 use crate::api::internal::{
     BackedUpEvent, BackupRecord, CreateGroup, KnownTopic, Partition, Refused, Restore, RestoreProgress,
     SplitTopic, error_text, event_bytes, token_base,
@@ -108,6 +108,7 @@ pub(crate) fn restore(
             }
             BackupRecord::Transaction(record) => transaction_backup::hold(progress, record),
             BackupRecord::Access(_) => *done += access_backup::restore(cx, progress, rest)? - 1,
+            BackupRecord::Notice(first) => *done += notice_backup::restore(cx, progress, first, rest)? - 1,
             BackupRecord::Event(first) => {
                 let events = batch(first, rest, cx.config().limits.bulk_bytes());
                 *done += events.len() - 1;

@@ -19,11 +19,14 @@ use crate::topics;
 /// The partition, offset and time of an event's first acceptance.
 type DeliveryKey = (i32, u64, Timestamp);
 
-/// Chooses the attempt's mark at the first topic.
+/// Chooses the attempt's mark at the first topic. A backup without an id gets a random one, which no other attempt
+/// can match: the mark also keeps the holds of queues until their Kafka groups have their offsets.
 pub(super) fn begin(cx: &mut Context<'_>, progress: &mut RestoreProgress, backup: Option<u128>) -> Step<()> {
-    if let Some(backup) = backup.filter(|_| progress.topics == 0) {
+    // A caller that does not name its last call would leave the mark for ever.
+    if progress.topics == 0 && !progress.starts_schedules_at_once {
         let attempt = cx.once(|shared| shared.scheduler.random_id())?;
-        progress.mark = Some(RestoreMark { backup, attempt });
+        progress.mark = Some(RestoreMark { backup: backup.unwrap_or(attempt), attempt });
+        progress.is_resumable = backup.is_some();
     }
     Ok(())
 }

@@ -170,6 +170,7 @@ impl Encode for RestoreProgress {
             enables_access,
             notices,
             displaced,
+            is_resumable,
         } = self;
         let schedules = Vec::from_iter(schedules.iter());
         let (repartitioned, origins) = (Vec::from_iter(repartitioned.iter()), Vec::from_iter(origins.iter()));
@@ -202,6 +203,7 @@ impl Encode for RestoreProgress {
             enables_access,
             notices,
             Vec::from_iter(displaced.iter()),
+            is_resumable,
         )
             .encode(encoder)
     }
@@ -222,7 +224,8 @@ impl<C> Decode<C> for RestoreProgress {
             starts_schedules_at_once,
         ) = Decode::decode(decoder)?;
         let (mark, resumed, present, removals, foreign_offsets, namesakes) = Decode::decode(decoder)?;
-        let (staged, prepared, staged_bytes, enables_access, notices, displaced) = Decode::decode(decoder)?;
+        let (staged, prepared, staged_bytes, enables_access, notices, displaced, is_resumable) =
+            Decode::decode(decoder)?;
         let (repartitioned, origins) = (map_of(repartitioned), map_of(origins));
         Ok(Self {
             topics,
@@ -247,6 +250,7 @@ impl<C> Decode<C> for RestoreProgress {
             enables_access,
             notices,
             displaced: map_of(displaced),
+            is_resumable,
         })
     }
 }

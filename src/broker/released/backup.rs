@@ -98,6 +98,7 @@ impl BackupRecord {
             | Working::LeftOut(_)
             | Working::KafkaSettings(_)
             | Working::KafkaSavings(..)
+            | Working::Notice(_)
             | Working::Transaction(_)
             | Working::Access(_) => return None,
         })

@@ -1,7 +1,7 @@
 //! A set of integers that stores runs of consecutive values compactly.
 
 use core::iter;
-use core::ops::{Bound, RangeInclusive};
+use core::ops::{Bound, Range, RangeInclusive};
 
 use super::PersistentMap;
 
@@ -139,6 +139,17 @@ impl IntervalSet {
         self.stretches
             .insert(behind.unwrap_or(stretch).last_word, (before.unwrap_or(stretch).first_word, FULL));
         self.len += stretch.len();
+    }
+
+    /// Adds a range of numbers, of which the set has none.
+    pub(crate) fn insert_range(&mut self, numbers: Range<u64>) {
+        let words = numbers.start.div_ceil(WORD)..numbers.end / WORD;
+        if words.is_empty() {
+            return numbers.for_each(|number| _ = self.insert(number));
+        }
+        self.insert_stretch(Stretch { first_word: words.start, last_word: words.end - 1, bits: FULL });
+        let edges = (numbers.start..words.start * WORD).chain(words.end * WORD..numbers.end);
+        edges.for_each(|number| _ = self.insert(number));
     }
 
     /// Removes the numbers of a stretch, of which the set has all.

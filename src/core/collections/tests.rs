@@ -220,6 +220,10 @@ proptest! {
         let mut model = BTreeSet::new();
         for (act, first, count) in acts {
             match act {
+                1 if model.range(first..first + count).next().is_none() => {
+                    set.insert_range(first..first + count);
+                    model.extend(first..first + count);
+                }
                 0 | 1 => (first..first + count).for_each(|number| assert_eq!(set.insert(number), model.insert(number))),
                 2 => (first..first + count / 8).for_each(|number| assert_eq!(set.remove(number), model.remove(&number))),
                 _ => if let Some(lowest) = set.first() {

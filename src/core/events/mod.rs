@@ -119,7 +119,7 @@ pub use topic::{
 pub mod internal {
     pub use super::api::job_calls::{
         AttemptDetail, CancelledEvent, CancelledStage, EventOutcome, EventPlace, GroupJobs, JobAnswer,
-        JobCommand, JobQuery, JobView, Notice, NoticePage, NoticeSubject, StagedAckRow,
+        JobCommand, JobQuery, JobView, Notice, NoticePage, NoticeSubject, StagedAckRow, WrittenNotice,
     };
     pub use super::api::jobs::{
         AttemptReport, BadOption, GroupLimits, JobOptions, PRIORITY_LOWEST, RESULT_BYTES_MAX, Rate, Share,

@@ -37,6 +37,7 @@ impl Feature {
             | Self::History
             | Self::StableOffsets
             | Self::GrantsAfterRetention
+            | Self::HolesPassed
             | Self::RecordRetention
             | Self::Allotments
             | Self::Enrolment

@@ -70,4 +70,6 @@ pub enum Feature {
     RecordRetention,
     /// A wake-up uses the credits that retention has freed.
     GrantsAfterRetention,
+    /// The holes in a restored log do not count as lag.
+    HolesPassed,
 }

@@ -9,7 +9,8 @@ use super::file::Decoder;
 use super::losses::loss_warning;
 use super::records::read_into;
 use chronon_broker::api::internal::{
-    BackupRecord, KafkaRecord, LeftOutPartitions, RestoreBatch, RestoreProgress, TransactionRecord,
+    BackupRecord, KafkaRecord, LeftOutPartitions, RestoreBatch, RestoreProgress, SavedNotice,
+    TransactionRecord,
 };
 use chronon_broker::format::backup::{FileError, Format};
 use chronon_core::catalog::access::SavedAccess;
@@ -106,7 +107,8 @@ impl Contents {
                 self.access.identities.insert(name);
                 self.access.tokens += tokens.len() as u64;
             }
-            BackupRecord::Transaction(TransactionRecord::Event { topic, .. }) => {
+            BackupRecord::Transaction(TransactionRecord::Event { topic, .. })
+            | BackupRecord::Notice(SavedNotice { topic, .. }) => {
                 self.topic(&topic)?;
             }
             BackupRecord::Transaction(TransactionRecord::Ack { .. }) => self.prepared_acks += 1,

@@ -45,6 +45,7 @@ pub(super) fn write_first(record: BackupRecord) -> Option<What> {
         | BackupRecord::Access(_)
         | BackupRecord::KafkaSettings(_)
         | BackupRecord::KafkaSavings(..)
+        | BackupRecord::Notice(_)
         | BackupRecord::GroupLimits(_) => {
             return None;
         }

@@ -94,3 +94,25 @@ class Recovery(unittest.TestCase):
         self.assertEqual(ids(held), ["blocked", "urgent", "low"])
         queue.settle(held[1], "fail")
         self.assertEqual(Queue(target, "failed").next()["payload"]["id"], "urgent")
+
+    def test_a_restore_keeps_the_notices_that_wait_for_their_topic(self) -> None:
+        source = Node(self.addCleanup).api
+        queue = Queue(source, "t").create(partitions=2, lease="10m")
+        source.put("/v1/topics/missing")
+        queue.limit(failure_topic="missing")
+        source.delete("/v1/topics/missing?confirm=missing")
+        names = [f"job {number}" for number in range(5000)]
+        queue.fill(*({"id": name} for name in names))
+        for _ in names[::100]:
+            for delivery in queue.claim(1000):
+                queue.settle(delivery, "fail", give_up=True)
+        self.assertEqual(source.get(queue.group)["lag"], 0)
+        for _ in "the restored notices are saved again", "and published":
+            target = Node(self.addCleanup).api
+            target.post("/v1/restore", source.exchange("GET", "/v1/backup").body)
+            source = target
+        failures = Queue(target, "missing").create(lease="10m")
+        until(lambda: target.get(failures.group)["lag"] == len(names), "all notices are published", 60)
+        notices = [notice["payload"] for _ in names[::1000] for notice in failures.claim(1000)]
+        self.assertCountEqual([notice["id"] for notice in notices], names)
+        self.assertEqual({(notice["topic"], notice["attempts"]) for notice in notices}, {("t", 1)})

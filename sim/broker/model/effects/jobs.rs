@@ -6,6 +6,7 @@ use chronon_broker::api::internal::{
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::events::internal::{
     CancelledEvent, CancelledStage, EventPlace, JobAnswer, JobCommand, Notice, NoticeSubject, Share,
+    WrittenNotice,
 };
 use chronon_core::events::{Delivery, MemberId, NewEvent, Settled, Settlement};
 use chronon_core::types::Nanos;
@@ -40,6 +41,10 @@ impl Effects<'_> {
             }
             (JobCommand::Reserve { group, member, .. }, JobAnswer::Reserved(deliveries)) => {
                 deliveries.iter().all(|delivery| self.reserved(place, (group, *member), delivery))
+            }
+            (JobCommand::RestoreNotices(notices), _) => {
+                self.ledger.restored_notices.extend(notices.iter().map(|notice| notice.message_id.clone()));
+                notices.iter().all(|notice| self.is_in_a_restore(place, notice))
             }
             _ => unreachable!("the model knows {command:?} with {answer:?}"),
         };
@@ -209,7 +214,12 @@ impl Effects<'_> {
 
     /// Checks that a partition drops a notice only once it is published, or if it is about another notice.
     fn check_noticed(&mut self, place: &Place, number: u64) {
-        let key = (place.id, number);
+        let key = match self.ledger.notices.get(&(place.id, number)) {
+            Some((Notice { subject: NoticeSubject::Restored(written), .. }, _)) => {
+                notice_key(&written.message_id).expect("a backup has the ids of notices")
+            }
+            _ => (place.id, number),
+        };
         let is_published = self.ledger.noticed.iter().any(|(known, _)| *known == key);
         let known = self.ledger.notices.get(&key);
         let is_of_notice =
@@ -220,6 +230,13 @@ impl Effects<'_> {
                 place.id
             )
         });
+    }
+
+    fn is_in_a_restore(&self, place: &Place, notice: &WrittenNotice) -> bool {
+        let is_its_record = |record: &BackupRecord| matches!(record, BackupRecord::Notice(saved) if saved.topic == place.topic && saved.notice == *notice);
+        self.intents.any(
+            |request| matches!(request, Request::Restore(call) if call.records.iter().any(is_its_record)),
+        )
     }
 
     /// Records a reservation. Returns true if a restored transaction acknowledges its event.
@@ -250,7 +267,7 @@ pub(in super::super) fn saved_acks(call: &Restore) -> impl Iterator<Item = (&Str
 }
 
 /// Reads the partition and the number from the message id of a notice.
-fn notice_key(message_id: &str) -> Option<(i32, u64)> {
+pub(in super::super) fn notice_key(message_id: &str) -> Option<(i32, u64)> {
     let mut parts = message_id.strip_prefix("notice:")?.split(':');
     Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }
@@ -262,11 +279,12 @@ fn describes(body: &Value, notice: &Notice) -> bool {
                 == json!(["dead_letter", seq, offset, attempts])
         }
         NoticeSubject::PausedEndpoint => body["type"] == "endpoint_paused",
+        NoticeSubject::Restored(_) => unreachable!("a restored notice has the id of the original"),
     };
     has_subject && body["group"] == json!(notice.group) && body["reason"] == json!(notice.why)
 }
 
 /// Returns true for the meta of a notice.
-fn is_marked(meta: &[(String, String)]) -> bool {
+pub(in super::super) fn is_marked(meta: &[(String, String)]) -> bool {
     meta.iter().any(|(key, _)| key == "chronon-notice")
 }

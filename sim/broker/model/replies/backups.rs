@@ -7,10 +7,10 @@ use chronon_core::catalog::access::{Identity, SavedAccess, Token};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, Phase, TransactionKey};
 use chronon_core::events::Expires;
-use chronon_core::events::internal::{JobQuery, JobView};
+use chronon_core::events::internal::{JobQuery, JobView, NoticeSubject};
 
-use super::super::effects::saved_acks;
-use super::super::logs::number_of;
+use super::super::effects::{is_marked, notice_key, saved_acks};
+use super::super::logs::{Place, number_of};
 use super::super::window::Window;
 use super::Judge;
 use crate::time::WorldTime;
@@ -31,6 +31,7 @@ impl Judge<'_> {
             }
         }
         self.saved_transactions(call);
+        self.saved_notices();
         if !call.topics.is_empty() {
             return self.expect(parts.is_empty(), || "no access state beside selected topics".to_owned());
         }
@@ -43,6 +44,59 @@ impl Judge<'_> {
         for row in pages[0].iter().filter(|row| pages.iter().all(|page| page.contains(row))) {
             self.expect(ids.contains(&&row.id), || format!("{row:?} in the backup"));
         }
+    }
+
+    /// Checks that a backup has the notices that have waited throughout the call, and only such as have waited in it.
+    fn saved_notices(&mut self) {
+        let window = self.window;
+        let call = self.call;
+        let records = call
+            .items
+            .iter()
+            .filter_map(|item| if let Item::Record(record) = item { Some(&**record) } else { None });
+        for record in records.clone() {
+            let BackupRecord::Topic { topic, .. } = record else { continue };
+            let Some(entry) = window.steady(topic) else { continue };
+            for place in window.logs.open_places(entry) {
+                let key_of = |record: &BackupRecord| match record {
+                    BackupRecord::Notice(saved)
+                        if saved.topic == *topic && saved.position == place.position() =>
+                    {
+                        notice_key(&saved.notice.message_id)
+                    }
+                    _ => None,
+                };
+                let saved = Vec::from_iter(records.clone().filter_map(key_of));
+                let versions = self.waiting_notices(&place);
+                let is_lasting = |key: &&(i32, u64)| versions.iter().all(|keys| keys.contains(key));
+                let is_owed = |key: &&(i32, u64)| {
+                    self.ledger.notices.get(key).is_some_and(|(_, failed)| {
+                        !failed.as_ref().is_some_and(|event| is_marked(&event.meta))
+                    })
+                };
+                let owed =
+                    Vec::from_iter(versions.iter().take(1).flatten().filter(is_lasting).filter(is_owed));
+                let is_true = owed.iter().all(|key| saved.contains(key))
+                    && saved.iter().all(|key| versions.iter().any(|keys| keys.contains(key)));
+                self.findings.check("NoticeOnce", is_true, || {
+                    format!("expected a backup to have the notices {owed:?} of partition {}, but it has {saved:?}", place.id)
+                });
+            }
+        }
+    }
+
+    /// Returns the keys of a partition's notices in each of its states during the call.
+    fn waiting_notices(&self, place: &Place) -> Vec<Vec<(i32, u64)>> {
+        let query = JobQuery::NoticesFrom { topic: place.name.clone(), number: 0 };
+        let keys_in = |view| {
+            let Some(JobView::Notices(Some(page))) = view else { return Vec::new() };
+            let keys = page.rows.iter().filter_map(|(number, notice, _)| match &notice.subject {
+                NoticeSubject::Restored(written) => notice_key(&written.message_id),
+                _ => Some((place.id, *number)),
+            });
+            keys.collect()
+        };
+        self.window.job_views(place, query).into_iter().map(keys_in).collect()
     }
 
     /// Checks that a backup has the acknowledgements of its transactions, and leaves none out without a cause.
@@ -156,6 +210,10 @@ impl Judge<'_> {
                 BackupRecord::Transaction(TransactionRecord::LeftOut { id, .. }) => {
                     (false, format!("transaction {id} "))
                 }
+                BackupRecord::Notice(saved) => (
+                    self.ledger.restored_notices.contains(&saved.notice.message_id),
+                    format!("failure notices of topic {} ", saved.topic),
+                ),
                 BackupRecord::Access(SavedAccess::Enabled) => (
                     window.catalogs().any(|catalog| catalog.access.is_enabled()),
                     "access control is off".to_owned(),

@@ -3,6 +3,7 @@
 use chronon_core::builtin::BuiltinState;
 use chronon_core::events::internal::{
     AttemptReport, EventPlace, GroupLimits, JobCommand, JobOptions, JobQuery, JobView, Rate, Share,
+    WrittenNotice,
 };
 use chronon_core::events::{
     Disposition, Due, EventsCommand, EventsQuery, EventsView, ExtendedCommand, FateQuery, FateView, KeptFrom,
@@ -118,8 +119,18 @@ impl Users {
         self.job_order(JobCommand::CancelAt(places))
     }
 
-    /// Removes the oldest notices, or seldom queues that of a pause.
+    /// Removes the oldest notices, or seldom queues that of a pause or some from a backup.
     pub(super) fn notice(&mut self) -> Option<Order> {
+        if self.one_in(6) {
+            let written = |message_id: &str| WrittenNotice {
+                target: "failures".to_owned(),
+                message_id: message_id.to_owned(),
+                kind: "dead_letter".to_owned(),
+                body: message_id.to_uppercase(),
+            };
+            let notices = [(); 2].map(|()| written(self.pick(&["a", "b", "c"])));
+            return self.job_order(JobCommand::RestoreNotices(notices.into()));
+        }
         if self.one_in(4) {
             let command = JobCommand::NoticePause { group: self.group(), why: "gone".to_owned() };
             return self.job_order(command);

@@ -96,7 +96,10 @@ impl Act {
                     | C::Claim { .. }
                     | C::Settle { .. }
             ),
-            Self::Job(job) => matches!(job.0, JobCommand::Noticed(_) | JobCommand::NoticePause { .. }),
+            Self::Job(job) => matches!(
+                job.0,
+                JobCommand::Noticed(_) | JobCommand::NoticePause { .. } | JobCommand::RestoreNotices(_)
+            ),
             Self::Log(effects) => !effects.iter().any(|effect| {
                 matches!(
                     effect,

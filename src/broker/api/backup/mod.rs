@@ -13,7 +13,7 @@ use chronon_core::catalog::access::SavedAccess;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::PersistentMap;
 use chronon_core::coordinator::{CommittedOffset, KafkaSettings, TopicPartition};
-use chronon_core::events::internal::{EventData, Saving};
+use chronon_core::events::internal::{EventData, Saving, WrittenNotice};
 use chronon_core::events::{Ending, EventStatus, PastName};
 use chronon_core::types::{Protocol, Timestamp};
 
@@ -95,6 +95,16 @@ pub enum BackupRecord {
     KafkaSettings(KafkaSettings),
     /// It precedes the events of a log that has compressed batches.
     KafkaSavings(TopicPartition, Vec<Saving>),
+    Notice(SavedNotice),
+}
+
+/// The notice of a failure that waits in a partition for its failure topic.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct SavedNotice {
+    pub topic: String,
+    pub position: u32,
+    pub notice: WrittenNotice,
 }
 
 /// A prepared transaction in a backup.
@@ -198,8 +208,10 @@ pub struct RestoreProgress {
     pub(crate) origins: PersistentMap<(i32, u64), (i32, u64)>,
     /// The partition and offset in the backup of each event whose message id an event of this cluster has taken.
     pub(crate) displaced: PersistentMap<(i32, u64), ()>,
-    /// The mark of its topics in the catalog, while another attempt could resume it.
+    /// The mark of its topics in the catalog, until it ends.
     pub(crate) mark: Option<RestoreMark>,
+    /// True if the backup has an id and delivery keys, as from format 2 on.
+    pub(crate) is_resumable: bool,
     /// The topics that it has taken over from an earlier attempt.
     pub(crate) resumed: PersistentMap<String, ResumedTopic>,
     /// The new partition and offset of each event that an earlier attempt has restored, by delivery key.

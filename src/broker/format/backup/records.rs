@@ -6,7 +6,7 @@
 use chronon_core::codec::fields::Fields;
 use chronon_core::codec::{self, CodecError};
 use chronon_core::coordinator::CommittedOffset;
-use chronon_core::events::internal::{EventData, OptionalFields, Saving};
+use chronon_core::events::internal::{EventData, OptionalFields, Saving, WrittenNotice};
 use chronon_core::events::{DeadLetter, Ending, EventName};
 use chronon_core::types::Blob;
 
@@ -16,7 +16,7 @@ use crate::api::internal::{
     LeftOutPartitions, PauseGroup, PauseSchedule, PauseTopic, RecordOutline, SetEndpoint, SetSchedule,
     TokenMark, TransactionRecord,
 };
-use crate::api::internal::{ConfigureKafka, SavedAck, SetGroupLimits, kafka_setting_texts};
+use crate::api::internal::{ConfigureKafka, SavedAck, SavedNotice, SetGroupLimits, kafka_setting_texts};
 use crate::validate::check_job;
 use crate::validate::{Draft, InvalidEvent, Origin};
 
@@ -87,6 +87,7 @@ pub fn encode(record: &BackupRecord) -> Vec<u8> {
             of_fields(GROUP_LIMITS, &[(2, topic), (4, group), (6, &Blob::from(codec::encode(limits)))])
         }
         BackupRecord::LeftOut(partitions) => of_struct(LEFT_OUT, partitions),
+        BackupRecord::Notice(notice) => of_struct(NOTICE, notice),
         BackupRecord::KafkaSavings((topic, position), savings) => {
             of_fields(KAFKA_SAVINGS, &[(2, topic), (4, position), (6, savings)])
         }
@@ -113,6 +114,7 @@ pub fn decode(bytes: &[u8]) -> Result<BackupRecord, RecordError> {
         PAUSED_SCHEDULE => BackupRecord::PausedSchedule(Value::read(body)?),
         EVENT => BackupRecord::Event(Value::read(body)?),
         LEFT_OUT => BackupRecord::LeftOut(Value::read(body)?),
+        NOTICE => BackupRecord::Notice(Value::read(body)?),
         other => read_variant(other, Fields::new(body))?,
     };
     match &mut record {
@@ -320,6 +322,8 @@ tagged!(EventData {
 });
 tagged!(EventName { 2: partition_key, 4: message_id });
 tagged!(SavedAck { 2: group, 4: partition_id, 6: offset });
+tagged!(SavedNotice { 2: topic, 4: position, 6: notice });
+tagged!(WrittenNotice { 2: target, 4: message_id, 6: kind, 8: body });
 tagged!(Saving { 2: page, 4: expanded_bytes, 6: saved_bytes });
 tagged!(Ending { 2: group, 4: dead });
 tagged!(DeadLetter { 2: attempts, 4: at, 6: why });
@@ -349,5 +353,6 @@ const GROUP_LIMITS: u8 = 21;
 const LEFT_OUT: u8 = 22;
 const KAFKA_CLUSTER_SETTINGS: u8 = 23;
 const KAFKA_SAVINGS: u8 = 24;
+const NOTICE: u8 = 25;
 
 const DEDUP_WINDOW_NS_MIN: u64 = 1_000_000;

@@ -4,7 +4,7 @@ use std::io::Read;
 
 use chronon_core::codec::fields::put;
 use chronon_core::coordinator::CommittedOffset;
-use chronon_core::events::internal::{EventData, EventOrigin};
+use chronon_core::events::internal::{EventData, EventOrigin, WrittenNotice};
 use chronon_core::events::{
     DeadLetter, Due, Ending, EventName, EventStatus, Expires, Mode, NameHash, PastEnd, PastName, Start,
 };
@@ -15,8 +15,8 @@ use super::values::ELEMENTS_MAX;
 use super::{FileError, FileReader, FileWriter, Format, RecordError, decode, encode, outline};
 use crate::api::internal::{
     AlterTopic, BackedUpEvent, BackupRecord, CreateGroup, GroupRequest, Header, KafkaRecord,
-    LeftOutPartitions, PauseGroup, PauseSchedule, PauseTopic, RecordOutline, ScheduleOptions, SetEndpoint,
-    SetSchedule, TokenMark,
+    LeftOutPartitions, PauseGroup, PauseSchedule, PauseTopic, RecordOutline, SavedNotice, ScheduleOptions,
+    SetEndpoint, SetSchedule, TokenMark,
 };
 use crate::config::KeyHash;
 use crate::units::{u32_of, u64_of, usize_of};
@@ -259,6 +259,15 @@ fn the_partitions_that_a_backup_lacks_round_trip() {
     assert_eq!(super::left_out(&encode(&record)), Ok(Some(partitions)));
     assert_eq!(decode(&encode(&record)), Ok(record));
     assert!(Draw::new(1).records().iter().all(|other| super::left_out(&encode(other)) == Ok(None)));
+}
+
+#[test]
+fn a_notice_reads_back() {
+    let mut draw = Draw::new(1);
+    let notice =
+        WrittenNotice { target: draw.text(), message_id: draw.text(), kind: draw.text(), body: draw.text() };
+    let record = BackupRecord::Notice(SavedNotice { topic: draw.text(), position: 3, notice });
+    assert_eq!(decode(&encode(&record)), Ok(record));
 }
 
 /// A round trip cannot notice that a tag or the encoding of a value has changed on both sides.

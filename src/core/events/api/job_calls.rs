@@ -1,5 +1,6 @@
 //! The commands and queries that cancel due events, limit consumer groups and tell outcomes. They need schema 3.
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -49,6 +50,8 @@ pub enum JobCommand {
         /// The offsets of at most 4,096 events.
         offsets: Vec<u64>,
     },
+    /// Queues at most 4,096 notices from a backup, except those that already wait.
+    RestoreNotices(Vec<WrittenNotice>),
 }
 
 /// The answer to a [`JobCommand`].
@@ -141,6 +144,13 @@ pub enum JobQuery {
         /// The `cursor` of the previous page's last row.
         after: Option<(u32, u32, u64)>,
     },
+    /// Lists the notices of a partition in the order of their numbers. The answer is a [`JobView::Notices`].
+    NoticesFrom {
+        /// The topic.
+        topic: String,
+        /// The lowest number to list.
+        number: u64,
+    },
 }
 
 /// The answer to a [`JobQuery`] of the same name.
@@ -200,7 +210,7 @@ pub struct AttemptDetail {
     pub trace: String,
 }
 
-/// Notices of one partition. Those of one failure topic are adjacent.
+/// Notices of one partition. For [`JobQuery::Notices`], those of one failure topic are adjacent.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct NoticePage {
@@ -231,7 +241,7 @@ pub struct Notice {
 }
 
 /// The subject of a [`Notice`].
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum NoticeSubject {
     /// A delivery has become a dead letter.
@@ -245,6 +255,32 @@ pub enum NoticeSubject {
     },
     /// The receiver of an endpoint is gone.
     PausedEndpoint,
+    /// The notice comes from a backup, and is published as the old cluster would have published it.
+    Restored(Box<WrittenNotice>),
+}
+
+/// A notice in the form in which it is published.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct WrittenNotice {
+    /// The failure topic.
+    pub target: String,
+    /// The event's message id.
+    pub message_id: String,
+    /// The type that its meta names.
+    pub kind: String,
+    /// Its payload.
+    pub body: String,
+}
+
+impl Notice {
+    /// Returns the sequence number of the event that has failed.
+    pub(in crate::events) fn failed_seq(&self) -> Option<u64> {
+        match self.subject {
+            NoticeSubject::DeadLetter { seq, .. } => Some(seq),
+            NoticeSubject::PausedEndpoint | NoticeSubject::Restored(_) => None,
+        }
+    }
 }
 
 /// A delivery that a transaction acknowledges.

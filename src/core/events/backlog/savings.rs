@@ -42,12 +42,13 @@ impl Savings {
         }
     }
 
-    /// Spares a restored record the bytes beside its value. They take more as an event's fields than they did in its batch.
-    pub(in crate::events) fn add_restored(&mut self, seq: u64, field_bytes: u64) {
+    /// Spares a restored record some bytes, such as those beside its value. They take more as an event's fields than they
+    /// did in its batch.
+    pub(in crate::events) fn add_restored(&mut self, seq: u64, bytes: u64) {
         let page = seq / PAGE;
         let mut saving = self.pages.get(&page).copied().unwrap_or(Saving { page, ..Saving::default() });
-        saving.expanded_bytes += field_bytes;
-        saving.saved_bytes += field_bytes;
+        saving.expanded_bytes += bytes;
+        saving.saved_bytes += bytes;
         self.set(saving);
     }
 

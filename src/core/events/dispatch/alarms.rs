@@ -29,6 +29,8 @@ impl EventsState {
                 | Alarm::Grant { topic, group } => (topic, Some(group)),
             };
             let Some(partition) = self.partitions.get_mut(&topic) else { continue };
+            let is_pace = matches!(alarm, Alarm::Paced { .. });
+            let group = group.map(|number| if is_pace { partition.paced_group(number) } else { number });
             let agenda = &mut self.agenda;
             match (alarm, group.and_then(|number| partition.groups.get_mut(&number))) {
                 (Alarm::Due { .. }, _) => handled = partition.fire(at, left, moment, agenda),

@@ -53,9 +53,13 @@ impl EventsState {
         let ignored: SortedSet<(u32, u32)> = ignored.iter().filter_map(numbers).collect();
         let concerns_event = |alarm: Alarm| match alarm {
             Alarm::LeaseExpired { .. } => false,
-            Alarm::Unsettled { topic, group, .. }
-            | Alarm::BackoffEnded { topic, group, .. }
-            | Alarm::Paced { topic, group, .. } => !ignored.contains(&(topic, group)),
+            Alarm::Unsettled { topic, group, .. } | Alarm::BackoffEnded { topic, group, .. } => {
+                !ignored.contains(&(topic, group))
+            }
+            Alarm::Paced { topic, group, .. } => {
+                let partition = self.partitions.get(&topic);
+                !partition.is_some_and(|partition| ignored.contains(&(topic, partition.paced_group(group))))
+            }
             Alarm::Due { .. }
             | Alarm::Grant { .. }
             | Alarm::Expires { .. }

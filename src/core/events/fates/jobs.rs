@@ -9,7 +9,8 @@ use crate::events::api::answer::{EventsAnswer, Settled};
 use crate::events::api::command::{Disposition, EventsCommand, Settlement};
 use crate::events::api::error::EventsError;
 use crate::events::api::job_calls::{
-    EventPlace, GroupJobs, JobAnswer, JobCommand, JobQuery, JobView, NoticePage, NoticeSubject, StagedAckRow,
+    EventPlace, GroupJobs, JobAnswer, JobCommand, JobQuery, JobView, Notice, NoticePage, NoticeSubject,
+    StagedAckRow, WrittenNotice,
 };
 use crate::events::api::jobs::{AttemptReport, BadOption, RESULT_BYTES_MAX};
 use crate::events::api::log_command::LogId;
@@ -17,8 +18,8 @@ use crate::events::event::FieldTable;
 use crate::events::group::Moment;
 use crate::events::name::NameHash;
 use crate::events::partition::Partition;
-use crate::events::topic::WHY_BYTES_MAX;
-use crate::events::{BATCH_MAX, EventsState, check_range};
+use crate::events::topic::{MESSAGE_ID_BYTES_MAX, WHY_BYTES_MAX};
+use crate::events::{BATCH_MAX, EventsState, check_name, check_range};
 use crate::types::{u64_of, usize_of};
 
 impl EventsState {
@@ -64,6 +65,14 @@ impl EventsState {
             JobCommand::Reserve { group, member, offsets } => {
                 check_range("events", u64_of(offsets.len()), 0, BATCH_MAX)?;
                 partition.reserve((&group, member), &offsets, moment, agenda).map(JobAnswer::Reserved)
+            }
+            JobCommand::RestoreNotices(notices) => {
+                check_range("notices", u64_of(notices.len()), 0, BATCH_MAX)?;
+                notices.iter().try_for_each(check_notice)?;
+                notices
+                    .into_iter()
+                    .for_each(|notice| partition.jobs.notices.push_restored(notice, moment.now));
+                Ok(JobAnswer::Done)
             }
         }
     }
@@ -151,7 +160,16 @@ impl EventsState {
                 let jobs = &self.partition_of(topic)?.jobs;
                 JobView::Revoked(seqs.iter().copied().filter(|seq| jobs.is_revoked(*seq)).collect())
             }
-            JobQuery::Notices { after } => JobView::Notices(self.notices_after(*after)),
+            JobQuery::Notices { after } => {
+                let partition = self.partition_with_notices(*after);
+                JobView::Notices(partition.map(|found| notice_page(found, found.jobs.notices.oldest())))
+            }
+            JobQuery::NoticesFrom { topic, number } => {
+                let partition = self.partition_of(topic);
+                JobView::Notices(
+                    partition.map(|found| notice_page(found, found.jobs.notices.page_from(*number))),
+                )
+            }
             JobQuery::StagedAcks { transaction, after } => {
                 JobView::StagedAcks(self.staged_acks(*transaction, *after))
             }
@@ -177,21 +195,6 @@ impl EventsState {
         later.find(|partition| partition.closes.is_none() && !partition.jobs.notices.is_empty())
     }
 
-    fn notices_after(&self, after: u32) -> Option<NoticePage> {
-        let partition = self.partition_with_notices(after)?;
-        let rows = partition.jobs.notices.oldest().into_iter().map(|(number, notice)| {
-            let stored = match notice.subject {
-                NoticeSubject::DeadLetter { seq, .. } => {
-                    partition.backlog.get(seq).map(|ready| ready.record.stored)
-                }
-                NoticeSubject::PausedEndpoint => None,
-            };
-            (number, notice.clone(), stored)
-        });
-        let log = LogId { topic: partition.name.clone(), id: partition.id };
-        Some(NoticePage { log, partition_number: partition.number, rows: rows.collect() })
-    }
-
     /// Leaves out the acknowledgements that a commit would not apply, as after an expiry or a seek.
     fn staged_acks(&self, transaction: u64, after: Option<(u32, u32, u64)>) -> Vec<StagedAckRow> {
         let partitions =
@@ -214,6 +217,22 @@ impl EventsState {
     }
 }
 
+fn notice_page(partition: &Partition, notices: Vec<(u64, &Notice)>) -> NoticePage {
+    let rows = notices.into_iter().map(|(number, notice)| {
+        let failed = notice.failed_seq().and_then(|seq| partition.backlog.get(seq));
+        (number, notice.clone(), failed.map(|ready| ready.record.stored))
+    });
+    let log = LogId { topic: partition.name.clone(), id: partition.id };
+    NoticePage { log, partition_number: partition.number, rows: rows.collect() }
+}
+
+fn check_notice(WrittenNotice { target, message_id, kind, body }: &WrittenNotice) -> Result<(), EventsError> {
+    check_name("a failure topic's name", target)?;
+    check_name("a notice's type", kind)?;
+    check_range("the bytes of a message id", u64_of(message_id.len()), 1, MESSAGE_ID_BYTES_MAX.into())?;
+    check_range("the bytes of a notice", u64_of(body.len()), 0, NOTICE_BYTES_MAX)
+}
+
 fn check_report(report: &AttemptReport, settlement: &Settlement) -> Result<(), EventsError> {
     let Some(result) = &report.result else { return Ok(()) };
     if settlement.disposition != Disposition::Ack {
@@ -223,3 +242,5 @@ fn check_report(report: &AttemptReport, settlement: &Settlement) -> Result<(), E
 }
 
 const STAGED_ROWS_MAX: usize = 4096;
+/// It exceeds the longest texts of a notice, with every character escaped.
+const NOTICE_BYTES_MAX: u64 = 16 << 10;

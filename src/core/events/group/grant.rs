@@ -5,7 +5,7 @@ use core::ops::Bound;
 
 use super::flows::Place;
 use super::members::Member;
-use super::{Group, GroupKey, Moment, Open};
+use super::{Group, GroupKey, Moment, Open, Sorting};
 use crate::collections::NumberRun;
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::{GrantId, MemberId, Mode};
@@ -51,9 +51,9 @@ impl Group {
     pub(in crate::events) fn grant(
         &mut self,
         place: GroupKey,
-        (edge, end): (u64, u64),
+        (edge, mut end): (u64, u64),
         candidate: impl Fn(u64) -> Candidate,
-        jobs: &JobState,
+        (jobs, sorting): (&JobState, Sorting),
         moment: Moment,
         agenda: &mut Agenda,
     ) -> Vec<u64> {
@@ -63,10 +63,14 @@ impl Group {
         if self.head.is_paused {
             return turns;
         }
+        self.drop_outdated_paces(place, moment, agenda);
         let sorts = jobs.head.lanes == Lanes::InUse || self.limits_flows();
-        if sorts && (!self.sort(edge, &candidate, jobs) || self.head.next < end) {
+        if sorts && (!self.sort(edge, sorting, &candidate, jobs) || self.head.next < end) {
             self.defer_work(place, moment, agenda);
-            return turns;
+            if sorting == Sorting::Whole {
+                return turns;
+            }
+            end = self.head.next;
         }
         let tracks_jobs = self.tracks_jobs();
         let rooms = self.members.values().map(Member::room).filter(|room| *room > 0);

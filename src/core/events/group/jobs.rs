@@ -9,7 +9,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::flows::Flows;
-use super::limits::{Allowance, Pace};
+use super::limits::{Allowance, OutdatedPaces, Pace};
 use super::{Group, GroupKey, Moment, Open};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
@@ -32,6 +32,10 @@ pub(super) struct Jobs {
     pub open_by_flow: PersistentMap<u64, u32>,
     pub pace: Option<Pace>,
     pub flow_paces: PersistentMap<u64, Pace>,
+    pub outdated_paces: Option<OutdatedPaces>,
+    /// The number of the group from before a seek, which the alarms of all paces then have. It is lower than the group's
+    /// own, so no new group gets it.
+    pub paced_as: Option<u32>,
     /// The leases that each unfinished delivery has lost under a limit of those.
     pub lost_leases: PersistentMap<u64, u32>,
     /// The names of members.

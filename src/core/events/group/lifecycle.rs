@@ -63,7 +63,7 @@ impl Group {
             }
         }
         group.raise_floor();
-        self.move_paces((place, anew), &mut group, agenda);
+        self.move_paces(place, &mut group);
         group.members = self.move_members(place, anew, agenda);
         self.retire(Retirement::Sought, place, agenda);
         group

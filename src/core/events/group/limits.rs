@@ -3,8 +3,10 @@
 //! Invariants:
 //! * A limit only delays a grant, so waiting uses no attempt.
 //! * A flow has state only while it has events, open deliveries or a pace. Each pace has an alarm that ends it.
+//! * No command visits all paces, because a group may have millions.
 
 use alloc::vec::Vec;
+use core::ops::Bound;
 
 use super::{Group, GroupKey};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
@@ -31,6 +33,15 @@ pub(in crate::events) struct Pace {
     is_spent: bool,
     /// The op of the last one.
     granted: Op,
+}
+
+/// The paces that an earlier `flow_rate` has set, and that are still to be dropped.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) struct OutdatedPaces {
+    from_flow: u64,
+    /// The op that changed the rate.
+    changed: Op,
 }
 
 /// The flow that a rate applies to, or `None` for the whole group.
@@ -82,15 +93,38 @@ impl Group {
         if before.rate != limits.rate {
             self.drop_pace(place, None, agenda);
         }
-        while before.flow_rate != limits.flow_rate
-            && let Some((&flow, _)) = self.jobs.flow_paces.first()
-        {
-            self.drop_pace(place, Some(flow), agenda);
+        if before.flow_rate != limits.flow_rate {
+            self.jobs.outdated_paces = Some(OutdatedPaces { from_flow: 0, changed: moment.op });
+            self.drop_outdated_paces(place, moment, agenda);
         }
         if before.flow_concurrency != limits.flow_concurrency {
             let busy_flows: Vec<u64> = self.jobs.open_by_flow.iter().map(|(flow, _)| *flow).collect();
             busy_flows.into_iter().for_each(|flow| self.follow_limits(flow));
         }
+    }
+
+    /// Drops some of the paces of an earlier `flow_rate`, and defers the rest.
+    #[inline]
+    pub(super) fn drop_outdated_paces(&mut self, place: GroupKey, moment: Moment, agenda: &mut Agenda) {
+        let Some(OutdatedPaces { from_flow, changed }) = self.jobs.outdated_paces else { return };
+        let mut paces = self.jobs.flow_paces.range(Bound::Included(&from_flow));
+        let visited = paces.by_ref().take(PACES_AT_ONCE);
+        let flows: Vec<u64> =
+            visited.filter(|(_, pace)| pace.granted <= changed).map(|(flow, _)| *flow).collect();
+        let rest = paces.next().map(|(flow, _)| OutdatedPaces { from_flow: *flow, changed });
+        drop(paces);
+        for flow in flows {
+            self.drop_pace(place, Some(flow), agenda);
+        }
+        self.jobs.outdated_paces = rest;
+        if rest.is_some() {
+            self.defer_work(place, moment, agenda);
+        }
+    }
+
+    /// Returns the number that the alarms of its paces have, if that is the number of a predecessor.
+    pub(in crate::events) fn paced_as(&self) -> Option<u32> {
+        self.jobs.paced_as
     }
 
     /// Ends a pace whose alarm has fired.
@@ -161,18 +195,14 @@ impl Group {
         }
     }
 
-    /// Passes the paces on to the group that a seek creates, so that no seek exceeds a rate.
-    pub(super) fn move_paces(
-        &mut self,
-        (place, anew): (GroupKey, GroupKey),
-        successor: &mut Self,
-        agenda: &mut Agenda,
-    ) {
-        let flow_paces = core::mem::take(&mut self.jobs.flow_paces);
-        let total = self.jobs.pace.take().map(|pace| (None, pace));
-        for (scope, pace) in flow_paces.iter().map(|(flow, pace)| (Some(*flow), *pace)).chain(total) {
-            agenda.clear(pace.until, alarm(place, scope));
-            successor.put_pace(anew, scope, pace, agenda);
+    /// Passes the paces on to the group that a seek creates, so that no seek exceeds a rate. Their alarms stay as they are.
+    pub(super) fn move_paces(&mut self, place: GroupKey, successor: &mut Self) {
+        let paced_as = self.jobs.paced_as.take().unwrap_or(place.group);
+        successor.jobs.pace = self.jobs.pace.take();
+        successor.jobs.flow_paces = core::mem::take(&mut self.jobs.flow_paces);
+        successor.jobs.outdated_paces = self.jobs.outdated_paces.take();
+        if successor.jobs.pace.is_some() || !successor.jobs.flow_paces.is_empty() {
+            successor.jobs.paced_as = Some(paced_as);
         }
     }
 
@@ -187,13 +217,13 @@ impl Group {
             Some(flow) => self.jobs.flow_paces.insert(flow, pace),
         };
         if let Some(replaced) = replaced {
-            agenda.clear(replaced.until, alarm(place, scope));
+            agenda.clear(replaced.until, self.pace_alarm(place, scope));
         }
-        agenda.set(pace.until, alarm(place, scope));
+        agenda.set(pace.until, self.pace_alarm(place, scope));
     }
 
     fn drop_pace(&mut self, place: GroupKey, scope: Scope, agenda: &mut Agenda) -> bool {
-        self.end_pace(scope).inspect(|pace| agenda.clear(pace.until, alarm(place, scope))).is_some()
+        self.end_pace(scope).inspect(|pace| agenda.clear(pace.until, self.pace_alarm(place, scope))).is_some()
     }
 
     fn pace(&self, scope: Scope) -> Option<Pace> {
@@ -203,11 +233,13 @@ impl Group {
     fn interval(&self, scope: Scope) -> Option<Nanos> {
         self.jobs.allowance.as_ref()?.interval(scope)
     }
-}
 
-fn alarm(GroupKey { topic, group }: GroupKey, flow: Scope) -> Alarm {
-    Alarm::Paced { topic, group, flow }
+    fn pace_alarm(&self, GroupKey { topic, group }: GroupKey, flow: Scope) -> Alarm {
+        Alarm::Paced { topic, group: self.jobs.paced_as.unwrap_or(group), flow }
+    }
 }
 
 /// A rate grants the deliveries of this much time at once, so that it needs at most ten log entries a second.
 const BURST: Nanos = Nanos::from_millis(100);
+/// The paces that a group visits at a time after a change of its `flow_rate`.
+const PACES_AT_ONCE: usize = 4096;

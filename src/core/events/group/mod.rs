@@ -33,7 +33,7 @@ mod staged;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::ops::Bound;
+use core::ops::{Bound, Range};
 
 use attempts::Success;
 pub use attempts::{ATTEMPT_REASON_BYTES_MAX, ATTEMPTS_KEPT, AttemptOutcome, DeliveryAttempt};
@@ -46,6 +46,7 @@ pub(in crate::events) use members::Member;
 use repeats::Repeats;
 pub(in crate::events) use saved::{GroupRow, GroupRowKey};
 pub(in crate::events) use settle::Ended;
+pub(in crate::events) use sorting::Sorting;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{IntervalSet, PersistentMap, RunMap};
@@ -222,6 +223,15 @@ impl Group {
             self.gaps.clone_from(gaps);
             self.raise_floor();
         }
+    }
+
+    /// Marks new sequence numbers above the floor that no event has, so that they do not count as lag.
+    pub(in crate::events) fn pass_hole(&mut self, seqs: Range<u64>) {
+        assert!(
+            self.head.floor < seqs.start && self.head.next <= seqs.start,
+            "the group has not reached the hole"
+        );
+        self.settled.insert_range(seqs);
     }
 
     /// Returns true if the event belongs to this group.

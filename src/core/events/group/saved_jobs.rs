@@ -7,7 +7,7 @@ use alloc::vec;
 
 use super::flows::{Place, Streaks};
 use super::jobs::Running;
-use super::limits::{Allowance, Pace};
+use super::limits::{Allowance, OutdatedPaces, Pace};
 use super::{Group, GroupKey};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Agenda;
@@ -48,6 +48,8 @@ pub(in crate::events) struct JobsHead {
     pace: Option<Pace>,
     streaks: Streaks,
     workers: BTreeMap<MemberId, String>,
+    outdated_paces: Option<OutdatedPaces>,
+    paced_as: Option<u32>,
 }
 
 impl JobsRow {
@@ -85,6 +87,8 @@ impl Group {
             pace: jobs.pace,
             streaks: jobs.flows.streaks,
             workers: jobs.workers.clone(),
+            outdated_paces: jobs.outdated_paces,
+            paced_as: jobs.paced_as,
         });
         let mut sections: vec::Vec<Rows<'_, Section, JobsRow>> = vec![
             rows_after(&jobs.flows.places, Section::Place, after, JobsRow::Place),
@@ -102,7 +106,9 @@ impl Group {
 
     pub(super) fn restore_jobs(&mut self, place: GroupKey, row: JobsRow, agenda: &mut Agenda) {
         match row {
-            JobsRow::Head(JobsHead { allowance, pace, streaks, workers }) => {
+            JobsRow::Head(JobsHead { allowance, pace, streaks, workers, outdated_paces, paced_as }) => {
+                self.jobs.outdated_paces = outdated_paces;
+                self.jobs.paced_as = paced_as;
                 self.jobs.allowance = allowance;
                 self.jobs.flows.streaks = streaks;
                 self.jobs.workers = workers;

@@ -1,7 +1,8 @@
 //! Moves buffered events into their lanes, once a partition has flows or priorities, or a group limits its flows.
 //!
 //! Invariants:
-//! * Nothing is granted while events wait to be sorted, because one of those may have the next turn.
+//! * Nothing is granted while events wait to be sorted, because one of those may have the next turn. The exception is a
+//!   [crowded](Sorting::Shared) partition.
 //! * In an ordered group, an event takes its key before it enters a lane. So no priority breaks the order of a key.
 
 use super::Group;
@@ -10,10 +11,36 @@ use super::grant::{Candidate, SORTED_MAX};
 use crate::events::api::command::Mode;
 use crate::events::job_state::{JobState, Lane};
 
+/// The events that one consumer group may sort at a time.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(in crate::events) enum Sorting {
+    /// [`SORTED_MAX`], which is more than a command can publish.
+    Whole,
+    /// Its share in a partition with many groups, where sorting all would hold up the log for seconds. Publishers may
+    /// stay ahead of this share, so the group grants from the events that it has sorted.
+    Shared(u32),
+}
+
+impl Sorting {
+    pub(in crate::events) fn among(group_count: usize) -> Self {
+        match u32::try_from(group_count).unwrap_or(u32::MAX) {
+            ..=UNCROWDED_GROUPS_MAX => Self::Whole,
+            count => Self::Shared((SHARED_EVENTS_MAX / count).max(1)),
+        }
+    }
+}
+
 impl Group {
     /// Returns false if more events wait than one log entry may sort, or the next is on disk.
-    pub(super) fn sort(&mut self, end: u64, candidate: &impl Fn(u64) -> Candidate, jobs: &JobState) -> bool {
-        for _ in 0..SORTED_MAX {
+    pub(super) fn sort(
+        &mut self,
+        end: u64,
+        sorting: Sorting,
+        candidate: &impl Fn(u64) -> Candidate,
+        jobs: &JobState,
+    ) -> bool {
+        let most = if let Sorting::Shared(share) = sorting { share } else { SORTED_MAX };
+        for _ in 0..most {
             if self.awaits_again() {
                 return false;
             }
@@ -55,3 +82,6 @@ impl Group {
         Some(seq)
     }
 }
+
+const UNCROWDED_GROUPS_MAX: u32 = 16;
+const SHARED_EVENTS_MAX: u32 = 65_536;

@@ -181,8 +181,12 @@ impl Partition {
                 && self.retains_as_kafka()
                 && let Some(ready) = self.backlog.get_in_memory(seq)
             {
-                let value_bytes = u64_of(restored.event.payload.as_slice().len());
-                self.backlog.savings.add_restored(seq, u64::from(ready.record.bytes) - value_bytes);
+                let bytes = u64::from(ready.record.bytes);
+                let field_bytes = bytes - u64_of(restored.event.payload.as_slice().len());
+                // The log was within its limit. Backup format 1 does not tell which compression kept it there.
+                let limit = self.config.retain_bytes.unwrap_or(u64::MAX);
+                let excess = self.backlog.stored_bytes().saturating_sub(limit).min(bytes);
+                self.backlog.savings.add_restored(seq, field_bytes.max(excess));
             }
             // A restore starts the retention anew, but must not shorten it.
             if self.retains_as_kafka() && seq < self.backlog.next_seq() && at_ms(*timestamp) > moment.now {
@@ -213,8 +217,13 @@ impl Partition {
             self.leave_gap(seq);
         } else if seq > next {
             self.backlog.restore_next(seq);
-            for group in self.groups.values_mut().filter(|group| group.head.floor == next) {
-                (group.head.floor, group.head.next) = (seq, seq);
+            let is_marked = self.schema.has(Feature::HolesPassed);
+            for group in self.groups.values_mut() {
+                if group.head.floor == next {
+                    (group.head.floor, group.head.next) = (seq, seq);
+                } else if is_marked && !group.retiring() {
+                    group.pass_hole(next..seq);
+                }
             }
         }
         seq.max(next)

@@ -61,6 +61,12 @@ impl Partition {
         Some(since)
     }
 
+    /// Returns the number of the consumer group whose paces have alarms with this number.
+    pub(in crate::events) fn paced_group(&self, number: u32) -> u32 {
+        let successor = self.groups.range(number..).find(|(_, group)| group.paced_as() == Some(number));
+        successor.map_or(number, |(successor, _)| *successor)
+    }
+
     /// Records the outcomes that a consumer group has just had.
     #[inline]
     pub(super) fn record_news(&mut self, number: u32, moment: Moment) {

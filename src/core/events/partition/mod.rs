@@ -36,7 +36,7 @@ use crate::events::backlog::Backlog;
 use crate::events::event::{FIELDS_BYTES_MAX, FieldTable};
 use crate::events::forwarding_dedup::ForwardDedup;
 use crate::events::gaps::Gaps;
-use crate::events::group::{Candidate, Group, GroupKey, Moment};
+use crate::events::group::{Candidate, Group, GroupKey, Moment, Sorting};
 use crate::events::ids::{Fate, IdLimits, Ids, Named, PREFETCH_MAX};
 use crate::events::in_place::EventInPlace;
 use crate::events::job_state::JobState;
@@ -432,6 +432,7 @@ impl Partition {
             Some(number) => alloc::vec![number],
             None => self.present().map(|(number, _)| number).collect(),
         };
+        let sorting = Sorting::among(self.present().count());
         for number in numbers {
             self.record_news(number, moment);
             if self.groups.get(&number).is_some_and(Group::retiring) {
@@ -455,7 +456,7 @@ impl Partition {
                 Some(ready) => Candidate::Key(if needs_keys { ready.record.key } else { 0 }),
             };
             if !self.config.is_paused {
-                turns = group.grant(place, (edge, end), candidate, &self.jobs, moment, agenda);
+                turns = group.grant(place, (edge, end), candidate, (&self.jobs, sorting), moment, agenda);
             }
             while let Some(ended) =
                 self.groups.get_mut(&number).and_then(|group| group.drop_oldest_letter(self.config.dead_max))

@@ -106,12 +106,16 @@ impl Fixture {
         view
     }
 
-    /// A reset by nothing passes the state through its snapshot rows.
     fn assert_survives_a_snapshot(&self) {
+        assert!(self.equals_its_rows() && snapshot::resumes_anywhere(&self.state));
+    }
+
+    /// A reset by nothing passes the state through its snapshot rows.
+    fn equals_its_rows(&self) -> bool {
         let far = Timestamp::from_nanos(u64::MAX / 2);
         let mut restored = self.state.clone();
         restored.reset_time(TimeReset { from: far, to: far });
-        assert!(restored == self.state && snapshot::resumes_anywhere(&self.state));
+        restored == self.state
     }
 }
 
@@ -271,6 +275,53 @@ fn a_rate_spaces_each_flow_and_refunds_a_release() {
     assert_eq!(fixture.claim_seqs(5), []);
     fixture.pass(20);
     assert_eq!(fixture.work(5), [1]);
+}
+
+#[test]
+fn many_paces_outlast_seeks_and_end_in_steps_after_a_change_of_the_rate() {
+    const FLOWS: usize = 10_000;
+    let mut fixture = Fixture::for_jobs(options(Mode::Shared));
+    let flow_rate = Some(Rate { count: 1, period: Nanos::from_secs(3600) });
+    fixture.limit(GroupLimits { flow_rate, ..GroupLimits::default() });
+    for index in 0..2 * FLOWS {
+        fixture.publish_job(&format!("e{index}"), "", Due::In(0), in_flow(&format!("f{}", index % FLOWS)));
+    }
+    let claim_all = |fixture: &mut Fixture| (0..30).map(|_| fixture.claim_seqs(1000).len()).sum::<usize>();
+    assert_eq!(claim_all(&mut fixture), FLOWS);
+    for _ in 0..2 {
+        fixture
+            .ask(EventsCommand::Seek { topic: "t".to_string(), group: "g".to_string(), to: Start::Earliest })
+            .unwrap();
+        fixture.pass(1);
+    }
+    assert_eq!(claim_all(&mut fixture), 0);
+    let flow_rate = Some(Rate { count: 2, period: Nanos::from_secs(3600) });
+    fixture.limit(GroupLimits { flow_rate, ..GroupLimits::default() });
+    assert!(fixture.state.agenda.due(Timestamp::from_nanos(u64::MAX)).count() > 1000, "some paces are left");
+    assert!(fixture.equals_its_rows());
+    fixture.pass(1);
+    assert_eq!(claim_all(&mut fixture), FLOWS);
+}
+
+#[test]
+fn a_crowd_of_groups_sorts_in_steps_and_grants_meanwhile() {
+    let mut fixture = with_flows("a");
+    for index in 0..127 {
+        let group = format!("other{index}");
+        fixture
+            .ask(EventsCommand::MakeGroup { topic: "t".to_string(), group, options: options(Mode::Shared) })
+            .unwrap();
+    }
+    let events = (0..2000).map(|index| event(&format!("bulk{index}"), "", Due::In(0))).collect();
+    fixture.ask(EventsCommand::Publish { topic: "t".to_string(), events }).unwrap();
+    let sorted_count = |fixture: &Fixture| {
+        let groups = fixture.state.partition_of("t").unwrap().groups.values();
+        groups.map(|group| group.head.next).sum::<u64>()
+    };
+    assert!(sorted_count(&fixture) < 66_000);
+    assert_eq!(fixture.claim_seqs(2), [0, 1]);
+    fixture.pass(1);
+    assert_eq!(sorted_count(&fixture), 128 * 2001);
 }
 
 #[test]

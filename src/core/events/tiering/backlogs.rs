@@ -328,7 +328,7 @@ impl BacklogUse {
                 self.has_other_endings = true;
                 self.searched.extend(offsets.iter().max().map(|offset| (group.clone(), *offset)));
             }
-            JobCommand::NoticePause { .. } | JobCommand::Noticed(_) => {}
+            JobCommand::NoticePause { .. } | JobCommand::Noticed(_) | JobCommand::RestoreNotices(_) => {}
         }
     }
 

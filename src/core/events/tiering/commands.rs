@@ -199,6 +199,7 @@ impl<'a> Declaration<'a> {
                     JobCommand::Limit { .. }
                     | JobCommand::NoticePause { .. }
                     | JobCommand::Noticed(_)
+                    | JobCommand::RestoreNotices(_)
                     | JobCommand::Reserve { .. },
                 ..
             }

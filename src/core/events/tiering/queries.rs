@@ -4,7 +4,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::events::api::command::Holder;
-use crate::events::api::job_calls::{JobQuery, NoticeSubject};
+use crate::events::api::job_calls::{JobQuery, Notice};
 use crate::events::api::log_view::LogRead;
 use crate::events::api::view::{EventsQuery, HeldPlace, KeptFrom};
 use crate::events::backlog::cold::PAGE_EVENTS;
@@ -117,12 +117,11 @@ impl EventsState {
             }
             FateQuery::Jobs(JobQuery::Notices { after }) => {
                 let Some(partition) = self.partition_with_notices(*after) else { return };
-                let notices = partition.jobs.notices.oldest();
-                let seqs = notices.iter().filter_map(|(_, notice)| match notice.subject {
-                    NoticeSubject::DeadLetter { seq, .. } => Some(seq),
-                    NoticeSubject::PausedEndpoint => None,
-                });
-                partition.declare_seqs(seqs.collect::<BTreeSet<u64>>().into_iter(), needs);
+                declare_failed(partition, &partition.jobs.notices.oldest(), needs);
+            }
+            FateQuery::Jobs(JobQuery::NoticesFrom { topic, number }) => {
+                let Some(partition) = self.partition_of(topic) else { return };
+                declare_failed(partition, &partition.jobs.notices.page_from(*number), needs);
             }
             FateQuery::Jobs(
                 JobQuery::Limits(_)
@@ -207,3 +206,9 @@ impl Partition {
 const READ_EVENTS_MAX: u64 = 32_768;
 /// A read ends with a whole record batch, so it passes its size.
 const READ_EVENTS_BEYOND: u64 = 1024;
+
+/// Declares the events that some notices are about.
+fn declare_failed(partition: &Partition, notices: &[(u64, &Notice)], needs: &mut Needs) {
+    let seqs: BTreeSet<u64> = notices.iter().filter_map(|(_, notice)| notice.failed_seq()).collect();
+    partition.declare_seqs(seqs.into_iter(), needs);
+}

@@ -40,6 +40,7 @@ impl Topic {
                 }
             }
             (JobCommand::Noticed(numbers), _) => self.notices.remove(numbers),
+            (JobCommand::RestoreNotices(notices), _) => self.notices.restore(notices),
             (
                 JobCommand::Limit { group, .. }
                 | JobCommand::NoticePause { group, .. }

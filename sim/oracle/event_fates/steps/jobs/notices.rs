@@ -1,7 +1,7 @@
 //! Checks that a partition queues exactly one notice of each failure, and keeps it until it is published.
 
-use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::internal::{JobQuery, JobView, Notice, NoticeSubject};
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::events::internal::{JobQuery, JobView, Notice, NoticeSubject, WrittenNotice};
 
 use crate::oracle::event_fates::Compared;
 use crate::oracle::event_fates::broken::Broken;
@@ -17,12 +17,22 @@ pub(in crate::oracle::event_fates::steps) struct Notices {
     waiting: SortedSet<u64>,
     /// No notice so far has had this number or a higher one.
     next_number: u64,
+    /// The notices from a backup that wait, by message id, each with its number once a listing has shown that.
+    restored: SortedMap<String, Option<u64>>,
+    /// Those that the current entry must have queued.
+    arrivals: Vec<WrittenNotice>,
 }
 
 /// The notices that one consumer group must have queued in the current entry.
 pub(in crate::oracle::event_fates::steps) enum Owed {
     /// The notice of a dead letter has its position and its attempts, and that of a pause has neither.
-    Notice { group: String, target: String, letter: Option<(u64, u32)>, is_certain: bool },
+    Notice {
+        group: String,
+        target: String,
+        letter: Option<(u64, u32)>,
+        is_certain: bool,
+    },
+    Restored(WrittenNotice),
     /// The model does not know how an attempt has ended.
     Unknown,
 }
@@ -30,6 +40,16 @@ pub(in crate::oracle::event_fates::steps) enum Owed {
 impl Notices {
     pub(super) fn remove(&mut self, numbers: &[u64]) {
         self.waiting.retain(|number| !numbers.contains(number));
+        self.restored.retain(|_, number| number.is_none_or(|number| !numbers.contains(&number)));
+    }
+
+    pub(super) fn restore(&mut self, notices: &[WrittenNotice]) {
+        for notice in notices {
+            if !self.restored.contains_key(&notice.message_id) {
+                self.restored.insert(notice.message_id.clone(), None);
+                self.arrivals.push(notice.clone());
+            }
+        }
     }
 
     pub(super) fn check(
@@ -45,6 +65,12 @@ impl Notices {
             return Ok(());
         }
         let rows = list(change);
+        owed.extend(self.arrivals.drain(..).map(Owed::Restored));
+        for (number, notice) in &rows {
+            if let NoticeSubject::Restored(written) = &notice.subject {
+                self.restored.insert(written.message_id.clone(), Some(*number));
+            }
+        }
         let (old, new): (Vec<_>, Vec<_>) = rows.iter().partition(|(number, _)| *number < self.next_number);
         let expected = std::mem::replace(&mut self.waiting, rows.iter().map(|(number, _)| *number).collect());
         self.next_number = rows.iter().map(|(number, _)| number + 1).fold(self.next_number, u64::max);
@@ -75,6 +101,10 @@ impl Notices {
             }
         }
         for missing in owed {
+            if let Owed::Restored(notice) = missing {
+                let what = format!("expected op {} to queue {notice:?} from a backup", change.step.op);
+                return Err(Broken::new("NoticeQueued", what));
+            }
             if let Owed::Notice { group, target, letter, is_certain: true } = missing {
                 let what = format!(
                     "expected a notice for topic {target} of the failure {letter:?} in consumer group {group}, but op {} has queued none",
@@ -89,12 +119,15 @@ impl Notices {
 
 impl Owed {
     fn is_met_by(&self, notice: &Notice, change: &Change<'_>) -> bool {
+        if let (Self::Restored(owed), NoticeSubject::Restored(written)) = (self, &notice.subject) {
+            return *owed == **written && notice.target == owed.target;
+        }
         let Self::Notice { group, target, letter, .. } = self else { return false };
         let subject = letter.map_or(NoticeSubject::PausedEndpoint, |(seq, attempts)| {
             NoticeSubject::DeadLetter { seq, offset: change.history().ready[&seq], attempts }
         });
-        (&notice.group, &notice.target, notice.subject, notice.at.as_nanos())
-            == (group, target, subject, change.step.now)
+        (&notice.group, &notice.target, &notice.subject, notice.at.as_nanos())
+            == (group, target, &subject, change.step.now)
     }
 }
 

@@ -6,7 +6,8 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::{Fixture, event, options, settlement};
-use crate::events::api::log_command::HoldChange;
+use crate::events::api::command::RestoredEvent;
+use crate::events::api::log_command::{HoldChange, PlacedEvent};
 use crate::events::{
     AppendError, Disposition, Due, EventsCommand, EventsState, LogAnswer, LogCommand, LogId, LogRead,
     MarkedRecord, MemberId, Mode, ProducerSequence, Published, RecordBatch, Refusal, StagedAck, StagedPart,
@@ -179,4 +180,27 @@ fn archive_compaction_may_not_drop_what_a_kafka_group_has_yet_to_read() {
     }
     fixture.run(LogCommand::Hold { log: log(), change: HoldChange::Set(Some(1)), revision: 1 });
     assert_eq!(Vec::from_iter(fixture.held(1000).iter().map(|held| held.ended)), [true, false]);
+}
+
+#[test]
+fn the_holes_of_a_restored_log_are_no_lag() {
+    let mut fixture = fixture();
+    fixture.attach("g", 1, 0, options(Mode::Shared));
+    let placed = |seq| PlacedEvent {
+        seq,
+        timestamp: 0,
+        is_named: true,
+        restored: RestoredEvent {
+            event: event(&alloc::format!("{seq}"), "", Due::In(0)),
+            endings: Vec::new(),
+        },
+        statuses: Vec::new(),
+    };
+    fixture.run(LogCommand::Restore { log: log(), events: [5, 7, 300].map(placed).into(), end: 1000 });
+    let lag = |fixture: &Fixture| fixture.state.partition_of("t").unwrap().groups[&1].lag(1000);
+    assert_eq!(lag(&fixture), 3);
+    let open = fixture.attach("g", 1, 10, options(Mode::Shared));
+    assert_eq!(Vec::from_iter(open.iter().map(|delivery| delivery.grant.seq)), [5, 7, 300]);
+    fixture.settle("g", 1, [5, 7, 300].map(|seq| settlement(seq, 1, Disposition::Ack)).into()).unwrap();
+    assert_eq!(lag(&fixture), 0);
 }
