@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    Acknowledgement, BeginTransaction, CancelEvents, Claim, CreateGroup, DeleteTopic, DescribeTopics,
-    InitProducer, ListTopics, PauseTopic, Publish, Response, Retry, SetEndpoint, SplitTopic, Stage, Transact,
-    WhenFull,
+    Acknowledgement, AlterTopic, BeginTransaction, CancelEvents, Claim, CreateGroup, DeleteTopic,
+    DescribeTopics, InitProducer, ListTopics, PauseTopic, Publish, RedriveMatching, Response, Retry,
+    SetEndpoint, SplitTopic, Stage, Transact, WhenFull,
 };
 use chronon_core::catalog::TopicChange;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
@@ -39,6 +39,7 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     drill.set_up()?;
     drill.work("before")?;
     drill.expect_arrivals()?;
+    drill.make_a_dead_letter()?;
     let source = drill.site.call(&DescribeTopics { topic: Some(SOURCE.to_owned()) })?;
     let partitions = source.iter().flat_map(|topic| &topic.partitions);
     let source_groups =
@@ -58,6 +59,7 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     drill.rebuild(&map, &lost)?;
     let rebuilt = drill.site.deliveries.len();
     drill.repeat_changes()?;
+    drill.redrive_the_dead_letter()?;
     drill.work("after")?;
     drill.expect_arrivals()?;
     drill.expect_rest()?;
@@ -127,6 +129,52 @@ impl Drill {
         }
         self.owed.push((topic, id.to_owned()));
         Ok(())
+    }
+
+    /// Forwards an event that its target refuses.
+    fn make_a_dead_letter(&mut self) -> Result<(), String> {
+        self.limit_payloads(OVERSIZED.len() as u32 - 1)?;
+        self.publish(SOURCE, OVERSIZED, 0)?;
+        let deadline_ns = self.site.cluster.true_time_ns() + RECOVERY_NS;
+        loop {
+            let topics = self.site.call(&DescribeTopics { topic: Some(SOURCE.to_owned()) })?;
+            let views =
+                topics.iter().flat_map(|topic| &topic.partitions).filter_map(|state| state.view.as_ref());
+            if views.flat_map(|view| &view.groups).any(|group| group.dead > 0) {
+                // Every replica gets the letter.
+                self.site.run_for(SECOND);
+                return Ok(());
+            }
+            if self.site.cluster.true_time_ns() > deadline_ns {
+                return Err("an oversized forward to become a dead letter".to_owned());
+            }
+            self.site.run_for(200 * MILLISECOND);
+        }
+    }
+
+    /// The target must take the new grant, although it may have seen later ops in the lost entries.
+    fn redrive_the_dead_letter(&mut self) -> Result<(), String> {
+        self.limit_payloads(1000)?;
+        self.site.call(&RedriveMatching {
+            topic: SOURCE.to_owned(),
+            group: "endpoint:onward".to_owned(),
+            letters: Vec::new(),
+            why_contains: String::new(),
+            died_from_ms: None,
+            died_before_ms: None,
+            filter: Vec::new(),
+            rate_per_s: 0,
+            dry_run: false,
+        })?;
+        self.owed.push((TARGET, OVERSIZED.to_owned()));
+        Ok(())
+    }
+
+    fn limit_payloads(&mut self, bytes_max: u32) -> Result<(), String> {
+        let topic = TARGET.to_owned();
+        self.site
+            .call(&AlterTopic { topic, payload_bytes_max: Some(bytes_max), ..AlterTopic::default() })
+            .map(drop)
     }
 
     /// Chooses a majority of some group to lose, and hides some groups' messages from its other voters.
@@ -388,3 +436,4 @@ const DOOMED: &str = "doomed";
 const LATE: &str = "late";
 /// The id that an open transaction holds.
 const STAGED: &str = "held by a transaction";
+const OVERSIZED: &str = "an event that is longer than any other of this drill";

@@ -7,6 +7,7 @@
 //! | A partition of a topic that the catalog lacks | The creation, or the partition's deletion | Delete it |
 //! | A fence of a split that the catalog lacks | The split | Split again |
 //! | A split without its fence or its inherited consumer groups | That step | Take it again |
+//! | A gap before the first event of every new partition | Perhaps its opening | Name the highest topic id so far |
 //!
 //! A change in progress looks the same for a moment. So the controller reads the group, then the catalog, and then the
 //! group again, and acts only on a difference that no order of these reads explains.
@@ -17,7 +18,9 @@ use chronon_core::builtin::BuiltinQuery;
 use chronon_core::catalog::{LayoutCommand, Split};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::internal::PartitionFacts;
-use chronon_core::events::{EventsAnswer, EventsCommand, FateQuery, FateView, KeyHalf};
+use chronon_core::events::{
+    EventsAnswer, EventsCommand, FateQuery, FateView, KeyHalf, LogAnswer, LogCommand,
+};
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
@@ -35,6 +38,7 @@ struct Contents {
     group: GroupId,
     partitions: SortedMap<String, PartitionFacts>,
     transactions: Vec<u64>,
+    unbounded_rebuild: Option<u64>,
 }
 
 /// Repairs a group while this node leads it.
@@ -51,6 +55,7 @@ pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
                 return Ok((state, Arc::default()));
             }
             let contents = read(cx, group, Freshness::Stale)?;
+            bound_lost_topics(cx, &contents)?;
             abort_orphans(cx, &contents, earlier_transactions)?;
             let suspects = cx.once(|shared| Arc::new(contents.suspect_topics(shared)))?;
             repair_topics(cx, &contents, &suspects)?;
@@ -73,18 +78,31 @@ fn read(cx: &mut Context<'_>, group: GroupId, freshness: Freshness) -> Step<Arc<
                 Some(FateView::Inventory(page)) => Ok(Arc::new(page)),
                 _ => Err(Refused::unexpected(&view)),
             })?;
+            pages.push(Arc::clone(&page));
             let Some(last) = page.partitions.last() else { return Ok(Next::Done) };
             after.clone_from(&last.name);
-            pages.push(Arc::clone(&page));
             Ok(Next::Again)
         })?;
         let partitions = pages.iter().flat_map(|page| &page.partitions);
         Ok(Arc::new(Contents {
             group,
             partitions: partitions.map(|facts| (facts.name.clone(), facts.clone())).collect(),
-            transactions: pages.first().map(|page| page.transactions.clone()).unwrap_or_default(),
+            transactions: pages[0].transactions.clone(),
+            unbounded_rebuild: pages[0].unbounded_rebuild,
         }))
     })
+}
+
+/// The catalog is read after the rebuild, so it has each topic that a lost entry has opened and that still exists.
+fn bound_lost_topics(cx: &mut Context<'_>, contents: &Contents) -> Step<()> {
+    let Some(first_seq) = contents.unbounded_rebuild else { return Ok(()) };
+    let topic_id_max = topics::list(cx)?.iter().map(|known| known.topic.number).max().unwrap_or(0);
+    let bound = LogCommand::BoundLostTopics { first_seq, topic_id_max };
+    let answer = cx.execute(contents.group, |encoding| encoding.encode(bound.clone()))?;
+    match answer.map_err(|failure| refused(&failure))?.1 {
+        LogAnswer::Done => Ok(()),
+        other => Err(Refused::unexpected(&other).into()),
+    }
 }
 
 /// Most transactions end within a round, so only those of the earlier round cost a read of the coordinator.

@@ -214,11 +214,12 @@ impl Coordinator {
     }
 
     /// Moves the counters past the values that the entries which a rebuild has lost may have given out. Producer ids
-    /// follow the time.
+    /// follow the time, but after a time reset they are ahead of it, and only count.
     pub(crate) fn skip_lost_numbers(&mut self) {
         self.summary.revision += NUMBERS_SKIPPED;
         self.summary.last_transaction += NUMBERS_SKIPPED;
         self.doubtful_producer_max = self.summary.last_producer;
+        self.summary.last_producer += PRODUCERS_SKIPPED;
     }
 
     /// Counts a command of the catalog that is not the coordinator's.
@@ -357,3 +358,5 @@ fn index<K: Ord + Clone, V: Clone>(
 }
 
 const TIMERS_MAX: usize = 256;
+/// More than the lost entries can have given out. As microseconds it is an hour, after which ids follow the time again.
+const PRODUCERS_SKIPPED: i64 = 3_600_000_000;

@@ -93,6 +93,10 @@ impl EventsState {
                 savings.into_iter().for_each(|saving| partition.backlog.savings.set(saving));
                 Ok(LogAnswer::Done)
             }
+            LogCommand::BoundLostTopics { first_seq, topic_id_max } => {
+                self.rebuilds.bound(first_seq, topic_id_max);
+                Ok(LogAnswer::Done)
+            }
             LogCommand::Readmit { log, producer_max } => {
                 self.log(&log)?.0.log.producers.readmit(producer_max);
                 Ok(LogAnswer::Done)

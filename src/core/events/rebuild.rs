@@ -10,14 +10,15 @@ use core::ops::Bound;
 use super::EventsState;
 use super::split::KeyHalf;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::model::{Feature, IDS_SKIPPED, NUMBERS_SKIPPED, UNFINISHED_MAX};
+use crate::model::{Feature, NUMBERS_SKIPPED, UNFINISHED_MAX};
 
 /// The start of the partitions that lost entries may have opened.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(super) struct Rebuilds {
-    /// The catalog gives higher ids to the topics that it creates after a rebuild.
-    topic_id_max: u32,
+    /// Topics with higher ids were created after the last rebuild. Only the catalog can tell, so this is `None` until a
+    /// broker has asked it.
+    topic_id_max: Option<u32>,
     first_seq: u64,
 }
 
@@ -29,6 +30,8 @@ pub struct Inventory {
     pub partitions: Vec<PartitionFacts>,
     /// The oldest transactions that have work here.
     pub transactions: Vec<u64>,
+    /// The first sequence number after the last rebuild, until a command has bounded the topics that it concerns.
+    pub unbounded_rebuild: Option<u64>,
 }
 
 /// Unstable: one partition of an [`Inventory`].
@@ -48,7 +51,18 @@ pub struct PartitionFacts {
 impl Rebuilds {
     /// Returns the first sequence number of a partition that is opened now.
     pub(super) fn first_seq_of(self, topic_id: u32) -> u64 {
-        if topic_id <= self.topic_id_max { self.first_seq } else { 0 }
+        if self.topic_id_max.is_none_or(|highest| topic_id <= highest) { self.first_seq } else { 0 }
+    }
+
+    /// Ignores a bound that was read before the last rebuild.
+    pub(super) fn bound(&mut self, first_seq: u64, topic_id_max: u32) {
+        if self.unbounded() == Some(first_seq) {
+            self.topic_id_max = Some(topic_id_max);
+        }
+    }
+
+    fn unbounded(self) -> Option<u64> {
+        (self.first_seq > 0 && self.topic_id_max.is_none()).then_some(self.first_seq)
     }
 }
 
@@ -57,9 +71,7 @@ impl EventsState {
         if !self.schema.has(Feature::Rebuilds) {
             return;
         }
-        let open_ids = self.partitions.values().map(|partition| partition.id);
-        let highest_id = open_ids.chain(self.closed.keys().copied()).max().unwrap_or_default();
-        self.rebuilds.topic_id_max = highest_id.saturating_add(IDS_SKIPPED);
+        self.rebuilds.topic_id_max = None;
         self.rebuilds.first_seq += NUMBERS_SKIPPED;
         for number in self.numbers.values() {
             let partition = self.partitions.get_mut(number).expect("a name belongs to a partition");
@@ -79,6 +91,7 @@ impl EventsState {
         Inventory {
             partitions: facts.collect(),
             transactions: self.transactions.numbers().take(TRANSACTIONS_MAX).collect(),
+            unbounded_rebuild: self.rebuilds.unbounded(),
         }
     }
 }

@@ -38,6 +38,8 @@ impl Feature {
             | Self::StableOffsets
             | Self::GrantsAfterRetention
             | Self::HolesPassed
+            | Self::RefusalsKeepOrder
+            | Self::StagedIdsStay
             | Self::RecordRetention
             | Self::Allotments
             | Self::Enrolment

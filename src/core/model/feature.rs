@@ -72,4 +72,8 @@ pub enum Feature {
     GrantsAfterRetention,
     /// The holes in a restored log do not count as lag.
     HolesPassed,
+    /// A refused batch stops the later ones of its producer, even if the partition does not know that producer.
+    RefusalsKeepOrder,
+    /// A transaction that has staged an id keeps it from a replacement, even after a split has moved its key.
+    StagedIdsStay,
 }

@@ -231,6 +231,7 @@ impl Execution<'_> {
                 target.move_hold(*change, *revision);
                 Ok(())
             }),
+            (C::BoundLostTopics { .. }, A::Done) => Ok(()),
             (C::Readmit { log, producer_max }, A::Done) => self.act_on(log, |target| {
                 target.log.producers.readmit(*producer_max);
                 Ok(())

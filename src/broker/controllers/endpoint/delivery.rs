@@ -7,7 +7,7 @@ use chronon_core::catalog::Endpoint;
 use chronon_core::events::internal::EventData;
 use chronon_core::events::internal::{JobCommand, JobQuery, JobView};
 use chronon_core::events::{Disposition, EventsCommand, GrantId, Settled};
-use chronon_core::types::Timestamp;
+use chronon_core::types::{Op, Timestamp};
 
 use super::breaker::{Change, Health};
 use super::forwarder::{self, Arrival, Forward};
@@ -144,10 +144,13 @@ impl Endpoints {
         if let Some(topic) = endpoint.topic() {
             match forwarder::renamed(webhook::position(partition, delivery, accepted, &event), event) {
                 Ok(event) => {
-                    let grant = delivery.grant;
+                    // The target remembers ops, and a rebuilt source uses them again. Its tokens keep rising.
+                    let by_token =
+                        |grant: GrantId| GrantId { op: Op::new(partition.fencing_token(grant.op)), ..grant };
+                    let watermark = by_token(lane.watermark);
+                    let grant = by_token(delivery.grant);
                     let source = Arc::clone(membership);
-                    let forward =
-                        Forward { id, source, watermark: lane.watermark, grant, event, queued_at: now };
+                    let forward = Forward { id, source, watermark, grant, event, queued_at: now };
                     self.forwarder.forward(shared, topic, forward);
                 }
                 Err(why) => obstacle = Some(why),

@@ -105,6 +105,14 @@ pub enum LogCommand {
         /// At most 4,096.
         savings: Vec<Saving>,
     },
+    /// Unstable: lets the topics that are created after a rebuild begin at sequence number 0. It needs schema 3.
+    #[doc(hidden)]
+    BoundLostTopics {
+        /// The rebuild, by the first sequence number of the partitions that its lost entries may have opened.
+        first_seq: u64,
+        /// The highest id of a topic, as read after that rebuild.
+        topic_id_max: u32,
+    },
 }
 
 /// The effect of compression on the retained records among 1,024 sequence numbers.

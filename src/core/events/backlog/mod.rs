@@ -324,6 +324,12 @@ impl Backlog {
         self.events.from(after.map_or(0, |after| after.saturating_add(1)))
     }
 
+    /// Lets a backlog that has never had an event begin at sequence number 0.
+    pub(in crate::events) fn rewind(&mut self) {
+        assert!(self.kept() == 0, "no sequence number is used twice");
+        self.next_seq = 0;
+    }
+
     /// Restores the next sequence number from a snapshot, before the events.
     pub(in crate::events) fn restore_next(&mut self, next_seq: u64) {
         assert!(next_seq >= self.next_seq, "no sequence number is used twice");

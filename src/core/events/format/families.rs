@@ -183,7 +183,7 @@ impl Family for LogCommand {
             | Self::RestoreSavings { log, .. }
             | Self::Restore { log, .. } => named(vec![&mut log.topic]),
             Self::Stage { parts, .. } => named(parts.iter_mut().map(|part| &mut part.log.topic).collect()),
-            Self::Seal(_) | Self::Resolve { .. } => Carriers::default(),
+            Self::Seal(_) | Self::Resolve { .. } | Self::BoundLostTopics { .. } => Carriers::default(),
         }
     }
 }

@@ -225,6 +225,12 @@ impl Group {
         }
     }
 
+    /// Returns to sequence number 0, with a partition that has never had an event.
+    pub(in crate::events) fn rewind(&mut self) {
+        self.gaps = Gaps::default();
+        self.head = Head { start: 0, floor: 0, next: 0, ..self.head.clone() };
+    }
+
     /// Marks new sequence numbers above the floor that no event has, so that they do not count as lag.
     pub(in crate::events) fn pass_hole(&mut self, seqs: Range<u64>) {
         assert!(

@@ -71,6 +71,7 @@ impl Command<'_> {
             Self::Extended(_) => Some(Feature::Fates),
             Self::Log(LogCommand::Hold { .. } | LogCommand::Readmit { .. }) => Some(Feature::LogHolds),
             Self::Log(LogCommand::RestoreSavings { .. }) => Some(Feature::RecordRetention),
+            Self::Log(LogCommand::BoundLostTopics { .. }) => Some(Feature::Rebuilds),
             Self::Log(_) => Some(Feature::Logs),
         }
     }

@@ -10,8 +10,8 @@ use crate::events::api::log_command::{Grace, HoldChange, PlacedEvent};
 use crate::events::api::log_view::{LogPage, LogRead, LogRun};
 use crate::events::backlog::Ready;
 use crate::events::event::FieldTable;
-use crate::events::gaps::GAP_MIN;
-use crate::events::group::Moment;
+use crate::events::gaps::{GAP_MIN, Gaps};
+use crate::events::group::{Group, Moment};
 use crate::events::ids::Fate;
 use crate::events::name::NameHash;
 use crate::events::partition::Partition;
@@ -168,6 +168,7 @@ impl Partition {
                 allowed: "final".into(),
             });
         }
+        self.close_opening_gap();
         self.pin_start();
         let mut results = Vec::with_capacity(events.len());
         for (item, PlacedEvent { seq, timestamp, is_named, restored, statuses }) in (0..).zip(events) {
@@ -208,6 +209,17 @@ impl Partition {
         self.gaps.push(self.backlog.next_seq(), end);
         self.backlog.restore_next(end);
         self.groups.values_mut().for_each(|group| group.follow_gaps(&self.gaps));
+    }
+
+    /// Takes back the gap with which a partition begins just after a rebuild, if no event has followed it. A restore
+    /// creates its topics, so no lost entry can have given their numbers to other events.
+    fn close_opening_gap(&mut self) {
+        let end = self.backlog.next_seq();
+        if self.next_offset == 0 && self.gaps.skip(0) == end && end > 0 {
+            self.gaps = Gaps::default();
+            self.backlog.rewind();
+            self.groups.values_mut().for_each(Group::rewind);
+        }
     }
 
     /// Leaves the sequence numbers below `seq` unused. Returns the next one.

@@ -346,6 +346,7 @@ impl BacklogUse {
             | LogCommand::Resolve { .. }
             | LogCommand::Cleaned { .. }
             | LogCommand::RestoreSavings { .. }
+            | LogCommand::BoundLostTopics { .. }
             | LogCommand::Readmit { .. } => {}
         }
     }

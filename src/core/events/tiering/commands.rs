@@ -241,6 +241,7 @@ impl<'a> Declaration<'a> {
             | LogCommand::Cleaned { .. }
             | LogCommand::Hold { .. }
             | LogCommand::RestoreSavings { .. }
+            | LogCommand::BoundLostTopics { .. }
             | LogCommand::Readmit { .. } => {}
         }
     }
