@@ -28,6 +28,8 @@ use crate::wire::Head;
 pub(crate) struct Lanes {
     session: Rc<Session>,
     lanes: RefCell<BTreeMap<TopicPartition, Lane<Waiter>>>,
+    /// The lanes without a task that wait for a batch to be repeated.
+    obstructed: RefCell<BTreeMap<TopicPartition, Lane<Waiter>>>,
     has_logged_refusal: Cell<bool>,
 }
 
@@ -41,7 +43,12 @@ struct Waiter {
 
 impl Lanes {
     pub(crate) fn new(session: Rc<Session>) -> Rc<Self> {
-        Rc::new(Self { session, lanes: RefCell::default(), has_logged_refusal: Cell::new(false) })
+        Rc::new(Self {
+            session,
+            lanes: RefCell::default(),
+            obstructed: RefCell::default(),
+            has_logged_refusal: Cell::new(false),
+        })
     }
 
     /// Verifies and queues the batches of a request. Returns its future answer.
@@ -115,9 +122,12 @@ impl Lanes {
     fn push(self: &Rc<Self>, partition: TopicPartition, batch: QueuedBatch<Waiter>) {
         let start = |partition: &TopicPartition| {
             spawn_local(Rc::clone(self).run(partition.clone()));
-            Lane::default()
+            self.obstructed.borrow_mut().remove(partition).unwrap_or_default()
         };
-        self.lanes.borrow_mut().entry(partition).or_insert_with_key(start).push(batch);
+        let refusal = self.lanes.borrow_mut().entry(partition).or_insert_with_key(start).push(batch);
+        if let Some((waiter, failure)) = refusal {
+            self.finish(waiter, Err(failure));
+        }
     }
 
     async fn run(self: Rc<Self>, partition: TopicPartition) {
@@ -133,7 +143,13 @@ impl Lanes {
             };
             self.lane(&partition).finish(flight, reply, &mut |waiter, outcome| self.finish(waiter, outcome));
         }
-        self.lanes.borrow_mut().remove(&partition);
+        if let Some(lane) = self.lanes.borrow_mut().remove(&partition).filter(Lane::has_obstacle) {
+            let mut obstructed = self.obstructed.borrow_mut();
+            if obstructed.len() == OBSTRUCTED_MAX {
+                obstructed.pop_first();
+            }
+            obstructed.insert(partition, lane);
+        }
     }
 
     fn lane(&self, partition: &TopicPartition) -> RefMut<'_, Lane<Waiter>> {
@@ -223,6 +239,8 @@ fn partition_response(index: i32, outcome: &Outcome) -> PartitionProduceResponse
 const NO_OFFSET: i64 = -(1 << 62);
 /// The memory of one request, beyond which its further batches are refused.
 const VERIFIED_BYTES_MAX: usize = 48 << 20;
+/// A client may name any number of partitions that do not exist.
+const OBSTRUCTED_MAX: usize = 1024;
 const INLINE_BYTES_MAX: usize = 64 << 10;
 /// The low byte of a batch's attributes.
 const CODEC_POSITION: usize = 22;

@@ -213,3 +213,19 @@ class Habits(KafkaCase):
         )
         with self.refused("INVALID_CONFIG"):
             self.configure(num_partitions="0")
+
+    def test_a_readmitted_producer_loses_no_record_that_had_to_wait(self):
+        self.create()
+        producer = self.producer(enable_idempotence=True, linger_ms=50, batch_num_messages=1)
+        self.send(producer, b"old")
+        self.recreate()
+        rival = self.producer(transactional_id=self.name)
+        rival.init_transactions(WAIT)
+        rival.begin_transaction()
+        self.send(rival, b"aborted", headers={"chronon-id": "contested"})
+        producer.produce(self.name, b"first", headers={"chronon-id": "contested"})
+        producer.produce(self.name, b"second")
+        self.assertEqual(producer.flush(2), 2)
+        rival.abort_transaction(WAIT)
+        self.assertEqual(producer.flush(WAIT), 0)
+        self.assertEqual(self.values(2), [b"first", b"second"])

@@ -173,6 +173,16 @@ class Sasl(ProtectedCase):
         first.close()
         until(lambda: self.signed_in(token))
 
+    def test_a_cancel_passes_the_quota_of_pending_events(self):
+        token = self.token("publish", quota={"pending": 1})
+        producer = self.producer(**sasl(token))
+        self.send(producer, headers={"chronon-id": "first", "chronon-delay-ms": "900000"})
+        events = f"/v1/topics/{self.name}/events"
+        publisher = self.api.using(token["token"])
+        until(lambda: publisher.exchange("POST", events, {"in": "1h"}).status == 429, "the quota is reached")
+        self.send(producer, headers={"chronon-cancel": "first"})
+        self.assertEqual(self.api.get(f"{events}/first")["state"], "cancelled")
+
     def test_a_rate_delays_requests_and_is_reported(self):
         connection = self.signed_in(self.token("read", quota={"requests": 2}))
         throttle_ms = [int.from_bytes(connection.ask(3, 3, bytes(4))[:4]) for _ in range(5)]

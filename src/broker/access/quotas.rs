@@ -9,6 +9,7 @@ use chronon_core::model::Retention;
 
 use super::check::{Principal, Viewer};
 use crate::api::internal::{Budget, Refused, Request, topic_of};
+use crate::records::ProducedBatch;
 use crate::report::Report;
 use crate::shared::{Shared, Usage, Usages};
 use crate::units::{u64_of, usize_of};
@@ -173,7 +174,11 @@ impl<'a> Account<'a> {
         }
         if let Some(bytes) = published {
             self.check_bytes(quota.bytes_per_s)?;
-            self.check_pending(1)?;
+            // A cancel must get through, or a Kafka client could not return below its quota.
+            if !matches!(request, Request::Produce(call) if call.batches.iter().all(ProducedBatch::has_only_changes))
+            {
+                self.check_pending(1)?;
+            }
             self.usage.bytes.charge(now, u64_of(bytes), quota.bytes_per_s);
         }
         self.usage.requests.charge(now, 1, quota.requests_per_s);

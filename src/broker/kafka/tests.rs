@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chronon_core::coordinator::{CoordinatorError, Link};
-use chronon_core::events::{AppendError, RECORDS_MAX, RecordBatch, Refusal};
+use chronon_core::events::{AppendError, MarkedRecord, ProducerSequence, RECORDS_MAX, RecordBatch, Refusal};
 
 use super::{Code, ConnectionState, Family, Flight, Lane, QueuedBatch, Reaction, TransactionApi};
 use crate::api::internal::{LogError, Refused};
@@ -26,7 +26,7 @@ fn batch(ticket: usize) -> QueuedBatch<usize> {
 /// Queues the batches, and starts a call if the lane allows it.
 fn send(lane: &mut Lane<usize>, batches: &[QueuedBatch<usize>]) -> Option<Flight<usize>> {
     for batch in batches {
-        lane.push(batch.clone());
+        assert!(lane.push(batch.clone()).is_none());
     }
     let (call, flight) = lane.next_call(&("orders".to_owned(), 0))?;
     assert_eq!(call.batches.len(), flight.tickets.len());
@@ -53,7 +53,8 @@ fn batches_wait_for_the_call_in_flight_and_share_the_next() {
 
 #[test]
 fn a_batch_that_is_large_or_of_another_transaction_gets_its_own_call() {
-    let mut loners = vec![batch(1); 5];
+    let mut loners = vec![batch(1); 6];
+    loners[5].produced.batch.marked = vec![MarkedRecord { index: 0, due: None, message_id: None }];
     loners[0].transactional_id = Some("other".into());
     loners[1].produced.is_transactional = true;
     loners[2].produced.batch.bytes = vec![0_u8; BATCH_BYTES_MAX].into();
@@ -72,7 +73,7 @@ fn an_obstacle_answers_the_gaps_and_the_queue_behind_it_but_not_the_retry() {
     for gap in [AppendError::OutOfOrder, AppendError::UnknownProducer] {
         let lane = &mut Lane::default();
         let flight = send(lane, &[batch(0), batch(1), batch(2)]).unwrap();
-        lane.push(batch(3));
+        assert!(lane.push(batch(3)).is_none());
         let reply = vec![Err(AppendError::Refused(Refusal::ID_IS_STAGED).into()), Err(gap.into()), Ok(None)];
         let retry = Some(Code::NotEnoughReplicas);
         assert_eq!(finish(lane, flight, Ok(reply)), [(0, retry), (1, retry), (2, None), (3, retry)]);
@@ -81,10 +82,34 @@ fn an_obstacle_answers_the_gaps_and_the_queue_behind_it_but_not_the_retry() {
 }
 
 #[test]
+fn a_late_batch_waits_for_the_retry_of_its_predecessor_or_a_new_epoch() {
+    let numbered = |epoch, first: i32| {
+        let mut numbered = batch(0);
+        numbered.produced.batch.producer = Some(ProducerSequence { id: 1, epoch, first });
+        numbered
+    };
+    let cases = [(vec![(0, 8), (0, 7), (0, 8)], 1), (vec![(0, 8), (1, 0)], 1), (vec![(0, 8); 6], 4)];
+    for (later, refused_count) in cases {
+        let lane = &mut Lane::default();
+        let flight = send(lane, &[numbered(0, 7)]).unwrap();
+        finish(lane, flight, Err(Refused::Overloaded(String::new())));
+        let answers =
+            Vec::from_iter(later.into_iter().map(|(epoch, first)| lane.push(numbered(epoch, first))));
+        let (refused, queued) = answers.split_at(refused_count);
+        assert!(
+            refused
+                .iter()
+                .all(|answer| answer.as_ref().is_some_and(|(_, failure)| failure.code.is_retriable()))
+        );
+        assert!(queued.iter().all(Option::is_none) && !lane.has_obstacle());
+    }
+}
+
+#[test]
 fn a_final_error_stops_no_other_batch() {
     let lane = &mut Lane::default();
     let flight = send(lane, &[batch(0)]).unwrap();
-    lane.push(batch(1));
+    assert!(lane.push(batch(1)).is_none());
     let reply = vec![Err(AppendError::OutOfOrder.into())];
     assert_eq!(finish(lane, flight, Ok(reply)), [(0, Some(Code::OutOfOrderSequenceNumber))]);
     assert_eq!(send(lane, &[]).unwrap().tickets, [1]);

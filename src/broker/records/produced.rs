@@ -101,6 +101,11 @@ impl ProducedBatch {
         48 + self.batch.bytes.0.len() + 12 * self.batch.records.len() + marks.sum::<usize>()
     }
 
+    /// Returns true if each of its records cancels or moves an event.
+    pub(crate) fn has_only_changes(&self) -> bool {
+        self.batch.marked.len() == self.batch.records.len() && self.batch.marked.iter().all(is_change)
+    }
+
     /// Returns its records that change scheduled events. Where a topic has several partitions, only a key finds the right one.
     pub(crate) fn changes(&self, needs_keys: bool) -> Result<Vec<RecordChange>, BatchError> {
         let mut changes = Vec::new();

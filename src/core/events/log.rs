@@ -7,12 +7,13 @@
 use alloc::vec::Vec;
 
 use super::{BATCH_MAX, EventsState, check_range};
+use crate::collections::sorted::SortedSet;
 use crate::events::agenda::Agenda;
 use crate::events::api::answer::{Published, Settled};
 use crate::events::api::command::Stored;
 use crate::events::api::error::EventsError;
 use crate::events::api::log_command::{
-    LogAnswer, LogCommand, LogId, RECORDS_MAX, RecordBatch, RecordChange, Saving, StagedPart,
+    AppendError, LogAnswer, LogCommand, LogId, RECORDS_MAX, RecordBatch, RecordChange, Saving, StagedPart,
 };
 use crate::events::api::log_view::{Hold, LogPage, LogRead, ProducerView};
 use crate::events::event::FieldTable;
@@ -20,7 +21,7 @@ use crate::events::group::Moment;
 use crate::events::name::NameHash;
 use crate::events::partition::{Changes, Partition};
 use crate::events::schedule::Slot;
-use crate::model::PublishOutcome;
+use crate::model::{Feature, PublishOutcome};
 use crate::types::{u64_of, usize_of};
 
 impl EventsState {
@@ -172,16 +173,23 @@ impl EventsState {
         let mut changes = Changes { asked: changes, accepted: Vec::new() };
         let mut missed = Vec::new();
         let mut results = Vec::with_capacity(batches.len());
+        let mut refused_senders = SortedSet::new();
+        let keeps_order = self.schema.has(Feature::RefusalsKeepOrder);
         for batch in batches {
             let (partition, agenda) = self.log(log)?;
-            results.push(partition.append(
-                batch,
-                &mut changes,
-                (transaction, is_open),
-                stored,
-                moment,
-                agenda,
-            ));
+            let sender = batch.producer.map(|producer| (producer.id, producer.epoch));
+            // A producer that the partition has forgotten may go on at any sequence number, so no gap would show.
+            let overtakes = sender.is_some_and(|sender| {
+                refused_senders.contains(&sender) && !partition.log.producers.knows(sender.0)
+            });
+            let result = if overtakes {
+                Err(AppendError::OutOfOrder)
+            } else {
+                partition.append(batch, &mut changes, (transaction, is_open), stored, moment, agenda)
+            };
+            refused_senders
+                .extend(sender.filter(|_| keeps_order && matches!(result, Err(AppendError::Refused(_)))));
+            results.push(result);
             stored.item += u32::try_from(batch.records.len()).unwrap_or_default();
             for (change, next_offset) in changes.accepted.drain(..) {
                 missed.extend(

@@ -22,7 +22,8 @@ pub(crate) struct LaneHistory {
     batches: Vec<Batch>,
     answered: usize,
     in_call: usize,
-    /// The number of batches that had arrived when the client was last told to retry.
+    /// The number of batches that had arrived when the client was last told to retry, with the later ones of an
+    /// idempotent producer.
     overtaking: usize,
     has_unknown_outcome: bool,
 }
@@ -48,6 +49,10 @@ impl LaneHistory {
 
     pub(crate) fn arrived(&mut self, sender: Option<ProducerSequence>) {
         self.batches.push(Batch { sender, result: None, throttled: Duration::ZERO });
+        // A simulated client repeats its batches on another connection, and has at most five in flight.
+        if sender.is_some() && self.overtaking > 0 {
+            self.overtaking = self.batches.len();
+        }
     }
 
     pub(crate) fn called(&mut self, senders: &[Option<ProducerSequence>], findings: &mut Findings) {

@@ -111,7 +111,10 @@ impl Pipeline {
         self.make_calls(turn);
         while let Some(batch) = self.arriving.pop_front() {
             self.history.arrived(batch.produced.batch.producer);
-            self.lane.push(batch);
+            if let Some((position, failure)) = self.lane.push(batch) {
+                self.history.answered(position, Err(failure.code.code()), &mut turn.history.findings);
+                self.codes.push(Some(failure.code));
+            }
             self.make_calls(turn);
             if !self.arriving.is_empty() && turn.draw.below(4) == 0 {
                 break;

@@ -5,7 +5,7 @@ use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::{
     AppendError, Due, EventName, LogId, MarkedRecord, RecordBatch, STAGED_MAX, Stored,
 };
-use chronon_core::model::Rejection;
+use chronon_core::model::{Feature, Rejection};
 
 use super::producers::Appended;
 use super::{Execution, Target};
@@ -21,6 +21,8 @@ struct Sent<'a> {
     transaction: Option<u64>,
     /// The location of its first record.
     first: Stored,
+    /// True if an earlier batch of its producer and epoch in the command was refused.
+    follows_refusal: bool,
     /// Returns the event that holds a message id after the batch.
     holder_after: &'a dyn Fn(&EventName) -> Option<u64>,
 }
@@ -38,8 +40,13 @@ impl Execution<'_> {
         let mut first = self.first_item();
         self.act_on(log, |target| {
             for (index, (batch, result)) in batches.iter().zip(results).enumerate() {
-                let sent =
-                    Sent { batch, transaction, first, holder_after: &|name| holder_after(index, name) };
+                let sender =
+                    |batch: &RecordBatch| batch.producer.map(|producer| (producer.id, producer.epoch));
+                let follows_refusal = batches[..index].iter().zip(results).any(|(earlier, result)| {
+                    sender(earlier) == sender(batch) && matches!(result, Err(AppendError::Refused(_)))
+                });
+                let holder_after = &|name: &EventName| holder_after(index, name);
+                let sent = Sent { batch, transaction, first, follows_refusal, holder_after };
                 target.append(&sent, is_open, result)?;
                 first.item += batch.records.len() as u32;
             }
@@ -54,7 +61,9 @@ impl Target<'_> {
         let RecordBatch { producer, records, .. } = sent.batch;
         self.compared.dedup += 1;
         self.compared.refusals += 1;
-        let verdict = producer.and_then(|producer| self.log.producers.verdict(producer, records.len()));
+        let overtakes = sent.follows_refusal && self.schema.has(Feature::RefusalsKeepOrder);
+        let verdict =
+            producer.and_then(|producer| self.log.producers.verdict(producer, records.len(), overtakes));
         let (invariant, expected) = match (verdict, result) {
             (Some(repeat @ Ok(_)), _) => ("RecordOnce", repeat),
             (Some(error), _) => ("ProducerOrder", error),

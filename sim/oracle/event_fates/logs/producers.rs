@@ -33,9 +33,13 @@ struct Batch {
 }
 
 impl Producers {
-    /// Returns the answer that a batch of `count` records must get, unless it is its producer's next one.
-    pub(super) fn verdict(&self, sent: ProducerSequence, count: usize) -> Option<Appended> {
+    /// Returns the answer that a batch of `count` records must get, unless it is its producer's next one. It `overtakes`
+    /// if it follows a refused batch of its producer in one command.
+    pub(super) fn verdict(&self, sent: ProducerSequence, count: usize, overtakes: bool) -> Option<Appended> {
         let Some(known) = self.by_id.get(&sent.id) else {
+            if overtakes {
+                return Some(Err(AppendError::OutOfOrder));
+            }
             let may_return = self.dropped.is_some_and(|dropped| sent.id <= dropped);
             return (sent.first != 0 && !may_return).then_some(Err(AppendError::UnknownProducer));
         };

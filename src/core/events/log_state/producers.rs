@@ -48,6 +48,10 @@ impl Producers {
         (batch.first != expected).then_some(Err(AppendError::OutOfOrder))
     }
 
+    pub(in crate::events) fn knows(&self, id: i64) -> bool {
+        self.by_id.contains_key(&id)
+    }
+
     /// Records an accepted batch, and drops a few idle producers.
     pub(in crate::events) fn note(
         &mut self,

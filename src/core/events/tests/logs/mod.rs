@@ -14,6 +14,7 @@ use crate::events::{
     TopicConfig, snapshot,
 };
 use crate::kernel::Cursor;
+use crate::model::NUMBERS_SKIPPED;
 use crate::types::{Blob, Nanos};
 
 fn log() -> LogId {
@@ -35,6 +36,12 @@ fn batch(count: usize, sender: Option<(i16, i32)>) -> RecordBatch {
         records: vec![(0, 1); count],
         marked: Vec::new(),
     }
+}
+
+fn placed(seq: u64) -> PlacedEvent {
+    let restored =
+        RestoredEvent { event: event(&alloc::format!("{seq}"), "", Due::In(0)), endings: Vec::new() };
+    PlacedEvent { seq, timestamp: 0, is_named: true, restored, statuses: Vec::new() }
 }
 
 impl Fixture {
@@ -186,16 +193,6 @@ fn archive_compaction_may_not_drop_what_a_kafka_group_has_yet_to_read() {
 fn the_holes_of_a_restored_log_are_no_lag() {
     let mut fixture = fixture();
     fixture.attach("g", 1, 0, options(Mode::Shared));
-    let placed = |seq| PlacedEvent {
-        seq,
-        timestamp: 0,
-        is_named: true,
-        restored: RestoredEvent {
-            event: event(&alloc::format!("{seq}"), "", Due::In(0)),
-            endings: Vec::new(),
-        },
-        statuses: Vec::new(),
-    };
     fixture.run(LogCommand::Restore { log: log(), events: [5, 7, 300].map(placed).into(), end: 1000 });
     let lag = |fixture: &Fixture| fixture.state.partition_of("t").unwrap().groups[&1].lag(1000);
     assert_eq!(lag(&fixture), 3);
@@ -203,4 +200,54 @@ fn the_holes_of_a_restored_log_are_no_lag() {
     assert_eq!(Vec::from_iter(open.iter().map(|delivery| delivery.grant.seq)), [5, 7, 300]);
     fixture.settle("g", 1, [5, 7, 300].map(|seq| settlement(seq, 1, Disposition::Ack)).into()).unwrap();
     assert_eq!(lag(&fixture), 0);
+}
+
+#[test]
+fn a_readmitted_producer_cannot_pass_its_own_refused_batch() {
+    let mut fixture = fixture();
+    fixture.run(LogCommand::Readmit { log: log(), producer_max: 1 });
+    let oversized = RecordBatch { records: vec![(0, u32::MAX)], ..batch(1, Some((0, 7))) };
+    let append = LogCommand::Append {
+        log: log(),
+        transaction: None,
+        batches: vec![oversized, batch(1, Some((0, 8)))],
+    };
+    let LogAnswer::Appended(answers) = fixture.run(append) else { panic!("another answer") };
+    assert!(
+        matches!(answers[..], [Err(AppendError::Refused(_)), Err(AppendError::OutOfOrder)]),
+        "{answers:?}"
+    );
+    assert_eq!(fixture.append(None, batch(1, Some((0, 7)))), Ok(Some(0)));
+}
+
+#[test]
+fn only_topics_from_before_a_rebuild_begin_behind_a_gap_and_no_restored_one_does() {
+    let mut fixture = fixture();
+    fixture.state.skip_lost_numbers();
+    let first_seq_of = |fixture: &mut Fixture, id: u32| {
+        let topic = alloc::format!("t{id}");
+        fixture
+            .ask(EventsCommand::Open { topic: topic.clone(), config: TopicConfig::default(), id })
+            .unwrap();
+        fixture.state.partition_of(&topic).unwrap().backlog.next_seq()
+    };
+    assert_eq!(first_seq_of(&mut fixture, 30_000), NUMBERS_SKIPPED);
+    fixture.run(LogCommand::BoundLostTopics { first_seq: 0, topic_id_max: 5 });
+    assert_eq!(first_seq_of(&mut fixture, 30_001), NUMBERS_SKIPPED, "that bound is for another rebuild");
+    fixture.run(LogCommand::BoundLostTopics { first_seq: NUMBERS_SKIPPED, topic_id_max: 30_002 });
+    assert_eq!([30_002, 30_003].map(|id| first_seq_of(&mut fixture, id)), [NUMBERS_SKIPPED, 0]);
+
+    let make = EventsCommand::MakeGroup {
+        topic: "t30000".into(),
+        group: "g".into(),
+        options: options(Mode::Shared),
+    };
+    fixture.ask(make).unwrap();
+    let restored = LogId { topic: "t30000".into(), id: 30_000 };
+    fixture.run(LogCommand::Restore { log: restored, events: vec![placed(3)], end: 5 });
+    let partition = fixture.state.partition_of("t30000").unwrap();
+    assert_eq!(
+        (partition.backlog.first_seq(), partition.backlog.next_seq(), partition.groups[&1].lag(5)),
+        (3, 5, 1)
+    );
 }
