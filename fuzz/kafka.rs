@@ -1,7 +1,11 @@
 //! Fuzzes the requests and the record batches of Kafka clients.
 
+use std::io::Write as _;
+
 use chronon_broker::records::{EXPANDED_BYTES_MAX, ProducedBatch, Records};
 use chronon_kafka::is_request;
+use flate2::write::GzEncoder;
+use flate2::{Compression, Crc};
 
 /// Checks and decodes a request. The fuzzer's memory limit catches a count that was trusted.
 pub fn kafka_requests(data: &[u8]) {
@@ -14,6 +18,7 @@ pub fn kafka_requests(data: &[u8]) {
 pub fn kafka_batches(data: &[u8]) {
     is_batch(data.to_vec());
     is_batch(sealed(data.to_vec()));
+    is_batch(message_set(data));
 }
 
 /// Returns true for a valid batch, whose stored form must have the same records.
@@ -35,9 +40,38 @@ fn sealed(mut batch: Vec<u8>) -> Vec<u8> {
     batch
 }
 
+/// Returns a set of one message with these fields. If they name a codec, their rest is that of one inner message.
+fn message_set(fields: &[u8]) -> Vec<u8> {
+    let [0, GZIP, inner @ ..] = fields else { return message(fields) };
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(&message(inner)).expect("a vector takes all bytes");
+    let value = encoder.finish().expect("a vector takes all bytes");
+    message(&[&[0, GZIP, 0xff, 0xff, 0xff, 0xff][..], &length_of(&value), &value].concat())
+}
+
+fn message(fields: &[u8]) -> Vec<u8> {
+    let mut checksum = Crc::new();
+    checksum.update(fields);
+    let body = [&checksum.sum().to_be_bytes()[..], fields].concat();
+    [&[0; 8][..], &length_of(&body), &body].concat()
+}
+
+fn length_of(bytes: &[u8]) -> [u8; 4] {
+    u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_be_bytes()
+}
+
+const GZIP: u8 = 1;
+
 #[cfg(test)]
 mod tests {
-    use super::{is_batch, sealed};
+    use super::{GZIP, is_batch, message_set, sealed};
+
+    #[test]
+    fn the_fields_of_a_message_reach_the_conversion() {
+        let fields = b"\0\0\xff\xff\xff\xff\0\0\0\x01v";
+        assert!(is_batch(message_set(fields)) && is_batch(message_set(&[&[0, GZIP][..], fields].concat())));
+        assert!(!is_batch(message_set(&fields[..10])));
+    }
 
     #[test]
     fn sealing_lets_damage_reach_the_records() {

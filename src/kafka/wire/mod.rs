@@ -95,6 +95,8 @@ impl Checked {
         let body = frame.slice_ref(walk.rest);
         walk.fields(api.shape)
             .map_err(|why| Close::Malformed(format!("invalid {name} v{version}: {why}")))?;
+        // The decoder ignores the size of a tag that it knows, and would read on into the trailing bytes.
+        let body = body.slice(..body.len() - walk.rest.len());
         Ok(Self { head, elements: walk.elements, body })
     }
 

@@ -44,6 +44,8 @@ impl<'a> Walk<'a> {
         for _ in 0..self.note(tags)? {
             let (_tag, size) = (self.varint()?, self.varint()?);
             self.take(size)?;
+            // A tag that the decoder knows may hold tagged fields of its own, of two bytes each.
+            self.note(size / 2)?;
         }
         Ok(())
     }

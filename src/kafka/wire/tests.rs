@@ -128,3 +128,20 @@ fn a_subscription_of_any_version_gives_its_topics() {
     assert_eq!(subscription(b"\0\x09\0\0\0\x02\0\x01b\0\x01a and more"), Some(["a", "b"].into()));
     assert_eq!(subscription(b"\0\0\x7f\xff\xff\xff"), None);
 }
+
+#[test]
+fn the_tagged_fields_within_a_known_tag_count_as_elements() {
+    let fetch = |nested_count: u16, is_size_true: bool| {
+        let varint = |number: u32| {
+            [number & 0x7f | 0x80, number >> 7 & 0x7f | 0x80, number >> 14].map(|byte| byte as u8)
+        };
+        let mut replica_state = [&[0; 12][..], &varint(nested_count.into())].concat();
+        (0..nested_count).for_each(|tag| replica_state.extend([&varint(tag.into())[..], &[0]].concat()));
+        let size = if is_size_true { u32::try_from(replica_state.len()).unwrap() } else { 0 };
+        let header = [0, 1, 0, 15, 0, 0, 0, 0, 0, 0, 0];
+        super::is_request(
+            &[&header[..], &[0; 21], &[1, 1, 1], &[1, 1], &varint(size), &replica_state].concat(),
+        )
+    };
+    assert_eq!([fetch(10, true), fetch(40_000, true), fetch(40_000, false)], [true, false, false]);
+}
