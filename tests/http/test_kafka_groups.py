@@ -5,7 +5,7 @@ import unittest
 
 import kafka_requests as kafka
 from api_client import escaped
-from nodes import Node, chronon
+from nodes import Node, Receiver, chronon, until
 
 
 class KafkaGroups(unittest.TestCase):
@@ -54,3 +54,21 @@ class KafkaGroups(unittest.TestCase):
         self.assertTrue(self.api.get("/v1/topics/clicks")["settings"]["log"])
         self.assertFalse(self.api.put("/v1/topics/native")["log"])
         self.assertIn("a log of all events retained for", self.cli("topic", "describe", "clicks"))
+
+    def test_the_child_of_a_split_keeps_what_a_group_of_its_parent_has_yet_to_read(self):
+        for name in "unread", "read":
+            topic = f"/v1/topics/{name}"
+            self.api.put(topic, {"partitions": 1, "max_retained": 1})
+            self.api.put(f"{topic}/endpoints/e", {"target": Receiver(self.addCleanup).url})
+            if name == "read":
+                kafka.commit(self.node, "stopped", name, 0)
+                self.addCleanup(self.api.delete, "/v1/kafka-groups/stopped", 204)
+            self.api.post(f"{topic}/split", {})
+            self.api.post(f"{topic}/batch", {"events": [{"id": f"e{number}"} for number in range(100)]})
+
+        def retained(name):
+            return self.api.get(f"/v1/topics/{name}")["counters"]["retained"]
+
+        until(lambda: retained("unread") == 2, "a child without a Kafka group is released")
+        until(lambda: self.api.get("/v1/topics/read/groups")["groups"][0]["lag"] == 0)
+        self.assertEqual(retained("read"), 100)

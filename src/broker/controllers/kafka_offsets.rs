@@ -67,10 +67,12 @@ fn read_positions(cx: &mut Context<'_>) -> Step<Arc<Vec<Positions>>> {
 }
 
 fn floors_of(pages: &[Positions]) -> Floors {
-    let mut offsets = SortedMap::new();
-    for (_, at, offset) in offsets_in(pages) {
-        let floor = offsets.entry(at.clone()).or_insert(offset);
-        *floor = offset.min(*floor);
+    let mut offsets = SortedMap::<_, SortedMap<_, _>>::new();
+    let mut indexes = SortedMap::new();
+    for (name, at, offset) in offsets_in(pages) {
+        let next_index = indexes.len();
+        let index = *indexes.entry(name).or_insert(next_index);
+        offsets.entry(at.clone()).or_default().insert(index, offset);
     }
     Floors { revision: pages.iter().map(|page| page.revision).min().unwrap_or_default(), offsets }
 }

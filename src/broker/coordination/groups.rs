@@ -110,6 +110,7 @@ pub(crate) fn commit(
 
 /// Selects the offsets in queues that are the group's first there, or lower than its last.
 fn offsets_to_hold(cx: &mut Context<'_>, call: &CommitOffsets) -> Step<Vec<(TopicPartition, u64)>> {
+    holds::learn_queues(cx, &Vec::from_iter(call.offsets.iter().map(|(at, _)| at)))?;
     let in_queues =
         cx.once(|shared| call.offsets.iter().any(|(at, _)| holds::queue_at(shared, at).is_some()))?;
     if !in_queues {

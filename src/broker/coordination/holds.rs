@@ -2,12 +2,13 @@
 //!
 //! A queue retains a number of settled events, and only native consumer groups settle. So each partition has a
 //! *hold*, which follows the lowest committed offset. The offsets are in the catalog, and each move of a hold has the
-//! coordinator's revision, so that a late one cannot undo a newer commit.
+//! coordinator's revision, so that a late one cannot undo a newer commit. The child of a split keeps all its events
+//! for a Kafka group that has an offset in its parent, until that group commits in the child.
 
 use std::sync::Arc;
 
 use chronon_core::builtin::BuiltinQuery;
-use chronon_core::collections::sorted::SortedMap;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::coordinator::TopicPartition;
 use chronon_core::events::internal::{Hold, HoldChange};
 use chronon_core::events::{FateQuery, FateView, LogAnswer, LogCommand, LogId};
@@ -15,22 +16,57 @@ use chronon_core::model::{Form, Retention};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
-use crate::api::internal::{Partition, Refused, topic_of};
+use crate::api::internal::{KnownTopic, Partition, Refused, topic_of};
 use crate::shared::Shared;
 use crate::task::{Context, Step, refused};
 use crate::topics;
 
-/// The lowest committed offset in each partition, as of a revision of the coordinator.
+/// The committed offsets, as of a revision of the coordinator.
 pub(crate) struct Floors {
     pub revision: u64,
-    pub offsets: SortedMap<TopicPartition, u64>,
+    /// The offsets in each partition, by the index of their Kafka group.
+    pub offsets: SortedMap<TopicPartition, SortedMap<usize, u64>>,
+}
+
+impl Floors {
+    /// Returns the lowest offset that a Kafka group has yet to read in a partition.
+    fn of(&self, topic: &KnownTopic, position: u32) -> Option<u64> {
+        let offsets_at = |position| self.offsets.get(&(topic.name.clone(), position));
+        let own = offsets_at(position);
+        let ancestors =
+            std::iter::successors(topic.layout.parent(position), |child| topic.layout.parent(*child));
+        let mut earlier_readers = ancestors.filter_map(offsets_at).flat_map(|offsets| offsets.keys());
+        if earlier_readers.any(|reader| own.is_none_or(|own| !own.contains_key(reader))) {
+            return Some(0);
+        }
+        own?.values().copied().min()
+    }
 }
 
 /// Returns the partition at a position of a cached topic, if it is that of a queue and can have a hold.
-pub(crate) fn queue_at(shared: &mut Shared, (topic, position): &TopicPartition) -> Option<Partition> {
-    let known = shared.catalog.get(topic).filter(|known| *position < known.topic.partitions)?;
-    let partition = shared.placement.nth(known, *position);
+pub(crate) fn queue_at(shared: &mut Shared, at: &TopicPartition) -> Option<Partition> {
+    let partition = partition_at(shared, at)?;
     (is_queue(&partition) && shared.form(partition.group) == Form::Tagged).then_some(partition)
+}
+
+/// Looks up what [`queue_at`] needs, and a broker may lack if it has not used these partitions yet.
+pub(crate) fn learn_queues(cx: &mut Context<'_>, places: &[&TopicPartition]) -> Step<()> {
+    let uncached = cx.once(|shared| {
+        let names = places.iter().map(|(topic, _)| topic).filter(|topic| shared.catalog.get(topic).is_none());
+        SortedSet::from_iter(names).into_iter().take(LOOKUPS_MAX).cloned().collect::<Arc<[_]>>()
+    })?;
+    cx.each(&uncached, |cx, topic| topics::find(cx, topic))?;
+    let folded = cx.once(|shared| {
+        let queues = places.iter().filter_map(|at| partition_at(shared, at)).filter(is_queue);
+        let groups = SortedSet::from_iter(queues.map(|queue| queue.group));
+        groups.into_iter().filter(|group| shared.form(*group) == Form::Folded).collect::<Arc<[_]>>()
+    })?;
+    if folded.is_empty() { Ok(()) } else { topics::learn_forms(cx, &folded) }
+}
+
+fn partition_at(shared: &Shared, (topic, position): &TopicPartition) -> Option<Partition> {
+    let known = shared.catalog.get(topic).filter(|known| *position < known.topic.partitions)?;
+    Some(shared.placement.nth(known, *position))
 }
 
 pub(crate) fn is_queue(partition: &Partition) -> bool {
@@ -50,21 +86,18 @@ pub(crate) fn lower(cx: &mut Context<'_>, offsets: &[(TopicPartition, u64)], rev
     send(cx, &moves, revision)
 }
 
-/// Holds all events of a partition that a restore fills. The offsets of its Kafka groups are restored later.
-pub(crate) fn hold_all(cx: &mut Context<'_>, partition: &Partition) -> Step<()> {
-    let hold =
-        || LogCommand::Hold { log: topics::log_id(partition), change: HoldChange::Lower(0), revision: 0 };
-    topics::log_command(cx, std::slice::from_ref(partition), hold).map(drop)
-}
-
 /// Sets the holds of one consensus group where they differ from the floors.
 pub(crate) fn follow(cx: &mut Context<'_>, group: GroupId, floors: &Floors) -> Step<()> {
     let wanted = cx.once(|shared| {
-        let partitions =
-            floors.offsets.iter().filter_map(|(at, offset)| Some((queue_at(shared, at)?, *offset)));
-        let own = partitions.filter(|(partition, _)| partition.group == group);
-        let rows =
-            own.map(|(partition, offset)| ((partition.topic.topic.number, partition.state_name()), offset));
+        let names = SortedSet::from_iter(floors.offsets.keys().map(|(topic, _)| topic));
+        let topics = Vec::from_iter(names.into_iter().filter_map(|name| shared.catalog.get(name).cloned()));
+        let places =
+            topics.iter().flat_map(|known| (0..known.topic.partitions).map(|at| (known.name.clone(), at)));
+        let own = places.filter_map(|at| queue_at(shared, &at)).filter(|partition| partition.group == group);
+        let rows = own.filter_map(|partition| {
+            let floor = floors.of(&partition.topic, partition.position())?;
+            Some(((partition.topic.topic.number, partition.state_name()), floor))
+        });
         Arc::new(rows.collect::<SortedMap<_, _>>())
     })?;
     let query = || {
@@ -81,11 +114,12 @@ pub(crate) fn follow(cx: &mut Context<'_>, group: GroupId, floors: &Floors) -> S
     // The cache may lack a topic, its restore or a new partition. None of these may release a hold.
     let moves = cx.each(&outdated, |cx, log| {
         let known = topics::find(cx, topic_of(&log.topic))?;
-        let known = known.filter(|known| known.topic.number == log.id && known.restore.is_none());
+        let is_settled = |known: &KnownTopic| known.restore.is_none() && known.layout.pending.is_empty();
+        let known = known.filter(|known| known.topic.number == log.id && is_settled(known));
         let partition = known.and_then(|known| cx.placement().partition_in(&known, group, &log.topic));
         Ok(partition.map(|partition| {
-            let floor = floors.offsets.get(&(partition.topic.name.clone(), partition.position()));
-            (group, log.clone(), HoldChange::Set(floor.copied().filter(|_| is_queue(&partition))))
+            let floor = floors.of(&partition.topic, partition.position());
+            (group, log.clone(), HoldChange::Set(floor.filter(|_| is_queue(&partition))))
         }))
     })?;
     send(cx, &Vec::from_iter(moves.iter().flatten().cloned()), floors.revision)
@@ -106,3 +140,5 @@ fn send(cx: &mut Context<'_>, moves: &[(GroupId, LogId, HoldChange)], revision: 
 }
 
 pub(crate) const ACTION: &str = "keep the events that a Kafka group has yet to read";
+/// A commit may name any number of topics that do not exist.
+const LOOKUPS_MAX: usize = 16;

@@ -408,7 +408,7 @@ fn send(
         if holds::is_queue(partition)
             && topics::ask_form(cx, partition.group, Freshness::Stale)? == Form::Tagged
         {
-            holds::hold_all(cx, partition)?;
+            topics::hold_all(cx, partition)?;
         }
         let encode = |packer: &mut Packer| {
             let events = prepared.iter().map(|one| one.placed(packer)).collect();

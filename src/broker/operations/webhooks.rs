@@ -120,11 +120,14 @@ fn publish(
     topic: &Arc<KnownTopic>,
     event: EventData,
 ) -> Step<Receipt> {
-    let mut partition = cx.placement().partition_for(topic, &event);
     // The flow chooses the partition, but an id is unique in its topic whatever the URL.
-    if let Some(consent) = lookup.filter(|_| !event.flow().is_empty() && topic.topic.partitions > 1) {
-        partition = ids::holder_of(cx, consent, &topic.name, &event.name)?.unwrap_or(partition);
+    if let Some(consent) = lookup.filter(|_| !event.flow().is_empty() && topic.topic.partitions > 1)
+        && let Some(holder) = ids::holder_of(cx, consent, &topic.name, &event.name)?
+        && let Some(receipt) = topics::publish_to_holder(cx, &holder, &event)?
+    {
+        return Ok(receipt);
     }
+    let partition = cx.placement().partition_for(topic, &event);
     Ok(topics::publish_all(cx, &partition, vec![event])?.swap_remove(0))
 }
 

@@ -6,6 +6,7 @@ use chronon_core::builtin::{BuiltinError, BuiltinQuery};
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::TopicPartition;
+use chronon_core::events::internal::HoldChange;
 use chronon_core::events::internal::{Encoding, StablePage};
 use chronon_core::events::{EventsError, FateQuery, FateView, LogAnswer, LogCommand, LogId, LogRead};
 use chronon_core::types::{Blob, GroupId};
@@ -52,6 +53,12 @@ pub(crate) fn log_command(
     command: impl Fn() -> LogCommand,
 ) -> Step<LogAnswer> {
     execute_log(cx, partitions, &|encoding| encoding.encode(command()))
+}
+
+/// Holds all events of a new partition for Kafka groups, whose offsets there come later.
+pub(crate) fn hold_all(cx: &mut Context<'_>, partition: &Partition) -> Step<()> {
+    let hold = || LogCommand::Hold { log: log_id(partition), change: HoldChange::Lower(0), revision: 0 };
+    log_command(cx, std::slice::from_ref(partition), hold).map(drop)
 }
 
 /// Like [`log_command`], for an encoded command.

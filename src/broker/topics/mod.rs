@@ -31,7 +31,8 @@ pub(crate) use catalog::{
 pub(crate) use endpoint_groups::{alter_endpoint_groups, endpoint_group_differs, reconcile_endpoint_group};
 pub(crate) use jobs::{divide_limits, job_command, job_view, job_view_in, job_views};
 pub(crate) use logs::{
-    at_position, execute_log, log_command, log_id, log_queries, log_read, read_log, read_logs, require_logs,
+    at_position, execute_log, hold_all, log_command, log_id, log_queries, log_read, read_log, read_logs,
+    require_logs,
 };
 pub(crate) use occurrence_ids::{event_view, fired_elsewhere, known_occurrences};
 pub(crate) use outage::Outage;
@@ -39,7 +40,7 @@ pub(crate) use partition::{
     applied_op, command, commands, current, execute, group_view, log_time_ms, long_poll, open, open_all,
     partition_view, partition_views, prompt_claim, prompt_views, read, try_commands, view, views,
 };
-pub(crate) use publish::{PublishCommand, publish, publish_all, publish_occurrences};
+pub(crate) use publish::{PublishCommand, publish, publish_all, publish_occurrences, publish_to_holder};
 pub(crate) use restores::{create_restored, end_restore, resume_restore};
 pub(crate) use routing::{Routed, may_know, partly_stored, route};
 pub(crate) use schedule_moves::{

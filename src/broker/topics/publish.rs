@@ -163,6 +163,17 @@ pub(crate) fn publish_all(
     publish(cx, partition, &commands)
 }
 
+/// Sends an event to a partition that has its id, wherever its key belongs. Returns `None` if that partition has
+/// forgotten the id, and does not own the key.
+pub(crate) fn publish_to_holder(
+    cx: &mut Context<'_>,
+    holder: &Partition,
+    event: &EventData,
+) -> Step<Option<Receipt>> {
+    let commands = cx.once(|shared| Arc::new(PublishCommand::of(shared, holder, vec![event.clone()])))?;
+    Ok(publish_one(cx, holder, &commands[0], None)?.swap_remove(0))
+}
+
 /// Publishes occurrences to the partition of their schedule, even if a split has just moved their keys.
 /// With a guard, it fails if the schedule has changed, because another partition may then publish the same ids.
 pub(crate) fn publish_occurrences(

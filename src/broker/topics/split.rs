@@ -9,10 +9,13 @@ use chronon_core::catalog::{LayoutCommand, Split};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::internal::{JobQuery, JobView};
 use chronon_core::events::{ExtendedAnswer, ExtendedCommand, GroupView, InheritedGroup};
+use chronon_core::model::{Form, Retention};
+use chronon_core::node::Freshness;
 
-use super::activation::activate_schema;
+use super::activation::{activate_schema, ask_form};
 use super::catalog::change_layout;
 use super::jobs::{divide_limits, job_views};
+use super::logs::hold_all;
 use super::partition::{current, open_all, partition_views};
 use crate::api::internal::{KnownTopic, Partition, Refused};
 use crate::task::{Context, Next, Step, refused};
@@ -49,6 +52,7 @@ pub(crate) fn take_split_steps(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, sp
             ExtendedCommand::Inherit { topic, id: number, groups }
         })
     })?;
+    cx.each(&children, hold_for_kafka_groups)?;
     cx.scope(|cx| divide_group_limits(cx, topic, splits, &parents))?;
     execute_all(cx, &parents, |index, topic| ExtendedCommand::Fence {
         topic,
@@ -79,6 +83,15 @@ pub(crate) fn across_splits(
         (*topic, *done) = (settled(cx, topic)?, partitions.len());
         Ok(Next::again_if(topic.topic.partitions > before))
     })?;
+    Ok(())
+}
+
+/// Lets the child of a queue keep its first events. Its primary's broker ends that hold unless a Kafka group needs it.
+fn hold_for_kafka_groups(cx: &mut Context<'_>, child: &Partition) -> Step<()> {
+    let is_queue = child.topic.topic.config.retention() != Retention::Log;
+    if is_queue && ask_form(cx, child.group, Freshness::Linearizable)? == Form::Tagged {
+        hold_all(cx, child)?;
+    }
     Ok(())
 }
 

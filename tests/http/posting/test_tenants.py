@@ -49,6 +49,15 @@ class Tenants(SharedNodeTest):
             "/v1/webhooks", {"url": self.receiver.url, "tenant": self.name, **fields}, status
         )
 
+    def test_an_id_stays_known_for_every_host_after_a_split(self):
+        self.send(id="first")
+        self.api.post(f"/v1/topics/webhook.tenant.{self.name}/split", {})
+        urls = [Receiver(self.addCleanup).url for _ in range(12)]
+        for id, url in enumerate(urls):
+            self.send(id=str(id), url=url)
+            for other in urls:
+                self.assertEqual(self.send(200, id=str(id), url=other)["status"], "duplicate")
+
     def test_an_id_belongs_to_the_tenant_whatever_the_host(self):
         other = Receiver(self.addCleanup)
         self.assertEqual(self.send(id="a")["topic"], f"webhook.tenant.{self.name}")

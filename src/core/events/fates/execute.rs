@@ -18,7 +18,7 @@ use crate::events::schedule::{Slot, at_ms};
 use crate::events::split::SPLIT_DEPTH_MAX;
 use crate::events::{BATCH_MAX, EventsState, check_range};
 use crate::kernel::Schema;
-use crate::model::{Feature, PublishOutcome};
+use crate::model::{Feature, PublishOutcome, Rejection};
 use crate::types::{Timestamp, u64_of, usize_of};
 
 impl EventsState {
@@ -209,7 +209,13 @@ impl Partition {
         let is_over = |named: &Named| named.is_over(moment.now, self.config.dedup_window);
         if has_moved && self.ids.scheduled(name).next().is_none() && self.ids.newest(name).is_none_or(is_over)
         {
-            return (PublishOutcome::KeyMoved, Vec::new());
+            let is_staged = self.schema.has(Feature::StagedIdsStay) && self.log.staged_as(name).is_some();
+            let outcome = if is_staged {
+                PublishOutcome::Refused(Rejection::IdInTransaction)
+            } else {
+                PublishOutcome::KeyMoved
+            };
+            return (outcome, Vec::new());
         }
         let debounced_since = self.limit_wait(&mut event, name, moment);
         // Publishing comes first: a refused event must leave the scheduled one in place.

@@ -8,7 +8,8 @@ use alloc::vec::Vec;
 use super::{Command, Fixture, event, name, options};
 use crate::events::{
     Due, EventsAnswer, ExtendedAnswer, ExtendedCommand, FateQuery, FateView, Forwarded, GrantId,
-    InheritedGroup, KeyHalf, Mode, Published, Source, SplitKey, TopicConfig, snapshot,
+    InheritedGroup, KeyHalf, LogCommand, LogId, Mode, Published, Refusal, Source, SplitKey, StagedPart,
+    TopicConfig, snapshot,
 };
 use crate::model::PublishOutcome;
 use crate::types::{Nanos, Op};
@@ -47,6 +48,24 @@ fn a_parent_recognizes_duplicates_of_moved_keys_and_takes_no_new_event_of_them()
     assert_eq!(parent.publish(&old, "", LATER), Published::Duplicate { offset: 0 });
     assert!(parent.publish(&new, "", LATER).is_moved());
     assert!(matches!(parent.publish(&staying, "", LATER), Published::Accepted { offset: 1, .. }));
+}
+
+#[test]
+fn a_replacement_of_a_moved_key_does_not_pass_its_staged_id() {
+    let mut parent = partition();
+    let [id] = ids(true);
+    let log = LogId { topic: "t".to_string(), id: 1 };
+    let parts = vec![StagedPart { log, events: vec![event(&id, "", LATER)], acks: Vec::new() }];
+    let moment = parent.moment();
+    let stage = LogCommand::Stage { transaction: Some(7), parts };
+    parent.state.execute_log(stage, &Default::default(), 0, moment).unwrap();
+    fence(&mut parent, HALF);
+    let replace =
+        ExtendedCommand::Replace { topic: "t".to_string(), event: event(&id, "", LATER), rearms: false };
+    let Ok(ExtendedAnswer::Replaced { published, .. }) = parent.extended(replace) else {
+        panic!("another answer")
+    };
+    assert_eq!(published, Published::Refused(Refusal::ID_IS_STAGED));
 }
 
 #[test]
