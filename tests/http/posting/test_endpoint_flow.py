@@ -85,6 +85,25 @@ class BadEvents(EndpointTest):
         self.await_posts("good")
         self.await_posts("422", 90)
 
+    def test_an_outage_holds_no_events_that_have_a_single_attempt(self) -> None:
+        self.create(concurrency=2)
+        self.api.post(f"{self.topic}/batch", {"events": [{"payload": "503", "max_attempts": 1}] * 300})
+        self.await_open_breaker()
+        self.await_posts("503", self.count("503") + 2)
+        self.assertLessEqual(self.api.get(f"{self.topic}/groups")["groups"][0]["open"], 2)
+
+    def test_held_retries_make_room_within_a_limit_of_concurrency(self) -> None:
+        self.create(backoff="10ms", max_backoff="10ms", max_attempts=100)
+        self.api.put(f"{self.endpoint}/limits", {"concurrency": 2})
+        self.send("500", 4)
+        self.await_open_breaker()
+        # The probes follow after 1, 2, 4 and 8 seconds. The next would take 16.
+        self.await_posts("500", 9)
+        self.send("good")
+        began = time.monotonic()
+        self.await_posts("good")
+        self.assertLess(time.monotonic() - began, 12 * slowdown())
+
     def test_a_good_event_passes_amid_refused_ones(self) -> None:
         self.create()
         self.send("404", 50)

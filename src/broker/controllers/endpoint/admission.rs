@@ -54,6 +54,7 @@ impl Endpoints {
         if served.may_send(shared) {
             self.start_all(shared, &mut served, &mut deadlines);
             self.begin_survey(shared, &mut served);
+            deadlines.extend(self.look_behind_retries(shared, &mut served));
         }
         for lane in served.lanes.values() {
             self.feeds.set_credits(shared, lane.feed, served.credits(lane, now));
@@ -236,6 +237,7 @@ impl Endpoints {
             join: Arc::clone(&lane.join),
             waiting: lane.queue.start(kind, grant),
             kind,
+            is_single: event.job().is_some_and(|job| job.attempts_max == Some(1)),
             bytes,
             started_at: now,
         };
@@ -311,7 +313,7 @@ impl Served {
     /// Returns the most grants that a lane holds beyond those that it is about to post.
     fn look_ahead_max(&self) -> usize {
         // An outage of the cluster costs each open delivery an attempt.
-        if self.endpoint.attempts_max == 1 {
+        if self.breaker.is_each_attempt_last() {
             return 0;
         }
         (ENDPOINT_LOOK_AHEAD / self.lanes.len()).clamp(LANE_LOOK_AHEAD_MIN, LANE_LOOK_AHEAD_MAX)

@@ -22,6 +22,8 @@ pub(super) struct Breaker {
     failures_max: u32,
     /// True if the first failure dead-letters an event, so that every probe is costly.
     has_single_attempt: bool,
+    /// True if that was so for one of the events that have just failed, by its own option.
+    has_failed_single: bool,
     failures: u32,
     /// The events whose first attempt is among `failures`. At most `failures_max`.
     witnesses: SortedSet<EventId>,
@@ -69,6 +71,7 @@ impl Breaker {
         Self {
             failures_max,
             has_single_attempt,
+            has_failed_single: false,
             failures: 0,
             witnesses: SortedSet::new(),
             witness_failures: 0,
@@ -108,7 +111,7 @@ impl Breaker {
     pub(super) fn probe(&mut self, now: Duration, kind: Kind) {
         let gate = self.gates[&kind];
         assert!(now >= gate.until, "a probe must wait for its gate");
-        let is_costly = kind == Kind::Retry || self.has_single_attempt;
+        let is_costly = kind == Kind::Retry || self.is_each_attempt_last();
         let backoff_max = if is_costly { RETRY_BACKOFF_MAX } else { FRESH_BACKOFF_MAX };
         self.hold(now, kind, (gate.backoff * 2).min(backoff_max));
         self.is_probing = true;
@@ -131,7 +134,7 @@ impl Breaker {
                 self.close();
                 return (held_fresh || was_probed).then_some(Change::Closed);
             }
-            Health::Refusing if self.failures < REFUSALS_MAX && !self.has_single_attempt => {
+            Health::Refusing if self.failures < REFUSALS_MAX && !self.is_each_attempt_last() => {
                 self.witnesses.clear();
                 self.witness_failures = 0;
                 self.gates.remove(&Kind::Fresh);
@@ -152,6 +155,21 @@ impl Breaker {
         // Bad events among good ones hold their retries back all the time, which would flood the log.
         let is_notable = was_probing || (self.holds(Kind::Fresh) && !held_fresh);
         is_notable.then(|| Change::Opened(self.open_for(now)))
+    }
+
+    /// Notes that the next result is that of an event with a single attempt. The others may be like it.
+    pub(super) fn note_single_attempt(&mut self) {
+        self.has_failed_single = true;
+    }
+
+    /// Returns true if a failure or a lost lease is likely to make a dead letter.
+    pub(super) fn is_each_attempt_last(&self) -> bool {
+        self.has_single_attempt || self.has_failed_single
+    }
+
+    /// Lets a retry probe at once, because an untried event waits for its slot.
+    pub(super) fn hasten_retries(&mut self, now: Duration) {
+        self.gates.entry(Kind::Retry).and_modify(|gate| gate.until = gate.until.min(now));
     }
 
     pub(super) fn close(&mut self) {
@@ -175,8 +193,9 @@ impl Breaker {
 
     /// Brings the next probe forward, unless the outage is new or the search is over.
     fn search(&mut self, now: Duration) -> bool {
+        let is_costly = self.is_each_attempt_last();
         let Some(gate) = self.gates.get_mut(&Kind::Fresh) else { return false };
-        if self.has_single_attempt || gate.backoff < FRESH_BACKOFF_MAX || self.searched == SEARCH_PROBES_MAX {
+        if is_costly || gate.backoff < FRESH_BACKOFF_MAX || self.searched == SEARCH_PROBES_MAX {
             return false;
         }
         gate.until = gate.until.min(now + SEARCH_PAUSE);
@@ -212,7 +231,7 @@ pub(super) fn open_report(span: Duration) -> BreakerReport {
 
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 /// The longest time between probes while untried events wait.
-const FRESH_BACKOFF_MAX: Duration = Duration::from_secs(4);
+pub(super) const FRESH_BACKOFF_MAX: Duration = Duration::from_secs(4);
 const SEARCH_PAUSE: Duration = Duration::from_millis(50);
 /// Half of a lane's look-ahead, so that the retries of a search leave room for new events.
 const SEARCH_PROBES_MAX: u32 = 500;

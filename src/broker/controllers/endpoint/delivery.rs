@@ -31,6 +31,8 @@ pub(super) struct Attempt {
     pub join: Arc<Join>,
     pub waiting: Waiting,
     pub kind: Kind,
+    /// True if the event's own option allows no other.
+    pub is_single: bool,
     pub bytes: usize,
     pub started_at: Duration,
 }
@@ -295,6 +297,9 @@ impl Served {
     fn record(&mut self, shared: &mut Shared, attempt: &Attempt, verdict: &Verdict, health: Health) {
         let now = shared.now();
         let partition = attempt.join.partition.id;
+        if attempt.is_single && health != Health::Unknown {
+            self.breaker.note_single_attempt();
+        }
         match self.breaker.record(now, attempt.kind, (partition, attempt.waiting.delivery.grant.seq), health)
         {
             Some(Change::Opened(span)) => self.report(shared, EndpointChange::BreakerOpened(span)),

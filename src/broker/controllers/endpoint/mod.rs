@@ -18,6 +18,7 @@ mod queue;
 mod recheck;
 mod shares;
 mod throttle;
+mod untried;
 mod webhook;
 
 use std::sync::Arc;
@@ -45,6 +46,7 @@ use paths::Paths;
 use queue::Queue;
 use shares::{Shares, Survey};
 use throttle::Throttle;
+use untried::Lookout;
 
 /// The endpoints of the partitions that this node leads.
 #[derive(Clone)]
@@ -77,6 +79,7 @@ struct Served {
     endpoint: Arc<Endpoint>,
     /// One breaker covers all lanes, because a receiver that is down is down for all of them.
     breaker: Breaker,
+    lookout: Lookout,
     throttle: Throttle,
     shares: Shares,
     paths: Paths,
@@ -135,6 +138,7 @@ enum Event {
     Read(Key, i32, GrantId, Result<Option<Stored>, Refused>),
     Checked(Key, i32, Result<Check, Refused>),
     Surveyed(Key, Result<Arc<Survey>, Refused>),
+    LookedBehind(Key, Result<bool, Refused>),
     Unsendable(PostId, String),
     Paused(Key, Result<String, Refused>),
 }
@@ -239,6 +243,7 @@ impl Endpoints {
                     }
                     self.pump(shared, &key);
                 }
+                Some(Event::LookedBehind(key, found)) => self.on_looked_behind(shared, &key, found),
                 Some(Event::Unsendable(id, why)) => self.on_not_sent(shared, id, Disposition::Term { why }),
                 Some(Event::Paused(key, result)) => self.on_paused(shared, &key, result),
             },
@@ -314,6 +319,7 @@ impl Endpoints {
             topic: Arc::clone(&led[0].topic),
             key: key.clone(),
             breaker: breaker_of(&endpoint),
+            lookout: Lookout::DueAt(Duration::ZERO),
             throttle: Throttle::default(),
             shares: Shares::default(),
             paths: Paths::default(),

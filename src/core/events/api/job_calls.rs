@@ -151,6 +151,13 @@ pub enum JobQuery {
         /// The lowest number to list.
         number: u64,
     },
+    /// Asks whether a consumer group has a limit of concurrency, and an event that waits for its first attempt.
+    Untried {
+        /// The topic.
+        topic: String,
+        /// The consumer group.
+        group: String,
+    },
 }
 
 /// The answer to a [`JobQuery`] of the same name.
@@ -170,6 +177,8 @@ pub enum JobView {
     Notices(Option<NoticePage>),
     /// An empty page is the last.
     StagedAcks(Vec<StagedAckRow>),
+    /// True if both hold.
+    Untried(bool),
 }
 
 /// The limits and the workers of a consumer group in one partition.

@@ -153,6 +153,11 @@ impl EventsState {
                     workers: group.workers(),
                 })
             }
+            JobQuery::Untried { topic, group } => {
+                let partition = self.partition_of(topic)?;
+                let (_, group) = partition.present().find(|(_, known)| known.head.name == *group)?;
+                JobView::Untried(group.limits_untried(partition.stable_end()))
+            }
             JobQuery::Outcome { topic, offset } => {
                 JobView::Outcome(self.partition_of(topic)?.outcome(*offset))
             }

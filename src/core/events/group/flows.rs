@@ -53,6 +53,15 @@ impl Flows {
         !self.tickets.is_empty()
     }
 
+    /// Returns false if all events are retries. On disk, only the order of a retry tells it apart.
+    pub(super) fn may_have_untried(&self) -> bool {
+        let mut hot = self.places.values().take(EXAMINED_MAX);
+        let mut cold = self.cold.iter().flat_map(PackedQueue::iter).take(EXAMINED_MAX);
+        self.len() > EXAMINED_MAX
+            || hot.any(|place| place.attempts == 0)
+            || cold.any(|entry| entry.order == entry.seq)
+    }
+
     /// Adds an event. A new lane is parked until [`Self::enlist`].
     pub(super) fn insert(&mut self, seq: u64, place: Place) {
         let replaced = self.places.insert(seq, place);
@@ -192,3 +201,5 @@ fn entry_in(wanted: Lane, (lane, order, seq): (Lane, u64, u64)) -> Option<Queued
 /// The number of priorities.
 const LEVELS: usize = 5;
 const STREAK_MAX: u8 = 8;
+/// The events that a query looks at.
+const EXAMINED_MAX: usize = 100_000;

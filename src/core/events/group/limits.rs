@@ -150,6 +150,13 @@ impl Group {
         self.limits().is_some_and(|limits| limits.flow_concurrency.is_some() || limits.flow_rate.is_some())
     }
 
+    /// Returns true if the group has a limit of concurrency, and an event below `end` waits for its first attempt.
+    pub(in crate::events) fn limits_untried(&self, end: u64) -> bool {
+        let is_limited =
+            self.limits().is_some_and(|limits| limits.concurrency.or(limits.flow_concurrency).is_some());
+        is_limited && (self.count_new(end) > 0 || self.jobs.flows.may_have_untried())
+    }
+
     /// Returns the most grants that one flow can get at once, if flows are limited.
     pub(super) fn flow_burst(&self) -> Option<u64> {
         let by_rate =

@@ -127,6 +127,7 @@ impl EventsState {
                 JobQuery::Limits(_)
                 | JobQuery::Group { .. }
                 | JobQuery::Revoked { .. }
+                | JobQuery::Untried { .. }
                 | JobQuery::StagedAcks { .. },
             )
             | FateQuery::IsTracking
