@@ -160,6 +160,48 @@ class History(unittest.TestCase):
         until(lambda: not any(store.sizes("history").values()), "the objects are deleted", 60)
 
 
+class Deletion(unittest.TestCase):
+    def setUp(self):
+        self.prefix = self._testMethodName
+        self.node = self.enterContext(launcher.Node(nodes.BINARY, id=1, env=store.environment))
+        groups = ["--consensus-group=3:catalog", "--consensus-group=4:events"]
+        self.node.format("--voters=1", "--archive=65536:256", *groups)
+        history = [f"--history-url=s3://{BUCKET}/{self.prefix}", *HISTORY[1:]]
+        self.node.flags = (launcher.peers_flag([(1, self.node)]), "--http-api", *history)
+        self.node.start()
+        self.node.wait_ready()
+        self.api = Client(self.node.ports["http"])
+
+    def count_objects(self):
+        return sum(size > 0 for size in store.sizes(self.prefix).values())
+
+    def fill_and_delete(self):
+        self.api.put(f"{TOPIC}/groups/first", {}, 204)
+        for start in range(0, EVENTS, BATCH):
+            publish(self.api, [{"payload": payload_of(number)} for number in range(start, start + BATCH)])
+        consume(self.api, "first", EVENTS)
+        until(lambda: self.count_objects() > 10, "the uploads", 60)
+        self.api.delete(f"{TOPIC}?confirm=t")
+
+    def test_a_quiet_topic_keeps_only_its_own_object(self):
+        self.api.put("/v1/topics/quiet", {"partitions": 1})
+        self.api.put("/v1/topics/quiet/endpoints/e", {"target": nodes.Receiver(self.addCleanup).url})
+        self.api.post("/v1/topics/quiet/events", {"id": "kept", "payload": "old"}, 201)
+        self.api.put(TOPIC, {"partitions": 1})
+        self.fill_and_delete()
+        until(lambda: self.count_objects() <= 2, "the later objects are deleted", 60)
+        self.assertEqual(self.api.get("/v1/topics/quiet/events/kept")["payload"], "old")
+
+    def test_a_dedicated_topic_takes_its_objects_with_it(self):
+        placement = ["--replicas=1", "--replicas-per-node=2", "--nodes", self.node.address("requests")]
+        nodes.chronon("cluster", "placement", *placement)
+        server = ["--server", self.node.address("grpc")]
+        nodes.chronon("topic", "create", "t", "--partitions=1", "--dedicated", *server)
+        self.fill_and_delete()
+        # An upload may have been under way.
+        self.assertLessEqual(self.count_objects(), 1)
+
+
 class Backups(unittest.TestCase):
     def setUp(self):
         self.node = Node(self.addCleanup)

@@ -18,7 +18,7 @@ impl Objects {
         match command {
             HistoryCommand::Record(object) if is_applied => self.0.push(object),
             // The broker has deleted them, whatever the group answers.
-            HistoryCommand::Forget(end) => self.0.retain(|object| object.end > end),
+            HistoryCommand::Forget(ends) => self.0.retain(|object| !ends.contains(&object.end)),
             HistoryCommand::Record(_) | HistoryCommand::Release { .. } => {}
         }
         true

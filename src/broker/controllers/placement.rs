@@ -9,6 +9,7 @@ use chronon_core::placement::{Action, Controller, Observation, PlacementCommand}
 use chronon_core::types::{Monotonic, NodeId};
 use chronon_status::placement::observe;
 
+use super::compaction::history;
 use crate::api::internal::Refused;
 use crate::io::{NodeReply, NodeRequest};
 use crate::placement::{self, query};
@@ -72,8 +73,21 @@ pub(super) fn control(cx: &mut Context<'_>) -> Step<()> {
 /// Observes the cluster and acts once. Returns false if there was nothing to do.
 fn round(cx: &mut Context<'_>, controller: &mut Controller) -> Step<bool> {
     let (view, statuses) = (placement::read(cx)?, cx.statuses()?);
+    let observed = cx.once(|_| Arc::new(observe(&view, &placement::answered(&statuses))))?;
+    let spare = view.map.spare_groups(&observed.conditions.partitions);
+    let have_objects = cx.each(&spare, |cx, group| {
+        Ok(cx.attempt("read the objects of a spare group", |cx| history::has_objects(cx, *group))?
+            != Some(false))
+    })?;
     let decided = cx.once(|shared| {
-        let (seen, mut controller) = (observe(&view, &placement::answered(&statuses)), controller.clone());
+        let mut seen = Observation::clone(&observed);
+        let mut controller = controller.clone();
+        // A group has the only list of its objects, so no group counts as empty until those are deleted.
+        if have_objects.contains(&true) {
+            for group in view.map.groups.keys() {
+                seen.conditions.partitions.entry(*group).or_insert(1);
+            }
+        }
         let now = Monotonic::from_nanos(nanos(shared.now()).as_nanos());
         let actions = if view.map.is_enabled() {
             controller.step(now, &view.map, &seen, nanos(shared.config.timeouts.balance * 3))

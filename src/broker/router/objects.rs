@@ -27,6 +27,8 @@ pub(crate) struct Objects {
     pub problem: Option<String>,
     /// The time from which no read has succeeded, and the latest reason.
     outage: Option<(Duration, String)>,
+    /// True if the last request of a task has failed.
+    has_task_failed: bool,
     /// Each with its deadline. There are few.
     pending: SortedMap<RequestId, (Duration, Purpose)>,
     queue: VecDeque<Read>,
@@ -131,7 +133,9 @@ impl Router {
         };
         match purpose {
             Purpose::Task(waiter) => {
-                self.objects.outage.take_if(|_| result.is_ok());
+                // Only reads may be failing, as after the loss of a right. Another request then shows nothing.
+                let had_failed = std::mem::replace(&mut self.objects.has_task_failed, result.is_err());
+                self.objects.outage.take_if(|_| result.is_ok() && had_failed);
                 self.objects.note_problem(scheduler, result.clone().err());
                 scheduler.wake(waiter, Outcome::Object(result));
             }

@@ -16,8 +16,10 @@ use chronon_core::node::Freshness;
 use chronon_core::placement::PlacementError;
 use chronon_core::types::{GroupId, NODE_REPLICAS_MAX, Op};
 
+use super::activation::ask_form;
 use crate::api::internal::{DeletedCounts, Field, KnownTopic, Partition, Refused, error_text};
 use crate::format::blamed_field;
+use crate::objects;
 use crate::scheduler::Failure;
 use crate::shared::Shared;
 use crate::task::{Catch, Context, Next, Step, refused};
@@ -270,6 +272,16 @@ pub(crate) fn finish_deletion(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> 
             }
             other => return Err(Refused::unexpected(other).into()),
         }
+    }
+    if topic.layout.dedicated.is_some() && cx.once(|shared| shared.router.objects.settings.is_some())? {
+        cx.each(&cx.placement().planned_partitions(topic), |cx, partition| {
+            if partition.is_first_in_group
+                && ask_form(cx, partition.group, Freshness::Linearizable)? == Form::Tagged
+            {
+                objects::delete_all(cx, partition.group)?;
+            }
+            Ok(())
+        })?;
     }
     // A folded publish only names its topic, and a new topic of this name has other partitions. So the
     // other brokers get time to drop this one from their caches.

@@ -139,7 +139,7 @@ pub mod internal {
         Carriers, Compressed, Encoding, Envelope, ExcerptContent, Family, FamilyAnswer, PackedEvent,
         PackedEvents,
     };
-    pub use super::history::api::{HistoryCommand, HistoryObject, HistoryView};
+    pub use super::history::api::{HistoryCommand, HistoryObject, HistoryView, UnusedObjects};
     pub use super::model::{AppendOutcome, Command, CommandAnswer};
     pub use super::rebuild::{Inventory, PartitionFacts};
     pub use super::references::Payloads;

@@ -110,6 +110,11 @@ impl References {
     }
 }
 
+/// Returns the op after the span of this one.
+pub(in crate::events) fn span_end(op: Op) -> Op {
+    Op::new((op.get() / SPAN_OPS + 1) * SPAN_OPS)
+}
+
 /// Returns the first op from `from` on that may be referenced.
 fn first_from<V: Clone>(spans: &PersistentMap<u64, V>, from: Op) -> Option<Op> {
     let (span, _) = spans.range(Bound::Included(&(from.get() / SPAN_OPS))).next()?;

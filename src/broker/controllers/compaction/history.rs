@@ -6,9 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::engine::Overlong;
+use chronon_core::collections::PersistentMap;
+use chronon_core::engine::{At, LogLookup, LookupResult, Overlong};
 use chronon_core::events::internal::{HistoryCommand, HistoryObject, HistoryView};
-use chronon_core::events::{ExtendedAnswer, ExtendedCommand, FateQuery, FateView};
+use chronon_core::events::{FateQuery, FateView};
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::{Archiving, Blob, GroupId, Op};
@@ -16,21 +17,22 @@ use chronon_core::types::{Archiving, Blob, GroupId, Op};
 use super::references::held;
 use crate::api::internal::Refused;
 use crate::format::history::{encode, stored_bytes};
-use crate::io::{HistorySettings, ObjectRequest};
-use crate::report::Report;
+use crate::io::{HistorySettings, NodeReply, NodeRequest, ObjectRequest};
 use crate::shared::Shared;
-use crate::task::{Context, Next, Step, refused};
-use crate::topics;
+use crate::task::{Context, Next, Step};
 use crate::units::{u64_of, usize_of};
+use crate::{objects, topics};
 
 /// The controller's memory. A new primary starts without it.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Rounds {
     /// The log below this op was too short for another object.
     too_short_below: Op,
     next_release_at: Duration,
-    /// The first time at which no event referred to the entries below an op.
-    unused: Option<(Duration, Op)>,
+    /// The search for unused objects goes on after this op.
+    examined_through: Op,
+    /// The first time at which each of those was seen, by its end.
+    unused_since: PersistentMap<Op, Duration>,
 }
 
 /// Runs for as long as the broker does.
@@ -51,10 +53,12 @@ pub(in crate::controllers) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<
         }
         let has_uploaded = cx.attempt("move events to object storage", |cx| {
             let Some(view) = view_of(cx, group)? else { return Ok(false) };
+            // Each may fail alone: a bucket at its quota takes only deletions.
+            if view.objects > 0 {
+                cx.attempt("delete unused objects", |cx| delete_unused(cx, group, settings, rounds))?;
+            }
             release(cx, group, &view, rounds)?;
-            let has_uploaded = upload(cx, (group, archiving), settings, &view, rounds)?;
-            delete_unused(cx, group, settings, &view, rounds)?;
-            Ok(has_uploaded)
+            upload(cx, (group, archiving), settings, &view, rounds)
         })?;
         if has_uploaded == Some(true) {
             *pause = Duration::ZERO;
@@ -99,6 +103,15 @@ pub(super) fn compaction_limit(cx: &mut Context<'_>, group: GroupId) -> Step<Opt
 pub(super) fn can_upload(shared: &mut Shared, group: GroupId) -> bool {
     let objects = &shared.router.objects;
     objects.settings.is_some() && objects.problem.is_none() && shared.form(group) != Form::Folded
+}
+
+/// Returns true if a group may still list objects.
+pub(in crate::controllers) fn has_objects(cx: &mut Context<'_>, group: GroupId) -> Step<bool> {
+    if cx.once(|shared| shared.router.objects.settings.is_none())? {
+        return Ok(false);
+    }
+    topics::ask_form(cx, group, Freshness::Stale)?;
+    Ok(view_of(cx, group)?.is_some_and(|view| view.objects > 0))
 }
 
 /// Returns `None` until the group has the schema for objects.
@@ -156,7 +169,7 @@ fn upload(
         let differs = || Refused::Unavailable(format!("object storage has returned other bytes for {key}"));
         Ok((stored == content).then_some(()).ok_or_else(differs)?)
     })?;
-    execute(cx, group, HistoryCommand::Record(object))
+    objects::execute(cx, group, HistoryCommand::Record(object))
 }
 
 /// Returns the end of the longest prefix that leaves this many chunks. `cuts` are ordered shortest first.
@@ -173,8 +186,7 @@ fn read_object(
     ops: std::ops::Range<Op>,
     bytes_min: usize,
 ) -> Step<Option<(HistoryObject, Blob)>> {
-    // The first reference is rounded down, perhaps to the op of the genesis, which no archive has.
-    let first_entry = ops.start.max(Op::GENESIS.next());
+    let first_entry = first_kept(cx, group, &ops)?;
     let ((_, bytes), entries) = cx.collect((first_entry, 0), |cx, (next, bytes), entries| {
         let read_ahead = u32::try_from(bytes_min - *bytes).unwrap_or(u32::MAX).min(READ_BYTES);
         for entry in cx.entries(group, *next, read_ahead)?.iter() {
@@ -188,7 +200,20 @@ fn read_object(
     })?;
     Ok((bytes >= bytes_min)
         .then(|| encode(&entries))
-        .map(|(object, content)| (HistoryObject { first: ops.start, ..object }, Blob(content))))
+        .map(|(object, content)| (HistoryObject { first: first_entry, ..object }, Blob(content))))
+}
+
+/// Returns the first of these ops that this node has not dropped. The first reference is rounded down, perhaps to an
+/// entry that went while no event referred to the log, or to the genesis, which no archive has.
+fn first_kept(cx: &mut Context<'_>, group: GroupId, ops: &std::ops::Range<Op>) -> Step<Op> {
+    cx.repeat(ops.start.max(Op::GENESIS.next()), |cx, op| {
+        let request = NodeRequest::LookUp { group, sought: LogLookup { at: At::Op(*op), room: 0 } };
+        let is_gone = matches!(cx.ask(cx.config().node, request)?, NodeReply::LookUp(LookupResult::Gone));
+        if is_gone {
+            *op = op.next();
+        }
+        Ok(Next::again_if(is_gone && *op < ops.end))
+    })
 }
 
 /// Lets the nodes drop the uploaded entries, up to the first one that an unfinished event refers to.
@@ -208,47 +233,32 @@ fn release(cx: &mut Context<'_>, group: GroupId, view: &HistoryView, rounds: &mu
     let now = cx.now()?;
     rounds.next_release_at = now + ((now - began) * REST_TIMES).min(REST_MAX);
     if below > dropped {
-        execute(cx, group, HistoryCommand::Release { below, revision: view.revision })?;
+        objects::execute(cx, group, HistoryCommand::Release { below, revision: view.revision })?;
     }
     Ok(())
 }
 
+/// Examines the next objects, and deletes those that have been unused for the grace period.
 fn delete_unused(
     cx: &mut Context<'_>,
     group: GroupId,
     settings: HistorySettings,
-    view: &HistoryView,
     rounds: &mut Rounds,
 ) -> Step<()> {
+    let page = objects::unused(cx, group, Freshness::Stale, rounds.examined_through)?;
     let now = cx.now()?;
-    if view.unused.is_empty() {
-        rounds.unused = None;
-        return Ok(());
+    let mut expired = Vec::new();
+    for object in &page.objects {
+        let since = rounds.unused_since.get(&object.end).copied().unwrap_or(now);
+        rounds.unused_since.insert(object.end, since);
+        expired.extend((now >= since + settings.grace).then_some(*object));
     }
-    let (since, below) = *rounds.unused.get_or_insert((now, view.first_reference.unwrap_or(view.uploaded)));
-    if now < since + settings.grace {
-        return Ok(());
+    rounds.examined_through = page.next.unwrap_or(Op::GENESIS);
+    if !expired.is_empty() {
+        objects::delete(cx, group, &expired)?;
+        expired.iter().for_each(|object| _ = rounds.unused_since.remove(&object.end));
     }
-    let objects = &view.unused[..view.unused.partition_point(|object| object.end <= below)];
-    let Some(last) = objects.last() else {
-        rounds.unused = None;
-        return Ok(());
-    };
-    cx.each(objects, |cx, object| {
-        let key = cx.once(|shared| shared.router.object_key(group, object))?;
-        cx.object(|| ObjectRequest::Delete { key })
-    })?;
-    execute(cx, group, HistoryCommand::Forget(last.end)).map(drop)
-}
-
-/// Returns true if the command has had its effect.
-fn execute(cx: &mut Context<'_>, group: GroupId, command: HistoryCommand) -> Step<bool> {
-    let answer = cx.execute(group, |encoding| encoding.encode(ExtendedCommand::History(command)))?;
-    match answer.map_err(|failure| refused(&failure))?.1 {
-        ExtendedAnswer::History(true) => cx.report(Report::History { group, command }).map(|()| true),
-        ExtendedAnswer::History(false) => Ok(false),
-        other => Err(Refused::unexpected(&other).into()),
-    }
+    Ok(())
 }
 
 /// An object has as much of the log as this many archive chunks.

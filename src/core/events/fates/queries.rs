@@ -13,7 +13,7 @@ use crate::events::api::log_view::{Hold, LogPage, LogRead, ProducerView, StableP
 use crate::events::api::planning::{PlanCursor, UnplannedPage};
 use crate::events::api::view::{EventView, EventsQuery, EventsView, RecurringView};
 use crate::events::group::DeliveryAttempt;
-use crate::events::history::api::{HistoryObject, HistoryView};
+use crate::events::history::api::{HistoryObject, HistoryView, UnusedObjects};
 use crate::events::name::EventName;
 use crate::events::rebuild::Inventory;
 use crate::events::references::Payloads;
@@ -151,6 +151,9 @@ pub enum FateQuery {
     /// Lists some savings of a partition, from this page on. Only builds that support schema 3 know this query.
     #[doc(hidden)]
     Savings(LogId, u64),
+    /// Examines some objects that end after this op. Only builds that support schema 3 know this query.
+    #[doc(hidden)]
+    UnusedObjects(Op),
 }
 
 /// The answer to a [`FateQuery`].
@@ -228,6 +231,9 @@ pub enum FateView {
     /// In ascending order. An empty list is the last.
     #[doc(hidden)]
     Savings(Vec<Saving>),
+    /// The answer to the query of the same name.
+    #[doc(hidden)]
+    UnusedObjects(UnusedObjects),
 }
 
 impl FateView {

@@ -25,6 +25,7 @@ impl EventsState {
             FateQuery::ColdPayloads(ops) => Some(FateView::ColdPayloads(self.cold_payloads_below(ops))),
             FateQuery::History => Some(FateView::History(self.history_view())),
             FateQuery::HistoryObject(op) => Some(FateView::HistoryObject(self.history.object_of(*op))),
+            FateQuery::UnusedObjects(after) => Some(FateView::UnusedObjects(self.unused_objects(*after))),
             FateQuery::ForgottenIds => Some(self.forgotten_ids()),
             FateQuery::Staged { transaction, after } => {
                 Some(FateView::Staged(self.staged(*transaction, *after)))

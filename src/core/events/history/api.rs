@@ -20,7 +20,7 @@ pub struct HistoryObject {
 }
 
 /// A change of the list of objects. It is malformed until schema 3 is active.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum HistoryCommand {
     /// Adds an object that has been stored and read back, if it leaves out no entry that an event refers to.
@@ -32,8 +32,18 @@ pub enum HistoryCommand {
         /// See [`HistoryView::revision`].
         revision: u64,
     },
-    /// Removes the deleted objects, which end at or before this op.
-    Forget(Op),
+    /// Removes the deleted objects with these ends, unless an event refers to them.
+    Forget(Vec<Op>),
+}
+
+/// The objects that no event refers to, among some consecutive ones.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct UnusedObjects {
+    /// In the order of the log.
+    pub objects: Vec<HistoryObject>,
+    /// The end of the last object that was examined, unless that was the last of all.
+    pub next: Option<Op>,
 }
 
 /// The progress of one consensus group.
@@ -48,8 +58,6 @@ pub struct HistoryView {
     pub revision: u64,
     /// The number of objects.
     pub objects: u64,
-    /// The first objects, as far as no event refers to them.
-    pub unused: Vec<HistoryObject>,
     /// No event refers to an entry below this op.
     pub first_reference: Option<Op>,
     /// Likewise for the partitions that retain settled events.

@@ -15,12 +15,13 @@ use super::EventsState;
 use super::backlog::Ready;
 use super::group::Group;
 use super::partition::Partition;
+use super::references::span_end;
 use super::schedule::Slot;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
 use crate::model::Retention;
 use crate::types::{Op, u64_of};
-use api::{HistoryCommand, HistoryObject, HistoryView};
+use api::{HistoryCommand, HistoryObject, HistoryView, UnusedObjects};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(super) struct History {
@@ -86,13 +87,17 @@ impl History {
 
 impl EventsState {
     /// Returns false if the command came too late, and has changed nothing.
-    pub(super) fn change_history(&mut self, command: HistoryCommand, op: Op) -> bool {
-        let first_reference = self.first_reference().unwrap_or(op);
+    pub(super) fn change_history(&mut self, mut command: HistoryCommand, op: Op) -> bool {
+        if let HistoryCommand::Forget(ends) = &mut command {
+            ends.truncate(EXAMINED_MAX);
+            ends.retain(|end| self.history.objects.get(end).is_some_and(|object| self.is_unused(object)));
+        }
         let next_to_upload = self.first_reference_from(self.history.progress.uploaded).unwrap_or(op);
         let History { progress, objects } = &mut self.history;
         match command {
             HistoryCommand::Record(object) => {
-                let follows = (progress.uploaded..=next_to_upload).contains(&object.first);
+                // References are counted by spans, and the nodes may have dropped the first entries of one.
+                let follows = (progress.uploaded..span_end(next_to_upload)).contains(&object.first);
                 if !follows || object.end <= object.first || op < object.end {
                     return false;
                 }
@@ -107,11 +112,7 @@ impl EventsState {
                 progress.released = progress.released.max(below);
                 progress.revision += 1;
             }
-            HistoryCommand::Forget(end) => {
-                while objects.first().is_some_and(|(first_end, _)| *first_end <= end.min(first_reference)) {
-                    objects.pop_first();
-                }
-            }
+            HistoryCommand::Forget(ends) => ends.iter().for_each(|end| _ = objects.remove(end)),
         }
         assert!(progress.released <= progress.uploaded, "the nodes drop only entries that are uploaded");
         true
@@ -126,11 +127,23 @@ impl EventsState {
         }
     }
 
+    /// Examines the next objects that end after an op. An event never gets a reference to an old entry, so an unused
+    /// object stays so.
+    pub(super) fn unused_objects(&self, after: Op) -> UnusedObjects {
+        let mut later = self.history.objects.range(Bound::Excluded(&after)).map(|(_, object)| *object);
+        let mut objects = Vec::from_iter(later.by_ref().take(EXAMINED_MAX));
+        let next = later.next().and(objects.last()).map(|last| last.end);
+        objects.retain(|object| self.is_unused(object));
+        UnusedObjects { objects, next }
+    }
+
+    fn is_unused(&self, object: &HistoryObject) -> bool {
+        self.first_reference_from(object.first).is_none_or(|referenced| object.end <= referenced)
+    }
+
     pub(super) fn history_view(&self) -> HistoryView {
         let Progress { uploaded, released, revision, .. } = self.history.progress;
         let first_reference = self.first_reference();
-        let objects = self.history.objects.values().copied().take(UNUSED_MAX);
-        let unused = objects.take_while(|object| first_reference.is_none_or(|first| object.end <= first));
         let open = || self.partitions.values().filter(|partition| partition.closes.is_none());
         let with_history = open().filter(|partition| partition.has_history());
         HistoryView {
@@ -138,7 +151,6 @@ impl EventsState {
             released,
             revision,
             objects: u64_of(self.history.objects.len()),
-            unused: Vec::from_iter(unused),
             first_reference,
             next_to_upload: self.first_reference_from(uploaded),
             next_to_release: self.oldest_referenced_op(),
@@ -170,4 +182,5 @@ impl Progress {
     }
 }
 
-const UNUSED_MAX: usize = 256;
+/// Each costs a lookup in every partition.
+const EXAMINED_MAX: usize = 64;

@@ -47,7 +47,7 @@ fn release(state: &mut EventsState, below: u64, revision: u64) -> Option<u64> {
 #[test]
 fn an_object_must_leave_out_no_entry_that_an_event_refers_to() {
     let mut state = log();
-    let objects = [(17, 40), (16, 40), (16, 40), (49, 60), (40, 101), (40, 60)];
+    let objects = [(24, 40), (16, 40), (16, 40), (56, 60), (40, 101), (40, 60)];
     let recorded = objects.map(|(first, end)| change(&mut state, HistoryCommand::Record(object(first, end))));
 
     assert_eq!(recorded, [false, true, false, false, false, true]);
@@ -100,14 +100,27 @@ fn an_object_stays_listed_while_an_event_refers_to_it() {
     let mut state = log();
     change(&mut state, HistoryCommand::Record(object(16, 40)));
     change(&mut state, HistoryCommand::Record(object(40, 60)));
-    assert_eq!(state.history_view().unused, []);
+    assert_eq!(state.unused_objects(Op::GENESIS).objects, []);
 
     execute(
         &mut state,
         90,
         EventsCommand::Retain { topic: "t".to_string(), age: None, bytes: None, below: Some(1) },
     );
-    assert_eq!(state.history_view().unused, [object(16, 40)]);
-    change(&mut state, HistoryCommand::Forget(Op::new(60)));
+    assert_eq!(state.unused_objects(Op::GENESIS).objects, [object(16, 40)]);
+    change(&mut state, HistoryCommand::Forget(vec![Op::new(40), Op::new(60)]));
     assert_eq!(state.history_view().objects, 1);
+}
+
+#[test]
+fn an_old_event_keeps_only_its_own_object() {
+    let mut state = log();
+    for end in 17..=200 {
+        assert!(state.change_history(HistoryCommand::Record(object(end - 1, end)), Op::new(end)));
+    }
+    let pages = core::iter::successors(Some(state.unused_objects(Op::GENESIS)), |page| {
+        page.next.map(|after| state.unused_objects(after))
+    });
+    let unused = Vec::from_iter(pages.flat_map(|page| page.objects).map(|object| object.first.get()));
+    assert_eq!(unused, Vec::from_iter((24..48).chain(56..80).chain(88..200)));
 }

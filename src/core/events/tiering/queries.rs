@@ -144,6 +144,7 @@ impl EventsState {
             | FateQuery::Savings(..)
             | FateQuery::History
             | FateQuery::HistoryObject(_)
+            | FateQuery::UnusedObjects(_)
             | FateQuery::ColdPayloads(_) => {}
         }
     }
