@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use chronon_core::engine::{
     At, DiskDone, DiskOp, DiskOut, DiskOutcome, Engine, EngineConfig, EngineError, EngineEvent, FileId,
-    Identity, ReadFile, Record, SnapshotBody, LogLookup, format, inspect,
+    Identity, LogLookup, ReadFile, Record, SnapshotBody, format, inspect,
 };
 use chronon_core::types::{
     Archiving, Blob, ClusterId, Entry, EntryKind, GroupId, GroupInit, Hash, Monotonic, NoMarks, NodeId, Op,

@@ -73,7 +73,7 @@ impl RowBatch {
             last,
             room: tuning.listed_rows,
             visited: 0,
-            value_bytes_max: VALUE_BYTES_MAX.max(tuning.piece_bytes / PIECE_SHARE),
+            value_bytes_max: VALUE_BYTES_MAX.max(tuning.piece_bytes / PIECE_SHARE).min(tuning.fitting_bytes),
         }
     }
 
@@ -123,7 +123,7 @@ impl RowBatch {
 
 /// The lanes of a table. Each is a sorted sequence of rows.
 pub const LANES: u8 = 6;
-/// The largest value that moves to disk on every node. With the default size of pieces, values of up to 32 KiB do.
+/// The largest value that moves to disk on every node whose log entries may have 5 KiB. With the default size of pieces, values of up to 32 KiB do.
 pub const VALUE_BYTES_MAX: usize = 2048;
 /// A larger value may take the size of a piece divided by this.
 const PIECE_SHARE: usize = 16;

@@ -21,6 +21,8 @@ pub struct Tuning {
     pub merge_runs: usize,
     /// The hot rows that one step lists.
     pub listed_rows: usize,
+    /// The largest row that fits into an entry after a full piece.
+    pub(crate) fitting_bytes: usize,
 }
 
 impl Default for Tuning {
@@ -33,6 +35,7 @@ impl Default for Tuning {
             piece_bytes: 512 << 10,
             merge_runs: 8,
             listed_rows: 8192,
+            fitting_bytes: usize::MAX,
         }
     }
 }
@@ -47,10 +50,12 @@ impl Tuning {
     /// Returns the share of one of `groups`, whose entries may have `entry_bytes_max`.
     pub(crate) fn share(self, groups: usize, entry_bytes_max: u32) -> Self {
         let groups = groups.max(1);
+        let half_entry_bytes = usize_of(u64::from(entry_bytes_max / 2));
         Self {
             hot_rows_max: self.hot_rows_max.map(|rows| rows.div_ceil(u64_of(groups))),
             cache_bytes: self.cache_bytes / groups,
-            piece_bytes: self.piece_bytes.min(usize_of(u64::from(entry_bytes_max / 2))),
+            piece_bytes: self.piece_bytes.min(half_entry_bytes),
+            fitting_bytes: half_entry_bytes.saturating_sub(PIECE_OVERHEAD_BYTES),
             ..self
         }
     }
@@ -59,3 +64,5 @@ impl Tuning {
 /// A hot event takes about 160 bytes. A busy group may have twice its share, and a snapshot or a new run holds
 /// further copies. So hot rows take up to a quarter of the memory.
 const MEMORY_FOR_A_HOT_ROW: u64 = 2560;
+/// The change and the frames of a piece, with the head of its last row.
+const PIECE_OVERHEAD_BYTES: usize = 256;

@@ -48,6 +48,7 @@ impl<A: ChrApplication> Twins<A> {
             cache_bytes: pick([0, 1000, 1 << 20]),
             block_bytes: pick([40, 200, 4096]),
             piece_bytes: pick([100, 400, 1 << 16]),
+            fitting_bytes: usize::MAX,
             merge_runs: pick([2, 3, 8]),
             listed_rows: pick([1, 5, 100]),
         };
