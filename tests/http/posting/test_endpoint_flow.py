@@ -92,6 +92,17 @@ class BadEvents(EndpointTest):
         self.await_posts("503", self.count("503") + 2)
         self.assertLessEqual(self.api.get(f"{self.topic}/groups")["groups"][0]["open"], 2)
 
+    def test_an_event_with_a_single_attempt_releases_no_held_retries(self) -> None:
+        self.create(max_attempts=6, backoff="200ms")
+        self.send("401", 40)
+        self.await_posts("401", 40)
+        self.await_open_breaker()
+        self.api.post(f"{self.topic}/batch", {"events": [{"payload": "403", "max_attempts": 1}]})
+        self.await_posts("403")
+        self.await_posts("401", self.count("401") + 2)
+        time.sleep(1)
+        self.assertLess(self.count("401"), 80)
+
     def test_held_retries_make_room_within_a_limit_of_concurrency(self) -> None:
         self.create(backoff="10ms", max_backoff="10ms", max_attempts=100)
         self.api.put(f"{self.endpoint}/limits", {"concurrency": 2})

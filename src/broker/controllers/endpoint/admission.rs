@@ -313,7 +313,7 @@ impl Served {
     /// Returns the most grants that a lane holds beyond those that it is about to post.
     fn look_ahead_max(&self) -> usize {
         // An outage of the cluster costs each open delivery an attempt.
-        if self.breaker.is_each_attempt_last() {
+        if self.endpoint.attempts_max == 1 {
             return 0;
         }
         (ENDPOINT_LOOK_AHEAD / self.lanes.len()).clamp(LANE_LOOK_AHEAD_MIN, LANE_LOOK_AHEAD_MAX)
@@ -330,6 +330,8 @@ impl Served {
             suspects += lane.suspects_in_flight;
         }
         let look_ahead = match suspects {
+            // A lost lease would cost the next events their only attempts.
+            _ if self.breaker.holds(Kind::Fresh) && self.breaker.is_each_attempt_last() => suspects,
             _ if self.breaker.holds(Kind::Fresh) => self.look_ahead_max(),
             0 => 0,
             // Each change of the credits is a command, so they change in large steps.
