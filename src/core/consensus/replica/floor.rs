@@ -24,6 +24,15 @@ impl Replica {
         own == self.floor() && self.members_released().iter().any(|released| *released > own)
     }
 
+    /// Returns the op up to which a majority of the voters has released its journal, without this replica.
+    pub(crate) fn released_elsewhere(&self) -> Op {
+        let others = self.members.others().filter(|member| self.members.is_voter(*member));
+        let released = || others.clone().map(|voter| self.released[voter]);
+        let has_majority =
+            |op: &Op| 2 * released().filter(|other| other >= op).count() > self.members.voters().len();
+        released().filter(has_majority).max().unwrap_or_default()
+    }
+
     /// Returns the released op of each voter and learner.
     fn members_released(&self) -> &[Op] {
         &self.released[..self.members.taking_part()]

@@ -67,6 +67,8 @@ pub(in crate::engine) const PLACES: usize = 2 * COPIES;
 /// `AMNESIA_BYTES`.
 const SEGMENTS: usize = 64;
 const AMNESIA_BYTES: usize = 512;
+/// The room that a long journal leaves for the rest of the manifest to grow. A boot also gives each segment an end.
+const SPARE_BYTES: usize = 2048;
 /// Formatting also reserves space for this many peers that join after bootstrap.
 const PEERS_MORE: u64 = 16;
 
@@ -200,6 +202,12 @@ impl ManifestBody {
     pub(in crate::engine) fn witnessed(&self, peer: NodeId) -> Witnessed {
         let known = self.witnessed.iter().find(|(node, _)| *node == peer);
         known.map_or(Witnessed::default(), |(_, witnessed)| *witnessed)
+    }
+
+    /// Returns true if a copy has room for another segment, and for all that the next boots add.
+    pub(in crate::engine) fn has_room_for_segment(&self) -> bool {
+        let boot_bytes = self.segments.len() * size_of::<u64>() + SPARE_BYTES;
+        self.segments.len() < SEGMENTS || HEAD_BYTES + self.to_bytes().1.len() + boot_bytes <= COPY_BYTES
     }
 
     /// Returns the lowest slot that has no live segment and is not kept, so that freed slots are reused.

@@ -20,6 +20,8 @@ const SCARCE_SEALED_TARGET: u32 = 2;
 /// A nearly idle node keeps a journal of its snapshots' size divided by this. The journal's entries
 /// are also in memory, and such a node has time for more snapshots.
 const CALM_SHARE: u64 = 4;
+/// The manifest lists every segment, and a journal may be twice this long.
+const SNAPSHOT_SEGMENTS_MAX: u64 = 96;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingSpare {
@@ -104,6 +106,10 @@ impl Running {
         let coming = self.spare.is_some() || self.pending.spare.is_some() || self.installing.spare.is_some();
         // The set of files in use is uncertain while a manifest is being written.
         if coming || !self.journal.wants_spare() || self.manifest.is_writing() {
+            return;
+        }
+        // A blocked journal goes on once a segment is freed. A manifest that overflows would stop every boot.
+        if !self.manifest.body().has_room_for_segment() {
             return;
         }
 
@@ -243,11 +249,11 @@ impl Running {
 
     /// Returns the total size of the current snapshots, in segments.
     ///
-    /// Snapshots are not rewritten until the journal is that long. Snapshot writes therefore never
-    /// exceed journal writes, however large the state is.
+    /// Snapshots are not rewritten until the journal is that long. Snapshot writes therefore do not
+    /// exceed journal writes, up to [`SNAPSHOT_SEGMENTS_MAX`].
     fn segments_a_snapshot(&self) -> u64 {
         let snapshots = self.manifest.body().snapshots.iter().map(|meta| meta.name.bytes);
-        snapshots.sum::<u64>() / self.config.segment_bytes
+        (snapshots.sum::<u64>() / self.config.segment_bytes).min(SNAPSHOT_SEGMENTS_MAX)
     }
 
     /// Returns the maximum number of sealed segments, regardless of lagging replicas.

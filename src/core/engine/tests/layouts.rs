@@ -9,7 +9,7 @@ use crate::engine::journal::flush::{
     BuiltFlush, Directory, FlushPlan, Found, build, flush_bytes_bound, read_head,
 };
 use crate::engine::journal::log_writer::LogWriter;
-use crate::engine::manifest::{AREA_BYTES, COPY_BYTES, Manifest, places};
+use crate::engine::manifest::{AREA_BYTES, COPY_BYTES, Manifest, SegmentMeta, places};
 use crate::types::{Archiving, CommitIndex, Hash, Protocol};
 
 #[test]
@@ -56,6 +56,18 @@ fn formatting_refuses_impossible_groups() {
 
 fn open(file: Vec<u8>) -> Result<Manifest, String> {
     Manifest::open(&places(&Bytes::from(file)), &mut NoMarks)
+}
+
+#[test]
+fn the_longest_journal_leaves_room_in_the_manifest_for_a_boot() {
+    let mut manifest = Manifest::first(identity());
+    while manifest.body.has_room_for_segment() {
+        manifest.body.segments.push(SegmentMeta { slot: 0, bytes: 0, generation: 0, from: 0, end: None });
+    }
+    assert!(manifest.body.segments.len() > 300);
+    manifest.body.segments.iter_mut().for_each(|segment| segment.end = Some(1));
+    manifest.body.segments.extend_from_within(..8);
+    assert!(manifest.to_area().is_ok());
 }
 
 #[test]

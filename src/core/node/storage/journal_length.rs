@@ -34,6 +34,14 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             if floor > replica.floor() {
                 self.marks.hit(Mark::LaggardsLeft);
             }
+            // A replica that still copies older chunks cannot archive its log, which would grow until the copy ends. It
+            // drops what its snapshot covers and its peers have archived, and copies that too.
+            let copied_later = if group.keeps_too_much && group.chunk.is_lacking() {
+                self.engine.saved(replica.group()).min(replica.applied()).min(replica.released_elsewhere())
+            } else {
+                Op::GENESIS
+            };
+            let floor = floor.max(copied_later);
             replica.forget_to(floor);
             floors.push((replica.group(), floor));
         }
