@@ -18,7 +18,7 @@
 //! | Rules that other crates drive | `kafka`, `membership`, `validate` |
 //! | Calls | `access`, `calls`, `operations`, `jobs`, `publisher`, `consumer`, `logs`, `coordination` |
 //! | Background work | `controllers` |
-//! | Procedures | `topics`, `notices`, `objects`, `cluster`, `placement`, `recurrence` |
+//! | Procedures | `topics`, `notices`, `cluster`, `placement`, `recurrence` |
 //! | Foundation | `task`, `shared`, [`records`], `format`, `redaction`, `router`, `scheduler` |
 //!
 //! This crate is internal and has no stable API. `docs/internals/broker.md` explains the design.
@@ -44,7 +44,6 @@ mod logs;
 #[doc(hidden)]
 pub mod membership;
 mod notices;
-mod objects;
 mod operations;
 mod placement;
 mod publisher;

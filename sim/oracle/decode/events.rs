@@ -107,6 +107,7 @@ fn logs_of(command: &mut LogCommand) -> Vec<&mut LogId> {
         | C::Cleaned { log, .. }
         | C::Hold { log, .. }
         | C::Readmit { log, .. }
+        | C::RestoreSavings { log, .. }
         | C::Restore { log, .. } => vec![log],
         C::Stage { parts, .. } => parts.iter_mut().map(|part| &mut part.log).collect(),
         _ => Vec::new(),

@@ -18,8 +18,8 @@ use chronon_core::types::{GroupId, NODE_REPLICAS_MAX, Op};
 
 use super::activation::ask_form;
 use crate::api::internal::{DeletedCounts, Field, KnownTopic, Partition, Refused, error_text};
+use crate::cluster::objects;
 use crate::format::blamed_field;
-use crate::objects;
 use crate::scheduler::Failure;
 use crate::shared::Shared;
 use crate::task::{Catch, Context, Next, Step, refused};

@@ -231,7 +231,7 @@ impl Execution<'_> {
                 target.move_hold(*change, *revision);
                 Ok(())
             }),
-            (C::BoundLostTopics { .. }, A::Done) => Ok(()),
+            (C::BoundLostTopics { .. } | C::RestoreSavings { .. }, A::Done) => Ok(()),
             (C::Readmit { log, producer_max }, A::Done) => self.act_on(log, |target| {
                 target.log.producers.readmit(*producer_max);
                 Ok(())
@@ -383,6 +383,7 @@ fn logs_of(command: &LogCommand) -> Vec<&LogId> {
         | C::Cleaned { log, .. }
         | C::Hold { log, .. }
         | C::Readmit { log, .. }
+        | C::RestoreSavings { log, .. }
         | C::Restore { log, .. } => vec![log],
         C::Stage { parts, .. } => parts.iter().map(|part| &part.log).collect(),
         _ => Vec::new(),

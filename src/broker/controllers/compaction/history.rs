@@ -16,12 +16,13 @@ use chronon_core::types::{Archiving, Blob, GroupId, Op};
 
 use super::references::held;
 use crate::api::internal::Refused;
+use crate::cluster::objects;
 use crate::format::history::{encode, stored_bytes};
 use crate::io::{HistorySettings, NodeReply, NodeRequest, ObjectRequest};
 use crate::shared::Shared;
 use crate::task::{Context, Next, Step};
+use crate::topics;
 use crate::units::{u64_of, usize_of};
-use crate::{objects, topics};
 
 /// The controller's memory. A new primary starts without it.
 #[derive(Clone, Debug, Default)]

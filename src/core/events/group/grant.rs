@@ -5,30 +5,14 @@ use core::ops::Bound;
 
 use super::flows::Place;
 use super::members::Member;
-use super::{Group, GroupKey, Moment, Open, Sorting};
+use super::sorting::{Candidate, SORTED_MAX, Sorting};
+use super::{Group, GroupKey, Moment, Open};
 use crate::collections::NumberRun;
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::{GrantId, MemberId, Mode};
 use crate::events::job_state::{Job, JobState, Lane, Lanes};
 use crate::events::seqs::Queued;
 use crate::types::{Timestamp, u64_of, usize_of};
-
-/// The maximum number of events that one log entry sorts. It exceeds what a command can publish.
-pub(in crate::events) const SORTED_MAX: u32 = 16_384;
-
-/// The backlog's state of an event that is about to be granted.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(in crate::events) enum Candidate {
-    /// The event can be granted. The value is the hash of its ordering key.
-    Key(u64),
-    /// The event is no longer retained.
-    Gone,
-    /// The event has expired.
-    Expired,
-    /// The event is past its expiry time, and its expiry alarm is about to fire. It keeps its place in the order of its
-    /// key until then.
-    Expires(u64),
-}
 
 /// The queue that an event was buffered in.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

@@ -38,7 +38,6 @@ use core::ops::{Bound, Range};
 use attempts::Success;
 pub use attempts::{ATTEMPT_REASON_BYTES_MAX, ATTEMPTS_KEPT, AttemptOutcome, DeliveryAttempt};
 pub(in crate::events) use cold::{DeliveryRow, Endings};
-pub(in crate::events) use grant::{Candidate, SORTED_MAX};
 pub(in crate::events) use jobs::JobNews;
 use late::Overdue;
 pub(in crate::events) use lifecycle::Retirement;
@@ -46,7 +45,7 @@ pub(in crate::events) use members::Member;
 use repeats::Repeats;
 pub(in crate::events) use saved::{GroupRow, GroupRowKey};
 pub(in crate::events) use settle::Ended;
-pub(in crate::events) use sorting::Sorting;
+pub(in crate::events) use sorting::{Candidate, SORTED_MAX, Sorting};
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{IntervalSet, PersistentMap, RunMap};

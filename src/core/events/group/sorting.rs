@@ -7,9 +7,25 @@
 
 use super::Group;
 use super::flows::Place;
-use super::grant::{Candidate, SORTED_MAX};
 use crate::events::api::command::Mode;
 use crate::events::job_state::{JobState, Lane};
+
+/// The maximum number of events that one log entry sorts. It exceeds what a command can publish.
+pub(in crate::events) const SORTED_MAX: u32 = 16_384;
+
+/// The backlog's state of an event that is about to be granted.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(in crate::events) enum Candidate {
+    /// The event can be granted. The value is the hash of its ordering key.
+    Key(u64),
+    /// The event is no longer retained.
+    Gone,
+    /// The event has expired.
+    Expired,
+    /// The event is past its expiry time, and its expiry alarm is about to fire. It keeps its place in the order of its
+    /// key until then.
+    Expires(u64),
+}
 
 /// The events that one consumer group may sort at a time.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
