@@ -50,8 +50,9 @@ pub(super) fn run(args: &RebuildArgs) -> anyhow::Result<Answer> {
     let survey = Survey::of_connected(nodes).require_an_answer()?;
     let repairs = Repairs::new(&survey, nodes);
     let first = plan(&repairs, lost, &known_map(&survey, nodes))?;
+    let mut warnings = warn_of_silence(&survey);
     if !accept_loss {
-        return Ok(show(&first, args));
+        return Ok(show(&Plan { warnings, ..first }, args));
     }
     repairs.send_to_all(&RepairRequest::ResetBroker)?;
     std::thread::sleep(RESET_TIME);
@@ -59,12 +60,18 @@ pub(super) fn run(args: &RebuildArgs) -> anyhow::Result<Answer> {
     complete(&repairs, lost, &Map::default())?;
     let map = known_map(&survey, nodes);
     let gone = complete(&repairs, lost, &map)?;
-    let mut warnings = Vec::from_iter(end_rebuild(&Survey::of_connected(nodes), nodes, &gone)?);
+    warnings.extend(end_rebuild(&Survey::of_connected(nodes), nodes, &gone)?);
     for node in map.nodes.keys().filter(|node| !lost.contains(node) && !survey.is_up(node.get())) {
         warnings
             .push(format!("node {node} did not answer; if it is running, restart it before it reconnects"));
     }
     Ok(show(&Plan { gone, warnings, ..first }, args))
+}
+
+/// Names each address that did not answer. Its node may be the last to know of a group, even of the catalog.
+fn warn_of_silence(survey: &Survey) -> Vec<String> {
+    let silent = survey.answers.iter().filter(|(_, answer)| answer.is_err());
+    silent.map(|(address, _)| format!("{address} did not answer; {SILENT}")).collect()
 }
 
 /// Has the catalog raise the fencing tokens. Returns a warning if its schema cannot.
@@ -169,6 +176,8 @@ const LOSS: &str = "whatever a group committed after the end of that log is lost
     settled ones may come again, and changes of topics, schedules and rights may be undone";
 const OLD_SCHEMA: &str = "the cluster lacks schema 3, so sequence numbers and fencing tokens may be given out again, and \
     forwards and Kafka consumers may then pass over new events; back it up, and restore it into a new cluster";
+const SILENT: &str = "unless its node is lost, start it and run this command again, because the groups that only it \
+    holds are left out";
 const UNCHANGED: &str =
     "nothing has changed; to rebuild, erase the lost nodes' data, and run this again with --accept-loss";
 const NEXT: &str = "never start the lost nodes with their data; add new nodes, and run `chronon cluster remove` for each lost one";

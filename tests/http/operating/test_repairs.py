@@ -41,6 +41,10 @@ class Repairs(unittest.TestCase):
         plan = chronon(*command)
         for words in "would go on from node 1", "accepted events may be missing", "nothing has changed":
             self.assertIn(words, plan)
+        self.assertNotIn("did not answer", plan)
+        silent = self.members[1].address("requests")
+        wider_plan = chronon("cluster", "rebuild", "--lost=2,3", f"{self.nodes},{silent}", *flags)
+        self.assertIn(f"{silent} did not answer; unless its node is lost", wider_plan)
         # The survivor refuses while it has heard from a lost node recently.
         until(lambda: succeeds(*command, "--accept-loss"))
         self.members[0].wait_ready()
