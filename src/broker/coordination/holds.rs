@@ -36,7 +36,8 @@ impl Floors {
         let ancestors =
             std::iter::successors(topic.layout.parent(position), |child| topic.layout.parent(*child));
         let mut earlier_readers = ancestors.filter_map(offsets_at).flat_map(|offsets| offsets.keys());
-        if earlier_readers.any(|reader| own.is_none_or(|own| !own.contains_key(reader))) {
+        let has_committed = |reader| own.is_some_and(|offsets| offsets.contains_key(reader));
+        if !earlier_readers.all(has_committed) {
             return Some(0);
         }
         own?.values().copied().min()

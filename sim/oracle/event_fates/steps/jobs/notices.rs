@@ -119,7 +119,9 @@ impl Notices {
 
 impl Owed {
     fn is_met_by(&self, notice: &Notice, change: &Change<'_>) -> bool {
-        if let (Self::Restored(owed), NoticeSubject::Restored(written)) = (self, &notice.subject) {
+        if let Self::Restored(owed) = self
+            && let NoticeSubject::Restored(written) = &notice.subject
+        {
             return *owed == **written && notice.target == owed.target;
         }
         let Self::Notice { group, target, letter, .. } = self else { return false };
