@@ -9,6 +9,7 @@ import unittest
 import launcher
 import nodes
 from api_client import Client
+from gate import Gate
 from nodes import Node, until
 from store import BUCKET, Store
 
@@ -160,14 +161,15 @@ class History(unittest.TestCase):
         until(lambda: not any(store.sizes("history").values()), "the objects are deleted", 60)
 
 
-class Deletion(unittest.TestCase):
+class OneNode(unittest.TestCase):
     def setUp(self):
         self.prefix = self._testMethodName
-        self.node = self.enterContext(launcher.Node(nodes.BINARY, id=1, env=store.environment))
+        self.gate = Gate(store, self.addCleanup)
+        self.node = self.enterContext(launcher.Node(nodes.BINARY, id=1, env=self.gate.environment))
         groups = ["--consensus-group=3:catalog", "--consensus-group=4:events"]
-        self.node.format("--voters=1", "--archive=65536:256", *groups)
+        self.node.format("--voters=1", "--archive=65536:256", "--consensus=raft", *groups)
         history = [f"--history-url=s3://{BUCKET}/{self.prefix}", *HISTORY[1:]]
-        self.node.flags = (launcher.peers_flag([(1, self.node)]), "--http-api", *history)
+        self.node.flags = (launcher.peers_flag([(1, self.node)]), "--http-api", SHORT_LOG, *history)
         self.node.start()
         self.node.wait_ready()
         self.api = Client(self.node.ports["http"])
@@ -175,13 +177,52 @@ class Deletion(unittest.TestCase):
     def count_objects(self):
         return sum(size > 0 for size in store.sizes(self.prefix).values())
 
-    def fill_and_delete(self):
+    def fill(self):
         self.api.put(f"{TOPIC}/groups/first", {}, 204)
         for start in range(0, EVENTS, BATCH):
             publish(self.api, [{"payload": payload_of(number)} for number in range(start, start + BATCH)])
         consume(self.api, "first", EVENTS)
+
+    def fill_and_delete(self):
+        self.fill()
         until(lambda: self.count_objects() > 10, "the uploads", 60)
         self.api.delete(f"{TOPIC}?confirm=t")
+
+    def test_a_bucket_at_its_quota_is_still_emptied(self):
+        self.api.put(TOPIC, {"partitions": 1})
+        self.fill_and_close("PUT")
+        self.api.delete(f"{TOPIC}?confirm=t")
+        self.api.put(TOPIC, {"partitions": 1})
+        self.fill()
+        until(lambda: self.gate.refusal_count > 0 and self.count_objects() <= 1, "the deletions", 60)
+
+    def test_deliveries_use_up_no_attempts_while_only_reads_fail(self):
+        self.api.put(TOPIC, {"partitions": 1})
+        self.fill_and_close("GET")
+        self.node.kill()
+        self.node.start()
+        self.node.wait_ready()
+        group = f"{TOPIC}/groups/second"
+        self.api.put(group, {"from": "earliest", "max_attempts": 1}, 204)
+        for _ in range(3):
+            response = self.api.exchange("POST", f"{group}/claim", {"count": 1})
+            self.assertFalse(response.json.get("deliveries"), response.status)
+        self.assertGreater(self.gate.refusal_count, 0)
+        self.gate.closed_methods.clear()
+        self.assertEqual(len(consume(self.api, "second", EVENTS)), EVENTS)
+
+    def fill_and_close(self, method):
+        self.fill()
+        until(lambda: has_dropped(self.node), "the node drops the uploaded entries", 60)
+        self.gate.closed_methods.add(method)
+
+    def test_uploads_go_on_after_the_node_has_dropped_unused_entries(self):
+        self.api.put(TOPIC, {"partitions": 1})
+        self.fill_and_delete()
+        until(lambda: self.count_objects() <= 1, "the deletions", 60)
+        self.api.put(TOPIC, {"partitions": 1})
+        self.fill()
+        until(lambda: self.count_objects() > 10, "the uploads", 60)
 
     def test_a_quiet_topic_keeps_only_its_own_object(self):
         self.api.put("/v1/topics/quiet", {"partitions": 1})
