@@ -20,6 +20,8 @@ use super::Judge;
 struct Expected {
     possible: SortedMap<Row, (GroupId, Stored)>,
     required: SortedSet<Row>,
+    /// The rows that exist at the end of the call.
+    latest: SortedSet<Row>,
 }
 
 impl Expected {
@@ -29,6 +31,9 @@ impl Expected {
         for (row, stored) in versions.iter().flatten() {
             self.possible.insert(*row, (place.group, *stored));
             *counts.entry(*row).or_default() += 1;
+        }
+        if is_required {
+            self.latest.extend(versions.last().into_iter().flatten().map(|(row, _)| *row));
         }
         let lasting = counts.into_iter().filter(|(_, count)| is_required && *count == versions.len());
         self.required.extend(lasting.map(|(row, _)| row));
@@ -169,6 +174,14 @@ impl Judge<'_> {
             let last = last_rows.insert(row.partition_id, row);
             self.expect(last < Some(row), || format!("ascending positions, not {row:?} after {last:?}"));
             expected.required.remove(&row);
+            // Positions are given in order, so an event between two rows existed when the second was sent. Only a
+            // replay may pass an open transaction.
+            if let Some(last) = last
+                && !matches!(self.call.request, Request::Replay(_))
+            {
+                let skipped = expected.latest.iter().find(|other| last < **other && **other < row);
+                self.expect(skipped.is_none(), || format!("the event {skipped:?} before {row:?}"));
+            }
         }
         let is_owed = |row: &&Row| has_ended && !is_cut || last_rows.get(&row.partition_id) > Some(row);
         let missing = expected.required.iter().find(is_owed);
@@ -176,7 +189,7 @@ impl Judge<'_> {
     }
 
     fn apply_filter(&self, expected: &mut Expected, status: EventStatus, filter: &EventFilter) {
-        let Expected { possible, required } = expected;
+        let Expected { possible, required, .. } = expected;
         possible.retain(|row, (group, stored)| {
             let place = self.window.logs.place(row.partition_id).expect("the partition has existed");
             let due_ms = match status {
