@@ -177,6 +177,9 @@ impl Router {
         let group = job.group;
         let Ok(NodeReply::Answer(answer)) = reply else {
             let has_waited = matches!(reply, Err(Silence::TimedOut));
+            if has_waited {
+                self.stalls.note_lost_attempt(scheduler.now, group, job.began);
+            }
             job.why = describe(node, reply);
             self.try_next_node(group, node);
             return self.retry_command(scheduler, job, has_waited);
