@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Self
 
+from clocks import clock_ahead
 from launcher import ENVIRONMENT, Node, peers_flag
 from waiting import slowdown, until
 
@@ -143,12 +144,7 @@ def wait_until(what: str, holds: Callable[[], bool]) -> None:
 
 def clock_set_to(moment: datetime) -> dict[str, str]:
     """Returns the variables under which a process's wall clock runs on from `moment`."""
-    command = ["faketime", "-m", "-f", "+0", "printenv", "LD_PRELOAD"]
-    return {
-        "LD_PRELOAD": subprocess.check_output(command, text=True).strip(),
-        "FAKETIME": f"{moment.timestamp() - time.time():+.0f}",
-        "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-    }
+    return clock_ahead(moment.timestamp() - time.time())
 
 
 def export(revision: str, into: Path, *paths: str) -> None:

@@ -9,6 +9,7 @@ import unittest
 import nodes
 from api_client import Client
 from children import scratch, spawn
+from clocks import clock_ahead
 from nodes import ENVIRONMENT, WAIT_SECONDS_MAX, until
 from ports import HOST, reserve_port
 
@@ -28,13 +29,7 @@ class CertificateTimes(unittest.TestCase):
         self.stop()
 
     def environment(self, offset):
-        library = subprocess.check_output(["faketime", "-m", "-f", "+0", "printenv", "LD_PRELOAD"], text=True)
-        return ENVIRONMENT | {
-            "XDG_CONFIG_HOME": str(self.home),
-            "LD_PRELOAD": library.strip(),
-            "FAKETIME": f"+{offset}",
-            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-        }
+        return ENVIRONMENT | {"XDG_CONFIG_HOME": str(self.home)} | clock_ahead(offset)
 
     def start(self, offset, *flags):
         log = self.home / "node.log"

@@ -2,12 +2,12 @@
 
 import json
 import shutil
-import subprocess
 import unittest
 
 import launcher
 import nodes
 from api_client import Client
+from clocks import clock_ahead
 from nodes import chronon, until
 
 TOPIC = "/v1/topics/reminders"
@@ -26,12 +26,7 @@ class Clocks(unittest.TestCase):
         self.publish("next-month", "30d")
 
     def start(self, offset):
-        library = subprocess.check_output(["faketime", "-m", "-f", "+0", "printenv", "LD_PRELOAD"], text=True)
-        self.node.env |= {
-            "LD_PRELOAD": library.strip(),
-            "FAKETIME": f"+{offset}",
-            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-        }
+        self.node.env |= clock_ahead(offset)
         self.node.start()
 
     def restart(self, offset, has_rebooted=False):
