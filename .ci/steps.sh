@@ -14,6 +14,8 @@ readonly SIMULATOR=target/debug/chronon-sim
 CORES=$(getconf _NPROCESSORS_ONLN)
 readonly CORES
 readonly SUITE_SECONDS_MAX=900
+# The long form of a suite also shares the cores with the other long steps.
+readonly FULL_SUITE_SECONDS_MAX=3600
 # Short seeds that have every feature between them. A unit test of the simulator checks that.
 readonly SMOKE_SEEDS=(3 4 6 11 17 40 61)
 
@@ -218,8 +220,10 @@ step_clients() {
 
 # suite SCRIPT ARGUMENT...
 suite() {
+  local seconds=$SUITE_SECONDS_MAX
+  [ -z "${CHRONON_FULL:-}" ] || seconds=$FULL_SUITE_SECONDS_MAX
   require_python
-  bounded "$SUITE_SECONDS_MAX" python3 "$@"
+  bounded "$seconds" python3 "$@"
 }
 
 step_launcher() {
