@@ -14,6 +14,8 @@ use super::super::history::Findings;
 pub(crate) enum Traffic {
     /// The payload of one committed entry.
     Logged(u64),
+    /// The same in a group of another application, whose clients may still be at work.
+    Unrelated(u64),
     /// One write to a node's disk. A new file counts with its size.
     Written(NodeId, u64),
     /// The part of such a write that holds entries: a flush, or a chunk without its fixed blocks.
@@ -26,6 +28,8 @@ pub(crate) enum Traffic {
 pub(super) struct Meter {
     entries: u64,
     logged: u64,
+    /// The bytes that a node may store for unrelated entries.
+    unrelated: u64,
     written: SortedMap<NodeId, u64>,
     stored: SortedMap<NodeId, u64>,
     read: u64,
@@ -46,6 +50,7 @@ impl Meter {
                 self.entries += 1;
                 self.logged += bytes;
             }
+            Traffic::Unrelated(bytes) => self.unrelated += 2 * bytes + ENTRY_BYTES,
             Traffic::Written(node, bytes) => *self.written.entry(node).or_default() += bytes,
             Traffic::Stored(node, bytes) => *self.stored.entry(node).or_default() += bytes,
             Traffic::Read(bytes) => self.read += bytes,
@@ -59,7 +64,7 @@ impl Meter {
         spend("LogCost", "entries", self.entries, ENTRIES_PER_EVENT * events, findings);
         spend("LogCost", "logged bytes", self.logged, bytes, findings);
         let stored = self.stored.values().copied().max().unwrap_or_default();
-        let budget = 2 * bytes + self.entries * ENTRY_BYTES;
+        let budget = 2 * bytes + self.entries * ENTRY_BYTES + self.unrelated;
         spend("WriteCost", "bytes of flushes and chunks on a node", stored, budget, findings);
         spend("WriteCost", "bytes written on a node", written, SMALL_FILES_FACTOR * budget, findings);
         spend("ReadCost", "bytes read from the log", self.read, 2 * bytes, findings);

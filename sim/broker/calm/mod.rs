@@ -226,7 +226,9 @@ impl Calm {
         if let Stage::Resting(rest) = &mut self.stage {
             rest.logged(now, init, entry);
         }
-        self.count(now, Traffic::Logged(entry.payload().len() as u64));
+        let bytes = entry.payload().len() as u64;
+        let has_brokers = ["catalog", "events"].contains(&init.kind.as_str());
+        self.count(now, if has_brokers { Traffic::Logged(bytes) } else { Traffic::Unrelated(bytes) });
     }
 
     pub(crate) fn count(&mut self, now: WorldTime, traffic: Traffic) {
