@@ -5,6 +5,7 @@
 //! claim passes over the partitions of a stalled consensus group.
 
 use std::borrow::Cow;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +28,7 @@ use crate::api::internal::{
     delivery_bytes,
 };
 use crate::report::Report;
+use crate::shared::{DeliverySize, count_to_ask};
 use crate::task::{Catch, Context, Next, Patience, Step};
 use crate::topics;
 use crate::units::{u32_of, u64_of, usize_of};
@@ -44,7 +46,7 @@ struct Answer {
     wanted: usize,
     count: usize,
     bytes: usize,
-    /// True once a delivery did not fit.
+    /// True once a delivery did not fit, or the next one is not expected to.
     is_full: bool,
     /// The events that the filter has excluded.
     skipped: usize,
@@ -215,7 +217,10 @@ fn claim_now(
     let mut answer = Answer { wanted, ..Answer::default() };
     let mut all: Vec<Arc<Leased>> = Vec::new();
     let mut stalled = Vec::new();
-    for (index, join) in joins.iter().enumerate() {
+    let mut visits: VecDeque<&Join> = joins.iter().collect();
+    let mut is_first_visit = true;
+    while let Some(join) = visits.pop_front() {
+        let may_be_empty = !std::mem::take(&mut is_first_visit) && !is_forced;
         if stalled.contains(&join.partition.group) {
             continue;
         }
@@ -226,10 +231,15 @@ fn claim_now(
         }
         // The more a filter excludes, the more is claimed at once. Surplus matches are released.
         let surplus = (skipped + answer.skipped).min(cx.config().limits.batch_items);
-        let count = u32_of(wanted - answer.count + surplus).min(CLAIM_MAX);
+        let page_bytes = cx.config().limits.page_bytes;
+        let key = (join.partition.id, request.group.clone());
+        let expected = cx.once(|shared| shared.large_deliveries.get(&key).copied())?;
+        let missing = wanted - answer.count;
+        let asked = count_to_ask(missing, page_bytes.saturating_sub(answer.bytes), expected);
+        let count = u32_of(asked + surplus).min(CLAIM_MAX);
         let claim = |cx: &mut Context<'_>| {
             // Other workers may have emptied a later partition meanwhile.
-            if index > 0 && !is_forced && buffered_view(cx, join, patience)? == EventsView::Buffered(false) {
+            if may_be_empty && buffered_view(cx, join, patience)? == EventsView::Buffered(false) {
                 return Ok(None);
             }
             claim_from(cx, call, (request, join), count, patience, answer).map(Some)
@@ -237,7 +247,17 @@ fn claim_now(
         match cx.scope(claim).catch()? {
             Ok(None) => {}
             Ok(Some((after, leased))) => {
+                let shown = after.count - answer.count;
+                let size = DeliverySize::mean(after.bytes - answer.bytes, shown);
                 answer = after;
+                if let Some(size) = size {
+                    note_size(cx, key, size.overfills(request.count, page_bytes).then_some(size))?;
+                    // The partition has given all that was asked, so it may have more.
+                    if asked < missing && shown >= asked {
+                        answer.is_full |= size.count_in(page_bytes.saturating_sub(answer.bytes)) == 0;
+                        visits.push_front(join);
+                    }
+                }
                 all.extend((!leased.deliveries.is_empty()).then_some(leased));
             }
             // The other groups are served now, because the next pass may wait for this one again.
@@ -262,6 +282,14 @@ fn claim_now(
     claimed.extend(hand_over(cx, all.into_iter().map(Arc::unwrap_or_clone).collect())?);
     answer.is_partial |= claimed.len() < answer.count;
     Ok(answer)
+}
+
+/// Records the size of a partition's deliveries if it limits a group's claims, and otherwise forgets it.
+fn note_size(cx: &mut Context<'_>, key: (i32, String), limiting: Option<DeliverySize>) -> Step<()> {
+    cx.once(|shared| match limiting {
+        Some(size) => _ = shared.large_deliveries.insert(key, size),
+        None => _ = shared.large_deliveries.remove(&key),
+    })
 }
 
 fn buffered_view(cx: &mut Context<'_>, join: &Join, patience: Patience) -> Step<EventsView> {
@@ -399,6 +427,7 @@ fn claim_from(
     let is_slow = cx.once(|shared| {
         if shared.ack_timeouts.len() >= ACK_TIMEOUTS_MAX {
             shared.ack_timeouts.clear();
+            shared.large_deliveries.clear();
             shared.prompt_claims.slow_reads.clear();
         }
         shared.ack_timeouts.insert(key.clone(), options.ack_timeout);

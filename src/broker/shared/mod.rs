@@ -4,6 +4,7 @@ mod access;
 mod backup_names;
 mod bucket;
 mod catalog;
+mod grant_size;
 mod heartbeats;
 mod map;
 mod payloads;
@@ -35,6 +36,7 @@ pub(crate) use access::{AccessCopy, AccessUse};
 use backup_names::BackupNames;
 pub(crate) use bucket::Bucket;
 pub(crate) use catalog::{Catalog, Placement};
+pub(crate) use grant_size::{DeliverySize, count_to_ask};
 use map::MapCopy;
 pub(crate) use payloads::{CachedEntry, PayloadCache, UPCOMING_MAX};
 use prompt_claims::PromptClaims;
@@ -73,6 +75,8 @@ pub(crate) struct Shared {
     pub folded_until: Duration,
     /// The last known ack timeout of the groups that workers claim from, by partition and name.
     pub ack_timeouts: SortedMap<(i32, String), Nanos>,
+    /// The size of their last deliveries, if an answer has room for fewer than a claim wanted.
+    pub large_deliveries: SortedMap<(i32, String), DeliverySize>,
     pub prompt_claims: PromptClaims,
     /// The topics and names of the endpoints that calls are changing.
     pub changing_endpoints: SortedSet<(String, String)>,
@@ -135,6 +139,7 @@ impl Shared {
             tagged_groups: SortedSet::new(),
             folded_until: Duration::ZERO,
             ack_timeouts: SortedMap::new(),
+            large_deliveries: SortedMap::new(),
             prompt_claims: PromptClaims::default(),
             changing_endpoints: SortedSet::new(),
             moving_schedules: VecDeque::new(),

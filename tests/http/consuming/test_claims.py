@@ -46,6 +46,20 @@ class Claims(SharedNodeTest):
         self.api.post(f"{self.topic}/events", {"id": "new", "payload": "x" * 2_500_000}, 201)
         self.assertTrue(any("new" in fail_claimed() for _ in range(40)))
 
+    def test_a_claim_is_filled_with_small_events_after_large_ones(self):
+        self.api.put(self.topic, {"partitions": 1})
+        for name in "ab":
+            self.api.post(f"{self.topic}/events", {"id": name, "payload": "x" * 2_500_000}, 201)
+
+        def claim():
+            deliveries = self.api.post(f"{self.topic}/groups/g/claim", {"count": 10, "wait": "5s"})["deliveries"]
+            return [delivery["id"] for delivery in deliveries]
+
+        self.assertEqual([claim(), claim()], [["a"], ["b"]])
+        names = [str(number) for number in range(12)]
+        self.api.post(f"{self.topic}/batch", {"events": [{"id": name} for name in names]})
+        self.assertEqual([claim(), claim()], [names[:10], names[10:]])
+
     def test_a_conflict_of_options_names_the_call_that_changes_them(self):
         self.publish("a")
         self.api.post(f"{self.topic}/groups/g/claim", {})
