@@ -20,6 +20,8 @@ pub(super) struct Call {
     pub listing: Listing,
     /// True for a restore that may have met another change of its topic.
     pub has_rival: bool,
+    /// True for the creation of a consumer group, if another call that may create it has overlapped it.
+    pub shares_group: bool,
 }
 
 /// The pages that precede a call. All pages of a listing are judged as one long read.

@@ -73,6 +73,11 @@ impl Intents {
         self.requests().any(matches)
     }
 
+    /// Returns true if several calls may create a consumer group of this name.
+    pub(super) fn contend_for(&self, group: &str) -> bool {
+        self.requests().filter(|request| names_group(request, group)).count() > 1
+    }
+
     /// Returns true if a restore has such a part of an access state.
     pub(super) fn restores_access(&self, matches: impl Fn(&SavedAccess) -> bool) -> bool {
         let is_part = |record: &BackupRecord| matches!(record, BackupRecord::Access(part) if matches(part));
@@ -129,6 +134,19 @@ impl Intents {
 
     pub(super) fn request(&self, call: CallId) -> Option<&Request> {
         self.0.iter().find(|intent| intent.call == call).map(|intent| &intent.request)
+    }
+}
+
+/// Returns true if a call may create a consumer group of this name.
+fn names_group(request: &Request, group: &str) -> bool {
+    match request {
+        Request::CreateGroup(call) => call.group == group,
+        Request::Subscribe(call) => call.group == group,
+        Request::SubscribeTopics(call) => call.group == group,
+        Request::Claim(call) => call.group == group,
+        Request::ClaimTopics(call) => call.group == group,
+        Request::ClaimRecords(call) => call.group == group,
+        _ => false,
     }
 }
 

@@ -178,6 +178,7 @@ impl Model {
         }
         let call = Call {
             has_rival: self.intents.any(|earlier| refusals::disturbs(earlier, request)),
+            shares_group: false,
             id,
             request: request.clone(),
             credential: credential.clone(),
@@ -190,6 +191,11 @@ impl Model {
         };
         self.calls.insert(id, call);
         self.intents.add(id, request, self.forms[machine]);
+        for open in self.calls.values_mut() {
+            if let Request::CreateGroup(creation) = &open.request {
+                open.shares_group |= self.intents.contend_for(&creation.group);
+            }
+        }
     }
 
     /// Checks an item of a stream.

@@ -27,9 +27,6 @@ impl Judge<'_> {
             .places(&call.topic)
             .iter()
             .all(|place| self.window.groups(place, &call.group)[0].is_none());
-        // Another call may have created it in the meantime, with the options that this one leaves out.
-        let is_alone =
-            self.intents.requests().filter(|request| names_group(request, &call.group)).count() == 1;
         let by_manual = GroupOptions {
             mode: wanted.mode.unwrap_or(Mode::Shared),
             start: wanted.start.unwrap_or(Start::Earliest),
@@ -39,7 +36,8 @@ impl Judge<'_> {
             rest_max: wanted.backoff_max.unwrap_or(Nanos::from_secs(60)),
             filter: wanted.filter.clone(),
         };
-        let has_rival = !is_alone
+        // Another call may have created it in the meantime, with the options that this one leaves out.
+        let has_rival = self.call.shares_group
             || self
                 .window
                 .groups_in_topic(&call.topic, &call.group)
@@ -330,19 +328,6 @@ fn resolves(act: &Act, name: &str, resolution: Resolution, seq: u64) -> bool {
         | (EventsCommand::Discard { group, letters, .. }, Resolution::Discard) => {
             group == name && letters.contains(&seq)
         }
-        _ => false,
-    }
-}
-
-/// Returns true if a call may create a consumer group of this name.
-fn names_group(request: &Request, group: &str) -> bool {
-    match request {
-        Request::CreateGroup(call) => call.group == group,
-        Request::Subscribe(call) => call.group == group,
-        Request::SubscribeTopics(call) => call.group == group,
-        Request::Claim(call) => call.group == group,
-        Request::ClaimTopics(call) => call.group == group,
-        Request::ClaimRecords(call) => call.group == group,
         _ => false,
     }
 }
