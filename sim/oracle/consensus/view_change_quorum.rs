@@ -17,8 +17,7 @@ use crate::oracle::storage::shadow::Broken;
 pub(in crate::oracle) struct ViewChangeRequests {
     /// The highest view for which each voter has sent StartViewChange.
     requested: SortedMap<NodeId, u64>,
-    /// The target of the leadership transfer that an operator requested from each node.
-    asked: SortedMap<NodeId, NodeId>,
+    asked: SortedMap<NodeId, Asked>,
     /// The nodes that are draining.
     leaving: SortedSet<NodeId>,
     handed_over: SortedSet<u64>,
@@ -26,6 +25,15 @@ pub(in crate::oracle) struct ViewChangeRequests {
     highest: u64,
     /// Number of view changes checked.
     pub compared: u64,
+}
+
+/// The leadership transfers that operators have requested from one node. A request that the node declines does not
+/// end a transfer that is running.
+#[derive(Clone, Debug, Default)]
+struct Asked {
+    targets: SortedSet<NodeId>,
+    /// True once the node has transferred to one of them. The next request replaces them all.
+    is_served: bool,
 }
 
 impl ViewChangeRequests {
@@ -55,7 +63,11 @@ impl ViewChangeRequests {
 
     /// Records an operator's request that `node` transfer leadership to `to`.
     pub(in crate::oracle) fn ask(&mut self, node: NodeId, to: NodeId) {
-        self.asked.insert(node, to);
+        let asked = self.asked.entry(node).or_default();
+        if asked.is_served {
+            *asked = Asked::default();
+        }
+        asked.targets.insert(to);
     }
 
     /// Records that `node` is draining, so it may transfer leadership to any other voter.
@@ -85,7 +97,11 @@ impl ViewChangeRequests {
         view: u64,
     ) -> Result<NodeId, Broken> {
         self.compared += 1;
-        if self.asked.get(&node) == Some(&to) || to != node && self.leaving.contains(&node) {
+        if let Some(asked) = self.asked.get_mut(&node).filter(|asked| asked.targets.contains(&to)) {
+            asked.is_served = true;
+            return Ok(to);
+        }
+        if to != node && self.leaving.contains(&node) {
             return Ok(to);
         }
         let what = format!(
