@@ -19,15 +19,29 @@ pub(super) struct Sources(SortedMap<(u32, String), Arrived>);
 pub(super) struct Rewinds(pub SortedSet<(String, Op)>);
 
 impl Rewinds {
-    fn lies_between(&self, group: &str, earlier: Op, later: Op) -> bool {
-        self.0.iter().any(|(rewound, op)| rewound == group && (earlier..=later).contains(op))
+    /// Returns true if a rewind asks for an event again that has been accepted before.
+    fn explain(&self, group: &str, earlier: Acceptance, later: Op) -> bool {
+        let mut ops = self.0.iter().filter(|(rewound, _)| rewound == group).map(|(_, op)| op);
+        if later.get() < TOKEN_BASE_MIN {
+            return ops.any(|op| (earlier.granted..=later).contains(op));
+        }
+        // Tokens cannot be compared with ops. Each repetition still needs a rewind of its own.
+        ops.count() >= earlier.count
     }
+}
+
+/// The last accepted delivery of an event.
+#[derive(Clone, Copy, Debug)]
+struct Acceptance {
+    granted: Op,
+    /// The event's accepted deliveries, including this one.
+    count: usize,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Arrived {
-    /// The op that granted each event's accepted delivery, by its position in the source's ready sequence.
-    seqs: SortedMap<u64, Op>,
+    /// The accepted events, by their positions in the source's ready sequence.
+    seqs: SortedMap<u64, Acceptance>,
     /// The grant op of each event's last rejected delivery. Earlier deliveries of that event are
     /// finished.
     refused: SortedMap<u64, Op>,
@@ -74,8 +88,9 @@ impl Sources {
             // A duplicate of an earlier message id counts as forwarded too.
             Some(Published::Accepted { .. } | Published::Duplicate { .. }) => {
                 compared.fate(EventFate::Forwarded);
-                let earlier = known.seqs.insert(grant.seq, grant.op);
-                if earlier.is_some_and(|earlier| !rewinds.lies_between(&source.group, earlier, grant.op)) {
+                let count = known.seqs.get(&grant.seq).map_or(0, |earlier| earlier.count) + 1;
+                let earlier = known.seqs.insert(grant.seq, Acceptance { granted: grant.op, count });
+                if earlier.is_some_and(|earlier| !rewinds.explain(&source.group, earlier, grant.op)) {
                     let what = format!(
                         "expected event {} from source partition {source:?} to be forwarded once, but it was accepted \
                          twice",
@@ -94,3 +109,6 @@ impl Sources {
         Ok(())
     }
 }
+
+/// A restored or rebuilt source sends fencing tokens in place of ops. They count from a time, far above any op.
+const TOKEN_BASE_MIN: u64 = 1 << 32;
