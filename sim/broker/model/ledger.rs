@@ -136,9 +136,9 @@ impl Limit {
 }
 
 impl Transaction {
-    /// Returns true if every group that holds its work has applied its commit.
-    pub(super) fn is_visible(&self) -> bool {
-        self.undecided.is_empty() && self.is_committed == Some(true)
+    /// Returns true if every group that holds its work has applied its commit. A retired group applies nothing.
+    pub(super) fn is_visible(&self, logs: &Logs) -> bool {
+        self.undecided.iter().all(|group| logs.is_retired(*group)) && self.is_committed != Some(false)
     }
 }
 

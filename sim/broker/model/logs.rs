@@ -7,18 +7,19 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use chronon_broker::records::Records;
-use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
+use chronon_core::builtin::{Builtin, BuiltinState};
 use chronon_core::catalog::access::{AccessQuery, AccessState};
-use chronon_core::catalog::{CatalogQuery, PARTITIONS_MAX, TopicChange, TopicEntry};
+use chronon_core::catalog::{PARTITIONS_MAX, TopicChange, TopicEntry};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::internal::{Command, EventData, JobQuery, JobView, NoticePage};
 use chronon_core::events::{
     EventsState, FateQuery, FateView, LogCommand, PublishedEvents, RecurringView, Stored,
 };
-use chronon_core::kernel::{ChrApplication, Executor, Outcome, QueryContext, commands};
+use chronon_core::kernel::{Executor, Outcome, commands};
 use chronon_core::model::{Feature, PartitionName};
 use chronon_core::types::{Blob, Entry, EntryKind, GroupId, GroupInit, NoMarks, Op};
 
+use crate::oracle::decode::catalog::{is_retired, read_topics};
 use crate::time::WorldTime;
 
 /// The states of the brokers' groups.
@@ -135,6 +136,10 @@ impl Logs {
 
     pub(super) fn is_formatted(&self, group: GroupId) -> bool {
         self.formatted.contains(&group)
+    }
+
+    pub(super) fn is_retired(&self, group: GroupId) -> bool {
+        is_retired(self.replicas[&self.catalog_group].executor.state(), group)
     }
 
     pub(crate) fn catalog(&self) -> &Arc<Catalog> {
@@ -306,10 +311,6 @@ impl Replica {
     }
 }
 
-pub(super) fn ask(state: &BuiltinState, query: BuiltinQuery) -> BuiltinView {
-    Builtin.query(state, query, &mut QueryContext { op: Op::GENESIS })
-}
-
 /// Returns the number of the topic that has the partition with this id.
 pub(super) fn number_of(partition_id: i32) -> u32 {
     partition_id.unsigned_abs() / PARTITIONS_MAX
@@ -319,18 +320,6 @@ pub(super) fn number_of(partition_id: i32) -> u32 {
 pub(super) fn record_values(batch: &Blob) -> Vec<Vec<u8>> {
     let records = Records::parse(&batch.0).expect("a broker has checked the batch");
     records.iter().map(|(_, record)| record.value.unwrap_or_default().to_vec()).collect()
-}
-
-fn read_topics(state: &BuiltinState) -> SortedMap<String, TopicEntry> {
-    let mut topics = SortedMap::new();
-    let mut after = String::new();
-    loop {
-        let query = BuiltinQuery::topic_entries(&CatalogQuery::TopicsAfter(after));
-        let page = ask(state, query).topic_entries().expect("the catalog lists its topics");
-        let Some(last) = page.last() else { return topics };
-        after = last.name.clone();
-        topics.extend(page.into_iter().map(|entry| (entry.name.clone(), entry)));
-    }
 }
 
 fn read_access(state: &BuiltinState, known: &Arc<AccessState>) -> Arc<AccessState> {

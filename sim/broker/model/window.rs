@@ -14,7 +14,8 @@ use chronon_core::events::{
 use chronon_core::kernel::{ChrApplication, QueryContext};
 use chronon_core::types::Op;
 
-use super::logs::{Catalog, Content, Logs, Place, ask, number_of};
+use super::logs::{Catalog, Content, Logs, Place, number_of};
+use crate::oracle::decode::catalog::ask;
 use crate::time::WorldTime;
 
 /// The period from `since` until now. Each query returns one answer for each state, oldest first.

@@ -15,11 +15,11 @@ use chronon_core::coordinator::{
 };
 use chronon_core::kernel::{ChrApplication, Executor, Outcome, QueryContext, commands};
 use chronon_core::model::Feature;
-use chronon_core::placement::MapQuery;
 use chronon_core::types::{Entry, EntryKind, GroupId, GroupInit, NoMarks, Op};
 
 use super::Violation;
 use super::prose::in_words;
+use crate::oracle::decode::catalog::is_retired;
 use crate::oracle::time_step::StepBack;
 use groups::Groups;
 pub(crate) use mixes::run_mix;
@@ -141,9 +141,7 @@ impl Step<'_> {
     }
 
     fn is_retired(self, group: GroupId) -> bool {
-        let BuiltinState::Catalog(catalog) = self.after else { unreachable!("the group is the catalog") };
-        let map = catalog.map_view(MapQuery::Full).map;
-        map.is_enabled() && !map.groups.contains_key(&group)
+        is_retired(self.after, group)
     }
 }
 

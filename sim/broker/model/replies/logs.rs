@@ -17,11 +17,10 @@ use chronon_core::events::{Disposition, Settled, Settlement, Stored};
 use chronon_core::types::Nanos;
 
 use super::super::super::names::{BAD_SETTING, START_MS};
-use super::super::ledger::{Author, Transaction};
+use super::super::ledger::Author;
 use super::super::logs::{Place, number_of};
 use super::super::rights::Viewer;
 use super::Judge;
-use crate::time::WorldTime;
 
 impl Judge<'_> {
     /// A cluster that is restored from a backup must repeat no id of a producer that still runs.
@@ -247,7 +246,7 @@ impl Judge<'_> {
         if staged.is_accepted() {
             let mut transactions =
                 self.ledger.transactions.values().filter(|known| known.author == Author::Call(self.call.id));
-            let is_visible = transactions.all(Transaction::is_visible) || self.may_have_retired_a_group();
+            let is_visible = transactions.all(|known| known.is_visible(self.window.logs));
             self.expect(is_visible, || "every group to have applied the commit".to_owned());
         }
     }
@@ -319,19 +318,12 @@ impl Judge<'_> {
             views.filter(|view| phases.contains(&view.phase)).map(|view| view.number).collect();
         self.expect(!numbers.is_empty(), || format!("the transaction to be {phases:?}"));
         if phases == [Phase::Committed] {
-            let is_visible =
-                |number: &u64| self.ledger.transactions.get(number).is_none_or(Transaction::is_visible);
-            let is_visible =
-                numbers.is_empty() || numbers.iter().any(is_visible) || self.may_have_retired_a_group();
+            let is_visible = |number: &u64| {
+                self.ledger.transactions.get(number).is_none_or(|known| known.is_visible(self.window.logs))
+            };
+            let is_visible = numbers.is_empty() || numbers.iter().any(is_visible);
             self.expect(is_visible, || "every group to have applied the commit".to_owned());
         }
-    }
-
-    /// The groups of a deleted topic that were its own apply no further decision.
-    fn may_have_retired_a_group(&self) -> bool {
-        let catalogs = self.window.logs.catalogs.since(WorldTime::ZERO);
-        let mut entries = catalogs.flat_map(|catalog| catalog.topics.values());
-        entries.any(|entry| entry.topic.is_going && entry.layout.dedicated.is_some())
     }
 
     /// Checks the records of one partition: they are those of the log, and none is left out.
