@@ -31,6 +31,7 @@ mod steps;
 #[cfg(test)]
 mod tests;
 mod times;
+mod token_bases;
 mod topic;
 
 use std::borrow::Cow;
@@ -67,11 +68,13 @@ use job_state::States;
 use logs::Logged;
 use model::Model;
 use steps::{Step, Steps};
+use token_bases::Catalog;
 
 /// Oracle that checks the life cycle of events against a reference model.
 #[derive(Clone, Default)]
 pub struct EventFates {
     groups: SortedMap<GroupId, Ledger>,
+    catalog: Option<Catalog>,
     /// Pending queries.
     asked: SortedMap<u64, BuiltinQuery>,
     compared: Compared,
@@ -163,6 +166,15 @@ struct Ledger {
     rests: u32,
 }
 
+impl EventFates {
+    fn share_token_bases(&mut self) {
+        let Some(catalog) = &self.catalog else { return };
+        for ledger in self.groups.values_mut() {
+            ledger.model.rewinds.token_bases = catalog.token_bases.clone();
+        }
+    }
+}
+
 impl Oracle for EventFates {
     fn observe(&mut self, _at: WorldTime, seen: &Observed<'_>, found: &mut Vec<Violation>) {
         match seen {
@@ -171,14 +183,22 @@ impl Oracle for EventFates {
                 for init in of_events {
                     self.groups.entry(init.group).or_insert_with(|| Ledger::new(init));
                 }
+                if self.catalog.is_none() {
+                    self.catalog = groups.iter().find(|init| init.kind == "catalog").map(Catalog::new);
+                }
+                self.share_token_bases();
             }
             Observed::Applied { group, entry } => {
+                let catalog = self.catalog.as_mut().filter(|catalog| catalog.group == *group);
+                if catalog.is_some_and(|catalog| catalog.apply(entry)) {
+                    self.share_token_bases();
+                }
                 let Some(ledger) = self.groups.get_mut(group) else { return };
                 let judged = ledger.apply(entry, &mut self.compared);
                 found.extend(judged.err().map(|broken| broken.violation().of(*group)));
                 for rewind in std::mem::take(&mut ledger.model.new_rewinds) {
                     for ledger in self.groups.values_mut() {
-                        ledger.model.rewinds.0.insert(rewind.clone());
+                        ledger.model.rewinds.ops.insert(rewind.clone());
                     }
                 }
             }

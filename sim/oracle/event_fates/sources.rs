@@ -9,39 +9,35 @@ use super::Compared;
 use super::broken::Broken;
 use super::claims::Claims;
 use super::fate::EventFate;
+use super::token_bases::TokenBases;
 
 /// The forwarded events that have arrived, by source partition and consumer group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sources(SortedMap<(u32, String), Arrived>);
 
-/// The ops at which users have moved or deleted consumer groups. That asks for their events again.
+/// The moves and deletions of consumer groups, which ask for their events again.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Rewinds(pub SortedSet<(String, Op)>);
-
-impl Rewinds {
-    /// Returns true if a rewind asks for an event again that has been accepted before.
-    fn explain(&self, group: &str, earlier: Acceptance, later: Op) -> bool {
-        let mut ops = self.0.iter().filter(|(rewound, _)| rewound == group).map(|(_, op)| op);
-        if later.get() < TOKEN_BASE_MIN {
-            return ops.any(|op| (earlier.granted..=later).contains(op));
-        }
-        // Tokens cannot be compared with ops. Each repetition still needs a rewind of its own.
-        ops.count() >= earlier.count
-    }
+pub(super) struct Rewinds {
+    /// The op of each, with the name of its group.
+    pub ops: SortedSet<(String, Op)>,
+    pub token_bases: TokenBases,
 }
 
-/// The last accepted delivery of an event.
-#[derive(Clone, Copy, Debug)]
-struct Acceptance {
-    granted: Op,
-    /// The event's accepted deliveries, including this one.
-    count: usize,
+impl Rewinds {
+    /// Returns true if the source was rewound between two grants, which it names by their fencing tokens.
+    fn lies_between(&self, source: &Source, earlier: Op, later: Op) -> bool {
+        let tokens = earlier.get()..=later.get();
+        let mut rewinds = self.ops.iter().filter(|(group, _)| *group == source.group);
+        rewinds.any(|(_, op)| {
+            self.token_bases.tokens(source.partition, *op).any(|token| tokens.contains(&token))
+        })
+    }
 }
 
 #[derive(Clone, Debug, Default)]
 struct Arrived {
-    /// The accepted events, by their positions in the source's ready sequence.
-    seqs: SortedMap<u64, Acceptance>,
+    /// The op that granted each event's accepted delivery, by its position in the source's ready sequence.
+    seqs: SortedMap<u64, Op>,
     /// The grant op of each event's last rejected delivery. Earlier deliveries of that event are
     /// finished.
     refused: SortedMap<u64, Op>,
@@ -88,9 +84,8 @@ impl Sources {
             // A duplicate of an earlier message id counts as forwarded too.
             Some(Published::Accepted { .. } | Published::Duplicate { .. }) => {
                 compared.fate(EventFate::Forwarded);
-                let count = known.seqs.get(&grant.seq).map_or(0, |earlier| earlier.count) + 1;
-                let earlier = known.seqs.insert(grant.seq, Acceptance { granted: grant.op, count });
-                if earlier.is_some_and(|earlier| !rewinds.explain(&source.group, earlier, grant.op)) {
+                let earlier = known.seqs.insert(grant.seq, grant.op);
+                if earlier.is_some_and(|earlier| !rewinds.lies_between(source, earlier, grant.op)) {
                     let what = format!(
                         "expected event {} from source partition {source:?} to be forwarded once, but it was accepted \
                          twice",
@@ -109,6 +104,3 @@ impl Sources {
         Ok(())
     }
 }
-
-/// A restored or rebuilt source sends fencing tokens in place of ops. They count from a time, far above any op.
-const TOKEN_BASE_MIN: u64 = 1 << 32;

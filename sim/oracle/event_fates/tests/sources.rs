@@ -44,6 +44,21 @@ fn a_forwarded_event_is_accepted_once_and_known_only_after_it_arrives() {
 }
 
 #[test]
+fn a_restored_source_repeats_an_event_only_across_a_rewind() {
+    const BASE: u64 = 1 << 50;
+    let repeats = |rewound_at, topic_number| {
+        let mut script = Script::new(Mode::Shared);
+        script.model.rewinds.ops.insert((group(), Op::new(rewound_at)));
+        script.model.rewinds.token_bases.0.insert((topic_number, BASE));
+        assert_eq!(comes(&mut script, GrantId::default(), place(BASE + 5, 0), Some(0)), None);
+        comes(&mut script, GrantId::default(), place(BASE + 8, 0), Some(1))
+    };
+    assert_eq!(repeats(6, 0), None);
+    assert_eq!(repeats(4, 0), Some("ForwardedOnce"), "the rewind came before both grants");
+    assert_eq!(repeats(6, 1), Some("ForwardedOnce"), "the base is another topic's");
+}
+
+#[test]
 fn a_delivery_reported_as_not_in_flight_cannot_be_settled() {
     let settles = |script: &mut Script, seq, in_hand| {
         let granted = Op::new(script.ms);
