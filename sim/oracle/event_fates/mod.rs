@@ -68,13 +68,13 @@ use job_state::States;
 use logs::Logged;
 use model::Model;
 use steps::{Step, Steps};
-use token_bases::Catalog;
+use token_bases::Catalogs;
 
 /// Oracle that checks the life cycle of events against a reference model.
 #[derive(Clone, Default)]
 pub struct EventFates {
     groups: SortedMap<GroupId, Ledger>,
-    catalog: Option<Catalog>,
+    catalogs: Catalogs,
     /// Pending queries.
     asked: SortedMap<u64, BuiltinQuery>,
     compared: Compared,
@@ -168,9 +168,8 @@ struct Ledger {
 
 impl EventFates {
     fn share_token_bases(&mut self) {
-        let Some(catalog) = &self.catalog else { return };
         for ledger in self.groups.values_mut() {
-            ledger.model.rewinds.token_bases = catalog.token_bases.clone();
+            ledger.model.rewinds.token_bases = self.catalogs.token_bases.clone();
         }
     }
 }
@@ -183,14 +182,11 @@ impl Oracle for EventFates {
                 for init in of_events {
                     self.groups.entry(init.group).or_insert_with(|| Ledger::new(init));
                 }
-                if self.catalog.is_none() {
-                    self.catalog = groups.iter().find(|init| init.kind == "catalog").map(Catalog::new);
-                }
+                self.catalogs.follow(groups);
                 self.share_token_bases();
             }
             Observed::Applied { group, entry } => {
-                let catalog = self.catalog.as_mut().filter(|catalog| catalog.group == *group);
-                if catalog.is_some_and(|catalog| catalog.apply(entry)) {
+                if self.catalogs.apply(*group, entry) {
                     self.share_token_bases();
                 }
                 let Some(ledger) = self.groups.get_mut(group) else { return };

@@ -2,7 +2,7 @@
 
 use chronon_core::builtin::Builtin;
 use chronon_core::catalog::PARTITIONS_MAX;
-use chronon_core::collections::sorted::SortedSet;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::kernel::Executor;
 use chronon_core::types::{Entry, GroupId, GroupInit, NoMarks, Op};
 
@@ -12,12 +12,11 @@ use crate::oracle::decode::catalog::read_topics;
 #[derive(Clone, Debug, Default)]
 pub(super) struct TokenBases(pub SortedSet<(u32, u64)>);
 
-/// The re-executed catalog.
-#[derive(Clone)]
-pub(super) struct Catalog {
-    pub group: GroupId,
+/// The re-executed catalogs. A run may have several, but only that of the brokers gives bases.
+#[derive(Clone, Default)]
+pub(super) struct Catalogs {
     pub token_bases: TokenBases,
-    executor: Executor<Builtin>,
+    executors: SortedMap<GroupId, Executor<Builtin>>,
 }
 
 impl TokenBases {
@@ -28,21 +27,23 @@ impl TokenBases {
     }
 }
 
-impl Catalog {
-    pub(super) fn new(init: &GroupInit) -> Self {
-        let executor = Executor::new(Builtin, init.clone());
-        Self { group: init.group, token_bases: TokenBases::default(), executor }
+impl Catalogs {
+    pub(super) fn follow(&mut self, groups: &[GroupInit]) {
+        for init in groups.iter().filter(|init| init.kind == "catalog") {
+            self.executors.entry(init.group).or_insert_with(|| Executor::new(Builtin, init.clone()));
+        }
     }
 
-    /// Executes the next entry. Returns true if it has given a topic a new base.
-    pub(super) fn apply(&mut self, entry: &Entry) -> bool {
+    /// Executes the next entry of a group, if that is a catalog. Returns true if it has given a topic a new base.
+    pub(super) fn apply(&mut self, group: GroupId, entry: &Entry) -> bool {
+        let Some(executor) = self.executors.get_mut(&group) else { return false };
         // Other oracles report an entry that is lost, or that halts the catalog.
-        let is_next = entry.op() == self.executor.applied().next();
-        if !is_next || self.executor.apply(entry, &mut Vec::new(), &mut NoMarks).is_err() {
+        let is_next = entry.op() == executor.applied().next();
+        if !is_next || executor.apply(entry, &mut Vec::new(), &mut NoMarks).is_err() {
             return false;
         }
         let count_before = self.token_bases.0.len();
-        let topics = read_topics(self.executor.state());
+        let topics = read_topics(executor.state());
         let with_base = topics.values().filter(|entry| entry.token_base > 0);
         self.token_bases.0.extend(with_base.map(|entry| (entry.topic.number, entry.token_base)));
         self.token_bases.0.len() > count_before
