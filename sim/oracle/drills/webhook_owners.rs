@@ -4,7 +4,7 @@
 //! first call for each id that nobody has cancelled.
 
 use chronon_broker::api::internal::{
-    CancelEvents, CreateToken, Credential, DeleteTopic, EnableAccess, GetScheduled, Refused,
+    CancelEvents, CreateToken, Credential, DeleteTopic, EnableAccess, GetScheduled, IfKnown, Refused,
     RescheduleEvents, ScheduleWebhook, SendWebhook, SetEndpoint, WebhookTiming,
 };
 use chronon_core::catalog::access::{Action, Allotment, Identity, Pattern, Right};
@@ -170,6 +170,21 @@ impl Drill {
             .ok_or_else(|| format!("an administrator to find the only one of {known:?}, but got {result:?}"))
     }
 
+    /// Replaces an id that only others may have used, and returns the URL that is due. Their webhooks must stay.
+    fn replace_as_administrator(&mut self) -> Result<String, String> {
+        let url = format!("http://{EARLY_HOST}:8/{ADMINISTRATOR}");
+        let webhook = ScheduleWebhook {
+            url: url.clone(),
+            id: "a".to_owned(),
+            timing: WebhookTiming::Once(Due::In(0)),
+            if_known: IfKnown::Replace { rearms: false },
+            is_allowed: true,
+            ..ScheduleWebhook::default()
+        };
+        self.act_as(ADMINISTRATOR).call(&SendWebhook { webhook, ..SendWebhook::default() })?;
+        Ok(url)
+    }
+
     fn change_hosts(&mut self, identity: &str) -> Result<(), String> {
         if !matches!(self.act_as(identity).decided(&hosts(true))?, Err(Refused::Denied(_))) {
             return Err(format!("only an administrator to allow public hosts, but {identity} is not denied"));
@@ -192,7 +207,7 @@ impl Drill {
 
     fn expect_posts(&mut self) -> Result<(), String> {
         self.site.run_for(SETTLING_NS);
-        let mut expected = Vec::new();
+        let mut expected = vec![(self.replace_as_administrator()?, false)];
         for ((scope, _), Webhook { url, topic, event, is_cancelled }) in std::mem::take(&mut self.webhooks) {
             let identity = if let Scope::Own { identity, .. } = scope { identity } else { IDENTITIES[0] };
             // A retry may find the event due, so only the posts tell whether the call has worked.

@@ -104,16 +104,40 @@ pub(crate) fn replace(
 ) -> Step<Replaced> {
     let known = topics::get(cx, topic)?;
     known.check_holds_no_webhooks()?;
-    replace_in(cx, Consent { call, coverage: *coverage, offer: REPLACE_OFFER }, &known, event, *rearms)
+    let consent = Consent { call, coverage: *coverage, offer: REPLACE_OFFER };
+    let named = find_replaced(cx, consent, &known, event)?;
+    if event.name.partition_key.is_empty()
+        && named.partitions_with_scheduled().is_empty()
+        && let Some(key) = other_keys(cx, &named)?.first()
+    {
+        return Err(Refused::invalid(format!(
+            "the id is scheduled under partition key {key:?}; to replace that event, give the new one the same \
+             meta partition_key"
+        ))
+        .into());
+    }
+    replace_named(cx, &known, &named, event, *rearms)
 }
 
-pub(super) fn replace_in(
+/// Like [`replace`], but the same id under another partition key is another identity's webhook.
+pub(super) fn replace_webhook(
     cx: &mut Context<'_>,
     consent: Consent,
     known: &Arc<KnownTopic>,
     event: &EventData,
     rearms: bool,
 ) -> Step<Replaced> {
+    let named = find_replaced(cx, consent, known, event)?;
+    replace_named(cx, known, &named, event, rearms)
+}
+
+/// Finds the events that `event` is to replace. A partition that is down may need consent.
+fn find_replaced(
+    cx: &mut Context<'_>,
+    consent: Consent,
+    known: &Arc<KnownTopic>,
+    event: &EventData,
+) -> Step<Arc<Named>> {
     // The cached topic may lack the children of a split.
     let current = topics::existing(cx, &known.name)?;
     let partitions = cx.placement().partitions(&current);
@@ -126,7 +150,7 @@ pub(super) fn replace_in(
         outage.require_consent(consent.coverage, consent.offer)?;
     }
     outage.name_in_reply(cx, consent.call)?;
-    replace_named(cx, known, &named, event, rearms)
+    Ok(named)
 }
 
 /// Returns a partition that has an event of this name. Without one, a partition that is down needs consent.
@@ -173,16 +197,6 @@ fn replace_named(
     let partition = cx.placement().partition_for(known, event);
     let name = &event.name;
     let with_scheduled = named.partitions_with_scheduled();
-    if name.partition_key.is_empty()
-        && with_scheduled.is_empty()
-        && let Some(key) = other_keys(cx, named)?.first()
-    {
-        return Err(Refused::invalid(format!(
-            "the id is scheduled under partition key {key:?}; to replace that event, give the new one the same \
-             meta partition_key"
-        ))
-        .into());
-    }
     // A backup restores the event as it was logged, perhaps beside another event of its id.
     let mut event = event.clone();
     event.allow_duplicate = true;

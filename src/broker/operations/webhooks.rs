@@ -93,7 +93,7 @@ fn store(
             let event = EventData { due, ..event };
             let consent = Consent { call: call_id, coverage: call.coverage, offer: PARTIAL_OFFER };
             WebhookOutcome::Once(match request.if_known {
-                IfKnown::Replace { rearms } => ids::replace_in(cx, consent, &topic, &event, rearms)?,
+                IfKnown::Replace { rearms } => ids::replace_webhook(cx, consent, &topic, &event, rearms)?,
                 IfKnown::Duplicate => {
                     // No partition has an id that this call has made up.
                     let lookup = Some(consent).filter(|_| !request.id.is_empty());
