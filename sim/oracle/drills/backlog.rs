@@ -1,15 +1,19 @@
-//! An operator throttles a backlog of jobs, rewinds its consumer group, and cancels the jobs of one key.
+//! An operator throttles a backlog of jobs, rewinds its consumer group, cancels the jobs of one key, and
+//! restores failed ones.
 
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    CancelMatching, Claim, Coverage, CreateGroup, EventFilter, GroupLimits, Rate, SeekGroup, SetGroupLimits,
+    CancelMatching, Claim, Coverage, CreateGroup, DeleteTopic, Delivered, EventFilter, GroupLimits, Rate,
+    Restore, RestoreProgress, SeekGroup, SetGroupLimits, Settle,
 };
-use chronon_core::events::Start;
+use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::internal::EventData;
+use chronon_core::events::{Disposition, Settlement, Start};
 use chronon_core::types::Nanos;
 
 use super::site::{GROUP, Site, event, group_options};
+use crate::time::SECOND;
 
 /// Checks that a seek gives a consumer group no new allowance (`GroupLimitsHold`).
 pub(super) fn rewind(seed: u64) -> Result<(), String> {
@@ -17,7 +21,7 @@ pub(super) fn rewind(seed: u64) -> Result<(), String> {
     let mut limits = GroupLimits::default();
     limits.rate = Some(Rate { count: 1, period: Nanos::from_secs(3600) });
     site.call(&SetGroupLimits { topic: TOPIC.to_owned(), group: GROUP.to_owned(), limits })?;
-    let before = claim(&mut site)?;
+    let before = claim(&mut site)?.len();
     site.call(&SeekGroup {
         topic: TOPIC.to_owned(),
         group: GROUP.to_owned(),
@@ -25,7 +29,7 @@ pub(super) fn rewind(seed: u64) -> Result<(), String> {
         partition_id: None,
         coverage: Coverage::Whole,
     })?;
-    let after = claim(&mut site)?;
+    let after = claim(&mut site)?.len();
     if before + after > 1 {
         return Err(format!("one delivery an hour, but {before} came before a seek and {after} after it"));
     }
@@ -45,6 +49,46 @@ pub(super) fn cancel(seed: u64) -> Result<(), String> {
     expect_unfinished(&mut site, spared, JOBS_PER_KEY)
 }
 
+/// Checks that a restore keeps the notices that wait for a deleted failure topic (`NoticeOnce`).
+pub(super) fn restore_notices(seed: u64) -> Result<(), String> {
+    let mut site = site_with_backlog(seed, 2)?;
+    site.publish(TOPIC, event("due at once", 0))?;
+    site.create_topic(FAILURE_TOPIC, 1)?;
+    let mut limits = GroupLimits::default();
+    FAILURE_TOPIC.clone_into(&mut limits.failure_topic);
+    site.call(&SetGroupLimits { topic: TOPIC.to_owned(), group: GROUP.to_owned(), limits })?;
+    site.call(&DeleteTopic { topic: FAILURE_TOPIC.to_owned() })?;
+    let failed = claim(&mut site)?;
+    for Delivered { membership, delivery, .. } in &failed {
+        let settlement = Settlement {
+            seq: delivery.grant.seq,
+            attempt: delivery.attempt,
+            granted: delivery.grant.op,
+            disposition: Disposition::Term { why: "it cannot work".to_owned() },
+        };
+        site.call(&Settle {
+            membership: (**membership).clone(),
+            settlements: vec![settlement],
+            reports: Vec::new(),
+        })?;
+    }
+    let records = site.back_up()?;
+
+    let mut restored = Site::start(seed, &[1, 3])?;
+    restored.call(&Restore { progress: RestoreProgress::default(), records, is_last: true })?;
+    restored.create_topic(FAILURE_TOPIC, 1)?;
+    restored.consume(FAILURE_TOPIC);
+    let goal = format!("{} notices after a restore", failed.len());
+    restored.run_until(&goal, |site| site.deliveries.len() >= failed.len())?;
+    restored.run_for(SECOND);
+    let notices =
+        SortedSet::from_iter(restored.deliveries.iter().map(|(_, notice)| notice.delivery.grant.seq));
+    if failed.is_empty() || notices.len() != failed.len() {
+        return Err(format!("{goal}, and at least one, but got {}", notices.len()));
+    }
+    Ok(())
+}
+
 fn site_with_backlog(seed: u64, partitions: u32) -> Result<Site, String> {
     let mut site = Site::start(seed, &[3])?;
     site.create_topic(TOPIC, partitions)?;
@@ -59,8 +103,8 @@ fn site_with_backlog(seed: u64, partitions: u32) -> Result<Site, String> {
     Ok(site)
 }
 
-/// Returns the number of deliveries, which stay open.
-fn claim(site: &mut Site) -> Result<usize, String> {
+/// Returns the deliveries, which stay open.
+fn claim(site: &mut Site) -> Result<Vec<Delivered>, String> {
     let claim = Claim {
         topic: TOPIC.to_owned(),
         group: GROUP.to_owned(),
@@ -69,7 +113,7 @@ fn claim(site: &mut Site) -> Result<usize, String> {
         count: 3,
         wait: Duration::from_millis(500),
     };
-    Ok(site.call(&claim)?.deliveries.len())
+    Ok(site.call(&claim)?.deliveries)
 }
 
 fn expect_unfinished(site: &mut Site, key: &str, expected: u64) -> Result<(), String> {
@@ -86,5 +130,6 @@ fn dry_run(key: &str) -> CancelMatching {
 }
 
 const TOPIC: &str = "jobs";
+const FAILURE_TOPIC: &str = "failures";
 const KEYS: [&str; 2] = ["acme", "globex"];
 const JOBS_PER_KEY: u64 = 4;

@@ -1,9 +1,9 @@
 //! Kafka clients rely on what Kafka does, across the catalog and the partitions (`KafkaHabitsHold`).
 
 use chronon_broker::api::internal::{
-    Backup, BackupRecord, CommitOffsets, ConfigureKafka, Coverage, CreateGroup, CreateLog, CreateTopic,
-    DeleteOffsets, DeleteTopic, DescribeLogs, GetKafkaSettings, Item, KafkaRecord, ListOffset, LogError,
-    Produce, Restore, RestoreProgress, SeekGroup, SoughtOffset,
+    BackupRecord, CommitOffsets, ConfigureKafka, Coverage, CreateGroup, CreateLog, CreateTopic,
+    DeleteOffsets, DeleteTopic, DescribeLogs, GetKafkaSettings, KafkaRecord, ListOffset, LogError, Produce,
+    Restore, RestoreProgress, SeekGroup, SoughtOffset,
 };
 use chronon_broker::records::{BatchWriter, Headers, ProducedBatch, Record};
 use chronon_core::coordinator::{CommittedOffset, MemberRef, TopicPartition};
@@ -24,7 +24,7 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     fill_compressed(site)?;
     fall_silent(site)?;
     fill_a_queue(site)?;
-    let records = back_up(site)?;
+    let records = site.back_up()?;
     share_records(site)?;
     follow_the_slowest_group(site)?;
 
@@ -110,20 +110,6 @@ fn follow_the_slowest_group(site: &mut Site) -> Result<(), String> {
     }
     site.run_for(CATCHING_UP_NS);
     expect_start(site, "without offsets", EVENTS)
-}
-
-fn back_up(site: &mut Site) -> Result<Vec<BackupRecord>, String> {
-    let call = site.open(Backup { topics: Vec::new(), coverage: Coverage::Whole });
-    site.run_until("a backup to end", |site| site.streams[&call].ending.is_some())?;
-    let stream = &site.streams[&call];
-    if let Some((Err(refusal), _)) = &stream.ending {
-        return Err(format!("a backup, but got: {refusal}"));
-    }
-    let records = stream.items.iter().filter_map(|item| match item {
-        Item::Record(record) => Some((**record).clone()),
-        _ => None,
-    });
-    Ok(records.collect())
 }
 
 /// Drops the id of a backup, and the compressed sizes of its records.

@@ -3,6 +3,7 @@
 //! While the survivors lag, clients forward, split, stage, create and delete. Any of that may be lost in some groups and
 //! kept in others. Whatever the cluster accepts after the rebuild must arrive all the same, and once.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
@@ -39,15 +40,17 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     drill.set_up()?;
     drill.work("before")?;
     drill.expect_arrivals()?;
-    drill.make_a_dead_letter()?;
+    let letter_group = drill.make_a_dead_letter()?;
     let source = drill.site.call(&DescribeTopics { topic: Some(SOURCE.to_owned()) })?;
     let partitions = source.iter().flat_map(|topic| &topic.partitions);
     let source_groups =
         Vec::from_iter(partitions.map(|state| (state.partition.shown_id, state.partition.group)));
 
     let map = drill.site.map();
-    let lost = drill.let_survivors_lag(&map);
-    drill.work_in_vain();
+    // Only a long lost end of the letter's own log makes the redrive reuse an op that its target has seen.
+    let victim = drill.site.cluster.draw.coin().then_some(letter_group);
+    let lost = drill.let_survivors_lag(&map, victim);
+    drill.work_in_vain(if victim.is_some() { 30..=40 } else { 1..=12 });
     lost.iter().for_each(|node| drill.site.destroy(*node));
     drill.site.cluster.isolated.clear();
     drill.site.cluster.machines.values_mut().for_each(|machine| machine.is_cut_off = false);
@@ -131,19 +134,21 @@ impl Drill {
         Ok(())
     }
 
-    /// Forwards an event that its target refuses.
-    fn make_a_dead_letter(&mut self) -> Result<(), String> {
+    /// Forwards an event that its target refuses, and returns the group that keeps its dead letter.
+    fn make_a_dead_letter(&mut self) -> Result<GroupId, String> {
         self.limit_payloads(OVERSIZED.len() as u32 - 1)?;
         self.publish(SOURCE, OVERSIZED, 0)?;
         let deadline_ns = self.site.cluster.true_time_ns() + RECOVERY_NS;
         loop {
             let topics = self.site.call(&DescribeTopics { topic: Some(SOURCE.to_owned()) })?;
-            let views =
-                topics.iter().flat_map(|topic| &topic.partitions).filter_map(|state| state.view.as_ref());
-            if views.flat_map(|view| &view.groups).any(|group| group.dead > 0) {
+            let holder = topics
+                .iter()
+                .flat_map(|topic| &topic.partitions)
+                .find(|state| state.view.iter().flat_map(|view| &view.groups).any(|group| group.dead > 0));
+            if let Some(holder) = holder {
                 // Every replica gets the letter.
                 self.site.run_for(SECOND);
-                return Ok(());
+                return Ok(holder.partition.group);
             }
             if self.site.cluster.true_time_ns() > deadline_ns {
                 return Err("an oversized forward to become a dead letter".to_owned());
@@ -177,10 +182,11 @@ impl Drill {
             .map(drop)
     }
 
-    /// Chooses a majority of some group to lose, and hides some groups' messages from its other voters.
-    fn let_survivors_lag(&mut self, map: &Map) -> Vec<NodeId> {
+    /// Chooses a majority of `victim` or of any group to lose, and hides some groups' messages from its other voters.
+    fn let_survivors_lag(&mut self, map: &Map, victim: Option<GroupId>) -> Vec<NodeId> {
         let cluster = &mut self.site.cluster;
-        let victim = cluster.draw.pick(&cluster.groups).clone();
+        let chosen = cluster.groups.iter().find(|init| Some(init.group) == victim);
+        let victim = chosen.unwrap_or_else(|| cluster.draw.pick(&cluster.groups)).clone();
         let mut survivors =
             map.groups.get(&victim.group).map_or(victim.voters, |entry| entry.members.voters.clone());
         let lost = Vec::from_iter(
@@ -200,10 +206,10 @@ impl Drill {
     }
 
     /// Makes the calls whose effects may be lost. A group whose primary is isolated may not even answer.
-    fn work_in_vain(&mut self) {
+    fn work_in_vain(&mut self, publishes: RangeInclusive<u64>) {
         self.site.run_for(2 * SECOND);
         let site = &mut self.site;
-        for index in 0..site.cluster.draw.between(1, 12) {
+        for index in 0..site.cluster.draw.between(*publishes.start(), *publishes.end()) {
             let event = event(&format!("in vain {index}"), 0);
             site.attempt(Publish { topic: SOURCE.to_owned(), event, when_full: WhenFull::Wait });
         }

@@ -28,6 +28,7 @@ pub(crate) fn run(seed: u64) -> Result<&'static str, Violation> {
         1 => ("JumpWaits", clocks::run(&mut Cluster::new(seed, &[1, 3], &["catalog"]))),
         2 if seed % 20 == 2 => ("CancelWins", backlog::cancel(seed)),
         2 if seed % 20 == 7 => ("GroupLimitsHold", backlog::rewind(seed)),
+        2 if seed % 20 == 17 => ("NoticeOnce", backlog::restore_notices(seed)),
         2 => ("JumpWaits", wrong_boot::run(seed)),
         3 if seed % 20 == 3 => ("OutageNamed", webhook_outage::run(seed)),
         3 if seed % 20 == 13 => ("ReplyTrue", late_group::run(seed)),

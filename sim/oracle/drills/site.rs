@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use chronon_broker::Broker;
 use chronon_broker::api::internal::{
-    Call, CallId, ChangePlacement, CreateTopic, Credential, Delivered, GroupRequest, Item, Publish, Refused,
-    Request, Response, Retry, Settle, Subscribe, WhenFull,
+    Backup, BackupRecord, Call, CallId, ChangePlacement, Coverage, CreateTopic, Credential, Delivered,
+    GroupRequest, Item, Publish, Refused, Request, Response, Retry, Settle, Subscribe, WhenFull,
 };
 use chronon_broker::config::{Config, TopicPolicy};
 use chronon_broker::io::{Effect, Input, LocalStatus, NodeReply, NodeRequest, Post, PostOutcome, RequestId};
@@ -217,6 +217,21 @@ impl Site {
     pub(super) fn publish(&mut self, topic: &str, event: EventData) -> Result<Published, String> {
         let publish = Publish { topic: topic.to_owned(), event, when_full: WhenFull::Wait };
         Ok(self.call(&publish)?.published)
+    }
+
+    /// Returns the records of a backup of all topics.
+    pub(super) fn back_up(&mut self) -> Result<Vec<BackupRecord>, String> {
+        let call = self.open(Backup { topics: Vec::new(), coverage: Coverage::Whole });
+        self.run_until("a backup to end", |site| site.streams[&call].ending.is_some())?;
+        let stream = &self.streams[&call];
+        if let Some((Err(refusal), _)) = &stream.ending {
+            return Err(format!("a backup, but got: {refusal}"));
+        }
+        let records = stream.items.iter().filter_map(|item| match item {
+            Item::Record(record) => Some((**record).clone()),
+            _ => None,
+        });
+        Ok(records.collect())
     }
 
     /// Starts a consumer that acknowledges everything, and subscribes again whenever its stream ends.
