@@ -8,14 +8,14 @@ use chronon_broker::api::internal::{
 };
 use chronon_core::catalog::{Endpoint, TopicEntry};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery};
+use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, Phase, TransactionKey};
 use chronon_core::events::{DeliveryState, GroupOptions, GroupView, TopicConfig};
-use chronon_core::types::Nanos;
+use chronon_core::types::{Hash, Nanos};
 
 use super::super::history::Findings;
 use super::super::names::{MIX_PREFIX, is_generated};
 use super::intents::Intents;
-use super::ledger::Ledger;
+use super::ledger::{Author, Ledger};
 use super::logs::{Catalog, Content, Logs, Place};
 use super::window::Window;
 
@@ -134,13 +134,24 @@ pub(super) fn owed(logs: &Logs, ledger: &Ledger, findings: &mut Findings) {
         |group| topics(logs).any(|entry| logs.places(entry).iter().any(|place| place.group == group));
     for (number, transaction) in &ledger.transactions {
         let holder = transaction.undecided.iter().find(|group| is_in_use(**group));
-        findings.check("ConsumersProgress", holder.is_none(), || {
+        let is_in_time = holder.is_none() || awaits_its_restore(present, *number, &transaction.author);
+        findings.check("ConsumersProgress", is_in_time, || {
             format!(
                 "expected transaction {number} of {:?} to end, but group {holder:?} keeps it",
                 transaction.author
             )
         });
     }
+}
+
+/// Returns true if an interrupted restore has left the transaction open, under the hash of its id. Its timeout may
+/// outlast the run, and the oracle of the coordinator checks that it comes.
+fn awaits_its_restore(present: Window<'_>, number: u64, author: &Author) -> bool {
+    let Author::Named(id) = author else { return false };
+    let hash = Hash::of(id.as_bytes());
+    let key = u128::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"));
+    let view = present.transactions(TransactionKey::Unnamed(key)).remove(0);
+    view.is_some_and(|view| view.number == number && view.phase == Phase::Open)
 }
 
 /// Checks that a split has given its children the limits of each consumer group, and every partition its new share.
