@@ -24,7 +24,7 @@ use crate::apis::{self, Commits};
 use crate::errors::Close;
 use crate::produce::Lanes;
 use crate::sasl::Sasl;
-use crate::session::{Lease, Node, Session};
+use crate::session::{Lease, Node, Session, Silence};
 use crate::wire::{Checked, FRAME_BYTES_MAX, Request};
 
 /// The frame that answers a request. It is empty for a Produce with `acks=0`.
@@ -104,8 +104,7 @@ async fn write(
     output: &mut Output,
     mut queued: mpsc::Receiver<Queued>,
 ) -> Result<(), Close> {
-    // A member of a share group can acknowledge its records only on this connection.
-    let idle_timeout = || IDLE_TIMEOUT.max(session.share.borrow().patience());
+    let idle_timeout = || session.silence.get().limit(session.share.borrow().patience());
     while let Some((answer, lease, _busy)) =
         timeout(idle_timeout(), queued.recv()).await.map_err(|_| Close::Idle)?
     {
@@ -186,6 +185,9 @@ impl Reader {
         session.node.metrics.kafka.received(api.name, frame.len());
         let is_greeting =
             matches!(api.key, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
+        if !is_greeting {
+            session.silence.update(Silence::asked);
+        }
         if !is_greeting || checked.decoded_bytes() > ANONYMOUS_BYTES_MAX {
             session.admit().await?;
         }
@@ -229,8 +231,6 @@ const FIRST_BUFFER_BYTES: usize = 64 << 10;
 const ANONYMOUS_BYTES_MAX: usize = 40 << 10;
 const ANONYMOUS_REQUESTS_MAX: u64 = 8;
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(20);
-/// Kafka's default. Its clients close idle connections a minute earlier.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// The time to receive or send one frame.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,6 +1,6 @@
 //! The Kafka thread, which accepts and serves all connections.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::TcpListener;
@@ -69,10 +69,14 @@ pub fn start_with_listeners(
         further.into_iter().map(|(name, options)| (Some(name), options)).chain([(None, main)])
     {
         options.listener.set_nonblocking(true)?;
-        ports.push((
-            Node { listener, host: Host::of(serving), cluster: options.cluster, metrics: metrics.clone() },
-            options,
-        ));
+        let node = Node {
+            listener,
+            host: Host::of(serving),
+            cluster: options.cluster,
+            metrics: metrics.clone(),
+            first_greeting: OnceCell::new(),
+        };
+        ports.push((node, options));
     }
     thread::Builder::new().name("kafka".to_owned()).spawn(move || {
         let ports = ports.into_iter().map(|(node, options)| accept(Rc::new(node), options, addresses.clone()));

@@ -122,9 +122,7 @@ class KafkaCopier:
             self.close()
 
     def start(self):
-        # By default, librdkafka forgets the nodes when all are down, which makes it hang in `send_offsets` too.
-        transactional = {"transactional.id": "copier", "metadata.recovery.strategy": "none"}
-        self.producer = ck.Producer(self.settings | transactional)
+        self.producer = ck.Producer(self.settings | {"transactional.id": "copier"})
         self.producer.init_transactions(SECONDS_MAX)
         membership = {"group.id": "copier", "enable.auto.commit": False}
         self.consumer = ck.Consumer(self.settings | CONSUMER_SETTINGS | membership)

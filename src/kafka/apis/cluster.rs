@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
+use std::time::Instant;
 
 use chronon_broker::api::internal::{DescribeLogs, LogDirectory, LogRoutes, Refused};
 use kafka_protocol::messages::api_versions_response::ApiVersion;
@@ -18,13 +19,15 @@ use kafka_protocol::messages::{
 use super::topic_ids::names_by_id;
 use crate::errors::{Close, Code, Failure, Family, code, message};
 use crate::ids;
-use crate::session::Session;
+use crate::session::{Session, Silence};
 use crate::wire::{APIS, Head, text};
 
 pub(super) fn versions(session: &Session, head: &Head, request: &ApiVersionsRequest) -> ApiVersionsResponse {
     let (software, version) =
         (request.client_software_name.as_str(), request.client_software_version.as_str());
     tracing::debug!(peer = %session.peer, software, version, "a Kafka client has connected");
+    let served = session.node.first_greeting.get_or_init(Instant::now).elapsed();
+    session.silence.set(Silence::greeted(software, version, served));
     let apis = APIS.iter().map(|api| {
         ApiVersion::default()
             .with_api_key(api.key as i16)

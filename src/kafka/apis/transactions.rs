@@ -21,7 +21,7 @@ use super::commits::committed;
 use super::membership::{member, span};
 use crate::errors::{Close, Code};
 use crate::ids;
-use crate::session::Session;
+use crate::session::{Session, Silence};
 
 type Reply<T> = Result<Verdict<T>, Refused>;
 
@@ -74,6 +74,9 @@ pub(super) async fn add_offsets(
 ) -> Result<AddOffsetsToTxnResponse, Close> {
     let producer = (request.producer_id.0, request.producer_epoch);
     let reply = add(session, &request.transactional_id, producer, Vec::new()).await;
+    if matches!(reply, Ok(Ok(()))) {
+        session.silence.update(Silence::added_offsets);
+    }
     Ok(AddOffsetsToTxnResponse::default().with_error_code(code_of(
         TransactionApi::AddOffsets,
         version,
@@ -86,6 +89,7 @@ pub(super) async fn stage_offsets(
     version: i16,
     request: TxnOffsetCommitRequest,
 ) -> Result<TxnOffsetCommitResponse, Close> {
+    session.silence.update(Silence::finished_offsets);
     let offsets = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|of| {
             let offset =
@@ -120,6 +124,7 @@ pub(super) async fn end(
     version: i16,
     request: EndTxnRequest,
 ) -> Result<EndTxnResponse, Close> {
+    session.silence.update(Silence::finished_offsets);
     let call = EndKafkaTransaction {
         transactional_id: request.transactional_id.to_string(),
         producer: (request.producer_id.0, request.producer_epoch),

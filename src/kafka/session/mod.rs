@@ -1,13 +1,14 @@
 //! The state of one connection, and its calls of the broker.
 
 mod memory;
+mod silence;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use chronon_broker::api::internal::{Authorize, Call, Credential, Handshake, Refused};
 use chronon_broker::kafka::{ConnectionState, Reaction, ShareSession};
@@ -22,6 +23,7 @@ use uuid::Uuid;
 
 use crate::errors::Close;
 pub(crate) use memory::{Lease, Memory};
+pub(crate) use silence::Silence;
 
 /// The state that all connections of a listener share.
 pub(crate) struct Node {
@@ -30,6 +32,7 @@ pub(crate) struct Node {
     pub host: Host,
     pub cluster: ClusterId,
     pub metrics: Metrics,
+    pub first_greeting: OnceCell<Instant>,
 }
 
 pub(crate) struct Session {
@@ -47,6 +50,7 @@ pub(crate) struct Session {
     pub share: RefCell<ShareSession>,
     /// The id of the member of a share group that sends its heartbeats here, and its topics.
     pub subscription: RefCell<Option<(String, Vec<String>)>>,
+    pub silence: Cell<Silence>,
     connection: Connection,
     certificate: CertificateNames,
     credential: RefCell<Credential>,
@@ -72,6 +76,7 @@ impl Session {
             topic_names: Cell::default(),
             share: RefCell::default(),
             subscription: RefCell::default(),
+            silence: Cell::default(),
             connection: node.host.broker().connection(),
             credential: RefCell::new(certificate.credential()),
             certificate,
