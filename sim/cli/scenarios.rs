@@ -1,9 +1,7 @@
 //! `chronon-sim run`: runs scenario files, each under the protocols that it is meant for.
 
+use std::convert::Infallible;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc;
-use std::thread;
 
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::kernel::ChrApplication;
@@ -14,6 +12,7 @@ use clap::Args;
 use super::print_record;
 use crate::run::{ALL_HELD, Simulation, gravest};
 use crate::scenario::{self, Scenario};
+use crate::search::in_order::in_order;
 use crate::search::swarm::Record;
 use crate::search::swarm::record::program;
 use crate::units::plural;
@@ -62,7 +61,7 @@ where
     for (index, scenario) in scenarios.iter().enumerate() {
         runs.extend(runs_of(scenario, args.consensus).into_iter().map(|consensus| (index, consensus)));
     }
-    let run = |place: usize| {
+    let run = |place: usize, _| {
         let (index, consensus) = runs[place];
         let scenario = &scenarios[index];
         let mut report = simulation.execute_and_confirm(scenario.run_config_under(consensus));
@@ -74,11 +73,12 @@ where
     // The exit status of each scenario that has run, by its index.
     let mut codes: SortedMap<usize, u8> = SortedMap::new();
     let mut junit = Junit::default();
-    in_order(runs.len(), usize::from(args.jobs), &run, &mut |place, record| {
+    let Ok(()) = in_order::<_, Infallible>(runs.len(), usize::from(args.jobs), &run, &mut |place, record| {
         print_record(&record, json);
         junit.add(&record);
         let code = codes.entry(runs[place].0).or_insert(ALL_HELD);
         *code = gravest([*code, record.exit]);
+        Ok(())
     });
     if let Some(path) = &args.junit {
         junit.write(path, program(), None)?;
@@ -100,42 +100,6 @@ where
         println!("{}, {failed} failed", plural(codes.len(), "scenario"));
     }
     Ok(gravest(codes))
-}
-
-/// Calls `run` with each place below `count` on `jobs` threads, and passes the records to `tell` in the
-/// order of their places.
-fn in_order(
-    count: usize,
-    jobs: usize,
-    run: &(dyn Fn(usize) -> Record + Sync),
-    tell: &mut dyn FnMut(usize, Record),
-) {
-    let next = &AtomicUsize::new(0);
-    let (sender, finished) = mpsc::channel();
-    thread::scope(|scope| {
-        for _ in 0..jobs.min(count) {
-            let sender = sender.clone();
-            scope.spawn(move || {
-                loop {
-                    let place = next.fetch_add(1, Ordering::Relaxed);
-                    // The receiver is gone only if printing has panicked.
-                    if place >= count || sender.send((place, run(place))).is_err() {
-                        return;
-                    }
-                }
-            });
-        }
-        drop(sender);
-        let mut early = SortedMap::new();
-        let mut due = 0;
-        for (place, record) in finished {
-            early.insert(place, record);
-            while let Some(record) = early.remove(&due) {
-                tell(due, record);
-                due += 1;
-            }
-        }
-    });
 }
 
 /// Returns the protocol of each run of `scenario`. `None` stands for the file's own choice.

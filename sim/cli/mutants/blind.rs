@@ -4,6 +4,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
 use std::time::Instant;
 
+use chronon_testbed::terminal::jobs;
 use clap::Args;
 
 use crate::cli::interrupt::{self, INTERRUPTED};
@@ -35,6 +36,10 @@ pub(super) struct BlindArgs {
     #[arg(long, value_name = "N", requires = "mechanical", conflicts_with_all = KNOWN_BUGS_ONLY)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     runs: Option<u16>,
+    /// Number of runs at a time, for mechanical mutants. Each may take 4 GiB [default: one per core].
+    #[arg(long, value_name = "J", requires = "mechanical", conflicts_with_all = KNOWN_BUGS_ONLY)]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=1024))]
+    jobs: Option<u16>,
 }
 
 /// The options that both kinds of mutants take.
@@ -78,7 +83,7 @@ pub(super) fn run(tree: &Tree, args: &BlindArgs, common: &Common<'_>, json: bool
         println!("{}", serde_json::to_string(&plan).expect("plain data is always JSON"));
     }
     let stop = interrupt::flag()?;
-    let campaign = Campaign { tree, plan: &plan, past: &past, stop: &stop };
+    let campaign = Campaign { tree, plan: &plan, past: &past, jobs: jobs(args.jobs), stop: &stop };
     let mut printer = Printer { results, seed: plan.draw, score: Score::default(), json };
     let complete = match campaign.run(&mut printer) {
         Ok(()) => true,
@@ -197,7 +202,9 @@ mod tests {
     fn an_option_that_would_have_no_effect_is_refused() {
         let parse =
             |words: &str| Cli::try_parse_from(["chronon-sim", "mutants"].into_iter().chain(words.split(' ')));
-        for words in ["--blind 5 --draw 0x7 --runs 3 --seeds 9 --site a", "--site a --site b --runs 3"] {
+        for words in
+            ["--blind 5 --draw 0x7 --runs 3 --seeds 9 --site a", "--site a --site b --runs 3 --jobs 2"]
+        {
             assert!(parse(words).is_ok(), "{words}");
         }
         for (words, expected) in [
@@ -205,6 +212,7 @@ mod tests {
             ("--draw 1", "--blind <N>"),
             ("--site a --draw 1", "--blind <N>"),
             ("--runs 3", "--blind <N>"),
+            ("--jobs 2", "--blind <N>"),
             ("--blind 5 name", "cannot be used with"),
             ("--draw 1 name", "cannot be used with"),
             ("--blind 5 --for 1m", "cannot be used with"),

@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::slice::Iter;
 use std::sync::atomic::AtomicBool;
 
 use serde::{Deserialize, Serialize};
@@ -13,6 +14,7 @@ use super::runner::{Baseline, Runner, Subject};
 use super::sites::{Site, all_sites};
 use super::verdict::Verdict;
 use crate::scenario;
+use crate::search::in_order::in_order;
 use crate::search::mutants::process::{Ended, check_stop};
 use crate::search::mutants::tree::{Profile, Tree};
 
@@ -58,6 +60,8 @@ pub(crate) struct Campaign<'a> {
     pub plan: &'a Plan,
     /// The results of an earlier campaign with the same plan, in the order in which they came.
     pub past: &'a [Entry],
+    /// Number of runs at a time. The results do not depend on it.
+    pub jobs: usize,
     pub stop: &'a AtomicBool,
 }
 
@@ -84,37 +88,71 @@ impl Campaign<'_> {
             }
         }
         observer.entry(&Entry::Draw(draw), self.past.is_empty())?;
-        let runner =
-            Runner { program: self.build(&sites, observer)?, root, work: self.tree.work(), stop: self.stop };
+        self.build(&sites, observer)?;
+        let baselines = self.run_baselines(&mut past, observer)?;
 
-        observer.stage("running the scenarios and seeds without mutants");
-        let mut baselines = Vec::new();
-        for subject in scenarios(&runner.root)?.into_iter().chain((1..=self.plan.seeds).map(Subject::Seed)) {
-            let (baseline, is_new) = match past.next() {
-                Some(Entry::Baseline(known)) if known.subject == subject => (known.clone(), false),
-                Some(_) => return Err(out_of_order()),
-                None => (runner.baseline(subject)?, true),
-            };
-            observer.entry(&Entry::Baseline(baseline.clone()), is_new)?;
-            baselines.push(baseline);
+        observer.stage("testing the mutants");
+        let mut tested = 0;
+        for (site, entry) in sites.iter().zip(past) {
+            if !matches!(entry, Entry::Mutant(known) if known.name == site.name) {
+                return Err(out_of_order());
+            }
+            observer.entry(entry, false)?;
+            tested += 1;
         }
+        let test = |place, job| {
+            let index = tested + place;
+            Verdict::of(
+                &self.runner(job),
+                (index, sites[index]),
+                index < drawn,
+                &baselines,
+                self.plan.runs_max,
+            )
+        };
+        in_order(sites.len() - tested, self.jobs, &test, &mut |_, verdict| {
+            observer.entry(&Entry::Mutant(verdict?), true)
+        })
+    }
+
+    /// Runs every scenario and seed without a mutant, except those whose results are next in `past`.
+    fn run_baselines(
+        &self,
+        past: &mut Iter<'_, Entry>,
+        observer: &mut dyn Observer,
+    ) -> Result<Vec<Baseline>, Ended> {
+        observer.stage("running the scenarios and seeds without mutants");
+        let mut subjects = scenarios(&self.tree.copied())?;
+        subjects.extend((1..=self.plan.seeds).map(Subject::Seed));
+        let mut baselines = Vec::new();
+        for (subject, entry) in subjects.iter().zip(past) {
+            match entry {
+                Entry::Baseline(known) if known.subject == *subject => baselines.push(known.clone()),
+                _ => return Err(out_of_order()),
+            }
+            observer.entry(entry, false)?;
+        }
+        let missing = &subjects[baselines.len()..];
+        let run = |place: usize, job| self.runner(job).baseline(missing[place].clone());
+        in_order(missing.len(), self.jobs, &run, &mut |_, baseline| {
+            let baseline = baseline?;
+            baselines.push(baseline.clone());
+            observer.entry(&Entry::Baseline(baseline), true)
+        })?;
         if baselines.iter().all(|baseline| baseline.failure.is_some()) {
             return Err(Ended::Failed("every run fails even without a mutant".to_owned()));
         }
+        Ok(baselines)
+    }
 
-        observer.stage("testing the mutants");
-        for (index, site) in sites.into_iter().enumerate() {
-            let (verdict, is_new) = match past.next() {
-                Some(Entry::Mutant(known)) if known.name == site.name => (known.clone(), false),
-                Some(_) => return Err(out_of_order()),
-                None => (
-                    Verdict::of(&runner, (index, site), index < drawn, &baselines, self.plan.runs_max)?,
-                    true,
-                ),
-            };
-            observer.entry(&Entry::Mutant(verdict), is_new)?;
+    fn runner(&self, job: usize) -> Runner<'_> {
+        Runner {
+            program: self.program(),
+            root: self.tree.copied(),
+            work: self.tree.work(),
+            job,
+            stop: self.stop,
         }
-        Ok(())
     }
 
     /// Returns the path of the binary, in which `CHRONON_MUTANT` selects a mutant.
@@ -135,13 +173,13 @@ impl Campaign<'_> {
     }
 
     /// Builds the binary, unless the last one was built from the same tree and sites.
-    fn build(&self, sites: &[&Site], observer: &mut dyn Observer) -> Result<PathBuf, Ended> {
+    fn build(&self, sites: &[&Site], observer: &mut dyn Observer) -> Result<(), Ended> {
         let (program, stamp_file) = (self.program(), self.program().with_extension("stamp"));
         let failed = |error| Ended::Failed(format!("{}: {error}", program.display()));
         let texts = instrumented(&self.tree.copied(), sites).map_err(Ended::Failed)?;
         let stamp = blake3::hash(format!("{} {texts:?}", self.tree.hash()).as_bytes()).to_string();
         match fs::read_to_string(&stamp_file) {
-            Ok(built) if built == stamp && program.exists() => return Ok(program),
+            Ok(built) if built == stamp && program.exists() => return Ok(()),
             Ok(_) => fs::remove_file(&stamp_file).map_err(failed)?,
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => return Err(failed(error)),
@@ -149,8 +187,7 @@ impl Campaign<'_> {
         observer.stage("building the simulator with all mutants");
         let built = self.tree.build_as(Profile::Once, &texts, self.stop)?;
         let built = built.map_err(|what| Ended::Failed(format!("the mutants do not build: {what}")))?;
-        fs::copy(built, &program).and_then(|_| fs::write(&stamp_file, stamp)).map_err(failed)?;
-        Ok(program)
+        fs::copy(built, &program).and_then(|_| fs::write(&stamp_file, stamp)).map_err(failed)
     }
 }
 

@@ -57,6 +57,8 @@ pub(super) struct Runner<'a> {
     pub root: PathBuf,
     /// The folder for the output of a run.
     pub work: &'a Path,
+    /// The number of the thread, which has output files of its own.
+    pub job: usize,
     pub stop: &'a AtomicBool,
 }
 
@@ -105,7 +107,8 @@ impl Runner<'_> {
         (variable, value): (&str, &str),
         secs_max: u64,
     ) -> Result<Output, Ended> {
-        let (out, log) = (self.work.join("blind-run.jsonl"), self.work.join("blind-run.log"));
+        let out = self.work.join(format!("blind-run-{}.jsonl", self.job));
+        let log = out.with_extension("log");
         let failed = |path: &Path, error| Ended::Failed(format!("{}: {error}", path.display()));
         let create = |path| File::create(path).map_err(|error| failed(path, error));
         let read = |path| fs::read_to_string(path).map_err(|error| failed(path, error));

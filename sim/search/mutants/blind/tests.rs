@@ -177,8 +177,13 @@ fn only_passing_runs_that_reach_a_mutant_are_tried_and_three_queues_take_turns()
 fn a_verdict_tells_failures_limits_survivors_and_unreached_mutants_apart() {
     let (root, sites) = tree(&[(CORE, "fn f() { g(); }")]);
     let (program, stop) = (root.path().join("program"), AtomicBool::new(false));
-    let runner =
-        Runner { program: program.clone(), root: root.path().to_owned(), work: root.path(), stop: &stop };
+    let runner = Runner {
+        program: program.clone(),
+        root: root.path().to_owned(),
+        work: root.path(),
+        job: 0,
+        stop: &stop,
+    };
     let runs = [1, 2, 3].map(|seed| baseline(Subject::Seed(seed), seed, &[(0, 1)]));
     let judge = |script: &str, index| {
         fs::write(&program, format!("#!/bin/sh\n{script}\n")).expect("a file");
