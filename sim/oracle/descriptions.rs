@@ -259,6 +259,10 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
          yet to read",
     ),
     (
+        "LimitsExact",
+        "a call at a documented limit succeeds, and a call one step beyond it is refused for good",
+    ),
+    (
         "RebuildServes",
         "after a rebuild, each new event arrives once under a new number and a higher token, whatever the groups have \
          lost; before it, answers name exactly the partitions that are down",

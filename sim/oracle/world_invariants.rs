@@ -51,6 +51,7 @@ pub(crate) const OF_THE_WORLD: &[&str] = &[
     "LateEndRefused",
     "LeaseFresh",
     "LimitsDivided",
+    "LimitsExact",
     "LoadKept",
     "LoansHold",
     "LogCost",

@@ -9,6 +9,7 @@ mod cluster;
 mod kafka_habits;
 mod kafka_records;
 mod late_group;
+mod limits;
 mod lost_majority;
 mod partial_outage;
 mod rebuild;
@@ -20,9 +21,22 @@ mod wrong_boot;
 use self::cluster::Cluster;
 use super::Violation;
 
-/// Runs one of the drills, and returns the invariant that it has checked.
-pub(crate) fn run(seed: u64) -> Result<&'static str, Violation> {
-    let (invariant, result) = match seed % 5 {
+/// The invariant of a drill, and what it has expected in vain.
+type Outcome = (&'static str, Result<(), String>);
+
+/// Runs the drills of this seed, and returns the invariants that they have checked.
+pub(crate) fn run(seed: u64) -> Result<Vec<&'static str>, Violation> {
+    let limits = seed.is_multiple_of(LIMITS_EVERY).then(|| ("LimitsExact", limits::run(seed)));
+    let judge = |(invariant, result): Outcome| {
+        result
+            .map(|()| invariant)
+            .map_err(|what| Violation::new(invariant, format!("in a drill, expected {what}")))
+    };
+    [disaster(seed)].into_iter().chain(limits).map(judge).collect()
+}
+
+fn disaster(seed: u64) -> Outcome {
+    match seed % 5 {
         0 => ("RebuildKeeps", rebuild::run(&mut Cluster::new(seed, &[3, 3, 4, 5], &["catalog"]))),
         1 if seed.is_multiple_of(2) => ("WebhooksApart", webhook_owners::run(seed)),
         1 => ("JumpWaits", clocks::run(&mut Cluster::new(seed, &[1, 3], &["catalog"]))),
@@ -35,11 +49,11 @@ pub(crate) fn run(seed: u64) -> Result<&'static str, Violation> {
         3 if seed % 20 == 18 => ("KafkaHabitsHold", kafka_habits::run(seed)),
         4 if seed % 2 == 1 => ("OutageNamed", partial_outage::run(seed)),
         _ => ("RebuildServes", lost_majority::run(seed)),
-    };
-    result
-        .map(|()| invariant)
-        .map_err(|what| Violation::new(invariant, format!("in a drill, expected {what}")))
+    }
 }
+
+/// The drill of limits makes the same calls in each seed, so few seeds need it.
+const LIMITS_EVERY: u64 = 7;
 
 #[cfg(test)]
 mod tests {

@@ -194,16 +194,19 @@ impl Site {
         &mut self,
         request: &C,
     ) -> Result<Result<C::Reply, Refused>, String> {
+        let result = self.decided_request(&request.clone().into())?;
+        Ok(result.map(|response| C::reply(response).expect("a reply fits its call")))
+    }
+
+    /// Like [`Self::decided`], for a call of any type.
+    pub(super) fn decided_request(&mut self, request: &Request) -> Result<Result<Response, Refused>, String> {
         let deadline_ns = self.cluster.true_time_ns() + RECOVERY_NS;
         loop {
             match self.try_call(request.clone(), 10 * SECOND).0 {
-                Ok(response) => return Ok(Ok(C::reply(response).expect("a reply fits its call"))),
+                Ok(response) => return Ok(Ok(response)),
                 Err(refusal) if refusal.retry() == Retry::Never => return Ok(Err(refusal)),
                 Err(refusal) if self.cluster.true_time_ns() > deadline_ns => {
-                    return Err(format!(
-                        "{} to be served, but got: {refusal}",
-                        request.clone().into().name()
-                    ));
+                    return Err(format!("{} to be served, but got: {refusal}", request.name()));
                 }
                 Err(_) => self.run_for(200 * MILLISECOND),
             }

@@ -365,7 +365,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         if self.config.broker.as_ref().is_some_and(|setup| setup.mixes > 0) {
             match drills::run(self.config.seed) {
-                Ok(invariant) => brokers.users.history.findings.counts.add(invariant, 1),
+                Ok(invariants) => {
+                    let counts = &mut brokers.users.history.findings.counts;
+                    invariants.into_iter().for_each(|invariant| counts.add(invariant, 1));
+                }
                 Err(violation) => return self.oracles.report(violation),
             }
         }
