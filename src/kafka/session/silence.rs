@@ -1,4 +1,4 @@
-//! How long a client may be silent before the node closes its connection.
+//! Limits the time for which a client may be silent before the node closes its connection.
 //!
 //! librdkafka 2.16 bootstraps again when it has seen every node down. It then waits without end for a group
 //! coordinator that it has discarded, in `send_offsets_to_transaction`. It looks for another only when one of its
