@@ -9,7 +9,7 @@ use std::cell::Cell;
 use std::convert::Infallible;
 use std::future::ready;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use chronon_frontend::host::{Client, Socket};
@@ -24,7 +24,7 @@ use crate::apis::{self, Commits};
 use crate::errors::Close;
 use crate::produce::Lanes;
 use crate::sasl::Sasl;
-use crate::session::{Lease, Node, Session, Silence};
+use crate::session::{Lease, Node, Session, Silence, WAKE_TIMEOUT};
 use crate::wire::{Checked, FRAME_BYTES_MAX, Request};
 
 /// The frame that answers a request. It is empty for a Produce with `acks=0`.
@@ -81,6 +81,7 @@ pub(crate) async fn serve(
         close = read => close,
         written = write(&session, &mut output, queued) => written.err().or(last.take()).expect("the reader has stopped"),
         Err(close) = expect_admission(&session, &activity) => close,
+        Err(close) = expect_request(&session) => close,
         () = session.hangup.notified() => Close::Stalled,
     };
     // Closing with unread data would reset the connection, and the client could lose its last answers.
@@ -97,6 +98,20 @@ pub(crate) async fn serve(
 async fn expect_admission(session: &Session, activity: &Activity) -> Result<(), Close> {
     sleep(ADMISSION_TIMEOUT).await;
     if activity.was_used() { session.admit().await } else { Err(Close::Idle) }
+}
+
+/// Fails if librdkafka has only greeted the node, and may need the end of this connection to go on.
+async fn expect_request(session: &Session) -> Result<(), Close> {
+    sleep(WAKE_TIMEOUT).await;
+    let is_silent = || session.silence.get() == Silence::AfterGreeting;
+    if is_silent() {
+        // This notes a change of the coordinator.
+        let is_in_doubt = apis::nodes(session).await.is_err();
+        if is_silent() && (is_in_doubt || session.node.waits.borrow_mut().may_have_one(Instant::now())) {
+            return Err(Close::Idle);
+        }
+    }
+    Ok(())
 }
 
 async fn write(

@@ -1,6 +1,6 @@
 //! The Kafka thread, which accepts and serves all connections.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::TcpListener;
@@ -74,7 +74,7 @@ pub fn start_with_listeners(
             host: Host::of(serving),
             cluster: options.cluster,
             metrics: metrics.clone(),
-            first_greeting: OnceCell::new(),
+            waits: RefCell::default(),
         };
         ports.push((node, options));
     }

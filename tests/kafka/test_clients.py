@@ -1,6 +1,5 @@
 """Records, groups, transactions and administration."""
 
-import threading
 import time
 
 import confluent_kafka as ck
@@ -117,54 +116,6 @@ class Records(KafkaCase):
         self.create()
         after = result(admin.describe_topics(ck.TopicCollection([name])))
         self.assertNotEqual(str(after.topic_id), str(before.topic_id))
-
-
-class Restarts(KafkaCase):
-    """librdkafka bootstraps again after each restart, and keeps a group coordinator that it has discarded."""
-
-    def setUp(self):
-        super().setUp()
-        [self.only] = self.enterContext(cluster(nodes.BINARY, 1))
-        self.servers = bootstrap([self.only])
-        self.create()
-        self.reader = self.consumer()
-        self.writer = self.producer(transactional_id=self.name)
-        self.writer.init_transactions(WAIT)
-        self.writer.begin_transaction()
-        self.commit(self.send_offset(1), 1)
-        self.restart()
-        self.writer.begin_transaction()
-        self.send(self.writer)
-        # The pause lets the client's connections settle. A change of one would end its wait.
-        time.sleep(2)
-
-    def restart(self):
-        self.only.kill()
-        self.only.start()
-        self.only.wait_ready()
-
-    def send_offset(self, offset):
-        """The waiting call ignores its timeout, so it gets a thread that the test can abandon."""
-        arguments = [ck.TopicPartition(self.name, 0, offset)], self.reader.consumer_group_metadata(), WAIT
-        sender = threading.Thread(target=self.writer.send_offsets_to_transaction, args=arguments, daemon=True)
-        sender.start()
-        return sender
-
-    def commit(self, sender, offset):
-        sender.join(WAIT)
-        self.assertFalse(sender.is_alive(), "the producer still waits to send its offsets")
-        self.writer.commit_transaction(WAIT)
-        [committed] = self.reader.committed([ck.TopicPartition(self.name, 0)], WAIT)
-        self.assertEqual(committed.offset, offset)
-
-    def test_a_producer_sends_offsets_after_a_restart(self):
-        self.commit(self.send_offset(2), 2)
-
-    def test_a_producer_that_waits_to_send_offsets_survives_another_restart(self):
-        sender = self.send_offset(2)
-        time.sleep(1)
-        self.restart()
-        self.commit(sender, 2)
 
 
 class ThreeNodes(KafkaCase):

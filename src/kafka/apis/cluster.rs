@@ -26,8 +26,7 @@ pub(super) fn versions(session: &Session, head: &Head, request: &ApiVersionsRequ
     let (software, version) =
         (request.client_software_name.as_str(), request.client_software_version.as_str());
     tracing::debug!(peer = %session.peer, software, version, "a Kafka client has connected");
-    let served = session.node.first_greeting.get_or_init(Instant::now).elapsed();
-    session.silence.set(Silence::greeted(software, version, served));
+    session.silence.set(Silence::greeted(software, version));
     let apis = APIS.iter().map(|api| {
         ApiVersion::default()
             .with_api_key(api.key as i16)
@@ -151,14 +150,12 @@ pub(super) async fn routes(session: &Session, topic: &str) -> Result<LogRoutes, 
     Family::Admin.flatten(reply.map(|mut directory| directory.topics.remove(0).1))
 }
 
-pub(super) async fn nodes(session: &Session) -> Result<LogDirectory, Refused> {
-    session
-        .call(DescribeLogs {
-            listener: session.node.listener.clone(),
-            topics: Some(Vec::new()),
-            creates: false,
-        })
-        .await
+pub(crate) async fn nodes(session: &Session) -> Result<LogDirectory, Refused> {
+    let call =
+        DescribeLogs { listener: session.node.listener.clone(), topics: Some(Vec::new()), creates: false };
+    let directory = session.call(call).await?;
+    session.node.waits.borrow_mut().note_coordinator(directory.coordinator, Instant::now());
+    Ok(directory)
 }
 
 /// Clients ask every node for a list and join the answers, so only the node that Metadata prefers lists anything.

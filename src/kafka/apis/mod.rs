@@ -22,6 +22,7 @@ use kafka_protocol::messages::{DescribeAclsResponse, ListPartitionReassignmentsR
 use crate::errors::Close;
 use crate::session::Session;
 use crate::wire::{Head, Request};
+pub(crate) use cluster::nodes;
 pub(crate) use commits::Commits;
 pub(crate) use share_records::renew_leases;
 

@@ -21,7 +21,7 @@ use super::commits::committed;
 use super::membership::{member, span};
 use crate::errors::{Close, Code};
 use crate::ids;
-use crate::session::{Session, Silence};
+use crate::session::Session;
 
 type Reply<T> = Result<Verdict<T>, Refused>;
 
@@ -30,6 +30,9 @@ pub(super) async fn init(
     version: i16,
     request: InitProducerIdRequest,
 ) -> Result<InitProducerIdResponse, Close> {
+    if let Some(transactional_id) = &request.transactional_id {
+        session.finish_offsets(transactional_id);
+    }
     let call = InitProducer {
         transactional_id: request.transactional_id.as_ref().map(|id| id.to_string()),
         timeout: span(request.transaction_timeout_ms),
@@ -75,7 +78,7 @@ pub(super) async fn add_offsets(
     let producer = (request.producer_id.0, request.producer_epoch);
     let reply = add(session, &request.transactional_id, producer, Vec::new()).await;
     if matches!(reply, Ok(Ok(()))) {
-        session.silence.update(Silence::added_offsets);
+        session.await_offsets(&request.transactional_id);
     }
     Ok(AddOffsetsToTxnResponse::default().with_error_code(code_of(
         TransactionApi::AddOffsets,
@@ -89,7 +92,7 @@ pub(super) async fn stage_offsets(
     version: i16,
     request: TxnOffsetCommitRequest,
 ) -> Result<TxnOffsetCommitResponse, Close> {
-    session.silence.update(Silence::finished_offsets);
+    session.finish_offsets(&request.transactional_id);
     let offsets = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|of| {
             let offset =
@@ -124,7 +127,7 @@ pub(super) async fn end(
     version: i16,
     request: EndTxnRequest,
 ) -> Result<EndTxnResponse, Close> {
-    session.silence.update(Silence::finished_offsets);
+    session.finish_offsets(&request.transactional_id);
     let call = EndKafkaTransaction {
         transactional_id: request.transactional_id.to_string(),
         producer: (request.producer_id.0, request.producer_epoch),

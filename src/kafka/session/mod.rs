@@ -3,7 +3,7 @@
 mod memory;
 mod silence;
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -23,7 +23,7 @@ use uuid::Uuid;
 
 use crate::errors::Close;
 pub(crate) use memory::{Lease, Memory};
-pub(crate) use silence::Silence;
+pub(crate) use silence::{Silence, WAKE_TIMEOUT, Waits};
 
 /// The state that all connections of a listener share.
 pub(crate) struct Node {
@@ -32,7 +32,7 @@ pub(crate) struct Node {
     pub host: Host,
     pub cluster: ClusterId,
     pub metrics: Metrics,
-    pub first_greeting: OnceCell<Instant>,
+    pub waits: RefCell<Waits>,
 }
 
 pub(crate) struct Session {
@@ -114,6 +114,19 @@ impl Session {
                 }
             }
         }
+    }
+
+    /// The client has added offsets to its transaction, and must send them next.
+    pub(crate) fn await_offsets(&self, transactional_id: &str) {
+        self.silence.update(Silence::added_offsets);
+        if self.silence.get() == Silence::BeforeOffsets {
+            self.node.waits.borrow_mut().begin(transactional_id, Instant::now());
+        }
+    }
+
+    pub(crate) fn finish_offsets(&self, transactional_id: &str) {
+        self.silence.update(Silence::finished_offsets);
+        self.node.waits.borrow_mut().end(transactional_id);
     }
 
     pub(crate) fn take_throttle_ms(&self) -> i32 {
