@@ -36,6 +36,11 @@ impl Engine {
         self.running()?.entries_to_compact()
     }
 
+    /// Returns the size of a group's current snapshot.
+    pub(crate) fn snapshot_bytes(&self, group: GroupId) -> u64 {
+        self.running().map_or(0, |running| running.snapshot_bytes(group))
+    }
+
     /// Returns true if the journal has hardly grown for some seconds.
     pub(crate) fn is_calm(&self) -> bool {
         self.running().is_some_and(Running::is_calm)

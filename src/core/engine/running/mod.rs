@@ -334,6 +334,11 @@ impl Running {
         meta.map_or(Op::GENESIS, |meta| meta.name.op)
     }
 
+    pub(in crate::engine) fn snapshot_bytes(&self, group: GroupId) -> u64 {
+        let meta = self.manifest.body().snapshots.iter().find(|meta| meta.group == group);
+        meta.map_or(0, |meta| meta.name.bytes)
+    }
+
     fn take_done(
         &mut self,
         done: &DiskDone,

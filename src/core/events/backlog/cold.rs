@@ -13,6 +13,8 @@ use crate::types::{TimeReset, Timestamp, usize_of};
 pub(in crate::events) struct ColdEvents {
     /// By [`Stage`].
     seqs: [IntervalSet; 2],
+    /// Those that have expired. A grant passes over them.
+    expired: IntervalSet,
     /// The first event of each stage.
     firsts: [Option<(u64, Ready)>; 2],
     bytes: u64,
@@ -38,6 +40,7 @@ pub(in crate::events) enum ColdPart {
     Mark { page: u64, at: Timestamp },
     Expiries(Page),
     Bytes(u64),
+    Expired(SavedStretch),
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
@@ -47,6 +50,7 @@ pub(in crate::events) enum ColdPartKey {
     Mark(u64),
     Expiries(Option<Queued>),
     Bytes,
+    Expired(u64),
 }
 
 impl Stage {
@@ -66,7 +70,7 @@ impl ColdPart {
         match self {
             Self::Mark { at, .. } => reset.clamp(at),
             Self::Expiries(page) => page.change_times(|at| Ready::reset_expiry(at, reset)),
-            Self::Events { .. } | Self::Bytes(_) => {}
+            Self::Events { .. } | Self::Bytes(_) | Self::Expired(_) => {}
         }
     }
 
@@ -76,6 +80,7 @@ impl ColdPart {
             Self::Mark { page, .. } => ColdPartKey::Mark(*page),
             Self::Expiries(page) => ColdPartKey::Expiries(page.last()),
             Self::Bytes(_) => ColdPartKey::Bytes,
+            Self::Expired(seqs) => ColdPartKey::Expired(seqs.last()),
         }
     }
 }
@@ -83,6 +88,10 @@ impl ColdPart {
 impl ColdEvents {
     pub(in crate::events) fn is_empty(&self) -> bool {
         self.marks.is_empty()
+    }
+
+    pub(in crate::events) fn has_expired(&self) -> bool {
+        !self.expired.is_empty()
     }
 
     pub(super) fn len(&self) -> u64 {
@@ -160,9 +169,11 @@ impl ColdEvents {
         // Returns the last number that a section has written, or `None` if the section has ended.
         let resume = move |key_of: &dyn Fn(u64) -> ColdPartKey| match after {
             Some(key) if key >= key_of(u64::MAX) => None,
-            Some(key @ (ColdPartKey::Events { last: number, .. } | ColdPartKey::Mark(number))) => {
-                Some((key == key_of(number)).then_some(number))
-            }
+            Some(
+                key @ (ColdPartKey::Events { last: number, .. }
+                | ColdPartKey::Mark(number)
+                | ColdPartKey::Expired(number)),
+            ) => Some((key == key_of(number)).then_some(number)),
             _ => Some(None),
         };
         let events = Stage::ALL.into_iter().flat_map(move |stage| {
@@ -174,12 +185,14 @@ impl ColdEvents {
         let marks =
             marks.flat_map(|last| self.marks.range(last.as_ref().map_or(Bound::Unbounded, Bound::Excluded)));
         let last_expiry = if let Some(ColdPartKey::Expiries(last)) = after { last } else { None };
-        let has_bytes = !self.is_empty() && after != Some(ColdPartKey::Bytes);
+        let has_bytes = !self.is_empty() && after < Some(ColdPartKey::Bytes);
         let expiries = has_bytes.then(|| self.expiries.saved(last_expiry)).into_iter().flatten();
+        let expired = resume(&ColdPartKey::Expired).into_iter().flat_map(|last| self.expired.stretches(last));
         events
             .chain(marks.map(|(page, at)| ColdPart::Mark { page: *page, at: *at }))
             .chain(expiries.map(ColdPart::Expiries))
             .chain(has_bytes.then_some(ColdPart::Bytes(self.bytes)))
+            .chain(expired.map(|stretch| ColdPart::Expired(SavedStretch::of(stretch))))
             .map(|part| (part.key(), part))
     }
 }
@@ -190,6 +203,9 @@ impl Backlog {
         let ready = self.events.remove(seq).expect("only an event in memory is evicted");
         let cold = &mut self.cold;
         cold.seqs[Stage::of(&ready).index()].insert(seq);
+        if ready.expired {
+            cold.expired.insert(seq);
+        }
         cold.bytes += u64::from(ready.record.bytes);
         if !cold.marks.contains_key(&(seq / PAGE_EVENTS)) {
             cold.marks.insert(seq / PAGE_EVENTS, ready.at);
@@ -201,6 +217,9 @@ impl Backlog {
         let cold = &mut self.cold;
         let was_cold = cold.seqs[Stage::of(&ready).index()].remove(seq);
         assert!(was_cold, "event {seq} is either in memory or on disk");
+        if ready.expired {
+            cold.expired.remove(seq);
+        }
         cold.bytes -= u64::from(ready.record.bytes);
         let page = seqs_of(seq / PAGE_EVENTS);
         if cold.next(*page.start()).is_none_or(|next| !page.contains(&next)) {
@@ -219,6 +238,15 @@ impl Backlog {
     pub(in crate::events) fn lacks(&self, stage: Stage, from: u64, count: u64) -> bool {
         let Some(cold) = self.cold.next_of(stage, from) else { return false };
         !self.events.has_at_least(count, from..cold)
+    }
+
+    /// Returns the events that a walk from `from` may pass, if it takes `count` and passes over up to `most` expired ones.
+    pub(in crate::events) fn with_expired(&self, from: u64, count: u64, most: u64) -> u64 {
+        if count == 0 {
+            return 0;
+        }
+        let cold_count = self.cold.expired.measure(from..=u64::MAX, most).map_or(0, |(found, _)| found);
+        count + most.min(cold_count + self.events.count_expired(from, count, most))
     }
 
     /// Returns the sequence number that follows the first `count` events in memory from `from` on.
@@ -255,6 +283,7 @@ impl Backlog {
                 }
             }
             ColdPart::Mark { page, at } => _ = self.cold.marks.insert(page, at),
+            ColdPart::Expired(seqs) => seqs.restore(&mut self.cold.expired),
             ColdPart::Expiries(page) => self.cold.expiries.restore(page),
             ColdPart::Bytes(bytes) => {
                 self.cold.bytes = bytes;

@@ -95,7 +95,7 @@ impl Backlog {
         ready
     }
 
-    /// Like [`Self::get`], for a caller that needs only events which never move to disk.
+    /// Like [`Self::get`], but an event on disk counts as missing.
     #[inline]
     pub(in crate::events) fn get_in_memory(&self, seq: u64) -> Option<Ready> {
         self.events.get(seq)

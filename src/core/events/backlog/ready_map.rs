@@ -79,6 +79,21 @@ impl ReadyMap {
         })
     }
 
+    /// Counts the expired events from `from` on, in the pages that it takes to find `others` more or `most` of them.
+    pub(super) fn count_expired(&self, from: u64, others: u64, most: u64) -> u64 {
+        let mut expired_count = 0;
+        let mut other_count = 0;
+        for (number, page) in self.pages.range(Bound::Included(&(from / PLACES))) {
+            if other_count >= others || expired_count >= most {
+                break;
+            }
+            let ahead = page.present & u64::MAX << from.saturating_sub(number * PLACES);
+            expired_count += u64::from((ahead & page.expired).count_ones());
+            other_count += u64::from((ahead & !page.expired).count_ones());
+        }
+        expired_count
+    }
+
     /// Returns true if the range has `count` events or more.
     pub(super) fn has_at_least(&self, count: u64, seqs: Range<u64>) -> bool {
         let pages = self.pages.range(Bound::Included(&(seqs.start / PLACES)));

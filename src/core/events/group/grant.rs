@@ -341,4 +341,4 @@ impl Group {
 }
 
 /// The maximum number of events that one log entry grants or queues behind their keys.
-pub(super) const STEPS_MAX: u32 = 4096;
+pub(in crate::events) const STEPS_MAX: u32 = 4096;

@@ -38,6 +38,7 @@ use core::ops::{Bound, Range};
 use attempts::Success;
 pub use attempts::{ATTEMPT_REASON_BYTES_MAX, ATTEMPTS_KEPT, AttemptOutcome, DeliveryAttempt};
 pub(in crate::events) use cold::{DeliveryRow, Endings};
+pub(in crate::events) use grant::STEPS_MAX;
 pub(in crate::events) use jobs::JobNews;
 use late::Overdue;
 pub(in crate::events) use lifecycle::Retirement;

@@ -1,23 +1,26 @@
 //! Moves a partition's retained events between memory and runs, each with its id, its options and its deliveries.
 //!
-//! These stay in memory, because other state refers to them: events with an open delivery, expired events, singletons,
-//! and events that share their id with another. So do the events that the next entry would admit again, or else the
+//! These stay in memory, because other state refers to them: events with an open delivery, singletons, and events that
+//! share their id with another. So do the events that the next entry would admit again, or else the
 //! renewals of an idle consumer would move them back and forth for ever.
+//!
+//! The id of an event that has expired unprocessed is finished, and may be forgotten before the event. So it has a row of
+//! its own. That row leaves memory only after the event's, and the two return together.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::ops::Range;
 
 use super::Partition;
-use super::cold::{OWN_ROW, lane_of, name_tag};
+use super::cold::{FINISHED, OWN_ROW, finished_key, lane_of, name_tag};
 use super::cold_rows::{Holder, RetainedRow};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::backlog::{Ready, Stage};
-use crate::events::group::{Endings, Group, GroupKey};
+use crate::events::group::{Endings, Group, GroupKey, STEPS_MAX};
 use crate::events::ids::Fate;
 use crate::events::job_state::Lanes;
 use crate::events::seqs::{PackedQueue, Queued};
-use crate::kernel::runs::{Row, RowBatch, RowKey};
+use crate::kernel::runs::{Needs, Row, RowBatch, RowKey};
 
 impl Partition {
     /// `ahead` is the window of retention.
@@ -140,7 +143,8 @@ impl Partition {
         };
         // The key has the last sequence number and the first offset, and both count up within a row.
         let last = listed.key.position;
-        let follower_count = self.backlog.get_in_memory(last)?.record.offset.checked_sub(listed.key.id)?;
+        let last_offset = self.backlog.get_in_memory(last)?.record.offset;
+        let follower_count = last_offset.checked_sub(RetainedRow::first_offset(listed.key))?;
         let mut row = row_of(last.checked_sub(follower_count)?)?;
         for seq in row.seq + 1..=last {
             if !row.absorb(&row_of(seq)?) {
@@ -150,6 +154,24 @@ impl Partition {
         let mut value = Vec::with_capacity(listed.value.len());
         row.put(&self.cold.resets, &mut value);
         (value == listed.value).then_some(row)
+    }
+
+    /// Declares the finished ids of a row's events.
+    pub(super) fn declare_finished_ids(&self, stage: Stage, row: Row<'_>, needs: &mut Needs) {
+        if !RetainedRow::may_have_finished_ids(row.key) {
+            return;
+        }
+        let retained = RetainedRow::of(stage, row.key, row.value, &self.cold.resets).expect(OWN_ROW);
+        let offsets = retained.events().map(|(_, ready)| ready.record.offset);
+        for offset in offsets.filter(|offset| self.ids.finished_name(*offset).is_none()) {
+            needs.row(self.table_id(), FINISHED, finished_key(offset));
+        }
+    }
+
+    /// Returns the most retained events that a group's grants look at, if it gains `credits`. A group that is younger
+    /// than an expiry learns of it only when it gets there.
+    pub(in crate::events) fn grant_window(&self, group: &Group, credits: u64, sorts: bool) -> u64 {
+        self.backlog.with_expired(group.head.next, group.reach(credits, sorts), STEPS_MAX.into())
     }
 
     fn granting_groups(&self) -> impl Iterator<Item = &Group> {
@@ -167,9 +189,9 @@ impl Partition {
     /// Returns the windows that any entry for this partition may declare, even one that changes nothing.
     fn standing_windows(&self, ahead: u64) -> Vec<Range<u64>> {
         let sorts = self.jobs.head.lanes != Lanes::Unused;
-        let of_groups = self
-            .granting_groups()
-            .map(|group| (group.head.next, group.reach(group.gain(0, group.credits() + 1), sorts)));
+        let of_groups = self.granting_groups().map(|group| {
+            (group.head.next, self.grant_window(group, group.gain(0, group.credits() + 1), sorts))
+        });
         let is_near_limit = self.config.retain_bytes.is_some_and(|most| self.bytes_after_an_entry() > most);
         let walks = of_groups.chain(is_near_limit.then_some((0, ahead)));
         walks.map(|(from, count)| from..self.backlog.end_of_first(count, from)).collect()
@@ -184,8 +206,7 @@ impl Partition {
     fn retained_row(&self, seq: u64, ready: Ready) -> Option<RetainedRow> {
         let record = ready.record;
         let job = self.jobs.of(seq);
-        let is_pinned = ready.expired
-            || job.is_some_and(|job| job.terms().singleton.is_some())
+        let is_pinned = job.is_some_and(|job| job.terms().singleton.is_some())
             || self.groups.values().any(|group| group.pins(seq))
             || self.ids.duplicates.get(record.name, record.offset).is_some();
         if is_pinned {
@@ -193,6 +214,7 @@ impl Partition {
         }
         let name = self.ids.name_of(record.name, record.offset);
         let holder = name.and_then(|name| Some(Holder { name, named: *self.ids.get(name)? }));
+        let holder = holder.filter(|holder| holder.named.fate != Fate::Expired { seq });
         assert!(
             holder.as_ref().is_none_or(|holder| holder.named.fate == Fate::Ready { seq }),
             "the id of the retained event {seq} refers to it"

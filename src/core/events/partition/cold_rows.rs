@@ -35,11 +35,11 @@ pub(super) struct ScheduledRow {
     pub job: Option<Job>,
 }
 
-/// The row of a ready event that has not expired, or of consecutive records of a Kafka batch.
+/// The row of a ready event, or of consecutive records of a Kafka batch.
 pub(super) struct RetainedRow {
     pub seq: u64,
     pub ready: Ready,
-    /// `None` for a Kafka record without a message id, and for an event that has given up its name.
+    /// `None` for a Kafka record without a message id, and for an event whose name is finished or given up.
     pub holder: Option<Holder>,
     pub job: Option<Job>,
     pub deliveries: Vec<DeliveryRow>,
@@ -112,7 +112,13 @@ impl ScheduledRow {
 
 impl RetainedRow {
     pub(super) fn key(&self) -> RowKey {
-        RowKey { position: self.seq + u64_of(self.followers.len()), id: self.ready.record.offset }
+        let mark = if self.ready.expired && self.has_tag_alone() { BESIDE_FINISHED } else { 0 };
+        RowKey { position: self.seq + u64_of(self.followers.len()), id: self.ready.record.offset | mark }
+    }
+
+    /// Returns the offset of the first event of the row with this key.
+    pub(super) fn first_offset(key: RowKey) -> u64 {
+        key.id & !BESIDE_FINISHED
     }
 
     /// Adds the event of another row, and returns true, if it is the next record of the same batch.
@@ -137,6 +143,15 @@ impl RetainedRow {
         core::iter::once((self.seq, self.ready)).chain(followers)
     }
 
+    /// Returns true if the events of the row with this key have expired, and their names may be in other rows.
+    pub(super) fn may_have_finished_ids(key: RowKey) -> bool {
+        key.id & BESIDE_FINISHED != 0
+    }
+
+    fn has_tag_alone(&self) -> bool {
+        self.holder.is_none() && self.ready.record.name != NameTag::default()
+    }
+
     /// Returns true if nothing asks for this event alone: neither a name nor a queue.
     fn is_plain(&self) -> bool {
         self.holder.is_none() && self.job.is_none() && !self.deliveries.iter().any(DeliveryRow::is_queued)
@@ -150,15 +165,16 @@ impl RetainedRow {
     }
 
     pub(super) fn put(&self, resets: Resets<'_>, out: &mut Vec<u8>) {
-        let Ready { record, settled_by, at, expires, .. } = self.ready;
+        let Ready { record, settled_by, at, expires, expired, .. } = self.ready;
         let has_options = self.job.is_some() || !self.deliveries.is_empty();
-        let has_tag = self.holder.is_none() && record.name != NameTag::default();
+        let has_tag = self.has_tag_alone();
         out.push(
             flag(self.holder.is_some(), HAS_NAME)
                 | flag(has_tag, HAS_TAG_ALONE)
                 | flag(record.key != 0, HAS_KEY)
                 | flag(expires.is_some(), HAS_EXPIRY)
                 | flag(!self.followers.is_empty(), HAS_FOLLOWERS)
+                | flag(expired, IS_EXPIRED)
                 | flag(has_options, HAS_OPTIONS),
         );
         if !self.followers.is_empty() {
@@ -192,6 +208,7 @@ impl RetainedRow {
         let follower_count = if flags & HAS_FOLLOWERS != 0 { varint::take(rest)? } else { 0 };
         let followers = (0..follower_count).map(|_| Follower::take(rest)).collect::<Option<_>>()?;
         let seq = key.position.checked_sub(follower_count)?;
+        let offset = Self::first_offset(key);
         let (at, later_resets) = take_time(rest, resets)?;
         let due_ms = (at.as_nanos() / NANOS_PER_MS).wrapping_sub(varint::take(rest)?).cast_signed();
         let lifetime = if flags & HAS_EXPIRY != 0 { Some(varint::take(rest)?) } else { None };
@@ -203,7 +220,7 @@ impl RetainedRow {
             let accepted_at = Timestamp::from_nanos(at.as_nanos().wrapping_sub(varint::take(rest)?));
             let accepted_at = after_resets(accepted_at, later_resets);
             let fate = Fate::Ready { seq };
-            holder = Some(Holder { name, named: Named { offset: key.id, accepted_at, fate } });
+            holder = Some(Holder { name, named: Named { offset, accepted_at, fate } });
             tag = name.tag();
         } else if flags & HAS_TAG_ALONE != 0 {
             tag = take_tag(rest)?;
@@ -218,12 +235,12 @@ impl RetainedRow {
             deliveries.iter_mut().for_each(|delivery| delivery.reset_time(*reset));
         }
         let ready = Ready {
-            record: Record { offset: key.id, due_ms, stored, name: tag, key: key_hash, bytes },
+            record: Record { offset, due_ms, stored, name: tag, key: key_hash, bytes },
             settled_by,
             ended: stage == Stage::Ended,
             at: after_resets(at, later_resets),
             expires,
-            expired: false,
+            expired: flags & IS_EXPIRED != 0,
         };
         Some(Self { seq, ready, holder, job, deliveries, followers })
     }
@@ -323,5 +340,8 @@ const HAS_TAG_ALONE: u8 = 8;
 const HAS_KEY: u8 = 16;
 const HAS_EXPIRY: u8 = 32;
 const HAS_FOLLOWERS: u8 = 64;
+const IS_EXPIRED: u8 = 128;
+/// No two rows may have the same id, so that of an expired event differs from that of its finished name in this bit.
+const BESIDE_FINISHED: u64 = 1 << 62;
 /// No row crosses a multiple of this sequence number.
 pub(in crate::events) const ROW_EVENTS_MAX: u64 = 128;

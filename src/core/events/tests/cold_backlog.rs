@@ -10,9 +10,10 @@ use super::{LEASE, event, nack, name, options};
 use crate::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
 use crate::events::internal::{EventPlace, JobCommand};
 use crate::events::{
-    Carried, Delivery, Disposition, Due, EventsCommand, EventsQuery, EventsView, Expires, ExtendedCommand,
-    FateQuery, FateView, GrantId, GroupOptions, Holder, KeptFrom, LOG_KEPT_MAX, LogCommand, LogId, LogRead,
-    MemberId, Mode, NewEvent, PartitionView, RecordBatch, Settlement, Start, TopicConfig, snapshot,
+    Carried, Delivery, Disposition, Due, EventStatus, EventsCommand, EventsQuery, EventsView, Expires,
+    ExtendedCommand, FateQuery, FateView, GrantId, GroupOptions, Holder, KeptFrom, LOG_KEPT_MAX, LogCommand,
+    LogId, LogRead, MemberId, Mode, NewEvent, PartitionView, RecordBatch, Settlement, Start, TopicConfig,
+    snapshot,
 };
 use crate::kernel::runs::tests::twins::Twins;
 use crate::kernel::runs::{self, Tuning};
@@ -453,6 +454,72 @@ fn the_pages_of_a_log_on_disk_have_each_record_once() {
         from = pages[0].next;
     }
     assert!(seqs.into_iter().eq(0..7008));
+}
+
+#[test]
+fn an_idle_node_freezes_a_table_that_has_runs_unless_few_rows_are_hot() {
+    let tuning = Tuning { hot_rows_max: Some(640), ..Tuning::default() };
+    let mut twins = Twins::with_tuning(Builtin, "events", 0, tuning);
+    twins.execute(&[body(EventsCommand::Open { topic: topic(), config: TopicConfig::default(), id: 1 })]);
+
+    let mut published = 0..;
+    for (count, when_busy, at_rest) in [(500, 500, 500), (200, 0, 0), (10, 10, 10), (1, 11, 0)] {
+        let numbers = published.by_ref().take(count);
+        let events = numbers.map(|number| event(&format!("e{number}"), "", Due::In(9000))).collect();
+        twins.execute(&[body(EventsCommand::Publish { topic: topic(), events })]);
+        twins.build_all();
+        assert_eq!(hot_rows(&twins), when_busy);
+        twins.rest();
+        assert_eq!(hot_rows(&twins), at_rest);
+    }
+    twins.assert_equal_states();
+}
+
+/// Returns a log with 1,000 events on disk, of which all but each tenth have expired.
+fn with_expired_events() -> Twins<Builtin> {
+    let mut twins = with_cold_backlog(TopicConfig { kept_max: LOG_KEPT_MAX, ..TopicConfig::default() }, 0);
+    let events = (0..1000).map(|index| NewEvent {
+        expires: (index % 10 != 0).then_some(Expires::After(50)),
+        ..event(&format!("e{index}"), "", Due::In(0))
+    });
+    twins.execute(&[body(EventsCommand::Publish { topic: topic(), events: events.collect() })]);
+    twins.pass(100);
+    // The ids follow their events.
+    for _ in 0..2 {
+        twins.recount_pins(10);
+        twins.build_all();
+    }
+    twins
+}
+
+#[test]
+fn expired_events_and_their_ids_leave_memory_and_keep_their_fates() {
+    let mut twins = with_expired_events();
+    assert_eq!(hot_rows(&twins), 0);
+
+    let named = BuiltinQuery::fates(&FateQuery::Named { topic: topic(), event: name("e7") });
+    let Some(FateView::Named(found)) = twins.query(&named).fates() else { panic!("another answer") };
+    assert_eq!(found.events[0].statuses.event, EventStatus::Expired);
+    assert!(found.events[0].view.open.is_some(), "the report refers to the retained payload");
+    let kept = EventsQuery::Kept { topic: topic(), group: String::new(), from: KeptFrom::Seq(500) };
+    twins.query(&BuiltinQuery::fates(&FateQuery::Rows(kept)));
+    twins.assert_equal_states();
+}
+
+#[test]
+fn a_group_passes_over_older_expiries_on_disk_without_a_wake_up() {
+    let mut twins = with_expired_events();
+    twins.execute(&[claim("g", options(Mode::Shared), 0)]);
+    twins.build_all();
+
+    for first in (0..300).step_by(30) {
+        twins.execute(&[claim("g", options(Mode::Shared), 3)]);
+        let open = open_deliveries(&mut twins, "g");
+        assert!(open.iter().map(|delivery| delivery.grant.seq).eq([first, first + 10, first + 20]));
+        twins.execute(&[settle("g", &open, &Disposition::Ack)]);
+        twins.build_all();
+    }
+    twins.assert_equal_states();
 }
 
 #[test]

@@ -425,7 +425,7 @@ impl Partition {
             }
             if self.may_grant(effect, group) {
                 let credits = group.gain(effect.new_credits(&group.head.name), finished);
-                walks.push((group.head.next, group.reach(credits, self.may_sort(effect))));
+                walks.push((group.head.next, self.grant_window(group, credits, self.may_sort(effect))));
             }
         }
         let created = effect

@@ -14,6 +14,7 @@ use core::ops::RangeInclusive;
 use super::EventsState;
 use super::agenda::Agenda;
 use super::backlog::Stage;
+use super::ids::{Fate, Named};
 use super::name::NameHash;
 use super::partition::Partition;
 use super::partition::cold::{SCHEDULED, key_of, lane_of, name_tag};
@@ -52,6 +53,10 @@ impl Tiered for EventsState {
         partition.admit_row(row, agenda);
     }
 
+    fn declare_companions(&self, table: u64, row: Row<'_>, needs: &mut Needs) {
+        self.owner_of(table).into_iter().for_each(|partition| partition.declare_companions(row, needs));
+    }
+
     fn follow_table(&mut self, table: u64) {
         self.owner_mut(table).into_iter().for_each(|(partition, _)| partition.follow_table());
     }
@@ -88,6 +93,13 @@ impl Partition {
     fn declare_name(&self, name: NameHash, needs: &mut Needs) {
         if self.ids.cold.names > 0 && self.ids.get(name).is_none() {
             needs.tagged(self.table_id(), name_tag(name), u64::MAX);
+        }
+    }
+
+    /// Declares the event of an id, if that has expired and is still retained.
+    pub(in crate::events) fn declare_expired(&self, named: &Named, needs: &mut Needs) {
+        if let Fate::Expired { seq } = named.fate {
+            self.declare_seqs(core::iter::once(seq), needs);
         }
     }
 

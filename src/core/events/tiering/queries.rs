@@ -77,7 +77,14 @@ impl EventsState {
 
     pub(crate) fn declare_for_fates(&self, query: &FateQuery, needs: &mut Needs) {
         match query {
-            FateQuery::Event { topic, event, .. } => self.declare_event(topic, event, needs),
+            FateQuery::Event { topic, event, offset, .. } => {
+                self.declare_event(topic, event, needs);
+                if let Some(partition) = self.cold_partition(topic)
+                    && let Some(duplicate) = partition.ids.duplicates.get(NameHash::of(event).tag(), *offset)
+                {
+                    partition.declare_expired(duplicate, needs);
+                }
+            }
             FateQuery::Named { topic, event } => {
                 self.declare_event(topic, event, needs);
                 if let Some(partition) = self.cold_partition(topic) {
@@ -173,8 +180,12 @@ impl EventsState {
     }
 
     fn declare_event(&self, topic: &str, event: &EventName, needs: &mut Needs) {
-        if let Some(partition) = self.cold_partition(topic) {
-            partition.declare_name(NameHash::of(event), needs);
+        let Some(partition) = self.cold_partition(topic) else { return };
+        let name = NameHash::of(event);
+        partition.declare_name(name, needs);
+        let duplicates = partition.ids.duplicates.of(name.tag()).take(NAMED_EVENTS_MAX + 1);
+        for named in partition.ids.get(name).into_iter().chain(duplicates) {
+            partition.declare_expired(named, needs);
         }
     }
 

@@ -32,6 +32,7 @@ pub(crate) struct Search {
 enum Stage {
     Declared { needs: Vec<(u64, Need)>, moves_heads: bool },
     Rows { moves_heads: bool },
+    Companions { moves_heads: bool },
     Heads,
     Done,
 }
@@ -93,11 +94,15 @@ impl Search {
                     self.plan_rows(&needs, state, source);
                     Stage::Rows { moves_heads }
                 }
-                Stage::Rows { moves_heads: true } => {
+                Stage::Rows { moves_heads } => {
+                    self.plan_companions(state, source);
+                    Stage::Companions { moves_heads }
+                }
+                Stage::Companions { moves_heads: true } => {
                     self.plan_heads(state);
                     Stage::Heads
                 }
-                Stage::Rows { moves_heads: false } | Stage::Heads | Stage::Done => return true,
+                Stage::Companions { moves_heads: false } | Stage::Heads | Stage::Done => return true,
             };
         }
         false
@@ -154,6 +159,14 @@ impl Search {
                     .push((id, Task::Rows { lane, scan: Scan::new(table.runs.iter(), limits), left: count }));
             }
         }
+    }
+
+    fn plan_companions(&mut self, state: &dyn Tiered, source: &mut Source<'_>) {
+        let mut needs = Needs::default();
+        for (&(id, lane, key), (_, value)) in &self.findings.rows {
+            state.declare_companions(id, Row { lane, key, value }, &mut needs);
+        }
+        self.plan_rows(&needs.list, state, source);
     }
 
     fn plan_heads(&mut self, state: &dyn Tiered) {

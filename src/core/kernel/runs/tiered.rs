@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use super::needs::Needs;
 use super::row::{Row, RowBatch, RowKey};
 use super::run::Run;
 use super::table::ColdTable;
@@ -29,6 +30,10 @@ pub trait Tiered {
 
     /// Puts an evicted row back into memory.
     fn admit(&mut self, table: u64, row: Row<'_>);
+
+    /// Declares the rows that must return to memory together with this one. Their own companions are not asked for.
+    /// The default declares none.
+    fn declare_companions(&self, _table: u64, _row: Row<'_>, _needs: &mut Needs) {}
 
     /// Tells the state that [`ColdTable::first`] may have changed. The default does nothing.
     fn follow_table(&mut self, _table: u64) {}

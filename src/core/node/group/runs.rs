@@ -26,6 +26,8 @@ pub(in crate::node) struct GroupRuns {
     changed: Op,
     /// The size of all changes that it has applied since it started.
     pub written_bytes: u64,
+    /// The size of all entries that it has applied since it started.
+    applied_bytes: u64,
     /// The number by which recent changes have outnumbered the other entries, up to twice [`LEAD_MAX`].
     lead: u32,
     /// States that have been or may become the current snapshot, oldest first.
@@ -50,6 +52,7 @@ struct SnapshotState {
     op: Op,
     oldest_piece: Option<Op>,
     written_bytes: u64,
+    applied_bytes: u64,
 }
 
 /// The rows for the entry after `applied` could not be read.
@@ -90,6 +93,21 @@ impl GroupRuns {
     pub(in crate::node) fn awaits_snapshot(&self) -> bool {
         let saved_bytes = self.snapshots.front().map_or(0, |state| state.written_bytes);
         self.builder.space != Space::Enough && self.written_bytes - saved_bytes > self.unsaved_bytes_max
+    }
+
+    pub(in crate::node) fn set_resting(&mut self, is_resting: bool) {
+        if core::mem::replace(&mut self.builder.is_resting, is_resting) != is_resting {
+            self.surveyed_at = None;
+        }
+    }
+
+    /// Returns true if a resting group should replace a snapshot of this size. A restart would replay the later log, and
+    /// each new name in it reads a filter of every run. So that costs more the larger the state is.
+    pub(in crate::node) fn has_long_replay(&self, snapshot_bytes: u64) -> bool {
+        let saved_bytes = self.snapshots.back().map_or(0, |state| state.applied_bytes);
+        self.builder.is_resting
+            && !self.builder.has_work()
+            && self.applied_bytes - saved_bytes > snapshot_bytes / REPLAYED_SHARE
     }
 
     fn limit_moves(&mut self) {
@@ -179,6 +197,7 @@ impl<A: ChrApplication> Group<A> {
             op: self.executor.applied(),
             oldest_piece: self.executor.oldest_piece(),
             written_bytes: self.runs.written_bytes,
+            applied_bytes: self.runs.applied_bytes,
         };
         if self.runs.snapshots.len() >= SNAPSHOTS_MAX {
             self.runs.snapshots.pop_back();
@@ -269,6 +288,9 @@ impl<A: ChrApplication> Group<A> {
             &mut Source { cache: &mut self.runs.cache, log: &|op| self.replica.committed_payload(op) };
         let applied =
             self.runs.applier.apply(&mut self.executor, entry, source, &mut self.executed, marks)?;
+        if applied == Applied::Now {
+            self.runs.applied_bytes += u64::from(entry.header().payload_bytes());
+        }
         if entry.header().changes_run() {
             self.runs.changed = entry.op();
             self.runs.written_bytes += u64::from(entry.header().payload_bytes());
@@ -319,5 +341,7 @@ const SLOW_WAKEUP_EVERY: Nanos = Nanos::from_secs(1);
 const REVIEW_EVERY: Nanos = Nanos::from_secs(1);
 /// A command adds a row with no fewer bytes than about twice this.
 const SURVEY_BYTES_FOR_A_ROW: u64 = 16;
+/// At rest, the log after a snapshot may have its size divided by this.
+const REPLAYED_SHARE: u64 = 4;
 /// One is current, one is being written, and one may have come from a peer.
 const SNAPSHOTS_MAX: usize = 4;

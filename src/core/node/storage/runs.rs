@@ -45,10 +45,15 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                 (true, false) => Space::Nothing,
             };
             group.runs.set_space(space, unsaved_bytes_max);
-            let is_outdated = group.runs.is_review_due(now) && review(group, &self.engine, lacks_space);
-            if is_outdated || group.runs.awaits_snapshot() {
+            let is_reviewed = group.runs.is_review_due(now);
+            let is_outdated = is_reviewed && review(group, &self.engine, lacks_space);
+            let has_long_replay = is_reviewed && group.runs.has_long_replay(self.engine.snapshot_bytes(id));
+            if is_outdated || has_long_replay || group.runs.awaits_snapshot() {
                 outdated.push(id);
             }
+            group
+                .runs
+                .set_resting(self.engine.is_calm() && !is_busy && !lacks_space && !self.engine.is_scarce());
             group.recount_pinned_rows();
             group.survey_runs();
         }

@@ -21,7 +21,7 @@ use crate::events::ids::{ColdIds, Fate};
 use crate::events::name::{NameHash, NameTag};
 use crate::events::references::{ColdReferences, Payloads};
 use crate::events::schedule::{Record, Slot};
-use crate::kernel::runs::{ColdTable, Row, RowBatch, RowKey, TablePart, TablePartKey};
+use crate::kernel::runs::{ColdTable, Needs, Row, RowBatch, RowKey, TablePart, TablePartKey};
 use crate::types::{Op, TimeReset, Timestamp};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -199,6 +199,16 @@ impl Partition {
         }
     }
 
+    /// Declares the id of an expired event, or the expired event of an id.
+    pub(in crate::events) fn declare_companions(&self, row: Row<'_>, needs: &mut Needs) {
+        if let Some(stage) = stage_of(row.lane) {
+            self.declare_finished_ids(stage, row, needs);
+        } else if row.lane == FINISHED && self.backlog.cold.has_expired() {
+            let holder = Holder::of(row.key, row.value, &self.cold.resets).expect(OWN_ROW);
+            self.declare_expired(&holder.named, needs);
+        }
+    }
+
     /// Notes the first rows on disk. The earliest due time stays as it was, so no alarm changes.
     pub(in crate::events) fn follow_table(&mut self) {
         self.follow_retained();
@@ -296,9 +306,10 @@ impl Partition {
 
     fn finished_row(&self, offset: u64, name: NameHash) -> Option<Holder> {
         let named = *self.ids.get(name).filter(|named| named.offset == offset && named.fate.is_end())?;
-        // Lists of retained events look up their ids by sequence number.
-        let is_retained = matches!(named.fate, Fate::Expired { seq } if self.backlog.get(seq).is_some());
-        (!is_retained).then_some(Holder { name, named })
+        // An event in memory has its id there.
+        let is_wanted =
+            matches!(named.fate, Fate::Expired { seq } if self.backlog.get_in_memory(seq).is_some());
+        (!is_wanted).then_some(Holder { name, named })
     }
 
     fn evict_scheduled(&mut self, record: Record) {

@@ -40,6 +40,8 @@ pub(crate) struct Builder {
     pub move_below: Op,
     pub space: Space,
     pub ration: Ration,
+    /// True if the node is nearly idle and has space. It then has time to write rows that a restart would read.
+    pub is_resting: bool,
     /// True if some table has so many runs that merges ignore the ration.
     is_crowded: bool,
     pressure: Pressure,
@@ -101,8 +103,14 @@ impl Builder {
         self.is_swamped = state.has_runs()
             && hot_rows > hot_rows_max.saturating_mul(SWAMPED_TIMES).saturating_add(EXCESS_ROWS_MAX);
         self.pressure = if self.excess_rows > 0 { Pressure::TooManyHotRows } else { Pressure::Low };
-        if self.in_flight.is_none() && self.freezing.is_none() && hot_rows > hot_rows_max {
-            let largest = tables.iter().max_by_key(|(_, rows)| *rows);
+        let is_over_budget = hot_rows > hot_rows_max;
+        if self.in_flight.is_none() && self.freezing.is_none() && (is_over_budget || self.is_resting) {
+            let is_worth_a_run = |(id, rows): &&(u64, u64)| {
+                *rows > hot_rows_max / RESTING_SHARE
+                    && state.table(*id).is_some_and(|table| !table.is_empty())
+            };
+            let wanted = tables.iter().filter(|table| is_over_budget || is_worth_a_run(table));
+            let largest = wanted.max_by_key(|(_, rows)| *rows);
             self.freezing = largest.map(|(id, _)| Freezing::new(*id, tuning));
         }
         if state.has_runs() {
@@ -354,6 +362,8 @@ const RUNS_MAX: usize = 64;
 const RATIONED_RUNS_MAX: usize = 56;
 /// Commands that wait for merges get one entry after this many pieces.
 const PIECES_FOR_A_TURN: u32 = 64;
+/// At rest, a table with runs keeps the group's budget divided by this.
+const RESTING_SHARE: u64 = 64;
 const SWAMPED_TIMES: u64 = 8;
 const SIMILAR_TIMES: u64 = 4;
 /// The rows of a few wake-ups, so that timers wait only in a flood.

@@ -161,6 +161,13 @@ impl<A: ChrApplication> Twins<A> {
         while self.build() {}
     }
 
+    /// Builds all that an idle node would.
+    pub(crate) fn rest(&mut self) {
+        self.builder.is_resting = true;
+        self.build_all();
+        self.builder.is_resting = false;
+    }
+
     /// Counts the pinned rows again, as this many heartbeats would.
     pub(crate) fn recount_pins(&mut self, heartbeats: u32) {
         for _ in 0..heartbeats {
