@@ -4,24 +4,33 @@
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    CancelMatching, Claim, Coverage, CreateGroup, DeleteTopic, Delivered, EventFilter, GroupLimits, Rate,
-    Restore, RestoreProgress, SeekGroup, SetGroupLimits, Settle,
+    CancelMatching, Claim, Coverage, CreateGroup, DeleteTopic, Delivered, EventFilter, GroupLimits, Publish,
+    Rate, Restore, RestoreProgress, SeekGroup, SetGroupLimits, Settle, WhenFull,
 };
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Disposition, Settlement, Start};
 use chronon_core::types::Nanos;
 
+use super::cluster::{RECOVERY_NS, TICK_NS};
 use super::site::{GROUP, Site, event, group_options};
 use crate::time::SECOND;
 
-/// Checks that a seek gives a consumer group no new allowance (`GroupLimitsHold`).
+/// Checks that a release returns a consumer group's allowance, and that a seek gives it no new one (`GroupLimitsHold`).
 pub(super) fn rewind(seed: u64) -> Result<(), String> {
     let mut site = site_with_backlog(seed, 1)?;
     let mut limits = GroupLimits::default();
     limits.rate = Some(Rate { count: 1, period: Nanos::from_secs(3600) });
     site.call(&SetGroupLimits { topic: TOPIC.to_owned(), group: GROUP.to_owned(), limits })?;
+    let released = claim(&mut site)?;
+    settle(&mut site, &released, &Disposition::Release)?;
     let before = claim(&mut site)?.len();
+    if before != released.len() {
+        return Err(format!(
+            "{} released deliveries to come again at once, but {before} did",
+            released.len()
+        ));
+    }
     site.call(&SeekGroup {
         topic: TOPIC.to_owned(),
         group: GROUP.to_owned(),
@@ -46,7 +55,30 @@ pub(super) fn cancel(seed: u64) -> Result<(), String> {
     expect_unfinished(&mut site, doomed, JOBS_PER_KEY)?;
     site.call(&CancelMatching { dry_run: false, ..dry_run(doomed) })?;
     expect_unfinished(&mut site, doomed, 0)?;
-    expect_unfinished(&mut site, spared, JOBS_PER_KEY)
+    expect_unfinished(&mut site, spared, JOBS_PER_KEY)?;
+    cancel_under_load(&mut site, spared)
+}
+
+/// Publishes jobs of a key while it is being cancelled. Those that follow the first report of progress must stay.
+fn cancel_under_load(site: &mut Site, key: &str) -> Result<(), String> {
+    let cancel = site.open(CancelMatching { dry_run: false, ..dry_run(key) });
+    let mut publishes = Vec::new();
+    for _ in 0..RECOVERY_NS / TICK_NS {
+        if site.streams[&cancel].ending.is_some() {
+            break;
+        }
+        if !site.streams[&cancel].items.is_empty() {
+            let job = event(&format!("late {}", publishes.len()), *site.cluster.draw.pick(&[0, 3_600_000]));
+            let event = EventData { ordering_key: key.to_owned(), ..job };
+            publishes.push(site.open(Publish { topic: TOPIC.to_owned(), event, when_full: WhenFull::Wait }));
+        }
+        site.run_for(TICK_NS);
+    }
+    site.run_until("a cancel and the publishes beside it to succeed", |site| {
+        let mut calls = publishes.iter().chain([&cancel]);
+        calls.all(|call| matches!(site.streams[call].ending, Some((Ok(_), _))))
+    })?;
+    expect_unfinished(site, key, publishes.len() as u64)
 }
 
 /// Checks that a restore keeps the notices that wait for a deleted failure topic (`NoticeOnce`).
@@ -59,19 +91,7 @@ pub(super) fn restore_notices(seed: u64) -> Result<(), String> {
     site.call(&SetGroupLimits { topic: TOPIC.to_owned(), group: GROUP.to_owned(), limits })?;
     site.call(&DeleteTopic { topic: FAILURE_TOPIC.to_owned() })?;
     let failed = claim(&mut site)?;
-    for Delivered { membership, delivery, .. } in &failed {
-        let settlement = Settlement {
-            seq: delivery.grant.seq,
-            attempt: delivery.attempt,
-            granted: delivery.grant.op,
-            disposition: Disposition::Term { why: "it cannot work".to_owned() },
-        };
-        site.call(&Settle {
-            membership: (**membership).clone(),
-            settlements: vec![settlement],
-            reports: Vec::new(),
-        })?;
-    }
+    settle(&mut site, &failed, &Disposition::Term { why: "it cannot work".to_owned() })?;
     let records = site.back_up()?;
 
     let mut restored = Site::start(seed, &[1, 3])?;
@@ -114,6 +134,23 @@ fn claim(site: &mut Site) -> Result<Vec<Delivered>, String> {
         wait: Duration::from_millis(500),
     };
     Ok(site.call(&claim)?.deliveries)
+}
+
+fn settle(site: &mut Site, deliveries: &[Delivered], disposition: &Disposition) -> Result<(), String> {
+    for Delivered { membership, delivery, .. } in deliveries {
+        let settlement = Settlement {
+            seq: delivery.grant.seq,
+            attempt: delivery.attempt,
+            granted: delivery.grant.op,
+            disposition: disposition.clone(),
+        };
+        site.call(&Settle {
+            membership: (**membership).clone(),
+            settlements: vec![settlement],
+            reports: Vec::new(),
+        })?;
+    }
+    Ok(())
 }
 
 fn expect_unfinished(site: &mut Site, key: &str, expected: u64) -> Result<(), String> {

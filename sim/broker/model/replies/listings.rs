@@ -117,6 +117,26 @@ impl Judge<'_> {
         self.page(&expected, rows.collect(), call.limit, &page.next)
     }
 
+    /// Only the first event of a page may exceed the bytes that are left, and no page follows once none are.
+    fn synced_pages(&mut self, bytes_max: usize) {
+        let pages = self.call.items.iter().filter_map(|item| match item {
+            Item::Synced { events, .. } => Some(events),
+            _ => None,
+        });
+        let mut room = bytes_max;
+        for (index, events) in pages.enumerate() {
+            let bytes: usize = events.iter().map(|event| event.event.payload.as_slice().len()).sum();
+            let is_allowed = (index == 0 || room > 0) && (events.len() <= 1 || bytes <= room);
+            self.expect(is_allowed, || {
+                format!(
+                    "page {index} of a sync to keep to {room} bytes, but it has {bytes} in {} events",
+                    events.len()
+                )
+            });
+            room = room.saturating_sub(bytes);
+        }
+    }
+
     /// Checks the items of a replay, a tail or a sync. One that `has_ended` must have all of its events.
     pub(super) fn replayed(&mut self, has_ended: bool) {
         let mut rows = Vec::new();
@@ -146,6 +166,7 @@ impl Judge<'_> {
                 true
             }
             Request::SyncPartition(call) => {
+                self.synced_pages(call.bytes_max);
                 let Some(synced) = self.window.logs.place(call.partition_id) else { return };
                 self.add_kept(&mut expected, &synced.topic, "", |place, row, _| {
                     place.id == synced.id && row.seq >= call.from_seq

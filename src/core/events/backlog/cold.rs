@@ -240,13 +240,34 @@ impl Backlog {
         !self.events.has_at_least(count, from..cold)
     }
 
-    /// Returns the events that a walk from `from` may pass, if it takes `count` and passes over up to `most` expired ones.
+    /// Returns the events that a walk from `from` passes, if it takes `count` and passes over up to `most` expired ones.
+    /// The result does not depend on which are on disk, or a freeze would evict what the next entry admits.
     pub(in crate::events) fn with_expired(&self, from: u64, count: u64, most: u64) -> u64 {
-        if count == 0 {
-            return 0;
+        if self.cold.expired.ceiling(from).is_none() && !self.events.may_have_expired(from, count) {
+            return count;
         }
-        let cold_count = self.cold.expired.measure(from..=u64::MAX, most).map_or(0, |(found, _)| found);
-        count + most.min(cold_count + self.events.count_expired(from, count, most))
+        let mut expired_count = 0;
+        let mut other_count = 0;
+        for seq in self.retained_from(from) {
+            if other_count == count || expired_count == most {
+                break;
+            }
+            if self.is_expired(seq) {
+                expired_count += 1;
+            } else {
+                other_count += 1;
+            }
+        }
+        count + expired_count
+    }
+
+    pub(in crate::events) fn is_expired(&self, seq: u64) -> bool {
+        self.events.get(seq).map_or_else(|| self.cold.expired.contains(seq), |ready| ready.expired)
+    }
+
+    /// Lists the events from `from` on, in memory or on disk.
+    fn retained_from(&self, from: u64) -> impl Iterator<Item = u64> {
+        core::iter::successors(self.next_retained(from), |seq| self.next_retained(seq + 1))
     }
 
     /// Returns the sequence number that follows the first `count` events in memory from `from` on.
@@ -256,8 +277,7 @@ impl Backlog {
 
     /// Returns the last of the first `count` events from `from` on, in memory or on disk.
     pub(in crate::events) fn last_of_first(&self, count: u64, from: u64) -> Option<u64> {
-        let seqs = core::iter::successors(self.next_retained(from), |seq| self.next_retained(seq + 1));
-        seqs.take(usize_of(count)).last()
+        self.retained_from(from).take(usize_of(count)).last()
     }
 
     /// Returns true if one of the first `count` ended events is on disk.

@@ -79,19 +79,20 @@ impl ReadyMap {
         })
     }
 
-    /// Counts the expired events from `from` on, in the pages that it takes to find `others` more or `most` of them.
-    pub(super) fn count_expired(&self, from: u64, others: u64, most: u64) -> u64 {
-        let mut expired_count = 0;
-        let mut other_count = 0;
+    /// Returns false if none of the first `count` events from `from` on has expired. It looks at whole pages.
+    pub(super) fn may_have_expired(&self, from: u64, count: u64) -> bool {
+        let mut found = 0;
         for (number, page) in self.pages.range(Bound::Included(&(from / PLACES))) {
-            if other_count >= others || expired_count >= most {
+            if found >= count {
                 break;
             }
             let ahead = page.present & u64::MAX << from.saturating_sub(number * PLACES);
-            expired_count += u64::from((ahead & page.expired).count_ones());
-            other_count += u64::from((ahead & !page.expired).count_ones());
+            if ahead & page.expired != 0 {
+                return true;
+            }
+            found += u64::from(ahead.count_ones());
         }
-        expired_count
+        false
     }
 
     /// Returns true if the range has `count` events or more.

@@ -181,12 +181,18 @@ impl Group {
         &mut self,
         place: GroupKey,
         (seq, key, job): (u64, u64, Option<&Job>),
+        is_expired: impl Fn(u64) -> bool,
         member: MemberId,
         moment: Moment,
         agenda: &mut Agenda,
     ) {
         while let Some(passed) = self.take_new(seq + 1) {
-            if !self.is_passed_over(passed) {
+            if self.is_passed_over(passed) {
+                continue;
+            }
+            if is_expired(passed) {
+                self.pass_expired(passed, 0);
+            } else {
                 self.again.insert(passed, 0);
             }
         }

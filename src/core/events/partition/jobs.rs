@@ -172,7 +172,8 @@ impl Partition {
         let count = u32::try_from(found.len()).unwrap_or(u32::MAX);
         let before = group.begin_claim(place, (member, count, RESERVATION_LEASE), moment, agenda)?;
         for (seq, ready) in found.iter().filter(|(_, ready)| !ready.expired) {
-            group.reserve(place, (*seq, ready.record.key, self.jobs.of(*seq)), member, moment, agenda);
+            let event = (*seq, ready.record.key, self.jobs.of(*seq));
+            group.reserve(place, event, |passed| self.backlog.is_expired(passed), member, moment, agenda);
         }
         group.end_claim(member, &before);
         self.grant(Some(number), moment, agenda);

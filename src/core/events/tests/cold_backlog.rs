@@ -469,10 +469,56 @@ fn an_idle_node_freezes_a_table_that_has_runs_unless_few_rows_are_hot() {
         twins.execute(&[body(EventsCommand::Publish { topic: topic(), events })]);
         twins.build_all();
         assert_eq!(hot_rows(&twins), when_busy);
-        twins.rest();
+        twins.rest(10_000);
         assert_eq!(hot_rows(&twins), at_rest);
     }
     twins.assert_equal_states();
+}
+
+#[test]
+fn an_idle_node_freezes_no_more_than_its_commands_pay_for() {
+    let tuning = Tuning { hot_rows_max: Some(640), ..Tuning::default() };
+    let mut twins = Twins::with_tuning(Builtin, "events", 0, tuning);
+    let config = TopicConfig { kept_max: LOG_KEPT_MAX, ..TopicConfig::default() };
+    twins.execute(&[body(EventsCommand::Open { topic: topic(), config, id: 1 })]);
+    for (numbers, expires) in [(0..700, None), (700..750, Some(Expires::After(5)))] {
+        let events =
+            numbers.map(|number| NewEvent { expires, ..event(&format!("e{number}"), "", Due::In(0)) });
+        twins.execute(&[body(EventsCommand::Publish { topic: topic(), events: events.collect() })]);
+        twins.pass(10);
+        twins.build_all();
+    }
+
+    twins.rest(100);
+    assert_eq!(hot_rows(&twins), 100, "the expired events and their ids");
+    twins.rest(10_000);
+    assert_eq!(hot_rows(&twins), 0);
+}
+
+#[test]
+fn renewals_admit_nothing_that_a_freeze_evicts_if_expired_events_lie_far_ahead() {
+    let mut twins = with_cold_backlog(TopicConfig { kept_max: LOG_KEPT_MAX, ..TopicConfig::default() }, 2);
+    let events = (0..500).map(|index| NewEvent {
+        expires: Some(Expires::After(5)),
+        ..event(&format!("brief {index}"), "", Due::In(0))
+    });
+    twins.execute(&[body(EventsCommand::Publish { topic: topic(), events: events.collect() })]);
+    twins.pass(10);
+    twins.execute(&[body(EventsCommand::Attach {
+        topic: topic(),
+        group: "g".to_string(),
+        options: options(Mode::Shared),
+        insists: false,
+        member: MEMBER,
+        credits: 10,
+        lease: LEASE,
+    })]);
+    twins.rest(0);
+    let frozen = hot_rows(&twins);
+
+    twins.execute(&[settle("g", &[], &Disposition::Ack)]);
+    assert!(frozen < 100, "{frozen} rows are hot");
+    assert_eq!(hot_rows(&twins), frozen);
 }
 
 /// Returns a log with 1,000 events on disk, of which all but each tenth have expired.

@@ -298,6 +298,7 @@ impl<A: ChrApplication> Group<A> {
             self.runs.limit_moves();
         } else if applied == Applied::Now {
             self.runs.has_served = true;
+            self.runs.builder.note_applied(entry.header().payload_bytes().into());
             self.runs.lead = self.runs.lead.saturating_sub(1);
             self.runs.unsurveyed_bytes =
                 self.runs.unsurveyed_bytes.saturating_add(entry.header().payload_bytes().into());

@@ -42,6 +42,8 @@ pub(crate) struct Builder {
     pub ration: Ration,
     /// True if the node is nearly idle and has space. It then has time to write rows that a restart would read.
     pub is_resting: bool,
+    /// The bytes of commands that no freeze at rest has used up. Each entry of a trickle may admit the same rows again.
+    unspent_bytes: u64,
     /// True if some table has so many runs that merges ignore the ration.
     is_crowded: bool,
     pressure: Pressure,
@@ -103,15 +105,14 @@ impl Builder {
         self.is_swamped = state.has_runs()
             && hot_rows > hot_rows_max.saturating_mul(SWAMPED_TIMES).saturating_add(EXCESS_ROWS_MAX);
         self.pressure = if self.excess_rows > 0 { Pressure::TooManyHotRows } else { Pressure::Low };
-        let is_over_budget = hot_rows > hot_rows_max;
-        if self.in_flight.is_none() && self.freezing.is_none() && (is_over_budget || self.is_resting) {
-            let is_worth_a_run = |(id, rows): &&(u64, u64)| {
-                *rows > hot_rows_max / RESTING_SHARE
-                    && state.table(*id).is_some_and(|table| !table.is_empty())
+        self.unspent_bytes = self.unspent_bytes.min(hot_rows_max.saturating_mul(2 * BYTES_FOR_A_RESTING_ROW));
+        if self.in_flight.is_none() && self.freezing.is_none() {
+            let table = if hot_rows > hot_rows_max {
+                tables.iter().max_by_key(|(_, rows)| *rows).map(|(id, _)| *id)
+            } else {
+                self.table_to_rest(state, &tables, hot_rows_max)
             };
-            let wanted = tables.iter().filter(|table| is_over_budget || is_worth_a_run(table));
-            let largest = wanted.max_by_key(|(_, rows)| *rows);
-            self.freezing = largest.map(|(id, _)| Freezing::new(*id, tuning));
+            self.freezing = table.map(|id| Freezing::new(id, tuning));
         }
         if state.has_runs() {
             let tables = tables.iter().filter_map(|(id, _)| Some((*id, state.table(*id)?)));
@@ -121,7 +122,14 @@ impl Builder {
 
     /// Call it at each heartbeat. Returns true if a survey is due, because rows are no longer pinned.
     pub(crate) fn recount_pins(&mut self, state: &dyn Tiered, applied: Op, tuning: &Tuning) -> bool {
-        self.freezing.is_none() && self.pins.recount(state, applied, tuning)
+        let share = if self.is_resting { RESTING_SHARE } else { NEGLIGIBLE_SHARE };
+        let negligible_rows = tuning.hot_rows_max.map_or(u64::MAX, |rows| rows / share);
+        self.freezing.is_none() && self.pins.recount(state, applied, negligible_rows, tuning)
+    }
+
+    /// Records that an entry of this size was applied, which changes no run.
+    pub(crate) fn note_applied(&mut self, bytes: u64) {
+        self.unspent_bytes = self.unspent_bytes.saturating_add(bytes);
     }
 
     /// Returns true if [`Self::step`] can make progress.
@@ -205,6 +213,17 @@ impl Builder {
     pub(crate) fn reads(&mut self) -> impl Iterator<Item = &mut Reads> {
         let merging = self.merging.iter_mut().map(|merging| &mut merging.reads);
         merging.chain(self.moving.iter_mut().map(|moving| &mut moving.reads))
+    }
+
+    /// Returns the table that a resting node freezes next, and charges its rows.
+    fn table_to_rest(&mut self, state: &dyn Tiered, tables: &[(u64, u64)], hot_rows_max: u64) -> Option<u64> {
+        let row_counts = hot_rows_max / RESTING_SHARE + 1..=self.unspent_bytes / BYTES_FOR_A_RESTING_ROW;
+        let has_runs = |id| state.table(id).is_some_and(|table| !table.is_empty());
+        let worthy =
+            tables.iter().filter(|(id, rows)| self.is_resting && row_counts.contains(rows) && has_runs(*id));
+        let &(id, rows) = worthy.max_by_key(|(_, rows)| *rows)?;
+        self.unspent_bytes -= rows * BYTES_FOR_A_RESTING_ROW;
+        Some(id)
     }
 
     fn can_merge(&self) -> bool {
@@ -364,6 +383,9 @@ const RATIONED_RUNS_MAX: usize = 56;
 const PIECES_FOR_A_TURN: u32 = 64;
 /// At rest, a table with runs keeps the group's budget divided by this.
 const RESTING_SHARE: u64 = 64;
+const BYTES_FOR_A_RESTING_ROW: u64 = 32;
+/// Pinned rows of up to the budget divided by this are not worth a recount while the node is busy.
+const NEGLIGIBLE_SHARE: u64 = 4;
 const SWAMPED_TIMES: u64 = 8;
 const SIMILAR_TIMES: u64 = 4;
 /// The rows of a few wake-ups, so that timers wait only in a flood.

@@ -50,8 +50,15 @@ impl Pins {
     }
 
     /// Lists one batch of rows. Returns true if that has lowered a count.
-    pub(super) fn recount(&mut self, state: &dyn Tiered, applied: Op, tuning: &Tuning) -> bool {
-        let Some(mut recount) = self.recount.take().or_else(|| self.begin_recount(applied, tuning)) else {
+    pub(super) fn recount(
+        &mut self,
+        state: &dyn Tiered,
+        applied: Op,
+        negligible_rows: u64,
+        tuning: &Tuning,
+    ) -> bool {
+        let Some(mut recount) = self.recount.take().or_else(|| self.begin_recount(applied, negligible_rows))
+        else {
             return false;
         };
         while recount.lane < LANES && state.table(recount.table).is_some() {
@@ -73,9 +80,9 @@ impl Pins {
         true
     }
 
-    fn begin_recount(&mut self, applied: Op, tuning: &Tuning) -> Option<Recount> {
+    fn begin_recount(&mut self, applied: Op, negligible_rows: u64) -> Option<Recount> {
         let pinned_rows = self.counts.values().fold(0, |sum: u64, count| sum.saturating_add(count.rows));
-        if pinned_rows <= tuning.hot_rows_max? / NEGLIGIBLE_SHARE {
+        if pinned_rows <= negligible_rows {
             return None;
         }
         let outdated = self.counts.iter_mut().filter(|(_, count)| count.recounted_at < applied);
@@ -84,6 +91,3 @@ impl Pins {
         Some(Recount { table: *table, lane: 0, after: None, movable_rows: 0 })
     }
 }
-
-/// Pinned rows of up to the budget divided by this are not worth a recount.
-const NEGLIGIBLE_SHARE: u64 = 4;

@@ -161,9 +161,12 @@ impl<A: ChrApplication> Twins<A> {
         while self.build() {}
     }
 
-    /// Builds all that an idle node would.
-    pub(crate) fn rest(&mut self) {
+    /// Builds all that an idle node would, after commands of this size.
+    pub(crate) fn rest(&mut self, command_bytes: u64) {
+        self.builder.note_applied(command_bytes);
         self.builder.is_resting = true;
+        self.build_all();
+        self.recount_pins(10);
         self.build_all();
         self.builder.is_resting = false;
     }
