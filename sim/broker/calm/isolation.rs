@@ -115,6 +115,13 @@ impl Isolation {
         self.owed.insert(label, Debt { due, deadline, is_ready: is_ready && silence.is_none() });
     }
 
+    /// Lets an event that has arrived do so once more.
+    pub(super) fn expect_again(&mut self, label: Label, findings: &mut Findings) {
+        if !matches!(label, Label::Ballast(_)) && self.arrived.remove(&label) {
+            findings.waive("Isolated: an acknowledgement waited for half of its lease");
+        }
+    }
+
     /// Checks a delivery, a post or a fetched record.
     pub(super) fn arrived(&mut self, now: WorldTime, label: Label, findings: &mut Findings) {
         if !matches!(label, Label::Ballast(_)) {

@@ -420,6 +420,8 @@ pub(super) const INTERVENTION_NS: u64 = 3 * SECOND;
 /// The window of a topic that is full of ids. It has room for one in each second.
 pub(super) const ID_WINDOW_S: u64 = 7;
 pub(super) const RETRY_AFTER_NS: u64 = 3 * SECOND;
+/// The ack timeout of a slow consumer.
+pub(super) const SLOW_LEASE_NS: u64 = SECOND;
 pub(super) const HANGING_ENDPOINTS: u64 = 2;
 /// More events than the core looks at in one step.
 const CROWD: u64 = 4300;

@@ -55,6 +55,8 @@ pub(super) struct Tenant {
     handled: SortedMap<(i32, u64), Label>,
     /// The end of its last settlement, before which a key of an ordered group may have been blocked.
     settled_at: WorldTime,
+    /// The partition and sequence number of each acknowledgement that waited for long, and then was stale.
+    late_acks: SortedSet<(i32, u64)>,
     /// The next offset to fetch in each partition.
     offsets: Vec<i64>,
 }
@@ -104,6 +106,7 @@ impl Tenant {
             grants: SortedSet::new(),
             handled: SortedMap::new(),
             settled_at: WorldTime::ZERO,
+            late_acks: SortedSet::new(),
             offsets: vec![0; habits.partitions as usize],
         };
         if let Trouble::Greedy(resource) = habits.trouble {
@@ -176,9 +179,7 @@ impl Tenant {
             (Aim::Send { .. }, Err(_)) => self.oracle().abandon(turn.now, open),
             (Aim::Spend, result) => self.spent(open, result, turn),
             (Aim::Receive, result) => self.answered_with_events(open, result.ok(), turn),
-            (Aim::Settle(_), Ok(Response::Settle(answer))) => {
-                self.settled(turn.now, &open.request, &answer.results)
-            }
+            (Aim::Settle(_), Ok(Response::Settle(answer))) => self.settled(turn.now, open, &answer.results),
             (Aim::Intervene, Ok(response)) => self.intervened(open, response, turn),
             (Aim::Prepare | Aim::Settle(_) | Aim::Intervene | Aim::Check, _) => {}
         }

@@ -16,7 +16,9 @@ use chronon_core::types::{Nanos, Timestamp};
 use super::super::super::names::{admin_token, wall_ms};
 use super::super::label::Label;
 use super::super::line::{Aim, Lane, Turn};
-use super::super::plan::{CONCURRENCY, HANGING_ENDPOINTS, ID_WINDOW_S, Intake, Outlet, Trouble};
+use super::super::plan::{
+    CONCURRENCY, HANGING_ENDPOINTS, ID_WINDOW_S, Intake, Outlet, SLOW_LEASE_NS, Trouble,
+};
 use super::super::quota::{allotment_of, quota_of};
 use super::{GROUP, KEYS, Tenant, WANTED};
 use crate::time::{MILLISECOND, WorldTime};
@@ -181,7 +183,7 @@ impl Tenant {
             Trouble::Filtered => options.filter = vec![(WANTED.0.to_owned(), WANTED.1.to_owned())],
             Trouble::BadEvents(_) => options.ack_timeout = Some(Nanos::from_secs(3)),
             Trouble::SlowConsumer { .. } => {
-                options.ack_timeout = Some(Nanos::from_secs(1));
+                options.ack_timeout = Some(Nanos::from_nanos(SLOW_LEASE_NS));
                 options.backoff = Some(Nanos::from_millis(50));
                 options.backoff_max = options.backoff;
             }

@@ -15,7 +15,7 @@ use super::super::super::names::START_MS;
 use super::super::super::receiver::Handling;
 use super::super::label::Label;
 use super::super::line::{Aim, OpenCall, Turn};
-use super::super::plan::{CREDITS, Failure, Outlet, RETRY_AFTER_NS, Trouble};
+use super::super::plan::{CREDITS, Failure, Outlet, RETRY_AFTER_NS, SLOW_LEASE_NS, Trouble};
 use super::super::posts::OUTAGE_NS;
 use super::{Act, GROUP, Tenant};
 use crate::time::{MILLISECOND, WorldTime};
@@ -32,6 +32,7 @@ impl Tenant {
             if !is_new && self.habits.trouble == Trouble::ExpiringJwts {
                 continue;
             }
+            self.excuse_late_ack(&delivered, turn);
             let payload = delivered.event.payload.as_slice();
             // A copy has arrived once its topic has accepted it.
             let accepted_at =
@@ -53,6 +54,30 @@ impl Tenant {
         for same_member in handled.chunk_by(|(_, first), (_, next)| first.membership == next.membership) {
             self.settle(same_member, turn);
         }
+    }
+
+    /// The cluster may take longer for a call than a slow consumer's lease lasts. If it has kept an acknowledgement
+    /// waiting for half of that, the event may come once more.
+    fn excuse_late_ack(&mut self, delivered: &Delivered, turn: &mut Turn<'_>) {
+        let place = (delivered.membership.partition, delivered.delivery.grant.seq);
+        let is_waiting = |open: &OpenCall| {
+            let Request::Settle(call) = &open.request else { return false };
+            self.has_outwaited(open, turn.now)
+                && call
+                    .settlements
+                    .iter()
+                    .any(|settlement| (call.membership.partition, settlement.seq) == place)
+        };
+        let is_late = turn.line.find(self.index, is_waiting).is_some() | self.late_acks.remove(&place);
+        if is_late {
+            let label = self.handled[&place];
+            self.oracle().expect_again(label, turn.findings);
+        }
+    }
+
+    fn has_outwaited(&self, open: &OpenCall, now: WorldTime) -> bool {
+        matches!(self.habits.trouble, Trouble::SlowConsumer { .. })
+            && now > open.asked_at.after(SLOW_LEASE_NS / 2)
     }
 
     pub(in super::super) fn receives(&self, post: &Post) -> bool {
@@ -222,13 +247,15 @@ impl Tenant {
         }
     }
 
-    pub(super) fn settled(&mut self, now: WorldTime, request: &Request, results: &[Settled]) {
-        let Request::Settle(call) = request else { unreachable!("the answer is to a settlement") };
+    pub(super) fn settled(&mut self, now: WorldTime, open: &OpenCall, results: &[Settled]) {
+        let Request::Settle(call) = &open.request else { unreachable!("the answer is to a settlement") };
         self.settled_at = now;
         for (settlement, result) in call.settlements.iter().zip(results) {
             if settlement.disposition == Disposition::Ack && *result == Settled::Done {
                 let label = self.handled[&(call.membership.partition, settlement.seq)];
                 self.oracle().finished(label);
+            } else if self.has_outwaited(open, now) {
+                self.late_acks.insert((call.membership.partition, settlement.seq));
             }
         }
     }

@@ -615,6 +615,7 @@ impl<A: ChrApplication> Group<A> {
 
     pub(in crate::node) fn beat(&self) -> GroupBeat {
         let Beat { view, leads, commit, head, released, complete_to } = self.replica.beat();
+        let complete_to = self.last_with_rows().map_or(complete_to, |op| complete_to.min(op));
         GroupBeat { group: self.id(), view, leads, commit, head, released, complete_to }
     }
 

@@ -9,7 +9,7 @@ use super::Group;
 use crate::consensus::Context;
 use crate::kernel::runs::{BlockCache, Builder, Reads, Source, Space, Tuning};
 use crate::kernel::{Applied, Applier, ChrApplication, Halt};
-use crate::types::{Entry, Marks, Monotonic, Nanos, Op, Timestamp};
+use crate::types::{CommitIndex, Entry, Marks, Monotonic, Nanos, Op, Timestamp};
 
 #[derive(Clone, Debug, Default)]
 pub(in crate::node) struct GroupRuns {
@@ -208,6 +208,14 @@ impl<A: ChrApplication> Group<A> {
     /// Returns true while the next entry waits for rows that this node cannot read.
     pub(super) fn lacks_rows(&self) -> bool {
         self.runs.stall.is_some_and(|stall| stall.applied == self.replica.applied())
+    }
+
+    /// Returns the applied op, if committed entries after it may need rows that this node lacks. Its peers may have dropped
+    /// those pieces, so it must not become the only voter before it has applied these entries or fetched a later snapshot.
+    pub(super) fn last_with_rows(&self) -> Option<Op> {
+        let applied = self.replica.applied();
+        let is_behind = matches!(self.replica.commit(), CommitIndex::At(commit) if commit > applied);
+        (is_behind && self.runs.hold().is_some()).then_some(applied)
     }
 
     /// Returns true if no repair has ended that in time. A later snapshot may not need those rows.
