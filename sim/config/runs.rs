@@ -3,7 +3,7 @@
 use std::num::NonZeroU32;
 
 use chronon_core::kernel::runs::Tuning;
-use chronon_core::types::NodeId;
+use chronon_core::types::{Nanos, NodeId};
 
 use super::{CalmTrial, RunConfig};
 use crate::random::{Purpose, Randomness};
@@ -37,6 +37,8 @@ impl RunConfig {
         tuning.merge_runs = *draw.pick(&[2, 3, 4, 8]);
         tuning.listed_rows = *draw.pick(&[1, 4, 64, 8192]);
         tuning.slack_rows = *draw.pick(&[0, 0, 0, tuning.slack_rows]);
+        tuning.trim_after =
+            *draw.pick(&[Nanos::default(), Nanos::from_millis(200), Nanos::from_secs(1), tuning.trim_after]);
         tuning
     }
 }

@@ -342,8 +342,11 @@ impl DiskShadow {
         let written_in = journal::generation(data);
         let durable_end = self.durable_ends.get(&file).copied().unwrap_or_default();
         if data.iter().all(|byte| *byte == 0) {
-            // Zeros prepare a file for reuse, from its start or after its durable data.
-            known.1 = offset + data.len() as u64;
+            // Zeros prepare a file for reuse, from its start or after its durable data. Those after its last write
+            // prepare the window before a frontier, which the same generation then fills.
+            if offset == 0 || offset < end {
+                known.1 = offset + data.len() as u64;
+            }
             if offset < durable_end && (offset > 0 || generation == newest) {
                 let what = format!(
                     "expected the first {durable_end} bytes of {file} to stay durable, but the block at \

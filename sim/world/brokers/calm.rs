@@ -4,6 +4,7 @@ use chronon_broker::api::internal::{CallId, Refused, Request};
 use chronon_broker::io::Input;
 use chronon_core::engine::{DiskOp, FileId, LookupResult};
 use chronon_core::kernel::ChrApplication;
+use chronon_core::kernel::runs::Tuning;
 use chronon_core::node::QueryAnswer;
 use chronon_core::placement::NodeState;
 use chronon_core::types::NodeId;
@@ -100,8 +101,19 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             self.record_call(machine, &input);
             self.feed_broker(machine, CALL_NS, input);
         }
+        self.trim_as_shipped();
         self.trace.note(self.now, Entity::World, "calm", [0, 0], "");
         true
+    }
+
+    /// Nodes trim their journals early, so that this meets the faults. The calm phase judges the shipped delay.
+    fn trim_as_shipped(&mut self) {
+        for machine in &mut self.machines {
+            let Some(process) = &mut machine.process else { continue };
+            let mut tuning = self.config.run_tuning(machine.node);
+            tuning.trim_after = Tuning::default().trim_after;
+            process.node.set_run_tuning(tuning);
+        }
     }
 
     /// Restarts the brokers if a trial begins.

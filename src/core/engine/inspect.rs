@@ -67,7 +67,7 @@ pub struct InspectedSegment {
     pub bytes: u64,
     /// The segment's start offset in the file.
     pub from: u64,
-    /// The end offset that recovery recorded, or `None` if none is recorded yet.
+    /// The offset after which the segment has no flush, or `None` if none is recorded.
     pub end: Option<u64>,
     /// True if the file exists and has the expected length.
     pub is_there: bool,

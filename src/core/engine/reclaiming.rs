@@ -3,8 +3,8 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::{DiskOut, Engine, EnginePhase, Overlong, Running};
-use crate::types::{GroupId, Monotonic, Op, Ordinal};
+use super::{DiskOut, Engine, EngineError, EnginePhase, Overlong, Running};
+use crate::types::{GroupId, Monotonic, Nanos, Op, Ordinal};
 
 impl Engine {
     /// Drops the chunks of a group that end below the first op that it needs, after a grace period.
@@ -61,6 +61,19 @@ impl Engine {
         if let EnginePhase::Running(running) = &mut self.phase {
             running.snapshot_bytes_with_runs = snapshot_bytes;
         }
+    }
+
+    /// Has the journal trimmed whenever it has been nearly idle for this long. `None` turns that off.
+    pub(crate) fn trim_after(&mut self, period: Option<Nanos>) {
+        if let EnginePhase::Running(running) = &mut self.phase {
+            running.trimming.after = period;
+        }
+    }
+
+    /// Starts the manifest for which a flush may be waiting. Call it after [`Engine::flush`].
+    pub(crate) fn lift_frontier(&mut self, out: &mut DiskOut<'_>) -> Result<(), EngineError> {
+        let is_due = self.running().is_some_and(|running| running.journal.frontier.is_lifting());
+        if is_due { self.maintain(out) } else { Ok(()) }
     }
 
     /// Returns the bytes that the journal can take without a new file.

@@ -20,7 +20,7 @@ use crate::engine::journal::flush::{NoHead, read_head};
 use crate::engine::journal::retention::{FlushPlace, SegmentContents};
 use crate::engine::journal::writer::Journal;
 use crate::engine::manifest::store::ManifestStore;
-use crate::engine::manifest::{COPY_BYTES, Manifest, PLACES};
+use crate::engine::manifest::{COPY_BYTES, JournalPlace, Manifest, PLACES};
 use crate::engine::snapshot::file::SnapshotMeta;
 use crate::types::{GroupId, Mark, Monotonic, Nanos, Ordinal, u64_of, usize_of};
 
@@ -36,8 +36,8 @@ pub(in crate::engine) struct Scrub {
     allowed_at: Option<Monotonic>,
     next: Place,
     reading: Option<Reading>,
-    /// Flushes with a corrupt head, by generation and index in the segment.
-    headless: Vec<(u64, usize)>,
+    /// Flushes with a corrupt head, by their segment's start and their index in it.
+    headless: Vec<(JournalPlace, usize)>,
     /// The position up to which flushes are read one at a time, to isolate an unreadable block.
     alone_to: Option<Place>,
     /// The next chunks to read in the current archive, newest first.
@@ -84,8 +84,8 @@ enum Target {
     Manifest,
     Snapshot(GroupId),
     Archive(GroupId),
-    /// A segment, by generation.
-    Segment(u64),
+    /// A segment, by its start.
+    Segment(JournalPlace),
 }
 
 const START: Place = Place { target: Target::Manifest, at: 0 };
@@ -126,7 +126,7 @@ enum ReadKind {
     /// The second verification, after the first failed.
     VerifyAgain(Unit),
     /// Reading the flush after `index` to identify that flush's records. `again` marks a retry.
-    Names { generation: u64, index: usize, again: bool },
+    Names { start: JournalPlace, index: usize, again: bool },
 }
 
 /// Size of a journal read, unless a single flush is larger.
@@ -199,12 +199,12 @@ impl Scrub {
             }
         };
         let corrupt = match what {
-            ReadKind::Names { generation, index, again } => match live.names(generation, index, &bytes) {
+            ReadKind::Names { start, index, again } => match live.names(start, index, &bytes) {
                 Err(NoHead) if !again => {
-                    self.name(generation, index, true, live, ids, out);
+                    self.name(start, index, true, live, ids, out);
                     Vec::new()
                 }
-                Err(NoHead) => live.unidentified(generation, index).into_iter().collect(),
+                Err(NoHead) => live.unidentified(start, index).into_iter().collect(),
                 Ok(corrupt) => corrupt.into_iter().collect(),
             },
             ReadKind::Verify(unit) | ReadKind::VerifyAgain(unit) if !live.still_has(&unit) => {
@@ -246,9 +246,9 @@ impl Scrub {
 
     fn read_next(&mut self, live: Live<'_>, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
         while self.reading.is_none()
-            && let Some((generation, index)) = self.headless.pop()
+            && let Some((start, index)) = self.headless.pop()
         {
-            self.name(generation, index, false, live, ids, out);
+            self.name(start, index, false, live, ids, out);
         }
         if self.reading.is_some() || self.is_over {
             return;
@@ -285,15 +285,15 @@ impl Scrub {
     /// Reads the flush after `index`, which repeats that flush's directory.
     fn name(
         &mut self,
-        generation: u64,
+        start: JournalPlace,
         index: usize,
         again: bool,
         live: Live<'_>,
         ids: &mut impl FnMut() -> DiskOpId,
         out: &mut DiskOut<'_>,
     ) {
-        if let Some(next) = live.behind(generation, index) {
-            self.ask(&next, ReadKind::Names { generation, index, again }, ids, out);
+        if let Some(next) = live.behind(start, index) {
+            self.ask(&next, ReadKind::Names { start, index, again }, ids, out);
         }
     }
 
@@ -342,7 +342,7 @@ impl Scrub {
                             let lost = contents.last_records.clone();
                             corrupt.push(Corruption::Flush { generation, from, lost });
                         }
-                        Err(NoHead) => self.headless.push((generation, index)),
+                        Err(NoHead) => self.headless.push((contents.meta.start(), index)),
                     }
                 }
                 corrupt
@@ -389,9 +389,9 @@ impl<'a> Live<'a> {
                 if at == 0 { Some(&meta.newest) } else { chunk.filter(|name| name.number >= meta.first) };
             Some(chunk_of(meta.group, name?, at))
         };
-        let later = |contents: &&SegmentContents| Target::Segment(contents.meta.generation) >= place.target;
+        let later = |contents: &&SegmentContents| Target::Segment(contents.meta.start()) >= place.target;
         let run = |contents: &SegmentContents| {
-            self.flushes(contents, at(Target::Segment(contents.meta.generation)), flushes_max)
+            self.flushes(contents, at(Target::Segment(contents.meta.start())), flushes_max)
         };
         let snapshot = snapshots.iter().find_map(piece);
         let chunk = || archives.iter().find_map(sealed);
@@ -412,12 +412,12 @@ impl<'a> Live<'a> {
     }
 
     fn segment(&self, target: Target) -> Option<&SegmentContents> {
-        self.journal.segments().find(|contents| Target::Segment(contents.meta.generation) == target)
+        self.journal.segments().find(|contents| Target::Segment(contents.meta.start()) == target)
     }
 
     /// Returns the flush after `index` in a segment.
-    fn behind(&self, generation: u64, index: usize) -> Option<Unit> {
-        let target = Target::Segment(generation);
+    fn behind(&self, start: JournalPlace, index: usize) -> Option<Unit> {
+        let target = Target::Segment(start);
         let contents = self.segment(target)?;
         let FlushPlace { from, to, .. } = *contents.flushes.get(index + 1)?;
         Some(Unit {
@@ -432,22 +432,27 @@ impl<'a> Live<'a> {
 
     /// Identifies the records of the flush at `index` from `bytes`, which hold the next flush.
     /// Returns `None` if the segment was freed.
-    fn names(&self, generation: u64, index: usize, bytes: &Bytes) -> Result<Option<Corruption>, NoHead> {
-        let Some(contents) = self.segment(Target::Segment(generation)) else { return Ok(None) };
+    fn names(&self, start: JournalPlace, index: usize, bytes: &Bytes) -> Result<Option<Corruption>, NoHead> {
+        let Some(contents) = self.segment(Target::Segment(start)) else { return Ok(None) };
         let Some(FlushPlace { from, .. }) = contents.flushes.get(index).copied() else { return Ok(None) };
-        let Some(next) = self.behind(generation, index) else {
-            return Ok(self.unidentified(generation, index));
+        let Some(next) = self.behind(start, index) else {
+            return Ok(self.unidentified(start, index));
         };
+        let generation = start.generation;
         let lines = read_head(bytes, generation, next.offset)?.previous_directory(bytes)?;
         let lost = lines.iter().map(RecordName::of_line).collect();
         Ok(Some(Corruption::Flush { generation, from, lost }))
     }
 
     /// Reports the flush at `index` as corrupt with unidentified records.
-    fn unidentified(&self, generation: u64, index: usize) -> Option<Corruption> {
-        let contents = self.segment(Target::Segment(generation))?;
+    fn unidentified(&self, start: JournalPlace, index: usize) -> Option<Corruption> {
+        let contents = self.segment(Target::Segment(start))?;
         let from = contents.flushes.get(index)?.from;
-        Some(Corruption::Unidentified { generation, from, ordinals: contents.ordinals_of(index) })
+        Some(Corruption::Unidentified {
+            generation: start.generation,
+            from,
+            ordinals: contents.ordinals_of(index),
+        })
     }
 
     /// Returns the unit for one copy of the current manifest.
@@ -466,7 +471,7 @@ impl<'a> Live<'a> {
     /// Returns a segment's next flushes from offset `at`. Includes only those with a durable
     /// successor, which can identify their records.
     fn flushes(&self, contents: &SegmentContents, at: u64, most: u64) -> Option<Unit> {
-        let target = Target::Segment(contents.meta.generation);
+        let target = Target::Segment(contents.meta.start());
         let flushes = &contents.flushes;
         let first = flushes.iter().position(|flush| flush.from >= at && !flush.is_corrupt)?;
         let from = flushes[first].from;

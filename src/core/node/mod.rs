@@ -578,6 +578,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             self.pacer.started(self.now.monotonic, bytes);
             self.brake_near_limit(bytes - self.engine.staged_bytes());
         }
+        let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
+        if let Err(error) = self.engine.lift_frontier(out) {
+            return self.halt_on_engine_error(error, effects);
+        }
         self.emit_disk_ops(effects);
     }
 

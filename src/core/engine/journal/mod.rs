@@ -5,6 +5,7 @@ pub(super) mod flush;
 pub(super) mod flush_buffers;
 pub(super) mod flush_writer;
 pub(super) mod footer;
+pub(super) mod frontier;
 pub(super) mod idle;
 pub(super) mod large_segments;
 pub(super) mod log_writer;

@@ -99,6 +99,11 @@ impl SegmentContents {
         }
     }
 
+    /// Returns the total size of the flushes.
+    pub(in crate::engine) fn written_bytes(&self) -> u64 {
+        self.flushes.last().map_or(0, |last| last.to - self.meta.from)
+    }
+
     /// Ends the pins of a dropped group.
     pub(in crate::engine) fn forget(&mut self, group: GroupId) {
         self.entries.remove(&group);

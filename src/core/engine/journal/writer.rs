@@ -15,6 +15,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::frontier::{Frontier, Window};
 use super::payloads::{PayloadPlace, Payloads};
 use crate::engine::EngineConfig;
 use crate::engine::disk::{BLOCK_BYTES, DiskOp, DiskOpId, DiskOut, FileId};
@@ -29,7 +30,7 @@ use crate::engine::journal::large_segments::LargeSegments;
 use crate::engine::journal::log_writer::{LogWriter, Measure};
 use crate::engine::journal::record::Record;
 use crate::engine::journal::retention::{FlushPlace, SegmentContents};
-use crate::engine::manifest::SegmentMeta;
+use crate::engine::manifest::{JournalPlace, SegmentMeta};
 use crate::types::{EntryHeader, GroupId, Hash, Mark, Marks, Monotonic, Op, Ordinal, u64_of, usize_of};
 
 /// A large flush starts only while fewer than this many flushes are in flight.
@@ -66,6 +67,7 @@ pub(in crate::engine) struct Journal {
     idle_since: Option<Monotonic>,
     /// The time since which the next flush has been waiting for a spare segment.
     blocked_since: Option<Monotonic>,
+    pub frontier: Frontier,
     /// Total bytes flushed since boot.
     written: u64,
 }
@@ -151,6 +153,7 @@ impl Journal {
             // one, that flush's directory has no second copy.
             idle_since: named.then(Monotonic::default),
             blocked_since: None,
+            frontier: Frontier::default(),
             written: 0,
         }
     }
@@ -222,6 +225,64 @@ impl Journal {
         last_freed.map_or(self.first_flush, |segment| segment.last_number + 1)
     }
 
+    /// Returns the place of that flush.
+    pub(in crate::engine) fn start_after(&self, freed: usize) -> JournalPlace {
+        self.sealed.get(freed).unwrap_or(&self.segment.contents).meta.start()
+    }
+
+    /// Returns true if `segment` ends at a cut that no durable flush follows yet. That flush has all commit indexes.
+    pub(in crate::engine) fn awaits_successor(&self, segment: &SegmentContents) -> bool {
+        segment.meta.generation == self.segment.meta.generation && segment.last_number >= self.barrier
+    }
+
+    /// Returns true if nothing is in flight or due, and a spare segment is ready.
+    pub(in crate::engine) fn is_idle(&self) -> bool {
+        self.in_flight.is_empty() && self.idle_since.is_none() && self.spare.is_some() && !self.is_waiting()
+    }
+
+    /// Seals the flushes of the open segment where they are, so that they can be freed. Returns the number of the last.
+    pub(in crate::engine) fn cut(&mut self, now: Monotonic) -> u64 {
+        assert!(self.is_idle(), "only an idle journal is cut");
+        self.frontier.lift();
+        let OpenSegment { meta, at, contents, fresh, .. } = &mut self.segment;
+        if *at > meta.from {
+            meta.from = *at;
+            let mut before = core::mem::replace(contents, SegmentContents::behind(self.number, *meta));
+            before.meta.end = Some(*at);
+            self.sealed.push_back(before);
+            *fresh = true;
+            self.idle_since = Some(now);
+        }
+        self.number
+    }
+
+    /// Sets a frontier after the next `bytes`, unless there is one.
+    pub(in crate::engine) fn set_frontier(
+        &mut self,
+        now: Monotonic,
+        bytes: u64,
+        ids: &mut impl FnMut() -> DiskOpId,
+        out: &mut DiskOut<'_>,
+    ) {
+        assert!(self.is_idle(), "only an idle journal gets a frontier");
+        if let Some((slot, from)) = self.place_for(bytes).filter(|_| self.frontier.is_absent()) {
+            self.frontier.set(now, Window { from, bytes }, FileId::Segment(slot), ids, out);
+        }
+    }
+
+    /// Returns the slot and the place of the next flush if it has `bytes`, or `None` if it lacks a spare segment.
+    fn place_for(&self, bytes: u64) -> Option<(u32, JournalPlace)> {
+        let OpenSegment { meta, at, .. } = self.segment;
+        if at + bytes <= self.footers_at() {
+            return Some((meta.slot, JournalPlace { generation: meta.generation, offset: at }));
+        }
+        self.spare.map(|spare| (spare.slot, spare.start()))
+    }
+
+    fn footers_at(&self) -> u64 {
+        self.segment.meta.bytes - u64_of(2 * footer_bytes(self.groups))
+    }
+
     /// Forgets the oldest `freed` segments.
     pub(in crate::engine) fn forget_sealed(&mut self, freed: usize) {
         self.first_flush = self.first_flush_after(freed);
@@ -238,7 +299,7 @@ impl Journal {
 
     /// Returns the number of staged bytes needed to start a flush now, or `None` if none can start.
     pub(in crate::engine) fn threshold(&self) -> Option<usize> {
-        if self.is_blocked() {
+        if self.is_waiting() {
             return None;
         }
         if self.has_room_in_flight() {
@@ -252,15 +313,23 @@ impl Journal {
         self.blocked_since.is_some()
     }
 
-    /// Returns the start time of the oldest flush in flight, or else of the wait for a spare
-    /// segment.
+    /// Returns true if the next flush is waiting for a spare segment or for the frontier.
+    fn is_waiting(&self) -> bool {
+        self.is_blocked() || self.frontier.waiting_since().is_some()
+    }
+
+    /// Returns the start time of the oldest flush in flight, or else of the next one's wait.
     pub(in crate::engine) fn owed_since(&self) -> Option<Monotonic> {
-        self.in_flight.front().map(|flush| flush.started).or(self.blocked_since)
+        self.in_flight
+            .front()
+            .map(|flush| flush.started)
+            .or(self.blocked_since)
+            .or(self.frontier.waiting_since())
     }
 
     /// Returns the time at which the idle journal writes its barrier mark.
     pub(in crate::engine) fn mark_due(&self) -> Option<Monotonic> {
-        self.idle_since.filter(|_| !self.is_blocked()).map(|since| since.after(self.config.idle_mark_after))
+        self.idle_since.filter(|_| !self.is_waiting()).map(|since| since.after(self.config.idle_mark_after))
     }
 
     /// Returns the total bytes flushed since boot.
@@ -365,6 +434,12 @@ impl Journal {
     ) {
         let lines = measure.lines + self.directory.bytes();
         let bound = flush_bytes_bound(writer.commits_known(), lines, measure.body, measure.doubled);
+        let end = self.place_for(u64_of(bound)).map(|(_, place)| place.after(u64_of(bound)));
+        if end.is_some_and(|end| !self.frontier.admits(now, end)) {
+            // A barrier mark stays due.
+            self.idle_since = writer.is_empty().then_some(now);
+            return;
+        }
         if !self.make_room(now, u64_of(bound), ids, out) {
             return;
         }
@@ -451,7 +526,7 @@ impl Journal {
         out: &mut DiskOut<'_>,
     ) -> bool {
         let copy_bytes = footer_bytes(self.groups);
-        let footers_at = self.segment.meta.bytes - u64_of(2 * copy_bytes);
+        let footers_at = self.footers_at();
         if self.segment.at + bytes <= footers_at {
             return true;
         }

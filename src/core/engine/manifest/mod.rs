@@ -84,9 +84,30 @@ pub(in crate::engine) struct SegmentMeta {
     pub generation: u64,
     /// The segment's start offset in the file.
     pub from: u64,
-    /// The end offset that recovery recorded, or `None` if none is recorded yet. Nothing after it
-    /// is read as part of this segment.
+    /// The end offset that recovery or a frontier recorded, or `None` if none is recorded. Nothing
+    /// after it is read as part of this segment.
     pub end: Option<u64>,
+}
+
+/// A place in the journal. Later places are greater.
+#[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
+pub(in crate::engine) struct JournalPlace {
+    pub generation: u64,
+    /// The offset in the segment's file.
+    pub offset: u64,
+}
+
+impl JournalPlace {
+    pub(in crate::engine) fn after(self, bytes: u64) -> Self {
+        Self { offset: self.offset + bytes, ..self }
+    }
+}
+
+impl SegmentMeta {
+    /// Returns the segment's start, which identifies it. The two sides of a cut have the same generation.
+    pub(in crate::engine) fn start(&self) -> JournalPlace {
+        JournalPlace { generation: self.generation, offset: self.from }
+    }
 }
 
 /// The contents of the manifest.
@@ -208,6 +229,25 @@ impl ManifestBody {
     pub(in crate::engine) fn has_room_for_segment(&self) -> bool {
         let boot_bytes = self.segments.len() * size_of::<u64>() + SPARE_BYTES;
         self.segments.len() < SEGMENTS || HEAD_BYTES + self.to_bytes().1.len() + boot_bytes <= COPY_BYTES
+    }
+
+    /// Drops the part of the journal before `start`, where flush `first_flush` begins.
+    pub(in crate::engine) fn start_journal_at(&mut self, start: JournalPlace, first_flush: u64) {
+        self.segments.retain(|meta| meta.generation >= start.generation);
+        let oldest = self.segments.first_mut().filter(|meta| meta.generation == start.generation);
+        oldest.expect("the manifest lists every segment of the journal").from = start.offset;
+        self.first_flush = first_flush;
+    }
+
+    /// Replaces the frontier `old` by `new`. The segments after a frontier are empty.
+    pub(in crate::engine) fn move_frontier(&mut self, old: Option<JournalPlace>, new: Option<JournalPlace>) {
+        for meta in &mut self.segments {
+            if let Some(new) = new.filter(|new| new.generation <= meta.generation) {
+                meta.end = Some(if new.generation == meta.generation { new.offset } else { meta.from });
+            } else if old.is_some_and(|old| old.generation <= meta.generation) {
+                meta.end = None;
+            }
+        }
     }
 
     /// Returns the lowest slot that has no live segment and is not kept, so that freed slots are reused.

@@ -190,7 +190,9 @@ impl Opening {
         let reader =
             LogReader::new(manifest.body.groups_max(), first_flush, last_flush, Verification::Checksums)
                 .holding(holdings);
-        let reads = SegmentReads::new(segments.iter().map(Span::whole));
+        // A frontier leaves the later segments empty.
+        let reads =
+            SegmentReads::new(segments.iter().map(Span::whole).take_while(|span| span.from < span.to));
         let journal = ReadingJournal::Once(reader);
         self.read_segments(ReadingSegments { manifest, snapshots, reads, journal }, ids, out)
     }

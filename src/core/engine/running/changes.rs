@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use crate::engine::archive::ArchiveMeta;
 use crate::engine::boots::Amnesia;
 use crate::engine::holdings::Holdings;
+use crate::engine::journal::writer::Journal;
 use crate::engine::manifest::{ManifestBody, SegmentMeta};
 use crate::engine::snapshot::file::SnapshotMeta;
 use crate::types::GroupId;
@@ -66,7 +67,7 @@ impl Changes {
         self.snapshot.iter().chain(self.incoming.iter().flatten())
     }
 
-    pub(super) fn apply(&self, body: &mut ManifestBody, first_flush: u64) {
+    pub(super) fn apply(&self, body: &mut ManifestBody, journal: &Journal) {
         if let Some(meta) = self.spare {
             body.segments.push(meta);
             body.next_generation = meta.generation + 1;
@@ -94,8 +95,8 @@ impl Changes {
         body.incoming = self.incoming.unwrap_or(body.incoming);
         body.reserve = self.reserve.unwrap_or(body.reserve);
         if !self.freed.is_empty() {
-            body.segments.drain(..self.freed.len());
-            body.first_flush = first_flush;
+            let count = self.freed.len();
+            body.start_journal_at(journal.start_after(count), journal.first_flush_after(count));
         }
     }
 }

@@ -9,6 +9,7 @@ mod receiving;
 mod reclaiming;
 mod rewriting;
 mod segments;
+mod trimming;
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -18,6 +19,7 @@ use archiving::durable_archive;
 use changes::Changes;
 use reclaiming::Reclaiming;
 use segments::PendingSpare;
+use trimming::Trimming;
 
 use self::rewriting::Rewrites;
 use crate::engine::archive::{ArchiveMeta, ArchiveStore};
@@ -25,11 +27,11 @@ use crate::engine::boots::{Amnesia, Witnessed};
 use crate::engine::chunk_files::ChunkFiles;
 use crate::engine::disk::{DiskDone, DiskOpId, DiskOut, DiskOutcome, FileId, Removal};
 use crate::engine::holdings::Holdings;
-use crate::engine::journal::idle::Calm;
+use crate::engine::journal::idle::{CALM_AFTER, Calm};
 use crate::engine::journal::log_writer::LogWriter;
 use crate::engine::journal::writer::Journal;
-use crate::engine::manifest::SegmentMeta;
 use crate::engine::manifest::store::{ManifestEvent, ManifestStore};
+use crate::engine::manifest::{JournalPlace, SegmentMeta};
 use crate::engine::scrub::{Corruption, Live, Scrub};
 use crate::engine::snapshot::body::SnapshotBody;
 use crate::engine::snapshot::file::{SnapshotMeta, SnapshotName};
@@ -62,9 +64,12 @@ pub(in crate::engine) struct Running {
     witnessed_written_at: Monotonic,
     /// The op up to which each group no longer needs the journal.
     floors: BTreeMap<GroupId, Op>,
-    /// The generation of the segment whose live entries were staged again, and the last ordinal of
+    /// The start of the segment whose live entries were staged again, and the last ordinal of
     /// those copies.
-    copied: Option<(u64, Ordinal)>,
+    copied: Option<(JournalPlace, Ordinal)>,
+    pub trimming: Trimming,
+    /// The frontier in the newest manifest, which may still be being written.
+    recorded_frontier: Option<JournalPlace>,
     snapshots: SnapshotStore,
     archive: ArchiveStore,
     pub files: ChunkFiles,
@@ -133,6 +138,8 @@ impl Running {
             assigned: None,
             floors: BTreeMap::new(),
             copied: None,
+            trimming: Trimming::default(),
+            recorded_frontier: None,
         }
     }
 
@@ -173,6 +180,9 @@ impl Running {
         self.reuse_returned_segments();
         self.make_spare(ids, out);
         self.free_segments();
+        if self.recorded_frontier.is_none() && !self.manifest.is_writing() {
+            self.journal.frontier.note_unrecorded();
+        }
         self.write_manifest(ids, out)
     }
 
@@ -256,7 +266,8 @@ impl Running {
         if let Some(meta) = self.snapshots.release_retained(now, self.space.is_full()) {
             self.space.release(meta.file());
         }
-        self.calm.observe(now, self.journal.written(), self.config.segment_bytes);
+        self.calm.observe(now, self.journal.written(), self.config.segment_bytes, CALM_AFTER);
+        self.trim_journal(now, ids, out);
         self.continue_census(ids, out);
         if self.space.tries(now) {
             self.repeat_census(ids, out);
@@ -381,7 +392,7 @@ impl Running {
             return Ok(None);
         }
         fail_stop(done)?;
-        if self.spare_made(done.id) {
+        if self.spare_made(done.id) || self.journal.frontier.on_done(done.id) {
             return Ok(None);
         }
         match self.snapshots.on_done(done, ids, out) {
@@ -527,7 +538,8 @@ impl Running {
         ids: &mut impl FnMut() -> DiskOpId,
         out: &mut DiskOut<'_>,
     ) -> Result<(), EngineError> {
-        if self.pending.is_empty() {
+        let frontier = self.journal.frontier.wanted();
+        if self.pending.is_empty() && frontier == self.recorded_frontier {
             return Ok(());
         }
         if self.manifest.is_writing() {
@@ -545,7 +557,9 @@ impl Running {
         };
         changes.replaced = changes.snapshot.and_then(of);
         let mut body = self.manifest.body().clone();
-        changes.apply(&mut body, self.journal.first_flush_after(changes.freed.len()));
+        changes.apply(&mut body, &self.journal);
+        body.move_frontier(self.recorded_frontier, frontier);
+        self.recorded_frontier = frontier;
         body.witnessed = self.witnessed.iter().map(|(node, witnessed)| (*node, *witnessed)).collect();
         self.manifest.write(body, ids, out).map_err(EngineError::Storage)?;
         self.installing = changes;

@@ -205,12 +205,13 @@ impl Running {
                     self.is_copied(segment) || segment.entries().all(|(group, op)| covered(group) >= op);
                 needs_no_entries && segment.hard_states_superseded(promised)
             })
+            .take_while(|segment| !self.journal.awaits_successor(segment))
             .count();
-        self.pending.freed = self.manifest.body().segments[..count].to_vec();
+        self.pending.freed = self.journal.sealed().range(..count).map(|segment| segment.meta).collect();
     }
 
     /// Returns the number of oldest segments to free: those beyond the target length, and all up to
-    /// the last corrupt one. On a full disk, all sealed segments are surplus.
+    /// the last corrupt one or the cut. On a full disk, all sealed segments are surplus.
     fn surplus(&self) -> usize {
         let sealed = self.journal.sealed();
         if self.space.is_full() {
@@ -219,7 +220,7 @@ impl Running {
         let corrupt = sealed.iter().rposition(SegmentContents::is_corrupt).map_or(0, |last| last + 1);
         let most = if self.space.is_scarce() { SCARCE_SEALED_TARGET } else { u32::MAX };
         let target = u64::from(self.config.sealed_segments_target.min(most)).max(self.segments_a_snapshot());
-        self.sealed_beyond(target).max(corrupt).max(self.calm_surplus())
+        self.sealed_beyond(target).max(corrupt).max(self.calm_surplus()).max(self.segments_before_cut())
     }
 
     /// Counts the segments that a nearly idle node frees. Those in the open file would release no
@@ -269,8 +270,7 @@ impl Running {
 
     fn is_copied(&self, segment: &SegmentContents) -> bool {
         let durable = self.writer.durable();
-        self.copied
-            .is_some_and(|(generation, through)| generation == segment.meta.generation && through <= durable)
+        self.copied.is_some_and(|(start, through)| start == segment.meta.start() && through <= durable)
     }
 
     pub(in crate::engine) fn sealed_bytes(&self) -> u64 {
@@ -333,13 +333,14 @@ impl Running {
     }
 
     fn is_copying(&self) -> bool {
-        let oldest = self.journal.sealed().front().map(|segment| segment.meta.generation);
-        self.copied.is_some_and(|(generation, _)| Some(generation) == oldest)
+        let oldest = self.journal.sealed().front().map(|segment| segment.meta.start());
+        self.copied.is_some_and(|(start, _)| Some(start) == oldest)
     }
 
     pub(in crate::engine) fn note_copied_forward(&mut self) {
         let oldest = self.journal.sealed().front();
-        self.copied = oldest.map(|segment| (segment.meta.generation, self.writer.last()));
+        self.copied = oldest.map(|segment| (segment.meta.start(), self.writer.last()));
+        self.count_copies();
     }
 
     /// Returns true if the journal exceeds its limit or the disk is full. Only entries that no

@@ -10,6 +10,7 @@ mod layouts;
 mod scrub;
 mod snapshots;
 mod space;
+mod trimming;
 
 use alloc::collections::VecDeque;
 use alloc::string::ToString;

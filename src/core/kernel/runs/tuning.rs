@@ -1,6 +1,6 @@
 //! The sizes by which one node builds and reads runs. Replicas may differ in all of them.
 
-use crate::types::{u64_of, usize_of};
+use crate::types::{Nanos, u64_of, usize_of};
 
 /// Unstable: the sizes of a node's runs and caches.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -21,6 +21,8 @@ pub struct Tuning {
     pub merge_runs: usize,
     /// The hot rows that one step lists.
     pub listed_rows: usize,
+    /// A node with runs trims its journal once that has been nearly idle for this long.
+    pub trim_after: Nanos,
     /// The largest row that fits into an entry after a full piece.
     pub(crate) fitting_bytes: usize,
 }
@@ -35,6 +37,7 @@ impl Default for Tuning {
             piece_bytes: 512 << 10,
             merge_runs: 8,
             listed_rows: 8192,
+            trim_after: Nanos::from_secs(10),
             fitting_bytes: usize::MAX,
         }
     }

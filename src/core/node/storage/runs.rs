@@ -58,7 +58,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             group.survey_runs();
         }
         let with_runs = running.groups.iter().filter(|group| group.runs.hold().is_some());
-        self.engine.reserve_for_runs(with_runs.map(|group| group.runs.hot_rows * SAVED_ROW_BYTES).max());
+        let snapshot_bytes = with_runs.map(|group| group.runs.hot_rows * SAVED_ROW_BYTES).max();
+        self.engine.reserve_for_runs(snapshot_bytes);
+        self.engine.trim_after(snapshot_bytes.map(|_| tuning.trim_after));
         outdated.into_iter().for_each(|id| self.save_snapshot(id));
         retrying.into_iter().for_each(|id| self.with_group(id, effects, |_, _| {}));
     }

@@ -51,6 +51,7 @@ impl<A: ChrApplication> Twins<A> {
             fitting_bytes: usize::MAX,
             merge_runs: pick([2, 3, 8]),
             listed_rows: pick([1, 5, 100]),
+            ..Tuning::default()
         };
         Self::with_tuning(application, kind, seed, tuning)
     }
