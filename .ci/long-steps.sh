@@ -167,6 +167,7 @@ step_scenario_crashes() {
   simulator exhaust scenarios/crashes/old-primary-rejoins.toml --from 150ms --crashes 1
   simulator exhaust scenarios/crashes/segments-freed-during-partition.toml --from 400ms --crashes 1
   simulator exhaust scenarios/crashes/entry-in-freed-segment.toml --from 1400ms --crashes 1
+  simulator exhaust scenarios/crashes/journal-is-trimmed.toml --crashes 1
   simulator exhaust scenarios/crashes/forced-reconfiguration.toml --from 1490ms --crashes 1
 }
 

@@ -20,6 +20,10 @@ impl Zeroing {
     pub fn observe(&mut self, op: &DiskOp) {
         let DiskOp::Write { file: FileId::Segment(_), data, .. } = op else { return };
         let bytes = u64_of(data.bytes());
+        // The zeros before a frontier are no flush.
+        if bytes >= LARGE_FLUSH_BYTES && data.pieces().flatten().next() == Some(&0) {
+            return;
+        }
         *if bytes >= LARGE_FLUSH_BYTES { &mut self.large_bytes } else { &mut self.small_bytes } += bytes;
         if self.large_bytes + self.small_bytes > WINDOW_BYTES {
             self.large_bytes /= 2;

@@ -59,6 +59,8 @@ pub(in crate::engine) struct Journal {
     /// The last durable flush known to hold records. Barrier marks are excluded, because losing one
     /// loses no data.
     durable: u64,
+    /// See [`Self::confirmed`].
+    confirmed: Ordinal,
     in_flight: VecDeque<InFlight>,
     buffers: FlushBuffers,
     payloads: Payloads,
@@ -87,6 +89,8 @@ struct InFlight {
     /// The buffer that holds everything except the large payloads.
     copied: Bytes,
     last_ordinal: Option<Ordinal>,
+    /// The ordinal that was durable when this flush started.
+    confirms: Ordinal,
     promises: Vec<(GroupId, Ordinal)>,
     started: Monotonic,
     write: DiskOpId,
@@ -146,6 +150,7 @@ impl Journal {
             directory,
             barrier: number,
             durable: number.saturating_sub(u64::from(!holds_records)),
+            confirmed: Ordinal::default(),
             in_flight: VecDeque::new(),
             buffers: FlushBuffers::default(),
             payloads: Payloads::default(),
@@ -230,9 +235,9 @@ impl Journal {
         self.sealed.get(freed).unwrap_or(&self.segment.contents).meta.start()
     }
 
-    /// Returns true if `segment` ends at a cut that no durable flush follows yet. That flush has all commit indexes.
-    pub(in crate::engine) fn awaits_successor(&self, segment: &SegmentContents) -> bool {
-        segment.meta.generation == self.segment.meta.generation && segment.last_number >= self.barrier
+    /// Returns the ordinal up to which a later durable flush records the flushes as durable. Recovery cannot take those for torn.
+    pub(in crate::engine) fn confirmed(&self) -> Ordinal {
+        self.confirmed
     }
 
     /// Returns true if nothing is in flight or due, and a spare segment is ready.
@@ -241,7 +246,7 @@ impl Journal {
     }
 
     /// Seals the flushes of the open segment where they are, so that they can be freed. Returns the number of the last.
-    pub(in crate::engine) fn cut(&mut self, now: Monotonic) -> u64 {
+    pub(in crate::engine) fn cut(&mut self) -> u64 {
         assert!(self.is_idle(), "only an idle journal is cut");
         self.frontier.lift();
         let OpenSegment { meta, at, contents, fresh, .. } = &mut self.segment;
@@ -251,7 +256,6 @@ impl Journal {
             before.meta.end = Some(*at);
             self.sealed.push_back(before);
             *fresh = true;
-            self.idle_since = Some(now);
         }
         self.number
     }
@@ -407,6 +411,7 @@ impl Journal {
             let Some(flush) = self.in_flight.pop_front() else { break };
             assert!(flush.number == self.barrier + 1, "flushes become durable in order");
             self.barrier = flush.number;
+            self.confirmed = flush.confirms;
             if flush.last_ordinal.is_some() {
                 self.durable = flush.number;
             }
@@ -499,6 +504,7 @@ impl Journal {
             number: self.number,
             copied: built.copied,
             last_ordinal: records.last().map(|(ordinal, _)| *ordinal),
+            confirms: writer.durable(),
             promises: promises(&records),
             started: now,
             write,

@@ -205,7 +205,7 @@ impl Running {
                     self.is_copied(segment) || segment.entries().all(|(group, op)| covered(group) >= op);
                 needs_no_entries && segment.hard_states_superseded(promised)
             })
-            .take_while(|segment| !self.journal.awaits_successor(segment))
+            .take_while(|segment| !self.awaits_confirmation(segment))
             .count();
         self.pending.freed = self.journal.sealed().range(..count).map(|segment| segment.meta).collect();
     }

@@ -20,10 +20,17 @@ pub(in crate::engine) struct Trimming {
     /// The time for which the journal must be nearly idle. `None` turns trimming off.
     pub after: Option<Nanos>,
     calm: Calm,
-    /// The last flush before the cut, until it has been freed.
-    cut: Option<u64>,
+    /// The last cut, until all before it has been freed.
+    cut: Option<Cut>,
     /// The size of the entries that were copied across the last cut.
     copied_bytes: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Cut {
+    /// The number of the last flush before it.
+    flush: u64,
+    made_at: Monotonic,
 }
 
 impl Running {
@@ -41,12 +48,14 @@ impl Running {
         self.trimming.calm.observe(now, self.journal.written(), self.config.segment_bytes, after);
         let is_idle = self.trimming.calm.is_on() && self.writer.is_empty() && self.journal.is_idle();
         // The format of a released version has no frontier.
-        let may_trim = self.maps_chunks() && !self.space.is_scarce() && self.trimming.cut.is_none();
-        if !is_idle || !may_trim {
+        let may_trim = self.maps_chunks() && !self.space.is_scarce();
+        // The copies for a cut would use up a window. But an absent peer can delay them without end.
+        let awaits_copies = self.trimming.cut.is_some_and(|cut| now.since(cut.made_at) <= after);
+        if !is_idle || !may_trim || awaits_copies {
             return;
         }
-        if self.is_cut_worthwhile() {
-            self.trimming.cut = Some(self.journal.cut(now));
+        if self.trimming.cut.is_none() && self.is_cut_worthwhile() {
+            self.trimming.cut = Some(Cut { flush: self.journal.cut(), made_at: now });
             self.trimming.copied_bytes = 0;
         } else {
             let window_bytes =
@@ -66,7 +75,19 @@ impl Running {
     /// Counts the segments that are still to be freed for the last cut.
     pub(super) fn segments_before_cut(&self) -> usize {
         let Some(cut) = self.trimming.cut else { return 0 };
-        self.journal.sealed().iter().take_while(|segment| segment.last_number <= cut).count()
+        self.journal.sealed().iter().take_while(|segment| segment.last_number <= cut.flush).count()
+    }
+
+    /// Returns true if `segment` lies before the cut, and recovery could still take its replacements for torn. A cut
+    /// moves all hard states to one flush, so a single corrupt block would otherwise erase them unnoticed.
+    pub(super) fn awaits_confirmation(&self, segment: &SegmentContents) -> bool {
+        let is_before_cut = self.trimming.cut.is_some_and(|cut| segment.last_number <= cut.flush);
+        let copies = self.copied.map(|(_, through)| through);
+        let replacements = self.journal.promised().values().copied().chain(copies);
+        // A full disk may have no room for another flush.
+        is_before_cut
+            && !self.space.is_full()
+            && replacements.fold(segment.last_ordinal().next(), Ord::max) > self.journal.confirmed()
     }
 
     /// Records that the staged records include copies of the oldest segment's entries.

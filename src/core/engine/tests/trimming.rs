@@ -116,7 +116,7 @@ impl Resting {
 #[test]
 fn a_boot_after_a_rest_reads_only_the_window() {
     // The journal ends early in its file, just before the file's end, and in a later file.
-    for count in [2, 9, 14] {
+    for count in [2, 8, 14] {
         let mut node = Resting::new();
         node.rest();
         (0..count).for_each(|_| node.append(50_000));
@@ -124,11 +124,12 @@ fn a_boot_after_a_rest_reads_only_the_window() {
         node.rest();
         assert_eq!(node.boot().0.len(), count, "a cut alone frees nothing");
         node.release();
-        node.rest();
         node.append(10);
+        assert!(node.boot().0.contains(&node.saved), "the flush after the cut could still look torn");
+        node.rest();
         let (found, read_bytes) = node.boot();
         assert_eq!(found, [node.durable]);
-        let windows = if count == 9 { 4 } else { 2 };
+        let windows = if count == 8 { 4 } else { 2 };
         assert!(read_bytes <= windows * WINDOW_BYTES + 4096, "{read_bytes} bytes after {count} entries");
     }
 }
@@ -140,7 +141,7 @@ fn no_flush_passes_a_recorded_frontier() {
         node.rest();
         node.release();
         node.rest();
-        assert!(node.boot().1 < SEGMENT_BYTES, "the manifest has a frontier");
+        assert!(node.boot().1 < 2 * SEGMENT_BYTES, "the manifest has a frontier");
         node.append(bytes);
         node.append(bytes);
     }
@@ -152,6 +153,7 @@ fn a_trimmed_journal_stays_as_it_is() {
     node.append(100_000);
     node.rest();
     node.release();
+    node.append(10);
     // After 10 s the engine also truncates unused files.
     (0..3).for_each(|_| node.rest());
     let before = node.bench.disk.0.clone();
