@@ -155,6 +155,11 @@ impl Replica {
             self.lower_match(from, hint_op);
         }
         let matched = self.match_index(from);
+        // An acceptance has overtaken this rejection, but the follower has still dropped the append after it.
+        if prev_op == matched && self.term.progress[from].streams_after(matched) {
+            self.probe(ctx, from);
+            return Ok(());
+        }
         if prev_op <= matched || !self.term.progress[from].expects_rejection_at(prev_op) {
             return Err(Discard::OutOfPlace);
         }

@@ -57,6 +57,11 @@ impl Progress {
         prev <= self.sent && self.guess.is_none_or(|guess| prev <= guess)
     }
 
+    /// Returns true if entries after `op` have been sent, and no rejection has stopped them.
+    pub(super) fn streams_after(&self, op: Op) -> bool {
+        self.guess.is_none() && op < self.sent
+    }
+
     pub(super) fn guesses(&self, op: Op) -> bool {
         self.guess == Some(op)
     }

@@ -261,6 +261,21 @@ fn a_follower_that_lost_an_acknowledged_entry_gets_it_again() {
 }
 
 #[test]
+fn a_rejection_that_an_acceptance_has_overtaken_causes_a_probe() {
+    let mut leader = start(1, &RecoveredLog::default());
+    leader.propose("a");
+    leader.propose("b");
+    leader.accept(1);
+    let (hint_op, hint_term) = Default::default();
+    let rejected =
+        RaftMessage::AppendRejected { term: View::new(1), prev_op: Op::new(1), hint_op, hint_term };
+    let sent = leader.tell(3, rejected);
+    assert!(
+        matches!(&sent[..], [RaftMessage::AppendEntries { prev_op, entries, .. }] if prev_op.get() == 2 && entries.is_empty())
+    );
+}
+
+#[test]
 #[should_panic(expected = "only committed entries are applied")]
 fn a_broken_invariant_stops_the_replica_at_its_next_input() {
     let mut follower = follower(&[follow(&genesis(), 1)]);
