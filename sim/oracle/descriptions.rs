@@ -312,7 +312,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     (
         "QueueMoves",
-        "a primary that is able to prepare a queued command does so, unless it briefly waits for a leadership transfer",
+        "a primary that is able to prepare a queued command does so, unless it briefly waits for a leadership transfer or for rows from its peers",
     ),
     ("RefusalJustified", "a command or an event is refused exactly when it exceeds a limit"),
     (

@@ -337,7 +337,8 @@ impl Admission {
     }
 
     /// Checks that a primary with an empty pipeline and an idle disk leaves no command in its queue
-    /// for longer than a leadership transfer may take, unless a backup has paused it.
+    /// for longer than a leadership transfer may take, unless a backup has paused it. A primary whose committed entries
+    /// wait for rows from its peers has until it must step down.
     fn check_queues_move(&mut self, node: NodeId, status: &NodeStatus) -> Result<(), Violation> {
         let most = 2 * self.timeouts.view_change.max(self.timeouts.heartbeat).as_nanos();
         let Pending { commands, disk_ops, pauses, .. } = self.nodes.or_default(node);
@@ -355,6 +356,8 @@ impl Admission {
                 admitted.idle_since = None;
             } else if *disk_ops == 0 && own.commit.covers(own.head) {
                 let waited = self.now - *admitted.idle_since.get_or_insert(self.now);
+                let awaits_rows = own.applied < own.head && self.groups_with_runs.contains(&group);
+                let most = if awaits_rows { most + self.timeouts.abdicate.as_nanos() } else { most };
                 if waited > most {
                     let what = format!(
                         "expected an idle primary to prepare a queued command within {most} ns, but it has not after \
