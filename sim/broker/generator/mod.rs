@@ -123,7 +123,7 @@ impl Generator {
         let is_urgent = matches!(self.memory.sequels.front(), Some(("CreateTopic" | "CreateLog", _)));
         let is_due = moment.now >= self.calls_at;
         if moment.is_healed {
-            return if is_due { self.sweep(moment) } else { Vec::new() };
+            return if is_due || !self.memory.held.is_empty() { self.sweep(moment) } else { Vec::new() };
         }
         let mut calls = if is_due || is_urgent && self.open.len() < OPEN_MAX {
             self.burst(&mut moment)
@@ -363,6 +363,9 @@ impl Generator {
         if requests.is_empty() {
             requests = chores(moment.logs);
             self.calls_at = moment.now.after(SWEEP_EVERY_NS);
+        } else {
+            // An ordered group yields one event a round, so a pause would leave a long backlog unfinished.
+            self.calls_at = moment.now;
         }
         let credential = || Credential::Token(admin_token());
         let plan = |request| Planned {

@@ -61,6 +61,8 @@ pub(super) struct Calls {
     pub outbox: Vec<(usize, Input)>,
     /// The machines whose nodes are outside the cluster.
     pub avoided: Vec<usize>,
+    /// The machines whose nodes are outside some group, as in an unfinished replacement. It is empty during the faults.
+    pub unready: Vec<usize>,
     count: u64,
 }
 
@@ -102,7 +104,8 @@ impl Turn<'_> {
     /// Returns `first`, or the next machine that is not avoided.
     pub(super) fn serving_machine(&self, first: usize) -> usize {
         let mut in_turn = (first..self.machines).chain(0..first);
-        in_turn.find(|machine| !self.calls.avoided.contains(machine)).unwrap_or(first)
+        let Calls { avoided, unready, .. } = &*self.calls;
+        in_turn.find(|machine| !avoided.contains(machine) && !unready.contains(machine)).unwrap_or(first)
     }
 
     /// Like [`Self::call_with`], with the token that becomes the administrator's.

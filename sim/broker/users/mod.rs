@@ -250,6 +250,13 @@ impl Users {
         self.calls.avoided.extend(is_avoided.then_some(machine));
     }
 
+    /// Follows the readiness probe of a node without placement, which fails while the node is outside any group.
+    /// During the faults, users call such a node all the same.
+    pub(crate) fn follow_probe(&mut self, machine: usize, lacks_a_group: bool) {
+        self.calls.unready.retain(|other| *other != machine);
+        self.calls.unready.extend((self.is_healed && lacks_a_group).then_some(machine));
+    }
+
     /// Returns the request of a call that its user still waits for.
     pub(crate) fn request_of(&self, call: CallId) -> Option<&Request> {
         self.calls.open.get(&call).map(|open| &open.request)

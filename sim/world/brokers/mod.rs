@@ -180,6 +180,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             }
             BrokerEvent::Status { machine, boot } if self.host(machine, boot).is_some() => {
                 if let Some(status) = self.local_status(machine) {
+                    if let Some(Brokers { placed: None, users, .. }) = &mut self.brokers {
+                        let lacks_a_group = status.report.groups.iter().any(|group| group.is(Role::Outside));
+                        users.follow_probe(machine, lacks_a_group);
+                    }
                     self.step_broker(machine, boot, Input::Status(Box::new(status)));
                 }
                 self.put_broker_event(STATUS_NS, BrokerEvent::Status { machine, boot });
