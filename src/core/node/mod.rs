@@ -271,6 +271,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             }
         }
         self.start_block_reads(effects);
+        self.release_idle_brake();
     }
 
     /// Reports that the other side has closed or reset the connection to `peer`. If that node is a

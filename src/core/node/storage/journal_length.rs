@@ -88,13 +88,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Delays the next flush if the journal grows faster than snapshots and chunks release it. The rate is that
     /// at which the rest would last for [`BRAKING_TIME`], so it falls as the limit comes nearer.
     pub(in crate::node) fn brake_near_limit(&mut self, flushed_bytes: usize) {
-        let Lifecycle::Running(running) = &self.lifecycle else { return };
-        // Without work in progress, waiting would release nothing.
-        let is_releasing = || {
-            running.writing.is_some() || !self.engine.can_save_snapshot() || !self.engine.can_write_chunk()
-        };
         if flushed_bytes >= UNPACED_BYTES
-            && is_releasing()
+            && self.is_releasing_journal()
             && let Some(headroom) = self.engine.journal_headroom()
         {
             let span = Nanos::from_nanos(
@@ -102,6 +97,20 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             );
             self.pacer.brake(self.now.monotonic, span.min(self.config.timeouts.heartbeat));
         }
+    }
+
+    /// Ends the delay once the snapshot or chunk is written. The next snapshot starts only at a heartbeat.
+    pub(in crate::node) fn release_idle_brake(&mut self) {
+        let now = self.now.monotonic;
+        if self.pacer.is_braking(now) && !self.is_releasing_journal() {
+            self.pacer.release_brake(now);
+        }
+    }
+
+    /// Returns true if a snapshot or chunk is being written. Otherwise waiting would release nothing.
+    fn is_releasing_journal(&self) -> bool {
+        let Lifecycle::Running(running) = &self.lifecycle else { return false };
+        running.writing.is_some() || !self.engine.can_save_snapshot() || !self.engine.can_write_chunk()
     }
 
     /// Runs the engine's disk space management and scrubbing.

@@ -100,7 +100,7 @@ impl Pacer {
 
     /// Returns the number of bytes that a flush needs to start at `now`.
     pub(in crate::node) fn threshold(&self, now: Monotonic) -> usize {
-        if now < self.brake_ends {
+        if self.is_braking(now) {
             return usize::MAX;
         }
         self.holds_until(now).map_or(0, |_| UNPACED_BYTES)
@@ -110,6 +110,16 @@ impl Pacer {
     pub(in crate::node) fn brake(&mut self, now: Monotonic, span: Nanos) {
         self.gap_ends = self.gap_ends.max(now.after(span));
         self.brake_ends = self.gap_ends;
+    }
+
+    pub(in crate::node) fn is_braking(&self, now: Monotonic) -> bool {
+        now < self.brake_ends
+    }
+
+    /// Ends the wait that [`Self::brake`] has begun.
+    pub(in crate::node) fn release_brake(&mut self, now: Monotonic) {
+        self.gap_ends = now;
+        self.brake_ends = now;
     }
 
     /// Records a request, or a peer's message, that needs the next flush.
@@ -203,6 +213,15 @@ mod tests {
     fn start_flush(pacer: &mut Pacer, at_ns: u64, bytes: usize, writes: usize) {
         (0..writes).for_each(|_| pacer.note_write());
         pacer.started(at(at_ns), bytes);
+    }
+
+    #[test]
+    fn a_released_brake_holds_no_flush() {
+        let mut pacer = Pacer::default();
+        pacer.brake(at(0), Nanos::from_millis(200));
+        assert_eq!(pacer.threshold(at(20 * MS)), usize::MAX);
+        pacer.release_brake(at(20 * MS));
+        assert_eq!((pacer.threshold(at(20 * MS)), pacer.holds_until(at(20 * MS))), (0, None));
     }
 
     /// Runs writers that always have a small flush ready. `disk` maps its start to its completion.
