@@ -105,7 +105,14 @@ impl ScheduledRow {
             bytes,
         };
         let bare_id = if flags & HAS_BARE_ID != 0 { Some(take_tag(rest)?) } else { None };
-        let (expires_ms, job) = if flags & HAS_OPTIONS != 0 { decode(rest)? } else { (None, None) };
+        let (expires_ms, mut job): (_, Option<Job>) =
+            if flags & HAS_OPTIONS != 0 { decode(rest)? } else { (None, None) };
+        // A wait starts no later than its event's acceptance, which has followed the resets.
+        if let Some((job, holder)) = job.as_mut().zip(holder.as_ref())
+            && let Some(since) = job.terms().debounced_since
+        {
+            job.set_debounced_since(since.min(holder.named.accepted_at));
+        }
         Some(Self { record, holder, expires_ms, bare_id, job })
     }
 }

@@ -269,3 +269,19 @@ fn a_topic_that_is_created_again_has_none_of_the_old_events_on_disk() {
         EventsView::Scheduled(vec![])
     );
 }
+
+#[test]
+fn the_wait_of_a_debounced_event_on_disk_follows_a_time_reset() {
+    let mut twins = with_cold_events(1, 1);
+    twins.pass(50);
+    let job = JobOptions { wait_max: Some(LEASE), ..JobOptions::default() };
+    let mut fields = FieldTable::default();
+    fields.push(0, Box::new(OptionalFields { job: Some(job), ..OptionalFields::default() }));
+    let event = event("debounced", "", Due::In(1000));
+    let replace = ExtendedCommand::Replace { topic: "t1".to_string(), event, rearms: true };
+    twins.execute(&[TAGGED.encode_with(replace, fields).as_slice().to_vec()]);
+    twins.build_all();
+    assert!(twins.tiered.tiered().unwrap().tables().iter().all(|(_, hot_rows)| *hot_rows == 0));
+    twins.set_time_back(40);
+    twins.assert_equal_states();
+}
