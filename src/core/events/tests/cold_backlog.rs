@@ -580,3 +580,36 @@ fn a_deleted_topic_clears_the_expiry_alarms_of_its_events_on_disk() {
     twins.pass(1);
     assert_eq!(twins.tiered.next_wakeup(), None);
 }
+
+#[test]
+fn the_events_that_wait_behind_a_leaving_member_are_granted_at_once() {
+    let mut twins = with_cold_backlog(TopicConfig::default(), 0);
+    let events = (0..400).map(|index| event(&format!("e{index}"), &format!("k{}", index % 100), Due::In(0)));
+    twins.execute(&[body(EventsCommand::Publish { topic: topic(), events: events.collect() })]);
+    let options = GroupOptions { attempts_max: 1, ..options(Mode::Ordered) };
+    let attach = |member| {
+        let options = options.clone();
+        let group = "g".to_string();
+        body(EventsCommand::Attach {
+            topic: topic(),
+            group,
+            options,
+            insists: false,
+            member,
+            credits: 600,
+            lease: LEASE,
+        })
+    };
+    twins.execute(&[attach(MEMBER)]);
+    twins.pass(1);
+    twins.execute(&[attach(MemberId(2))]);
+    twins.build_all();
+    let begun = open_deliveries(&mut twins, "g").last().unwrap().grant;
+    twins.execute(&[body(EventsCommand::Detach {
+        topic: topic(),
+        group: "g".to_string(),
+        member: MEMBER,
+        begun,
+    })]);
+    twins.assert_equal_states();
+}

@@ -134,9 +134,9 @@ impl<'a> BacklogUses<'a> {
             }
             _ => {
                 let partition = command.partition_name().and_then(|topic| state.partition_of(topic));
-                if let Some(effect) = self.effect_on(partition) {
+                if let Some((effect, partition)) = self.effect_on(partition).zip(partition) {
                     effect.may_add_lanes |= has_jobs;
-                    effect.add(command);
+                    effect.add(partition, command);
                 }
             }
         }
@@ -236,18 +236,18 @@ impl BacklogUse {
         self.has_other_endings |= count > 0;
     }
 
-    fn add(&mut self, command: &Command<'_>) {
+    fn add(&mut self, partition: &Partition, command: &Command<'_>) {
         match command {
             Command::Publish(publish) => {
                 self.may_add_lanes |= publish.events.iter().any(|event| event.job.0.is_some());
             }
-            Command::Base(command) => self.add_base(command),
+            Command::Base(command) => self.add_base(partition, command),
             Command::Extended(command) => self.add_extended(command),
             Command::Log(command) => self.add_log(command),
         }
     }
 
-    fn add_base(&mut self, command: &EventsCommand) {
+    fn add_base(&mut self, partition: &Partition, command: &EventsCommand) {
         match command {
             EventsCommand::Attach { group, options, credits: count, .. }
             | EventsCommand::Claim { group, options, count, .. } => self.join(group, options, *count),
@@ -255,7 +255,13 @@ impl BacklogUse {
             EventsCommand::Settle { settlements, .. } => {
                 settlements.iter().for_each(|settlement| self.settle(settlement))
             }
-            EventsCommand::Detach { .. } => self.has_other_endings = true,
+            EventsCommand::Detach { group, member, .. } => {
+                self.has_other_endings = true;
+                if let Ok(number) = partition.group_named(group) {
+                    let in_flight = partition.groups[&number].in_flight_of(*member, GrantId::default());
+                    self.finished += u64_of(in_flight.count());
+                }
+            }
             EventsCommand::Redrive { letters, .. } => self.seqs.extend(letters),
             EventsCommand::Discard { letters, .. } => {
                 self.seqs.extend(letters);
