@@ -27,7 +27,16 @@ impl Partition {
             // The next event may be older than the one for which the alarm was set.
             self.clear_retain_alarm(agenda);
         }
-        let (evicted, _) = self.evict(&bounds, EVENTS_AT_ONCE, moment, agenda);
+        let mut evicted = 0;
+        loop {
+            evicted += self.evict(&bounds, EVENTS_AT_ONCE - evicted, moment, agenda).0;
+            let stored_bytes = self.backlog.stored_bytes();
+            self.backlog.prune();
+            // The log can exceed its size again without the rest of a saving.
+            if self.backlog.stored_bytes() == stored_bytes {
+                break;
+            }
+        }
         // A record batch or a truncation can leave more than one log entry removes.
         if (evicted == EVENTS_AT_ONCE || self.awaits_disk(&bounds) || self.has_aborted())
             && self.schema.has(Feature::ResumedRetention)
@@ -35,7 +44,6 @@ impl Partition {
             self.clear_retain_alarm(agenda);
             agenda.set(*self.retain_at.insert(moment.now.next()), Alarm::Retain { topic: self.number });
         }
-        self.backlog.prune();
         self.set_retain_alarm(&bounds, moment, agenda);
     }
 

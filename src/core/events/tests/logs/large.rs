@@ -3,6 +3,7 @@
 use alloc::vec;
 
 use crate::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
+use crate::events::api::log_command::Saving;
 use crate::events::internal::StablePage;
 use crate::events::tests::cold_backlog::{claim, hot_rows, log, open_deliveries, topic, with_cold_backlog};
 use crate::events::tests::options;
@@ -93,6 +94,15 @@ fn the_limit_of_bytes_counts_batches_as_they_are_stored() {
     assert_eq!(head(&mut twins).start, 0);
     (0..4).for_each(|_| append(&mut twins, None, 500, -1));
     assert_eq!(head(&mut twins).start, 2000);
+}
+
+#[test]
+fn the_limit_of_bytes_holds_when_the_rest_of_a_restored_saving_goes() {
+    let mut twins = new_log(None, Some(500));
+    let savings = vec![Saving { page: 0, expanded_bytes: 2000, saved_bytes: 2000 }];
+    run(&mut twins, LogCommand::RestoreSavings { log: log(), savings });
+    append(&mut twins, None, 4000, -1);
+    assert_eq!(head(&mut twins).start, 3500);
 }
 
 #[test]
