@@ -64,6 +64,16 @@ class Backup(unittest.TestCase):
             target.api.get("/v1/topics/t")["settings"], source.api.get("/v1/topics/t")["settings"]
         )
 
+    def test_a_topic_restores_with_more_unfinished_events_than_its_limit_of_ids(self):
+        source, target = Node(self.addCleanup), Node(self.addCleanup)
+        source.api.put("/v1/topics/t", {"partitions": 1})
+        source.api.post("/v1/topics/t/batch", {"events": [{"id": f"e{n}", "payload": "x"} for n in range(5)]})
+        chronon("topic", "alter", "t", "--dedup-ids", "2", "--server", source.grpc)
+        self.assertEqual(target.api.post("/v1/restore", download(source))["events"], 5)
+        self.assertEqual(
+            target.api.get("/v1/topics/t")["settings"], source.api.get("/v1/topics/t")["settings"]
+        )
+
     def test_fencing_tokens_rise_and_delivery_keys_stay_across_restores(self):
         first, second, third, sibling = (Node(self.addCleanup) for _ in range(4))
         first.api.put("/v1/topics/t", {"partitions": 1})

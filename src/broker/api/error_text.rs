@@ -66,8 +66,8 @@ pub fn of_refusal(refusal: &Refusal) -> String {
              with `chronon topic alter`"
         ),
         Rejection::TooManyIds(max) => format!(
-            "the topic has reached its limit of {max} message ids, and is strict about its deduplication window; \
-             publish later, or raise dedup_ids_max with `chronon topic alter`"
+            "the topic has reached its limit of {max} message ids, and can forget none, because their events are \
+             unfinished or it is strict about its deduplication window; publish later, or raise dedup_ids_max with `chronon topic alter`"
         ),
         _ => refusal.to_string(),
     }

@@ -38,8 +38,7 @@ pub(super) fn with_room<T>(
         topic: topic.name.clone(),
         payload_bytes_max: Some(payload_bytes_max),
         pending_max: Some(pending_max),
-        // Only a strict topic refuses an event for its id.
-        dedup_ids_max: config.strict.then_some(dedup_ids_max),
+        dedup_ids_max: Some(dedup_ids_max),
         ..AlterTopic::default()
     };
     alter(cx, &limits(TopicConfig::default().payload_bytes_max, COUNT_LIFTED, COUNT_LIFTED))?;
@@ -50,8 +49,8 @@ pub(super) fn with_room<T>(
 
 fn fits(cx: &mut Context<'_>, config: &TopicConfig, demand: Demand<'_>) -> Step<bool> {
     let count = u64_of(demand.count);
-    let has_room = |scheduled: u64, ids: u64| {
-        scheduled + count <= config.pending_max && (!config.strict || ids + count <= config.dedup_ids_max)
+    let has_room = |scheduled: u64, held_ids: u64| {
+        scheduled + count <= config.pending_max && held_ids + count <= config.dedup_ids_max
     };
     if u64_of(demand.payload_bytes) > u64::from(config.payload_bytes_max) {
         return Ok(false);
@@ -60,7 +59,9 @@ fn fits(cx: &mut Context<'_>, config: &TopicConfig, demand: Demand<'_>) -> Step<
         return Ok(true);
     }
     let admits = |view: &Option<PartitionView>| match view {
-        Some(view) => has_room(view.scheduled, view.ids),
+        Some(view) if config.strict => has_room(view.scheduled, view.ids),
+        // Other topics make room for an id, but never forget that of an unfinished event.
+        Some(view) => has_room(view.scheduled, view.ids.min(view.scheduled + view.kept)),
         None => has_room(0, 0),
     };
     Ok(topics::partition_views(cx, demand.partitions)?.iter().all(admits))
