@@ -96,7 +96,7 @@ fn change(
     target: &dyn Fn(Option<&Endpoint>) -> Result<String, Refused>,
 ) -> Step<Endpoint> {
     topics::get(cx, &request.topic)?;
-    let (known, endpoint) = topics::update(cx, &request.topic, |cx, topic| {
+    let (known, (endpoint, is_new)) = topics::update(cx, &request.topic, |cx, topic| {
         let before = topic.endpoints.iter().find(|known| known.name == request.name);
         let request = SetEndpoint { target: target(before)?, ..request.clone() };
         check(&request)?;
@@ -113,15 +113,27 @@ fn change(
             // An earlier release would post without the headers, or reveal those of an event.
             access::activate_for(cx, "use custom headers or scheduled webhooks")?;
         }
-        Ok((CatalogCommand::SetEndpoint { topic: request.topic, endpoint: endpoint.clone() }, endpoint))
+        let command = CatalogCommand::SetEndpoint { topic: request.topic, endpoint: endpoint.clone() };
+        Ok((command, (endpoint, before.is_none())))
     })?;
     // Create the group now, so that events that become ready before posting starts are not missed.
     // It may also be left over from an earlier endpoint of the same name.
-    topics::across_splits(cx, &known, |cx, partitions| {
+    let made = topics::across_splits(cx, &known, |cx, partitions| {
         topics::alter_endpoint_groups(cx, partitions, &endpoint)?;
         let options = endpoint_groups::options(cx, &known, &endpoint)?;
         groups::make(cx, partitions, &endpoint.group(), &options)
-    })?;
+    })
+    .catch()?;
+    // A call on another node may have made the group meanwhile. The endpoint would post in that group's mode.
+    if is_new
+        && matches!(made, Err(Refused::Invalid(_)))
+        && let Err(conflict @ Refused::Invalid(_)) =
+            groups::check_left_over(cx, &request.topic, &endpoint).catch()?
+    {
+        remove(cx, &RemoveEndpoint { topic: request.topic.clone(), name: request.name.clone() })?;
+        return Err(conflict.into());
+    }
+    made?;
     Ok(endpoint)
 }
 
