@@ -34,6 +34,7 @@ pub(crate) struct Host {
     unwritten: SortedMap<CallId, usize>,
     responses_max: usize,
     window: usize,
+    page_bytes: usize,
     /// The bytes of each publish that the broker has neither refused nor answered.
     publishes: SortedMap<CallId, usize>,
     publish_bytes_max: usize,
@@ -64,6 +65,7 @@ impl Host {
         Ok(Self {
             responses_max: config.buffers.responses,
             window: config.limits.stream_window_bytes,
+            page_bytes: config.limits.page_bytes,
             posts_max: config.limits.posts,
             post_bytes_max: config.buffers.posts / 8,
             publish_bytes_max: config.buffers.publishes,
@@ -169,6 +171,16 @@ impl Host {
         if let Effect::Respond { call, .. } = effect {
             self.publishes.remove(call);
         }
+        if let Effect::Respond { result: Ok(response), bytes, .. } = effect
+            && row_count(response) > 1
+        {
+            findings.check("BuffersBounded", *bytes <= self.page_bytes, || {
+                format!(
+                    "expected at most {} bytes in a page of several rows, but it has {bytes}",
+                    self.page_bytes
+                )
+            });
+        }
         if self.is_draining {
             let is_work =
                 matches!(effect, Effect::Post { .. } | Effect::Item { item: Item::Deliveries(_), .. });
@@ -251,6 +263,16 @@ impl Host {
         findings.check("BuffersBounded", total <= max || total == bytes && !has_several, || {
             format!("expected at most {max} unwritten bytes of responses, but there are {total}")
         });
+    }
+}
+
+/// Returns the number of events in a page of a listing.
+fn row_count(response: &Response) -> usize {
+    match response {
+        Response::ListScheduled(page) | Response::ListDue(page) => page.rows.len(),
+        Response::ListEvents(page) | Response::SearchEvents(page) => page.rows.len(),
+        Response::ListDead(page) => page.rows.len(),
+        _ => 0,
     }
 }
 

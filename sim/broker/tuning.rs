@@ -40,6 +40,11 @@ pub(crate) fn config(setup: &BrokerSetup, world: &RunConfig, node: NodeId) -> Co
         // Its topics have up to 18 partitions, each with two endpoints and some consumers.
         config.limits.members += 100;
     }
+    if world.nodes.len() == 1 && setup.generator.as_ref().is_some_and(|generator| generator.steady_ns > 0) {
+        // Calls wait beyond these limits, which `NothingWaits` does not allow.
+        config.limits.long_polls = config.limits.long_polls.max(1000);
+        config.buffers = Buffers::of(64 << 20);
+    }
     (config.timeouts.access_refresh, config.timeouts.access_age_max) = (ACCESS_REFRESH, ACCESS_AGE_MAX);
     if !setup.kafka.is_empty() {
         // ChronosDB's partition ids allow neither more partitions than groups nor growth.

@@ -72,6 +72,8 @@ pub struct BrokerSetup {
     pub outage_every_ns: u64,
     /// The mean time between two deaths of a broker amid the steps of a call. Zero disables them.
     pub interrupt_every_ns: u64,
+    /// The time until which primaries decline schema 3, as if a member still ran version 0.2.0.
+    pub schema_3_at_ns: u64,
     /// The share of the nodes' replies to brokers that are held back under faults, in parts per million.
     pub slow_replies_ppm: u32,
     /// True to remove a node from the brokers' groups after the fault phase, if there are three.
@@ -163,6 +165,7 @@ impl BrokerSetup {
             page_rows: 0,
             history: features.has(Feature::History),
             interrupt_every_ns: 0,
+            schema_3_at_ns: 0,
             slow_replies_ppm: 0,
         };
         // Nodes of an older build refuse more partitions than groups.

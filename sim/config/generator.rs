@@ -1,9 +1,12 @@
 //! The settings of the generator of calls, and the seeds that have it.
 
+use chronon_core::codec::frame::ProtocolVersion;
+
 use super::RunConfig;
 use super::features::{Feature, Features};
+use crate::env::net::NetModel;
 use crate::random::{Purpose, Randomness};
-use crate::time::MILLISECOND;
+use crate::time::{MILLISECOND, SECOND};
 
 /// The user who draws every call of the API at random.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -17,6 +20,9 @@ pub struct GeneratorSetup {
     pub without: Vec<String>,
     /// True if it also draws the options, limits and calls of jobs. Without them, older seeds keep their draws.
     pub jobs: bool,
+    /// The length of the steady period at the start of the run. In it, no random trouble strikes, the bursts come four
+    /// times as often, and brokers must do all work at once. A planned fault ends it early.
+    pub steady_ns: u64,
 }
 
 impl RunConfig {
@@ -33,12 +39,48 @@ impl RunConfig {
                 mix: draw.between(1, 999_999) as u32,
                 without: Vec::new(),
                 jobs: features.has(Feature::Jobs),
+                steady_ns: 0,
             });
+        }
+    }
+
+    /// Gives a small cluster with fixed members a steady period before its faults.
+    pub(super) fn add_steady_period(&mut self) {
+        let is_fixed = self.placement().is_none() && self.node_changes().is_empty();
+        let is_fit =
+            self.nodes.len() <= STEADY_NODES_MAX && self.protocol == ProtocolVersion::LATEST && is_fixed;
+        let Some(broker) = self.broker.as_mut().filter(|_| is_fit) else { return };
+        let Some(generator) = &mut broker.generator else { return };
+        // A call takes more processor time on several nodes.
+        let steady_ns = if self.nodes.len() == 1 { STEADY_NS } else { STEADY_NS / 2 };
+        generator.steady_ns = steady_ns;
+        let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 1, &[GENERATOR]);
+        broker.page_rows = *draw.pick(&[0, 0, 0, 1, 2, 3]);
+        self.postpone_faults(steady_ns);
+        // The model measures delays, so the nodes themselves must be quick.
+        self.disk.barrier_ns = self.disk.barrier_ns.min(MILLISECOND / 2);
+        self.disk.allocate_ns = self.disk.barrier_ns;
+        self.flush_gap_ns = 0;
+        self.net = NetModel { delay_ns: self.net.delay_ns.min(MILLISECOND / 4), loss_ppm: 0, ..self.net };
+        self.reset_every_ns = 0;
+    }
+
+    /// Keeps some clusters at schema 2 for half of their faults, as during an upgrade from version 0.2.0.
+    pub(super) fn delay_schema_3(&mut self) {
+        let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 2, &[GENERATOR]);
+        // Under placement, a node without events would need an operator's activation.
+        let is_placed = self.placement().is_some();
+        let Some(broker) = self.broker.as_mut().filter(|_| !is_placed) else { return };
+        let is_steady = broker.generator.as_ref().is_some_and(|generator| generator.steady_ns > 0);
+        if !is_steady && draw.below(5) == 0 {
+            broker.schema_3_at_ns = self.faults_ns / 2;
         }
     }
 }
 
 /// Each further node adds much to the time of a run, and little to what the generator can find.
 const NODES_MAX: usize = 5;
+const STEADY_NODES_MAX: usize = 3;
+const STEADY_NS: u64 = 16 * SECOND;
 /// Draw key for the generator.
 const GENERATOR: u64 = 0xb9;

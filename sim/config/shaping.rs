@@ -75,7 +75,8 @@ impl RunConfig {
         self.draw_upgrade(&mut draw(5), &mut features, forced);
         let mut run = Self::drawn(self);
         if draw(6).below(8) > 0 {
-            run.postpone_faults();
+            // Users need this time to create their topics.
+            run.postpone_faults(SETUP_NS);
         } else {
             run.delay_a_founder(&mut draw(7));
         }
@@ -91,6 +92,8 @@ impl RunConfig {
         run.draw_edge_events();
         run.draw_generator(&features, forced);
         run.draw_calm();
+        run.add_steady_period();
+        run.delay_schema_3();
         if forced.contains(&Feature::Runs) {
             run.draw_hot_rows(true);
         }
@@ -197,11 +200,10 @@ impl RunConfig {
         }
     }
 
-    /// Leaves the users time to create their topics before the first fault.
-    fn postpone_faults(&mut self) {
-        self.faults_ns += SETUP_NS;
-        self.plan.iter_mut().for_each(|fault| fault.at = fault.at.after(SETUP_NS));
-        self.changes.iter_mut().for_each(|change| change.at = change.at.after(SETUP_NS));
+    pub(super) fn postpone_faults(&mut self, by_ns: u64) {
+        self.faults_ns += by_ns;
+        self.plan.iter_mut().for_each(|fault| fault.at = fault.at.after(by_ns));
+        self.changes.iter_mut().for_each(|change| change.at = change.at.after(by_ns));
     }
 }
 

@@ -33,7 +33,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "each log entry contains the hash of the previous one, so one hash identifies a whole log \
          prefix",
     ),
-    ("Codec", "decoding an encoded message gives the original message"),
+    ("Codec", "decoding an encoded message or backup record gives the original"),
     (
         "CommitWithinMatch",
         "a Raft follower adopts its leader's commit index only as far as their logs are known to match",
@@ -540,10 +540,18 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "CoordinatorTrue",
         "each verdict, rebalance and timeout of the coordinator follows from its commands and their times",
     ),
-    ("NothingLeaks", "A broker without calls and topics holds no task, session, member, slot or buffer."),
+    ("NothingLeaks", "a broker without calls and topics holds no task, session, member, slot or buffer"),
+    (
+        "NothingWaits",
+        "until a fault strikes, brokers answer, deliver, plan and resolve at once, and ask for no retry without a race",
+    ),
+    (
+        "InspectionTrue",
+        "an offline inspection of an undamaged disk finds its snapshots, archives and journal intact",
+    ),
     (
         "ReportsTrue",
-        "A broker reports each delivery, each refused credential or quota, and each change of the access state.",
+        "a broker reports each delivery, each refused credential or quota, and each change of the access state",
     ),
     (
         "LoansHold",

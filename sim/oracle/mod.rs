@@ -19,12 +19,14 @@ mod kernel;
 mod linearizability;
 pub(crate) mod prose;
 mod simple;
+pub(crate) mod slices;
 mod small_map;
 mod storage;
 pub(crate) mod summary;
 #[cfg(test)]
 mod tests;
 mod time_step;
+pub(crate) mod with_runs;
 mod world_invariants;
 
 use std::borrow::Cow;
@@ -51,6 +53,7 @@ pub use kernel::side_effects::SideEffects;
 pub use simple::{AckedSurvives, Bounded, FailStop, OnePrimary};
 pub use storage::archive_durable::ArchiveDurable;
 pub use storage::archives::Archives;
+pub(crate) use storage::inspection::check_inspection;
 pub use storage::manifests::ManifestFresh;
 pub use storage::scrub::RotRepaired;
 pub use storage::snapshots::SnapshotAtomic;

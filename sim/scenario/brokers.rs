@@ -54,6 +54,7 @@ pub(super) struct BrokerShape {
     drain_every: Option<Ns>,
     outage_every: Option<Ns>,
     interrupt_every: Option<Ns>,
+    schema_3_at: Option<Ns>,
     slow_replies: Option<Share>,
     #[serde(default)]
     remove_node: bool,
@@ -83,6 +84,7 @@ pub(super) struct GeneratorShape {
     without: Vec<Spanned<String>>,
     #[serde(default)]
     jobs: bool,
+    steady: Option<Ns>,
 }
 
 #[derive(Debug, serde::Deserialize)]
@@ -167,6 +169,7 @@ impl BrokerShape {
             drain_every_ns: span(self.drain_every),
             outage_every_ns: span(self.outage_every),
             interrupt_every_ns: span(self.interrupt_every),
+            schema_3_at_ns: span(self.schema_3_at),
             slow_replies_ppm: self.slow_replies.map_or(0, Share::ppm),
             remove_node: self.remove_node,
             node_changes,
@@ -228,7 +231,8 @@ impl GeneratorShape {
             return Err(Located::at(name.span(), what));
         }
         let without = self.without.iter().map(|name| name.get_ref().clone()).collect();
-        Ok(GeneratorSetup { every_ns: self.every.0, mix: self.mix, without, jobs: self.jobs })
+        let steady_ns = self.steady.as_ref().map_or(0, |span| span.0);
+        Ok(GeneratorSetup { every_ns: self.every.0, mix: self.mix, without, jobs: self.jobs, steady_ns })
     }
 }
 
@@ -317,6 +321,7 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
         ("drain_every", setup.drain_every_ns),
         ("outage_every", setup.outage_every_ns),
         ("interrupt_every", setup.interrupt_every_ns),
+        ("schema_3_at", setup.schema_3_at_ns),
     ];
     for (key, ns) in spans.into_iter().filter(|(_, ns)| *ns > 0) {
         writeln!(f, "{key} = \"{}\"", show_span(ns))?;
@@ -335,10 +340,13 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
     for (key, ppm) in shares.into_iter().filter(|(_, ppm)| *ppm > 0) {
         writeln!(f, "{key} = {:?}", f64::from(ppm) / 1e6)?;
     }
-    if let Some(GeneratorSetup { every_ns, mix, without, jobs }) = &setup.generator {
+    if let Some(GeneratorSetup { every_ns, mix, without, jobs, steady_ns }) = &setup.generator {
         writeln!(f, "\n[broker.generator]\nevery = \"{}\"\nmix = {mix}", show_span(*every_ns))?;
         if *jobs {
             writeln!(f, "jobs = true")?;
+        }
+        if *steady_ns > 0 {
+            writeln!(f, "steady = \"{}\"", show_span(*steady_ns))?;
         }
         if !without.is_empty() {
             writeln!(f, "without = {without:?}")?;

@@ -620,6 +620,12 @@ const BROKER: &[Description] = &[
     ("mixes", "count", "0", "dense histories of commands that run without a cluster at the end"),
     ("page_rows", "count", "0", "most rows in a page of the core's answers; 0: its own limits"),
     ("interrupt_every", "span", "\"0s\"", "mean time between two deaths of a broker amid a call"),
+    (
+        "schema_3_at",
+        "span",
+        "\"0s\"",
+        "time until which the groups stay at schema 2, as beside a node of 0.2.0",
+    ),
     ("slow_replies", "share", "0.0", "fraction of the replies to brokers that a node holds back"),
     ("history", "bool", "false", "moves settled events to an object store, which fails at times"),
     ("tight_limits", "bool", "false", "gives some restarted brokers limits of 1 to 3 under faults"),
@@ -646,6 +652,7 @@ const GENERATOR: &[Description] = &[
     ("mix", "number", "0", "seed of the calls that are turned off; zero leaves all on"),
     ("without", "[text]", "[]", "names of further calls to leave out, such as \"DeleteTopic\""),
     ("jobs", "bool", "false", "also draws the options, limits and calls of jobs"),
+    ("steady", "span", "\"0s\"", "time before the first fault in which brokers must do all work at once"),
 ];
 
 const PUBLISH: &[Description] = &[

@@ -64,6 +64,10 @@ impl Scripted {
         entry
     }
 
+    pub(crate) fn head(&self) -> &EntryHeader {
+        &self.head
+    }
+
     pub(crate) fn is_past(&self, at_ns: u64) -> bool {
         START_NS + at_ns < self.head.timestamp().as_nanos()
     }
@@ -72,7 +76,7 @@ impl Scripted {
         Entry::next(&self.head, kind, View::new(1), Timestamp::from_nanos(START_NS + at_ns), payload)
     }
 
-    fn apply(&mut self, entry: &Entry) -> Vec<Outcome> {
+    pub(crate) fn apply(&mut self, entry: &Entry) -> Vec<Outcome> {
         let mut executed = Vec::new();
         self.executor.apply(entry, &mut executed, &mut NoMarks).expect("the application does not halt");
         self.head = *entry.header();

@@ -28,6 +28,7 @@ mod readers;
 mod replan;
 mod settle;
 mod sinks;
+mod taping;
 mod workers;
 
 use std::sync::{Arc, OnceLock};
@@ -96,6 +97,7 @@ pub struct World<A: ChrApplication, W> {
     steps_now: u32,
     /// The disk operations that `LoansHold` has checked.
     loan_checks: u64,
+    inspections: u64,
     agenda: Agenda<Item>,
     machines: Vec<Machine<A>>,
     net: SimNet,
@@ -292,6 +294,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             steps: 0,
             steps_now: 0,
             loan_checks: 0,
+            inspections: 0,
             agenda: Agenda::default(),
             machines: Vec::new(),
             net,
@@ -428,6 +431,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let mut counts = Counts::default();
         self.oracles.count(&mut counts);
         counts.add("LoansHold", self.loan_checks);
+        counts.add("InspectionTrue", self.inspections);
         self.executions.iter().for_each(|execution| execution.count(&mut counts));
         counts.add("ConfigEqualsLog", self.memberships.iter().map(|known| known.compared).sum());
         self.brokers.iter().for_each(|brokers| brokers.count(&mut counts));

@@ -14,6 +14,7 @@ use super::faults::skipped::Injection;
 use super::faults::staged::DiskOpKind;
 use super::faults::{archive_corruption, corruption};
 use super::machine::{self, Process};
+use super::taping::taped_for_node;
 use super::{Failure, Item, STEPS_AT_ONE_MOMENT_MAX, World};
 use crate::oracle::decode::journal;
 use crate::oracle::decode::messages::Act;
@@ -94,6 +95,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Delivers `input` to the running process, if any. A paused process receives it when it
     /// resumes.
     pub(super) fn step_node(&mut self, index: usize, input: Input) {
+        let is_steady = self.is_steady();
         let machine = &mut self.machines[index];
         let (node, boot, paused) = (machine.node, machine.boot, machine.is_paused());
         let Some(process) = &mut machine.process else { return };
@@ -108,6 +110,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let concerned = machine::concerned(&input);
         let found_no_space = matches!(&input, Input::Disk(done) if done.outcome == DiskOutcome::Full);
         let mut effects = std::mem::take(&mut self.effects);
+        let (now, input) = if is_steady { taped_for_node(now, &input) } else { (now, input) };
         process.node.step(now, input, &mut effects);
         let entered = process.entered_epochs(concerned);
         self.steps += 1;
@@ -181,6 +184,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             }
             Effect::Reply { route, reply } if let Some(asker) = Asker::on(route) => {
                 self.check_activation(route, &reply.answer);
+                self.note_if_busy(&reply.answer);
                 self.answer_broker(index, asker, Ok(NodeReply::Answer(reply.answer)));
             }
             Effect::Answer { route, answer, .. } if let Some(asker) = Asker::on(route) => {

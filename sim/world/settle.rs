@@ -15,7 +15,7 @@ use chronon_core::types::{GroupInit, NodeId, Op, Quorums};
 
 use super::{Item, World};
 use crate::config::Asks;
-use crate::oracle::{Observed, Stall, Violation};
+use crate::oracle::{Observed, Stall, Violation, check_inspection};
 use crate::random::Purpose;
 use crate::record::trace::Entity;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
@@ -172,6 +172,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             let differs = known.end(execution.memberships());
             found.extend(differs.map(|what| Violation::new("ConfigEqualsLog", what).of(group)));
         }
+        found.extend(self.inspect_disks());
         // A retired group may stop between entering an epoch and applying its entry.
         found.retain(|violation| violation.group.is_none_or(|group| !self.is_retired(group)));
         found.into_iter().for_each(|violation| self.oracles.report(violation));
@@ -179,6 +180,22 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.trace.note(self.now, Entity::World, "end", [self.steps, self.operations], "converged");
         self.oracles.see(self.now, &Observed::End);
         self.stage = Stage::Over;
+    }
+
+    /// Inspects the disk of each running node, unless a fault may have damaged one.
+    fn inspect_disks(&mut self) -> Vec<Violation> {
+        let mut found = Vec::new();
+        if self.config.plan.iter().all(|fault| fault.what.keeps_data()) {
+            for machine in &self.machines {
+                let Some(process) = machine.process.as_ref().filter(|of| of.status.phase == Phase::Running)
+                else {
+                    continue;
+                };
+                found.extend(check_inspection(machine.node, machine.disk.durable(), &process.node.status()));
+                self.inspections += 1;
+            }
+        }
+        found
     }
 
     /// Ends a run that cannot recover because it lost more than the fault budget allows.

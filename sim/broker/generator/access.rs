@@ -22,7 +22,7 @@ use crate::time::WorldTime;
 pub(super) fn credential(scene: &mut Scene<'_>) -> Credential {
     let known = scene.memory.tokens.iter().map(|serial| hash_of(*serial));
     let valid: Vec<Hash> = known.filter(|hash| scene.logs.catalog().access.token(hash).is_some()).collect();
-    match scene.draw.below(24) {
+    match scene.draw.below(if scene.is_steady { 60 } else { 24 }) {
         0 => token(scene).map_or(Credential::None, Credential::Token),
         1..=4 | 9..=11 if !valid.is_empty() => Credential::Token(*scene.draw.pick(&valid)),
         5 | 6 => {

@@ -62,6 +62,21 @@ pub(super) fn backup(scene: &mut Scene<'_>) -> Option<Backup> {
 }
 
 pub(super) fn restore(scene: &mut Scene<'_>) -> Option<Restore> {
+    if let Some((_, whole)) = scene.memory.unfinished_restore.take_if(|(topic, _)| *topic == scene.focus) {
+        return Some(whole);
+    }
+    let whole = whole_restore(scene)?;
+    if !scene.is_steady || scene.memory.unfinished_restore.is_some() || scene.draw.coin() {
+        return Some(whole);
+    }
+    // Its client dies after the first records, and the operator runs it again.
+    let count = scene.draw.between(1, whole.records.len() as u64) as usize;
+    let first = Restore { records: whole.records[..count].to_vec(), is_last: false, ..whole.clone() };
+    scene.memory.unfinished_restore = Some((scene.focus, whole));
+    Some(first)
+}
+
+fn whole_restore(scene: &mut Scene<'_>) -> Option<Restore> {
     let mut records = scene.memory.backups.get(scene.focus)?.clone();
     // The backup of a log that is about to fill a page of the time index.
     let skipped = *scene.draw.pick(&[0, 1022]);

@@ -91,7 +91,7 @@ pub(super) fn fetch(scene: &mut Scene<'_>) -> Option<Fetch> {
     Some(Fetch {
         partitions,
         bytes_min: *scene.draw.pick(&[0, 1, 500]),
-        wait: Duration::from_millis(*scene.draw.pick(&[0, 300])),
+        wait: Duration::from_millis(*scene.draw.pick(&[0, if scene.is_steady { 900 } else { 300 }])),
         bytes_max: *scene.draw.pick(&[1, 500, 10_000]),
     })
 }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use chronon_broker::api::internal::{
-    BackupRecord, CallId, Claimed, ClaimedRecords, Delivered, Item, Publish, Request, Response,
+    BackupRecord, CallId, Claimed, ClaimedRecords, Delivered, Item, Publish, Request, Response, Restore,
     SetGroupLimits, TransactionEnd, TransactionRecord,
 };
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
@@ -27,6 +27,8 @@ pub(super) struct Memory {
     pub sequels: VecDeque<(&'static str, &'static str)>,
     /// The records of the last backup of each topic.
     pub backups: SortedMap<&'static str, Vec<BackupRecord>>,
+    /// A restore of which only the first records have been sent, and its topic.
+    pub unfinished_restore: Option<(&'static str, Restore)>,
     /// Until a restore has succeeded, more sequels lead to one.
     pub has_restored: bool,
     /// The publish of an event whose name another partition may have too.
@@ -103,6 +105,9 @@ impl Memory {
                 let has_backup = self.backups.contains_key(focus);
                 let next = if has_backup { "Restore" } else { *draw.pick(&["CreateTopic", "CreateLog"]) };
                 return self.sequels.push_front((next, focus));
+            }
+            (Request::Restore(call), _) if !call.is_last => {
+                return self.sequels.push_front(("Restore", focus));
             }
             // Other brokers may still know an earlier topic of the name, or fewer partitions.
             (_, Response::CreateTopic(_) | Response::SplitTopic(_) | Response::Restore(_)) => {

@@ -89,6 +89,7 @@ pub(super) struct Moment<'a> {
     pub now: WorldTime,
     pub wall_ms: i64,
     pub is_healed: bool,
+    pub is_steady: bool,
     pub draw: &'a mut Draw,
     pub logs: &'a Logs,
 }
@@ -130,6 +131,10 @@ impl Generator {
         } else {
             Vec::new()
         };
+        // Users act at ticks, which may be further apart than the bursts.
+        while moment.is_steady && moment.now >= self.calls_at && self.open.len() + calls.len() < OPEN_MAX {
+            calls.extend(self.burst(&mut moment));
+        }
         self.aim_at_transitions(&moment, &mut calls);
         calls
     }
@@ -167,7 +172,8 @@ impl Generator {
         }
         let randomness = *self.randomness.get_or_insert_with(|| Randomness::new(moment.draw.word(), 0));
         let mut draw = randomness.draw(Purpose::Workload, self.draw_count, &[]);
-        self.calls_at = self.calls_at.after(draw.below(2 * self.every_ns + 1));
+        let every_ns = if moment.is_steady { self.every_ns / STEADY_SPEEDUP } else { self.every_ns };
+        self.calls_at = self.calls_at.after(draw.below(2 * every_ns + 1));
         if draw.below(6) == 0 || self.is_restoring(self.focus) {
             self.focus = *draw.pick(&MIX_TOPICS);
         }
@@ -271,6 +277,7 @@ impl Generator {
             focus,
             nodes: &self.nodes,
             has_officer: self.has_officer,
+            is_steady: moment.is_steady,
         };
         let request = (kind.draw)(&mut scene)?;
         assert_eq!(kind_of(&request).name, kind.name, "a row draws its own call");
@@ -532,6 +539,7 @@ const JOB_THEMES: [&[&str]; 4] = [
         "CancelUnfinished",
     ],
 ];
+const STEADY_SPEEDUP: u64 = 4;
 const OPEN_MAX: usize = 10;
 const PAGES_MAX: u32 = 12;
 const FOLLOW_UPS_MAX: usize = 12;

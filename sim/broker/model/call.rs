@@ -20,8 +20,14 @@ pub(super) struct Call {
     pub listing: Listing,
     /// True for a restore that may have met another change of its topic.
     pub has_rival: bool,
+    /// True for a restore that continues an interrupted one.
+    pub is_resumed: bool,
     /// True for the creation of a consumer group, if another call that may create it has overlapped it.
     pub shares_group: bool,
+    /// True if another call may have caused what its reply counts.
+    pub has_peer: bool,
+    /// True once its user has cancelled it.
+    pub is_abandoned: bool,
 }
 
 /// The pages that precede a call. All pages of a listing are judged as one long read.

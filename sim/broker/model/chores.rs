@@ -9,6 +9,7 @@ use chronon_broker::api::internal::{
 use chronon_core::catalog::{Endpoint, TopicEntry};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, Phase, TransactionKey};
+use chronon_core::events::internal::Notice;
 use chronon_core::events::{DeliveryState, GroupOptions, GroupView, TopicConfig};
 use chronon_core::types::{Hash, Nanos};
 
@@ -199,15 +200,25 @@ pub(super) fn check_split_limits(
 
 /// Checks that a partition keeps no notice that its failure topic would take.
 fn check_notices_leave(logs: &Logs, place: &Place, findings: &mut Findings) {
-    let takes_notices = |target: &str| {
-        let config = logs.catalog().topic(target).map(|entry| &entry.topic.config);
-        config.is_some_and(|config| config.dedup_ids_max.min(config.payload_bytes_max.into()) > 1000)
-    };
-    let pages = logs.notices(place.group).into_iter().filter(|page| page.log.topic == place.name);
-    let left = pages.flat_map(|page| page.rows).find(|(_, notice, _)| takes_notices(&notice.target));
+    let takes_notices =
+        |config: &TopicConfig| config.dedup_ids_max.min(config.payload_bytes_max.into()) > 1000;
+    let left = waiting_notice(logs, place, takes_notices);
     findings.check("NoticeOnce", left.is_none(), || {
         format!("expected a broker to publish {left:?} of partition {}, but it still waits", place.id)
     });
+}
+
+/// Returns a partition's first notice whose failure topic exists with such limits, and its number.
+pub(super) fn waiting_notice(
+    logs: &Logs,
+    place: &Place,
+    is_fit: fn(&TopicConfig) -> bool,
+) -> Option<(u64, Notice)> {
+    let pages = logs.notices(place.group).into_iter().filter(|page| page.log.topic == place.name);
+    let mut notices = pages.flat_map(|page| page.rows).map(|(number, notice, _)| (number, notice));
+    notices.find(|(_, notice)| {
+        logs.catalog().topic(&notice.target).is_some_and(|entry| is_fit(&entry.topic.config))
+    })
 }
 
 /// Returns the cancels of the events whose forwards fail, and that have no limit of attempts.
@@ -225,11 +236,11 @@ fn endless_forwards(present: Window<'_>, place: &Place, endpoint: &Endpoint) -> 
     requests
 }
 
-fn topics(logs: &Logs) -> impl Iterator<Item = &TopicEntry> {
+pub(super) fn topics(logs: &Logs) -> impl Iterator<Item = &TopicEntry> {
     logs.catalog().topics.values().filter(|entry| is_generated(&entry.name))
 }
 
-fn endpoint_of<'a>(entry: &'a TopicEntry, group: &str) -> Option<&'a Endpoint> {
+pub(super) fn endpoint_of<'a>(entry: &'a TopicEntry, group: &str) -> Option<&'a Endpoint> {
     entry.topic.endpoints.iter().find(|endpoint| endpoint.group() == group)
 }
 

@@ -11,6 +11,7 @@ use chronon_core::model::Form;
 use chronon_core::types::Blob;
 
 use super::super::names::{MIX_META_KEYS, hook_topic, tenant_origin};
+use crate::time::{SECOND, WorldTime};
 
 #[derive(Clone, Default)]
 pub(super) struct Intents(Vec<Intent>);
@@ -23,6 +24,8 @@ struct Intent {
     accepted: Vec<Blob>,
     /// The newest form of commands that its broker had used when it arrived.
     form: Form,
+    /// The time at which its call ended with an unknown outcome.
+    ended_at: Option<WorldTime>,
 }
 
 impl Intents {
@@ -38,11 +41,18 @@ impl Intents {
             request,
             accepted: Vec::new(),
             form,
+            ended_at: None,
         }));
     }
 
     /// Removes a call that can have no further effect.
-    pub(super) fn end(&mut self, call: CallId, request: &Request, result: &Result<Response, Refused>) {
+    pub(super) fn end(
+        &mut self,
+        now: WorldTime,
+        call: CallId,
+        request: &Request,
+        result: &Result<Response, Refused>,
+    ) {
         let is_over = match result {
             // A job that loses its right may have a command on its way.
             Err(_) if matches!(request, Request::RedriveMatching(_) | Request::CancelMatching(_)) => false,
@@ -54,6 +64,12 @@ impl Intents {
         if is_over {
             self.0.retain(|intent| intent.call != call);
         }
+        self.0.iter_mut().filter(|intent| intent.call == call).for_each(|intent| intent.ended_at = Some(now));
+    }
+
+    /// Removes the calls that ended a while ago. Without faults, no command of theirs is still on its way.
+    pub(super) fn expire(&mut self, now: WorldTime) {
+        self.0.retain(|intent| intent.ended_at.is_none_or(|at| now.since(at) < AFTERMATH_NS));
     }
 
     /// Returns true if a partition has accepted an event that only this call has.
@@ -135,6 +151,11 @@ impl Intents {
     pub(super) fn request(&self, call: CallId) -> Option<&Request> {
         self.0.iter().find(|intent| intent.call == call).map(|intent| &intent.request)
     }
+}
+
+/// Returns true if the reply to `request` counts something that `other` may do too.
+pub(super) fn is_peer(request: &Request, other: &Request) -> bool {
+    PEERS.iter().any(|names| names.contains(&request.name()) && names.contains(&other.name()))
 }
 
 /// Returns true if a call may create a consumer group of this name.
@@ -243,3 +264,11 @@ fn request_of(record: &BackupRecord) -> Option<Request> {
         | BackupRecord::Kafka(KafkaRecord::Offsets { .. }) => return None,
     })
 }
+
+/// Calls that end the same things.
+const PEERS: [&[&str]; 3] = [
+    &["DeleteGroup", "RemoveEndpoint", "SplitTopic", "GrowLog"],
+    &["ResolveDead", "RedriveMatching"],
+    &["CancelUnfinished", "CancelMatching", "CancelEvents", "ReplaceEvent", "ScheduleWebhook", "SendWebhook"],
+];
+const AFTERMATH_NS: u64 = SECOND;

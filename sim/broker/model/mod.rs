@@ -8,12 +8,14 @@
 //! | `rights`, `growth`, `refusals` | A call succeeds only with its rights, and each final refusal has a cause. |
 //! | `jobs` | The ranges of the options of jobs, and the events that a filter admits |
 //! | `posts` | A post has the fields of its endpoint and its event. |
+//! | `duties` | Before the first fault, brokers do all work at once. |
 //! | `chores` | After the faults, every change completes and every event finishes. |
 //!
 //! `Unavailable` and `Overloaded` need no cause under faults. The generator repeats such calls afterwards.
 
 mod call;
 mod chores;
+mod duties;
 mod effects;
 mod growth;
 mod intents;
@@ -46,8 +48,9 @@ use crate::oracle::decode::events::is_tagged;
 use crate::time::{MILLISECOND, WorldTime};
 use call::{Call, Listing};
 pub(super) use chores::chores;
+use duties::{Duties, Survey};
 use effects::Effects;
-use intents::Intents;
+use intents::{Intents, is_peer};
 use ledger::Ledger;
 use logs::Timeline;
 pub(super) use logs::{Logs, Place};
@@ -64,10 +67,15 @@ pub(crate) struct Model {
     /// The listing that the next call with a page token continues.
     listing: Option<Listing>,
     webhooks: Vec<SendWebhook>,
+    /// The first part of a restore, which the next restore resumes.
+    unfinished_restore: Option<Call>,
     /// The lead of each machine's wall clock over the true time, in milliseconds.
     clock_leads: Vec<Timeline<i64>>,
     /// The newest form of commands that each machine's broker has used since its start.
     forms: Vec<Form>,
+    is_steady: bool,
+    /// Only a single node has them, and only in the steady period. Among several, brokers poll for each other's changes.
+    duties: Option<Duties>,
 }
 
 impl Model {
@@ -79,13 +87,52 @@ impl Model {
             calls: SortedMap::new(),
             listing: None,
             webhooks: Vec::new(),
+            unfinished_restore: None,
             clock_leads: vec![Timeline::new(0); machines],
             forms: vec![Form::Folded; machines],
+            is_steady: true,
+            duties: (machines == 1).then(Duties::default),
         }
     }
 
     pub(super) fn logs(&self) -> &Logs {
         &self.logs
+    }
+
+    pub(super) fn is_steady(&self) -> bool {
+        self.is_steady
+    }
+
+    pub(crate) fn end_steady_period(&mut self) {
+        self.is_steady = false;
+        self.duties = None;
+    }
+
+    /// Records that the node has refused a command for one of its limits, which may delay any open call.
+    pub(crate) fn note_busy_node(&mut self) {
+        self.duties.take_if(|_| !self.calls.is_empty());
+    }
+
+    /// Checks that no work has waited for long, during the steady period.
+    pub(super) fn survey(&mut self, now: WorldTime, findings: &mut Findings) {
+        if self.duties.as_ref().is_some_and(|duties| duties.is_survey_due(now)) {
+            self.intents.expire(now);
+            let clocks =
+                (0..self.clock_leads.len()).map(|machine| *self.wall_range(now, machine, now).start());
+            let wall_ms = clocks.min().expect("a run has a machine");
+            let since = WorldTime::from_nanos(now.as_nanos().saturating_sub(duties::RECENT_NS));
+            let recent = Window { logs: &self.logs, since };
+            let survey =
+                Survey { logs: &self.logs, ledger: &self.ledger, calls: &self.calls, wall_ms, recent };
+            self.duties.iter_mut().for_each(|duties| duties.survey(now, &survey, findings));
+        }
+    }
+
+    /// Records that a user has cancelled a call, which need not be the generator's.
+    pub(super) fn abandoned(&mut self, id: CallId) {
+        if let Some(call) = self.calls.get_mut(&id) {
+            call.is_abandoned = true;
+        }
     }
 
     /// Returns true if anybody has given an access command.
@@ -175,10 +222,19 @@ impl Model {
         let listing = self.listing.take().filter(|_| replies::continues_a_listing(request));
         for open in self.calls.values_mut() {
             open.has_rival |= refusals::disturbs(request, &open.request);
+            open.has_peer |= is_peer(&open.request, request);
+        }
+        let resumed = self.unfinished_restore.take_if(|_| matches!(request, Request::Restore(_)));
+        if let Some(unfinished) = &mut self.unfinished_restore {
+            unfinished.has_rival |= refusals::disturbs(request, &unfinished.request);
         }
         let call = Call {
-            has_rival: self.intents.any(|earlier| refusals::disturbs(earlier, request)),
+            is_resumed: resumed.is_some(),
+            has_rival: self.intents.any(|earlier| refusals::disturbs(earlier, request))
+                || resumed.is_some_and(|first| first.has_rival),
+            has_peer: self.intents.any(|earlier| is_peer(request, earlier)),
             shares_group: false,
+            is_abandoned: false,
             id,
             request: request.clone(),
             credential: credential.clone(),
@@ -205,6 +261,7 @@ impl Model {
         let is_endless = matches!(item, Item::Deliveries(_));
         let viewers = self.viewers(now, &call, if is_endless { now } else { call.asked_at }, findings);
         self.judge(now, &call, viewers, findings).item(item);
+        self.duties.iter_mut().for_each(|duties| duties.streamed(id, item));
         match item {
             Item::Deliveries(deliveries) => call.delivery_count += deliveries.len() as u64,
             Item::Replayed(_)
@@ -235,6 +292,9 @@ impl Model {
         findings: &mut Findings,
     ) {
         let call = self.calls.remove(&id).expect("the call is open");
+        if let Some(duties) = &mut self.duties {
+            duties.answered(&call, result, &self.logs, findings);
+        }
         self.listing = match result {
             Ok(response) => {
                 let viewers = self.viewers(now, &call, call.asked_at, findings);
@@ -252,7 +312,10 @@ impl Model {
                 None
             }
         };
-        self.intents.end(id, &call.request, result);
+        self.intents.end(now, id, &call.request, result);
+        if matches!(&call.request, Request::Restore(restore) if !restore.is_last) {
+            self.unfinished_restore = Some(call);
+        }
     }
 
     pub(crate) fn posted(&mut self, post: &Post, outcome: &PostOutcome, findings: &mut Findings) {
@@ -284,6 +347,7 @@ impl Model {
             intents: &self.intents,
             wall_ms: self.wall_range(now, call.machine, call.asked_at),
             viewers,
+            is_steady: self.is_steady(),
             findings,
         }
     }
@@ -351,6 +415,7 @@ impl Model {
             {
                 false
             }
+            Refused::Unavailable(_) if self.is_steady() => return,
             Refused::Unavailable(_) | Refused::Overloaded(_) => {
                 return findings.waive("RefusalCaused: the refusal asks for a retry");
             }

@@ -96,7 +96,9 @@ impl Change<'_> {
         for former in &before.topic.endpoints {
             let is_removal = |request: &Request| matches!(request, Request::RemoveEndpoint(call) if call.topic == *name && call.name == former.name);
             if after.topic.endpoints.iter().all(|endpoint| endpoint.name != former.name) {
-                let is_caused = self.intents.any(is_removal);
+                // A call takes its new endpoint back if another has made the consumer group with the other ordering.
+                let is_creation = |request: &Request| matches!(request, Request::SetEndpoint(call) if call.topic == *name && call.name == former.name && !call.target.is_empty() && call.is_ordered.unwrap_or_default() == former.is_ordered);
+                let is_caused = self.intents.any(is_removal) || self.intents.any(is_creation);
                 self.require(is_caused, || format!("topic {name} has lost its endpoint {}", former.name));
             }
         }

@@ -141,11 +141,15 @@ impl<'a> Window<'a> {
 
     /// Returns the limits that a consumer group has now. They are `None` until the first are set.
     pub(super) fn limits(self, place: &Place, group: &str) -> Option<GroupLimits> {
-        let JobView::Limits(groups) = self.job_views(place, JobQuery::Limits(place.name.clone())).pop()??
-        else {
-            return None;
+        self.versions_of_limits(place, group).pop()?
+    }
+
+    pub(super) fn versions_of_limits(self, place: &Place, group: &str) -> Vec<Option<GroupLimits>> {
+        let find = |view| {
+            let JobView::Limits(groups) = view? else { return None };
+            groups.into_iter().find(|(name, _)| name == group).map(|(_, limits)| limits)
         };
-        groups.into_iter().find(|(name, _)| name == group).map(|(_, limits)| limits)
+        self.job_views(place, JobQuery::Limits(place.name.clone())).into_iter().map(find).collect()
     }
 
     /// Returns every version of a partition's schedules, whatever their roles.

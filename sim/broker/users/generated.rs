@@ -34,10 +34,12 @@ impl Generated {
     }
 
     pub(super) fn tick(&mut self, turn: &mut Turn<'_>) {
+        self.model.survey(turn.now, &mut turn.history.findings);
         let moment = Moment {
             now: turn.now,
             wall_ms: turn.wall_ms,
             is_healed: turn.is_healed,
+            is_steady: self.model.is_steady(),
             draw: turn.draw,
             logs: self.model.logs(),
         };

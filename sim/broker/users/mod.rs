@@ -432,6 +432,7 @@ impl Scene<'_> {
     fn cancel(&mut self, call: CallId) {
         let Some(open) = self.turn.calls.open.get(&call) else { return };
         self.turn.calls.outbox.push((open.machine, Input::Cancel { call }));
+        self.generated.iter_mut().for_each(|generated| generated.model.abandoned(call));
         self.end(call, Err(Refused::Unavailable("the call was cancelled".to_owned())), 0);
     }
 

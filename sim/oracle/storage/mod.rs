@@ -2,6 +2,7 @@
 
 pub(super) mod archive_durable;
 pub(super) mod archives;
+pub(super) mod inspection;
 pub(super) mod manifests;
 pub(super) mod scrub;
 pub(super) mod shadow;

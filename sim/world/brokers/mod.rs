@@ -173,7 +173,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.restart_for_trial();
                 let pause_ns = self.broker_draw().between(MILLISECOND, TICK_NS_MAX);
                 self.put_broker_event(pause_ns, BrokerEvent::Tick);
-                if !self.is_setting_up() {
+                if !self.is_setting_up() && !self.is_steady() {
                     self.drain_at_random(pause_ns);
                     self.start_outage_at_random(pause_ns);
                 }
@@ -411,6 +411,14 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             && self.config.plan.first().is_some_and(|fault| self.now < fault.at)
     }
 
+    /// Returns true in the generator's steady period.
+    pub(super) fn is_steady(&self) -> bool {
+        let generator = self.config.broker.as_ref().and_then(|setup| setup.generator.as_ref());
+        generator.is_some_and(|generator| self.now.as_nanos() < generator.steady_ns)
+            && self.stage == Stage::Faults
+            && self.config.plan.iter().all(|fault| self.now < fault.at)
+    }
+
     /// Tells a random broker to shut down, as often as the setup asks for `elapsed_ns`.
     fn drain_at_random(&mut self, elapsed_ns: u64) {
         let every_ns = self.config.broker.as_ref().map_or(0, |setup| setup.drain_every_ns);
@@ -461,7 +469,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     fn stimulate(&mut self, stimulus: Stimulus) {
         let mut draw = self.broker_draw();
         self.record_stimulus(&stimulus);
+        let is_steady = self.is_steady();
         let Some(brokers) = &mut self.brokers else { return };
+        if let Some(generated) = brokers.users.generated.as_mut().filter(|_| !is_steady) {
+            generated.model.end_steady_period();
+        }
         for (machine, input) in brokers.react(self.now, stimulus, &mut draw) {
             self.record_call(machine, &input);
             self.arm_interruption(machine, &input);

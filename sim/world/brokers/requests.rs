@@ -3,6 +3,7 @@
 use chronon_broker::io::{Input, LocalStatus, NodeReply, NodeRequest, RequestId};
 use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::kernel::ChrApplication;
+use chronon_core::model::Feature;
 use chronon_core::node::{self, AdminOp, AdminRequest, Answer, QueryAnswer, Route};
 use chronon_core::types::{GroupId, NodeId, Op};
 use chronon_status::{PeerReport, StatusReport};
@@ -117,6 +118,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 let why = "this build knows only the first schema".to_owned();
                 return self.answer_broker(to, asker, Ok(NodeReply::Answer(Answer::Declined { why })));
             }
+            NodeRequest::Admin(order) if self.is_too_early_for(&order.deed) => {
+                let why = "a member knows only schema 2".to_owned();
+                return self.answer_broker(to, asker, Ok(NodeReply::Answer(Answer::Declined { why })));
+            }
             NodeRequest::Admin(order) => {
                 if self.must_trust_founders(to, &order) {
                     self.brokers
@@ -152,7 +157,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let rows_max = self.config.broker.as_ref().map_or(0, |setup| setup.page_rows) as usize;
         if let Some(listing) = self.brokers.as_mut().and_then(|brokers| brokers.listings.remove(&route))
             && let QueryAnswer::State { body, .. } = &mut answer
-            && self.is_under_faults()
+            && (self.is_under_faults() || self.is_steady())
             && let Some(page) = listing.shortened(body, rows_max)
         {
             *body = page;
@@ -174,6 +179,20 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 )
             });
         }
+    }
+
+    pub(in crate::world) fn note_if_busy(&mut self, answer: &Answer) {
+        let generated = self.brokers.as_mut().and_then(|brokers| brokers.users.generated.as_mut());
+        if let Some(generated) = generated.filter(|_| matches!(answer, Answer::Busy)) {
+            generated.model.note_busy_node();
+        }
+    }
+
+    /// Returns true for an activation of schema 3 before the setup allows it.
+    fn is_too_early_for(&self, deed: &AdminOp) -> bool {
+        let allowed_at_ns = self.config.broker.as_ref().map_or(0, |setup| setup.schema_3_at_ns);
+        self.now.as_nanos() < allowed_at_ns
+            && matches!(deed, AdminOp::Activate(schema) if schema.has(Feature::TaggedForm))
     }
 
     /// Returns true for the activation of a newer schema, at a founder that has run only this build's first boot.

@@ -20,10 +20,12 @@ use crate::record::trace::Entity;
 use crate::time::MILLISECOND;
 use crate::workload::Workload;
 use crate::world::settle::Stage;
+use crate::world::taping::taped_for_broker;
 use crate::world::{Failure, STEPS_AT_ONE_MOMENT_MAX, World};
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     pub(super) fn step_broker(&mut self, index: usize, boot: u64, input: Input) {
+        let is_steady = self.is_steady();
         let machine = &self.machines[index];
         let Some(Brokers { hosts, boots, users, .. }) = &mut self.brokers else { return };
         let Some(host) = hosts[index].as_mut().filter(|_| boots[index] == boot) else { return };
@@ -52,6 +54,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let lead_ms = (reading.wall.as_nanos() / MILLISECOND) as i64 - wall_ms(self.now);
         users.history.access.clock_read(lead_ms);
         users.generated.iter_mut().for_each(|generated| generated.model.clock_read(self.now, index, lead_ms));
+        let (reading, input) = if is_steady { taped_for_broker(reading, input) } else { (reading, input) };
         let effects = host.step(reading, input, &mut users.history.findings);
         users.history.rates.leads(self.now, index, host.led());
         let due = host.deadline().map(|deadline| machine.clock.when(deadline).max(self.now));
@@ -83,6 +86,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         let config = Arc::clone(&self.config);
         let is_under_faults = self.is_under_faults();
+        let may_fail = self.stage == Stage::Faults && !self.is_steady();
         let (Some(brokers), Some(setup)) = (&mut self.brokers, &config.broker) else { return };
         brokers.note_coverage(&effect, is_under_faults);
         match effect {
@@ -125,7 +129,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.carry_for_broker((machine, to), asker.subject(MessageKind::Request), event);
             }
             Effect::Post { id, post } => {
-                let fail_ppm = if self.stage == Stage::Faults { setup.webhook_fail_ppm } else { 0 };
+                let fail_ppm = if may_fail { setup.webhook_fail_ppm } else { 0 };
                 let mut draw = self.randomness.draw(Purpose::Sink, USERS, &[self.now.as_nanos(), id.0]);
                 let mut handling = receiver::handle(&post, fail_ppm, &mut draw);
                 if let Some(calm) = &mut brokers.calm {
@@ -143,8 +147,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Effect::Object { id, request, .. } => {
                 let mut draw = self.randomness.draw(Purpose::Sink, USERS, &[self.now.as_nanos(), id.0]);
                 let objects = brokers.objects.as_mut().expect("only a broker with object storage uses it");
-                let (delay_ns, course) =
-                    objects.draw_course(self.now, self.stage == Stage::Faults, &mut draw);
+                let (delay_ns, course) = objects.draw_course(self.now, may_fail, &mut draw);
                 let boot = brokers.boots[machine];
                 self.put_broker_event(delay_ns, BrokerEvent::Object { machine, boot, id, request, course });
             }

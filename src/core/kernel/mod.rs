@@ -54,4 +54,6 @@ pub use side_effect::{
 };
 pub use snapshot::SnapshotWriter;
 pub use snapshot_reader::{SnapshotError, SnapshotReader};
+#[doc(hidden)]
+pub use tiering::RunWriter;
 pub(crate) use tiering::{Applied, Applier};

@@ -1,6 +1,7 @@
 //! Applies entries to a state that has rows on disk. An entry waits until the rows that it needs have been read.
 
 use alloc::collections::BTreeSet;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -8,8 +9,8 @@ use bytes::Bytes;
 use crate::kernel::application::ChrApplication;
 use crate::kernel::executor::{Executed, Executor};
 use crate::kernel::halt::Halt;
-use crate::kernel::runs::{self, BlockCache, ChangeOutcome, Reads, Search, Source};
-use crate::types::{Entry, Marks, NoMarks, Op};
+use crate::kernel::runs::{self, BlockCache, Builder, ChangeOutcome, Reads, Search, Source, Tuning};
+use crate::types::{Entry, EntryHeader, Marks, NoMarks, Op, StoredKind};
 
 /// The search for the rows of one executor's next entry.
 #[derive(Clone, Debug, Default)]
@@ -22,6 +23,35 @@ pub(crate) enum Applied {
     Now,
     /// The caller must serve [`Applier::reads`], and then pass the same entry again.
     AfterReads,
+}
+
+/// Unstable: writes runs as a primary does, for an executor without a cluster.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct RunWriter(Builder);
+
+impl RunWriter {
+    /// Takes one step. Returns the entry after `head` if that is complete, and the caller must then apply it.
+    pub fn step<A: ChrApplication>(
+        &mut self,
+        executor: &Executor<A>,
+        head: &EntryHeader,
+        log: &dyn Fn(Op) -> Option<Bytes>,
+        tuning: &Tuning,
+    ) -> Option<Entry> {
+        let state = executor.tiered()?;
+        self.0.follow(head.op());
+        self.0.recount_pins(state, head.op(), tuning);
+        self.0.survey(state, tuning);
+        let payload = self.0.step(state, log, tuning)?;
+        let entry = Entry::next_of_kind(head, StoredKind::Run, head.view(), head.timestamp().next(), payload);
+        self.0.proposed(entry.op());
+        Some(entry)
+    }
+
+    pub fn move_pieces_below(&mut self, op: Op) {
+        self.0.move_below = op;
+    }
 }
 
 impl Applier {
@@ -71,6 +101,26 @@ impl<A: ChrApplication> Executor<A> {
         let applied = Applier::default().apply(self, entry, source, &mut Vec::new(), &mut NoMarks)?;
         assert!(applied == Applied::Now, "the log has all pieces");
         Ok(())
+    }
+
+    /// Unstable: answers a query as a node does. `log` is that of [`Self::apply_with_runs`].
+    ///
+    /// # Errors
+    /// As [`Self::query`].
+    #[doc(hidden)]
+    pub fn query_with_runs(
+        &self,
+        request: A::QueryRequest,
+        log: &dyn Fn(Op) -> Option<Bytes>,
+    ) -> Result<A::QueryResponse, String> {
+        let mut state = self.state.clone();
+        if let Some(mut search) = self.search_for_query(&request) {
+            let tables = self.application.tiered_mut(&mut state).expect("`tiered_mut` agrees with `tiered`");
+            let is_complete = search.advance(tables, &mut Source { cache: &mut BlockCache::default(), log });
+            assert!(is_complete, "the log has all pieces");
+            search.admit_to_copy(tables);
+        }
+        self.query_state(&state, self.applied(), request)
     }
 
     /// Unstable: returns the op of the oldest entry that holds a part of a run.

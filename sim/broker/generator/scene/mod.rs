@@ -26,6 +26,8 @@ pub(super) struct Scene<'a> {
     pub nodes: &'a [NodeId],
     /// True if a scripted user turns access control on, and relies on that.
     pub has_officer: bool,
+    /// True in the steady period, which has calls to spare for rare arguments.
+    pub is_steady: bool,
 }
 
 impl Scene<'_> {

@@ -1,8 +1,9 @@
 //! Judges access control, prepared transactions and dedicated groups in backups and restores.
 
 use chronon_broker::api::internal::{
-    Backup, BackupRecord, Item, Restore, RestoreProgress, SavedAck, TransactionRecord,
+    Backup, BackupRecord, Item, RecordOutline, Restore, RestoreProgress, SavedAck, TransactionRecord,
 };
+use chronon_broker::format::backup::{decode, encode, outline};
 use chronon_core::catalog::access::{Identity, SavedAccess, Token};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, Phase, TransactionKey};
@@ -32,6 +33,7 @@ impl Judge<'_> {
         }
         self.saved_transactions(call);
         self.saved_notices();
+        self.saved_settings();
         if !call.topics.is_empty() {
             return self.expect(parts.is_empty(), || "no access state beside selected topics".to_owned());
         }
@@ -44,6 +46,30 @@ impl Judge<'_> {
         for row in pages[0].iter().filter(|row| pages.iter().all(|page| page.contains(row))) {
             self.expect(ids.contains(&&row.id), || format!("{row:?} in the backup"));
         }
+    }
+
+    /// Checks that the format of backup files keeps every field of a record.
+    pub(super) fn survives_its_file(&mut self, record: &BackupRecord) {
+        let bytes = encode(record);
+        let read = decode(&bytes);
+        let is_same = read.as_ref().is_ok_and(|read| format!("{read:?}") == format!("{record:?}"));
+        let is_outlined = match (record, outline(&bytes)) {
+            (BackupRecord::Topic { topic, .. }, found) => {
+                matches!(found, Ok(RecordOutline::Topic(name)) if name == topic)
+            }
+            (BackupRecord::Event(saved), found) => {
+                matches!(found, Ok(RecordOutline::Event { partition_id, offset })
+                if (partition_id, offset) == (saved.partition_id, saved.offset))
+            }
+            (BackupRecord::Access(_), found) => matches!(found, Ok(RecordOutline::Access)),
+            (_, found) => matches!(found, Ok(RecordOutline::Other)),
+        };
+        self.findings.check("Codec", is_same && is_outlined, || {
+            format!(
+                "expected a backup file to keep {record:?}, but it gives {read:?}, in outline {:?}",
+                outline(&bytes)
+            )
+        });
     }
 
     /// Checks that a backup has the notices that have waited throughout the call, and only such as have waited in it.

@@ -93,7 +93,8 @@ impl Judge<'_> {
             }
             self.expect(is_gone, || format!("the group to leave partition {}", place.id));
         }
-        let is_part = deleted.closed <= logged.closed && deleted.dead <= logged.dead;
+        let is_part =
+            self.is_count(deleted.closed, logged.closed) && self.is_count(deleted.dead, logged.dead);
         let is_unsplit = self.window.lasting_places(&call.topic) == self.window.places(&call.topic);
         self.expect_if_steady(&call.topic, is_part || !is_unsplit, || {
             format!("at most {logged:?}, not {deleted:?}")
@@ -189,7 +190,7 @@ impl Judge<'_> {
         }
         if self.window.steady(&call.topic).is_some() {
             let logged_count = self.revived_count(&call.topic);
-            self.expect(u64::from(count) <= logged_count, || {
+            self.expect(self.is_count(count.into(), logged_count), || {
                 format!("at most {logged_count} letters, not {count}")
             });
         }
@@ -207,7 +208,7 @@ impl Judge<'_> {
             return;
         }
         let redriven_max = if call.dry_run { 0 } else { self.revived_count(&call.topic) };
-        self.expect(totals.0 == reported.len() as u64 && totals.1 <= redriven_max, || {
+        self.expect(totals.0 == reported.len() as u64 && self.is_count(totals.1, redriven_max), || {
             format!("true totals for {reported:?}, not {totals:?}")
         });
         let lasting_places = self.window.lasting_places(&call.topic);

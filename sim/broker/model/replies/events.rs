@@ -172,7 +172,14 @@ impl Judge<'_> {
     }
 
     pub(super) fn restore(&mut self, call: &Restore, progress: &RestoreProgress) {
+        // The restore that resumes it answers for its records.
+        if !call.is_last {
+            return;
+        }
         self.restored_or_named(call, progress);
+        if !self.call.has_rival && self.is_steady {
+            self.restored_settings(call, progress);
+        }
         let mut event_count = 0;
         for record in &call.records {
             if let BackupRecord::Limits(limits) = record
@@ -243,7 +250,7 @@ impl Judge<'_> {
         // Other restores may have copied it too, with the times of their own backups.
         let is_again =
             |request: &&Request| matches!(request, Request::Restore(other) if restores(other, &saved.topic));
-        if self.intents.requests().filter(is_again).count() > 1 {
+        if self.call.is_resumed || self.intents.requests().filter(is_again).count() > 1 {
             return;
         }
         let number = self.window.logs.catalog().topic(&saved.topic).map(|entry| entry.topic.number);

@@ -184,9 +184,9 @@ impl Judge<'_> {
             }
         }
         let count = |wanted| logged.iter().filter(|(_, stage)| *stage == wanted).count() as u64;
-        let is_true = cancelled.scheduled <= count(CancelledStage::Scheduled)
-            && cancelled.waiting <= count(CancelledStage::Waiting)
-            && cancelled.running <= count(CancelledStage::Running)
+        let is_true = self.is_count(cancelled.scheduled, count(CancelledStage::Scheduled))
+            && self.is_count(cancelled.waiting, count(CancelledStage::Waiting))
+            && self.is_count(cancelled.running, count(CancelledStage::Running))
             && cancelled.offset.is_none_or(|first| logged.iter().any(|(offset, _)| *offset == first));
         self.expect_if_steady(topic, is_true, || {
             format!("a part of the cancels {logged:?}, not {cancelled:?}")

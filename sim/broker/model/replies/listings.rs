@@ -3,7 +3,7 @@
 
 use chronon_broker::api::internal::{
     EventFilter, Item, Letter, LetterOrder, ListDead, ListDue, ListEvents, ListScheduled, ListedEvent, Page,
-    Request, StoredEvent,
+    Request, StoredEvent, Tail,
 };
 use chronon_core::catalog::access::Action;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
@@ -13,6 +13,7 @@ use chronon_core::types::{GroupId, Timestamp};
 use super::super::call::{Listing, Row};
 use super::super::jobs::admits;
 use super::super::logs::Place;
+use super::super::window::Window;
 use super::Judge;
 
 /// The rows that a listing may have, and those that it must have.
@@ -350,6 +351,28 @@ fn in_order(order: LetterOrder, died_at: Timestamp, row: Row) -> Row {
         return row;
     }
     Row { rank: (-died_at.as_nanos().cast_signed(), row.partition_id.into(), row.rank.2), ..row }
+}
+
+/// Returns the partition and the position of each event that a tail has yet to stream. An open transaction may hold
+/// the later ones back.
+pub(in super::super) fn owed_by_tail(
+    call: &Tail,
+    items: &[Item],
+    present: Window<'_>,
+    places: &[Place],
+) -> Vec<(i32, u64)> {
+    let mut owed = Vec::new();
+    for place in places {
+        let replayed =
+            items.iter().flat_map(|item| if let Item::Replayed(events) = item { &events[..] } else { &[] });
+        let last = replayed.filter(|(_, event)| event.partition.id == place.id).map(|(seq, _)| *seq).max();
+        let start = tail_start(&call.next_seqs, call.since, place);
+        let stable_end = present.pages(place)[0].stable_end;
+        let mut rows = present.kept(place, "").remove(0).into_iter().map(|(row, _)| row);
+        let next = rows.find(|row| is_from(row, start) && Some(row.seq) > last && row.seq < stable_end);
+        owed.extend(next.map(|row| (place.id, row.seq)));
+    }
+    owed
 }
 
 fn is_from(row: &KeptView, from: KeptFrom) -> bool {

@@ -102,8 +102,10 @@ impl Judge<'_> {
         let counts = || versions.iter().flatten().map(|entry| entry.topic.partitions);
         let is_true = match result {
             Ok(()) => {
+                // The topic's deletion may have begun before the split ended.
+                let is_deleted = versions.iter().skip_while(|version| version.is_none()).any(Option::is_none);
                 counts().any(|count| count < call.partitions)
-                    && (call.validates_only || counts().any(|count| count >= call.partitions))
+                    && (call.validates_only || is_deleted || counts().any(|count| count >= call.partitions))
             }
             Err(_) => counts().any(|count| count >= call.partitions),
         };

@@ -8,6 +8,7 @@ mod jobs;
 mod kafka_tools;
 mod listings;
 mod logs;
+mod saved_settings;
 mod schedules;
 mod topics;
 
@@ -23,7 +24,7 @@ use super::logs::Place;
 use super::refusals::is_malformed;
 use super::rights::Viewer;
 use super::window::Window;
-pub(super) use listings::continues_a_listing;
+pub(super) use listings::{continues_a_listing, owed_by_tail};
 
 /// The check of one reply or item.
 pub(super) struct Judge<'a> {
@@ -35,6 +36,8 @@ pub(super) struct Judge<'a> {
     pub wall_ms: RangeInclusive<i64>,
     /// The callers as whom the broker may have admitted the call.
     pub viewers: Vec<Viewer>,
+    /// True if no fault has struck, so that no command is repeated and no clock is wrong.
+    pub is_steady: bool,
     pub findings: &'a mut Findings,
 }
 
@@ -205,6 +208,7 @@ impl<'a> Judge<'a> {
         match item {
             Item::Deliveries(deliveries) => self.streamed_deliveries(deliveries),
             Item::Fate(Some(fate)) => self.watched(fate),
+            Item::Record(record) => self.survives_its_file(record),
             Item::Unavailable(ids) => {
                 let is_allowed =
                     matches!(&self.call.request, Request::Tail(call) if call.coverage != Coverage::Whole);
@@ -218,8 +222,7 @@ impl<'a> Judge<'a> {
             | Item::Redriven(_)
             | Item::Cancelling(_)
             | Item::Backfilling { .. }
-            | Item::MembershipStep(_)
-            | Item::Record(_) => {}
+            | Item::MembershipStep(_) => {}
         }
     }
 
@@ -233,6 +236,11 @@ impl<'a> Judge<'a> {
     /// Returns the administrative commands that a partition has executed during the call.
     fn acts(&self, place: &Place) -> impl Iterator<Item = &'a Act> + use<'a> {
         self.ledger.acts_since(self.call.asked_at, place.id)
+    }
+
+    /// Compares a count in a reply with that of the logs, to which a retry or another call may have added.
+    fn is_count(&self, shown: u64, logged: u64) -> bool {
+        if self.is_steady && !self.call.has_peer { shown == logged } else { shown <= logged }
     }
 
     /// Returns true if every caller whom the call may have had satisfies `holds`.

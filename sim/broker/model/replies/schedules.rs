@@ -146,6 +146,9 @@ impl Judge<'_> {
         let next_ms = &schedule.next_ms;
         let is_next = match period_of(&schedule.rule) {
             _ if schedule.is_paused => next_ms.is_empty(),
+            Some(ms) if self.is_steady && schedule.options != ScheduleOptions::default() => {
+                self.are_next(schedule, ms)
+            }
             _ if schedule.options != ScheduleOptions::default() => next_ms.len() <= 3,
             Some(ms) => {
                 next_ms.len() == 3
@@ -156,6 +159,27 @@ impl Judge<'_> {
             None => distant_instants(&schedule.rule).is_some_and(|instants| instants == next_ms[..]),
         };
         self.expect(is_next, || format!("the next due times, not those of {schedule:?}"));
+    }
+
+    /// Returns true if a schedule with options shows its next three due times, or all that are left.
+    fn are_next(&self, schedule: &Schedule, period_ms: i64) -> bool {
+        let options = schedule.options;
+        let instants = Vec::from_iter(schedule.next_ms.iter().map(|due_ms| due_ms / period_ms * period_ms));
+        let first_from = |ms: i64| (ms + period_ms - 1) / period_ms * period_ms;
+        let is_shown = |counted_from_ms: Option<i64>| {
+            let start_ms = counted_from_ms.or(options.start_ms).unwrap_or(0);
+            let counted_to_ms =
+                options.count.map(|count| first_from(start_ms) + i64::from(count - 1) * period_ms);
+            let end_ms = counted_to_ms.into_iter().chain(options.end_ms).min().unwrap_or(i64::MAX);
+            let earliest_ms = first_from(start_ms.max(self.wall_ms.start() - options.jitter_ms as i64));
+            let latest_ms = first_from(start_ms.max(self.wall_ms.end() + 1));
+            (earliest_ms..=latest_ms).step_by(period_ms as usize).any(|first_ms| {
+                (first_ms..=end_ms).step_by(period_ms as usize).take(3).eq(instants.iter().copied())
+            })
+        };
+        let mut versions = self.ledger.versions(&schedule.topic, &schedule.name).iter();
+        schedule.next_ms.iter().all(|due_ms| due_ms % period_ms <= options.jitter_ms as i64)
+            && versions.any(|version| version.options == options && is_shown(version.counted_from_ms))
     }
 
     /// Returns the versions of a schedule during the call.

@@ -11,6 +11,7 @@ pub(super) mod run;
 pub(super) mod samples;
 #[cfg(test)]
 mod tests;
+mod tiering;
 mod topic;
 
 use std::fmt::Write as _;
@@ -26,11 +27,12 @@ use chronon_core::model::{Form, PartitionName};
 use self::jobs::Theme;
 use self::run::{Line, Order, Run};
 use self::samples::MS;
+use self::tiering::Tiering;
 use super::Compared;
 use super::broken::Broken;
 use crate::oracle::Violation;
 use crate::random::{Draw, Purpose, Randomness};
-use crate::workload::scripted::START_NS;
+use crate::workload::scripted::{START_NS, lone_group};
 
 /// The choices that make a mix.
 #[derive(Clone, Copy)]
@@ -76,7 +78,7 @@ impl Users {
         let mut draw = Randomness::new(seed, 0).draw(Purpose::Workload, 0, &[]);
         let position = draw.coin().then_some(1);
         Self {
-            run: Run::new(mix.form()),
+            run: mix.start(),
             draw,
             clock: Randomness::new(seed, 0).draw(Purpose::Workload, 1, &[]),
             at_ns: 0,
@@ -141,6 +143,13 @@ impl Users {
 }
 
 impl Mix {
+    /// Half of the mixes with the newest schema move rows to disk.
+    fn start(self) -> Run {
+        let has_runs =
+            self.form() == Form::Tagged && (self.seed >> 8).is_multiple_of(2) == self.theme.is_some();
+        Run::with_tiering(self.form(), has_runs.then(|| Tiering::new(self.seed, &lone_group("events"))))
+    }
+
     fn form(self) -> Form {
         if self.seed.is_multiple_of(4) && self.theme.is_none() { Form::Folded } else { Form::Tagged }
     }
@@ -158,8 +167,10 @@ impl Mix {
 
 /// Applies one entry, and returns its outcomes.
 fn apply(run: &mut Run, line: &Line, audits: bool) -> Result<Vec<Outcome>, Violation> {
+    run.write_runs(line.at_ns).map_err(Broken::violation)?;
     let (entry, outcomes) = run.execute(line);
     run.judge(&entry)
+        .and_then(|()| run.compare_answers())
         .and_then(|()| if audits { run.audit().and_then(|()| run.check_snapshot()) } else { Ok(()) })
         .map_err(Broken::violation)?;
     Ok(outcomes)
@@ -213,7 +224,7 @@ fn run_observed(mix: Mix, observe: &mut dyn FnMut(&LogAnswer)) -> Result<Compare
 
 /// Replays a history. Returns its failure, with a text of its commands and answers if it `describes`.
 fn replay(mix: Mix, history: &[Line], describes: bool) -> Option<Violation> {
-    let mut run = Run::new(mix.form());
+    let mut run = mix.start();
     let mut text = String::new();
     for (index, line) in history.iter().enumerate() {
         let applied = apply(&mut run, line, audits(mix.seed, index) || index + 1 == history.len());

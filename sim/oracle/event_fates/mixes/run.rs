@@ -3,12 +3,13 @@
 use chronon_core::builtin::BuiltinState;
 use chronon_core::events::internal::{AttemptReport, Encoding, FieldTable, JobOptions, OptionalFields};
 use chronon_core::events::{
-    Events, EventsCommand, EventsQuery, EventsState, EventsView, ExtendedCommand, LogCommand,
+    Events, EventsCommand, EventsQuery, EventsState, EventsView, ExtendedCommand, LogCommand, LogId,
 };
 use chronon_core::kernel::{ChrApplication, Cursor, Outcome, Schema};
 use chronon_core::model::{Feature, Form};
 use chronon_core::types::{Blob, Entry};
 
+use super::tiering::{STEPS_MAX, Subject, Tiering};
 use crate::oracle::event_fates::broken::Broken;
 use crate::oracle::event_fates::{Compared, Ledger, ask};
 use crate::workload::scripted::{Scripted, lone_group};
@@ -40,25 +41,60 @@ pub(in super::super) struct Run {
     pub(in super::super) ledger: Ledger,
     pub compared: Compared,
     form: Form,
+    tiering: Option<Tiering>,
 }
 
 impl Run {
-    /// Starts a group with the first schema that has logs and this form of commands.
+    #[cfg(test)]
     pub(in super::super) fn new(form: Form) -> Self {
+        Self::with_tiering(form, None)
+    }
+
+    /// Starts a group with the first schema that has logs and this form of commands.
+    pub(super) fn with_tiering(form: Form, tiering: Option<Tiering>) -> Self {
         let init = &lone_group("events");
         let mut run = Self {
             scripted: Scripted::new(init),
             ledger: Ledger::new(init),
             compared: Compared::default(),
             form,
+            tiering,
         };
         let feature = if form == Form::Tagged { Feature::TaggedForm } else { Feature::Logs };
-        for entry in
-            [run.scripted.registration.clone(), run.scripted.activate(0, Schema::introducing(feature))]
-        {
-            run.judge(&entry).expect("an empty group breaks nothing");
-        }
+        run.judge(&run.scripted.registration.clone()).expect("an empty group breaks nothing");
+        let activation = run.scripted.activate(0, Schema::introducing(feature));
+        run.judge(&activation).expect("an empty group breaks nothing");
         run
+    }
+
+    /// Moves some rows to disk before the entry at `at_ns`, if this run does so. Each change takes a nanosecond.
+    pub(super) fn write_runs(&mut self, at_ns: u64) -> Result<(), Broken> {
+        let has_time = !self.scripted.is_past(at_ns.saturating_sub(STEPS_MAX + 1));
+        let Some(tiering) = self.tiering.as_mut().filter(|_| has_time) else { return Ok(()) };
+        for _ in 0..tiering.draw_steps(self.scripted.head()) {
+            if let Some(entry) = self.tiering.as_mut().and_then(|tiering| tiering.step(self.scripted.head()))
+            {
+                self.scripted.apply(&entry);
+                self.judge(&entry)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that the rows on disk change no answer about any partition.
+    pub(super) fn compare_answers(&mut self) -> Result<(), Broken> {
+        let Some(tiering) = &mut self.tiering else { return Ok(()) };
+        let executor = &self.scripted.executor;
+        for (topic, known) in self.ledger.model.topics.iter() {
+            let EventsView::Partition(view) = ask(executor, EventsQuery::Partition { topic: topic.clone() })
+            else {
+                continue;
+            };
+            let log = LogId { topic: topic.clone(), id: known.id };
+            let groups = view.groups.into_iter().map(|group| group.name).collect();
+            tiering.compare_answers(&Subject { log, groups }, self.scripted.head().timestamp(), executor)?;
+        }
+        Ok(())
     }
 
     /// Executes an entry without showing it to the oracle.
@@ -71,7 +107,8 @@ impl Run {
     }
 
     pub(in super::super) fn judge(&mut self, entry: &Entry) -> Result<(), Broken> {
-        self.ledger.apply(entry, &mut self.compared)
+        self.ledger.apply(entry, &mut self.compared)?;
+        self.tiering.iter_mut().try_for_each(|tiering| tiering.follow(entry, &self.scripted.executor))
     }
 
     pub(in super::super) fn audit(&mut self) -> Result<(), Broken> {

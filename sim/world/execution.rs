@@ -20,9 +20,6 @@
 //! States are compared by their snapshots. Large states are compared less often, to bound the cost
 //! per event.
 
-mod runs;
-mod slices;
-
 use bytes::Bytes;
 use chronon_core::codec::{self, wire};
 use chronon_core::collections::sorted::SortedSet;
@@ -35,12 +32,12 @@ use chronon_core::types::{
     Entry, EntryKind, GroupId, GroupInit, Hash, Membership, NoMarks, NodeId, Op, TimeReset, Timestamp,
 };
 
+use crate::oracle::slices::saved;
+use crate::oracle::with_runs::WithRuns;
 use crate::oracle::{Counts, Violation};
 use crate::panics::GUARD;
 use crate::words::{Body, Words};
 use crate::workload::StateCheck;
-use runs::WithRuns;
-use slices::saved;
 
 /// The reference execution of one group.
 #[derive(Clone)]

@@ -3,7 +3,7 @@
 use chronon_core::kernel::{ChrApplication, Chunk, Cursor};
 
 /// Returns the snapshot of a state. Equal states give equal slices.
-pub(super) fn saved<A: ChrApplication>(application: &A, state: &A::State) -> Vec<Chunk> {
+pub(crate) fn saved<A: ChrApplication>(application: &A, state: &A::State) -> Vec<Chunk> {
     let mut slices = Vec::new();
     let mut cursor = Some(Cursor::START);
     while let Some(from) = cursor {

@@ -11,8 +11,8 @@ use super::slices::saved;
 use crate::panics::GUARD;
 
 #[derive(Clone)]
-pub(super) struct WithRuns<A: ChrApplication> {
-    pub(super) executor: Executor<A>,
+pub(crate) struct WithRuns<A: ChrApplication> {
+    pub(crate) executor: Executor<A>,
     /// The payloads of the entries that have changed runs.
     changes: PersistentMap<Op, Bytes>,
     /// The entries until the states are compared again.
@@ -20,17 +20,22 @@ pub(super) struct WithRuns<A: ChrApplication> {
 }
 
 impl<A: ChrApplication> WithRuns<A> {
-    pub(super) fn new(application: A, init: &GroupInit) -> Self {
+    pub(crate) fn new(application: A, init: &GroupInit) -> Self {
         let executor = Executor::new(application, init.clone()).guarded(GUARD);
         Self { executor, changes: PersistentMap::default(), rests: 0 }
     }
 
-    pub(super) fn has_had_runs(&self) -> bool {
+    pub(crate) fn has_had_runs(&self) -> bool {
         !self.changes.is_empty()
     }
 
+    /// Returns the payload of an entry that has changed a run.
+    pub(crate) fn change(&self, op: Op) -> Option<Bytes> {
+        self.changes.get(&op).cloned()
+    }
+
     /// Applies the entry after which the execution in memory has this state and digest.
-    pub(super) fn follow(&mut self, entry: &Entry, in_memory: &A::State, digest: Hash) -> Result<(), String> {
+    pub(crate) fn follow(&mut self, entry: &Entry, in_memory: &A::State, digest: Hash) -> Result<(), String> {
         let op = entry.op();
         if entry.header().changes_run() {
             self.changes.insert(op, entry.payload().clone());
@@ -44,10 +49,10 @@ impl<A: ChrApplication> WithRuns<A> {
         }
         // All overdue times mean the next entry. A deleted table takes its overdue timers with it.
         let effective = |due: Option<Timestamp>| due.map(|due| due.max(entry.header().timestamp().next()));
-        if effective(self.executor.next_wakeup())
-            != effective(self.executor.application().next_wakeup(in_memory))
-        {
-            return Err(differs("the next wake-up differs"));
+        let found = effective(self.executor.next_wakeup());
+        let expected = effective(self.executor.application().next_wakeup(in_memory));
+        if found != expected {
+            return Err(differs(&format!("the next wake-up is at {found:?} and not at {expected:?}")));
         }
         self.rests = self.rests.saturating_sub(1);
         // An application may drop a table at once, while it frees rows in memory over the wake-ups that follow.
@@ -74,7 +79,7 @@ impl<A: ChrApplication> WithRuns<A> {
             return Err("a restored state has another oldest referenced op");
         }
         if let Some(tables) = application.tiered_mut(&mut state) {
-            admit_all(tables, &|op| self.changes.get(&op).cloned());
+            admit_all(tables, &|op| self.change(op));
         }
         let expected = saved(application, in_memory);
         self.rests = COMPARED_EVERY + expected.iter().map(Vec::len).sum::<usize>() / BYTES_AN_ENTRY;

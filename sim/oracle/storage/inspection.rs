@@ -1,0 +1,54 @@
+//! Checks what `chronon inspect` would tell about a disk that no fault has damaged (`InspectionTrue`).
+
+use chronon_core::engine::{self, FileId, InspectedChunk, Inspection, ReadFile};
+use chronon_core::node::{GroupStatus, NodeStatus};
+use chronon_core::types::{NodeId, Op};
+
+use crate::env::disk::DiskImage;
+use crate::oracle::Violation;
+
+/// Inspects the durable part of a running node's disk, which may be ahead of its status.
+pub(crate) fn check_inspection(node: NodeId, disk: &DiskImage, status: &NodeStatus) -> Option<Violation> {
+    let read = |file: FileId| {
+        let bytes = disk.read(file, 0, disk.length(file)? as usize)?;
+        Some(ReadFile { bytes, unreadable: Vec::new() })
+    };
+    let checked = engine::inspect(read).and_then(|inspection| check_node(node, &inspection, status));
+    let what = format!("expected an inspection to show an intact disk, but {}", checked.err()?);
+    Some(Violation::new("InspectionTrue", what).at(node))
+}
+
+fn check_node(node: NodeId, inspection: &Inspection, status: &NodeStatus) -> Result<(), String> {
+    let Inspection { identity, boot, snapshots, segments, .. } = inspection;
+    if (identity.node, boot.incarnation) != (node, status.incarnation) {
+        return Err(format!("it names {boot:?} of node {}", identity.node));
+    }
+    if let Some(snapshot) = snapshots.iter().find(|snapshot| !snapshot.is_whole) {
+        return Err(format!("it finds {snapshot:?}"));
+    }
+    if segments.is_empty() || segments.iter().any(|segment| !segment.is_there) {
+        return Err(format!("it finds {segments:?}"));
+    }
+    inspection.logs.as_ref().map_err(|why| format!("it cannot read the journal: {why}"))?;
+    status.groups.iter().try_for_each(|group| check_group(inspection, group))
+}
+
+fn check_group(inspection: &Inspection, status: &GroupStatus) -> Result<(), String> {
+    let group = status.group;
+    let snapshot = inspection.snapshots.iter().find(|snapshot| snapshot.group == group);
+    if snapshot.map_or(Op::GENESIS, |snapshot| snapshot.op) < status.saved {
+        return Err(format!("group {group} has saved op {}, and it finds {snapshot:?}", status.saved));
+    }
+    let chunks: Vec<&InspectedChunk> =
+        inspection.chunks.iter().filter(|chunk| chunk.group == group).collect();
+    let runs: Option<Vec<_>> = chunks.iter().map(|chunk| chunk.holds).collect();
+    let is_whole = runs.is_some_and(|runs| {
+        runs.windows(2)
+            .all(|pair| pair[1].last.next() == pair[0].first && pair[1].last_time < pair[0].last_time)
+            && runs.first().is_none_or(|newest| newest.last >= status.archived)
+    });
+    if !is_whole {
+        return Err(format!("group {group} has archived op {}, and it finds {chunks:?}", status.archived));
+    }
+    Ok(())
+}
