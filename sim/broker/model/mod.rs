@@ -346,6 +346,10 @@ impl Model {
             ledger: &self.ledger,
             intents: &self.intents,
             wall_ms: self.wall_range(now, call.machine, call.asked_at),
+            latest_wall_ms: (0..self.clock_leads.len())
+                .map(|machine| *self.wall_range(now, machine, call.asked_at).end())
+                .max()
+                .expect("a run has a machine"),
             viewers,
             is_steady: self.is_steady(),
             findings,

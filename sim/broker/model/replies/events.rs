@@ -77,7 +77,9 @@ impl Judge<'_> {
             let content =
                 report.view.open.and_then(|(_, stored)| self.window.logs.content(place.group, stored));
             (place.id, report.view.offset) == (replaced.receipt.partition_id, offset)
-                && content.is_some_and(|content| content.payload() == call.event.payload.as_slice())
+                && content.is_some_and(|content| {
+                    content.payload() == call.event.payload.as_slice() && !is_restored(&content)
+                })
         });
         let Some((holder, stored)) = stored else { return };
         let others = self.window.places(&call.topic).into_iter().filter(|place| place != holder);
@@ -370,4 +372,9 @@ impl Judge<'_> {
         let is_unfiltered = logged.statuses.deliveries == shown.statuses.deliveries;
         are_deliveries_true && (logged.statuses.event == shown.statuses.event || !is_unfiltered)
     }
+}
+
+/// A restored event is no call's first attempt.
+fn is_restored(content: &Content) -> bool {
+    matches!(content, Content::Event(event) if event.fields.as_ref().is_some_and(|fields| fields.origin.is_some()))
 }

@@ -34,6 +34,8 @@ pub(super) struct Judge<'a> {
     pub intents: &'a Intents,
     /// The bounds of the broker's wall clock during the call.
     pub wall_ms: RangeInclusive<i64>,
+    /// The latest time that any machine's clock may have shown, and so any partition's.
+    pub latest_wall_ms: i64,
     /// The callers as whom the broker may have admitted the call.
     pub viewers: Vec<Viewer>,
     /// True if no fault has struck, so that no command is repeated and no clock is wrong.

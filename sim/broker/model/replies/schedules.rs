@@ -172,7 +172,7 @@ impl Judge<'_> {
                 options.count.map(|count| first_from(start_ms) + i64::from(count - 1) * period_ms);
             let end_ms = counted_to_ms.into_iter().chain(options.end_ms).min().unwrap_or(i64::MAX);
             let earliest_ms = first_from(start_ms.max(self.wall_ms.start() - options.jitter_ms as i64));
-            let latest_ms = first_from(start_ms.max(self.wall_ms.end() + 1));
+            let latest_ms = first_from(start_ms.max(self.latest_wall_ms + 1));
             (earliest_ms..=latest_ms).step_by(period_ms as usize).any(|first_ms| {
                 (first_ms..=end_ms).step_by(period_ms as usize).take(3).eq(instants.iter().copied())
             })
