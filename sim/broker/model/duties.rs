@@ -218,8 +218,11 @@ impl Duties {
                 self.received.insert((*partition, group.clone(), *seq, *attempt));
                 continue;
             }
-            let is_notice = matches!(duty, Duty::PublishNotice { .. });
-            let allowed_ns = if is_notice { NOTICE_NS_MAX } else { DUTY_NS_MAX };
+            let allowed_ns = match &duty {
+                Duty::PublishNotice { .. } => NOTICE_NS_MAX,
+                Duty::Grant { group, .. } if group.starts_with("endpoint:") => ENDPOINT_NS_MAX,
+                _ => DUTY_NS_MAX,
+            };
             let since = earlier.get(&duty).copied().unwrap_or(now);
             findings.check("NothingWaits", now.since(since) <= allowed_ns, || {
                 format!("expected brokers without faults to work at once, but they owe this since {since}: {duty:?}")
@@ -432,7 +435,7 @@ fn has_room(config: &TopicConfig) -> bool {
     config.pending_max.min(config.dedup_ids_max).min(config.payload_bytes_max.into()) > 1000
 }
 
-/// Returns the time for which a call asks to wait, or `None` if its end is up to others.
+/// Returns the time for which a call asks to wait, or `None` if its end is up to others or to its size.
 fn allowed_wait(request: &Request, survey: &Survey<'_>) -> Option<Duration> {
     use Request as R;
     match request {
@@ -451,6 +454,7 @@ fn allowed_wait(request: &Request, survey: &Survey<'_>) -> Option<Duration> {
         | R::Tail(_)
         | R::WatchCredential(_)
         | R::Backup(_)
+        | R::Restore(_)
         | R::Administer(_)
         | R::JoinKafkaGroup(_)
         | R::SyncKafkaGroup(_) => None,
@@ -461,9 +465,11 @@ fn allowed_wait(request: &Request, survey: &Survey<'_>) -> Option<Duration> {
 const SURVEY_EVERY_NS: u64 = 80 * MILLISECOND;
 /// Shorter than an attempt of a request, and than a long poll of a broker.
 const DUTY_NS_MAX: u64 = 350 * MILLISECOND;
-/// A restore takes hundreds of steps, if the brokers' limits are small.
+/// A call may take hundreds of steps, if the broker's limits are small.
 const CALL_NS_MAX: u64 = SECOND;
 /// Longer than a controller's pause after a refusal.
 pub(super) const RECENT_NS: u64 = 2 * SECOND;
+/// A broker looks for new endpoints at least twice a second.
+const ENDPOINT_NS_MAX: u64 = DUTY_NS_MAX + SECOND / 2;
 /// Brokers poll for notices.
 const NOTICE_NS_MAX: u64 = 5 * SECOND;
