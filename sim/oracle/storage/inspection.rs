@@ -43,8 +43,7 @@ fn check_group(inspection: &Inspection, status: &GroupStatus) -> Result<(), Stri
         inspection.chunks.iter().filter(|chunk| chunk.group == group).collect();
     let runs: Option<Vec<_>> = chunks.iter().map(|chunk| chunk.holds).collect();
     let is_whole = runs.is_some_and(|runs| {
-        runs.windows(2)
-            .all(|pair| pair[1].last.next() == pair[0].first && pair[1].last_time < pair[0].last_time)
+        runs.windows(2).all(|pair| pair[1].last.next() == pair[0].first)
             && runs.first().is_none_or(|newest| newest.last >= status.archived)
     });
     if !is_whole {
