@@ -187,10 +187,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let mut found = Vec::new();
         if self.config.plan.iter().all(|fault| fault.what.keeps_data()) {
             for machine in &self.machines {
-                let Some(process) = machine.process.as_ref().filter(|of| of.status.phase == Phase::Running)
-                else {
+                let Some(process) = &machine.process else { continue };
+                if process.status.phase != Phase::Running {
                     continue;
-                };
+                }
                 found.extend(check_inspection(machine.node, machine.disk.durable(), &process.node.status()));
                 self.inspections += 1;
             }

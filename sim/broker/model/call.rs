@@ -1,6 +1,6 @@
 //! A call of the generator, with all that the model needs to judge its end.
 
-use chronon_broker::api::internal::{CallId, Credential, Item, Request};
+use chronon_broker::api::internal::{BackupRecord, CallId, Credential, Item, Request};
 
 use crate::time::WorldTime;
 
@@ -28,6 +28,15 @@ pub(super) struct Call {
     pub has_peer: bool,
     /// True once its user has cancelled it.
     pub is_abandoned: bool,
+}
+
+impl Call {
+    /// Returns the records that a backup has streamed.
+    pub(super) fn backup_records(&self) -> impl Iterator<Item = &BackupRecord> + Clone {
+        self.items
+            .iter()
+            .filter_map(|item| if let Item::Record(record) = item { Some(&**record) } else { None })
+    }
 }
 
 /// The pages that precede a call. All pages of a listing are judged as one long read.

@@ -29,7 +29,9 @@ fn check_node(node: NodeId, inspection: &Inspection, status: &NodeStatus) -> Res
     if segments.is_empty() || segments.iter().any(|segment| !segment.is_there) {
         return Err(format!("it finds {segments:?}"));
     }
-    inspection.logs.as_ref().map_err(|why| format!("it cannot read the journal: {why}"))?;
+    if let Err(cause) = &inspection.logs {
+        return Err(format!("it cannot read the journal: {cause}"));
+    }
     status.groups.iter().try_for_each(|group| check_group(inspection, group))
 }
 

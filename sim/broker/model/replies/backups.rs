@@ -75,11 +75,7 @@ impl Judge<'_> {
     /// Checks that a backup has the notices that have waited throughout the call, and only such as have waited in it.
     fn saved_notices(&mut self) {
         let window = self.window;
-        let call = self.call;
-        let records = call
-            .items
-            .iter()
-            .filter_map(|item| if let Item::Record(record) = item { Some(&**record) } else { None });
+        let records = self.call.backup_records();
         for record in records.clone() {
             let BackupRecord::Topic { topic, .. } = record else { continue };
             let Some(entry) = window.steady(topic) else { continue };

@@ -1,7 +1,7 @@
 //! Judges the settings of topics, consumer groups, endpoints and schedules in backups and restores
 //! (`RestoreEqualsBackup`). `history/cuts.rs` judges the events of a backup.
 
-use chronon_broker::api::internal::{BackupRecord, Item, KafkaRecord, Restore, RestoreProgress};
+use chronon_broker::api::internal::{BackupRecord, KafkaRecord, Restore, RestoreProgress};
 use chronon_core::catalog::TopicEntry;
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::internal::GroupLimits;
@@ -30,11 +30,7 @@ enum Part {
 impl Judge<'_> {
     /// Checks that a backup has each setting that has lasted throughout its call, and only such as have existed.
     pub(super) fn saved_settings(&mut self) {
-        let call = self.call;
-        let records = call
-            .items
-            .iter()
-            .filter_map(|item| if let Item::Record(record) = item { Some(&**record) } else { None });
+        let records = self.call.backup_records();
         for record in records.clone() {
             let BackupRecord::Topic { topic, .. } = record else { continue };
             let Some(entry) = self.window.steady(topic) else { continue };
@@ -109,7 +105,10 @@ impl Judge<'_> {
                 copies.len() <= count || is_target(present, &saved.topic),
                 || format!("expected a restore to store {saved:?} once, but it is at {copies:?}"),
             );
-            let ([(id, offset)], 1) = (&copies[..], count) else { continue };
+            if count != 1 {
+                continue;
+            }
+            let [(id, offset)] = &copies[..] else { continue };
             let Some(place) = self.window.logs.place(*id) else { continue };
             for (ending, _) in &saved.endings {
                 let row = present
