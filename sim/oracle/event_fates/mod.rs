@@ -422,7 +422,9 @@ impl Ledger {
         }
         if kind == EntryKind::Activation {
             self.model.activated();
-            self.schema = codec::decode(entry.payload()).expect("the executor has decoded the activation");
+            let asked = codec::decode(entry.payload()).expect("the executor has decoded the activation");
+            // Two activations may be prepared side by side, and a schema never falls.
+            self.schema = self.schema.max(asked);
         }
         for (index, ((command, about_logs), done)) in (0..).zip(sent.iter().zip(&about_logs).zip(executed)) {
             let known = self.outcomes.entry((done.client, done.number)).or_default();

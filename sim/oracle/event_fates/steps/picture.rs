@@ -16,7 +16,7 @@ use crate::oracle::event_fates::topic::Topic;
 pub(in crate::oracle::event_fates) struct Step<'a> {
     pub op: Op,
     pub now: u64,
-    /// The schema of the last activation in the log.
+    /// The highest schema that the log has activated.
     pub schema: Schema,
     /// True for a timer wake-up.
     pub wakes: bool,
