@@ -155,6 +155,11 @@ impl Model {
         let after = self.logs.catalog();
         if !Arc::ptr_eq(&before, after) {
             settings::Change { intents: &self.intents, findings, before: &before, after }.check();
+            settings::check_new_order(
+                Window { logs: &self.logs, since: oldest.unwrap_or(now) },
+                &before,
+                findings,
+            );
             self.ledger.note_new_children(&self.logs, &before);
             chores::check_split_limits(&self.logs, &before, (&self.ledger, &self.intents), findings);
         }

@@ -7,13 +7,15 @@ use chronon_broker::api::internal::{
 };
 use chronon_core::catalog::access::{AccessState, SavedAccess};
 use chronon_core::catalog::{Endpoint, PARTITIONS_MAX, TopicEntry};
-use chronon_core::events::TopicConfig;
+use chronon_core::events::{Mode, TopicConfig};
 use chronon_core::types::Nanos;
 
 use super::super::history::Findings;
 use super::super::names::{MIX_PREFIX, hook_topic, is_generated};
+use super::chores::topics;
 use super::intents::{Intents, restores};
 use super::logs::Catalog;
+use super::window::Window;
 use crate::time::SECOND;
 
 /// The check of one entry of the catalog.
@@ -252,6 +254,23 @@ impl Change<'_> {
         self.findings.check("EffectCaused", is_caused, || {
             format!("expected a call for each change, but {}, and no call asked for that", effect())
         });
+    }
+}
+
+/// Checks that a new ordered endpoint already has its ordered consumer group, so that no crash can leave it another.
+pub(super) fn check_new_order(window: Window<'_>, before: &Catalog, findings: &mut Findings) {
+    for entry in topics(window.logs).filter(|entry| !entry.topic.is_going) {
+        let former = before.topic(&entry.name).map_or(&[][..], |former| &former.topic.endpoints);
+        let is_new = |endpoint: &&Endpoint| former.iter().all(|known| known.name != endpoint.name);
+        for endpoint in entry.topic.endpoints.iter().filter(is_new).filter(|endpoint| endpoint.is_ordered) {
+            let groups = window.groups_in_topic(&entry.name, &endpoint.group());
+            let is_ordered = groups.iter().flatten().any(|group| group.options.mode == Mode::Ordered);
+            // The call may have made the group in an earlier topic of this name.
+            let is_recreated = window.steady(&entry.name).is_none();
+            findings.check("SettingsHold", is_ordered || is_recreated, || {
+                format!("expected an ordered consumer group before {endpoint:?}, but {} has none", entry.name)
+            });
+        }
     }
 }
 

@@ -1,6 +1,7 @@
-//! Prepares the consumer group of an endpoint that has a filter, or posts to many hosts.
+//! Prepares the consumer group of an endpoint that has a filter, keeps order, or posts to many hosts.
 //!
-//! Such a group is made before its endpoint. The controller would otherwise create it first, without those settings.
+//! Such a group is made before its endpoint. The controller or a call on another node could otherwise create it
+//! first, without those settings.
 
 use std::sync::Arc;
 
@@ -42,10 +43,13 @@ pub(super) fn prepare(
     }
     let options = GroupOptions { filter: existing.unwrap_or(wanted), ..endpoint.group_options() };
     let serves_many = hosts.is_some_and(Hosts::are_many);
-    if is_new && (serves_many || !options.filter.is_empty()) {
+    let needs_jobs = serves_many || !options.filter.is_empty();
+    if is_new && (needs_jobs || endpoint.is_ordered) {
         topics::across_splits(cx, &known, |cx, partitions| {
-            // A node of an earlier version would post every event, or none.
-            cx.each(partitions, |cx, partition| topics::require_jobs(cx, partition.group))?;
+            if needs_jobs {
+                // A node of an earlier version would post every event, or none.
+                cx.each(partitions, |cx, partition| topics::require_jobs(cx, partition.group))?;
+            }
             topics::alter_endpoint_groups(cx, partitions, endpoint)?;
             groups::make(cx, partitions, &group, &options)
         })?;

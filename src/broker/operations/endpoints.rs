@@ -102,9 +102,10 @@ fn change(
         check(&request)?;
         let endpoint = request.resolve(before);
         if before.is_none() {
+            // A refused call must leave no group, which would keep every later event.
+            endpoint.check_addition(&topic.endpoints).map_err(topics::catalog_refusal)?;
             groups::check_left_over(cx, &request.topic, &endpoint)?;
         }
-        endpoint_groups::prepare(cx, &request.topic, (&endpoint, before.is_none()), filter)?;
         let has_headers = !endpoint.decoded_secrets().headers.is_empty();
         if has_headers {
             check_headers_fit(&request, before)?;
@@ -113,6 +114,7 @@ fn change(
             // An earlier release would post without the headers, or reveal those of an event.
             access::activate_for(cx, "use custom headers or scheduled webhooks")?;
         }
+        endpoint_groups::prepare(cx, &request.topic, (&endpoint, before.is_none()), filter)?;
         let command = CatalogCommand::SetEndpoint { topic: request.topic, endpoint: endpoint.clone() };
         Ok((command, (endpoint, before.is_none())))
     })?;

@@ -209,13 +209,15 @@ pub(super) fn changed_entry(name: &str, answer: ChangeAnswer) -> Result<TopicEnt
     }
 }
 
+pub(crate) fn catalog_refusal(error: CatalogError) -> Refused {
+    let why = error_text::of_catalog(&error);
+    Refused::blaming(blamed_field(&error.into()), why)
+}
+
 fn layout_refusal(name: &str, error: LayoutError) -> Refused {
     match error {
         LayoutError::Catalog(CatalogError::UnknownTopic(_)) => Refused::no_topic(name),
-        LayoutError::Catalog(error) => {
-            let why = error_text::of_catalog(&error);
-            Refused::blaming(blamed_field(&error.into()), why)
-        }
+        LayoutError::Catalog(error) => catalog_refusal(error),
         LayoutError::Pending | LayoutError::OtherRevision => Refused::Unavailable(error.to_string()),
         LayoutError::Placement(PlacementError::NoRoom { groups, replicas, nodes })
             if nodes >= u64::from(replicas)

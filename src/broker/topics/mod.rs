@@ -25,8 +25,9 @@ pub(crate) use activation::{
     request_schema, require_jobs,
 };
 pub(crate) use catalog::{
-    GROUP_PARTITIONS_MAX, change, change_layout, check_new, check_partitions, create, existing, find,
-    find_entry, finish_deletion, get, get_uncached, is_malformed, list, list_stale, named_or_all,
+    GROUP_PARTITIONS_MAX, catalog_refusal, change, change_layout, check_new, check_partitions, create,
+    existing, find, find_entry, finish_deletion, get, get_uncached, is_malformed, list, list_stale,
+    named_or_all,
 };
 pub(crate) use endpoint_groups::{alter_endpoint_groups, endpoint_group_differs, reconcile_endpoint_group};
 pub(crate) use jobs::{divide_limits, job_command, job_view, job_view_in, job_views};

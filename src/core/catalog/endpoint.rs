@@ -11,7 +11,7 @@ use crate::catalog::CatalogError;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::{GroupOptions, Mode, Start};
 use crate::kernel::Schema;
-use crate::model::EndpointSecrets;
+use crate::model::{EndpointSecrets, Feature};
 use crate::types::{Nanos, u64_of};
 
 /// An endpoint of a topic.
@@ -75,6 +75,15 @@ impl Endpoint {
             rest_max: self.rest_max,
             filter: Vec::new(),
         }
+    }
+
+    /// Unstable: checks that the catalog would add the endpoint to a topic that has these others.
+    ///
+    /// # Errors
+    /// [`CatalogError::BadEndpoint`] or [`CatalogError::TooManyEndpoints`].
+    #[doc(hidden)]
+    pub fn check_addition(&self, others: &[Self]) -> Result<(), CatalogError> {
+        super::set_endpoint(&mut others.to_vec(), self.clone(), Schema::introducing(Feature::NEWEST))
     }
 
     /// Validates the endpoint.

@@ -251,6 +251,13 @@ class Requests(EndpointTest):
         self.assertEqual(self.api.send("GET", self.endpoint).status, 404)
         self.create()
 
+    def test_a_refused_endpoint_leaves_no_group(self) -> None:
+        self.assertLess(self.api.send("PUT", self.topic, {"partitions": 1}).status, 300)
+        for options in ({"ordered": True}, {"filter": {"kind": "paid"}}):
+            invalid = {"target": f"{self.url}/in", "concurrency": 5000, **options}
+            self.assertIn("concurrency", self.api.put(self.endpoint, invalid, 400)["detail"])
+            self.assertEqual(self.api.get(f"{self.topic}/groups")["groups"], [])
+
     def test_events_with_one_id_have_different_keys_also_after_a_restore(self) -> None:
         def post_to_both_endpoints() -> None:
             count = len(self.posts)
