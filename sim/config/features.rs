@@ -44,7 +44,7 @@ impl Feature {
             // A change needs most nodes at once, so many end only after the faults.
             Self::NodeChanges => 60,
             // Only the seeds with the generator can use it.
-            Self::Jobs => 70,
+            Self::Jobs => 88,
             // Many runs are too short to fill an object.
             Self::History => 60,
             // The user who takes backups also restores one.
