@@ -39,8 +39,8 @@ impl Feature {
         match self {
             Self::Kafka => 38,
             Self::Access | Self::Webhooks | Self::Cron => 42,
-            Self::Transactions | Self::Backup => 45,
-            Self::Placement | Self::Splits => 50,
+            Self::Transactions => 45,
+            Self::Backup | Self::Placement | Self::Splits => 50,
             // A change needs most nodes at once, so many end only after the faults.
             Self::NodeChanges => 60,
             // Only the seeds with the generator can use it.

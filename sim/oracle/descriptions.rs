@@ -260,7 +260,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     (
         "LimitsExact",
-        "a call at a documented limit succeeds, and a call one step beyond it is refused for good",
+        "a call at a documented limit succeeds, and a call one step beyond it is refused for good and makes no consumer group",
     ),
     (
         "RebuildServes",

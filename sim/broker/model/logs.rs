@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use chronon_broker::records::Records;
+use chronon_broker::records::{DELAY_HEADER, DUE_HEADER, Record, Records};
 use chronon_core::builtin::{Builtin, BuiltinState};
 use chronon_core::catalog::access::{AccessQuery, AccessState};
 use chronon_core::catalog::{PARTITIONS_MAX, TopicChange, TopicEntry};
@@ -224,6 +224,19 @@ impl Logs {
         Some(Content::Event(Box::new(EventData::from_parts(event, fields.get(stored.item)))))
     }
 
+    /// Returns the timestamp that Kafka's consumers see, unless a restore or a compaction has moved a record.
+    pub(super) fn timestamp(&self, group: GroupId, stored: Stored, due_ms: i64) -> Option<i64> {
+        if let Content::Event(event) = self.content(group, stored)? {
+            let is_record = event.fields.is_some_and(|fields| fields.kafka_record.is_some());
+            return (!is_record).then_some(due_ms.max(0));
+        }
+        let entry = self.replicas.get(&group)?.entries.get(&stored.op)?;
+        let command = commands(entry.payload()).nth(stored.index as usize)?.ok()?;
+        let (command, _) = Command::decode_with_fields(command.body.as_slice()).ok()?;
+        let Command::Log(LogCommand::Append { batches, .. }) = command else { return None };
+        batches.iter().flat_map(|batch| record_times(&batch.bytes, due_ms)).nth(stored.item as usize)
+    }
+
     fn note_catalog(&mut self, now: WorldTime, executed: &[Executed]) {
         let state = self.replicas[&self.catalog_group].executor.state();
         let topics = read_topics(state);
@@ -320,6 +333,17 @@ pub(super) fn number_of(partition_id: i32) -> u32 {
 pub(super) fn record_values(batch: &Blob) -> Vec<Vec<u8>> {
     let records = Records::parse(&batch.0).expect("a broker has checked the batch");
     records.iter().map(|(_, record)| record.value.unwrap_or_default().to_vec()).collect()
+}
+
+/// A scheduled record has its due time as its timestamp.
+fn record_times(batch: &Blob, due_ms: i64) -> Vec<i64> {
+    let is_timing =
+        |name: &[u8]| [DUE_HEADER, DELAY_HEADER].iter().any(|own| name.eq_ignore_ascii_case(own.as_bytes()));
+    let time = |record: Record<'_>| {
+        if record.headers.iter().any(|(name, _)| is_timing(name)) { due_ms.max(0) } else { record.timestamp }
+    };
+    let records = Records::parse(&batch.0).expect("a broker has checked the batch");
+    records.iter().map(|(_, record)| time(record)).collect()
 }
 
 fn read_access(state: &BuiltinState, known: &Arc<AccessState>) -> Arc<AccessState> {

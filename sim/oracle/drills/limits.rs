@@ -7,9 +7,9 @@
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    CancelMatching, Claim, CreateGroup, CreateToken, Credential, EnableAccess, EventFilter, GroupLimits,
-    Header, Publish, Rate, Request, ScheduleOptions, ScheduleWebhook, SendWebhook, SetEndpoint,
-    SetGroupLimits, SetSchedule, WebhookTiming, WhenFull,
+    CancelMatching, Claim, CreateGroup, CreateToken, Credential, DescribeTopics, EnableAccess, EventFilter,
+    GroupLimits, Header, Publish, Rate, Request, ScheduleOptions, ScheduleWebhook, SendWebhook, SetEndpoint,
+    SetFilteredEndpoint, SetGroupLimits, SetSchedule, WebhookTiming, WhenFull,
 };
 use chronon_core::catalog::access::{Action, Allotment, Identity, Pattern, Right};
 use chronon_core::events::Due;
@@ -39,7 +39,12 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     let mut mistakes = Vec::new();
     for limit in [NAMES, JOBS, GROUPS, SCHEDULES, WEBHOOKS, ENDPOINTS, ACCESS].into_iter().flatten() {
         for (value, is_allowed) in limit.probes() {
+            let before = group_names(&mut site)?;
             let result = site.decided_request(&(limit.call)(value))?;
+            if result.is_err() && group_names(&mut site)? != before {
+                mistakes
+                    .push(format!("{} of {value} is refused, and leaves a consumer group", limit.subject));
+            }
             if result.is_ok() != is_allowed {
                 let verdict =
                     result.map_or_else(|refusal| format!("refused: {refusal}"), |_| "accepted".to_owned());
@@ -48,6 +53,12 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
         }
     }
     if mistakes.is_empty() { Ok(()) } else { Err(format!("the limits of the manual, but {mistakes:?}")) }
+}
+
+fn group_names(site: &mut Site) -> Result<Vec<String>, String> {
+    let topics = site.call(&DescribeTopics { topic: Some(TOPIC.to_owned()) })?;
+    let views = topics.into_iter().flat_map(|topic| topic.partitions).filter_map(|partition| partition.view);
+    Ok(views.flat_map(|view| view.groups).map(|group| group.name).collect())
 }
 
 impl Limit {
@@ -121,6 +132,12 @@ const SCHEDULES: &[Limit] = &[
         let options = ScheduleOptions { count: Some(count), ..ScheduleOptions::default() };
         SetSchedule { name: format!("count-{count}"), options, ..schedule() }.into()
     }),
+    Limit::at_most("the year in which a schedule ends", 2500, |year| {
+        let first_day = jiff::civil::date(year as i16, 1, 1).to_zoned(jiff::tz::TimeZone::UTC);
+        let end_ms = first_day.expect("the year is in the calendar").timestamp().as_millisecond();
+        let options = ScheduleOptions { end_ms: Some(end_ms), ..ScheduleOptions::default() };
+        SetSchedule { name: format!("end-{year}"), options, ..schedule() }.into()
+    }),
 ];
 
 const WEBHOOKS: &[Limit] = &[
@@ -141,6 +158,14 @@ const WEBHOOKS: &[Limit] = &[
 const ENDPOINTS: &[Limit] = &[
     Limit::at_most("an endpoint's concurrency", 1000, |count| {
         SetEndpoint { concurrency: Some(count), ..endpoint() }.into()
+    }),
+    Limit::at_most("the name of an ordered endpoint", 64, |bytes| {
+        SetEndpoint { name: text(bytes), is_ordered: Some(true), ..endpoint() }.into()
+    }),
+    Limit::at_most("the target of an endpoint with a filter", 2048, |bytes| {
+        let target = format!("{URL:a<width$}", width = bytes as usize);
+        let endpoint = SetEndpoint { name: format!("target-{bytes}"), target, ..endpoint() };
+        SetFilteredEndpoint { endpoint, filter: vec![(text(1), text(1))] }.into()
     }),
     Limit::between("a post's timeout", 100, 600_000, |ms| {
         SetEndpoint { timeout: Some(Nanos::from_millis(ms.into())), ..endpoint() }.into()

@@ -49,6 +49,7 @@ use chronon_core::events::{
 use chronon_core::kernel::{
     Batch, ChrApplication, Command, Executor, Outcome, QueryContext, Schema, commands,
 };
+use chronon_core::model::Feature;
 use chronon_core::node::Answer;
 use chronon_core::types::{
     ClientId, Entry, EntryHeader, EntryKind, GroupId, GroupInit, NoMarks, Op, RequestNumber, Timestamp,
@@ -601,6 +602,9 @@ impl Ledger {
         let read = |log| read_log(state, log, u32::MAX);
         self.model.audit_logs(|question| ask(executor, question), read, compared)?;
         logs::audit_listings(&self.model.topics, state)?;
+        if self.schema.has(Feature::Logs) {
+            logs::audit_times(&self.model.topics, state)?;
+        }
         fences::audit(&self.model.topics, state, compared)?;
         self.model.audit_results(state, compared)?;
         self.model.audit_fates(|question| state.fates(question), compared)

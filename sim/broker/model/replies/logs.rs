@@ -168,7 +168,11 @@ impl Judge<'_> {
     pub(super) fn list_offset(&mut self, call: &ListOffset, found: Option<(u64, i64)>) {
         let Some(place) = self.place_at(&call.partition) else { return };
         let pages = self.window.pages(&place);
-        let is_kept = |offset| pages.iter().any(|page| records_of(page).contains_key(&offset));
+        let times = self.lasting_times(&place, &pages);
+        let is_record = |offset, at_ms| {
+            pages.iter().any(|page| records_of(page).contains_key(&offset))
+                && times.get(&offset).is_none_or(|ms| *ms == at_ms)
+        };
         let is_true = match (call.sought, found) {
             (SoughtOffset::Start, Some((offset, _))) => pages.iter().any(|page| page.start == offset),
             (SoughtOffset::End, Some((offset, _))) => pages.iter().any(|page| page.end == offset),
@@ -176,12 +180,28 @@ impl Judge<'_> {
                 pages.iter().any(|page| page.stable_end == offset)
             }
             (SoughtOffset::Start | SoughtOffset::End | SoughtOffset::StableEnd, None) => false,
-            (SoughtOffset::Since(since_ms), Some((offset, at_ms))) => is_kept(offset) && at_ms >= since_ms,
-            (SoughtOffset::Since(_), None) => true,
-            (SoughtOffset::Newest, Some((offset, _))) => is_kept(offset),
+            (SoughtOffset::Since(since_ms), Some((offset, at_ms))) => {
+                is_record(offset, at_ms)
+                    && at_ms >= since_ms
+                    && times.range(..offset).all(|(_, ms)| *ms < since_ms)
+            }
+            (SoughtOffset::Since(since_ms), None) => times.values().all(|ms| *ms < since_ms),
+            (SoughtOffset::Newest, Some((offset, at_ms))) => {
+                is_record(offset, at_ms) && times.values().all(|ms| *ms <= at_ms)
+            }
             (SoughtOffset::Newest, None) => lasting_offsets(&pages).is_empty(),
         };
         self.expect(is_true, || format!("an offset of partition {}, not {found:?}", place.id));
+    }
+
+    /// Returns the known timestamps of the records that all versions of a log have, by offset.
+    fn lasting_times(&self, place: &Place, pages: &[StablePage]) -> SortedMap<u64, i64> {
+        let records = records_of(&pages[0]);
+        let time = |offset: u64| {
+            let run = pages[0].runs.iter().rfind(|run| run.seq <= offset)?;
+            self.window.logs.timestamp(place.group, records[&offset], run.due_ms)
+        };
+        lasting_offsets(pages).into_iter().filter_map(|offset| Some((offset, time(offset)?))).collect()
     }
 
     pub(super) fn commit_offsets(&mut self, call: &CommitOffsets, verdict: &Verdict<Vec<Verdict<()>>>) {

@@ -8,6 +8,7 @@ mod batches;
 mod cleaning;
 mod producers;
 mod staging;
+mod times;
 mod transactions;
 mod uncommitted;
 
@@ -34,6 +35,7 @@ use crate::oracle::decode::events::JobFields;
 use crate::oracle::time_step::StepBack;
 use crate::workload::variant_name;
 use producers::Producers;
+pub(super) use times::audit_times;
 use transactions::Transactions;
 pub(super) use uncommitted::{ask_with_uncommitted, audit_listings};
 

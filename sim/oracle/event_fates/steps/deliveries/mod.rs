@@ -12,7 +12,7 @@ use chronon_core::events::{
 use chronon_core::model::Feature;
 use chronon_core::types::{Nanos, Op};
 
-use super::acts::{Effect, Said};
+use super::acts::{Act, Effect, Said};
 use super::jobs::{Failure, GroupJobs};
 use super::picture::{Change, Picture, Step};
 use super::turns::{Grants, Turns};
@@ -432,6 +432,7 @@ impl Group {
             self.turns = Turns::default();
         }
         self.has_expired = std::mem::replace(&mut self.expired, view.expired) != view.expired;
+        self.check_expiries(&view.name, change)?;
         self.may_idle |=
             !after.is_whole || (self.has_expired && !change.step.schema.has(Feature::GrantsAfterRetention));
         if !after.is_whole {
@@ -444,6 +445,25 @@ impl Group {
         self.fresh_from = after.is_whole.then_some(after.view.next_seq);
         (self.is_placed, self.claim_has_room) = (false, false);
         self.refused.clear();
+        Ok(())
+    }
+
+    /// Checks that a command about jobs, such as a cancel, counts no event as expired.
+    fn check_expiries(&self, name: &str, change: &Change<'_>) -> Result<(), Broken> {
+        let is_about_jobs =
+            !change.acts.is_empty() && change.acts.iter().all(|act| matches!(act, Act::Job(_)));
+        // A group counts an event that has expired earlier when its grants reach it.
+        let has_earlier = change.before.is_none_or(|before| {
+            !before.is_whole || before.states.iter().flatten().any(|state| *state == DeliveryState::Expired)
+        });
+        let may_expire = change.step.wakes || change.config.expires_unsettled || has_earlier;
+        if self.has_expired && is_about_jobs && !may_expire {
+            let what = format!(
+                "expected no event to expire in op {}, but the count of consumer group {name} has become {}",
+                change.step.op, self.expired
+            );
+            return Err(Broken::new("ExpiryHolds", what));
+        }
         Ok(())
     }
 
