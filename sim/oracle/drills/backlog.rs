@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    CancelMatching, Claim, Coverage, CreateGroup, DeleteTopic, Delivered, EventFilter, GroupLimits, Publish,
-    Rate, Restore, RestoreProgress, SeekGroup, SetGroupLimits, Settle, WhenFull,
+    AlterTopic, CancelMatching, Claim, Coverage, CreateGroup, DeleteTopic, Delivered, EventFilter,
+    GroupLimits, Publish, Rate, Restore, RestoreProgress, SeekGroup, SetGroupLimits, Settle, WhenFull,
 };
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::internal::EventData;
@@ -92,6 +92,8 @@ pub(super) fn restore_notices(seed: u64) -> Result<(), String> {
     site.call(&DeleteTopic { topic: FAILURE_TOPIC.to_owned() })?;
     let failed = claim(&mut site)?;
     settle(&mut site, &failed, &Disposition::Term { why: "it cannot work".to_owned() })?;
+    // The restore must also admit a backlog that exceeds the topic's limit of ids.
+    site.call(&AlterTopic { topic: TOPIC.to_owned(), dedup_ids_max: Some(1), ..AlterTopic::default() })?;
     let records = site.back_up()?;
 
     let mut restored = Site::start(seed, &[1, 3])?;
