@@ -337,13 +337,15 @@ pub(super) fn record_values(batch: &Blob) -> Vec<Vec<u8>> {
 
 /// A scheduled record has its due time as its timestamp.
 fn record_times(batch: &Blob, due_ms: i64) -> Vec<i64> {
-    let is_timing =
-        |name: &[u8]| [DUE_HEADER, DELAY_HEADER].iter().any(|own| name.eq_ignore_ascii_case(own.as_bytes()));
-    let time = |record: Record<'_>| {
-        if record.headers.iter().any(|(name, _)| is_timing(name)) { due_ms.max(0) } else { record.timestamp }
-    };
+    let time = |record: Record<'_>| if is_scheduled(&record) { due_ms.max(0) } else { record.timestamp };
     let records = Records::parse(&batch.0).expect("a broker has checked the batch");
     records.iter().map(|(_, record)| time(record)).collect()
+}
+
+fn is_scheduled(record: &Record<'_>) -> bool {
+    let has_header =
+        |wanted: &str| record.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(wanted.as_bytes()));
+    has_header(DUE_HEADER) || has_header(DELAY_HEADER)
 }
 
 fn read_access(state: &BuiltinState, known: &Arc<AccessState>) -> Arc<AccessState> {
