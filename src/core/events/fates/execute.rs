@@ -2,6 +2,7 @@
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::ops::Bound;
 
 use super::{EventStatus, ExtendedAnswer, ExtendedCommand};
 use crate::events::agenda::Agenda;
@@ -26,7 +27,7 @@ impl EventsState {
     pub(in crate::events) fn activate(&mut self, schema: Schema) {
         let before = core::mem::replace(&mut self.schema, schema);
         let gains = |feature| schema.has(feature) && !before.has(feature);
-        let numbers: Vec<u32> = self.partitions.iter().map(|(number, _)| *number).collect();
+        let numbers: Vec<u32> = self.partitions.range(Bound::Unbounded).map(|(number, _)| *number).collect();
         for number in numbers {
             let Some(partition) = self.partitions.get_mut(&number) else { continue };
             partition.schema = schema;

@@ -3,8 +3,9 @@
 //! The record lets a node test only the long polls of those partitions. It is not replicated state.
 
 use alloc::collections::VecDeque;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::ops::Deref;
+use core::ops::Bound;
 
 use super::Partition;
 use crate::collections::PersistentMap;
@@ -13,7 +14,8 @@ use crate::types::Op;
 /// Partitions by number.
 #[derive(Clone, Debug, Default)]
 pub(in crate::events) struct Partitions {
-    by_number: PersistentMap<u32, Partition>,
+    /// While a snapshot shares the map, a command copies its own partition and no neighbour.
+    by_number: PersistentMap<u32, Arc<Partition>>,
     /// `None` until the first entry after a restore or a migration.
     touches: Option<Touches>,
     /// False if no partition has a run.
@@ -30,6 +32,29 @@ struct Touches {
 }
 
 impl Partitions {
+    pub(in crate::events) fn len(&self) -> usize {
+        self.by_number.len()
+    }
+
+    pub(in crate::events) fn get(&self, number: &u32) -> Option<&Partition> {
+        self.by_number.get(number).map(Arc::as_ref)
+    }
+
+    pub(in crate::events) fn last(&self) -> Option<(&u32, &Partition)> {
+        self.by_number.last().map(|(number, partition)| (number, &**partition))
+    }
+
+    pub(in crate::events) fn range(
+        &self,
+        from: Bound<&u32>,
+    ) -> impl Iterator<Item = (&u32, &Partition)> + use<'_> {
+        self.by_number.range(from).map(|(number, partition)| (number, &**partition))
+    }
+
+    pub(in crate::events) fn values(&self) -> impl Iterator<Item = &Partition> {
+        self.by_number.values().map(Arc::as_ref)
+    }
+
     pub(in crate::events) fn begin_entry(&mut self, op: Op) {
         let complete_after = op.previous().unwrap_or_default();
         self.touches.get_or_insert_with(|| Touches { op, complete_after, list: VecDeque::new() }).op = op;
@@ -47,17 +72,17 @@ impl Partitions {
 
     pub(in crate::events) fn get_mut(&mut self, number: &u32) -> Option<&mut Partition> {
         self.touch(*number);
-        self.by_number.get_mut(number)
+        self.get_mut_unwatched(*number)
     }
 
     /// Like [`Self::get_mut`], for a change that no query can see.
     pub(in crate::events) fn get_mut_unwatched(&mut self, number: u32) -> Option<&mut Partition> {
-        self.by_number.get_mut(&number)
+        self.by_number.get_mut(&number).map(Arc::make_mut)
     }
 
     pub(in crate::events) fn insert(&mut self, number: u32, partition: Partition) {
         self.touch(number);
-        self.by_number.insert(number, partition);
+        self.by_number.insert(number, Arc::new(partition));
     }
 
     pub(in crate::events) fn remove(&mut self, number: &u32) {
@@ -74,14 +99,6 @@ impl Partitions {
         {
             *complete_after = oldest;
         }
-    }
-}
-
-impl Deref for Partitions {
-    type Target = PersistentMap<u32, Partition>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.by_number
     }
 }
 
