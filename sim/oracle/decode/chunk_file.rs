@@ -56,14 +56,18 @@ pub(crate) fn assemble(file: &[u8], disk: &DiskImage) -> Option<Assembled> {
 
 /// Returns true for a chunk's file that has an intact map with a loan from the segment.
 pub(crate) fn borrows_from(disk: &DiskImage, file: FileId, slot: u32) -> bool {
-    let map = || {
+    let lending_map = || {
         let FileId::Archive { group, number } = file else { return None };
         let start = disk.read(file, 0, 60).filter(|start| is_mapped(start))?;
         let fields = Fields(&start);
         let is_own = fields.u32(48) == Ok(group.get()) && fields.u64(52) == Ok(number);
-        read_map(&disk.read(file, 0, fields.usize(40).ok().filter(|_| is_own)?)?).ok()
+        let loan_count = Fields(&disk.read(file, 124, 8).filter(|_| is_own)?).usize(0).ok()?;
+        let loans = disk.read(file, 132, loan_count.checked_mul(LOAN)?)?;
+        // Few files name the segment, and the hash of a whole map takes long.
+        loans.chunks(LOAN).find(|loan| Fields(loan).u32(8) == Ok(slot))?;
+        read_map(&disk.read(file, 0, fields.usize(40).ok()?)?).ok()
     };
-    map().is_some_and(|map| map.loans.iter().any(|loan| loan.slot == slot))
+    lending_map().is_some()
 }
 
 fn read_map(file: &[u8]) -> Result<Map, String> {
