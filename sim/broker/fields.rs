@@ -3,6 +3,7 @@
 use chronon_broker::api::internal::Delivered;
 use chronon_broker::io::Post;
 use chronon_core::events::{Disposition, Settlement};
+use chronon_core::types::{GroupId, Op};
 
 pub(super) fn settlement(delivered: &Delivered, disposition: Disposition) -> Settlement {
     let delivery = &delivered.delivery;
@@ -11,4 +12,12 @@ pub(super) fn settlement(delivered: &Delivered, disposition: Disposition) -> Set
 
 pub(super) fn header<'a>(post: &'a Post, name: &str) -> Option<&'a str> {
     post.headers.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
+}
+
+/// Returns the group and the op of a post's fencing token. In a restored topic, the op includes the topic's base.
+pub(super) fn grant_of(post: &Post) -> (GroupId, Op) {
+    let parts = post.token.split_once(':');
+    let grant =
+        parts.and_then(|(group, op)| Some((GroupId::new(group.parse().ok()?), Op::new(op.parse().ok()?))));
+    grant.unwrap_or_else(|| panic!("the fencing token {} is not `group:op`", post.token))
 }

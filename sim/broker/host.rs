@@ -1,13 +1,11 @@
 //! One broker process. It tracks the broker's calls and posts as a driver does, and checks the
 //! promises that concern a single process.
 
-use std::collections::VecDeque;
-
 use chronon_broker::api::internal::{
     CallId, Claimed, Item, Publish, Request, Response, WhenFull, event_bytes,
 };
 use chronon_broker::config::Config;
-use chronon_broker::io::{Effect, Input, Post, PostId, PostOutcome};
+use chronon_broker::io::{Effect, Input, PostOutcome};
 use chronon_broker::report::{EndpointChange, Report};
 use chronon_broker::{Broker, NoEventGroups};
 use chronon_core::collections::sorted::SortedMap;
@@ -15,12 +13,11 @@ use chronon_core::node::Role;
 use chronon_core::types::{Monotonic, Now};
 
 use super::history::Findings;
-use super::names::{CALM_URLS, CAMPAIGN_URL, CUSTOMER_URLS, MIX_URLS};
+use super::posting::Posting;
 use super::reports::Reports;
 use super::silences::Silences;
-use super::tuning;
 use crate::config::BrokerSetup;
-use crate::time::{MILLISECOND, SECOND, WorldTime};
+use crate::time::WorldTime;
 
 /// A running broker.
 #[derive(Clone)]
@@ -38,24 +35,11 @@ pub(crate) struct Host {
     /// The bytes of each publish that the broker has neither refused nor answered.
     publishes: SortedMap<CallId, usize>,
     publish_bytes_max: usize,
-    /// The group of each post in flight, and a lower bound on its size.
-    posts: SortedMap<PostId, (String, usize)>,
-    posts_max: usize,
-    /// One endpoint's part of the budget for posts.
-    post_bytes_max: usize,
-    /// The webhook's concurrency and rate limit.
-    hook: (u32, u32),
-    /// The times of the last second's posts, on the monotonic clock.
-    posted_at: VecDeque<u64>,
+    pub posting: Posting,
     /// True once the process has been told to shut down.
     pub is_draining: bool,
     /// The groups that the node leads.
     led: Vec<u32>,
-    /// The last time at which `led` or the serving state changed. Either may restart an endpoint.
-    changed_at: u64,
-    /// The end of the rest that the receiver has asked for, on the monotonic clock, and the
-    /// invariant that requires it.
-    rests_until: Option<(u64, &'static str)>,
     silences: Option<Silences>,
     reports: Reports,
 }
@@ -66,21 +50,15 @@ impl Host {
             responses_max: config.buffers.responses,
             window: config.limits.stream_window_bytes,
             page_bytes: config.limits.page_bytes,
-            posts_max: config.limits.posts,
-            post_bytes_max: config.buffers.posts / 8,
+            posting: Posting::new(&config),
             publish_bytes_max: config.buffers.publishes,
             publishes: SortedMap::new(),
             broker: Broker::new(config, entropy)?,
             held: Vec::new(),
             timer: None,
             unwritten: SortedMap::new(),
-            posts: SortedMap::new(),
-            hook: tuning::hook(setup),
-            posted_at: VecDeque::new(),
             is_draining: false,
             led: Vec::new(),
-            changed_at: 0,
-            rests_until: None,
             reports: Reports::default(),
             silences: setup.placement.as_ref().map(|placement| Silences::new(placement.replace_after_ns)),
         })
@@ -104,6 +82,7 @@ impl Host {
     /// Feeds one input, and returns the effects.
     pub(crate) fn step(&mut self, now: Now, input: Input, findings: &mut Findings) -> Vec<Effect> {
         let at = now.monotonic.as_nanos();
+        self.posting.now = at;
         self.see_input(at, &input);
         self.reports.see_input(&input);
         let mut effects = Vec::new();
@@ -133,18 +112,7 @@ impl Host {
                 self.unwritten.entry(*call).and_modify(|unwritten| *unwritten -= bytes);
                 self.unwritten.retain(|_, unwritten| *unwritten > 0);
             }
-            Input::Posted { id, outcome } if self.posts.remove(id).is_some() => {
-                let rest = match outcome {
-                    PostOutcome::Failed { retry_after, .. } if !retry_after.is_zero() => {
-                        Some((at + retry_after.as_nanos() as u64, "RetryAfterRests"))
-                    }
-                    PostOutcome::Rejected { status: 410, .. } => Some((at + GONE_NS, "GonePauses")),
-                    _ => None,
-                };
-                if !self.led.is_empty() && at > self.changed_at + RESTART_NS {
-                    self.rests_until = self.rests_until.max(rest);
-                }
-            }
+            Input::Posted { id, outcome } => self.posting.answered(*id, outcome, !self.led.is_empty()),
             // A publish that may wait for the budget is not known to be within it.
             Input::Call {
                 call,
@@ -159,7 +127,8 @@ impl Host {
                 let led = status.report.groups.iter().filter(|group| group.is(Role::Primary));
                 let led: Vec<u32> = led.map(|group| group.group).collect();
                 if led != self.led {
-                    (self.led, self.changed_at, self.rests_until) = (led, at, None);
+                    self.led = led;
+                    self.posting.note_restart();
                 }
             }
             _ => {}
@@ -210,46 +179,8 @@ impl Host {
             | Effect::RespondInPart { call, bytes, .. } => {
                 self.buffer(*call, *bytes, false, findings);
             }
-            // These endpoints have limits and rests of their own.
-            Effect::Post { post, .. }
-                if [CUSTOMER_URLS, MIX_URLS, CAMPAIGN_URL, CALM_URLS]
-                    .iter()
-                    .any(|url| post.target.starts_with(url)) => {}
-            Effect::Post { id, post } => self.see_post(at, *id, post, findings),
-            Effect::Serving(_) => (self.changed_at, self.rests_until) = (at, None),
+            Effect::Serving(_) => self.posting.note_restart(),
             _ => {}
-        }
-    }
-
-    fn see_post(&mut self, at: u64, id: PostId, post: &Post, findings: &mut Findings) {
-        let partition = post.key.split(':').next().unwrap_or_default();
-        self.posts.insert(id, (partition.to_owned(), post.body.len() + EVENT_BYTES_MIN));
-        let (posts, max) = (self.posts.len(), self.posts_max);
-        findings.check("BuffersBounded", posts <= max, || {
-            format!("expected at most {max} posts in flight, but there are {posts}")
-        });
-        if let Some((until, invariant)) = self.rests_until.take() {
-            findings.check(invariant, at >= until, || {
-                format!("expected no post while the receiver rests, but one was sent {} ns early", until - at)
-            });
-        }
-        while self.posted_at.pop_front_if(|earlier| *earlier + SECOND <= at).is_some() {}
-        self.posted_at.push_back(at);
-        if at > self.changed_at + RESTART_NS + SECOND {
-            let ((concurrency, rate), count) = (self.hook, self.posted_at.len() as u32);
-            let open = self.posts.values().filter(|(of, _)| of == partition).count() as u32;
-            let (bytes, max) =
-                (self.posts.values().map(|(_, bytes)| bytes).sum::<usize>(), self.post_bytes_max);
-            findings.check("BuffersBounded", posts == 1 || bytes <= max, || {
-                format!("expected at most {max} bytes in the posts of an endpoint, but there are {bytes}")
-            });
-            findings.check("EndpointLimits", open <= concurrency, || {
-                format!("expected at most {concurrency} posts of a partition at once, but there are {open}")
-            });
-            // The token bucket holds a tenth of a second. `Rates` judges the sum over all nodes.
-            findings.check("EndpointLimits", rate == 0 || count <= rate + rate / 10 + 1, || {
-                format!("expected at most {rate} posts a second, but there were {count}")
-            });
         }
     }
 
@@ -279,10 +210,3 @@ fn row_count(response: &Response) -> usize {
 fn opens_breaker(effect: &Effect) -> bool {
     matches!(effect, Effect::Report(Report::Endpoint { change: EndpointChange::BreakerOpened(_), .. }))
 }
-
-/// The size of an event without its texts.
-const EVENT_BYTES_MIN: usize = 54;
-/// An upper bound on the time that a broker takes to restart its endpoints after a change.
-const RESTART_NS: u64 = 2 * SECOND;
-/// A lower bound on the time for which a broker posts nothing after a 410.
-const GONE_NS: u64 = 250 * MILLISECOND;

@@ -9,8 +9,8 @@
 //!
 //! | Module | Purpose |
 //! |---|---|
-//! | `host` | One broker process, and the checks on its memory and its calls |
-//! | `users` | Publishers, consumers and operators, who call only [`chronon_broker::api`] |
+//! | `host`, `posting` | One broker process, and the checks on its memory, its calls and its posts |
+//! | `users` | Clients, operators and the scripted users, who call only [`chronon_broker::api`] |
 //! | `generator` | The user who draws every call at random |
 //! | `model` | The reference model of the API, which judges the generator's calls by the logs |
 //! | `calm` | The tenants and the oracles of isolation, rest and cost, after the faults |
@@ -32,6 +32,7 @@ mod names;
 pub(crate) mod object_store;
 pub(crate) mod pages;
 pub(crate) mod placement;
+mod posting;
 pub(crate) mod receiver;
 mod reports;
 mod silences;

@@ -187,6 +187,36 @@ impl BrokerSetup {
         setup
     }
 
+    /// Returns true if the generator has taken the place of the users of the main topics, and of those topics.
+    pub(crate) fn is_left_to_generator(&self) -> bool {
+        self.generator.as_ref().is_some_and(|generator| generator.habits)
+            && *self == self.without_scripted_users()
+    }
+
+    pub(super) fn without_scripted_users(&self) -> Self {
+        Self {
+            partitions: 0,
+            splits: 0,
+            publish_every_ns: 0,
+            publishes: Vec::new(),
+            schedules: Vec::new(),
+            fast: 0,
+            slow: 0,
+            stuck: 0,
+            vanishing: 0,
+            workers: 0,
+            filter: false,
+            forward: false,
+            webhook: false,
+            operator_every_ns: 0,
+            restore: false,
+            edits: false,
+            access: false,
+            customer: false,
+            ..self.clone()
+        }
+    }
+
     /// Returns an upper bound on the partitions of a main topic in up to three `events` groups.
     pub(crate) fn partitions_max(&self) -> u32 {
         self.partitions.max(3) + 2 * self.splits

@@ -38,9 +38,13 @@ impl Feature {
     fn percent(self) -> u64 {
         match self {
             Self::Kafka => 38,
-            Self::Access | Self::Webhooks | Self::Cron => 42,
+            Self::Access | Self::Webhooks => 42,
+            // An occurrence counts only once a consumer has got it.
+            Self::Cron => 60,
             Self::Transactions => 45,
-            Self::Backup | Self::Placement | Self::Splits => 50,
+            Self::Placement | Self::Splits => 50,
+            // A restore takes many steps without a fault, so few succeed before the faults end.
+            Self::Backup => 65,
             // A change needs most nodes at once, so many end only after the faults.
             Self::NodeChanges => 60,
             // Only the seeds with the generator can use it.
@@ -54,6 +58,18 @@ impl Feature {
             Self::Corruption => 0,
             // Seeds without brokers draw it too.
             Self::Runs => 0,
+        }
+    }
+
+    /// Returns the calls that the generator favours for the feature. Others have clients, operators or faults of their own.
+    pub(super) fn calls(self) -> &'static [&'static str] {
+        match self {
+            Self::Access => &["EnableAccess", "CreateToken", "RevokeToken"],
+            Self::Backup | Self::Restore => &["Backup"],
+            Self::Webhooks => &["SetEndpoint", "ScheduleWebhook"],
+            Self::Cron => &["SetSchedule", "UpdateSchedule"],
+            Self::Splits => &["SplitTopic"],
+            _ => &[],
         }
     }
 

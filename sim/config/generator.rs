@@ -23,23 +23,39 @@ pub struct GeneratorSetup {
     /// The length of the steady period at the start of the run. In it, no random trouble strikes, the bursts come four
     /// times as often, and brokers must do all work at once. A planned fault ends it early.
     pub steady_ns: u64,
+    /// True if it also has subscribers that stay for long, reads some backups slowly, and publishes backlogs.
+    pub habits: bool,
+    /// The names of calls that its mix never turns off, and that it draws more often.
+    pub favours: Vec<String>,
+}
+
+impl GeneratorSetup {
+    pub(super) fn favours(&self, feature: Feature) -> bool {
+        feature.calls().first().is_some_and(|call| self.favours.iter().any(|name| name == call))
+    }
 }
 
 impl RunConfig {
-    /// Gives the generator to the seeds that have brokers, and few nodes or a restore.
-    pub(super) fn draw_generator(&mut self, features: &Features, forced: &[Feature]) {
+    /// Gives the generator to the seeds with brokers that reach the newest schema during their faults.
+    pub(super) fn draw_generator(&mut self, features: &Features) {
         let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[GENERATOR]);
         if let Some(broker) = &mut self.broker
-            && (self.nodes.len() <= NODES_MAX || broker.restore || forced.contains(&Feature::Jobs))
+            && !features.keeps_old_builds
             && self.nodes.len() <= super::NODES_MAX as usize
         {
-            let every_ns = draw.between(40, 140) * MILLISECOND;
+            let slowdown = if self.nodes.len() > QUICK_NODES_MAX { 2 } else { 1 };
+            let every_ns = slowdown * draw.between(40, 140) * MILLISECOND;
+            let calls = Feature::all().filter(|feature| features.has(*feature)).flat_map(Feature::calls);
+            let mut favours: Vec<String> = calls.map(|call| (*call).to_owned()).collect();
+            favours.dedup();
             broker.generator = Some(GeneratorSetup {
                 every_ns,
                 mix: draw.between(1, 999_999) as u32,
                 without: Vec::new(),
                 jobs: features.has(Feature::Jobs),
                 steady_ns: 0,
+                habits: true,
+                favours,
             });
         }
     }
@@ -76,10 +92,22 @@ impl RunConfig {
             broker.schema_3_at_ns = self.faults_ns / 2;
         }
     }
+
+    /// Leaves all features to the generator, unless the cluster spends part of its faults at an older schema.
+    pub(super) fn dismiss_scripted_users(&mut self) {
+        let is_newest = self.protocol == ProtocolVersion::LATEST;
+        let Some(broker) = self.broker.as_mut().filter(|broker| is_newest && broker.schema_3_at_ns == 0)
+        else {
+            return;
+        };
+        if broker.generator.is_some() {
+            *broker = broker.without_scripted_users();
+        }
+    }
 }
 
 /// Each further node adds much to the time of a run, and little to what the generator can find.
-const NODES_MAX: usize = 5;
+const QUICK_NODES_MAX: usize = 5;
 const STEADY_NODES_MAX: usize = 3;
 const STEADY_NS: u64 = 16 * SECOND;
 /// Draw key for the generator.

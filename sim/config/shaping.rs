@@ -29,7 +29,9 @@ impl RunConfig {
     pub(crate) fn has(&self, feature: Feature) -> bool {
         let has_fault = |matches: fn(&FaultKind) -> bool| self.plan.iter().any(|fault| matches(&fault.what));
         let has_users = |matches: fn(&BrokerSetup) -> bool| self.broker.as_ref().is_some_and(matches);
+        let generator = self.broker.as_ref().and_then(|setup| setup.generator.as_ref());
         match feature {
+            _ if generator.is_some_and(|generator| generator.favours(feature)) => true,
             Feature::Kafka => has_users(|setup| setup.kafka.contains(&KafkaUser::Reader)),
             Feature::Transactions => has_users(|setup| setup.kafka.iter().any(|user| user.transacts())),
             Feature::Placement => self.placement().is_some(),
@@ -39,9 +41,7 @@ impl RunConfig {
             Feature::Webhooks => has_users(|setup| setup.webhook),
             Feature::Cron => has_users(|setup| !setup.schedules.is_empty()),
             Feature::Splits => has_users(|setup| setup.splits > 0),
-            Feature::Jobs => {
-                has_users(|setup| setup.generator.as_ref().is_some_and(|generator| generator.jobs))
-            }
+            Feature::Jobs => generator.is_some_and(|generator| generator.jobs),
             Feature::Runs => self.hot_rows.is_some() && self.has_kind("events"),
             Feature::History => has_users(|setup| setup.history),
             Feature::Upgrades => has_fault(FaultKind::installs),
@@ -90,10 +90,11 @@ impl RunConfig {
         run.drop_users_of_a_blocked_schema();
         run.draw_enrolments();
         run.draw_edge_events();
-        run.draw_generator(&features, forced);
+        run.draw_generator(&features);
         run.draw_calm();
         run.add_steady_period();
         run.delay_schema_3();
+        run.dismiss_scripted_users();
         if forced.contains(&Feature::Runs) {
             run.draw_hot_rows(true);
         }

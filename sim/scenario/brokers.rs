@@ -85,6 +85,10 @@ pub(super) struct GeneratorShape {
     #[serde(default)]
     jobs: bool,
     steady: Option<Ns>,
+    #[serde(default)]
+    habits: bool,
+    #[serde(default)]
+    favours: Vec<Spanned<String>>,
 }
 
 #[derive(Debug, serde::Deserialize)]
@@ -226,13 +230,20 @@ impl BrokerShape {
 impl GeneratorShape {
     fn read(&self) -> Result<GeneratorSetup, Located> {
         let is_unknown = |name: &&Spanned<String>| KINDS.iter().all(|kind| kind.name != name.get_ref());
-        if let Some(name) = self.without.iter().find(is_unknown) {
+        if let Some(name) = self.without.iter().chain(&self.favours).find(is_unknown) {
             let what = format!("there is no call {:?}; write a name such as \"DeleteTopic\"", name.get_ref());
             return Err(Located::at(name.span(), what));
         }
-        let without = self.without.iter().map(|name| name.get_ref().clone()).collect();
-        let steady_ns = self.steady.as_ref().map_or(0, |span| span.0);
-        Ok(GeneratorSetup { every_ns: self.every.0, mix: self.mix, without, jobs: self.jobs, steady_ns })
+        let names = |list: &[Spanned<String>]| list.iter().map(|name| name.get_ref().clone()).collect();
+        Ok(GeneratorSetup {
+            every_ns: self.every.0,
+            mix: self.mix,
+            without: names(&self.without),
+            jobs: self.jobs,
+            steady_ns: self.steady.as_ref().map_or(0, |span| span.0),
+            habits: self.habits,
+            favours: names(&self.favours),
+        })
     }
 }
 
@@ -340,13 +351,21 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
     for (key, ppm) in shares.into_iter().filter(|(_, ppm)| *ppm > 0) {
         writeln!(f, "{key} = {:?}", f64::from(ppm) / 1e6)?;
     }
-    if let Some(GeneratorSetup { every_ns, mix, without, jobs, steady_ns }) = &setup.generator {
+    if let Some(GeneratorSetup { every_ns, mix, without, jobs, steady_ns, habits, favours }) =
+        &setup.generator
+    {
         writeln!(f, "\n[broker.generator]\nevery = \"{}\"\nmix = {mix}", show_span(*every_ns))?;
         if *jobs {
             writeln!(f, "jobs = true")?;
         }
         if *steady_ns > 0 {
             writeln!(f, "steady = \"{}\"", show_span(*steady_ns))?;
+        }
+        if *habits {
+            writeln!(f, "habits = true")?;
+        }
+        if !favours.is_empty() {
+            writeln!(f, "favours = {favours:?}")?;
         }
         if !without.is_empty() {
             writeln!(f, "without = {without:?}")?;

@@ -653,6 +653,8 @@ const GENERATOR: &[Description] = &[
     ("without", "[text]", "[]", "names of further calls to leave out, such as \"DeleteTopic\""),
     ("jobs", "bool", "false", "also draws the options, limits and calls of jobs"),
     ("steady", "span", "\"0s\"", "time before the first fault in which brokers must do all work at once"),
+    ("habits", "bool", "false", "adds subscribers that stay for long, slow readers of backups, and backlogs"),
+    ("favours", "[text]", "[]", "names of calls that the mix leaves on, and that are drawn more often"),
 ];
 
 const PUBLISH: &[Description] = &[

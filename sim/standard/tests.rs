@@ -71,6 +71,7 @@ fn seeds_vary_every_setting() {
     }
     // Besides the faults, these bound or script a run. None of them configures a node.
     let exempt = [
+        "setup.broker.generator.habits",
         "setup.broker.generator.without",
         "setup.broker.mixes",
         "setup.broker.placement.writers",

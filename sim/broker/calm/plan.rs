@@ -158,6 +158,8 @@ impl Plan {
                 // The backlog of a scheduler is much larger than the cache.
                 plan.buffers.cache = 32 << 10;
                 plan.limits.read_ahead_bytes = 8 << 10;
+                // A real group has room for all sessions. A simulated one may keep 16, and logs the commands that it evicts.
+                plan.limits.sessions = 4;
             }
             CalmTrial::Crowd => {
                 plan.add(Trouble::BlockedKey(CROWD), 1, draw);

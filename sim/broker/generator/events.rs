@@ -5,7 +5,7 @@ use chronon_broker::api::internal::{
     Publish, PublishBatch, ReplaceEvent, Replay, RescheduleEvents, SyncPartition, Tail, WatchEvent, WhenFull,
 };
 use chronon_core::events::internal::EventData;
-use chronon_core::events::{EventStatus, KeptFrom};
+use chronon_core::events::{Due, EventStatus, KeptFrom};
 
 use super::scene::Scene;
 
@@ -19,8 +19,18 @@ pub(super) fn publish(scene: &mut Scene<'_>) -> Option<Publish> {
 }
 
 pub(super) fn publish_batch(scene: &mut Scene<'_>) -> Option<PublishBatch> {
+    if std::mem::take(&mut scene.memory.wants_backlog) || scene.memory.has_habits && scene.one_in(12) {
+        return Some(backlog(scene));
+    }
     let events = (0..scene.draw.below(6)).map(|_| (scene.nearby_topic(), scene.event())).collect();
     Some(PublishBatch { events })
+}
+
+/// Draws more due events than a slow consumer finishes within a lease.
+fn backlog(scene: &mut Scene<'_>) -> PublishBatch {
+    let count = scene.draw.between(12, 24);
+    let event = |_| (scene.topic(), EventData { due: Due::In(0), expires: None, ..scene.valid_event() });
+    PublishBatch { events: (0..count).map(event).collect() }
 }
 
 pub(super) fn replace(scene: &mut Scene<'_>) -> Option<ReplaceEvent> {

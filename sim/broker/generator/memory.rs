@@ -39,6 +39,10 @@ pub(super) struct Memory {
     pub prepares: bool,
     /// True if the run draws such transactions, and the other features of jobs.
     pub has_jobs: bool,
+    /// True if the run has backlogs and slow readers.
+    pub has_habits: bool,
+    /// True if the next batch is a backlog, which brings a new endpoint to its limits.
+    pub wants_backlog: bool,
     /// The topic and the name of the last event whose settlement had a report.
     pub reported: Option<(String, EventName)>,
     /// The last consumer group that has got limits, unless it is an endpoint's.
@@ -65,6 +69,10 @@ impl Memory {
         if !deliveries.is_empty() {
             self.follow_ups.push_back(*draw.pick(&["Settle", "Settle", "Settle", "Transact"]));
         }
+    }
+
+    pub(super) fn seeks_restore(&self) -> bool {
+        self.has_habits && !self.has_restored
     }
 
     pub(super) fn continue_with(&mut self, calls: &[&'static str], focus: &'static str) {
@@ -125,6 +133,13 @@ impl Memory {
             {
                 return self.continue_with(&["Backup"], focus);
             }
+            (Request::SetEndpoint(_), _) if self.has_habits && draw.coin() => {
+                self.wants_backlog = true;
+                return self.continue_with(&["PublishBatch"], focus);
+            }
+            (_, Response::SetSchedule(_)) if self.has_habits => {
+                return self.continue_with(&["Subscribe", "ListRuns"], focus);
+            }
             (_, Response::CreateLog(Ok(_))) => {
                 return self.continue_with(&["Produce", "Produce", "Claim"], focus);
             }
@@ -141,6 +156,9 @@ impl Memory {
             {
                 let record = |item| if let Item::Record(record) = item { Some(*record) } else { None };
                 self.backups.insert(focus, items.into_iter().filter_map(record).collect());
+                if self.has_habits {
+                    return self.sequels.push_front(("DeleteTopic", focus));
+                }
                 return self.continue_with(&["DeleteTopic"], focus);
             }
             (_, Response::BeginTransaction(())) if self.prepares => {

@@ -14,6 +14,8 @@ mod events;
 mod jobs;
 mod kafka;
 mod memory;
+mod mix;
+mod residents;
 mod scene;
 mod schedules;
 mod table;
@@ -35,6 +37,9 @@ use crate::config::GeneratorSetup;
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 use memory::Memory;
+pub(crate) use mix::kinds_of;
+use mix::theme_of;
+use residents::{Resident, residents_of};
 use scene::Scene;
 pub(crate) use table::KINDS;
 use table::{Kind, kind_of, named};
@@ -47,6 +52,8 @@ pub(crate) struct Generator {
     kinds: Vec<&'static Kind>,
     /// The calls that make up half of the draws, so that one feature goes deep.
     theme: &'static [&'static str],
+    /// The calls of the seed's features, which make up a sixth of the draws.
+    favoured: Vec<&'static Kind>,
     /// The calls that are drawn, and then left out.
     without: Vec<String>,
     nodes: Vec<NodeId>,
@@ -60,12 +67,15 @@ pub(crate) struct Generator {
     draw_count: u64,
     /// The time of the next call.
     calls_at: WorldTime,
+    /// The time from which a run that favours backups works towards another restore.
+    restores_at: WorldTime,
     open: SortedMap<CallId, Planned>,
     /// The calls that repeat one whose outcome is unknown.
     retries: VecDeque<Planned>,
     /// The last call of each kind that has asked for a retry, with its refusal.
     unanswered: SortedMap<&'static str, (Planned, Refused)>,
     transitions: Transitions,
+    residents: Vec<Resident>,
 }
 
 /// A call that the generator wants to make.
@@ -82,6 +92,10 @@ pub(super) struct Planned {
     page_count: u32,
     /// The draws about its results.
     draw: Draw,
+    /// The index of the resident who makes it. Such a call is not repeated, and does not count as open.
+    resident: Option<usize>,
+    /// Until this time, its items are read only at ticks.
+    slow_until: WorldTime,
 }
 
 /// The circumstances of one reaction.
@@ -94,24 +108,43 @@ pub(super) struct Moment<'a> {
     pub logs: &'a Logs,
 }
 
+impl Planned {
+    fn by_admin(request: Request, machine: usize, focus: &'static str, draw: Draw) -> Self {
+        Self {
+            request,
+            credential: Credential::Token(admin_token()),
+            machine,
+            patience_ns: PATIENCE_NS,
+            focus,
+            page_count: 0,
+            draw,
+            resident: None,
+            slow_until: WorldTime::ZERO,
+        }
+    }
+}
+
 impl Generator {
     pub(super) fn new(setup: &GeneratorSetup, nodes: &[NodeId], has_officer: bool) -> Self {
         Self {
             every_ns: setup.every_ns,
             kinds: kinds_of(setup),
             theme: theme_of(setup),
+            favoured: setup.favours.iter().map(|name| named(name)).collect(),
             without: setup.without.clone(),
             randomness: None,
             draw_count: 0,
             nodes: nodes.to_vec(),
             has_officer,
-            memory: Memory { has_jobs: setup.jobs, ..Memory::default() },
+            memory: Memory { has_jobs: setup.jobs, has_habits: setup.habits, ..Memory::default() },
             focus: MIX_TOPICS[0],
             calls_at: WorldTime::ZERO,
+            restores_at: WorldTime::ZERO,
             open: SortedMap::new(),
             retries: VecDeque::new(),
             unanswered: SortedMap::new(),
             transitions: Transitions::default(),
+            residents: residents_of(setup),
         }
     }
 
@@ -120,22 +153,35 @@ impl Generator {
         if !moment.logs.is_activated() {
             return Vec::new();
         }
-        // A topic must come back before all brokers have learned of its deletion.
-        let is_urgent = matches!(self.memory.sequels.front(), Some(("CreateTopic" | "CreateLog", _)));
+        if self.favoured.iter().any(|kind| kind.name == "Backup") && moment.now >= self.restores_at {
+            // The first restore may have ended before any fault.
+            self.memory.has_restored = false;
+            self.restores_at = moment.now.after(RESTORE_EVERY_NS);
+        }
+        let mut calls = self.draw_calls(&mut moment);
+        calls.extend(self.call_for_residents(&mut moment));
+        calls
+    }
+
+    fn draw_calls(&mut self, moment: &mut Moment<'_>) -> Vec<Planned> {
+        let is_urgent = match self.memory.sequels.front() {
+            // A topic must come back before all brokers have learned of its deletion.
+            Some(("CreateTopic" | "CreateLog", _)) => true,
+            // A restore must fit between two faults.
+            Some(("Backup" | "DeleteTopic" | "Restore", _)) => self.memory.seeks_restore(),
+            _ => false,
+        };
         let is_due = moment.now >= self.calls_at;
         if moment.is_healed {
             return if is_due || !self.memory.held.is_empty() { self.sweep(moment) } else { Vec::new() };
         }
-        let mut calls = if is_due || is_urgent && self.open.len() < OPEN_MAX {
-            self.burst(&mut moment)
-        } else {
-            Vec::new()
-        };
+        let mut calls =
+            if is_due || is_urgent && self.open.len() < OPEN_MAX { self.burst(moment) } else { Vec::new() };
         // Users act at ticks, which may be further apart than the bursts.
         while moment.is_steady && moment.now >= self.calls_at && self.open.len() + calls.len() < OPEN_MAX {
-            calls.extend(self.burst(&mut moment));
+            calls.extend(self.burst(moment));
         }
-        self.aim_at_transitions(&moment, &mut calls);
+        self.aim_at_transitions(moment, &mut calls);
         calls
     }
 
@@ -197,26 +243,45 @@ impl Generator {
 
     /// Records that a planned call has gone to a machine.
     pub(super) fn called(&mut self, call: CallId, machine: usize, planned: Planned) {
-        if matches!(planned.request, Request::Subscribe(_) | Request::SubscribeTopics(_)) {
-            self.memory.subscriptions.push((call, machine));
+        let is_subscription = matches!(planned.request, Request::Subscribe(_) | Request::SubscribeTopics(_));
+        match planned.resident {
+            Some(index) if is_subscription => self.residents[index].subscribed(call),
+            Some(_) => {}
+            None => {
+                self.memory.subscriptions.extend(is_subscription.then_some((call, machine)));
+                self.open.insert(call, planned);
+            }
         }
-        self.open.insert(call, planned);
+    }
+
+    /// Returns true if the user of a call does not read its items at once.
+    pub(super) fn lags(&self, now: WorldTime, call: CallId) -> bool {
+        self.open.get(&call).is_some_and(|planned| now < planned.slow_until)
+            || self.residents.iter().any(|resident| resident.holds(call) && !resident.reads())
     }
 
     pub(super) fn receive(&mut self, call: CallId, item: &Item) {
-        if let Item::Deliveries(deliveries) = item {
-            self.memory.hold(deliveries, &mut self.open.get_mut(&call).expect("the call is open").draw);
+        let Item::Deliveries(deliveries) = item else { return };
+        match self.residents.iter_mut().find(|resident| resident.holds(call)) {
+            Some(resident) => resident.receive(deliveries),
+            None => {
+                self.memory.hold(deliveries, &mut self.open.get_mut(&call).expect("the call is open").draw)
+            }
         }
     }
 
     /// Takes the end of a call. Returns the call for its next page, which must follow at once.
     pub(super) fn ended(
         &mut self,
+        now: WorldTime,
         call: CallId,
         items: Vec<Item>,
         result: &Result<Response, Refused>,
     ) -> Option<Planned> {
-        let mut planned = self.open.remove(&call).expect("the call is open");
+        if let Some(resident) = self.residents.iter_mut().find(|resident| resident.holds(call)) {
+            resident.leave(now);
+        }
+        let mut planned = self.open.remove(&call)?;
         self.memory.subscriptions.retain(|(open, _)| *open != call);
         let response = match result {
             Ok(response) => response,
@@ -280,8 +345,21 @@ impl Generator {
             is_steady: moment.is_steady,
         };
         let request = (kind.draw)(&mut scene)?;
+        let is_creation = matches!(request, Request::CreateTopic(_) | Request::CreateLog(_));
+        // A new topic would take the name from the restore.
+        if is_creation
+            && scene.memory.seeks_restore()
+            && scene.memory.backups.contains_key(focus)
+            && !scene.one_in(4)
+        {
+            return None;
+        }
         assert_eq!(kind_of(&request).name, kind.name, "a row draws its own call");
-        let credential = access::credential(&mut scene);
+        // A restore is the last of three calls, any of which another credential would stop.
+        let leads_to_restore = scene.memory.seeks_restore()
+            && matches!(request, Request::Backup(_) | Request::DeleteTopic(_) | Request::Restore(_));
+        let credential =
+            if leads_to_restore { Credential::Token(admin_token()) } else { access::credential(&mut scene) };
         let patience_ns = match scene.draw.below(12) {
             _ if is_endless(&request) => scene.draw.below(3 * SECOND),
             0 => scene.draw.below(30 * MILLISECOND),
@@ -293,15 +371,12 @@ impl Generator {
         let any_machine = draw.below(self.nodes.len() as u64) as usize;
         let machine = subscription.map_or(any_machine, |(_, machine)| *machine);
         let is_left_out = self.without.iter().any(|name| name == kind.name);
-        (!is_left_out).then_some(Planned {
-            request,
-            credential,
-            machine,
-            patience_ns,
-            focus,
-            page_count: 0,
-            draw,
-        })
+        let may_be_slow =
+            matches!(&request, Request::Backup(call) if call.topics != [focus] || !leads_to_restore);
+        let is_slow = self.memory.has_habits && may_be_slow && draw.coin();
+        let slow_until = moment.now.after(if is_slow { draw.below(SLOW_READ_NS_MAX) } else { 0 });
+        let planned = Planned::by_admin(request, machine, focus, draw);
+        (!is_left_out).then_some(Planned { credential, patience_ns, slow_until, ..planned })
     }
 
     fn next_kind(&mut self, logs: &Logs, draw: &mut Draw) -> Option<&'static Kind> {
@@ -326,6 +401,9 @@ impl Generator {
         {
             return Some(kind);
         }
+        if !self.favoured.is_empty() && draw.below(6) == 0 {
+            return Some(*draw.pick(&self.favoured));
+        }
         if !self.theme.is_empty() && draw.coin() {
             return Some(named(draw.pick::<&str>(self.theme)));
         }
@@ -346,7 +424,7 @@ impl Generator {
     }
 
     /// Acknowledges what it holds, or else does the next round of chores.
-    fn sweep(&mut self, moment: Moment<'_>) -> Vec<Planned> {
+    fn sweep(&mut self, moment: &mut Moment<'_>) -> Vec<Planned> {
         if !self.open.is_empty() {
             return Vec::new();
         }
@@ -369,20 +447,15 @@ impl Generator {
         }
         if requests.is_empty() {
             requests = chores(moment.logs);
+            requests.retain(|chore| !self.residents.iter().any(|resident| resident.replaces(chore)));
             self.calls_at = moment.now.after(SWEEP_EVERY_NS);
         } else {
             // An ordered group yields one event a round, so a pause would leave a long backlog unfinished.
             self.calls_at = moment.now;
         }
-        let credential = || Credential::Token(admin_token());
-        let plan = |request| Planned {
-            request,
-            credential: credential(),
-            machine: moment.draw.below(self.nodes.len() as u64) as usize,
-            draw: moment.draw.clone(),
-            patience_ns: PATIENCE_NS,
-            focus: self.focus,
-            page_count: 0,
+        let plan = |request| {
+            let machine = moment.draw.below(self.nodes.len() as u64) as usize;
+            Planned::by_admin(request, machine, self.focus, moment.draw.clone())
         };
         let mut calls: Vec<Planned> = requests.into_iter().map(plan).collect();
         for (planned, _) in std::iter::from_fn(|| Some(self.unanswered.pop_first()?.1)).take(OPEN_MAX) {
@@ -390,31 +463,6 @@ impl Generator {
             calls.push(Planned { machine, patience_ns: HEALED_PATIENCE_NS, ..planned });
         }
         calls
-    }
-}
-
-/// Returns the calls of a run. A mix turns off some whole families and some single calls, so that the rest go deep.
-pub(crate) fn kinds_of(setup: &GeneratorSetup) -> Vec<&'static Kind> {
-    let randomness = Randomness::new(setup.mix.into(), 0);
-    let is_off = |name: &str| {
-        randomness.draw(Purpose::Config, crc32c::crc32c(name.as_bytes()).into(), &[]).below(4) == 0
-    };
-    let is_drawn = |kind: &&Kind| {
-        setup.mix == 0
-            || ALWAYS_ON.contains(&kind.name)
-            || kind.name == "SetGroupLimits"
-            || theme_of(setup).contains(&kind.name)
-            || !is_off(kind.family) && !is_off(kind.name)
-    };
-    let is_offered = |kind: &&Kind| setup.jobs || !["jobs", "webhooks"].contains(&kind.family);
-    KINDS.iter().filter(is_offered).filter(is_drawn).collect()
-}
-
-fn theme_of(setup: &GeneratorSetup) -> &'static [&'static str] {
-    let mix = setup.mix as usize;
-    match JOB_THEMES.get(mix / THEMES.len() % THEMES.len()) {
-        Some(theme) if setup.jobs && mix > 0 => theme,
-        _ => THEMES[mix % THEMES.len()],
     }
 }
 
@@ -446,9 +494,6 @@ fn must_pass(request: &Request, refusal: &Refused) -> bool {
     }
 }
 
-/// Without these, the other calls would have nothing to work on. A restore needs all of the last three.
-const ALWAYS_ON: [&str; 7] =
-    ["CreateTopic", "Publish", "Claim", "Settle", "Backup", "DeleteTopic", "Restore"];
 /// Calls that change the same object. A burst often takes all of its calls from one set, so that they race.
 const RIVALS: [&[&str]; 7] = [
     &["AlterTopic", "AlterTopic", "PauseTopic", "ConfigureLog", "SetEndpoint"],
@@ -459,86 +504,6 @@ const RIVALS: [&[&str]; 7] = [
     &["CreateGroup", "AlterGroup", "SeekGroup", "DeleteGroup", "Claim", "Settle", "ResolveDead"],
     &["SetSchedule", "UpdateSchedule", "UpdateSchedule", "PauseSchedule", "DeleteSchedule", "Backfill"],
 ];
-/// Calls that need each other to get far. The first theme is that of the mix 0.
-const THEMES: [&[&str]; 9] = [
-    &[],
-    &[
-        "SetSchedule",
-        "UpdateSchedule",
-        "UpdateSchedule",
-        "PauseSchedule",
-        "GetSchedule",
-        "TriggerSchedule",
-        "Backfill",
-        "DeleteSchedule",
-    ],
-    &[
-        "SetEndpoint",
-        "SetEndpoint",
-        "PublishBatch",
-        "PublishBatch",
-        "ScheduleWebhook",
-        "PauseGroup",
-        "RemoveEndpoint",
-    ],
-    &["Publish", "ReplaceEvent", "ReplaceEvent", "RescheduleEvents", "CancelEvents", "InspectEvent"],
-    &[
-        "SplitTopic",
-        "PublishBatch",
-        "PublishBatch",
-        "Claim",
-        "Subscribe",
-        "SetCredits",
-        "DeleteTopic",
-        "Fetch",
-    ],
-    &["PublishBatch", "PublishBatch", "AlterTopic", "SetSchedule", "Backup"],
-    &[
-        "PublishBatch",
-        "Claim",
-        "Claim",
-        "SeekGroup",
-        "ResolveDead",
-        "RedriveMatching",
-        "ListEvents",
-        "BeginTransaction",
-    ],
-    &[
-        "ConfigureLog",
-        "Produce",
-        "Produce",
-        "Fetch",
-        "ListOffset",
-        "InitProducer",
-        "Claim",
-        "TruncateLog",
-        "DeleteTopic",
-    ],
-    &[
-        "EnableAccess",
-        "CreateToken",
-        "SetIdentity",
-        "SetJwtIssuer",
-        "SetScramKeys",
-        "WatchCredential",
-        "Replay",
-        "ListDue",
-    ],
-];
-/// Four in nine runs with jobs have one of these themes instead.
-const JOB_THEMES: [&[&str]; 4] = [
-    &["PublishBatch", "PublishBatch", "SetGroupLimits", "Claim", "Claim", "Subscribe", "SplitTopic"],
-    &["PublishBatch", "Claim", "CancelUnfinished", "CancelMatching", "AwaitOutcome", "SearchEvents"],
-    &["Publish", "Claim", "Claim", "BeginTransaction", "Stage", "EndTransaction", "SetGroupLimits"],
-    &[
-        "SetFilteredEndpoint",
-        "PublishBatch",
-        "PublishBatch",
-        "SendWebhook",
-        "SetGroupLimits",
-        "CancelUnfinished",
-    ],
-];
 const STEADY_SPEEDUP: u64 = 4;
 const OPEN_MAX: usize = 10;
 const PAGES_MAX: u32 = 12;
@@ -547,4 +512,6 @@ const FOLLOW_UPS_MAX: usize = 12;
 const PATIENCE_NS: u64 = 10 * SECOND;
 /// Long enough for a backup or a restore.
 const HEALED_PATIENCE_NS: u64 = 40 * SECOND;
+const RESTORE_EVERY_NS: u64 = 4 * SECOND;
+const SLOW_READ_NS_MAX: u64 = 2 * SECOND;
 const SWEEP_EVERY_NS: u64 = 300 * MILLISECOND;

@@ -22,6 +22,7 @@ mod restores;
 mod schedules;
 mod splits;
 mod topics;
+mod trails;
 mod vault;
 
 use std::sync::Arc;
@@ -31,8 +32,9 @@ use chronon_broker::io::{Post, PostOutcome};
 use chronon_broker::report::{EndpointChange, Report};
 use chronon_core::events::EventName;
 use chronon_core::placement::Map;
-use chronon_core::types::{Entry, GroupId, GroupInit, Membership, Op};
+use chronon_core::types::{Entry, GroupId, GroupInit, Membership};
 
+use super::fields::grant_of;
 use super::names::{CAMPAIGN_URL, CUSTOMER_URLS, HOOK, ORDERS, TICKS, VAULT};
 use crate::config::BrokerSetup;
 use crate::oracle::coordinator::{self, CoordinatorOracle};
@@ -59,6 +61,7 @@ use rates::Rates;
 use schedules::Schedules;
 use splits::Splits;
 use topics::Topics;
+pub(super) use trails::Trails;
 use vault::Vault;
 
 /// Everything that users have asked for and received.
@@ -316,11 +319,7 @@ impl History {
         if post.target.starts_with(CUSTOMER_URLS) {
             return self.customer.posted(post, outcome, logs, findings);
         }
-        let grant = post
-            .token
-            .split_once(':')
-            .and_then(|(group, op)| Some((GroupId::new(group.parse().ok()?), Op::new(op.parse().ok()?))));
-        let grant = grant.unwrap_or_else(|| panic!("the fencing token {} is not `group:op`", post.token));
+        let grant = grant_of(post);
         self.topics.posted(grant, findings);
         let at = (&*logs, self.topics.pause());
         if let Some(label) = self.orders.posted(post, grant.0, is_processed, at, findings) {

@@ -44,6 +44,10 @@ pub(super) struct Ledger {
     pub forwarded: SortedSet<(i32, String, u64)>,
     /// The topic, endpoint and body of each post that its receiver has accepted.
     pub posted: SortedSet<(String, String, Vec<u8>)>,
+    /// The topic and name of each endpoint whose receiver has answered 410.
+    pub gone: SortedSet<(String, String)>,
+    /// The topic, message id and body of the posts with each idempotency key.
+    pub keys: SortedMap<String, (String, String, Vec<u8>)>,
     /// The filters that members have found in each consumer group, by topic and name.
     pub filters: SortedMap<(String, String), SortedSet<Filter>>,
     /// The versions of each schedule, by topic and name.

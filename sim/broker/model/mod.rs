@@ -36,6 +36,7 @@ use chronon_broker::api::internal::{
     BackupRecord, CallId, Credential, Item, Refused, Request, Response, SendWebhook,
 };
 use chronon_broker::io::{Post, PostOutcome};
+use chronon_core::catalog::Endpoint;
 use chronon_core::catalog::access::Quota;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::model::Form;
@@ -325,9 +326,18 @@ impl Model {
 
     pub(crate) fn posted(&mut self, post: &Post, outcome: &PostOutcome, findings: &mut Findings) {
         let (topic, endpoint) = posts::check(post, &self.webhooks, (&self.logs, &self.ledger), findings);
-        if matches!(outcome, PostOutcome::Accepted { .. }) {
-            self.ledger.posted.insert((topic, endpoint, post.body.to_vec()));
+        posts::check_key(post, &topic, &mut self.ledger, findings);
+        match outcome {
+            PostOutcome::Accepted { .. } => {
+                _ = self.ledger.posted.insert((topic, endpoint, post.body.to_vec()))
+            }
+            PostOutcome::Rejected { status: 410, .. } => _ = self.ledger.gone.insert((topic, endpoint)),
+            PostOutcome::Rejected { .. } | PostOutcome::Failed { .. } => {}
         }
+    }
+
+    pub(super) fn unchanged_endpoint(&self, post: &Post) -> Option<&Endpoint> {
+        posts::unchanged_endpoint(post, &self.logs)
     }
 
     pub(crate) fn owed(&self, findings: &mut Findings) {

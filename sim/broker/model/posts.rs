@@ -2,12 +2,12 @@
 
 use chronon_broker::api::internal::SendWebhook;
 use chronon_broker::io::Post;
-use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint};
+use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint, TopicEntry};
 use chronon_core::events::NewEvent;
 
 use super::super::fields::header;
 use super::super::history::Findings;
-use super::super::names::MIX_HEADER;
+use super::super::names::{MIX_HEADER, is_generated};
 use super::ledger::Ledger;
 use super::logs::Logs;
 
@@ -53,6 +53,43 @@ pub(super) fn check(
         format!("expected an event that passes its endpoint's filter, one of {filters:?}, but a broker sent {post:?}")
     });
     (topic.to_owned(), name.to_owned())
+}
+
+/// Checks that a key belongs to one event, and that an endpoint has no more keys for an event than the topic has copies of it.
+pub(super) fn check_key(post: &Post, topic: &str, ledger: &mut Ledger, findings: &mut Findings) {
+    let message_id = header(post, "Chronon-Message-Id").unwrap_or_default();
+    let event = (topic.to_owned(), message_id.to_owned(), post.body.to_vec());
+    if let Some(first) = ledger.keys.get(&post.key) {
+        return findings.check("OneWebhookKey", *first == event, || {
+            format!("expected key {} to belong to {first:?} alone, but a broker sent {post:?}", post.key)
+        });
+    }
+    let endpoint = post.key.rsplit(':').next();
+    let earlier =
+        ledger.keys.iter().filter(|(key, known)| **known == event && key.rsplit(':').next() == endpoint);
+    let copies = ledger.events.get(&event.2).into_iter().flatten().filter(|(holder, copy)| {
+        holder == topic && copy.as_ref().is_none_or(|copy| copy.name.message_id == message_id)
+    });
+    findings.check("OneWebhookKey", earlier.count() < copies.count(), || {
+        format!("expected all posts of an event to have one key, but a broker sent {post:?} under a new one")
+    });
+    ledger.keys.insert(post.key.clone(), event);
+}
+
+/// Returns the endpoint whose fixed URL a post has, unless that URL has had other settings, a gap or a restored topic.
+pub(super) fn unchanged_endpoint<'a>(post: &Post, logs: &'a Logs) -> Option<&'a Endpoint> {
+    let topic = header(post, "Chronon-Topic").filter(|topic| is_generated(topic))?;
+    let with_url = |entry: &'a TopicEntry| {
+        let endpoint = entry.topic.endpoints.iter().find(|endpoint| endpoint.target == post.target)?;
+        Some((entry.topic.number, entry.token_base, endpoint))
+    };
+    let mut periods: Vec<_> = logs.all_versions(topic).into_iter().map(with_url).collect();
+    periods.dedup();
+    periods.retain(Option::is_some);
+    match periods[..] {
+        [Some((_, 0, endpoint))] => Some(endpoint),
+        _ => None,
+    }
 }
 
 fn is_sent_by(post: &Post, endpoint: &Endpoint, webhook: Option<&SendWebhook>) -> bool {

@@ -29,8 +29,10 @@ use chronon_broker::io::{Input, Post, PostOutcome};
 use chronon_core::types::{GroupInit, NodeId};
 
 use super::history::{Findings, History};
-use super::names::MIX_URLS;
 pub(crate) use super::names::wall_ms;
+use super::names::{MIX_URLS, RECEIVER};
+use super::posting::EndpointLimits;
+use super::tuning;
 use crate::config::BrokerSetup;
 use crate::random::Draw;
 use crate::time::WorldTime;
@@ -149,9 +151,19 @@ impl Users {
     /// Shows a post to the oracles of its endpoint's owner.
     pub(crate) fn posted(&mut self, now: WorldTime, post: &Post, is_processed: bool, outcome: &PostOutcome) {
         match self.generated.as_mut().filter(|_| post.target.starts_with(MIX_URLS)) {
-            Some(generated) => generated.model.posted(post, outcome, &mut self.history.findings),
+            Some(generated) => generated.posted(now, post, outcome, &mut self.history),
             None => self.history.posted(now, post, is_processed, outcome),
         }
+    }
+
+    /// Returns the limits of a post's endpoint, if it has a fixed URL and they have never changed.
+    pub(crate) fn endpoint_limits(&self, setup: &BrokerSetup, post: &Post) -> Option<EndpointLimits> {
+        if post.target == RECEIVER {
+            let (concurrency, rate) = tuning::hook(setup);
+            return Some(EndpointLimits { concurrency, rate });
+        }
+        let endpoint = self.generated.as_ref()?.model.unchanged_endpoint(post)?;
+        Some(EndpointLimits { concurrency: endpoint.concurrency, rate: endpoint.rate })
     }
 
     /// Ends the fault phase, in which the nodes `wiped` have lost their disks.
@@ -319,7 +331,7 @@ impl Scene<'_> {
             }
             self.cancel(call);
         }
-        self.read_vault();
+        self.read_backups();
         if !is_upgrading {
             self.placer.tick(&mut self.turn);
             if !self.placer.is_turning_on() {
@@ -359,13 +371,14 @@ impl Scene<'_> {
         }
     }
 
-    /// The reader of backups reads only at ticks, so a broker has to wait for it.
-    fn read_vault(&mut self) {
+    /// The readers of backups read only at ticks, so a broker has to wait for them.
+    fn read_backups(&mut self) {
         let Calls { open, outbox, .. } = &mut *self.turn.calls;
-        for (call, open) in open
-            .iter_mut()
-            .filter(|(_, of)| matches!(of.caller, Caller::VaultReader | Caller::BackupUser) && of.unread > 0)
-        {
+        let is_read = |open: &calls::OpenCall| {
+            matches!(open.caller, Caller::VaultReader | Caller::BackupUser)
+                || open.caller == Caller::Generator && matches!(open.request, Request::Backup(_))
+        };
+        for (call, open) in open.iter_mut().filter(|(_, open)| is_read(open) && open.unread > 0) {
             outbox.push((
                 open.machine,
                 Input::Consumed { call: *call, bytes: std::mem::take(&mut open.unread) },
@@ -386,6 +399,7 @@ impl Scene<'_> {
         }
         if caller == Caller::VaultReader
             || caller == Caller::BackupUser && self.backup_user.is_slow(self.turn.now)
+            || self.generated.as_ref().is_some_and(|generated| generated.lags(self.turn.now, call))
             || matches!(caller, Caller::Consumer(index) if !self.consumers[index].reads())
         {
             open.unread += bytes;
@@ -508,7 +522,7 @@ impl Scene<'_> {
             Caller::Kafka => self.kafka.ended(call, &request, result, turn),
             Caller::Generator => {
                 let generated = self.generated.as_mut().expect("the run has a generator");
-                generated.ended(call, open.items, &result, turn);
+                generated.ended((call, &request), open.items, &result, turn);
             }
             Caller::Tenant | Caller::Nobody => {}
         }

@@ -66,7 +66,7 @@ impl Operator {
             wiped: Vec::new(),
             last_duties,
             repairs: VecDeque::new(),
-            has_set_up: false,
+            has_set_up: setup.is_left_to_generator(),
             needs_activation: setup.customer || setup.partitions > 0 || !setup.kafka.is_empty(),
             needs_latest_build: setup.customer,
             every_ns: setup.operator_every_ns,

@@ -18,7 +18,7 @@ use crate::random::Draw;
 pub(super) fn calls(setup: &BrokerSetup) -> Vec<Request> {
     let draw = &mut tuning::draw(setup, 1);
     let topics = [
-        (ORDERS, true),
+        (ORDERS, !setup.is_left_to_generator()),
         (MIRROR, setup.forward),
         (TICKS, !setup.schedules.is_empty()),
         (VAULT, setup.restore),

@@ -142,6 +142,8 @@ pub(super) fn resets(config: &RunConfig) -> Vec<Reset> {
         |config| with_brokers(config, |brokers| _ = brokers.calm.pop()),
         |config| with_brokers(config, |brokers| brokers.calm = Vec::from_iter(brokers.calm.pop())),
         |config| with_brokers(config, |brokers| brokers.generator = None),
+        |config| with_brokers(config, |own| own.generator.iter_mut().for_each(|of| of.favours.clear())),
+        |config| with_brokers(config, |own| own.generator.iter_mut().for_each(|of| of.habits = false)),
         |config| with_brokers(config, |brokers| brokers.edge_events = 0),
         |config| with_brokers(config, |brokers| brokers.tight_limits = false),
         |config| with_brokers(config, |brokers| brokers.history = false),

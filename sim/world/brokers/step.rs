@@ -132,6 +132,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 let fail_ppm = if may_fail { setup.webhook_fail_ppm } else { 0 };
                 let mut draw = self.randomness.draw(Purpose::Sink, USERS, &[self.now.as_nanos(), id.0]);
                 let mut handling = receiver::handle(&post, fail_ppm, &mut draw);
+                let limits = brokers.users.endpoint_limits(setup, &post);
+                if let Some(host) = &mut brokers.hosts[machine] {
+                    host.posting.sent(id, &post, limits, &mut brokers.users.history.findings);
+                }
                 if let Some(calm) = &mut brokers.calm {
                     let findings = &mut brokers.users.history.findings;
                     handling = calm.posted(self.now, &post, findings).unwrap_or(handling);

@@ -22,7 +22,7 @@ pub(super) struct Deliveries {
 }
 
 /// A partition, a consumer group and a position in the ready sequence.
-type Slot = (i32, String, u64);
+pub(super) type Slot = (i32, String, u64);
 
 impl Deliveries {
     pub(super) fn asked(&mut self, request: &Request) {
@@ -102,11 +102,11 @@ impl Deliveries {
     }
 }
 
-fn slot(membership: &Membership, seq: u64) -> Slot {
+pub(super) fn slot(membership: &Membership, seq: u64) -> Slot {
     (membership.partition, membership.group.clone(), seq)
 }
 
-fn verb(disposition: &Disposition) -> &'static str {
+pub(super) fn verb(disposition: &Disposition) -> &'static str {
     match disposition {
         Disposition::Ack => "acknowledges",
         Disposition::Nack { .. } => "fails",

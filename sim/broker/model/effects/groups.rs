@@ -76,7 +76,8 @@ impl Effects<'_> {
         let endpoint = group.strip_prefix(ENDPOINT_GROUP_PREFIX);
         match settlement.disposition {
             Disposition::InProgress | Disposition::Release => true,
-            Disposition::Nack { .. } | Disposition::Term { .. } => endpoint.is_some(),
+            Disposition::Nack { .. } => endpoint.is_some(),
+            Disposition::Term { .. } => endpoint.is_some_and(|name| self.may_give_up(place, name)),
             Disposition::Ack => {
                 let row = self.window.kept_at(place, settlement.seq).expect("an open delivery has its event");
                 let content =
@@ -90,6 +91,15 @@ impl Effects<'_> {
                 is_sent || views.any(|view| !content.passes(&view.options.filter))
             }
         }
+    }
+
+    /// Returns false for an endpoint with a fixed URL. Only its limit of attempts makes dead letters, whatever the status.
+    fn may_give_up(&self, place: &Place, name: &str) -> bool {
+        let versions = self.window.logs.all_versions(&place.topic);
+        let mut endpoints = versions.iter().flat_map(|entry| &entry.topic.endpoints);
+        endpoints.any(|endpoint| {
+            endpoint.name == name && (endpoint.topic().is_some() || endpoint.origin().is_some())
+        })
     }
 
     pub(super) fn is_asked_of_group(&self, place: &Place, command: &EventsCommand) -> bool {
@@ -128,8 +138,13 @@ impl Effects<'_> {
         });
         // A broker pauses an endpoint's group after a 410, and gives it the endpoint's options.
         is_asked
-            || matches!(command, C::PauseGroup { group, pauses: true, .. } | C::AlterGroup { group, .. }
-                if group.starts_with(ENDPOINT_GROUP_PREFIX))
+            || match command {
+                C::PauseGroup { group, pauses: true, .. } => group
+                    .strip_prefix(ENDPOINT_GROUP_PREFIX)
+                    .is_some_and(|name| self.ledger.gone.contains(&(topic.clone(), name.to_owned()))),
+                C::AlterGroup { group, .. } => group.starts_with(ENDPOINT_GROUP_PREFIX),
+                _ => false,
+            }
     }
 }
 

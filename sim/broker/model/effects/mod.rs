@@ -103,8 +103,9 @@ impl Effects<'_> {
             (C::Forward { source, events, .. }, EventsAnswer::Forwarded(results)) => {
                 return self.forwarded(&place, source, events, results);
             }
-            (C::Occur { schedule, events, .. }, EventsAnswer::Occurred { published, .. }) => {
-                return self.planned(&place, schedule, events, published);
+            (C::Occur { schedule, events, after_ms, .. }, EventsAnswer::Occurred { published, until_ms }) => {
+                self.planned(&place, schedule, events, published);
+                return self.check_none_skipped(&place, schedule, events, after_ms + 1..=*until_ms);
             }
             (C::Recur { schedule, rule, event, .. }, _) => {
                 return self.declared(&place, schedule, (rule, event), fields, None);

@@ -1,11 +1,14 @@
 //! Checks that each instant of a schedule occurs once in its topic, across edits, moves and restores.
 
-use chronon_broker::api::internal::{BackupRecord, Request, Restore};
+use std::ops::RangeInclusive;
+
+use chronon_broker::api::internal::{BackupRecord, CatchUp, Request, Restore};
 use chronon_core::events::{EventsAnswer, NewEvent, Published};
 
+use super::super::ledger::Declared;
 use super::super::logs::{Place, number_of};
 use super::Effects;
-use super::schedules::instant_ms;
+use super::schedules::{instant_ms, period_of};
 
 impl Effects<'_> {
     /// Records an occurrence that a plan or a restore has published. Returns the place of an earlier one.
@@ -28,6 +31,34 @@ impl Effects<'_> {
                 "expected {id} to occur once, but partition {} has planned it after {earlier:?}",
                 place.id
             )
+        });
+    }
+
+    /// Checks that a plan has every instant of its period that has not occurred, unless its options may leave some out.
+    pub(super) fn check_none_skipped(
+        &mut self,
+        place: &Place,
+        name: &str,
+        events: &[NewEvent],
+        planned_ms: RangeInclusive<i64>,
+    ) {
+        let Some(Declared { rule, options, .. }) = self.ledger.versions(&place.topic, name).last() else {
+            return;
+        };
+        let is_complete = options.catch_up == CatchUp::All && options.count.is_none();
+        let Some(period_ms) = period_of(rule).filter(|_| is_complete) else { return };
+        let from_ms = options.start_ms.unwrap_or(0).max(*planned_ms.start());
+        // A plan ends at a due time, so the next one has an instant that its jitter delays beyond that.
+        let to_ms = options.end_ms.unwrap_or(i64::MAX).min(planned_ms.end() - options.jitter_ms as i64);
+        let first_ms = (from_ms + period_ms - 1) / period_ms * period_ms;
+        let has_occurred = |at_ms: i64| {
+            let label = jiff::Timestamp::from_millisecond(at_ms).expect("a run is within the calendar");
+            self.ledger.occurrences.contains_key(&(number_of(place.id), format!("{name}@{label}")))
+                || events.iter().any(|event| instant_ms(&event.name) == at_ms)
+        };
+        let skipped = (first_ms..=to_ms).step_by(period_ms as usize).find(|at_ms| !has_occurred(*at_ms));
+        self.findings.check("CronOnce", skipped.is_none(), || {
+            format!("expected the plan of schedule {name} for {planned_ms:?} to have the instant {skipped:?}, but it has {events:?}")
         });
     }
 
