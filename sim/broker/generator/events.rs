@@ -29,7 +29,12 @@ pub(super) fn publish_batch(scene: &mut Scene<'_>) -> Option<PublishBatch> {
 /// Draws more due events than a slow consumer finishes within a lease.
 fn backlog(scene: &mut Scene<'_>) -> PublishBatch {
     let count = scene.draw.between(12, 24);
-    let event = |_| (scene.topic(), EventData { due: Due::In(0), expires: None, ..scene.valid_event() });
+    // A few of the larger payloads fill an endpoint's budget of bytes.
+    let padding = *scene.draw.pick(&[0, 300]);
+    let event = |_| {
+        let payload = scene.padded_payload(padding);
+        (scene.topic(), EventData { due: Due::In(0), expires: None, payload, ..scene.valid_event() })
+    };
     PublishBatch { events: (0..count).map(event).collect() }
 }
 

@@ -135,7 +135,9 @@ impl Memory {
             }
             (Request::SetEndpoint(_), _) if self.has_habits && draw.coin() => {
                 self.wants_backlog = true;
-                return self.continue_with(&["PublishBatch"], focus);
+                // A further change meets the deliveries that wait.
+                let sequels = *draw.pick::<&[&str]>(&[&["PublishBatch"], &["PublishBatch", "SetEndpoint"]]);
+                return self.continue_with(sequels, focus);
             }
             (_, Response::SetSchedule(_)) if self.has_habits => {
                 return self.continue_with(&["Subscribe", "ListRuns"], focus);

@@ -14,7 +14,7 @@ pub(crate) fn kinds_of(setup: &GeneratorSetup) -> Vec<&'static Kind> {
         setup.mix == 0
             || ALWAYS_ON.contains(&kind.name)
             || kind.name == "SetGroupLimits"
-            || kind.name == "Subscribe" && setup.habits
+            || ["Subscribe", "Fetch"].contains(&kind.name) && setup.habits
             || setup.favours.iter().any(|name| name == kind.name)
             || theme_of(setup).contains(&kind.name)
             || !is_off(kind.family) && !is_off(kind.name)

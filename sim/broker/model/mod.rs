@@ -43,7 +43,7 @@ use chronon_core::model::Form;
 use chronon_core::types::{Entry, GroupInit};
 
 use super::history::Findings;
-use super::names::START_MS;
+use super::names::{MIX_RECEIVER, START_MS};
 use super::tuning::ACCESS_AGE_MAX;
 use crate::oracle::decode::events::is_tagged;
 use crate::time::{MILLISECOND, WorldTime};
@@ -74,6 +74,8 @@ pub(crate) struct Model {
     clock_leads: Vec<Timeline<i64>>,
     /// The newest form of commands that each machine's broker has used since its start.
     forms: Vec<Form>,
+    /// The last fixed URL that each machine's broker has confirmed since its start, by topic and endpoint.
+    confirmed_urls: Vec<SortedMap<(String, String), String>>,
     is_steady: bool,
     /// Only a single node has them, and only in the steady period. Among several, brokers poll for each other's changes.
     duties: Option<Duties>,
@@ -91,6 +93,7 @@ impl Model {
             unfinished_restore: None,
             clock_leads: vec![Timeline::new(0); machines],
             forms: vec![Form::Folded; machines],
+            confirmed_urls: vec![SortedMap::new(); machines],
             is_steady: true,
             duties: (machines == 1).then(Duties::default),
         }
@@ -156,7 +159,7 @@ impl Model {
         let after = self.logs.catalog();
         if !Arc::ptr_eq(&before, after) {
             settings::Change { intents: &self.intents, findings, before: &before, after }.check();
-            settings::check_new_order(
+            settings::check_new_groups(
                 Window { logs: &self.logs, since: oldest.unwrap_or(now) },
                 &before,
                 findings,
@@ -192,6 +195,7 @@ impl Model {
 
     pub(crate) fn restarted(&mut self, machine: usize) {
         self.forms[machine] = Form::Folded;
+        self.confirmed_urls[machine].clear();
     }
 
     /// Records a broker's reading of its wall clock.
@@ -319,14 +323,29 @@ impl Model {
             }
         };
         self.intents.end(now, id, &call.request, result);
+        if let (Request::SetEndpoint(change), Ok(_)) = (&call.request, result)
+            && change.target.starts_with(MIX_RECEIVER)
+        {
+            self.confirmed_urls[call.machine]
+                .insert((change.topic.clone(), change.name.clone()), change.target.clone());
+        }
         if matches!(&call.request, Request::Restore(restore) if !restore.is_last) {
             self.unfinished_restore = Some(call);
         }
     }
 
-    pub(crate) fn posted(&mut self, post: &Post, outcome: &PostOutcome, findings: &mut Findings) {
+    pub(crate) fn posted(
+        &mut self,
+        machine: usize,
+        post: &Post,
+        outcome: &PostOutcome,
+        findings: &mut Findings,
+    ) {
         let (topic, endpoint) = posts::check(post, &self.webhooks, (&self.logs, &self.ledger), findings);
         posts::check_key(post, &topic, &mut self.ledger, findings);
+        if let Some(url) = self.confirmed_urls[machine].get(&(topic.clone(), endpoint.clone())) {
+            posts::check_not_before(post, url, &self.logs.all_versions(&topic), findings);
+        }
         match outcome {
             PostOutcome::Accepted { .. } => {
                 _ = self.ledger.posted.insert((topic, endpoint, post.body.to_vec()))

@@ -76,6 +76,18 @@ pub(super) fn check_key(post: &Post, topic: &str, ledger: &mut Ledger, findings:
     ledger.keys.insert(post.key.clone(), event);
 }
 
+/// Checks that a broker which has confirmed an endpoint's `url` posts to no earlier one.
+pub(super) fn check_not_before(post: &Post, url: &str, versions: &[&TopicEntry], findings: &mut Findings) {
+    let has =
+        |entry: &TopicEntry, url: &str| entry.topic.endpoints.iter().any(|endpoint| endpoint.target == url);
+    let Some(first) = versions.iter().position(|entry| has(entry, url)) else { return };
+    findings.check("RecallHolds", versions[first..].iter().any(|entry| has(entry, &post.target)), || {
+        format!(
+            "expected a broker that has confirmed the URL {url} to use no earlier one, but it sent {post:?}"
+        )
+    });
+}
+
 /// Returns the endpoint whose fixed URL a post has, unless that URL has had other settings, a gap or a restored topic.
 pub(super) fn unchanged_endpoint<'a>(post: &Post, logs: &'a Logs) -> Option<&'a Endpoint> {
     let topic = header(post, "Chronon-Topic").filter(|topic| is_generated(topic))?;

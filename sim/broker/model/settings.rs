@@ -257,18 +257,22 @@ impl Change<'_> {
     }
 }
 
-/// Checks that a new ordered endpoint already has its ordered consumer group, so that no crash can leave it another.
-pub(super) fn check_new_order(window: Window<'_>, before: &Catalog, findings: &mut Findings) {
+/// Checks that a new endpoint already has a consumer group of its mode, so that no crash can leave it another.
+pub(super) fn check_new_groups(window: Window<'_>, before: &Catalog, findings: &mut Findings) {
     for entry in topics(window.logs).filter(|entry| !entry.topic.is_going) {
         let former = before.topic(&entry.name).map_or(&[][..], |former| &former.topic.endpoints);
         let is_new = |endpoint: &&Endpoint| former.iter().all(|known| known.name != endpoint.name);
-        for endpoint in entry.topic.endpoints.iter().filter(is_new).filter(|endpoint| endpoint.is_ordered) {
+        for endpoint in entry.topic.endpoints.iter().filter(is_new) {
             let groups = window.groups_in_topic(&entry.name, &endpoint.group());
-            let is_ordered = groups.iter().flatten().any(|group| group.options.mode == Mode::Ordered);
+            let mode = if endpoint.is_ordered { Mode::Ordered } else { Mode::Shared };
+            let has_group = groups.iter().flatten().any(|group| group.options.mode == mode);
             // The call may have made the group in an earlier topic of this name.
             let is_recreated = window.steady(&entry.name).is_none();
-            findings.check("SettingsHold", is_ordered || is_recreated, || {
-                format!("expected an ordered consumer group before {endpoint:?}, but {} has none", entry.name)
+            findings.check("SettingsHold", has_group || is_recreated, || {
+                format!(
+                    "expected a consumer group of its mode before {endpoint:?}, but {} has none",
+                    entry.name
+                )
             });
         }
     }

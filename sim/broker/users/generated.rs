@@ -63,12 +63,12 @@ impl Generated {
 
     pub(super) fn posted(
         &mut self,
-        now: WorldTime,
+        (now, machine): (WorldTime, usize),
         post: &Post,
         outcome: &PostOutcome,
         history: &mut History,
     ) {
-        self.model.posted(post, outcome, &mut history.findings);
+        self.model.posted(machine, post, outcome, &mut history.findings);
         Trails::posted(now, post, outcome, &mut history.journeys);
     }
 

@@ -149,9 +149,15 @@ impl Users {
     }
 
     /// Shows a post to the oracles of its endpoint's owner.
-    pub(crate) fn posted(&mut self, now: WorldTime, post: &Post, is_processed: bool, outcome: &PostOutcome) {
+    pub(crate) fn posted(
+        &mut self,
+        (now, machine): (WorldTime, usize),
+        post: &Post,
+        is_processed: bool,
+        outcome: &PostOutcome,
+    ) {
         match self.generated.as_mut().filter(|_| post.target.starts_with(MIX_URLS)) {
-            Some(generated) => generated.posted(now, post, outcome, &mut self.history),
+            Some(generated) => generated.posted((now, machine), post, outcome, &mut self.history),
             None => self.history.posted(now, post, is_processed, outcome),
         }
     }

@@ -140,7 +140,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                     let findings = &mut brokers.users.history.findings;
                     handling = calm.posted(self.now, &post, findings).unwrap_or(handling);
                 } else {
-                    brokers.users.posted(self.now, &post, handling.is_processed, &handling.outcome);
+                    brokers.users.posted(
+                        (self.now, machine),
+                        &post,
+                        handling.is_processed,
+                        &handling.outcome,
+                    );
                 }
                 self.tally.fate(BROKER_DELIVERIES, 1);
                 if let Some(chronicle) = &mut self.chronicle {

@@ -1,7 +1,7 @@
-//! Prepares the consumer group of an endpoint that has a filter, keeps order, or posts to many hosts.
+//! Prepares the consumer group of a new endpoint.
 //!
-//! Such a group is made before its endpoint. The controller or a call on another node could otherwise create it
-//! first, without those settings.
+//! The group is made before its endpoint, because its order and its filter are fixed. The controller, or a late command of
+//! another call, could otherwise create it with other ones.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::api::internal::{Field, GroupLimits, Hosts, KnownTopic, Refused};
 use crate::task::{Context, Step};
 use crate::topics;
 
-/// Checks the filter, and makes the group of a new endpoint if it needs that. An empty `filter` keeps that of an
+/// Checks the filter, and makes the group of a new endpoint. An empty `filter` keeps that of an
 /// existing endpoint, and `None` that of any existing group.
 pub(super) fn prepare(
     cx: &mut Context<'_>,
@@ -44,7 +44,7 @@ pub(super) fn prepare(
     let options = GroupOptions { filter: existing.unwrap_or(wanted), ..endpoint.group_options() };
     let serves_many = hosts.is_some_and(Hosts::are_many);
     let needs_jobs = serves_many || !options.filter.is_empty();
-    if is_new && (needs_jobs || endpoint.is_ordered) {
+    if is_new {
         topics::across_splits(cx, &known, |cx, partitions| {
             if needs_jobs {
                 // A node of an earlier version would post every event, or none.

@@ -200,8 +200,12 @@ impl Scene<'_> {
 
     /// Returns bytes that no other payload has.
     pub(super) fn payload(&mut self) -> Blob {
-        let padding = ".".repeat(*self.draw.pick(&[0, 0, 0, 20, 150]));
-        format!("#{}{padding}", self.serial()).into_bytes().into()
+        let padding = *self.draw.pick(&[0, 0, 0, 20, 150]);
+        self.padded_payload(padding)
+    }
+
+    pub(super) fn padded_payload(&mut self, padding: usize) -> Blob {
+        format!("#{}{}", self.serial(), ".".repeat(padding)).into_bytes().into()
     }
 
     pub(super) fn meta(&mut self) -> Vec<(String, String)> {
