@@ -28,6 +28,10 @@ pub(super) struct Window {
     soonest: Option<Duration>,
     sent: u64,
     pace: Pace,
+    /// The shorter lease of the last delivery that left its slot and may have been late, until the next expiry.
+    missed_lease: Option<Duration>,
+    /// True from such a delivery until the subscription has asked for late settlements.
+    has_timed_out: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -36,8 +40,24 @@ struct Open {
     since: Duration,
     /// The end of that lease in the cluster's time. It is unknown after a renewal.
     until: Option<Timestamp>,
+    term: Option<Term>,
     /// Its position among the deliveries that were sent, from 1.
     number: u64,
+}
+
+/// The limits of a delivery that ends before the window's lease, both from the start of its current lease.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Term {
+    /// That of its own consumer group. A subscription may span groups with different ones.
+    pub ack_timeout: Duration,
+    /// The rest of its job's timeout, which renewals do not extend.
+    pub timeout: Duration,
+}
+
+impl Term {
+    fn lease(self) -> Duration {
+        self.ack_timeout.min(self.timeout)
+    }
 }
 
 impl Window {
@@ -50,6 +70,8 @@ impl Window {
             soonest: None,
             sent: 0,
             pace: Pace::default(),
+            missed_lease: None,
+            has_timed_out: false,
         }
     }
 
@@ -94,9 +116,21 @@ impl Window {
     /// Gives a slot to a delivery whose lease began at `since`.
     pub(super) fn enter(&mut self, key: DeliveryKey, since: Duration, until: Option<Timestamp>) {
         (self.sent, self.remaining) = (self.sent + 1, self.remaining.saturating_sub(1));
-        self.open.insert(key, Open { since, until, number: self.sent });
+        self.open.insert(key, Open { since, until, term: None, number: self.sent });
         let end = since + self.lease;
         self.soonest = Some(self.soonest.map_or(end, |soonest| soonest.min(end)));
+    }
+
+    /// Records the limits of a delivery that has just entered, if they end it before the window's lease.
+    pub(super) fn limit(&mut self, key: DeliveryKey, term: Term) {
+        if term.lease() < self.lease {
+            self.open.get_mut(&key).expect("the delivery has a slot").term = Some(term);
+        }
+    }
+
+    /// Returns true once after deliveries have left their slots that may have timed out.
+    pub(super) fn take_timed_out(&mut self) -> bool {
+        std::mem::take(&mut self.has_timed_out)
     }
 
     /// Frees the slots whose leases have ended. Returns true if there were any.
@@ -115,6 +149,7 @@ impl Window {
         self.soonest = self.open.iter().map(|(_, open)| open.since + lease).min();
         let has_freed = self.open.len() < before;
         if has_freed {
+            self.missed_lease = None;
             self.pace.back_off(now, lease, self.credits);
         }
         has_freed
@@ -122,11 +157,18 @@ impl Window {
 
     /// Frees the slot of a delivery that the consumer has worked on.
     pub(super) fn settle(&mut self, now: Duration, key: DeliveryKey) {
-        match self.open.remove(&key) {
-            Some(Open { since, number, .. }) => {
-                self.pace.on_settled(now, self.lease, number, now.saturating_sub(since), self.credits);
+        let Some(Open { since, term, number, .. }) = self.open.remove(&key) else {
+            return self.pace.on_settled_late(now, self.lease, key);
+        };
+        let age = now.saturating_sub(since);
+        match term.map(Term::lease) {
+            // Its time may have run out, so it is no sign that the consumer keeps up.
+            Some(lease) if age >= lease * 9 / 10 => {
+                self.missed_lease = Some(lease);
+                self.has_timed_out = true;
+                self.pace.back_off(now, lease, self.credits);
             }
-            None => self.pace.on_settled_late(now, self.lease, key),
+            lease => self.pace.on_settled(now, lease.unwrap_or(self.lease), number, age, self.credits),
         }
     }
 
@@ -137,9 +179,10 @@ impl Window {
 
     /// Records a late settlement that another node has received `age` ago. Call it after an expiry.
     pub(super) fn note_stale_elsewhere(&mut self, now: Duration, age: Duration) {
-        if Pace::is_recent(age, self.lease) {
+        let lease = self.missed_lease.unwrap_or(self.lease);
+        if Pace::is_recent(age, lease) {
             self.pace.on_stale_settlement(now);
-            self.pace.back_off(now, self.lease, self.credits);
+            self.pace.back_off(now, lease, self.credits);
         }
     }
 
@@ -158,6 +201,9 @@ impl Window {
     /// Restarts the lease of a delivery that is still in progress.
     pub(super) fn extend(&mut self, now: Duration, key: DeliveryKey) {
         if let Some(open) = self.open.get_mut(&key) {
+            if let Some(term) = &mut open.term {
+                term.timeout = term.timeout.saturating_sub(now.saturating_sub(open.since));
+            }
             open.since = now;
             open.until = None;
         }
@@ -193,7 +239,7 @@ mod tests {
     use chronon_core::events::{Deliveries, Delivery, GrantId, Stored};
     use chronon_core::types::{Op, Timestamp};
 
-    use super::{DeliveryKey, Window};
+    use super::{DeliveryKey, Term, Window};
 
     const LEASE: Duration = Duration::from_secs(30);
 
@@ -284,6 +330,31 @@ mod tests {
         assert_eq!(window.paced_limit(), None);
         window.note_stale_elsewhere(LEASE, LEASE);
         assert_eq!(window.paced_limit(), Some(4));
+    }
+
+    #[test]
+    fn a_consumer_whose_jobs_time_out_in_its_buffer_ends_up_timely() {
+        let timeout = Duration::from_secs(1);
+        let mut window = Window::new(100, LEASE, u64::MAX);
+        let mut buffer = VecDeque::new();
+        let (mut seq, mut timely) = (0, 0);
+        // It needs one tick for each job.
+        for now in (0..600).map(|tick| Duration::from_millis(150) * tick) {
+            if let Some((seq, sent)) = buffer.pop_front() {
+                if now >= sent + timeout {
+                    window.note_stale_settlement(now);
+                }
+                window.settle(now, key(seq));
+                timely += u32::from(now < sent + timeout && now >= LEASE * 2);
+            }
+            while window.has_slot() {
+                seq += 1;
+                window.enter(key(seq), now, None);
+                window.limit(key(seq), Term { ack_timeout: LEASE, timeout });
+                buffer.push_back((seq, now));
+            }
+        }
+        assert_eq!(timely, 200);
     }
 
     #[test]

@@ -6,16 +6,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::types::Nanos;
+
 use super::{Event, Subscription, Subscriptions, ack_timeout};
 use crate::api::internal::{CallId, Delivered, Item};
 use crate::consumer::feeds::Grant;
 use crate::consumer::feeds::{Feed, FeedId, Validity};
 use crate::consumer::joining::Join;
-use crate::consumer::window::Window;
+use crate::consumer::window::{Term, Window};
 use crate::report::Report;
 use crate::shared::Shared;
-
-use crate::units::u32_of;
+use crate::units::{duration, u32_of};
 
 /// The reason why a feed has stopped yielding deliveries.
 enum Halt {
@@ -37,6 +38,9 @@ impl Subscriptions {
             // An operator may have raised the ack timeout.
             subscription.refresh_at = now + lease;
             subscription.feeds.iter().for_each(|feed| self.feeds.refresh(shared, *feed));
+            self.read_lateness(shared, call, &mut subscription);
+        }
+        if subscription.window.take_timed_out() {
             self.read_lateness(shared, call, &mut subscription);
         }
         // A client that reads nothing must not keep events from the other members.
@@ -182,9 +186,12 @@ impl Subscriptions {
             if deliveries.is_empty() {
                 deliveries.reserve(window.free_slots().min(feed.grants.len() + 1));
             }
+            let term =
+                term_of(&grant, event.job().and_then(|job| job.timeout), duration(options.ack_timeout));
             let delivery = grant.delivery;
             feed.shown = delivery.grant;
             window.enter((partition.id, delivery.grant), grant.received, Some(delivery.until));
+            window.limit((partition.id, delivery.grant), term);
             shared.report_delivery((partition, &membership.group), &delivery, accepted, event.traced());
             let (partition, membership, ack_timeout) =
                 (partition.clone(), Arc::clone(membership), options.ack_timeout);
@@ -224,6 +231,13 @@ fn half_lease(feed: &Feed<CallId>, longest: Duration) -> Duration {
 fn timeout_nears(grant: &Grant, patience: Duration) -> Option<Duration> {
     (grant.time_left < patience + patience / 2)
         .then(|| grant.received + (grant.time_left / 2).max(TIMED_PATIENCE_MIN))
+}
+
+/// Returns the limits of a grant's attempt. A timeout of its consumer group shows only in the time that it has left.
+fn term_of(grant: &Grant, own_timeout: Option<Nanos>, ack_timeout: Duration) -> Term {
+    let shown =
+        || (grant.time_left < ack_timeout * 3 / 4).then(|| grant.time_left.max(4 * TIMED_PATIENCE_MIN));
+    Term { ack_timeout, timeout: own_timeout.map(duration).or_else(shown).unwrap_or(Duration::MAX) }
 }
 
 /// A quarter of the shortest timeout. It keeps a wrong clock from releasing each grant at once.
