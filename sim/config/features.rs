@@ -44,7 +44,7 @@ impl Feature {
             Self::Transactions => 45,
             Self::Placement | Self::Splits => 50,
             // A restore takes many steps without a fault, so few succeed before the faults end.
-            Self::Backup => 65,
+            Self::Backup => 75,
             // A change needs most nodes at once, so many end only after the faults.
             Self::NodeChanges => 60,
             // Only the seeds with the generator can use it.
@@ -69,6 +69,7 @@ impl Feature {
             Self::Webhooks => &["SetEndpoint", "ScheduleWebhook"],
             Self::Cron => &["SetSchedule", "UpdateSchedule"],
             Self::Splits => &["SplitTopic"],
+            Self::Jobs => &["SetGroupLimits"],
             _ => &[],
         }
     }

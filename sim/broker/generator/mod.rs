@@ -52,7 +52,7 @@ pub(crate) struct Generator {
     kinds: Vec<&'static Kind>,
     /// The calls that make up half of the draws, so that one feature goes deep.
     theme: &'static [&'static str],
-    /// The calls of the seed's features, which make up a sixth of the draws.
+    /// The calls of the seed's features, which make up a quarter of the draws.
     favoured: Vec<&'static Kind>,
     /// The calls that are drawn, and then left out.
     without: Vec<String>,
@@ -401,7 +401,7 @@ impl Generator {
         {
             return Some(kind);
         }
-        if !self.favoured.is_empty() && draw.below(6) == 0 {
+        if !self.favoured.is_empty() && draw.below(4) == 0 {
             return Some(*draw.pick(&self.favoured));
         }
         if !self.theme.is_empty() && draw.coin() {

@@ -13,7 +13,7 @@ use chronon_core::catalog::TopicEntry;
 use chronon_core::catalog::access::Quota;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{
-    DeliveryState, Disposition, GrantId, GroupView, KeptView, PartitionView, Settled, TopicConfig,
+    DeliveryState, Disposition, GrantId, GroupView, KeptView, MemberId, PartitionView, Settled, TopicConfig,
 };
 
 use super::super::history::Findings;
@@ -34,8 +34,8 @@ pub(super) struct Duties {
     next_survey: WorldTime,
     /// The partition, consumer group, position and attempt of each delivery that a user has received.
     received: SortedSet<(i32, String, u64, u32)>,
-    /// The streams that have sent an item, each with the partition and grant of its unsettled deliveries.
-    streams: SortedMap<CallId, SortedSet<(i32, GrantId)>>,
+    /// The streams that have sent an item, each with the partition, member and grant of its unsettled deliveries.
+    streams: SortedMap<CallId, SortedSet<(i32, MemberId, GrantId)>>,
     /// The consumer groups in which a consumer may have left deliveries behind since the last survey.
     excused_groups: SortedSet<String>,
     /// The consumer groups in which a subscription has lost its JWT. Its member stays, to resume with the next one.
@@ -99,9 +99,9 @@ impl Duties {
     pub(super) fn streamed(&mut self, call: CallId, item: &Item) {
         let unsettled = self.streams.entry(call).or_default();
         if let Item::Deliveries(deliveries) = item {
-            unsettled.extend(
-                deliveries.iter().map(|delivered| (delivered.partition.id, delivered.delivery.grant)),
-            );
+            unsettled.extend(deliveries.iter().map(|delivered| {
+                (delivered.partition.id, delivered.membership.member, delivered.delivery.grant)
+            }));
             self.note_received(deliveries);
         }
     }
@@ -136,6 +136,7 @@ impl Duties {
                 {
                     let delivery = (
                         settle.membership.partition,
+                        settle.membership.member,
                         GrantId { op: settlement.granted, seq: settlement.seq },
                     );
                     self.streams.values_mut().for_each(|unsettled| _ = unsettled.remove(&delivery));

@@ -69,7 +69,13 @@ impl Intents {
 
     /// Removes the calls that ended a while ago. Without faults, no command of theirs is still on its way.
     pub(super) fn expire(&mut self, now: WorldTime) {
-        self.0.retain(|intent| intent.ended_at.is_none_or(|at| now.since(at) < AFTERMATH_NS));
+        // A restore runs to its end without its client, and may take many steps.
+        let restores = self.0.iter().filter(|intent| matches!(intent.request, Request::Restore(_)));
+        let restores: Vec<CallId> = restores.map(|intent| intent.call).collect();
+        self.0.retain(|intent| {
+            let aftermath_ns = if restores.contains(&intent.call) { 5 * AFTERMATH_NS } else { AFTERMATH_NS };
+            intent.ended_at.is_none_or(|at| now.since(at) < aftermath_ns)
+        });
     }
 
     /// Returns true if a partition has accepted an event that only this call has.

@@ -1,6 +1,8 @@
 //! The causes for which a call may be refused as invalid, or because something does not exist.
 
-use chronon_broker::api::internal::{GroupRequest, Membership, Request, SetEndpoint, WebhookTiming};
+use chronon_broker::api::internal::{
+    BackupRecord, GroupRequest, KafkaRecord, Membership, Request, SetEndpoint, WebhookTiming,
+};
 use chronon_core::catalog::access::{Action, Allotment, TokenId};
 use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint, PARTITIONS_MAX, TOPIC_SCHEME};
 use chronon_core::coordinator::{Phase, TopicPartition, TransactionKey};
@@ -324,11 +326,14 @@ pub(super) fn conflicts(request: &Request, window: Window<'_>) -> bool {
         }
         // A group seals a transaction before the coordinator ends it, and refuses a part of it in secret.
         R::Stage(_) | R::EndTransaction(_) => true,
-        R::Restore(call) => window
-            .catalogs()
-            .take(1)
-            .flat_map(|catalog| catalog.topics.keys())
-            .any(|name| restores(call, name)),
+        R::Restore(call) => {
+            let mut names = window.catalogs().take(1).flat_map(|catalog| catalog.topics.keys());
+            let has_members = |record: &BackupRecord| {
+                let BackupRecord::Kafka(KafkaRecord::Offsets { group, .. }) = record else { return false };
+                window.kafka_groups(group).iter().flatten().any(|group| !group.members.is_empty())
+            };
+            names.any(|name| restores(call, name)) || call.records.iter().any(has_members)
+        }
         // The model does not follow the nodes.
         R::EnableAccess(_)
         | R::TransferLeader(_)

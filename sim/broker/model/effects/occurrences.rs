@@ -45,7 +45,10 @@ impl Effects<'_> {
         let Some(Declared { rule, options, .. }) = self.ledger.versions(&place.topic, name).last() else {
             return;
         };
-        let is_complete = options.catch_up == CatchUp::All && options.count.is_none();
+        // The record that points to a moved schedule gets an empty plan.
+        let is_complete = !self.is_idle_schedule(place, name)
+            && options.catch_up == CatchUp::All
+            && options.count.is_none();
         let Some(period_ms) = period_of(rule).filter(|_| is_complete) else { return };
         let from_ms = options.start_ms.unwrap_or(0).max(*planned_ms.start());
         // A plan ends at a due time, so the next one has an instant that its jitter delays beyond that.

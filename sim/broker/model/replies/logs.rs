@@ -189,7 +189,8 @@ impl Judge<'_> {
             (SoughtOffset::Newest, Some((offset, at_ms))) => {
                 is_record(offset, at_ms) && times.values().all(|ms| *ms <= at_ms)
             }
-            (SoughtOffset::Newest, None) => lasting_offsets(&pages).is_empty(),
+            // A record of Kafka's first format has no timestamp.
+            (SoughtOffset::Newest, None) => times.values().all(|ms| *ms < 0),
         };
         self.expect(is_true, || format!("an offset of partition {}, not {found:?}", place.id));
     }
