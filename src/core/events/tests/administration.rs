@@ -278,7 +278,7 @@ fn deleting_a_large_topic_spans_several_entries() {
     fixture.attach("g", 1, 10_000, patient());
     fixture.ask(Command::Close { topic: "t".to_string(), id: 1 }).expect("always");
     let mut entries = 0;
-    while !fixture.state.partitions.is_empty() {
+    while fixture.state.partitions.last().is_some() {
         assert_eq!(fixture.restored(), fixture.state);
         fixture.pass(1);
         entries += 1;
