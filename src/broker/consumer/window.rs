@@ -337,7 +337,8 @@ mod tests {
         let timeout = Duration::from_secs(1);
         let mut window = Window::new(100, LEASE, u64::MAX);
         let mut buffer = VecDeque::new();
-        let (mut seq, mut timely) = (0, 0);
+        let mut seq = 0;
+        let mut timely = 0;
         // It needs one tick for each job.
         for now in (0..600).map(|tick| Duration::from_millis(150) * tick) {
             if let Some((seq, sent)) = buffer.pop_front() {
