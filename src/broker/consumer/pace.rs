@@ -90,7 +90,8 @@ impl Pace {
         self.streak += 1;
         // A consumer with slow handlers in parallel settles late without any queueing.
         let is_unqueued = age < (shortest * 5 / 4).min(lease * 9 / 10) && self.streak >= limit;
-        if age < lease / 2 || is_unqueued {
+        // The limit doubles before the longer queue shows in the ages, so half a lease would leave no margin.
+        if age < lease / 3 || is_unqueued {
             self.streak = 0;
             self.limit = Some(limit + 1).filter(|limit| *limit < credits);
         }
@@ -101,6 +102,15 @@ impl Pace {
         if let Some(number) = self.overdue_numbers.get(&key).copied() {
             self.count(now, lease, number);
             self.slow_down(now, lease);
+        }
+    }
+
+    /// Records that a delivery with a shorter lease has left its slot, and may have timed out before.
+    pub(super) fn on_maybe_late(&mut self, now: Duration, lease: Duration, credits: usize) {
+        self.back_off(now, lease, credits);
+        if self.stale_at.is_some_and(|at| now < at + lease) {
+            self.limit = self.limit.map(|limit| (limit - 1).max(1));
+            self.streak = 0;
         }
     }
 

@@ -166,7 +166,7 @@ impl Window {
             Some(lease) if age >= lease * 9 / 10 => {
                 self.missed_lease = Some(lease);
                 self.has_timed_out = true;
-                self.pace.back_off(now, lease, self.credits);
+                self.pace.on_maybe_late(now, lease, self.credits);
             }
             lease => self.pace.on_settled(now, lease.unwrap_or(self.lease), number, age, self.credits),
         }
@@ -278,6 +278,7 @@ mod tests {
     fn a_slow_consumer_ends_up_busy_and_timely() {
         assert_eq!(run(1, Duration::from_millis(500)), (600, 0));
         assert_eq!(run(1, Duration::from_secs(5)), (60, 0));
+        assert_eq!(run(1, Duration::from_secs(12)), (25, 0));
     }
 
     #[test]
@@ -332,21 +333,25 @@ mod tests {
         assert_eq!(window.paced_limit(), Some(4));
     }
 
-    #[test]
-    fn a_consumer_whose_jobs_time_out_in_its_buffer_does_not_stall() {
+    /// Runs `workers` handlers that need one tick for each job, and jobs that time out after 1 s.
+    /// Returns the timely and the late settlements of the last 200 ticks.
+    fn run_jobs(workers: usize, tick: Duration) -> (u32, u32) {
         let timeout = Duration::from_secs(1);
         let mut window = Window::new(100, LEASE, u64::MAX);
         let mut buffer = VecDeque::new();
         let mut seq = 0;
         let mut timely = 0;
-        // It needs one tick for each job.
-        for now in (0..600).map(|tick| Duration::from_millis(150) * tick) {
-            if let Some((seq, sent)) = buffer.pop_front() {
-                if now >= sent + timeout {
+        let mut late = 0;
+        for count in 0..600 {
+            let now = tick * count;
+            for (seq, sent) in buffer.drain(..workers.min(buffer.len())) {
+                let is_late = now >= sent + timeout;
+                if is_late {
                     window.note_stale_settlement(now);
                 }
                 window.settle(now, key(seq));
-                timely += u32::from(now < sent + timeout && now >= LEASE * 2);
+                timely += u32::from(count >= 400 && !is_late);
+                late += u32::from(count >= 400 && is_late);
             }
             while window.has_slot() {
                 seq += 1;
@@ -355,8 +360,19 @@ mod tests {
                 buffer.push_back((seq, now));
             }
         }
-        // The window overshoots and halves again, so some of the last 200 jobs are still late.
-        assert!(timely >= 100, "only {timely} jobs were timely");
+        (timely, late)
+    }
+
+    #[test]
+    fn a_consumer_whose_jobs_time_out_in_its_buffer_ends_up_busy_and_timely() {
+        assert_eq!(run_jobs(1, Duration::from_millis(150)), (200, 0));
+        assert_eq!(run_jobs(4, Duration::from_millis(400)), (800, 0));
+    }
+
+    #[test]
+    fn a_window_that_has_grown_past_the_handlers_of_long_jobs_shrinks_at_once() {
+        let (timely, late) = run_jobs(20, Duration::from_millis(600));
+        assert!(timely > 3600 && late < 400, "{timely} jobs were timely and {late} late");
     }
 
     #[test]
