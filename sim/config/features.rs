@@ -44,7 +44,7 @@ impl Feature {
             Self::Transactions => 45,
             Self::Placement | Self::Splits => 50,
             // A restore takes many steps without a fault, so few succeed before the faults end.
-            Self::Backup => 75,
+            Self::Backup => 85,
             // A change needs most nodes at once, so many end only after the faults.
             Self::NodeChanges => 60,
             // Only the seeds with the generator can use it.

@@ -521,10 +521,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     ("LogCost", "the entries and the bytes of the log are in proportion to the events"),
     ("QuotaExact", "a quota or a rate refuses or delays a call only when it is used up, and then does"),
-    (
-        "ReadCost",
-        "the bytes that brokers read from the log are in proportion to the events that they deliver",
-    ),
+    ("ReadCost", "the reads of the log and their bytes are in proportion to the events that brokers deliver"),
     (
         "RecallHolds",
         "work that waits at a broker is not done long after a pause, expiry, seek, change or cancel",
@@ -548,6 +545,14 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     (
         "InspectionTrue",
         "an offline inspection of an undamaged disk finds its snapshots, archives and journal intact",
+    ),
+    (
+        "ScrubMends",
+        "after a whole pass of the scrub, an offline inspection finds no damage on a corrupted disk",
+    ),
+    (
+        "RowsLeave",
+        "every row can move to disk, unless a delivery, a window, a singleton or a shared id pins it",
     ),
     (
         "ReportsTrue",

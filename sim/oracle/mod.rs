@@ -53,7 +53,7 @@ pub use kernel::side_effects::SideEffects;
 pub use simple::{AckedSurvives, Bounded, FailStop, OnePrimary};
 pub use storage::archive_durable::ArchiveDurable;
 pub use storage::archives::Archives;
-pub(crate) use storage::inspection::check_inspection;
+pub(crate) use storage::inspection::{check_inspection, find_damage};
 pub use storage::manifests::ManifestFresh;
 pub use storage::scrub::RotRepaired;
 pub use storage::snapshots::SnapshotAtomic;

@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 use chronon_core::collections::PersistentMap;
-use chronon_core::kernel::runs::admit_all;
-use chronon_core::kernel::{ChrApplication, Executor};
-use chronon_core::types::{Entry, GroupInit, Hash, Op, Timestamp};
+use chronon_core::kernel::runs::{Tiered, Tuning, admit_all};
+use chronon_core::kernel::{ChrApplication, Executor, RunWriter};
+use chronon_core::types::{Entry, EntryHeader, GroupInit, Hash, Op, Timestamp};
 
 use super::slices::saved;
 use crate::panics::GUARD;
@@ -32,6 +32,24 @@ impl<A: ChrApplication> WithRuns<A> {
     /// Returns the payload of an entry that has changed a run.
     pub(crate) fn change(&self, op: Op) -> Option<Bytes> {
         self.changes.get(&op).cloned()
+    }
+
+    /// Moves all that it can to disk, and returns the number of rows that stay in memory.
+    pub(crate) fn count_pinned_rows(mut self, mut head: EntryHeader) -> Result<u64, String> {
+        let mut tuning = Tuning::default();
+        tuning.hot_rows_max = Some(0);
+        let mut writer = RunWriter::default();
+        for _ in 0..FREEZE_STEPS {
+            let Some(entry) = writer.step(&self.executor, &head, &|op| self.change(op), &tuning) else {
+                continue;
+            };
+            self.changes.insert(entry.op(), entry.payload().clone());
+            let applied = self.executor.apply_with_runs(&entry, &|op| self.changes.get(&op).cloned());
+            applied.map_err(|halt| halt.what)?;
+            head = entry.header().clone();
+        }
+        let tables = self.executor.application().tiered(self.executor.state()).map(Tiered::tables);
+        Ok(tables.into_iter().flatten().map(|(_, rows)| rows).sum())
     }
 
     /// Applies the entry after which the execution in memory has this state and digest.
@@ -90,3 +108,5 @@ impl<A: ChrApplication> WithRuns<A> {
 /// The least number of entries between two comparisons. Each `BYTES_AN_ENTRY` bytes of state add one.
 const COMPARED_EVERY: usize = 8;
 const BYTES_AN_ENTRY: usize = 256;
+/// Enough to freeze every lane of a few small tables, and to merge their runs.
+const FREEZE_STEPS: usize = 80;

@@ -34,6 +34,8 @@ pub(super) struct Machine<A: ChrApplication> {
     pub(super) clock: SimClock,
     /// The numbers of the corrupt flushes.
     pub(super) rotted: SortedSet<u64>,
+    /// True once a fault has corrupted anything on its disk.
+    pub(super) was_corrupted: bool,
     /// The disk image from before each reused segment was reset. A lost write leaves these old
     /// bytes in place.
     pub(super) before_reuse: SortedMap<FileId, DiskImage>,
@@ -129,6 +131,7 @@ impl<A: ChrApplication> Machine<A> {
             write_limit: config.disk_writes_max.map(WriteLimit::new),
             clock,
             rotted: SortedSet::new(),
+            was_corrupted: false,
             before_reuse: SortedMap::new(),
             due: None,
             timeouts: Vec::new(),

@@ -26,6 +26,7 @@ mod nodes;
 mod operator;
 mod readers;
 mod replan;
+mod scrubbing;
 mod settle;
 mod sinks;
 mod taping;
@@ -98,6 +99,9 @@ pub struct World<A: ChrApplication, W> {
     /// The disk operations that `LoansHold` has checked.
     loan_checks: u64,
     inspections: u64,
+    scrub_checks: u64,
+    /// The time that the run may wait for the scrub, which does not count against its healing.
+    scrubbing_ns: u64,
     agenda: Agenda<Item>,
     machines: Vec<Machine<A>>,
     net: SimNet,
@@ -295,6 +299,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             steps_now: 0,
             loan_checks: 0,
             inspections: 0,
+            scrub_checks: 0,
+            scrubbing_ns: 0,
             agenda: Agenda::default(),
             machines: Vec::new(),
             net,
@@ -432,6 +438,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.oracles.count(&mut counts);
         counts.add("LoansHold", self.loan_checks);
         counts.add("InspectionTrue", self.inspections);
+        counts.add("ScrubMends", self.scrub_checks);
         self.executions.iter().for_each(|execution| execution.count(&mut counts));
         counts.add("ConfigEqualsLog", self.memberships.iter().map(|known| known.compared).sum());
         self.brokers.iter().for_each(|brokers| brokers.count(&mut counts));

@@ -5,6 +5,7 @@
 //! 3. Each group serves one new request.
 //! 4. Any brokers deliver what they owe, and stop.
 //! 5. The replicas become equal and answer the final reads.
+//! 6. The nodes find and repair all damage on their disks.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use chronon_core::kernel::{ChrApplication, EventPlace};
 use chronon_core::node::{GroupStatus, Phase, Role};
 use chronon_core::types::{GroupInit, NodeId, Op, Quorums};
 
+use super::scrubbing::Scrubbing;
 use super::{Item, World};
 use crate::config::Asks;
 use crate::oracle::{Observed, Stall, Violation, check_inspection};
@@ -37,6 +39,10 @@ pub(super) enum Stage {
     Converging,
     /// The replicas have converged and answer the final reads. They must be equal again afterwards.
     Reading,
+    /// A disk still has damage that its node has to find.
+    Scrubbing(Scrubbing),
+    /// The repairs have ended, and the replicas must be equal again.
+    Closing,
     /// The run has ended.
     Over,
 }
@@ -92,9 +98,14 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             // An application timer may have fired during the reads, and the final checks need equal
             // replicas.
             Stage::Reading if self.readers.are_done() && self.has_converged() => {
-                self.finish();
-                return;
+                let Some(scrubbing) = self.begin_scrubbing() else { return self.finish() };
+                self.scrubbing_ns = scrubbing.deadline.since(self.now);
+                self.stage = Stage::Scrubbing(scrubbing);
             }
+            Stage::Scrubbing(scrubbing) => {
+                self.stage = self.follow_scrubbing(scrubbing).map_or(Stage::Closing, Stage::Scrubbing);
+            }
+            Stage::Closing if self.has_converged() => return self.finish(),
             Stage::Reading => self.read_again(),
             _ => {}
         }
@@ -108,6 +119,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         // another reason.
         let copied_at = self.copied.1.as_nanos().min(changed_at + self.config.heal_ns);
         let quiet_since = changed_at.max(copied_at)
+            + self.scrubbing_ns
             + self.brokers.as_ref().map_or(0, |brokers| brokers.delay_ns + brokers.copying_ns);
         if self.now.as_nanos() > quiet_since + self.config.heal_ns {
             if let Some(stalls) = self.justified_stalls() {

@@ -33,6 +33,7 @@ pub(super) struct Meter {
     written: SortedMap<NodeId, u64>,
     stored: SortedMap<NodeId, u64>,
     read: u64,
+    reads: u64,
 }
 
 /// An entry of `known-failures.toml`.
@@ -53,8 +54,16 @@ impl Meter {
             Traffic::Unrelated(bytes) => self.unrelated += 2 * bytes + ENTRY_BYTES,
             Traffic::Written(node, bytes) => *self.written.entry(node).or_default() += bytes,
             Traffic::Stored(node, bytes) => *self.stored.entry(node).or_default() += bytes,
-            Traffic::Read(bytes) => self.read += bytes,
+            Traffic::Read(bytes) => {
+                self.reads += 1;
+                self.read += bytes;
+            }
         }
+    }
+
+    /// Judges the reads of any trial, in which events have reached consumers or receivers `arrivals` times.
+    pub(super) fn judge_reads(&self, arrivals: u64, findings: &mut Findings) {
+        spend("ReadCost", "reads of the log", self.reads, READS_PER_ARRIVAL * arrivals, findings);
     }
 
     /// Judges the traffic of `events` that were published, delivered once and acknowledged.
@@ -98,6 +107,9 @@ static KNOWN_FAILURES: LazyLock<BTreeMap<String, (u64, String)>> = LazyLock::new
 const EVENT_BYTES: u64 = 400;
 /// Its publish, its timer, its claim and its acknowledgement, if none is combined with another.
 const ENTRIES_PER_EVENT: u64 = 4;
+/// A waiting event is read to learn its size, and again once it has room. Each read may take two lookups, and
+/// brokers also read events that never arrive, such as filtered ones.
+const READS_PER_ARRIVAL: u64 = 8;
 /// The padding of an entry's flush, and the mark that follows it on an idle journal.
 const ENTRY_BYTES: u64 = 2 * 4096;
 

@@ -10,7 +10,10 @@ use chronon_core::types::GroupId;
 use super::super::history::Findings;
 use super::label::Label;
 use super::line::{Aim, Lane, OpenCall};
-use super::plan::{CREDITS, Failure, Habits, ID_WINDOW_S, Intake, Outlet, RETRY_AFTER_NS, Resource, Trouble};
+use super::plan::{
+    CREDITS, Failure, HANGING_ENDPOINTS, Habits, ID_WINDOW_S, Intake, Outlet, RETRY_AFTER_NS, Resource,
+    Trouble,
+};
 use super::posts::OUTAGE_NS;
 use crate::config::CalmTrial;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
@@ -24,7 +27,7 @@ pub(super) struct Conditions {
     /// The time at which the tenants stop publishing.
     pub end: WorldTime,
     pub silence: Option<Silence>,
-    /// The time that one post of each hanging endpoint takes, if a node has one slot.
+    /// The time that one post of a hanging endpoint takes.
     pub hanging_ns: u64,
     /// The most single publishes that a broker has on their way to one group.
     pub sending_max: usize,
@@ -41,6 +44,8 @@ pub(super) struct Silence {
 #[derive(Clone)]
 pub(super) struct Isolation {
     pub conditions: Conditions,
+    /// The number of deliveries, posts and fetched records so far.
+    pub arrival_count: u64,
     topic: String,
     habits: Habits,
     ballast_lane: Lane,
@@ -80,6 +85,7 @@ impl Isolation {
     ) -> Self {
         Self {
             conditions,
+            arrival_count: 0,
             topic,
             habits,
             ballast_lane,
@@ -105,7 +111,10 @@ impl Isolation {
             return;
         }
         let (grace_ns, allowance_ns) = self.own_delay(label, lane);
-        let start = self.conditions.start.after(self.habits.receives_after_ns + grace_ns);
+        // Endpoints that have never posted take their first turns in any order.
+        let first_turns_ns =
+            if self.waits_for_slots() { (HANGING_ENDPOINTS - 1) * self.conditions.hanging_ns } else { 0 };
+        let start = self.conditions.start.after(self.habits.receives_after_ns + grace_ns + first_turns_ns);
         let mut deadline = due.max(start).after(allowance_ns + self.shared_delay_ns() + SLACK_NS);
         let silence =
             self.silence_of(lane.group).or(self.target_group.and_then(|group| self.silence_of(group)));
@@ -124,6 +133,7 @@ impl Isolation {
 
     /// Checks a delivery, a post or a fetched record.
     pub(super) fn arrived(&mut self, now: WorldTime, label: Label, findings: &mut Findings) {
+        self.arrival_count += 1;
         if !matches!(label, Label::Ballast(_)) {
             let is_first = !self.arrived.contains(&label);
             findings.check("Isolated", is_first || self.conditions.silence.is_some(), || {
@@ -357,14 +367,17 @@ impl Isolation {
     /// Returns the delay that the trial may cause to everybody.
     fn shared_delay_ns(&self) -> u64 {
         match (self.conditions.trial, self.habits.outlet) {
-            // Every endpoint has a turn before a slot comes round again.
-            (CalmTrial::HangingReceivers, Outlet::Endpoint { .. } | Outlet::Forward) => {
-                self.conditions.hanging_ns
-            }
+            // The next free slot goes to an endpoint that answers.
+            _ if self.waits_for_slots() => self.conditions.hanging_ns,
             (CalmTrial::SilentGroup, Outlet::Claims { .. } | Outlet::Fetch) => STALL_NS,
             (CalmTrial::SilentGroup, _) if self.habits.receives_after_ns > 0 => STALL_NS,
             _ => 0,
         }
+    }
+
+    fn waits_for_slots(&self) -> bool {
+        self.conditions.trial == CalmTrial::HangingReceivers
+            && matches!(self.habits.outlet, Outlet::Endpoint { .. } | Outlet::Forward)
     }
 
     /// Returns the silence that may delay or fail a call.

@@ -34,6 +34,8 @@ pub(super) struct Habits {
     pub receives_after_ns: u64,
     /// The time until its regular probes begin.
     pub probes_after_ns: u64,
+    /// The least time between two of them.
+    pub probe_pause_ns: u64,
 }
 
 /// The call by which a tenant's probes enter.
@@ -168,24 +170,17 @@ impl Plan {
             CalmTrial::Neighbours => {
                 (0..6).for_each(|_| plan.add(Trouble::draw(draw), 1, draw));
                 plan.add(Trouble::None, 1, draw);
-                plan.limits.page_bytes = 1 << 10;
+                // A fetch may take 13 pages, and must not get through a backlog at once.
+                let fetches_backlog =
+                    |habits: &Habits| habits.trouble == Trouble::Backlog && habits.outlet == Outlet::Fetch;
+                plan.limits.page_bytes =
+                    if plan.tenants.iter().any(fetches_backlog) { 1 << 7 } else { 1 << 10 };
                 plan.limits.batch_items = *draw.pick(&[3, 1024]);
                 let last_ns =
                     plan.tenants.iter().map(|habits| habits.probes_after_ns).filter(|ns| *ns < NEVER_NS);
                 plan.length_ns = last_ns.fold(plan.length_ns, |length_ns, ns| length_ns.max(ns + SECOND));
             }
-            CalmTrial::HangingReceivers => {
-                plan.add(
-                    Trouble::HangingReceivers {
-                        timeout_ns: *draw.pick(&[SECOND / 10, 2 * SECOND, 3 * SECOND]),
-                    },
-                    1,
-                    draw,
-                );
-                plan.add(Trouble::None, 3, draw);
-                plan.tenants[1].outlet = Outlet::Endpoint { breaker: 5 };
-                plan.limits.posts = draw.between(1, 2) as usize;
-            }
+            CalmTrial::HangingReceivers => plan.fill_the_slots(draw),
             CalmTrial::SilentGroup => plan.silence_a_group(draw),
             CalmTrial::SilentCatalog => {
                 plan.add(Trouble::None, 5, draw);
@@ -223,6 +218,30 @@ impl Plan {
 
     fn add(&mut self, trouble: Trouble, count: usize, draw: &mut Draw) {
         self.tenants.extend((0..count).map(|_| Habits::draw(trouble, draw)));
+    }
+
+    fn fill_the_slots(&mut self, draw: &mut Draw) {
+        let timeout_ns = *draw.pick(&[SECOND / 10, BARELY_QUICK_NS, BARELY_QUICK_NS, 2 * SECOND, 3 * SECOND]);
+        self.add(Trouble::HangingReceivers { timeout_ns }, 1, draw);
+        self.add(Trouble::None, 3, draw);
+        let outlet = Outlet::Endpoint { breaker: 5 };
+        self.tenants[1].outlet = outlet;
+        if timeout_ns == BARELY_QUICK_NS {
+            // These endpoints do not make way for others, which get one post in each round.
+            let probe_pause_ns = 6 * SECOND;
+            for habits in &mut self.tenants[1..] {
+                *habits = Habits { intake: Intake::Publish, outlet, probe_pause_ns, ..*habits };
+            }
+            self.length_ns = 4 * probe_pause_ns;
+        }
+        match draw.below(3) {
+            // An endpoint has memory for one post, and the cache holds only the last read.
+            0 => {
+                self.buffers.posts = 1 << 10;
+                self.buffers.cache = 1;
+            }
+            count => self.limits.posts = count as usize,
+        }
     }
 
     fn silence_a_group(&mut self, draw: &mut Draw) {
@@ -405,7 +424,15 @@ impl Habits {
             Trouble::Filtered | Trouble::BlockedKey(_) => 2 * SECOND,
             _ => 0,
         };
-        Self { intake, outlet, trouble, partitions, receives_after_ns, probes_after_ns }
+        Self {
+            intake,
+            outlet,
+            trouble,
+            partitions,
+            receives_after_ns,
+            probes_after_ns,
+            probe_pause_ns: SECOND / 3,
+        }
     }
 
     fn waits_in_polls(&self) -> bool {
@@ -427,6 +454,8 @@ pub(super) const SLOW_LEASE_NS: u64 = SECOND;
 pub(super) const HANGING_ENDPOINTS: u64 = 2;
 /// More events than the core looks at in one step.
 const CROWD: u64 = 4300;
+/// A timeout just below that at which an endpoint counts as slow.
+const BARELY_QUICK_NS: u64 = 1850 * MILLISECOND;
 /// Longer than any trial.
 const NEVER_NS: u64 = 1000 * SECOND;
 /// The size of a batch, which a simulated node takes as one command.

@@ -10,7 +10,7 @@ use super::super::history::Findings;
 use super::cost::Meter;
 use super::isolation::{Conditions, Silence};
 use super::line::Turn;
-use super::plan::{HANGING_ENDPOINTS, Intake, Plan, Trouble};
+use super::plan::{Intake, Plan, Trouble};
 use super::tenant::Tenant;
 use crate::config::CalmTrial;
 use crate::oracle::decode::freezes::asks_for_excerpts;
@@ -54,6 +54,10 @@ impl Round {
             self.meter = Meter::default();
         }
         let is_over = turn.now >= conditions.end && self.tenants.iter().all(|tenant| tenant.is_served(turn));
+        if is_over && conditions.silence.is_none() {
+            let arrivals = self.tenants.iter().map(Tenant::arrival_count).sum();
+            self.meter.judge_reads(arrivals, turn.findings);
+        }
         if is_over && self.plan.trial == CalmTrial::Cost {
             let (count, bytes) = Trouble::Shuffled.ballast();
             self.meter.judge(count, bytes as u64, turn.findings);
@@ -105,7 +109,7 @@ impl Round {
             end: start.after(lead_ns + self.plan.silence_ns),
         });
         let end = start.after(self.plan.length_ns + if silence.is_some() { lead_ns + 2 * SECOND } else { 0 });
-        let hanging_ns = HANGING_ENDPOINTS * self.plan.tenants[0].trouble.post_timeout_ns();
+        let hanging_ns = self.plan.tenants[0].trouble.post_timeout_ns();
         let conditions = Conditions {
             trial: self.plan.trial,
             start,

@@ -204,7 +204,9 @@ impl Generator {
                 && let Some(mut planned) = self.draw(kind, topic, moment, draw)
             {
                 // The calls before and after a change meet only at the same broker.
-                if kind.name == "Publish" && planned.draw.below(4) > 0 {
+                if kind.name == "Publish" && planned.draw.below(4) > 0
+                    || kind.name == "Fetch" && planned.draw.coin()
+                {
                     planned.machine = 0;
                 }
                 calls.push(planned);

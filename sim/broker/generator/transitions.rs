@@ -36,7 +36,8 @@ impl Transitions {
                 *call_count = CALLS_PER_CHANGE;
                 if matches!(shape, Shape::Whole { .. }) {
                     targets.extend([
-                        (topic, &["Publish"][..]),
+                        (topic, &["Fetch"][..]),
+                        (topic, &["Publish"]),
                         (topic, &["Fetch"]),
                         (topic, &["Fetch", "Claim"]),
                     ]);

@@ -131,6 +131,10 @@ pub(super) fn owed(logs: &Logs, ledger: &Ledger, findings: &mut Findings) {
             }
         }
     }
+    let decided = decided_transactions(logs).next();
+    findings.check("ConsumersProgress", decided.is_none(), || {
+        format!("expected a broker to complete each decided transaction, but {decided:?} still waits")
+    });
     let is_in_use =
         |group| topics(logs).any(|entry| logs.places(entry).iter().any(|place| place.group == group));
     for (number, transaction) in &ledger.transactions {
@@ -143,6 +147,19 @@ pub(super) fn owed(logs: &Logs, ledger: &Ledger, findings: &mut Findings) {
             )
         });
     }
+}
+
+/// Returns the transactions that the coordinator has decided, and that a broker has yet to complete in some group.
+pub(super) fn decided_transactions(logs: &Logs) -> impl Iterator<Item = u64> {
+    let decisions = match Window::present(logs).coordinator(&CoordinatorQuery::Decided).remove(0) {
+        Some(CoordinatorAnswer::Decided(decisions)) => decisions,
+        _ => None,
+    };
+    decisions
+        .into_iter()
+        .flat_map(|decisions| decisions.groups.into_values())
+        .flatten()
+        .map(|(number, _)| number)
 }
 
 /// Returns true if an interrupted restore has left the transaction open, under the hash of its id. Its timeout may

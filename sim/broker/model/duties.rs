@@ -18,7 +18,7 @@ use chronon_core::events::{
 
 use super::super::history::Findings;
 use super::call::Call;
-use super::chores::{endpoint_of, topics, waiting_notice};
+use super::chores::{decided_transactions, endpoint_of, topics, waiting_notice};
 use super::effects::period_of;
 use super::ledger::Ledger;
 use super::logs::{Logs, Place};
@@ -70,6 +70,8 @@ enum Duty {
         schedule: String,
     },
     ResolveTransaction(u64),
+    /// The coordinator has decided it, perhaps at its timeout, and so without a call.
+    CompleteTransaction(u64),
     PublishNotice {
         partition: i32,
         number: u64,
@@ -209,6 +211,7 @@ impl Duties {
         let decided = transactions
             .filter(|(_, known)| known.is_committed == Some(true) && !known.is_visible(survey.logs));
         duties.extend(decided.map(|(number, _)| Duty::ResolveTransaction(*number)));
+        duties.extend(decided_transactions(survey.logs).map(Duty::CompleteTransaction));
 
         let earlier = std::mem::take(&mut self.since);
         let excused_groups = std::mem::take(&mut self.excused_groups);
@@ -221,7 +224,8 @@ impl Duties {
             }
             let allowed_ns = match &duty {
                 Duty::PublishNotice { .. } => NOTICE_NS_MAX,
-                Duty::Grant { group, .. } if group.starts_with("endpoint:") => ENDPOINT_NS_MAX,
+                Duty::Grant { group, .. } if group.starts_with("endpoint:") => CONTROLLER_NS_MAX,
+                Duty::CompleteTransaction(_) => CONTROLLER_NS_MAX,
                 _ => DUTY_NS_MAX,
             };
             let since = earlier.get(&duty).copied().unwrap_or(now);
@@ -470,7 +474,7 @@ const DUTY_NS_MAX: u64 = 350 * MILLISECOND;
 const CALL_NS_MAX: u64 = SECOND;
 /// Longer than a controller's pause after a refusal.
 pub(super) const RECENT_NS: u64 = 2 * SECOND;
-/// A broker looks for new endpoints at least twice a second.
-const ENDPOINT_NS_MAX: u64 = DUTY_NS_MAX + SECOND / 2;
+/// A broker looks for new endpoints and decisions at least twice a second.
+const CONTROLLER_NS_MAX: u64 = DUTY_NS_MAX + SECOND / 2;
 /// Brokers poll for notices.
 const NOTICE_NS_MAX: u64 = 5 * SECOND;

@@ -8,6 +8,7 @@ use chronon_broker::api::internal::{
 use chronon_core::catalog::access::{AccessState, SavedAccess};
 use chronon_core::catalog::{Endpoint, PARTITIONS_MAX, TopicEntry};
 use chronon_core::events::{Mode, TopicConfig};
+use chronon_core::model::Retention;
 use chronon_core::types::Nanos;
 
 use super::super::history::Findings;
@@ -65,7 +66,9 @@ impl Change<'_> {
                 let is_stored = |(key, value): &(String, Option<String>)| {
                     entry.layout.settings.get(key) == value.as_ref() || is_batch
                 };
-                has_count(call.partitions.unwrap_or(0)) && call.settings.iter().all(is_stored)
+                // Otherwise native consumers would remove records that Kafka's have yet to read.
+                let is_log = config.retention() == Retention::Log || is_batch;
+                has_count(call.partitions.unwrap_or(0)) && call.settings.iter().all(is_stored) && is_log
             }
             Request::Restore(call) => call.records.iter().any(|record| {
                 matches!(record, BackupRecord::Topic { topic, dedicated: dedicated @ Some(_), .. }

@@ -23,7 +23,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use chronon_core::collections::sorted::{Order as _, SortedSet};
-use chronon_core::engine::{BLOCK_BYTES, DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId};
+use chronon_core::engine::{BLOCK_BYTES, DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId, ReadFile};
 use chronon_core::types::Blob;
 pub use chronon_testbed::env::disk::DiskModel;
 use chronon_testbed::env::disk::{CachedWrite, Device};
@@ -332,6 +332,17 @@ impl SimDisk {
             keeps.iter().any(|(other, bytes)| *other == file && bytes.contains(&at))
         };
         self.unreadable.retain(|(file, block)| kept(*file, *block));
+    }
+
+    /// Reads the durable part of a whole file, with zeros for its unreadable blocks.
+    pub(crate) fn read_offline(&self, file: FileId) -> Option<ReadFile> {
+        let mut bytes = Vec::from(self.durable.read(file, 0, self.durable.length(file)? as usize)?);
+        let blocks = self.unreadable.iter().filter(|(other, _)| *other == file);
+        let unreadable: Vec<usize> = blocks.map(|(_, block)| *block as usize * BLOCK_BYTES).collect();
+        for offset in &unreadable {
+            bytes.iter_mut().skip(*offset).take(BLOCK_BYTES).for_each(|byte| *byte = 0);
+        }
+        Some(ReadFile { bytes: bytes.into(), unreadable })
     }
 
     /// Returns true if any block is unreadable.

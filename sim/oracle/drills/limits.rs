@@ -27,6 +27,14 @@ struct Limit {
     call: fn(u32) -> Request,
 }
 
+/// A limit on the objects of one topic, which is named after them.
+struct Count {
+    topic: &'static str,
+    max: u32,
+    /// Returns the call that adds one to a topic, with a name.
+    call: fn(String, String) -> Request,
+}
+
 pub(super) fn run(seed: u64) -> Result<(), String> {
     let mut site = Site::start(seed, &[1])?;
     site.create_topic(TOPIC, 1)?;
@@ -49,6 +57,15 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
                 let verdict =
                     result.map_or_else(|refusal| format!("refused: {refusal}"), |_| "accepted".to_owned());
                 mistakes.push(format!("{} of {value} is {verdict}", limit.subject));
+            }
+        }
+    }
+    for count in COUNTS {
+        site.create_topic(count.topic, 1)?;
+        for number in 1..=count.max + 1 {
+            let result = site.decided_request(&(count.call)(count.topic.to_owned(), format!("n{number}")))?;
+            if result.is_ok() != (number <= count.max) {
+                mistakes.push(format!("number {number} of a topic's {} gets {result:?}", count.topic));
             }
         }
     }
@@ -78,6 +95,19 @@ impl Limit {
         probes
     }
 }
+
+const COUNTS: &[Count] = &[
+    Count {
+        topic: "endpoints",
+        max: 16,
+        call: |topic, name| SetEndpoint { topic, name, ..endpoint() }.into(),
+    },
+    Count {
+        topic: "groups",
+        max: 256,
+        call: |topic, group| CreateGroup { topic, group, options: group_options() }.into(),
+    },
+];
 
 const NAMES: &[Limit] = &[
     Limit::between("a topic's name", 1, 255, |bytes| creation(&text(bytes), 1).into()),

@@ -181,6 +181,7 @@ impl Topic {
             self.records.insert(offset, known);
             return;
         };
+        self.shared_count += u64::from(shares_name || self.unsure.contains(&name));
         if shares_name {
             self.names.remove(&name);
             self.unsure.insert(name);

@@ -123,6 +123,7 @@ pub(crate) struct Compared {
     pub notices: u64,
     pub outcomes: u64,
     pub snapshots: u64,
+    pub freezes: u64,
     fates: SortedMap<EventFate, u64>,
 }
 

@@ -39,6 +39,8 @@ pub(super) struct Topic {
     /// Message ids published with `allow_duplicate`. The model does not track which event owns such
     /// an id.
     pub(super) unsure: SortedSet<EventName>,
+    /// The number of events that were accepted with such an id.
+    pub(super) shared_count: u64,
     /// Offsets by ready sequence position. `seqs` is the inverse.
     pub(super) ready: SortedMap<u64, u64>,
     pub(super) seqs: SortedMap<u64, u64>,

@@ -1,10 +1,13 @@
-//! Checks what `chronon inspect` would tell about a disk that no fault has damaged (`InspectionTrue`).
+//! Checks what `chronon inspect` would tell about a disk that no fault has damaged (`InspectionTrue`), and finds the
+//! damage on other disks.
 
-use chronon_core::engine::{self, FileId, InspectedChunk, Inspection, ReadFile};
+use chronon_core::engine::{
+    self, Damage, FileId, Finding, InspectedChunk, Inspection, ReadFile, RecoveredEntry,
+};
 use chronon_core::node::{GroupStatus, NodeStatus};
 use chronon_core::types::{NodeId, Op};
 
-use crate::env::disk::DiskImage;
+use crate::env::disk::{DiskImage, SimDisk};
 use crate::oracle::Violation;
 
 /// Inspects the durable part of a running node's disk, which may be ahead of its status.
@@ -16,6 +19,45 @@ pub(crate) fn check_inspection(node: NodeId, disk: &DiskImage, status: &NodeStat
     let checked = engine::inspect(read).and_then(|inspection| check_node(node, &inspection, status));
     let what = format!("expected an inspection to show an intact disk, but {}", checked.err()?);
     Some(Violation::new("InspectionTrue", what).at(node))
+}
+
+/// Describes the first damage to the data that a disk's manifest lists.
+pub(crate) fn find_damage(disk: &SimDisk) -> Option<String> {
+    let inspection = match engine::inspect(|file| disk.read_offline(file)) {
+        Ok(inspection) => inspection,
+        Err(cause) => return Some(cause),
+    };
+    let Inspection { damaged_copies, snapshots, chunks, .. } = &inspection;
+    let copy = damaged_copies.first().map(|offset| format!("the manifest's copy at offset {offset}"));
+    let snapshot = snapshots.iter().find(|snapshot| !snapshot.is_whole).map(|found| format!("{found:?}"));
+    let chunk = chunks.iter().find(|chunk| chunk.holds.is_none()).map(|found| format!("{found:?}"));
+    let part = copy.or(snapshot).or(chunk).or_else(|| find_journal_damage(&inspection))?;
+    Some(format!("an inspection still finds damage in {part}"))
+}
+
+/// A corrupt flush stays until its segment is sealed, but every entry that a boot needs must have an intact copy.
+fn find_journal_damage(inspection: &Inspection) -> Option<String> {
+    // The manifest also lists the spare segments, which follow the open one.
+    let newest = inspection.flushes.last()?;
+    let open = inspection
+        .segments
+        .iter()
+        .rfind(|segment| segment.slot == newest.slot && segment.from <= newest.offset)?;
+    let is_sealed = |finding: &&Finding| finding.slot != open.slot || finding.offset < open.from;
+    let mut corrupt = inspection.findings.iter().filter(|finding| finding.damage != Damage::Torn);
+    if let Some(finding) = corrupt.find(is_sealed) {
+        return Some(format!("a sealed segment: {finding:?}"));
+    }
+    let logs = match &inspection.logs {
+        Ok(logs) => logs,
+        Err(cause) => return Some(format!("the journal: {cause}")),
+    };
+    logs.iter().find_map(|(group, log)| {
+        let snapshot = inspection.snapshots.iter().find(|snapshot| snapshot.group == *group);
+        let mut needed = log.entries.range(snapshot.map_or(Op::GENESIS, |snapshot| snapshot.op).next()..);
+        let (op, _) = needed.find(|(_, (_, entry))| matches!(entry, RecoveredEntry::Faulty(_)))?;
+        Some(format!("op {op} of group {group}"))
+    })
 }
 
 fn check_node(node: NodeId, inspection: &Inspection, status: &NodeStatus) -> Result<(), String> {

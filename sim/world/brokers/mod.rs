@@ -362,6 +362,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                         .into_iter()
                         .for_each(|(invariant, count)| counts.add(invariant, count));
                     counts.add("SnapshotRestores", compared.snapshots);
+                    counts.add("RowsLeave", compared.freezes);
                     counts.add(coordinator::INVARIANT, count);
                 }
                 Err(violation) => return self.oracles.report(violation),

@@ -298,6 +298,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         let Target { name, file, offset, data, .. } = target;
         let machine = self.machine_mut(node);
+        machine.was_corrupted = true;
         let number = match *name {
             TargetName::Flush(number) => {
                 machine.rotted.insert(number);

@@ -145,6 +145,10 @@ impl Tenant {
             && turn.line.find(self.index, is_awaited).is_none()
     }
 
+    pub(super) fn arrival_count(&self) -> u64 {
+        self.oracle.as_ref().map_or(0, |oracle| oracle.arrival_count)
+    }
+
     pub(super) fn tick(&mut self, turn: &mut Turn<'_>) {
         let Some(oracle) = &mut self.oracle else { return self.prepare(turn) };
         oracle.check_events(turn.now, turn.findings);

@@ -108,7 +108,8 @@ impl Tenant {
         } else {
             // More probes must come during a rest than one round of posts takes.
             let is_resting = self.habits.trouble == Trouble::BadEvents(Failure::RetryAfter);
-            let pause_ns = if is_resting { SECOND / 3 } else { turn.draw.between(SECOND / 3, SECOND) };
+            let pause_ns =
+                self.habits.probe_pause_ns + if is_resting { 0 } else { turn.draw.below(2 * SECOND / 3) };
             self.agenda.insert(Act::Probe, turn.now.after(pause_ns));
             Aim::Send { label, lane, delay_ms }
         };

@@ -172,6 +172,7 @@ fn apply(run: &mut Run, line: &Line, audits: bool) -> Result<Vec<Outcome>, Viola
     run.judge(&entry)
         .and_then(|()| run.compare_answers())
         .and_then(|()| if audits { run.audit().and_then(|()| run.check_snapshot()) } else { Ok(()) })
+        .and_then(|()| run.check_rows_leave())
         .map_err(Broken::violation)?;
     Ok(outcomes)
 }

@@ -97,6 +97,28 @@ impl Run {
         Ok(())
     }
 
+    /// Checks that only rows which the manual calls pinned cannot move to disk, after some entries.
+    pub(super) fn check_rows_leave(&mut self) -> Result<(), Broken> {
+        let is_due = self.scripted.head().op().get().is_multiple_of(FREEZE_EVERY);
+        let Some(tiering) = self.tiering.as_ref().filter(|_| is_due) else { return Ok(()) };
+        self.compared.freezes += 1;
+        let mut pinned_max = 0;
+        for (name, topic) in self.ledger.model.topics.iter() {
+            let EventsView::Partition(view) = self.ask(EventsQuery::Partition { topic: name.clone() }) else {
+                continue;
+            };
+            let floor = view.groups.iter().map(|group| group.floor).min().unwrap_or(view.next_seq);
+            let waiting: u64 = view.groups.iter().map(|group| group.dead + group.resting + group.open).sum();
+            let wanted =
+                if topic.config.retain_bytes.is_some() { view.kept } else { view.next_seq - floor + waiting };
+            let singletons = topic.jobs.options.values().filter(|job| !job.singleton.is_empty()).count();
+            let ready = view.kept.min(wanted + singletons as u64);
+            // An expired event has a second row for its id.
+            pinned_max += ready + ready.min(topic.expires.len() as u64) + topic.shared_count;
+        }
+        tiering.check_rows_leave(self.scripted.head(), pinned_max)
+    }
+
     /// Executes an entry without showing it to the oracle.
     pub(in super::super) fn execute(&mut self, line: &Line) -> (Entry, Vec<Outcome>) {
         if line.orders.is_empty() || self.scripted.is_past(line.at_ns) {
@@ -162,3 +184,6 @@ impl Order {
         }
     }
 }
+
+/// The ops between two checks of the pinned rows.
+const FREEZE_EVERY: u64 = 32;

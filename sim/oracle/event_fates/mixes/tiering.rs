@@ -58,6 +58,20 @@ impl Tiering {
         followed.map_err(|what| Broken::new("ApplyPure", what))
     }
 
+    /// Checks that a copy without any share of memory keeps at most `pinned_max` rows there.
+    pub(super) fn check_rows_leave(&self, head: &EntryHeader, pinned_max: u64) -> Result<(), Broken> {
+        let counted = self.twin.clone().count_pinned_rows(head.clone());
+        let count = counted.map_err(|what| Broken::new("RowsLeave", what))?;
+        if count <= pinned_max {
+            return Ok(());
+        }
+        let what = format!(
+            "expected at most {pinned_max} pinned rows after op {}, but {count} stay in memory",
+            head.op()
+        );
+        Err(Broken::new("RowsLeave", what))
+    }
+
     /// Asks both executions one query about a partition.
     pub(super) fn compare_answers(
         &mut self,

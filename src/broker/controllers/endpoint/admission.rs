@@ -190,8 +190,8 @@ impl Endpoints {
         let grant = waiting.delivery.grant;
         // An idle endpoint reads its next event while it waits for room, or it would lose its turn to the read.
         let reads_ahead = waiting.bytes.is_none() && served.load.count == 0;
-        // An event that is known not to fit is not read again. Two waiting lanes would otherwise evict
-        // each other's entries from a full cache without end.
+        // An event that is known not to fit is not read again. Waiting lanes would otherwise evict
+        // each other's entries from a full cache.
         if !self.has_room(shared, &served.key, served.load, waiting.bytes.unwrap_or_default()) && !reads_ahead
         {
             return Start::Full;
