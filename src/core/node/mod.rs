@@ -247,7 +247,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                     self.pacer.note_write();
                 }
             }
-            NodeInput::Disk(done) => self.on_disk(done, effects),
+            NodeInput::Disk(done) => {
+                self.on_disk(done, effects);
+                self.hurry_snapshots();
+            }
             NodeInput::Client { route, request } => self.on_request(route, request, effects),
             NodeInput::Query { route, query } => match RepairRequest::from_query(&query) {
                 Some(request) => self.on_repair_request(route, query.number, request, effects),

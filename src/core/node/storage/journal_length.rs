@@ -70,10 +70,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             for id in pins.promises {
                 self.with_group(id, effects, |group, ctx| group.replica.rewrite_hard_state(ctx));
             }
-            let here = pins.snapshots.into_iter().filter(|group| self.group(*group).is_some());
-            if let Some(id) = here.min_by_key(|group| self.engine.saved(*group)) {
-                self.save_snapshot(id);
-            }
+            self.save_oldest_snapshot(pins.snapshots);
         }
         for id in follows {
             self.marks.hit(Mark::SnapshotFollows);
@@ -83,6 +80,27 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             self.save_snapshot(id);
         }
         self.emit_disk_ops(effects);
+    }
+
+    /// Starts the next snapshot without waiting for a heartbeat, if a group refuses commands until the journal is shorter.
+    /// Every group with entries in the oldest segment needs one first.
+    pub(in crate::node) fn hurry_snapshots(&mut self) {
+        let Lifecycle::Running(running) = &self.lifecycle else { return };
+        let is_urgent = self.engine.is_too_long()
+            && !self.engine.is_full()
+            && running.writing.is_none()
+            && self.engine.can_save_snapshot()
+            && running.groups.iter().any(|group| group.keeps_too_much);
+        if is_urgent && let Some(pins) = self.engine.pins() {
+            self.save_oldest_snapshot(pins.snapshots);
+        }
+    }
+
+    fn save_oldest_snapshot(&mut self, groups: impl IntoIterator<Item = GroupId>) {
+        let here = groups.into_iter().filter(|group| self.group(*group).is_some());
+        if let Some(id) = here.min_by_key(|group| self.engine.saved(*group)) {
+            self.save_snapshot(id);
+        }
     }
 
     /// Delays the next flush if the journal grows faster than snapshots and chunks release it. The rate is that
@@ -99,7 +117,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    /// Ends the delay once the snapshot or chunk is written. The next snapshot starts only at a heartbeat.
+    /// Ends the delay once the snapshot or chunk is written. The next snapshot may start only at a heartbeat.
     pub(in crate::node) fn release_idle_brake(&mut self) {
         let now = self.now.monotonic;
         if self.pacer.is_braking(now) && !self.is_releasing_journal() {
