@@ -216,6 +216,8 @@ pub(super) fn conflicts(request: &Request, window: Window<'_>) -> bool {
                         || entry.layout.original_count(entry.topic.partitions) != call.partitions
                 })
         }
+        R::SplitTopic(call) if is_being_restored(window, &call.topic) => true,
+        R::GrowLog(call) if is_being_restored(window, &call.topic) => true,
         R::SplitTopic(call) => {
             let versions = window.versions(&call.topic).into_iter().flatten();
             // A split that has begun counts.
@@ -342,6 +344,10 @@ pub(super) fn conflicts(request: &Request, window: Window<'_>) -> bool {
         | R::DescribePlacement(_) => true,
         _ => plain_form(request).is_some_and(|plain| conflicts(&plain, window)),
     }
+}
+
+fn is_being_restored(window: Window<'_>, topic: &str) -> bool {
+    window.versions(topic).into_iter().flatten().any(|entry| entry.restore.is_some())
 }
 
 /// Returns true if `restore` is a restore, and `request` may change or fill its topic.

@@ -192,7 +192,7 @@ fn split(
         moves_keys,
         from: resume::count_split(progress, topic),
     };
-    match operations::split::split(cx, &call).catch()? {
+    match operations::split::split_restored(cx, &call).catch()? {
         Ok(_) => {}
         Err(Refused::Invalid(_)) => note_fewer_partitions(progress, topic),
         Err(error) => return Err(error.into()),
@@ -204,11 +204,20 @@ fn split(
 fn restore_group(cx: &mut Context<'_>, progress: &mut RestoreProgress, call: &CreateGroup) -> Step<()> {
     let CreateGroup { topic, group, .. } = call;
     let Err(error) = groups::create(cx, call).catch()? else { return Ok(()) };
-    if !matches!(error, Refused::Invalid(_)) || !progress.resumed.contains_key(topic) {
+    if !matches!(error, Refused::Invalid(_)) {
         return Err(error.into());
     }
     let known = topics::existing(cx, topic)?;
     match groups::everywhere(cx, &known, group).catch()? {
+        // Another mode or filter changes what the group delivers, so the operator decides.
+        Ok(_) if !progress.resumed.contains_key(topic) => {
+            return Err(Refused::invalid(format!(
+                "a client has created consumer group {group} of topic {topic} during the restore, with other options \
+                 than the backup's; stop its consumers, delete the group and run the restore again, or run it again \
+                 at once to keep the client's options"
+            ))
+            .into());
+        }
         Ok(_) => progress
             .notices
             .add(&format!("consumer group {group} of topic {topic} keeps its options in this cluster")),

@@ -14,17 +14,34 @@ use crate::task::{Catch, Context, Step};
 use crate::topics;
 use crate::units::u32_of;
 
-/// Splits for an administrator.
-pub(crate) fn split(cx: &mut Context<'_>, request: &SplitTopic) -> Step<TopicSplit> {
-    split_as(cx, &Viewer::default(), request)
+#[derive(Clone, Copy, Eq, PartialEq)]
+enum Caller {
+    Client,
+    Restore,
+}
+
+/// Repeats a split that a backup records.
+pub(crate) fn split_restored(cx: &mut Context<'_>, request: &SplitTopic) -> Step<TopicSplit> {
+    split(cx, &Viewer::default(), request, Caller::Restore)
 }
 
 pub(crate) fn split_as(cx: &mut Context<'_>, viewer: &Viewer, request: &SplitTopic) -> Step<TopicSplit> {
+    split(cx, viewer, request, Caller::Client)
+}
+
+fn split(cx: &mut Context<'_>, viewer: &Viewer, request: &SplitTopic, caller: Caller) -> Step<TopicSplit> {
     let SplitTopic { topic: name, partition_ids, moves_keys, from } = request;
     let known = cx.scope(|cx| {
         let known = topics::existing(cx, name)?;
         topics::finish_split(cx, &known)
     })?;
+    // A restore returns each event and id to its partition by position, which must still own the same keys.
+    if known.restore.is_some() && caller == Caller::Client {
+        return Err(Refused::invalid(format!(
+            "topic {name} cannot be split until its restore has ended; if that was interrupted, run it again"
+        ))
+        .into());
+    }
     let (number, actual) = (known.topic.number, known.topic.partitions);
     let from = from.unwrap_or(actual);
     if !(1..=actual).contains(&from) {

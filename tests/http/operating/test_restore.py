@@ -7,7 +7,7 @@ import ed25519
 import kafka_requests
 import test_issuers
 from api_client import Client
-from nodes import Node
+from nodes import Node, until
 
 from operating import grpc_calls
 
@@ -209,6 +209,35 @@ class Restore(test_issuers.CommandTest):
         self.assertIn("group g of topic u keeps its options", warning)
         self.assertTrue(step(self.target, "Commit", "x"))
         self.assertEqual(api.get("/v1/topics/u")["counters"]["due_total"], 2)
+
+    def test_a_group_that_a_client_creates_first_stops_the_restore_until_it_is_deleted(self) -> None:
+        self.source.api.post("/v1/topics/t/events", {"id": "kept"}, 201)
+        self.source.api.put("/v1/topics/t/groups/g", {"lease": "77s"}, 204)
+        file = download(self.source.api)
+        first, *others = messages_of(file)
+        api = self.target.api
+        with grpc_calls.stream(self.target, "none", "ext.v1.ClusterService/Restore") as restore:
+            restore.send(first)
+            until(lambda: api.get("/v1/topics")["topics"])
+            api.put("/v1/topics/t/groups/g", {}, 204)
+            restore.send(*others)
+            self.assertIsNone(restore.answer())
+
+        self.assertEqual(api.get("/v1/topics/t")["counters"]["due_total"], 0)
+        api.delete("/v1/topics/t/groups/g")
+        self.assertEqual(api.post("/v1/restore", file), {"topics": 1, "events": 1, "expired": 0, "ids": 0})
+        api.put("/v1/topics/t/groups/g", {"lease": "77s"}, 204)
+
+    def test_a_topic_cannot_be_split_until_its_restore_has_ended(self) -> None:
+        self.source.api.post("/v1/topics/t/events", {"id": "kept"}, 201)
+        file = download(self.source.api)
+        self.interrupt(file)
+
+        api = self.target.api
+        self.assertIn("until its restore has ended", api.post("/v1/topics/t/split", {}, 400)["detail"])
+        api.post("/v1/restore", file)
+        api.post("/v1/topics/t/split", {})
+        self.assertEqual(len(api.get("/v1/topics/t/layout")["partitions"]), 2)
 
     def test_a_protected_cluster_warns_of_the_old_credentials(self) -> None:
         file = download(protect(self.source))

@@ -91,6 +91,9 @@ impl Judge<'_> {
 
     pub(super) fn split_topic(&mut self, call: &SplitTopic, split: &TopicSplit) {
         self.known_topic(&split.topic);
+        let mut versions = self.window.versions(&call.topic).into_iter().flatten();
+        let was_unmarked = versions.any(|entry| entry.restore.is_none());
+        self.expect(was_unmarked, || "a refusal, because the topic is being restored".to_owned());
         let position = |id: &i32| id.unsigned_abs() % PARTITIONS_MAX;
         let is_done = |(parent, child): &(i32, i32)| {
             split.topic.layout.splits.iter().any(|done| {
