@@ -20,7 +20,7 @@ use crate::topics;
 pub(super) fn upgrade_group(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
     cx.repeat((), |cx, ()| {
         cx.sleep(cx.config().timeouts.reconcile)?;
-        if local_schema(cx, group)?.is_some_and(is_newest) {
+        if topics::local_schema(cx, group)?.is_some_and(is_newest) {
             return Ok(Next::Done);
         }
         if cx.leads(group)? {
@@ -35,7 +35,7 @@ pub(super) fn upgrade_catalog(cx: &mut Context<'_>) -> Step<()> {
     let catalog = cx.placement().catalog;
     cx.repeat((), |cx, ()| {
         cx.sleep(cx.config().timeouts.reconcile)?;
-        if cx.attempt("read the catalog's schema", catalog_schema)?.flatten().is_some_and(is_newest) {
+        if cx.attempt("read the catalog's schema", topics::catalog_schema)?.flatten().is_some_and(is_newest) {
             return Ok(Next::Done);
         }
         if cx.leads(catalog)? {
@@ -49,10 +49,7 @@ pub(super) fn upgrade_catalog(cx: &mut Context<'_>) -> Step<()> {
         }
         Ok(Next::Again)
     })?;
-    cx.once(|shared| {
-        shared.placed.has_newest_schema = true;
-        shared.tagged_groups.insert(catalog);
-    })
+    topics::note_newest_catalog(cx)
 }
 
 /// Learns the forms of the groups that this broker sends commands to. The node's status shows only
@@ -74,27 +71,6 @@ pub(super) fn follow_forms(cx: &mut Context<'_>) -> Step<()> {
 
 fn is_newest(schema: Schema) -> bool {
     schema.has(Feature::NEWEST)
-}
-
-fn local_schema(cx: &mut Context<'_>, group: GroupId) -> Step<Option<Schema>> {
-    cx.once(|shared| shared.status.group(group).map(|report| Schema(report.schema)))
-}
-
-fn catalog_schema(cx: &mut Context<'_>) -> Step<Option<Schema>> {
-    let catalog = cx.placement().catalog;
-    let local = local_schema(cx, catalog)?;
-    if local.is_some() || !cx.once(|shared| shared.is_placed())? {
-        return Ok(local);
-    }
-    let holder = cx.once(|shared| shared.router.reader(catalog))?;
-    match cx.ask(holder, NodeRequest::Status)? {
-        NodeReply::Status(status) => Ok(status
-            .groups
-            .iter()
-            .find(|report| report.group == catalog.get())
-            .map(|report| Schema(report.schema))),
-        other => Err(Refused::unexpected(&other).into()),
-    }
 }
 
 /// Fails unless each node answers a query that came with schema 3. Heartbeats cannot

@@ -17,6 +17,7 @@ use chronon_core::node::{AdminOp, AdminRequest, Answer, Freshness};
 use chronon_core::types::GroupId;
 
 use crate::api::internal::Refused;
+use crate::io::{NodeReply, NodeRequest};
 use crate::report::Report;
 use crate::task::{Context, Next, Patience, Step};
 
@@ -114,6 +115,36 @@ pub(crate) fn request_schema(
     Ok(answer)
 }
 
+/// Returns the schema of this node's replica of a group, if it has one.
+pub(crate) fn local_schema(cx: &mut Context<'_>, group: GroupId) -> Step<Option<Schema>> {
+    cx.once(|shared| shared.status.group(group).map(|report| Schema(report.schema)))
+}
+
+/// Returns the schema that some replica of the catalog shows.
+pub(crate) fn catalog_schema(cx: &mut Context<'_>) -> Step<Option<Schema>> {
+    let catalog = cx.placement().catalog;
+    let local = local_schema(cx, catalog)?;
+    if local.is_some() || !cx.once(|shared| shared.is_placed())? {
+        return Ok(local);
+    }
+    let holder = cx.once(|shared| shared.router.reader(catalog))?;
+    match cx.ask(holder, NodeRequest::Status)? {
+        NodeReply::Status(status) => Ok(status
+            .groups
+            .iter()
+            .find(|report| report.group == catalog.get())
+            .map(|report| Schema(report.schema))),
+        other => Err(Refused::unexpected(&other).into()),
+    }
+}
+
+pub(crate) fn note_newest_catalog(cx: &mut Context<'_>) -> Step<()> {
+    cx.once(|shared| {
+        shared.placed.has_newest_schema = true;
+        shared.tagged_groups.insert(shared.placement.catalog);
+    })
+}
+
 /// Returns a lower bound on a group's schema. A replica tells only whether it has [`Feature::Fates`].
 pub(super) fn least_schema(cx: &mut Context<'_>, group: GroupId, freshness: Freshness) -> Step<Schema> {
     if !cx.once(|shared| shared.tracking_fates.contains(&group))? {
@@ -149,6 +180,12 @@ pub(crate) fn form_for<'a>(
 pub(crate) fn require_jobs(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
     if ask_form(cx, group, Freshness::Linearizable)? == Form::Tagged {
         return Ok(());
+    }
+    // A broker that has just started has not learned of the upgrade yet, and would ask for the older schema.
+    if cx.once(|shared| shared.is_placed() && !shared.placed.has_newest_schema)?
+        && catalog_schema(cx)?.is_some_and(|schema| schema.has(Feature::NEWEST))
+    {
+        note_newest_catalog(cx)?;
     }
     // The controller of a new group may not have activated the schema yet.
     let answer = request_activation(cx, group)?;
