@@ -159,23 +159,31 @@ pub(crate) fn reserve_for_schedule(
 
 /// Prepares the partition in which a restored schedule will run. The backup may have met it amid a move, with
 /// its occurrences in another one.
+///
+/// Returns the time up to which it has copied no ids. A reset of the time may take the plan back behind that.
 pub(crate) fn gather_occurrences(
     cx: &mut Context<'_>,
     home: &Partition,
     series: Series<'_>,
     template: &EventData,
     after_ms: Option<i64>,
-) -> Step<()> {
+) -> Step<Option<i64>> {
     let away = target_of(cx, home, series.name, template)?;
     let target = away.as_ref().unwrap_or(home);
     let mut sources = cx.placement().partitions(&home.topic);
     sources.retain(|partition| partition.id != target.id);
     // A node of version 0.1.0 cannot answer the question.
-    if !sources.is_empty() && decide_schema(cx, target.group)? {
-        IdCopy { series, sources: &sources, target, after_ms, stopped_ms: i64::MIN, left_ms: None }
-            .run(cx, &|_| Ok(true))?;
+    if sources.is_empty() || !decide_schema(cx, target.group)? {
+        return Ok(None);
     }
-    Ok(())
+    IdCopy { series, sources: &sources, target, after_ms, stopped_ms: i64::MIN, left_ms: None }
+        .run(cx, &|_| Ok(true))?;
+    // An older schema can neither store that time nor reset its own.
+    if ask_form(cx, home.group, Freshness::Linearizable)? == Form::Folded {
+        return Ok(None);
+    }
+    let now_ms = log_time_ms(cx, target)?;
+    Ok(Some(after_ms.unwrap_or(now_ms).min(now_ms)))
 }
 
 /// Prepares a schedule for an edit that gives it other instants. Some may have fired in an earlier partition

@@ -66,8 +66,8 @@ pub struct OptionalFields {
     pub origin: Option<EventOrigin>,
     /// The role of the record of a schedule whose template this is. Occurrences and backups have none.
     pub schedule_role: Option<ScheduleRole>,
-    /// The latest log time at which the schedule whose template this is has left a partition. Occurrences and
-    /// backups have none.
+    /// The latest log time at which the schedule whose template this is has left a partition, or from which
+    /// a restore continues it. Occurrences and backups have none.
     pub schedule_left_ms: Option<i64>,
     /// The identity whose quotas pay for the schedule whose template this is. Occurrences have none.
     pub schedule_owner: Option<String>,

@@ -24,14 +24,22 @@ pub(crate) enum Declared {
     Overtaken,
 }
 
-/// Stores the schedule that `wanted` derives from the current one. With `after_ms`, the schedule
-/// catches up with the occurrences since that time.
+/// The past of a restored schedule. Any other has none.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Past {
+    /// The schedule catches up with the occurrences since this time.
+    pub after_ms: Option<i64>,
+    /// The time up to which another partition may be the only one that knows an occurrence.
+    pub left_ms: Option<i64>,
+}
+
+/// Stores the schedule that `wanted` derives from the current one.
 pub(super) fn declare(
     cx: &mut Context<'_>,
     viewer: &Viewer,
     topic: &str,
     name: &str,
-    after_ms: Option<i64>,
+    past: Past,
     wanted: impl Fn(&mut Context<'_>, Option<&Definition>) -> Step<(SetSchedule, Rule)>,
 ) -> Step<(Schedule, Declared)> {
     let known = topics::get(cx, topic)?;
@@ -46,7 +54,7 @@ pub(super) fn declare(
             record.as_ref().map(|record| Definition::read(cx, partition.group, &record.view)).transpose()?;
         let (request, rule) = wanted(cx, before.as_deref())?;
         *outcome =
-            Edit { viewer, partition, before, record: record.as_ref(), request, rule }.store(cx, after_ms)?;
+            Edit { viewer, partition, before, record: record.as_ref(), request, rule }.store(cx, past)?;
         Ok(Next::again_if(*outcome == Declared::Overtaken))
     })?;
     let record = settled(cx, topic, name)?;
@@ -63,7 +71,7 @@ struct Edit<'a> {
 }
 
 impl Edit<'_> {
-    fn store(&self, cx: &mut Context<'_>, after_ms: Option<i64>) -> Step<Declared> {
+    fn store(&self, cx: &mut Context<'_>, past: Past) -> Step<Declared> {
         let Some(mut event) = self.template(cx)? else { return Ok(Declared::Stored) };
         if let Some((name, _)) = self.viewer.tenant() {
             // The folded form drops the owner, so neither a group that is new nor a stale answer may choose it.
@@ -73,7 +81,7 @@ impl Edit<'_> {
         }
         topics::reserve_for_schedule(cx, self.partition, &self.request.name, &self.rule, &event)?;
         cx.scope(|cx| self.gather_ids(cx, &event))?;
-        if let Some(left_ms) = self.record.and_then(|record| record.left_ms) {
+        if let Some(left_ms) = self.record.and_then(|record| record.left_ms).max(past.left_ms) {
             // The folded form would drop the field.
             topics::require_tagged(cx, self.partition)?;
             event.fields_mut().schedule_left_ms = Some(left_ms);
@@ -87,7 +95,7 @@ impl Edit<'_> {
             rule: self.rule.clone(),
             event: packer.pack(event),
             revision: None,
-            after_ms,
+            after_ms: past.after_ms,
             kept: Vec::new(),
             transfer: None,
         };

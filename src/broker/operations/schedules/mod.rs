@@ -23,7 +23,7 @@ use crate::topics::Outage;
 use crate::topics::{self, Definition, ScheduleRecord};
 use crate::units::{u32_of, usize_of};
 pub(crate) use declare::Declared;
-use declare::declare;
+use declare::{Past, declare};
 use stored::{await_planner, describe, existing, settled, unknown};
 
 pub(crate) fn set(cx: &mut Context<'_>, viewer: &Viewer, request: &SetSchedule) -> Step<Schedule> {
@@ -39,14 +39,16 @@ pub(super) fn set_in_any_topic(
     request: &SetSchedule,
 ) -> Step<Schedule> {
     let rule = check(cx, request)?;
-    Ok(declare(cx, viewer, &request.topic, &request.name, None, |_, _| Ok((request.clone(), rule.clone())))?
-        .0)
+    Ok(declare(cx, viewer, &request.topic, &request.name, Past::default(), |_, _| {
+        Ok((request.clone(), rule.clone()))
+    })?
+    .0)
 }
 
 pub(crate) fn update(cx: &mut Context<'_>, viewer: &Viewer, change: &UpdateSchedule) -> Step<Schedule> {
     let UpdateSchedule { topic, name, .. } = change;
     topics::existing(cx, topic)?.check_holds_no_webhooks()?;
-    let (schedule, _) = declare(cx, viewer, topic, name, None, |cx, stored| {
+    let (schedule, _) = declare(cx, viewer, topic, name, Past::default(), |cx, stored| {
         let stored = stored.ok_or_else(|| unknown(topic, name))?;
         let request = merge::merged(stored, change);
         let rule = check(cx, &request)?;
@@ -102,8 +104,8 @@ pub(crate) fn restore(
     let known = topics::get(cx, &request.topic)?;
     let home = cx.placement().partition_of(&known, &request.name);
     let series = Series { topic: &request.topic, name: &request.name, rule: &rule, zone: &zone, terms };
-    cx.scope(|cx| topics::gather_occurrences(cx, &home, series, &request.event, after_ms))?;
-    declare(cx, &Viewer::default(), &request.topic, &request.name, after_ms, |_, _| {
+    let left_ms = cx.scope(|cx| topics::gather_occurrences(cx, &home, series, &request.event, after_ms))?;
+    declare(cx, &Viewer::default(), &request.topic, &request.name, Past { after_ms, left_ms }, |_, _| {
         Ok((request.clone(), rule.clone()))
     })
 }
