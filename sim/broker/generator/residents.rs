@@ -148,6 +148,8 @@ impl Generator {
     pub(super) fn call_for_residents(&mut self, moment: &mut Moment<'_>) -> Vec<Planned> {
         let Some(randomness) = self.randomness else { return Vec::new() };
         let mut calls = Vec::new();
+        let is_awaited = |topic: &&str| self.memory.seeks_restore() && self.is_restoring(topic);
+        let awaited: Vec<&str> = MIX_TOPICS.into_iter().filter(is_awaited).collect();
         for (index, resident) in self.residents.iter_mut().enumerate() {
             let mut draw = randomness.draw(Purpose::Workload, moment.now.as_nanos(), &[3, index as u64]);
             let topic = resident.topic;
@@ -160,6 +162,10 @@ impl Generator {
                 plan(settle.into(), PATIENCE_NS, machine, &mut draw);
             }
             if !resident.is_due(moment.now) || moment.logs.catalog().topic(topic).is_none() {
+                continue;
+            }
+            // A resident that comes back at once would create its group first, and stop nearly every restore.
+            if awaited.contains(&topic) {
                 continue;
             }
             let subscription = if moment.is_healed {

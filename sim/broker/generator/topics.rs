@@ -55,7 +55,8 @@ pub(super) fn pause(scene: &mut Scene<'_>) -> Option<PauseTopic> {
 }
 
 pub(super) fn delete(scene: &mut Scene<'_>) -> Option<DeleteTopic> {
-    Some(DeleteTopic { topic: scene.topic_or_hooks() })
+    let precedes_restore = scene.memory.seeks_restore() && scene.memory.backups.contains_key(scene.focus);
+    Some(DeleteTopic { topic: if precedes_restore { scene.topic() } else { scene.topic_or_hooks() } })
 }
 
 pub(super) fn split(scene: &mut Scene<'_>) -> Option<SplitTopic> {
