@@ -20,6 +20,8 @@ pub(crate) enum Traffic {
     Written(NodeId, u64),
     /// The part of such a write that holds entries: a flush, or a chunk without its fixed blocks.
     Stored(NodeId, u64),
+    /// The end of a journal segment.
+    Sealed(NodeId),
     /// The entries that a node has looked up for a broker.
     Read(u64),
 }
@@ -32,6 +34,7 @@ pub(super) struct Meter {
     unrelated: u64,
     written: SortedMap<NodeId, u64>,
     stored: SortedMap<NodeId, u64>,
+    segments: SortedMap<NodeId, u64>,
     read: u64,
     reads: u64,
 }
@@ -54,6 +57,7 @@ impl Meter {
             Traffic::Unrelated(bytes) => self.unrelated += 2 * bytes + ENTRY_BYTES,
             Traffic::Written(node, bytes) => *self.written.entry(node).or_default() += bytes,
             Traffic::Stored(node, bytes) => *self.stored.entry(node).or_default() += bytes,
+            Traffic::Sealed(node) => *self.segments.entry(node).or_default() += 1,
             Traffic::Read(bytes) => {
                 self.reads += 1;
                 self.read += bytes;
@@ -74,7 +78,8 @@ impl Meter {
         spend("LogCost", "logged bytes", self.logged, bytes, findings);
         let stored = self.stored.values().copied().max().unwrap_or_default();
         let budget = 2 * bytes + self.entries * ENTRY_BYTES + self.unrelated;
-        spend("WriteCost", "bytes of flushes and chunks on a node", stored, budget, findings);
+        let copied = self.segments.values().max().map_or(0, |count| count * SEGMENT_BYTES);
+        spend("WriteCost", "bytes of flushes and chunks on a node", stored, budget + copied, findings);
         spend("WriteCost", "bytes written on a node", written, SMALL_FILES_FACTOR * budget, findings);
         spend("ReadCost", "bytes read from the log", self.read, 2 * bytes, findings);
     }
@@ -112,6 +117,9 @@ const ENTRIES_PER_EVENT: u64 = 4;
 const READS_PER_ARRIVAL: u64 = 8;
 /// The padding of an entry's flush, and the mark that follows it on an idle journal.
 const ENTRY_BYTES: u64 = 2 * 4096;
+/// The live records that are copied out of a segment, so that it can be freed. Only a simulated journal is so short
+/// that it wraps before the archive has them.
+const SEGMENT_BYTES: u64 = 16 << 10;
 
 /// Each segment and chunk also costs a manifest, and some cost a snapshot. Simulated files are hundreds of times
 /// smaller than real ones, so that dominates here. `tests/processes/storage/cost.rs` counts it at real sizes.

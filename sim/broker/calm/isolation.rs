@@ -247,6 +247,14 @@ impl Isolation {
         });
     }
 
+    /// Returns the time for which a call may queue behind its tenant's ballast, all of which is sent at the start.
+    fn ballast_left_ns(&self, open: &OpenCall) -> u64 {
+        let trouble = self.habits.trouble;
+        let batches = trouble.ballast().0.div_ceil(trouble.ballast_batch() as u64);
+        let loaded_at = self.conditions.start.after(batches * TURN_NS);
+        loaded_at.max(open.asked_at).since(open.asked_at)
+    }
+
     pub(super) fn check_events(&self, now: WorldTime, findings: &mut Findings) {
         if let Some((label, debt)) = self.owed.iter().find(|(_, debt)| now > debt.deadline) {
             findings.check("Isolated", false, || {
@@ -264,12 +272,10 @@ impl Isolation {
         let wait_ns = match &open.request {
             Request::Subscribe(_) => return,
             Request::RedriveMatching(_) => self.habits.trouble.ballast().0 * SECOND,
-            // A tenant sends all batches of its ballast at the start, and its later publishes queue behind them.
-            Request::Publish(_) | Request::PublishBatch(_) => {
-                let trouble = self.habits.trouble;
-                let batches = trouble.ballast().0.div_ceil(trouble.ballast_batch() as u64);
-                let loaded_at = self.conditions.start.after(batches * TURN_NS);
-                loaded_at.max(open.asked_at).since(open.asked_at)
+            Request::Publish(_) | Request::PublishBatch(_) => self.ballast_left_ns(open),
+            // The trial of cost has so few sessions that the ballast takes all.
+            Request::Claim(_) if self.habits.trouble == Trouble::Shuffled => {
+                wait_ns(&open.request) + self.ballast_left_ns(open)
             }
             // A schedule that changes its partition twice takes a dozen commands, and so does a split.
             Request::SetSchedule(_) | Request::SplitTopic(_) => SLACK_NS,

@@ -49,6 +49,11 @@ pub(crate) fn chores(logs: &Logs) -> Vec<Request> {
                 if entry.token_base > 0 && mode.is_some_and(|mode| mode != group.options.mode) {
                     return vec![DeleteTopic { topic: topic() }.into()];
                 }
+                // An interrupted restore holds the events that its transactions acknowledge for 15 minutes. If it cannot
+                // resume, its error asks for the topic's deletion.
+                if entry.restore.is_some() && group.open > 0 && group.members == 0 {
+                    return vec![DeleteTopic { topic: topic() }.into()];
+                }
                 let is_busy = unfinished(present, &place, &group) > 0;
                 let limits = present.limits(&place, &group.name).filter(|_| is_busy);
                 if let Some(limits) = limits.filter(|limits| limits.rate.or(limits.flow_rate).is_some()) {

@@ -54,6 +54,8 @@ pub(super) struct Ledger {
     pub schedules: SortedMap<(String, String), Vec<Declared>>,
     /// The partition and offset of each occurrence that has not been withdrawn, by topic number and id.
     pub occurrences: SortedMap<(u32, String), (i32, u64)>,
+    /// The occurrences that a call has published without a plan, by topic number and id.
+    pub triggered: SortedSet<(u32, String)>,
     /// The transactions that have staged something, by number.
     pub transactions: SortedMap<u64, Transaction>,
     /// The events that commands about jobs have cancelled, oldest first.

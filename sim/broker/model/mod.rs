@@ -39,8 +39,9 @@ use chronon_broker::io::{Post, PostOutcome};
 use chronon_core::catalog::Endpoint;
 use chronon_core::catalog::access::Quota;
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::events::internal::Compressed;
 use chronon_core::model::Form;
-use chronon_core::types::{Entry, GroupInit};
+use chronon_core::types::{Entry, GroupId, GroupInit};
 
 use super::history::Findings;
 use super::names::{MIX_RECEIVER, START_MS};
@@ -187,8 +188,10 @@ impl Model {
     }
 
     /// Records a command that a broker has sent.
-    pub(crate) fn sent(&mut self, machine: usize, body: &[u8]) {
-        if is_tagged(body) {
+    pub(crate) fn sent(&mut self, machine: usize, group: GroupId, body: &[u8]) {
+        // The catalog's changes of layouts have the tag of a compressed body.
+        let is_layout = group == self.logs.catalog_group && Compressed::of(body).is_some();
+        if is_tagged(body) && !is_layout {
             self.forms[machine] = Form::Tagged;
         }
     }
@@ -323,7 +326,8 @@ impl Model {
             }
         };
         self.intents.end(now, id, &call.request, result);
-        if let (Request::SetEndpoint(change), Ok(_)) = (&call.request, result)
+        if let Request::SetEndpoint(change) = &call.request
+            && result.is_ok()
             && change.target.starts_with(MIX_RECEIVER)
         {
             self.confirmed_urls[call.machine]

@@ -3,7 +3,7 @@
 use chronon_core::builtin::{BuiltinQuery, BuiltinState};
 use chronon_core::catalog::{Endpoint, TopicEntry};
 use chronon_core::coordinator::{
-    CoordinatorAnswer, CoordinatorQuery, KafkaGroup, TransactionKey, TransactionView,
+    CoordinatorAnswer, CoordinatorQuery, KafkaGroup, PreparedTransaction, TransactionKey, TransactionView,
 };
 use chronon_core::events::internal::{GroupLimits, JobQuery, JobView, ScheduleRole, StablePage};
 use chronon_core::events::{
@@ -267,6 +267,21 @@ impl<'a> Window<'a> {
     pub(super) fn coordinator(self, query: &CoordinatorQuery) -> Vec<Option<CoordinatorAnswer>> {
         let states = self.logs.states(self.logs.catalog_group, self.since).into_iter();
         states.map(|state| ask(state, BuiltinQuery::coordinator(query)).coordinator()?.ok()).collect()
+    }
+
+    /// Returns all pages of the prepared transactions, for each state of the catalog.
+    pub(super) fn prepared(self) -> Vec<Vec<PreparedTransaction>> {
+        let all_pages = |state| {
+            let mut rows: Vec<PreparedTransaction> = Vec::new();
+            loop {
+                let query = CoordinatorQuery::PreparedAfter(rows.last().map_or(0, |last| last.number));
+                match ask(state, BuiltinQuery::coordinator(&query)).coordinator() {
+                    Some(Ok(CoordinatorAnswer::Prepared(page))) if !page.is_empty() => rows.extend(page),
+                    _ => return rows,
+                }
+            }
+        };
+        self.logs.states(self.logs.catalog_group, self.since).into_iter().map(all_pages).collect()
     }
 
     pub(super) fn kafka_groups(self, group: &str) -> Vec<Option<KafkaGroup>> {

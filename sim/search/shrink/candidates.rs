@@ -122,8 +122,14 @@ type Reset = fn(&RunConfig) -> RunConfig;
 pub(super) fn resets(config: &RunConfig) -> Vec<Reset> {
     let all: &[Reset] = &[
         |config| with(config, |own, _| own.broker = None),
-        |config| with_brokers(config, |own| own.placement.iter_mut().for_each(|of| _ = of.steps.pop())),
-        |config| with_brokers(config, |own| own.placement.iter_mut().for_each(|of| of.dedicated = false)),
+        |config| {
+            with_brokers(config, |brokers| brokers.placement.iter_mut().for_each(|plan| _ = plan.steps.pop()))
+        },
+        |config| {
+            with_brokers(config, |brokers| {
+                brokers.placement.iter_mut().for_each(|plan| plan.dedicated = false)
+            })
+        },
         // One node change stays, because without any every node would have to be a founder.
         |config| {
             with_brokers(config, |brokers| {
@@ -142,8 +148,12 @@ pub(super) fn resets(config: &RunConfig) -> Vec<Reset> {
         |config| with_brokers(config, |brokers| _ = brokers.calm.pop()),
         |config| with_brokers(config, |brokers| brokers.calm = Vec::from_iter(brokers.calm.pop())),
         |config| with_brokers(config, |brokers| brokers.generator = None),
-        |config| with_brokers(config, |own| own.generator.iter_mut().for_each(|of| of.favours.clear())),
-        |config| with_brokers(config, |own| own.generator.iter_mut().for_each(|of| of.habits = false)),
+        |config| {
+            with_brokers(config, |brokers| brokers.generator.iter_mut().for_each(|plan| plan.favours.clear()))
+        },
+        |config| {
+            with_brokers(config, |brokers| brokers.generator.iter_mut().for_each(|plan| plan.habits = false))
+        },
         |config| with_brokers(config, |brokers| brokers.edge_events = 0),
         |config| with_brokers(config, |brokers| brokers.tight_limits = false),
         |config| with_brokers(config, |brokers| brokers.history = false),

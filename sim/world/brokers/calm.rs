@@ -147,6 +147,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             {
                 bytes
             }
+            DiskOp::Write { file: FileId::Segment(_), data, .. }
+                if data.joined().starts_with(b"CHRNSEAL") =>
+            {
+                return calm.count(now, Traffic::Sealed(node));
+            }
             DiskOp::Put { .. } => bytes.saturating_sub(CHUNK_FIXED_BYTES),
             _ => return,
         };

@@ -120,7 +120,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 if let Some(generated) = &mut brokers.users.generated
                     && let NodeRequest::Command(command) = &request
                 {
-                    generated.model.sent(machine, command.command.body.as_slice());
+                    generated.model.sent(machine, command.group, command.command.body.as_slice());
                 }
                 let (asker, to) =
                     (Asker { machine, boot: self.broker_boot(machine), id }, self.machine_of(to));

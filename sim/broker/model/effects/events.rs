@@ -23,6 +23,9 @@ impl Effects<'_> {
             || self.is_triggered(place, event)
             || self.is_notice(place, event);
         self.require(is_caused, || format!("partition {} has accepted {event:?}", place.id));
+        if self.is_triggered(place, event) {
+            self.note_triggered(place, event);
+        }
         self.check_no_other_owner(place, event, *offset);
         self.check_route(place, event);
     }

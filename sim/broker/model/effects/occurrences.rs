@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use chronon_broker::api::internal::{BackupRecord, CatchUp, Request, Restore};
-use chronon_core::events::{EventsAnswer, NewEvent, Published};
+use chronon_core::events::{EventName, EventsAnswer, NameHash, NewEvent, Published};
 
 use super::super::ledger::Declared;
 use super::super::logs::{Place, number_of};
@@ -21,6 +21,11 @@ impl Effects<'_> {
         let Published::Accepted { offset, .. } = *result else { return None };
         let key = (number_of(place.id), event.name.message_id.clone());
         self.ledger.occurrences.insert(key, (place.id, offset))
+    }
+
+    /// Records an occurrence that a plan may leave out, because it has fired in a partition that its schedule has left.
+    pub(super) fn note_triggered(&mut self, place: &Place, event: &NewEvent) {
+        self.ledger.triggered.insert((number_of(place.id), event.name.message_id.clone()));
     }
 
     pub(super) fn check_occurs_once(&mut self, place: &Place, event: &NewEvent, result: &Published) {
@@ -56,7 +61,10 @@ impl Effects<'_> {
         let first_ms = (from_ms + period_ms - 1) / period_ms * period_ms;
         let has_occurred = |at_ms: i64| {
             let label = jiff::Timestamp::from_millisecond(at_ms).expect("a run is within the calendar");
-            self.ledger.occurrences.contains_key(&(number_of(place.id), format!("{name}@{label}")))
+            let key = (number_of(place.id), format!("{name}@{label}"));
+            self.ledger.occurrences.contains_key(&key)
+                || self.ledger.triggered.contains(&key)
+                || self.intents.any(|request| restores_id(request, &place.topic, &key.1))
                 || events.iter().any(|event| instant_ms(&event.name) == at_ms)
         };
         let skipped = (first_ms..=to_ms).step_by(period_ms as usize).find(|at_ms| !has_occurred(*at_ms));
@@ -99,6 +107,16 @@ impl Effects<'_> {
             });
         }
     }
+}
+
+/// Returns true for a restore that brings back the id of an event without the event.
+fn restores_id(request: &Request, topic: &str, message_id: &str) -> bool {
+    let Request::Restore(call) = request else { return false };
+    let name = NameHash::of(&EventName { partition_key: String::new(), message_id: message_id.to_owned() });
+    call.records.iter().any(|record| {
+        matches!(record, BackupRecord::Ids { topic: saved_topic, ids, .. }
+            if saved_topic == topic && ids.iter().any(|(past, _)| past.name == name))
+    })
 }
 
 /// Returns the last time that a backup mentions for a running schedule with this template.

@@ -313,10 +313,7 @@ impl Judge<'_> {
     }
 
     pub(super) fn list_prepared(&mut self, rows: &[PreparedTransaction]) {
-        let answers = self.window.coordinator(&CoordinatorQuery::PreparedAfter(0));
-        let page =
-            |answer| if let Some(CoordinatorAnswer::Prepared(page)) = answer { page } else { Vec::new() };
-        let versions: Vec<Vec<PreparedTransaction>> = answers.into_iter().map(page).collect();
+        let versions = self.window.prepared();
         let may_decide = |viewer: &Viewer, row: &PreparedTransaction| {
             viewer.is_unrestricted()
                 || row.owner.is_none()
