@@ -86,8 +86,8 @@ impl Engine {
         self.running()?.journal_headroom()
     }
 
-    /// Returns true if copying `bytes` of entries to the journal's end gains space.
-    pub(crate) fn may_compact(&self, bytes: u64) -> bool {
-        self.running().is_some_and(|running| running.may_compact(bytes))
+    /// Returns true if copying `bytes` of entries to the journal's end gains space. All groups together need `live_bytes`.
+    pub(crate) fn may_compact(&self, bytes: u64, live_bytes: u64) -> bool {
+        self.running().is_some_and(|running| running.may_compact(bytes, live_bytes))
     }
 }

@@ -291,8 +291,8 @@ impl Running {
             .then(|| self.needed_of_oldest())?
     }
 
-    /// Returns true if copying `bytes` of entries to the journal's end gains space.
-    pub(in crate::engine) fn may_compact(&self, bytes: u64) -> bool {
+    /// Returns true if copying `bytes` of entries to the journal's end gains space. All groups together need `live_bytes`.
+    pub(in crate::engine) fn may_compact(&self, bytes: u64, live_bytes: u64) -> bool {
         let is_due = if self.space.is_full() {
             // The copies and their directories must fit, because a blocked journal cannot log a
             // deletion.
@@ -302,8 +302,18 @@ impl Running {
             self.pins().is_none_or(|pins| pins.snapshots.is_empty())
         };
         // A busy node copies only the tails of quiet groups. The others soon release their entries.
-        let share = if self.space.is_scarce() || self.calm.is_on() { 2 } else { 8 };
+        let is_eager = self.space.is_scarce() || self.calm.is_on() && self.does_copying_end(live_bytes);
+        let share = if is_eager { 2 } else { 8 };
         is_due && share * bytes <= self.sealed_bytes()
+    }
+
+    /// Returns false if the copies of an idle node could fill as many segments as they free. It would copy them again
+    /// and again. A copy may double in size by padding, and seals the segment in which it starts.
+    fn does_copying_end(&self, live_bytes: u64) -> bool {
+        let segment_bytes = self.config.segment_bytes;
+        self.segments_before_cut() > 0
+            || 4 * live_bytes <= segment_bytes
+            || 2 * live_bytes + segment_bytes < self.sealed_bytes()
     }
 
     pub(in crate::engine) fn is_calm(&self) -> bool {

@@ -89,7 +89,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             }
             bytes += group.replica.live_bytes();
         }
-        if oldest.is_empty() || !self.engine.may_compact(bytes) {
+        let Lifecycle::Running(running) = &self.lifecycle else { return };
+        let live_bytes = running.groups.iter().map(|group| group.replica.live_bytes()).sum();
+        if oldest.is_empty() || !self.engine.may_compact(bytes, live_bytes) {
             return;
         }
         self.marks.hit(Mark::CopiedForward);
