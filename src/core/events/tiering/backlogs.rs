@@ -56,6 +56,8 @@ pub(super) struct BacklogUse {
     searched: Vec<(String, u64)>,
     /// It may change the retention, or resume a group.
     is_unpredictable: bool,
+    /// It removes the events in `seqs`, whatever their age.
+    compacts: bool,
     pub endings: Endings,
     /// It may end other deliveries than those in `endings`, or change their limits.
     has_other_endings: bool,
@@ -341,6 +343,7 @@ impl BacklogUse {
     fn add_log(&mut self, command: &LogCommand) {
         match command {
             LogCommand::Compact { superseded, tombstones, .. } => {
+                self.compacts = true;
                 self.seqs.extend(superseded.iter().chain(tombstones));
                 self.finish_others(u64_of(superseded.len() + tombstones.len()));
             }
@@ -393,6 +396,9 @@ impl Partition {
         let may_reach = |stage: &Stage| {
             let Some((seq, ready)) = self.backlog.cold.first_of(*stage) else { return false };
             let born_at = self.backlog.born_at(&bounds, seq, &ready);
+            // A record with a late timestamp may have kept retention from older ones behind it.
+            let is_unpredictable =
+                is_unpredictable || effect.compacts && effect.seqs.contains(&seq) && bounds.since.is_some();
             match stage {
                 Stage::Unended => {
                     let may_go = self.may_expire(seq) && bounds.is_exceeded_by(seq, born_at, bytes);
