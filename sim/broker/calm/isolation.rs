@@ -146,6 +146,10 @@ impl Isolation {
             return self.finished(label);
         }
         self.ballast_count += 1;
+        if self.is_busy_with_bad_events() {
+            let deadline = now.after(SLACK_NS);
+            self.owed.values_mut().for_each(|debt| debt.deadline = debt.deadline.max(deadline));
+        }
         if self.habits.trouble == Trouble::Loop {
             findings.check("Isolated", self.ballast_count <= LAPS, || {
                 format!(
@@ -245,6 +249,15 @@ impl Isolation {
                 self.whose()
             )
         });
+    }
+
+    /// Returns true while a consumer's own bad events may still go before later ones, however slow the cluster is. Each
+    /// has a first attempt, a first retry, and one later retry that alternates with a new event.
+    fn is_busy_with_bad_events(&self) -> bool {
+        let Habits { trouble, outlet, .. } = self.habits;
+        matches!(trouble, Trouble::BadEvents(Failure::Status(_)))
+            && matches!(outlet, Outlet::Stream | Outlet::Claims { .. })
+            && self.ballast_count <= 3 * trouble.ballast().0
     }
 
     /// Returns the time for which a call may queue behind its tenant's ballast, all of which is sent at the start.

@@ -133,6 +133,8 @@ fn rename_transactions(scene: &mut Scene<'_>, records: &mut [BackupRecord]) {
         // The model tells two restores of one backup apart by the payloads of their transactions.
         if let BackupRecord::Transaction(TransactionRecord::Event { event, .. }) = record {
             event.payload = scene.payload();
+            // With another payload it is another event, whose delivery key must differ too.
+            event.fields_mut().origin.iter_mut().for_each(|origin| origin.offset += serial << 32);
         }
         if let BackupRecord::Transaction(
             TransactionRecord::Event { id, .. }

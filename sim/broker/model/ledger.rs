@@ -1,14 +1,14 @@
 //! The commands that partitions have executed on the generator's topics, in the forms that replies and
 //! posts are compared with.
 
-use chronon_broker::api::internal::{CallId, ScheduleOptions};
+use chronon_broker::api::internal::{BackupRecord, CallId, Restore, ScheduleOptions};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::internal::{
     AttemptReport, CancelledEvent, EventData, GroupLimits, JobOptions, Notice, Share,
 };
 use chronon_core::events::{
-    AppendError, Delivery, EventName, EventsAnswer, EventsCommand, MemberId, NewEvent, Published, Rule,
-    Settlement,
+    AppendError, Delivery, EventName, EventsAnswer, EventsCommand, MemberId, NameHash, NewEvent, Published,
+    Rule, Settlement,
 };
 use chronon_core::types::GroupId;
 
@@ -56,6 +56,8 @@ pub(super) struct Ledger {
     pub occurrences: SortedMap<(u32, String), (i32, u64)>,
     /// The occurrences that a call has published without a plan, by topic number and id.
     pub triggered: SortedSet<(u32, String)>,
+    /// The ids that restores have brought back without their events, by topic.
+    pub restored_ids: SortedSet<(String, NameHash)>,
     /// The transactions that have staged something, by number.
     pub transactions: SortedMap<u64, Transaction>,
     /// The events that commands about jobs have cancelled, oldest first.
@@ -149,6 +151,14 @@ impl Transaction {
 }
 
 impl Ledger {
+    pub(super) fn note_restored_ids(&mut self, restore: &Restore) {
+        for record in &restore.records {
+            if let BackupRecord::Ids { topic, ids, .. } = record {
+                self.restored_ids.extend(ids.iter().map(|(past, _)| (topic.clone(), past.name)));
+            }
+        }
+    }
+
     /// Records the consumer groups that the children of finished splits lack, and the first partition has.
     pub(super) fn note_new_children(&mut self, logs: &Logs, before: &Catalog) {
         let present = Window::present(logs);

@@ -260,6 +260,9 @@ impl Model {
         };
         self.calls.insert(id, call);
         self.intents.add(id, request, self.forms[machine]);
+        if let Request::Restore(restore) = request {
+            self.ledger.note_restored_ids(restore);
+        }
         for open in self.calls.values_mut() {
             if let Request::CreateGroup(creation) = &open.request {
                 open.shares_group |= self.intents.contend_for(&creation.group);

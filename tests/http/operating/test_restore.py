@@ -236,8 +236,9 @@ class Restore(test_issuers.CommandTest):
         api = self.target.api
         self.assertIn("until its restore has ended", api.post("/v1/topics/t/split", {}, 400)["detail"])
         api.post("/v1/restore", file)
+        count = len(api.get("/v1/topics/t/layout")["partitions"])
         api.post("/v1/topics/t/split", {})
-        self.assertEqual(len(api.get("/v1/topics/t/layout")["partitions"]), 2)
+        self.assertEqual(len(api.get("/v1/topics/t/layout")["partitions"]), 2 * count)
 
     def test_a_protected_cluster_warns_of_the_old_credentials(self) -> None:
         file = download(protect(self.source))

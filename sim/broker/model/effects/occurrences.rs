@@ -5,10 +5,13 @@ use std::ops::RangeInclusive;
 use chronon_broker::api::internal::{BackupRecord, CatchUp, Request, Restore};
 use chronon_core::events::{EventName, EventsAnswer, NameHash, NewEvent, Published};
 
+use super::super::super::names::START_MS;
 use super::super::ledger::Declared;
 use super::super::logs::{Place, number_of};
+use super::super::window::Window;
 use super::Effects;
 use super::schedules::{instant_ms, period_of};
+use crate::time::{MILLISECOND, SECOND, WorldTime};
 
 impl Effects<'_> {
     /// Records an occurrence that a plan or a restore has published. Returns the place of an earlier one.
@@ -30,6 +33,9 @@ impl Effects<'_> {
 
     pub(super) fn check_occurs_once(&mut self, place: &Place, event: &NewEvent, result: &Published) {
         let earlier = self.note_occurrence(place, event, result);
+        if earlier.is_some() && self.has_jump_outlasted_ids(place) {
+            return self.findings.waive("CronOnce: a wrong clock has outlasted the deduplication window");
+        }
         self.findings.check("CronOnce", earlier.is_none(), || {
             let id = &event.name.message_id;
             format!(
@@ -37,6 +43,19 @@ impl Effects<'_> {
                 place.id
             )
         });
+    }
+
+    /// Returns true if a clock has been so far ahead that the topic has forgotten the ids of early occurrences.
+    fn has_jump_outlasted_ids(&self, place: &Place) -> bool {
+        let true_ms = START_MS + (self.now.as_nanos() / MILLISECOND) as i64;
+        let ahead_ns = u64::try_from(self.wall_ms_max - true_ms).unwrap_or_default() * MILLISECOND;
+        let history = Window { logs: self.window.logs, since: WorldTime::ZERO };
+        let mut versions = history.versions(&place.topic).into_iter().flatten();
+        ahead_ns > RESET_NS_MIN
+            && versions.any(|entry| {
+                entry.topic.number == number_of(place.id)
+                    && entry.topic.config.dedup_window.as_nanos() < ahead_ns
+            })
     }
 
     /// Checks that a plan has every instant of its period that has not occurred, unless its options may leave some out.
@@ -62,9 +81,10 @@ impl Effects<'_> {
         let has_occurred = |at_ms: i64| {
             let label = jiff::Timestamp::from_millisecond(at_ms).expect("a run is within the calendar");
             let key = (number_of(place.id), format!("{name}@{label}"));
+            let hash = NameHash::of(&EventName { partition_key: String::new(), message_id: key.1.clone() });
             self.ledger.occurrences.contains_key(&key)
                 || self.ledger.triggered.contains(&key)
-                || self.intents.any(|request| restores_id(request, &place.topic, &key.1))
+                || self.ledger.restored_ids.contains(&(place.topic.clone(), hash))
                 || events.iter().any(|event| instant_ms(&event.name) == at_ms)
         };
         let skipped = (first_ms..=to_ms).step_by(period_ms as usize).find(|at_ms| !has_occurred(*at_ms));
@@ -109,16 +129,6 @@ impl Effects<'_> {
     }
 }
 
-/// Returns true for a restore that brings back the id of an event without the event.
-fn restores_id(request: &Request, topic: &str, message_id: &str) -> bool {
-    let Request::Restore(call) = request else { return false };
-    let name = NameHash::of(&EventName { partition_key: String::new(), message_id: message_id.to_owned() });
-    call.records.iter().any(|record| {
-        matches!(record, BackupRecord::Ids { topic: saved_topic, ids, .. }
-            if saved_topic == topic && ids.iter().any(|(past, _)| past.name == name))
-    })
-}
-
 /// Returns the last time that a backup mentions for a running schedule with this template.
 fn accounted_ms(call: &Restore, schedule: &str, template: &NewEvent) -> Option<i64> {
     call.records.iter().find(
@@ -137,3 +147,6 @@ fn accounted_ms(call: &Restore, schedule: &str, template: &NewEvent) -> Option<i
     });
     Some(instants.fold(position_ms, i64::max))
 }
+
+/// Only a jump of more than this resets the time.
+const RESET_NS_MIN: u64 = 300 * SECOND;

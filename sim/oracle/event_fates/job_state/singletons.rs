@@ -74,10 +74,16 @@ impl Singletons {
 
 impl States {
     fn have_skipped(&self, topic: &str, (name, offset): (&EventName, u64), seq: u64, last_seq: u64) -> bool {
+        let was_unfinished = || {
+            Some(last_seq) >= next_seq(&self.before, topic)
+                || event_at(&self.before, topic, last_seq).is_some_and(|(_, status)| !status.is_final())
+        };
+        // The entry has closed the partition.
+        let Some(end) = next_seq(&self.after, topic) else { return was_unfinished() };
         if let Some((holder, _)) = event_at(&self.after, topic, seq) {
             return holder != offset;
         }
-        if seq >= next_seq(&self.after, topic) {
+        if seq >= end {
             return true;
         }
         // The entry has removed the event at that position again.
@@ -87,9 +93,7 @@ impl States {
             return false;
         };
         let report = named.events.iter().find(|report| report.view.offset == offset);
-        let was_unfinished = last_seq >= next_seq(&self.before, topic)
-            || event_at(&self.before, topic, last_seq).is_some_and(|(_, status)| !status.is_final());
-        was_unfinished && report.is_none_or(|report| report.statuses.event == EventStatus::Skipped)
+        was_unfinished() && report.is_none_or(|report| report.statuses.event == EventStatus::Skipped)
     }
 }
 
@@ -102,10 +106,10 @@ fn event_at(state: &EventsState, topic: &str, seq: u64) -> Option<(u64, EventSta
     rows.first().filter(|row| row.seq == seq).map(|row| (row.offset, statuses[0].event))
 }
 
-fn next_seq(state: &EventsState, topic: &str) -> u64 {
+fn next_seq(state: &EventsState, topic: &str) -> Option<u64> {
     let query = EventsQuery::Partition { topic: topic.to_owned() };
     match Events.query(state, query, &mut QueryContext { op: Op::GENESIS }) {
-        EventsView::Partition(view) => view.next_seq,
-        _ => 0,
+        EventsView::Partition(view) => Some(view.next_seq),
+        _ => None,
     }
 }
