@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import time
 import unittest
 
 import launcher
@@ -11,7 +12,8 @@ from clocks import clock_ahead
 from nodes import chronon, until
 
 TOPIC = "/v1/topics/reminders"
-YEAR_SECONDS = 365 * 86400
+DAY_SECONDS = 86400
+YEAR_SECONDS = 365 * DAY_SECONDS
 
 
 @unittest.skipUnless(shutil.which("faketime"), "faketime is not installed")
@@ -69,6 +71,40 @@ class Clocks(unittest.TestCase):
         self.publish("again", "300ms")
         self.restart(0)
         self.assertEqual(self.consume(), ["again"])
+
+    def follow_clock(self, offset):
+        self.restart(offset)
+        until(lambda: max(self.clock()["held_jump_s"], self.clock()["log_ahead_s"]) > 3600)
+        self.clock("--accept")
+        self.node.wait_ready()
+
+    def consume_days(self, names, offset):
+        """Returns the ids of the daily occurrences, up to each schedule's last one before this time."""
+        day = time.strftime("%Y-%m-%d", time.gmtime(time.time() + offset - 600))
+        ids = set()
+        while not ids >= {f"{name}@{day}T00:00:00Z" for name in names}:
+            received = self.consume()
+            self.assertTrue(received, ids)
+            ids.update(received)
+        return ids
+
+    def test_a_restored_schedule_repeats_no_occurrence_from_its_earlier_partition(self):
+        self.api.delete(f"{TOPIC}?confirm=reminders")
+        self.api.put(TOPIC, {"partitions": 4})
+        names = [f"daily-{number}" for number in range(4)]
+        for name in names:
+            self.api.put(f"{TOPIC}/schedules/{name}", {"cron": "0 0 * * *", "key": "first"})
+        self.follow_clock(3 * DAY_SECONDS)
+        early = self.consume_days(names, 3 * DAY_SECONDS)
+        for name in names:
+            self.api.patch(f"{TOPIC}/schedules/{name}", {"key": ""})
+        backup = bytes(self.api.exchange("GET", "/v1/backup").body)
+        self.api.delete(f"{TOPIC}?confirm=reminders")
+        self.api.post("/v1/restore", backup)
+
+        self.follow_clock(0)
+        self.follow_clock(5 * DAY_SECONDS)
+        self.assertEqual(self.consume_days(names, 5 * DAY_SECONDS) & early, set())
 
     def test_a_long_outage_ends_without_an_operator(self):
         self.restart(YEAR_SECONDS, has_rebooted=True)
