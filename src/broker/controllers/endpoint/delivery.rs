@@ -159,12 +159,15 @@ impl Endpoints {
             }
         } else {
             crate::records::reveal(&mut event);
-            // A receiver compares the time of a signature with a clock that was not advanced.
-            let present =
-                (attempt.waiting.granted + (now - *received)).saturating_sub(shared.scheduler.ahead);
             // An event's own timeout lengthens the lease, from which the time of the grant was estimated.
-            let present = present
-                .saturating_sub(event.job().and_then(|job| job.timeout).map(duration).unwrap_or_default());
+            let own_timeout = event.job().and_then(|job| job.timeout).map(duration).unwrap_or_default();
+            let earliest = (attempt.waiting.granted + (now - *received)).saturating_sub(own_timeout);
+            // A broker that takes an endpoint over receives its open grants late. Its own clock then counts, unless
+            // that shows a time outside the lease.
+            let wall = Duration::from_millis(shared.scheduler.wall_ms().unsigned_abs());
+            let is_plausible = (earliest..Duration::from_nanos(delivery.until.as_nanos())).contains(&wall);
+            // A receiver compares the time of a signature with a clock that was not advanced.
+            let present = if is_plausible { wall } else { earliest }.saturating_sub(shared.scheduler.ahead);
             match webhook::request(&endpoint, (partition, delivery), (accepted, event, own_headers), present)
             {
                 Ok((post, facts)) => {
