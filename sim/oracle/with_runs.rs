@@ -46,7 +46,7 @@ impl<A: ChrApplication> WithRuns<A> {
             self.changes.insert(entry.op(), entry.payload().clone());
             let applied = self.executor.apply_with_runs(&entry, &|op| self.changes.get(&op).cloned());
             applied.map_err(|halt| halt.what)?;
-            head = entry.header().clone();
+            head = *entry.header();
         }
         let tables = self.executor.application().tiered(self.executor.state()).map(Tiered::tables);
         Ok(tables.into_iter().flatten().map(|(_, rows)| rows).sum())

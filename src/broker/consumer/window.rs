@@ -247,18 +247,18 @@ mod tests {
         (1000, GrantId { op: Op::new(5), seq })
     }
 
-    /// Runs `workers` handlers of `work` each against an endless backlog for 30 leases. Returns the
+    /// Runs `workers` handlers of `work` each against an endless backlog for 70 leases. Returns the
     /// timely and the late settlements of the last 10. By then, the slowest consumer has worked
     /// through the 100 deliveries that it was sent at the start.
     fn run(workers: usize, work: Duration) -> (u32, u32) {
         let mut window = Window::new(100, LEASE, u64::MAX);
         let (mut buffer, mut running) = (VecDeque::new(), VecDeque::new());
         let (mut seq, mut timely, mut late) = (0, 0, 0);
-        for now in (0..9000).map(|tick| Duration::from_millis(100) * tick) {
+        for now in (0..21_000).map(|tick| Duration::from_millis(100) * tick) {
             window.expire(now);
             while let Some((_, (seq, sent))) = running.pop_front_if(|(ends, _)| *ends <= now) {
                 window.settle(now, key(seq));
-                *if now < sent + LEASE { &mut timely } else { &mut late } += u32::from(now >= LEASE * 20);
+                *if now < sent + LEASE { &mut timely } else { &mut late } += u32::from(now >= LEASE * 60);
             }
             while window.has_slot() {
                 seq += 1;

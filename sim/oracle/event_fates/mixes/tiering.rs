@@ -60,7 +60,7 @@ impl Tiering {
 
     /// Checks that a copy without any share of memory keeps at most `pinned_max` rows there.
     pub(super) fn check_rows_leave(&self, head: &EntryHeader, pinned_max: u64) -> Result<(), Broken> {
-        let counted = self.twin.clone().count_pinned_rows(head.clone());
+        let counted = self.twin.clone().count_pinned_rows(*head);
         let count = counted.map_err(|what| Broken::new("RowsLeave", what))?;
         if count <= pinned_max {
             return Ok(());
