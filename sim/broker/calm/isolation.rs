@@ -134,6 +134,10 @@ impl Isolation {
     /// Checks a delivery, a post or a fetched record.
     pub(super) fn arrived(&mut self, now: WorldTime, label: Label, findings: &mut Findings) {
         self.arrival_count += 1;
+        // A consumer that claims takes its few scouts one by one, before any probe.
+        if matches!(label, Label::Scout(_)) && matches!(self.habits.outlet, Outlet::Claims { .. }) {
+            self.postpone_debts(now);
+        }
         if !matches!(label, Label::Ballast(_)) {
             let is_first = !self.arrived.contains(&label);
             findings.check("Isolated", is_first || self.conditions.silence.is_some(), || {
@@ -147,8 +151,7 @@ impl Isolation {
         }
         self.ballast_count += 1;
         if self.is_busy_with_bad_events() {
-            let deadline = now.after(SLACK_NS);
-            self.owed.values_mut().for_each(|debt| debt.deadline = debt.deadline.max(deadline));
+            self.postpone_debts(now);
         }
         if self.habits.trouble == Trouble::Loop {
             findings.check("Isolated", self.ballast_count <= LAPS, || {
@@ -249,6 +252,12 @@ impl Isolation {
                 self.whose()
             )
         });
+    }
+
+    /// Records that the consumer has been busy with its own earlier events until now.
+    fn postpone_debts(&mut self, now: WorldTime) {
+        let deadline = now.after(SLACK_NS);
+        self.owed.values_mut().for_each(|debt| debt.deadline = debt.deadline.max(deadline));
     }
 
     /// Returns true while a consumer's own bad events may still go before later ones, however slow the cluster is. Each

@@ -225,7 +225,8 @@ impl Duties {
             let allowed_ns = match &duty {
                 Duty::PublishNotice { .. } => NOTICE_NS_MAX,
                 Duty::Grant { group, .. } if group.starts_with("endpoint:") => CONTROLLER_NS_MAX,
-                Duty::CompleteTransaction(_) | Duty::Plan { .. } => CONTROLLER_NS_MAX,
+                Duty::Plan { .. } => CONTROLLER_NS_MAX,
+                Duty::CompleteTransaction(_) => DECISION_NS_MAX,
                 _ => DUTY_NS_MAX,
             };
             let since = earlier.get(&duty).copied().unwrap_or(now);
@@ -474,7 +475,9 @@ const DUTY_NS_MAX: u64 = 350 * MILLISECOND;
 const CALL_NS_MAX: u64 = SECOND;
 /// Longer than a controller's pause after a refusal.
 pub(super) const RECENT_NS: u64 = 2 * SECOND;
-/// A broker looks for new endpoints, schedules and decisions at least twice a second.
+/// A broker looks for new endpoints and schedules at least twice a second.
 const CONTROLLER_NS_MAX: u64 = DUTY_NS_MAX + SECOND / 2;
+/// It looks for decided transactions once a second.
+const DECISION_NS_MAX: u64 = DUTY_NS_MAX + SECOND;
 /// Brokers poll for notices.
 const NOTICE_NS_MAX: u64 = 5 * SECOND;

@@ -33,15 +33,15 @@ fn split(cx: &mut Context<'_>, viewer: &Viewer, request: &SplitTopic, caller: Ca
     let SplitTopic { topic: name, partition_ids, moves_keys, from } = request;
     let known = cx.scope(|cx| {
         let known = topics::existing(cx, name)?;
-        topics::finish_split(cx, &known)
-    })?;
-    // A restore returns each event and id to its partition by position, which must still own the same keys.
-    if known.restore.is_some() && caller == Caller::Client {
-        return Err(Refused::invalid(format!(
+        // A restore returns each event and id to its partition by position, which must still own the same keys.
+        if known.restore.is_some() && caller == Caller::Client {
+            return Err(Refused::invalid(format!(
             "topic {name} cannot be split until its restore has ended; if that was interrupted, run it again"
         ))
         .into());
-    }
+        }
+        topics::finish_split(cx, &known)
+    })?;
     let (number, actual) = (known.topic.number, known.topic.partitions);
     let from = from.unwrap_or(actual);
     if !(1..=actual).contains(&from) {
