@@ -57,6 +57,8 @@ impl Group {
             Some(_) if self.may_idle || change.step.is_timer_due => {}
             // Retention runs after granting, so what it frees is left to a wake-up or to the next claim.
             Some(_) if self.has_expired && (change.step.wakes_at_once || self.claim_has_room) => {}
+            // A wake-up continues the grants that one entry could not reach.
+            Some(_) if change.step.wakes_at_once && change.after.stable_end > GRANT_STEPS_MAX => {}
             Some((seq, _)) => {
                 let what = format!(
                     "expected event {seq} to be delivered, because a member of consumer group {name} has a free credit, but it still waits after op {}",
@@ -103,3 +105,6 @@ impl Group {
         })
     }
 }
+
+/// The most events that one entry grants, passes over or queues behind their keys.
+const GRANT_STEPS_MAX: u64 = 4096;
