@@ -566,6 +566,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "EnrolmentHolds",
         "an enrolled node has an unused id, dismisses the node that it replaces, and brings a small cluster towards three replicas",
     ),
+    ("GroupAlike", "a consumer group of a whole topic has the same mode and filter in all of its partitions"),
     (
         "GroupLimitsHold",
         "a consumer group and each of its flows keep to their limits of concurrency and rate in each partition",

@@ -40,6 +40,7 @@ pub(crate) const OF_THE_WORLD: &[&str] = &[
     "ForwardArrivesOnce",
     "FoundedOnce",
     "GonePauses",
+    "GroupAlike",
     "Heals",
     "HistoryStored",
     "IdleRests",

@@ -22,8 +22,10 @@ pub(super) struct Call {
     pub has_rival: bool,
     /// True for a restore that continues an interrupted one.
     pub is_resumed: bool,
-    /// True for the creation of a consumer group, if another call that may create it has overlapped it.
+    /// True for a call that may create a consumer group, if another such call has overlapped it.
     pub shares_group: bool,
+    /// True if a call has overlapped it that may give its consumer group other options in some partitions.
+    pub may_be_uneven: bool,
     /// True if another call may have caused what its reply counts.
     pub has_peer: bool,
     /// True once its user has cancelled it.

@@ -17,6 +17,7 @@ mod call;
 mod chores;
 mod duties;
 mod effects;
+mod evenness;
 mod growth;
 mod intents;
 mod jobs;
@@ -236,6 +237,7 @@ impl Model {
         for open in self.calls.values_mut() {
             open.has_rival |= refusals::disturbs(request, &open.request);
             open.has_peer |= is_peer(&open.request, request);
+            open.may_be_uneven |= evenness::may_unbalance(request, &open.request);
         }
         let resumed = self.unfinished_restore.take_if(|_| matches!(request, Request::Restore(_)));
         if let Some(unfinished) = &mut self.unfinished_restore {
@@ -247,6 +249,7 @@ impl Model {
                 || resumed.is_some_and(|first| first.has_rival),
             has_peer: self.intents.any(|earlier| is_peer(request, earlier)),
             shares_group: false,
+            may_be_uneven: self.intents.any(|earlier| evenness::may_unbalance(earlier, request)),
             is_abandoned: false,
             id,
             request: request.clone(),
@@ -264,8 +267,8 @@ impl Model {
             self.ledger.note_restored_ids(restore);
         }
         for open in self.calls.values_mut() {
-            if let Request::CreateGroup(creation) = &open.request {
-                open.shares_group |= self.intents.contend_for(&creation.group);
+            if let Some((_, group)) = evenness::whole_group(&open.request) {
+                open.shares_group |= self.intents.contend_for(group);
             }
         }
     }
@@ -310,6 +313,9 @@ impl Model {
         let call = self.calls.remove(&id).expect("the call is open");
         if let Some(duties) = &mut self.duties {
             duties.answered(&call, result, &self.logs, findings);
+        }
+        if self.is_steady() {
+            evenness::check(&call, Window { logs: &self.logs, since: call.asked_at }, findings);
         }
         self.listing = match result {
             Ok(response) => {

@@ -534,7 +534,7 @@ impl Topic {
                 }
             }
             if group.is_ordered {
-                check_keys(&view.name, &keys, compared)?;
+                check_keys((&view.name, group), &keys, compared)?;
             }
         }
         Ok(())

@@ -18,9 +18,10 @@ use chronon_core::events::{
 };
 use chronon_core::types::Nanos;
 
+use super::founding::{agreed_options, is_same};
 use super::growth::added_joins;
 use super::handover::{Leased, hand_over};
-use super::joining::{Join, member_id, whole_topic_joins};
+use super::joining::{Join, Lookup, member_id, whole_topic_joins};
 use super::settler::{settle, settlement};
 use super::{topic_set, trim_order};
 use crate::api::internal::{
@@ -92,7 +93,8 @@ pub(crate) fn claim(cx: &mut Context<'_>, call: CallId, request: &Claim) -> Step
     let deadline = cx.now()? + request.wait;
     let topic = topics::get(cx, &request.topic)?;
     let member = member_id(cx, &request.worker)?;
-    let joins = whole_topic_joins(cx, &topic, (&request.group, &request.options), member)?;
+    let joins =
+        whole_topic_joins(cx, &topic, (&request.group, &request.options), member, Lookup::WhenMissing)?;
     claim_until(cx, call, (request, joins), Extent::WholeTopics, deadline)
 }
 
@@ -106,7 +108,7 @@ pub(crate) fn claim_topics(cx: &mut Context<'_>, call: CallId, request: &ClaimTo
     let deadline = cx.now()? + wait;
     let joins = cx.scope(|cx| {
         let (found, member) = (topic_set::resolve(cx, &topics)?, member_id(cx, &request.worker)?);
-        topic_set::joins(cx, &found, (&request.group, &request.options), member)
+        topic_set::joins(cx, &found, (&request.group, &request.options), member, Lookup::WhenMissing)
     })?;
     claim_until(cx, call, (&request, joins), Extent::WholeTopics, deadline)
 }
@@ -140,7 +142,7 @@ pub(super) fn claim_until(
             if added.is_empty() { Cow::from(&joins) } else { Cow::from([&joins[..], &added].concat()) };
         // A conflict with the options of an empty group must be reported too.
         let is_forced = std::mem::take(&mut search.is_first) && request.options.constrains();
-        let candidates = cx.scope(|cx| find_candidates(cx, &joins, is_forced))?;
+        let candidates = cx.scope(|cx| find_candidates(cx, (request, &joins), is_forced))?;
         let is_one_group = joins.iter().all(|join| join.partition.group == joins[0].partition.group);
         let patience = if is_one_group { Patience::Full } else { Patience::Short };
         let answer = claim_now(
@@ -302,19 +304,26 @@ fn buffered_view(cx: &mut Context<'_>, join: &Join, patience: Patience) -> Step<
 }
 
 /// Asks all partitions at once whether they have events.
-fn find_candidates(cx: &mut Context<'_>, joins: &[Join], is_forced: bool) -> Step<Candidates> {
+fn find_candidates(
+    cx: &mut Context<'_>,
+    (request, joins): (&Claim, &[Join]),
+    is_forced: bool,
+) -> Step<Candidates> {
     let Some(first) = joins.first() else { return Ok(Candidates::default()) };
     let partitions: Vec<_> = joins.iter().map(|join| join.partition.clone()).collect();
     let query = |topic| EventsQuery::Buffered { topic, group: first.membership.group.clone() };
     if partitions.iter().all(|partition| partition.group == first.partition.group) {
         let buffered = topics::views(cx, &partitions, |_, topic| query(topic))?;
-        return Ok(Candidates { joins: worth_claiming(cx, joins, buffered, is_forced)?, reach: Reach::All });
+        return Ok(Candidates {
+            joins: worth_claiming(cx, (request, joins), buffered, is_forced)?,
+            reach: Reach::All,
+        });
     }
     let views = topics::prompt_views(cx, &partitions, query)?;
     let answered = joins.iter().zip(views.iter()).filter(|(_, view)| view.is_ok());
     let reached: Arc<[Join]> = answered.map(|(join, _)| join.clone()).collect();
     let buffered = Arc::new(views.iter().flatten().cloned().collect());
-    let joins = worth_claiming(cx, &reached, buffered, is_forced)?;
+    let joins = worth_claiming(cx, (request, &reached), buffered, is_forced)?;
     let reach = match views.iter().find_map(|view| view.as_ref().err()) {
         None => Reach::All,
         Some(error) if reached.is_empty() => Reach::None(error.clone()),
@@ -326,17 +335,18 @@ fn find_candidates(cx: &mut Context<'_>, joins: &[Join], is_forced: bool) -> Ste
 /// Leaves out the partitions in which [`claim_from`] would do nothing.
 fn worth_claiming(
     cx: &mut Context<'_>,
-    joins: &[Join],
+    (request, joins): (&Claim, &[Join]),
     mut buffered: Arc<Vec<EventsView>>,
     is_forced: bool,
 ) -> Step<Arc<[Join]>> {
     let Some(group) = joins.first().map(|join| &join.membership.group) else { return Ok(Arc::default()) };
     let partitions: Vec<_> = joins.iter().map(|join| join.partition.clone()).collect();
     let is_wide = joins.len() > cx.placement().groups.len();
-    // A claim may end before it has visited every partition, and a later start would miss events.
+    // A claim may end before it has visited every partition. A later one might miss events, or bring other options.
     let starts_now = joins[0].options.start == Start::Latest;
-    if (is_wide || starts_now) && buffered.contains(&EventsView::Unknown) {
-        make_missing(cx, joins, &buffered)?;
+    let is_divided = joins.iter().any(|join| join.partition.topic.topic.partitions > 1);
+    if (is_wide || starts_now || is_divided) && buffered.contains(&EventsView::Unknown) {
+        make_missing(cx, (request, joins), &buffered)?;
         buffered =
             topics::views(cx, &partitions, |_, topic| EventsQuery::Buffered { topic, group: group.clone() })?;
     }
@@ -363,7 +373,7 @@ fn rotate_randomly(cx: &mut Context<'_>, joins: &mut [Join]) -> Step<()> {
 
 /// Creates the consumer group in the partitions that lack it, many at a time. If one refuses, the
 /// claim there gives the reason.
-fn make_missing(cx: &mut Context<'_>, joins: &[Join], views: &[EventsView]) -> Step<()> {
+fn make_missing(cx: &mut Context<'_>, (request, joins): (&Claim, &[Join]), views: &[EventsView]) -> Step<()> {
     let missing = joins.iter().zip(views).filter(|(_, view)| **view == EventsView::Unknown);
     let mut missing: Vec<&Join> = missing.map(|(join, _)| join).collect();
     missing.order_by_key(|join| join.partition.id);
@@ -373,16 +383,20 @@ fn make_missing(cx: &mut Context<'_>, joins: &[Join], views: &[EventsView]) -> S
     let alike: Vec<_> = missing.chunk_by(is_alike).collect();
     cx.each(&alike, |cx, joins| {
         let partitions: Vec<_> = joins.iter().map(|join| join.partition.clone()).collect();
-        let group = &joins[0].membership.group;
-        let options = &joins[0].options;
+        let Join { partition, membership, options, .. } = joins[0];
+        let group = &membership.group;
+        let options = if partition.topic.topic.partitions > 1 {
+            GroupOptions {
+                start: options.start,
+                ..agreed_options(cx, &partition.topic, group, &request.options)?
+            }
+        } else {
+            options.clone()
+        };
         let make = |topic| EventsCommand::MakeGroup { topic, group: group.clone(), options: options.clone() };
         topics::try_commands(cx, &partitions, make).map(drop)
     })?;
     Ok(())
-}
-
-fn is_same(wanted: &GroupOptions, existing: &GroupOptions) -> bool {
-    GroupOptions { start: existing.start, ..wanted.clone() } == *existing
 }
 
 fn claim_from(

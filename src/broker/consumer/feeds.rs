@@ -336,6 +336,17 @@ impl<K> Feed<K> {
         self.has_failed_to_join && self.options.is_none()
     }
 
+    /// Returns true if the member has never joined, and its topic has a successor. The broker's cache may have named
+    /// the old topic although the new one existed before the consumer came.
+    pub(crate) fn has_missed_its_topic(&self, shared: &Shared) -> bool {
+        self.joined_at.is_none() && self.is_topic_recreated(shared)
+    }
+
+    fn is_topic_recreated(&self, shared: &Shared) -> bool {
+        let topic = &self.join.partition.topic;
+        shared.catalog.get(&topic.name).is_some_and(|known| known.topic.number > topic.topic.number)
+    }
+
     fn on_attached(
         &mut self,
         shared: &mut Shared,
@@ -343,12 +354,11 @@ impl<K> Feed<K> {
         result: Result<(Op, GroupOptions), Refused>,
     ) -> Result<Duration, Refused> {
         self.is_attaching = false;
-        let topic = &self.join.partition.topic;
-        let is_recreated =
-            shared.catalog.get(&topic.name).is_some_and(|known| known.topic.number > topic.topic.number);
         match result {
             // A poll goes by the name, so it may never see that the topic was gone.
-            Err(_) if is_recreated => Err(Refused::NotFound(format!("topic {} was deleted", topic.name))),
+            Err(_) if self.is_topic_recreated(shared) => {
+                Err(Refused::NotFound(format!("topic {} was deleted", self.join.partition.topic.name)))
+            }
             Ok((op, options)) => {
                 self.joined_at.get_or_insert(op);
                 (self.confirmed_credits, self.options) = (Some(credits), Some(Arc::new(options)));

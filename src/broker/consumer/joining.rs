@@ -1,4 +1,4 @@
-//! Procedures of a consumer-group member: resolving options, joining, leaving and reading a grant.
+//! Procedures of a consumer-group member: joining, leaving and reading a grant.
 
 use std::sync::Arc;
 
@@ -8,6 +8,7 @@ use chronon_core::events::{
 };
 use chronon_core::types::{Hash, Nanos, Op};
 
+use super::founding;
 use crate::api::internal::{GroupRequest, KnownTopic, Membership, Partition, Refused};
 use crate::scheduler::id_of;
 use crate::task::{Catch, Context, Step};
@@ -121,15 +122,13 @@ impl Join {
     }
 }
 
-/// Resolves the options for creating or joining a group.
-pub(crate) fn resolve_options(
-    cx: &mut Context<'_>,
-    topic: &Arc<KnownTopic>,
-    group: &str,
-    wanted: &GroupRequest,
-) -> Step<GroupOptions> {
-    let existing = existing_group(cx, topic, group, wanted)?;
-    Ok(wanted.resolve(existing.as_ref().map(|(_, options)| options)))
+/// The moment at which a consumer without options learns those of its group.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(super) enum Lookup {
+    /// Before it joins. A subscription does not see that a partition lacks the group.
+    First,
+    /// Once a partition turns out to lack the group, which spares most claims a query.
+    WhenMissing,
 }
 
 /// Returns a member of a consumer group in every partition of a topic.
@@ -142,17 +141,26 @@ pub(super) fn whole_topic_joins(
     topic: &Arc<KnownTopic>,
     (group, wanted): (&str, &GroupRequest),
     member: MemberId,
+    lookup: Lookup,
 ) -> Step<Vec<Join>> {
-    let existing = existing_group(cx, topic, group, wanted)?;
-    let options = wanted.resolve(existing.as_ref().map(|(_, options)| options));
     let partitions = cx.placement().partitions(topic);
+    let has_children = !topic.layout.splits.is_empty();
+    let needs_options = wanted.constrains() || has_children;
+    let existing = if partitions.len() > 1 && (lookup == Lookup::First || needs_options) {
+        founding::agree(cx, topic, group, wanted)?
+    } else if needs_options {
+        founding::find(cx, topic, group)?
+    } else {
+        None
+    };
+    let options = founding::resolve(wanted, existing.as_ref());
     let original_count = topic.layout.original_count(topic.topic.partitions);
     let (originals, children) = partitions.split_at(usize_of(original_count));
     let mut child_options = options.clone();
     if options.start == Start::Latest && !children.is_empty() {
         let is_in_original = match existing {
             None => false,
-            Some((position, _)) if position < original_count => true,
+            Some(holder) if holder.partition.position() < original_count => true,
             // An original partition may only have been slow to answer.
             Some(_) => {
                 let query = |_: &Partition, topic| EventsQuery::Buffered { topic, group: group.to_owned() };
@@ -173,46 +181,6 @@ pub(super) fn whole_topic_joins(
     };
     let originals = originals.iter().map(|partition| join(partition, &options));
     Ok(originals.chain(children.iter().map(|partition| join(partition, &child_options))).collect())
-}
-
-/// Returns the position of a partition that has the group, and the group's options there. It asks
-/// only if those can matter.
-fn existing_group(
-    cx: &mut Context<'_>,
-    topic: &Arc<KnownTopic>,
-    group: &str,
-    wanted: &GroupRequest,
-) -> Step<Option<(u32, GroupOptions)>> {
-    // The child of a split lacks a group that a consumer created at the same time.
-    if wanted.constrains() || !topic.layout.splits.is_empty() {
-        // Most groups are in every partition, so the first usually answers.
-        let partitions = cx.placement().partitions(topic);
-        let find = |partition: &Partition, view: &EventsView| {
-            let EventsView::Partition(state) = view else { return None };
-            let existing = state.groups.iter().find(|existing| existing.name == group)?;
-            Some((partition.position(), existing.options.clone()))
-        };
-        let mut silent = Vec::new();
-        for some in [&partitions[..1], &partitions[1..]] {
-            let views = topics::prompt_views(cx, some, |topic| EventsQuery::Partition { topic })?;
-            let found = some
-                .iter()
-                .zip(views.iter())
-                .find_map(|(partition, view)| find(partition, view.as_ref().ok()?));
-            if found.is_some() {
-                return Ok(found);
-            }
-            let failed = some.iter().zip(views.iter()).filter(|(_, view)| view.is_err());
-            silent.extend(failed.map(|(partition, _)| partition.clone()));
-        }
-        // A group of the whole topic is in every partition, except in the child of a split. So a consumer
-        // waits for the silent partitions only if no other one can tell.
-        if silent.len() == partitions.len() || !topic.layout.splits.is_empty() {
-            let views = topics::views(cx, &silent, |_, topic| EventsQuery::Partition { topic })?;
-            return Ok(silent.iter().zip(views.iter()).find_map(|(partition, view)| find(partition, view)));
-        }
-    }
-    Ok(None)
 }
 
 /// Returns the member id for a name that a client has chosen, or a new one if that is empty.

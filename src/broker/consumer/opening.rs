@@ -4,7 +4,8 @@ use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::internal::WORKER_BYTES_MAX;
 use chronon_core::events::{CREDITS_MAX, MemberId, Start};
 
-use super::joining::{Join, member_id, resolve_options, whole_topic_joins};
+use super::founding;
+use super::joining::{Join, Lookup, member_id, whole_topic_joins};
 use super::topic_set;
 use crate::api::internal::{Field, GroupRequest, Refused, Subscribe, SubscribeTopics};
 use crate::report::Report;
@@ -24,9 +25,9 @@ pub(super) fn resolve(cx: &mut Context<'_>, request: &Subscribe) -> Step<Vec<Joi
     let partitions = topics::some_partitions(cx, &topic, request.partition_id)?;
     let member = member_id(cx, &request.subscription_id)?;
     if topics::means_all(cx.config(), request.partition_id) {
-        return whole_topic_joins(cx, &topic, (group, &request.options), member);
+        return whole_topic_joins(cx, &topic, (group, &request.options), member, Lookup::First);
     }
-    let options = resolve_options(cx, &topic, group, &request.options)?;
+    let options = founding::resolve(&request.options, founding::find(cx, &topic, group)?.as_ref());
     Ok(partitions
         .into_iter()
         .map(|partition| Join::new(partition, group.clone(), member, options.clone()))
@@ -56,11 +57,12 @@ pub(super) fn await_matches(
             });
             (version, new.cloned().collect::<Vec<_>>())
         })?;
-        match topic_set::joins(cx, &found, (&request.group, &options), member).catch()? {
+        match topic_set::joins(cx, &found, (&request.group, &options), member, Lookup::First).catch()? {
             Ok(found) => {
                 joins.extend(found);
                 *searched = version;
             }
+            Err(error @ Refused::Invalid(_)) => return Err(error.into()),
             Err(error) => {
                 cx.report(Report::Retrying { action: "join a topic that matches a subscription", error })?
             }

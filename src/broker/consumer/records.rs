@@ -1,7 +1,7 @@
 //! Claims for the members of Kafka's share groups, which get their deliveries as records.
 
 use super::claims::{Extent, check, claim_until};
-use super::joining::member_id;
+use super::joining::{Lookup, member_id};
 use super::topic_set;
 use crate::api::internal::{CallId, Claim, ClaimRecords, ClaimedRecords, Delivered, GroupRequest};
 use crate::records::{BatchWriter, with_record};
@@ -28,7 +28,8 @@ pub(crate) fn claim_records(
         let found = cx.each(&request.topics, |cx, name| topics::find(cx, name))?;
         let found = Vec::from_iter(found.iter().flatten().cloned());
         let member = member_id(cx, &claim.worker)?;
-        let mut joins = topic_set::joins(cx, &found, (&claim.group, &claim.options), member)?;
+        let mut joins =
+            topic_set::joins(cx, &found, (&claim.group, &claim.options), member, Lookup::WhenMissing)?;
         joins.retain(|join| {
             request
                 .partitions

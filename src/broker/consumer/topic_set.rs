@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{MemberId, NAME_BYTES_MAX};
 
-use super::joining::{Join, whole_topic_joins};
+use super::joining::{Join, Lookup, whole_topic_joins};
 use crate::api::internal::{Field, GroupRequest, KnownTopic, Refused};
 use crate::task::{Context, Step};
 use crate::topics;
@@ -32,8 +32,9 @@ pub(super) fn joins(
     topics: &[Arc<KnownTopic>],
     (group, wanted): (&str, &GroupRequest),
     member: MemberId,
+    lookup: Lookup,
 ) -> Step<Vec<Join>> {
-    Ok(cx.each(topics, |cx, topic| whole_topic_joins(cx, topic, (group, wanted), member))?.concat())
+    Ok(cx.each(topics, |cx, topic| whole_topic_joins(cx, topic, (group, wanted), member, lookup))?.concat())
 }
 
 pub(super) fn has_pattern(set: &[String]) -> bool {

@@ -22,7 +22,7 @@ pub(crate) fn create(cx: &mut Context<'_>, CreateGroup { topic, group, options }
         let topic = topics::get_uncached(cx, topic)?;
         topics::finish_split(cx, &topic)
     })?;
-    let options = consumer::resolve_options(cx, &topic, group, options)?;
+    let options = consumer::agreed_options(cx, &topic, group, options)?;
     topics::across_splits(cx, &topic, |cx, partitions| make_or_extend(cx, partitions, group, &options))
 }
 

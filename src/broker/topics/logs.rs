@@ -123,8 +123,7 @@ pub(crate) fn read_logs(
                 exists.insert(name, find(cx, name)?.is_some());
             }
             if exists[name] {
-                *refusal =
-                    Refused::Unavailable(format!("topic {name} was deleted and created again; try again"));
+                *refusal = super::partition::recreated(name);
             }
         }
         Ok(results)

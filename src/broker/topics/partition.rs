@@ -110,10 +110,14 @@ pub(crate) fn commands(
 pub(crate) fn current(cx: &mut Context<'_>, cached: &KnownTopic) -> Step<Arc<KnownTopic>> {
     let current = existing(cx, &cached.name)?;
     if current.topic.number != cached.topic.number {
-        let why = format!("topic {} was deleted and created again; try again", current.name);
-        return Err(Refused::Unavailable(why).into());
+        return Err(recreated(&current.name).into());
     }
     Ok(current)
+}
+
+/// Returns the refusal of a call that has addressed the predecessor of a topic.
+pub(crate) fn recreated(name: &str) -> Refused {
+    Refused::Unavailable(format!("topic {name} was deleted and created again; try again"))
 }
 
 /// Like [`open`], for many partitions at a time.

@@ -13,6 +13,16 @@ class Claims(SharedNodeTest):
             reached.add((group, delivery["partition"]))
         self.assertEqual(len(reached), 4)
 
+    def test_a_claim_without_options_keeps_the_order_that_the_first_claim_chose(self):
+        self.api.put(self.topic, {"partitions": 2})
+        events = [{"id": str(n), "key": f"k{n % 16}"} for n in range(64)]
+        self.api.post(f"{self.topic}/batch", {"events": events})
+        path = f"{self.topic}/groups/g/claim"
+        first = self.api.post(path, {"options": {"ordered": True}})["deliveries"]
+        others = self.api.post(path, {"count": 64})["deliveries"]
+        self.assertEqual(sorted(int(delivery["id"]) for delivery in first + others), list(range(16)))
+        self.api.post(path, {"options": {"ordered": True}})
+
     def test_a_claim_without_a_wait_is_idle_only_after_the_last_match(self):
         self.api.put(self.topic, {"partitions": 1})
         matches = [{"id": name, "meta": {"kind": "mail"}} for name in "abc"]

@@ -72,6 +72,10 @@ impl Consumers {
         self.reservations.contains(&grant)
     }
 
+    pub(super) fn was_reserved(&self, seq: u64) -> bool {
+        self.reservations.iter().any(|grant| grant.seq == seq)
+    }
+
     /// Returns the highest number that an attempt of an event may have, unless it has no limit.
     pub(super) fn last_attempt(&self, timing: Timing) -> Option<u32> {
         let of_group = self.attempts_max?;

@@ -3,22 +3,25 @@
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::DeliveryState;
 
-use super::is_in_progress;
+use super::{Consumers, is_in_progress};
 use crate::oracle::event_fates::Compared;
 use crate::oracle::event_fates::broken::Broken;
 
 /// Checks that each ordering key has at most one delivery in progress, with no earlier event
 /// waiting. `keys` is sorted by key, then by ready sequence.
+///
+/// A restored transaction takes the event that it has acknowledged in the backup's cluster, also if an earlier one waits.
 pub(in crate::oracle::event_fates) fn check_keys(
-    group: &str,
+    (group, model): (&str, &Consumers),
     keys: &SortedMap<(u64, u64), &DeliveryState>,
     compared: &mut Compared,
 ) -> Result<(), Broken> {
-    let mut waiting: SortedMap<u64, u64> = SortedMap::new();
+    let mut waiting: SortedMap<u64, (u64, &DeliveryState)> = SortedMap::new();
     for ((key, seq), state) in keys {
         compared.key_order += 1;
         if is_in_progress(state)
-            && let Some(earlier) = waiting.get(key)
+            && let Some((earlier, earlier_state)) = waiting.get(key)
+            && (is_in_progress(earlier_state) || !model.was_reserved(*seq))
         {
             let what = format!(
                 "expected event {earlier} to be finished first in consumer group \
@@ -26,8 +29,10 @@ pub(in crate::oracle::event_fates) fn check_keys(
             );
             return Err(Broken::new("KeyOrder", what));
         }
-        if is_in_progress(state) || **state == DeliveryState::Buffered {
-            waiting.insert(*key, *seq);
+        if is_in_progress(state) {
+            waiting.insert(*key, (*seq, state));
+        } else if **state == DeliveryState::Buffered {
+            waiting.entry(*key).or_insert((*seq, state));
         }
     }
     Ok(())

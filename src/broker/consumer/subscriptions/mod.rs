@@ -17,7 +17,7 @@ use chronon_core::types::{Op, Timestamp};
 use self::recount::Recount;
 use super::feeds::{Feed, FeedEvent, FeedId, Feeds};
 use super::growth::{added_joins, await_catalog};
-use super::joining::{Join, member_id};
+use super::joining::{Join, Lookup, member_id};
 use super::opening::{await_matches, check, check_credits, resolve};
 use super::settler::SETTLEMENT_BYTES;
 use super::settler::{Ended, Settler};
@@ -161,7 +161,7 @@ impl Subscriptions {
             check(&terms)?;
             let (found, member) =
                 (topic_set::resolve(cx, &wanted.topics)?, member_id(cx, &terms.subscription_id)?);
-            Ok((member, topic_set::joins(cx, &found, (&terms.group, &terms.options), member)?))
+            Ok((member, topic_set::joins(cx, &found, (&terms.group, &terms.options), member, Lookup::First)?))
         };
         self.tasks
             .spawn(shared, resolve, move |joins| (call, Event::ResolvedTopics(Arc::clone(&request), joins)));
@@ -251,6 +251,12 @@ impl Subscriptions {
                     if self.is_matched(call, feed) =>
                 {
                     self.drop_feed(shared, call, feed);
+                }
+                Some((call, feed, FeedEvent::Failed(Refused::NotFound(_))))
+                    if self.feeds.get(feed).has_missed_its_topic(shared) =>
+                {
+                    let error = topics::recreated(&self.feeds.get(feed).join.partition.topic.name);
+                    self.end(shared, call, Some(error), true);
                 }
                 Some((
                     call,

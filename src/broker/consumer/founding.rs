@@ -1,0 +1,126 @@
+//! Gives a consumer group the same options in all partitions of its topic.
+//!
+//! Each partition creates the group by itself, so a call that ends early leaves it in only some. A later call copies
+//! the options from one of those. Calls that find the group nowhere all create it in the same partition first, and
+//! the loser of that race copies too.
+
+use std::sync::Arc;
+
+use chronon_core::events::{EventsCommand, EventsQuery, EventsView, GroupOptions};
+
+use crate::api::internal::{GroupRequest, KnownTopic, Partition, Refused};
+use crate::task::{Catch, Context, Step};
+use crate::topics;
+
+/// A partition that has a consumer group, and the group's options there.
+#[derive(Clone)]
+pub(super) struct Holder {
+    pub partition: Partition,
+    pub options: GroupOptions,
+}
+
+#[derive(Clone)]
+enum Search {
+    Found(Holder),
+    /// No partition that answered has the group. A new one begins in this partition.
+    Absent(Partition),
+}
+
+/// Returns the options with which a call creates a group in the partitions that lack it.
+///
+/// # Errors
+/// [`Refused::Invalid`] if the group exists with other options than the request's. No partition has then changed.
+pub(crate) fn agreed_options(
+    cx: &mut Context<'_>,
+    topic: &Arc<KnownTopic>,
+    group: &str,
+    wanted: &GroupRequest,
+) -> Step<GroupOptions> {
+    Ok(resolve(wanted, agree(cx, topic, group, wanted)?.as_ref()))
+}
+
+pub(super) fn resolve(wanted: &GroupRequest, holder: Option<&Holder>) -> GroupOptions {
+    wanted.resolve(holder.map(|holder| &holder.options))
+}
+
+/// Like [`agreed_options`], but returns the partition that decides. Returns `None` if the group could not be
+/// created; the caller's own command then gets the reason.
+pub(super) fn agree(
+    cx: &mut Context<'_>,
+    topic: &Arc<KnownTopic>,
+    group: &str,
+    wanted: &GroupRequest,
+) -> Step<Option<Holder>> {
+    let holder = match search(cx, topic, group)? {
+        Search::Found(holder) => Some(holder),
+        Search::Absent(partition) => {
+            let founder = Holder { partition, options: wanted.resolve(None) };
+            match make(cx, &founder, group).catch()? {
+                Ok(()) => Some(founder),
+                Err(Refused::Invalid(_)) => find(cx, topic, group)?,
+                Err(_) => None,
+            }
+        }
+    };
+    let Some(holder) = holder else { return Ok(None) };
+    let asked = Holder { partition: holder.partition.clone(), options: resolve(wanted, Some(&holder)) };
+    if !is_same(&asked.options, &holder.options) {
+        // The partition words the refusal. It accepts if the group has just been altered to match.
+        make(cx, &asked, group)?;
+    }
+    Ok(Some(asked))
+}
+
+/// Returns a partition that has the group.
+pub(super) fn find(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Step<Option<Holder>> {
+    Ok(match search(cx, topic, group)? {
+        Search::Found(holder) => Some(holder),
+        Search::Absent(_) => None,
+    })
+}
+
+/// Returns true if the options are equal, apart from the start.
+pub(super) fn is_same(wanted: &GroupOptions, existing: &GroupOptions) -> bool {
+    GroupOptions { start: existing.start, ..wanted.clone() } == *existing
+}
+
+fn make(cx: &mut Context<'_>, Holder { partition, options }: &Holder, group: &str) -> Step<()> {
+    let topic = partition.state_name();
+    let command = EventsCommand::MakeGroup { topic, group: group.to_owned(), options: options.clone() };
+    topics::command(cx, partition, &command).map(drop)
+}
+
+fn search(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Step<Search> {
+    let partitions = cx.placement().partitions(topic);
+    let holder = |partition: &Partition, view: &EventsView| {
+        let EventsView::Partition(state) = view else { return None };
+        let existing = state.groups.iter().find(|existing| existing.name == group)?;
+        Some(Holder { partition: partition.clone(), options: existing.options.clone() })
+    };
+    let mut answered = Vec::new();
+    let mut silent = Vec::new();
+    // Most groups are in every partition, so the first usually answers.
+    for some in [&partitions[..1], &partitions[1..]] {
+        let views = topics::prompt_views(cx, some, |topic| EventsQuery::Partition { topic })?;
+        for (partition, view) in some.iter().zip(views.iter()) {
+            match view.as_ref().map(|view| holder(partition, view)) {
+                Ok(Some(holder)) => return Ok(Search::Found(holder)),
+                Ok(None) => answered.push(partition),
+                Err(_) => silent.push(partition.clone()),
+            }
+        }
+    }
+    // A group of the whole topic is soon in every partition, except in the child of a split. So a consumer
+    // waits for the silent partitions only if no other one can tell.
+    if answered.is_empty() || !topic.layout.splits.is_empty() {
+        let views = topics::views(cx, &silent, |_, topic| EventsQuery::Partition { topic })?;
+        let found = silent.iter().zip(views.iter()).find_map(|(partition, view)| holder(partition, view));
+        if let Some(holder) = found {
+            return Ok(Search::Found(holder));
+        }
+        answered = partitions.iter().collect();
+    }
+    // A group at `latest` has to begin in the children: see `joining::whole_topic_joins`.
+    let child = answered.iter().find(|partition| partition.parent_id().is_some());
+    Ok(Search::Absent((*child.unwrap_or(&answered[0])).clone()))
+}
