@@ -42,6 +42,8 @@ pub(super) struct BacklogUse {
     seqs: BTreeSet<u64>,
     /// The events that it may settle, expire or cancel. Each frees a credit or is passed over, and may end.
     finished: u64,
+    /// The scheduled events that it may make ready. Those that have expired end at once.
+    fired: u64,
     /// The credits that it adds, by consumer group.
     credits: BTreeMap<String, u64>,
     /// The groups that it creates if they are missing.
@@ -209,11 +211,8 @@ impl BacklogUse {
             }
             Alarm::Retain { .. } => self.remove_records(partition, Owner::Aborted),
             Alarm::Expires { .. } => self.has_other_endings = true,
-            Alarm::Due { .. }
-            | Alarm::BackoffEnded { .. }
-            | Alarm::Grant { .. }
-            | Alarm::Plan { .. }
-            | Alarm::Close { .. } => {}
+            Alarm::Due { .. } => self.fired = partition.schedule.len().min(ALARMS_MAX.into()),
+            Alarm::BackoffEnded { .. } | Alarm::Grant { .. } | Alarm::Plan { .. } | Alarm::Close { .. } => {}
         }
     }
 
@@ -407,6 +406,7 @@ impl Partition {
                 Stage::Ended => {
                     let ended = self.backlog.ended_count()
                         + effect.finished
+                        + effect.fired
                         + self.expiring_count(&bounds, bytes, ahead);
                     (is_unpredictable || bounds.evicts(seq, born_at, ended, bytes))
                         && self.backlog.lacks_ended(count)
