@@ -37,7 +37,7 @@ pub(crate) fn run(seed: u64) -> Result<Vec<&'static str>, Violation> {
 
 fn disaster(seed: u64) -> Outcome {
     match seed % 5 {
-        0 => ("RebuildKeeps", rebuild::run(&mut Cluster::new(seed, &[3, 3, 4, 5], &["catalog"]))),
+        0 => ("RebuildKeeps", rebuild::run(seed)),
         1 if seed.is_multiple_of(2) => ("WebhooksApart", webhook_owners::run(seed)),
         1 => ("JumpWaits", clocks::run(&mut Cluster::new(seed, &[1, 3], &["catalog"]))),
         2 if seed % 20 == 2 => ("CancelWins", backlog::cancel(seed)),

@@ -4,49 +4,55 @@ use chronon_broker::membership::{GroupRebuild, plan_rebuild};
 use chronon_core::node::internal::{NodeInput, RepairRequest};
 use chronon_core::node::{AdminOp, AdminRequest, Route};
 use chronon_core::placement::Members;
-use chronon_core::types::{EntryHeader, GroupId, MembershipChange, NodeId};
+use chronon_core::types::{EntryHeader, Epoch, GroupId, MembershipChange, NodeId};
 
-use super::cluster::{Cluster, RECOVERY_NS};
+use super::cluster::{Cluster, Machine, RECOVERY_NS};
 use crate::time::MILLISECOND;
 
-pub(super) fn run(cluster: &mut Cluster) -> Result<(), String> {
+pub(super) fn run(seed: u64) -> Result<(), String> {
+    let cluster = &mut Cluster::new(seed, &[3, 3, 4, 5], &["catalog"]);
     cluster.write(RECOVERY_NS).ok_or("a new group to commit")?;
+    let has_learner = cluster.init.voters.len() > 3 && seed % 2 == 1;
+    let learner = has_learner.then(|| demote_a_voter(cluster)).transpose()?;
     cluster.loss_percent = *cluster.draw.pick(&[0, 5, 20]);
     let acknowledged: Vec<EntryHeader> =
         (0..cluster.draw.between(1, 12)).filter_map(|_| write_under_a_fault(cluster)).collect();
 
-    let memberships =
-        cluster.machines.values().filter_map(|machine| machine.node.membership(cluster.init.group));
-    let epoch = memberships.map(|membership| membership.epoch).max().unwrap_or_default();
-    let placed = Members { epoch, voters: cluster.init.voters.clone(), learners: Vec::new() };
-    let size = cluster.init.voters.len() as u64;
+    let mut survivors = Vec::from_iter(cluster.nodes().into_iter().filter(|node| Some(*node) != learner));
+    let placed =
+        Members { epoch: last_epoch(cluster), voters: survivors.clone(), learners: Vec::from_iter(learner) };
+    let size = survivors.len() as u64;
     let mut lost = Vec::new();
     for _ in 0..cluster.draw.between(size.div_ceil(2), size - 1) {
-        let node = cluster.any_node();
+        let node = survivors.remove(cluster.draw.below(survivors.len() as u64) as usize);
         cluster.machines.remove(&node);
         lost.push(node);
     }
     cluster.machines.values_mut().for_each(|machine| machine.is_cut_off = false);
-    let mut owed: Vec<EntryHeader> =
-        cluster.nodes().into_iter().flat_map(|node| cluster.committed(node)).collect();
+    let mut owed: Vec<EntryHeader> = survivors.iter().flat_map(|node| cluster.committed(*node)).collect();
     // Every majority of an even number of voters includes one of the other half.
     if 2 * lost.len() as u64 == size {
         owed.extend(acknowledged);
     }
 
-    rebuild(cluster, &lost, &placed)?;
+    let is_placed = learner.is_none() || cluster.draw.coin();
+    // Without a placement map, nobody knows the epochs that only the lost nodes have entered.
+    let epoch = if is_placed { placed.epoch } else { last_epoch(cluster) };
+    rebuild(cluster, &lost, is_placed.then_some(&placed))?;
     cluster.loss_percent = 0;
     let restarted = cluster.any_node();
     cluster.restart(restarted);
     owed.push(cluster.write(RECOVERY_NS).ok_or("the rebuilt group to commit, but it does not")?);
-    cluster.run_for(500 * MILLISECOND);
-    for node in cluster.nodes() {
+    // The replicas compare their digests meanwhile.
+    cluster.run_for(2500 * MILLISECOND);
+    for &node in &survivors {
         let log = cluster.committed(node);
         if let Some(missing) = owed.iter().find(|header| !log.contains(header)) {
             return Err(format!("node {node} to keep the committed op {}, but it lacks it", missing.op()));
         }
         let membership = cluster.machines[&node].node.membership(cluster.init.group);
-        if membership.is_none_or(|members| members.epoch <= epoch || !members.members().eq(cluster.nodes())) {
+        if membership.is_none_or(|members| members.epoch <= epoch || !members.members().eq(survivors.clone()))
+        {
             return Err(format!(
                 "the survivors alone in an epoch after {epoch}, but node {node} has {membership:?}"
             ));
@@ -55,20 +61,49 @@ pub(super) fn run(cluster: &mut Cluster) -> Result<(), String> {
     Ok(())
 }
 
+fn last_epoch(cluster: &Cluster) -> Epoch {
+    let memberships =
+        cluster.machines.values().filter_map(|machine| machine.node.membership(cluster.init.group));
+    memberships.map(|membership| membership.epoch).max().unwrap_or_default()
+}
+
+/// Turns a voter into a learner. That one can get ahead of all survivors, and must neither halt nor mislead them.
+fn demote_a_voter(cluster: &mut Cluster) -> Result<NodeId, String> {
+    let node = cluster.any_node();
+    let group = cluster.init.group;
+    let is_learner = |machine: &Machine| {
+        machine.node.membership(group).is_some_and(|membership| membership.learners.contains(&node))
+    };
+    for _ in 0..ROUNDS_MAX {
+        if cluster.machines.values().all(is_learner) {
+            return Ok(node);
+        }
+        let mut memberships = cluster.machines.values().filter_map(|machine| machine.node.membership(group));
+        let change = if memberships.all(|membership| membership.voters.contains(&node)) {
+            MembershipChange::Remove { node }
+        } else {
+            MembershipChange::AddLearner { node, address: String::new() }
+        };
+        order(cluster, change);
+        cluster.run_for(100 * MILLISECOND);
+    }
+    Err(format!("node {node} to become a learner"))
+}
+
+fn order(cluster: &mut Cluster, change: MembershipChange) {
+    let order = AdminRequest { group: cluster.init.group, deed: AdminOp::Change(change) };
+    cluster.send_to_all(&NodeInput::Order { route: Route(0), order });
+}
+
 fn write_under_a_fault(cluster: &mut Cluster) -> Option<EntryHeader> {
     let node = cluster.any_node();
     match cluster.draw.below(6) {
         0 => cluster.restart(node),
         1 | 2 => cluster.machine(node).is_cut_off ^= true,
         3 => {
-            // The learner never runs. Its entry ends an epoch.
+            // This learner never runs. Its entry ends an epoch.
             let learner = NodeId::new(cluster.draw.between(10, 13));
-            let deed =
-                AdminOp::Change(MembershipChange::AddLearner { node: learner, address: String::new() });
-            cluster.send_to_all(&NodeInput::Order {
-                route: Route(0),
-                order: AdminRequest { group: cluster.init.group, deed },
-            });
+            order(cluster, MembershipChange::AddLearner { node: learner, address: String::new() });
         }
         _ => {}
     }
@@ -77,14 +112,14 @@ fn write_under_a_fault(cluster: &mut Cluster) -> Option<EntryHeader> {
 }
 
 /// Acts as `chronon cluster rebuild`. In the first rounds, survivors restart.
-fn rebuild(cluster: &mut Cluster, lost: &[NodeId], placed: &Members) -> Result<(), String> {
+fn rebuild(cluster: &mut Cluster, lost: &[NodeId], placed: Option<&Members>) -> Result<(), String> {
     let mut refusal = None;
     for round in 0..ROUNDS_MAX {
         if round < 20 && cluster.draw.below(6) == 0 {
             let node = cluster.any_node();
             cluster.restart(node);
         }
-        let Some(plan) = plan(cluster, cluster.init.group, lost, Some(placed))? else {
+        let Some(plan) = plan(cluster, cluster.init.group, lost, placed)? else {
             cluster.run_for(100 * MILLISECOND);
             return Ok(());
         };

@@ -111,11 +111,12 @@ impl Comparison {
     }
 
     /// Returns an op at which a majority of `voters` shares a digest that differs from this
-    /// replica's.
-    pub(in crate::node) fn outvoted_at(&self, voters: &[NodeId]) -> Option<Op> {
+    /// replica's. The reports of voters that are not `live` do not count.
+    pub(in crate::node) fn outvoted_at(&self, voters: &[NodeId], live: &[NodeId]) -> Option<Op> {
         let majority = usize_of(u64::from(Quorums::of(voters.len()).replication()));
         let is_outvoted = |own: &&Checkpoint| {
-            let reported = || voters.iter().filter_map(|voter| digest_at(self.reported.get(voter)?, own.op));
+            let witnesses = || voters.iter().filter(|voter| live.contains(voter));
+            let reported = || witnesses().filter_map(|voter| digest_at(self.reported.get(voter)?, own.op));
             reported().any(|other| {
                 other != own.digest && reported().filter(|same| *same == other).count() >= majority
             })

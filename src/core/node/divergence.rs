@@ -2,6 +2,8 @@
 //!
 //! A node halts if a majority of the voters contradicts its digest. If no majority agrees, all
 //! replicas continue and report the mismatch in their status.
+//!
+//! Only live voters count. After a rebuild, the survivors put other entries at the ops that the lost voters reported.
 
 use alloc::vec::Vec;
 
@@ -30,10 +32,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         if !self.concerns(id, from) || self.amnesia().is_some() {
             return;
         }
+        let live = self.live_peers();
         let Some(group) = self.group_mut(id).filter(|group| group.compares_digests()) else { return };
         let voters = &group.replica.membership().voters;
         let is_compared = voters.contains(&from) && group.comparison.hear(from, checkpoints);
-        if let Some(op) = group.comparison.outvoted_at(voters) {
+        if let Some(op) = group.comparison.outvoted_at(voters, &live) {
             return self.halt(HaltReason::Diverged { group: id, op }, effects);
         }
         if asks {
@@ -43,5 +46,12 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         if is_compared {
             self.marks.hit(Mark::DigestsCompared);
         }
+    }
+
+    fn live_peers(&self) -> Vec<NodeId> {
+        let Lifecycle::Running(running) = &self.lifecycle else { return Vec::new() };
+        let is_recent = |at| self.now.monotonic.since(at) < self.config.timeouts.primary_silence;
+        let heard = running.heartbeats.heard();
+        heard.iter().filter(|(_, at)| is_recent(**at)).map(|(peer, _)| *peer).collect()
     }
 }

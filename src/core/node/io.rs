@@ -484,6 +484,10 @@ pub struct ReplicaFacts {
     pub head: Op,
     /// The timestamp of that op.
     pub head_time: Timestamp,
+    /// The op up to which it has every payload. A view change can leave it with only the headers of later ones.
+    pub held_to: Op,
+    /// For each view with entries above the commit, the op of the last one.
+    pub view_ends: Vec<(View, Op)>,
     /// True while it carries out a rebuild, as a quorum by itself.
     pub is_rebuilding: bool,
 }

@@ -41,7 +41,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                 let me = self.config.node;
                 let mut result = Err(format!("it has no state of group {id}"));
                 self.with_group(id, effects, |group, ctx| {
-                    result = group.rebuild(ctx, me, survivor, Rebuild { lost, epoch });
+                    result = group.rebuild(ctx, me, Rebuild { survivor, lost, epoch });
                 });
                 result?;
             }
@@ -66,6 +66,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             commit: replica.commit().op_or_genesis(),
             head: replica.head(),
             head_time: replica.head_timestamp(),
+            held_to: replica.held_to(),
+            view_ends: replica.view_ends(),
             is_rebuilding: replica.is_rebuilding(),
         });
         NodeFacts { time: self.now.wall, held_jump: self.held_jump(), replicas: replicas.collect() }
@@ -73,25 +75,20 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 }
 
 impl<A: ChrApplication> Group<A> {
-    fn rebuild(
-        &mut self,
-        ctx: &mut Context<'_>,
-        me: NodeId,
-        survivor: NodeId,
-        rebuild: Rebuild,
-    ) -> Result<(), String> {
+    fn rebuild(&mut self, ctx: &mut Context<'_>, me: NodeId, rebuild: Rebuild) -> Result<(), String> {
         if rebuild.is_done(self.replica.membership()) {
             return Ok(());
         }
         if let Some(alive) = rebuild.lost.iter().find(|node| **node == me || ctx.is_alive(**node)) {
             return Err(format!("node {alive} is still running; stop it for good first"));
         }
-        if me == survivor {
+        if me == rebuild.survivor {
             self.replica.check_rebuild(&rebuild)?;
         }
+        self.replica.expect_rebuild(rebuild.clone());
         // No quorum is left to record this node's boot.
         self.start(ctx);
-        if me == survivor {
+        if me == rebuild.survivor {
             self.replica.rebuild(ctx, rebuild);
         }
         Ok(())

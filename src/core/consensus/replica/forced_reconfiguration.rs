@@ -19,7 +19,8 @@
 //! other voter that this one is lost.
 //!
 //! A *rebuild* takes the same steps in a group of any size that has lost its majority. It loses the commits that only
-//! the lost voters held, and those voters must never return, because they are a quorum by themselves.
+//! the lost voters held, and those voters must never return, because they are a quorum by themselves. A learner
+//! may hold those commits too, so the voters exchange no message with it until they are in a membership without it.
 
 use alloc::format;
 use alloc::string::String;
@@ -68,6 +69,8 @@ pub(super) enum Forced {
 /// The order to go on without the `lost` nodes, in an epoch after `epoch`.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Rebuild {
+    /// The voter whose log the group keeps.
+    pub survivor: NodeId,
     pub lost: Vec<NodeId>,
     pub epoch: Epoch,
 }
@@ -75,6 +78,11 @@ pub(crate) struct Rebuild {
 impl Rebuild {
     pub(crate) fn is_done(&self, membership: &Membership) -> bool {
         membership.epoch > self.epoch && !membership.voters.iter().any(|voter| self.lost.contains(voter))
+    }
+
+    /// The survivor may have become a voter after `membership`.
+    fn leaves_out(&self, membership: &Membership, node: NodeId) -> bool {
+        node != self.survivor && (self.lost.contains(&node) || !membership.voters.contains(&node))
     }
 }
 
@@ -88,6 +96,19 @@ impl Replica {
             Some(head) if self.is_raft() => head.view(),
             _ => self.log_view,
         }
+    }
+
+    /// Returns the op up to which this replica has every payload that it has yet to apply.
+    pub(crate) fn held_to(&self) -> Op {
+        self.log.held_to(self.applied, self.head())
+    }
+
+    /// Returns the last op of each view that has entries above the commit.
+    pub(crate) fn view_ends(&self) -> Vec<(View, Op)> {
+        let ops = (self.commit.next().get()..=self.head().get()).rev().map(Op::new);
+        let mut ends = Vec::from_iter(ops.filter_map(|op| Some((self.log.header(op)?.view(), op))));
+        ends.dedup_by_key(|(view, _)| *view);
+        ends
     }
 
     /// Returns the reason why the group cannot go on with this replica's log.
@@ -108,12 +129,40 @@ impl Replica {
         }
     }
 
+    /// Forgets what the nodes that a rebuild leaves out have said, and ignores them until it is done.
+    ///
+    /// The order need not be durable. A restarted replica does not start until it gets the order again.
+    pub(crate) fn expect_rebuild(&mut self, rebuild: Rebuild) {
+        let membership = self.members.membership();
+        let is_left_out = |node| rebuild.leaves_out(membership, node);
+        // Their later epochs are not those that this replica will enter.
+        self.ahead.take_if(|ahead| is_left_out(ahead.node));
+        self.later_heartbeats.retain(|node, _| !is_left_out(*node));
+        self.last_heartbeat.take_if(|(node, _)| is_left_out(*node));
+        self.covered_by.take_if(|(node, _)| is_left_out(*node));
+        self.expected_rebuild = Some(rebuild);
+    }
+
+    /// Returns true if a rebuild that is under way leaves `peer` out. The return of a lost node cancels that.
+    pub(super) fn ignores(&self, ctx: &Context<'_>, peer: NodeId) -> bool {
+        self.expected_rebuild.as_ref().is_some_and(|rebuild| {
+            rebuild.leaves_out(self.membership(), peer)
+                && !rebuild.lost.iter().any(|node| ctx.is_alive(*node))
+        })
+    }
+
+    /// Drops the messages to the nodes that a rebuild leaves out, because its entries may contradict their commits.
+    pub(super) fn confine_rebuild(&mut self, ctx: &mut Context<'_>) {
+        if self.expected_rebuild.is_none() {
+            return;
+        }
+        let messages = core::mem::take(ctx.out);
+        *ctx.out = messages.into_iter().filter(|(to, _)| !self.ignores(ctx, *to)).collect();
+        self.expected_rebuild.take_if(|rebuild| rebuild.is_done(self.members.membership()));
+    }
+
     /// Starts a rebuild from this replica's log. Repeating the call has no effect.
     pub(crate) fn rebuild(&mut self, ctx: &mut Context<'_>, rebuild: Rebuild) {
-        // The later epochs of the lost nodes are not those that this replica will enter.
-        self.ahead.take_if(|ahead| rebuild.lost.contains(&ahead.node));
-        self.later_heartbeats.retain(|node, _| !rebuild.lost.contains(node));
-        self.last_heartbeat.take_if(|(node, _)| rebuild.lost.contains(node));
         self.force(ctx, Forced::Rebuild(rebuild));
     }
 

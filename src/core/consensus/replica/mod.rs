@@ -111,6 +111,8 @@ pub struct Replica {
     waits_to_vote: bool,
     /// The operator's order, during a forced reconfiguration.
     forced: Option<forced_reconfiguration::Forced>,
+    /// The order to rebuild the group, from this replica's log or from another's, until that is done.
+    expected_rebuild: Option<Rebuild>,
     /// The commit index in the last hard state written.
     hard_state_commit: Op,
     /// The end of the archive, if the archive needs backfill from there up to the log.
@@ -227,6 +229,7 @@ impl Replica {
         message: GroupMessage,
     ) -> Result<(), Discard> {
         let result = match message {
+            _ if self.ignores(ctx, from) => Err(Discard::Stranger),
             GroupMessage::Raft(message) if self.is_raft() => self.on_raft_message(ctx, from, message),
             GroupMessage::Vsr(message) if !self.is_raft() || message.is_shared() => {
                 self.handle_message(ctx, from, message)
@@ -315,6 +318,9 @@ impl Replica {
     /// Handles this group's part of a heartbeat from `from`.
     #[doc(hidden)] // Unstable.
     pub fn receive_beat(&mut self, ctx: &mut Context<'_>, from: NodeId, beat: Beat) {
+        if self.ignores(ctx, from) {
+            return;
+        }
         if beat.view.epoch() > self.view.epoch() {
             self.later_heartbeats.insert(from, beat);
             self.on_later_epoch(ctx, from, (beat.view, Some(beat)));
@@ -374,6 +380,7 @@ impl Replica {
         }
         self.advance_forced_reconfiguration(ctx);
         self.advance_leadership_transfer(ctx);
+        self.confine_rebuild(ctx);
         self.check_invariants();
     }
 

@@ -112,6 +112,7 @@ impl Replica {
             later_heartbeats: SortedMap::new(),
             waits_to_vote: false,
             forced: None,
+            expected_rebuild: None,
             hard_state_commit: Op::GENESIS,
             backfill_after: None,
             backfill: SortedMap::new(),
