@@ -45,8 +45,7 @@ fn outlive_a_topic(site: &mut Site) -> Result<(), String> {
     site.call(&create)?.map_err(|error| error.to_string())?;
     let older = new_producer(site)?;
     expect("a first batch", produce(site, older, 0)?, Ok(Some(0)))?;
-    site.call(&DeleteTopic { topic: LOG.to_owned() })?;
-    site.call(&create)?.map_err(|error| error.to_string())?;
+    recreate_unnoticed(site, &create)?;
     let younger = new_producer(site)?;
     expect("a batch in the new topic", produce(site, older, 1)?, Ok(Some(0)))?;
     expect("a batch after a gap", produce(site, older, 3)?, Err(AppendError::OutOfOrder.into()))?;
@@ -55,6 +54,27 @@ fn outlive_a_topic(site: &mut Site) -> Result<(), String> {
         produce(site, younger, 1)?,
         Err(AppendError::UnknownProducer.into()),
     )
+}
+
+/// Replaces the topic while one node is cut off. Its broker must find the new topic all the same.
+fn recreate_unnoticed(site: &mut Site, create: &CreateLog) -> Result<(), String> {
+    let gateways = site.gateways.clone();
+    let laggard = site.cluster.any_node();
+    let expect_end = |site: &mut Site, offset| {
+        site.gateways = vec![laggard];
+        let end = site.call(&ListOffset { partition: (LOG.to_owned(), 0), sought: SoughtOffset::End })?;
+        site.gateways.clone_from(&gateways);
+        expect("the end of a log", end.map(|(end, _)| end), Some(offset))
+    };
+    expect_end(site, 1)?;
+    if gateways.len() > 1 {
+        site.gateways.retain(|gateway| *gateway != laggard);
+        site.cluster.machine(laggard).is_cut_off = true;
+    }
+    site.call(&DeleteTopic { topic: LOG.to_owned() })?;
+    site.call(create)?.map_err(|error| error.to_string())?;
+    site.cluster.machine(laggard).is_cut_off = false;
+    expect_end(site, 0)
 }
 
 fn create_by_settings(site: &mut Site) -> Result<(), String> {
