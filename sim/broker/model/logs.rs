@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use chronon_broker::records::{DELAY_HEADER, DUE_HEADER, Record, Records};
 use chronon_core::builtin::{Builtin, BuiltinState};
-use chronon_core::catalog::access::{AccessQuery, AccessState};
+use chronon_core::catalog::access::{AccessQuery, AccessState, TokenId};
 use chronon_core::catalog::{PARTITIONS_MAX, TopicChange, TopicEntry};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::internal::{Command, EventData, JobQuery, JobView, NoticePage};
@@ -33,6 +33,8 @@ pub(crate) struct Logs {
     /// The last version of every topic that has existed, by its number.
     numbered: SortedMap<u32, TopicEntry>,
     pub(super) empty: EventsState,
+    /// The tokens that a call has asked to revoke. If one entry creates and revokes a token, no catalog shows it.
+    pub(super) doomed_tokens: SortedSet<TokenId>,
 }
 
 /// The settings of the cluster after one entry of the catalog.
@@ -90,6 +92,7 @@ impl Logs {
             catalogs: Timeline::new(Arc::default()),
             numbered: SortedMap::new(),
             empty: EventsState::default(),
+            doomed_tokens: SortedSet::new(),
         }
     }
 

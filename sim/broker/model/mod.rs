@@ -226,6 +226,7 @@ impl Model {
                 self.webhooks.push(SendWebhook { webhook: call.clone(), ..SendWebhook::default() })
             }
             Request::SendWebhook(call) => self.webhooks.push(call.clone()),
+            Request::RevokeToken(call) => _ = self.logs.doomed_tokens.insert(call.id),
             Request::SetCredits(call) => {
                 if let Some(subscription) = self.calls.get_mut(&call.subscription) {
                     subscription.credits_max = subscription.credits_max.max(call.credits);

@@ -322,6 +322,7 @@ pub(super) fn conflicts(request: &Request, window: Window<'_>) -> bool {
                         && catalog.access.allotment(&call.name) != call.allotment
                 });
             was_revoked
+                || window.logs.doomed_tokens.contains(&TokenId::of(&call.hash))
                 || has_other_allotment
                 || call.identity.is_some()
                     && identities.any(|identity| Some(identity) != call.identity.as_ref())
