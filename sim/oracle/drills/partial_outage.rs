@@ -6,7 +6,7 @@
 use chronon_broker::api::internal::{
     Backup, BackupRecord, BeginTransaction, CallId, CommitOffsets, Coverage, CreateGroup, DescribeTopics,
     EndTransaction, Item, KafkaRecord, ListScheduled, Publish, Refused, ReplaceEvent, Replay, Request,
-    SeekGroup, Stage, Tail, Transact, TransactionEnd, TransactionRecord, WhenFull,
+    SeekGroup, Stage, Subscribe, Tail, Transact, TransactionEnd, TransactionRecord, WhenFull,
 };
 use chronon_core::coordinator::{CommittedOffset, MemberRef};
 use chronon_core::events::internal::EventData;
@@ -67,12 +67,17 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     drill.check_backup()?;
     drill.check_seek()?;
     drill.replace_events()?;
+    let subscription = drill.site.open(subscription());
+    // Meanwhile, its first attempts to join the partitions that are down time out.
+    drill.site.run_for(12 * SECOND);
+    drill.expect_delivery(subscription, "during")?;
 
     let late_event = drill.keyed("after", Side::Down, 0);
     drill.set_cut_off(&lost, false);
     drill.down.clear();
     drill.publish_ready(late_event)?;
     drill.expect_tails(&tails)?;
+    drill.expect_delivery(subscription, "after")?;
     drill.expect_replacements()
 }
 
@@ -114,6 +119,18 @@ impl Drill {
     }
 
     /// Checks that the tails name the current outage, and have each event of the other partitions once.
+    fn expect_delivery(&mut self, subscription: CallId, id: &str) -> Result<(), String> {
+        self.site.run_until(&format!("a subscription that began in the outage to get `{id}`"), |site| {
+            site.streams[&subscription].ending.is_some() || site.deliveries_of(TOPIC, id).next().is_some()
+        })?;
+        match &self.site.streams[&subscription].ending {
+            Some(ending) => {
+                Err(format!("a subscription to outlast the outage, but it ended with {ending:?}"))
+            }
+            None => Ok(()),
+        }
+    }
+
     fn expect_tails(&mut self, tails: &[CallId]) -> Result<(), String> {
         let owed = self.ready_ids(Side::Up);
         for call in tails {
@@ -319,6 +336,19 @@ impl Drill {
             ..self.keyed(id, Side::Up, LATER_MS)
         };
         ReplaceEvent { topic: TOPIC.to_owned(), event, rearms: false, coverage }
+    }
+}
+
+fn subscription() -> Subscribe {
+    Subscribe {
+        topic: TOPIC.to_owned(),
+        group: "latecomers".to_owned(),
+        partition_id: -1,
+        options: group_options(),
+        subscription_id: String::new(),
+        credits: 10,
+        deliveries_max: u64::MAX,
+        worker: String::new(),
     }
 }
 
