@@ -265,6 +265,12 @@ impl Backlog {
         self.events.get(seq).map_or_else(|| self.cold.expired.contains(seq), |ready| ready.expired)
     }
 
+    /// Returns true if an event is retained, in memory or on disk, and has not expired.
+    pub(in crate::events) fn is_deliverable(&self, seq: u64) -> bool {
+        let is_on_disk = || self.cold.contains(seq) && !self.cold.expired.contains(seq);
+        self.events.get(seq).map_or_else(is_on_disk, |ready| !ready.expired)
+    }
+
     /// Lists the events from `from` on, in memory or on disk.
     fn retained_from(&self, from: u64) -> impl Iterator<Item = u64> {
         core::iter::successors(self.next_retained(from), |seq| self.next_retained(seq + 1))

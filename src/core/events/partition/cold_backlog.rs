@@ -21,6 +21,7 @@ use crate::events::ids::Fate;
 use crate::events::job_state::Lanes;
 use crate::events::seqs::{PackedQueue, Queued};
 use crate::kernel::runs::{Needs, Row, RowBatch, RowKey};
+use crate::types::u64_of;
 
 impl Partition {
     /// `ahead` is the window of retention.
@@ -174,6 +175,27 @@ impl Partition {
         self.backlog.with_expired(group.head.next, group.reach(credits, sorts), STEPS_MAX.into())
     }
 
+    /// Like [`Self::grant_window`], for the group's queues. A grant passes over a queued event that has expired or that
+    /// retention has removed, and uses no credit for it.
+    pub(in crate::events) fn grant_fronts(
+        &self,
+        group: &Group,
+        credits: u64,
+        sorts: bool,
+        endings: &Endings,
+    ) -> Vec<Vec<u64>> {
+        let mut spare_count = 0;
+        loop {
+            let fronts = group.fronts(credits + spare_count, sorts, endings);
+            let passed = fronts.iter().flatten().filter(|seq| !self.backlog.is_deliverable(**seq));
+            let passed_count = u64_of(passed.count());
+            if passed_count <= spare_count || spare_count >= STEPS_MAX.into() {
+                return fronts;
+            }
+            spare_count = 2 * passed_count;
+        }
+    }
+
     fn granting_groups(&self) -> impl Iterator<Item = &Group> {
         self.present().map(|(_, group)| group).filter(|group| !self.config.is_paused && !group.head.is_paused)
     }
@@ -181,8 +203,9 @@ impl Partition {
     /// Like [`Self::standing_windows`], for the queues of the consumer groups.
     fn standing_fronts(&self) -> BTreeSet<u64> {
         let sorts = self.jobs.head.lanes != Lanes::Unused;
-        let fronts =
-            |group: &Group| group.fronts(group.gain(0, group.credits() + 1), sorts, &Endings::default());
+        let fronts = |group: &Group| {
+            self.grant_fronts(group, group.gain(0, group.credits() + 1), sorts, &Endings::default())
+        };
         self.granting_groups().flat_map(fronts).flatten().collect()
     }
 

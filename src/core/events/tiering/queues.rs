@@ -25,7 +25,7 @@ impl Partition {
             }
             if self.may_grant(effect, group) {
                 let credits = group.gain(effect.new_credits(&group.head.name), finished);
-                fronts.extend(group.fronts(credits, self.may_sort(effect), &effect.endings));
+                fronts.extend(self.grant_fronts(group, credits, self.may_sort(effect), &effect.endings));
             }
             let dead_count = group.counts().dead + effect.endings.deliveries.len();
             let excess = dead_count.saturating_sub(usize_of(self.config.dead_max.into()));
