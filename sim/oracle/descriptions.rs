@@ -548,7 +548,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     (
         "ScrubMends",
-        "after a whole pass of the scrub, an offline inspection finds no damage on a corrupted disk",
+        "after a whole pass of the scrub, an offline inspection finds no damage on a member's corrupted disk",
     ),
     (
         "RowsLeave",

@@ -7,7 +7,7 @@ use chronon_core::kernel::{ChrApplication, Halt, Schema};
 use chronon_core::node::{
     AdminOp, AdminRequest, Answer, Effect, HaltReason, Input, Message, Phase, Reply, Role, Route,
 };
-use chronon_core::types::{EntryKind, NodeId};
+use chronon_core::types::{EntryKind, GroupId, NodeId};
 
 use super::brokers::Asker;
 use super::faults::skipped::Injection;
@@ -358,10 +358,19 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// peers can assume it supports.
     fn check_schemas(&mut self, index: usize) {
         let machine = &self.machines[index];
-        let later = self.changed.iter().find(|status| status.schema > Schema::FIRST);
-        if let Some(status) = later.filter(|_| machine.speaks == ProtocolVersion::V1) {
+        if machine.speaks > ProtocolVersion::V1 {
+            return;
+        }
+        // A group does not wait for a node that it has removed, which may still fetch a snapshot to learn of that.
+        let is_member = |group: GroupId| {
+            self.group_index(group)
+                .is_none_or(|index| self.memberships[index].latest().is_member(machine.node))
+        };
+        let later =
+            self.changed.iter().find(|status| status.schema > Schema::FIRST && is_member(status.group));
+        if let Some(status) = later {
             let what = format!(
-                "expected schema {} to stay inactive until every node's build supports it, but it is \
+                "expected schema {} to stay inactive until every member's build supports it, but it is \
                  active on a build of protocol version 1",
                 status.schema
             );
