@@ -81,6 +81,8 @@ impl RunConfig {
         // Tenants measure delays, so the nodes themselves must be quick.
         self.limits.batch_commands_max = self.limits.batch_commands_max.max(8);
         self.limits.queue_requests_max = self.limits.queue_requests_max.max(256);
+        // The tenants add an entry in each round trip, so a backup that repairs only one never catches up.
+        self.limits.repair_entries_max = self.limits.repair_entries_max.max(4);
         self.disk.allocate_ns = self.disk.barrier_ns;
         self.disk_writes_max = None;
     }

@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use chronon_core::kernel::runs::Tuning;
 use chronon_core::types::{Nanos, NodeId};
 
-use super::{CalmTrial, RunConfig};
+use super::RunConfig;
 use crate::random::{Purpose, Randomness};
 
 impl RunConfig {
@@ -14,15 +14,6 @@ impl RunConfig {
         let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[RUNS]);
         let hot_rows = NonZeroU32::new(*draw.pick(&[2, 6, 12, 24, 64]));
         self.hot_rows = hot_rows.filter(|_| is_forced || draw.below(5) < 2);
-    }
-
-    /// Tenants measure delays, so a backup must be able to catch up. Tiny runs add an entry in each round trip, which
-    /// is all that the least limit repairs.
-    pub(super) fn let_repair_outpace_runs(&mut self) {
-        let mut trials = self.broker.iter().flat_map(|broker| &broker.calm);
-        if self.hot_rows.is_some() && trials.any(|trial| *trial != CalmTrial::Rest) {
-            self.limits.repair_entries_max = self.limits.repair_entries_max.max(4);
-        }
     }
 
     /// Draws the sizes of one node. Replicas must agree whatever theirs are.

@@ -104,7 +104,6 @@ impl RunConfig {
         if forced.contains(&Feature::Runs) || forced.contains(&Feature::History) {
             run.drop_trials_of_size();
         }
-        run.let_repair_outpace_runs();
         run
     }
 
