@@ -5,15 +5,15 @@
 
 use chronon_broker::api::internal::{
     Backup, BackupRecord, BeginTransaction, CallId, CommitOffsets, Coverage, CreateGroup, DescribeTopics,
-    EndTransaction, Item, KafkaRecord, ListScheduled, Publish, Refused, ReplaceEvent, Replay, Request,
-    SeekGroup, Stage, Subscribe, Tail, Transact, TransactionEnd, TransactionRecord, WhenFull,
+    EndTransaction, GroupRequest, Item, KafkaRecord, ListScheduled, Publish, Refused, ReplaceEvent, Replay,
+    Request, SeekGroup, Stage, Subscribe, Tail, Transact, TransactionEnd, TransactionRecord, WhenFull,
 };
 use chronon_core::coordinator::{CommittedOffset, MemberRef};
 use chronon_core::events::internal::EventData;
-use chronon_core::events::{KeptFrom, Start};
+use chronon_core::events::{KeptFrom, Mode, Start};
 use chronon_core::types::{Nanos, NodeId, Timestamp};
 
-use super::site::{GROUP, Site, event, group_options};
+use super::site::{GROUP, Site, event, group_options, subscription};
 use crate::time::{MILLISECOND, SECOND};
 
 struct Drill {
@@ -50,6 +50,7 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
         }
     }
     drill.set_up()?;
+    drill.found_rivals()?;
 
     // The outage meets these streams at any step: before their first page, amid their payloads, or idle.
     let early_tail = drill.site.open(tail(Coverage::Safe));
@@ -67,17 +68,20 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     drill.check_backup()?;
     drill.check_seek()?;
     drill.replace_events()?;
-    let subscription = drill.site.open(subscription());
-    // Meanwhile, its first attempts to join the partitions that are down time out.
+    let latecomer = drill.site.open(subscription(TOPIC, LATECOMERS));
+    let loser = drill.site.open(rival(Mode::Shared));
+    // Meanwhile, their first attempts to join the partitions that are down time out.
     drill.site.run_for(12 * SECOND);
-    drill.expect_delivery(subscription, "during")?;
+    drill.expect_delivery(latecomer, LATECOMERS, "during")?;
+    drill.expect_delivery(loser, RIVALS, "during")?;
 
     let late_event = drill.keyed("after", Side::Down, 0);
     drill.set_cut_off(&lost, false);
     drill.down.clear();
     drill.publish_ready(late_event)?;
     drill.expect_tails(&tails)?;
-    drill.expect_delivery(subscription, "after")?;
+    drill.expect_delivery(latecomer, LATECOMERS, "after")?;
+    drill.check_rivals(loser)?;
     drill.expect_replacements()
 }
 
@@ -118,10 +122,33 @@ impl Drill {
         self.site.call(&commit)?.map(drop).map_err(|error| format!("a commit of offsets, but {error}"))
     }
 
-    /// Checks that the tails name the current outage, and have each event of the other partitions once.
-    fn expect_delivery(&mut self, subscription: CallId, id: &str) -> Result<(), String> {
-        self.site.run_until(&format!("a subscription that began in the outage to get `{id}`"), |site| {
-            site.streams[&subscription].ending.is_some() || site.deliveries_of(TOPIC, id).next().is_some()
+    /// Creates an ordered group in only one of the partitions that go down, as the first of two racing consumers may.
+    fn found_rivals(&mut self) -> Result<(), String> {
+        let first = self.ready.iter().find(|(partition_id, _)| self.down.contains(partition_id));
+        let (partition_id, id) = first.cloned().expect("each side has events");
+        let founder = self.site.open(Subscribe { partition_id, deliveries_max: 1, ..rival(Mode::Ordered) });
+        self.expect_delivery(founder, RIVALS, &id)
+    }
+
+    /// Checks that the consumer that has stated another mode is refused, and that one without options gets every event.
+    fn check_rivals(&mut self, loser: CallId) -> Result<(), String> {
+        self.site.run_until("a subscription in another mode to end", |site| {
+            site.streams[&loser].ending.is_some()
+        })?;
+        let ending = &self.site.streams[&loser].ending;
+        if !matches!(ending, Some((Err(Refused::Invalid(_)), _))) {
+            return Err(format!(
+                "a subscription in another mode to be refused, but it ended with {ending:?}"
+            ));
+        }
+        let successor = self.site.open(subscription(TOPIC, RIVALS));
+        self.ready.clone().iter().try_for_each(|(_, id)| self.expect_delivery(successor, RIVALS, id))
+    }
+
+    fn expect_delivery(&mut self, subscription: CallId, group: &str, id: &str) -> Result<(), String> {
+        self.site.run_until(&format!("consumer group {group} to get `{id}`"), |site| {
+            site.streams[&subscription].ending.is_some()
+                || site.deliveries_of(TOPIC, id).any(|(_, delivered)| delivered.membership.group == group)
         })?;
         match &self.site.streams[&subscription].ending {
             Some(ending) => {
@@ -131,6 +158,7 @@ impl Drill {
         }
     }
 
+    /// Checks that the tails name the current outage, and have each event of the other partitions once.
     fn expect_tails(&mut self, tails: &[CallId]) -> Result<(), String> {
         let owed = self.ready_ids(Side::Up);
         for call in tails {
@@ -339,17 +367,9 @@ impl Drill {
     }
 }
 
-fn subscription() -> Subscribe {
-    Subscribe {
-        topic: TOPIC.to_owned(),
-        group: "latecomers".to_owned(),
-        partition_id: -1,
-        options: group_options(),
-        subscription_id: String::new(),
-        credits: 10,
-        deliveries_max: u64::MAX,
-        worker: String::new(),
-    }
+fn rival(mode: Mode) -> Subscribe {
+    let options = GroupRequest { mode: Some(mode), ..group_options() };
+    Subscribe { options, ..subscription(TOPIC, RIVALS) }
 }
 
 fn tail(coverage: Coverage) -> Tail {
@@ -385,6 +405,8 @@ fn expect_same(subject: &str, mut found: Vec<String>, mut expected: Vec<String>)
 }
 
 const TOPIC: &str = "orders";
+const LATECOMERS: &str = "latecomers";
+const RIVALS: &str = "rivals";
 const PARTITIONS: u32 = 4;
 /// A delay that outlasts the drill.
 const LATER_MS: u64 = 3_600_000;

@@ -293,18 +293,8 @@ impl Site {
     fn subscribe_again(&mut self) {
         let ended = self.subscriptions.iter().filter(|(_, subscription)| subscription.is_none());
         for topic in Vec::from_iter(ended.map(|(topic, _)| *topic)) {
-            let subscribe = Subscribe {
-                topic: topic.to_owned(),
-                group: GROUP.to_owned(),
-                partition_id: -1,
-                options: group_options(),
-                subscription_id: String::new(),
-                credits: 10,
-                deliveries_max: u64::MAX,
-                worker: String::new(),
-            };
             let node = *self.cluster.draw.pick(&self.gateways);
-            let call = self.begin_call(node, subscribe.into());
+            let call = self.begin_call(node, subscription(topic, GROUP).into());
             self.subscriptions.insert(topic, Some((node, call)));
         }
     }
@@ -468,6 +458,20 @@ pub(super) fn event(id: &str, delay_ms: u64) -> EventData {
         meta: Vec::new(),
         allow_duplicate: false,
         fields: None,
+    }
+}
+
+/// Returns a subscription to a whole topic that states no option.
+pub(super) fn subscription(topic: &str, group: &str) -> Subscribe {
+    Subscribe {
+        topic: topic.to_owned(),
+        group: group.to_owned(),
+        partition_id: -1,
+        options: group_options(),
+        subscription_id: String::new(),
+        credits: 10,
+        deliveries_max: u64::MAX,
+        worker: String::new(),
     }
 }
 
