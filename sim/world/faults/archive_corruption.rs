@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::engine::{DiskOp, FileId};
+use chronon_core::engine::{self, DiskOp, FileId};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::types::{GroupId, NodeId};
 
@@ -83,8 +83,17 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             (copy.lost_payloads == 0 && !may_be_unreadable && !machine.corrupt_chunks.contains(&chunk))
                 .then_some(copy.bytes)
         };
-        let mut others = membership.members().filter(|member| *member != node).filter_map(intact_copy);
+        let served_copy = |member: NodeId| intact_copy(member).filter(|_| self.lists_chunk(member, chunk));
+        let mut others = membership.members().filter(|member| *member != node).filter_map(served_copy);
         self.config.beyond_budget || intact_copy(node).is_some_and(|chunk| others.any(|copy| copy == chunk))
+    }
+
+    /// Returns true if a node's manifest lists a chunk. After a crash, the node ignores the file of any other.
+    fn lists_chunk(&self, node: NodeId, chunk: (GroupId, u64)) -> bool {
+        let disk = &self.machine(node).disk;
+        let inspection =
+            engine::inspect(|file| (file == FileId::Manifest).then(|| disk.read_offline(file))?);
+        inspection.is_ok_and(|found| found.chunks.iter().any(|listed| (listed.group, listed.number) == chunk))
     }
 
     /// Returns true if another node has a corrupt chunk of the group. The flushes of `node` may hold its last copy.
