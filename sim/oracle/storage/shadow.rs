@@ -519,7 +519,9 @@ impl DiskShadow {
                     }
                 }
                 // The loss of an entry that the current snapshot covers does not matter.
-                RecordKind::FaultyEntry { op, .. } if *op <= log.saved => {}
+                // A boot can make a cached record durable before it has reported its snapshot.
+                RecordKind::FaultyEntry { op, .. }
+                    if *op <= log.saved || log.entry(*op).is_some_and(Durable::is_covered) => {}
                 RecordKind::FaultyEntry { op, hash, parent } => {
                     self.compared.durable_monotone += 1;
                     if log.entry(*op).is_none_or(|known| known.hash != *hash || known.is_intact()) {

@@ -96,6 +96,8 @@ struct Replica {
     acted_at: u64,
     /// The last time at which it entered the view, committed, or had nothing to commit.
     progressed_at: u64,
+    /// The last time at which it entered the view, applied an entry, or had none to apply.
+    applied_at: u64,
     /// The time for which it has been running as a Raft leader that hears no quorum.
     isolated_for: u64,
 }
@@ -374,18 +376,25 @@ impl Replica {
                 entered: None,
                 acted_at: now,
                 progressed_at: now,
+                applied_at: now,
                 isolated_for: 0,
             };
         };
         let has_progressed =
             status.commit != before.status.commit || before.status.commit.covers(before.status.head);
+        let has_applied = status.applied != before.status.applied || !before.has_unapplied();
         Self {
             status: *status,
+            applied_at: if has_applied { now } else { before.applied_at },
             acted_at: if status.role == before.status.role { before.acted_at } else { now },
             suspects_by: before.suspects_by.filter(|_| status.role == Role::Backup),
             progressed_at: if has_progressed { now } else { before.progressed_at },
             ..before
         }
+    }
+
+    fn has_unapplied(&self) -> bool {
+        self.status.commit.covers(self.status.applied.next())
     }
 
     fn follows(&self, view: View) -> bool {
@@ -425,7 +434,11 @@ impl Replica {
         let is_recent = |at| process.now - at <= timeouts.disk_patience.as_nanos();
         let is_stalled = process.disk.troubled_at.is_some_and(is_recent);
         let is_impaired = status.lacks_clock || status.missing.is_some() || self.status.halted.is_some();
-        if waited >= timeouts.abdicate.as_nanos() || is_stalled || is_impaired {
+        // Its next entry needs rows from a corrupt chunk, which no peer has supplied.
+        let lacks_rows = status.archive_rot.is_some()
+            && self.has_unapplied()
+            && process.now - self.applied_at >= timeouts.abdicate.as_nanos();
+        if waited >= timeouts.abdicate.as_nanos() || is_stalled || is_impaired || lacks_rows {
             return Ok(());
         }
         let what = format!(

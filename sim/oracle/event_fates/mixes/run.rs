@@ -3,7 +3,8 @@
 use chronon_core::builtin::BuiltinState;
 use chronon_core::events::internal::{AttemptReport, Encoding, FieldTable, JobOptions, OptionalFields};
 use chronon_core::events::{
-    Events, EventsCommand, EventsQuery, EventsState, EventsView, ExtendedCommand, LogCommand, LogId,
+    Events, EventsCommand, EventsQuery, EventsState, EventsView, ExtendedCommand, GroupView, LogCommand,
+    LogId,
 };
 use chronon_core::kernel::{ChrApplication, Cursor, Outcome, Schema};
 use chronon_core::model::{Feature, Form};
@@ -108,7 +109,13 @@ impl Run {
                 continue;
             };
             let floor = view.groups.iter().map(|group| group.floor).min().unwrap_or(view.next_seq);
-            let waiting: u64 = view.groups.iter().map(|group| group.dead + group.resting + group.open).sum();
+            // A redriven letter waits below its group's floor.
+            let redriven = |group: &GroupView| group.lag.saturating_sub(view.next_seq - group.floor);
+            let waiting: u64 = view
+                .groups
+                .iter()
+                .map(|group| group.dead + group.resting + group.open + redriven(group))
+                .sum();
             let wanted =
                 if topic.config.retain_bytes.is_some() { view.kept } else { view.next_seq - floor + waiting };
             let singletons = topic.jobs.options.values().filter(|job| !job.singleton.is_empty()).count();
