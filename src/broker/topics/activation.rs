@@ -124,10 +124,12 @@ pub(crate) fn local_schema(cx: &mut Context<'_>, group: GroupId) -> Step<Option<
 pub(crate) fn catalog_schema(cx: &mut Context<'_>) -> Step<Option<Schema>> {
     let catalog = cx.placement().catalog;
     let local = local_schema(cx, catalog)?;
-    if local.is_some() || !cx.once(|shared| shared.is_placed())? {
+    let holder = cx.once(|shared| shared.router.reader(catalog))?;
+    // A replica that placement has just added shows the first schema until it has caught up.
+    let is_current = local.is_some_and(|schema| schema.has(Feature::NEWEST) || holder == cx.config().node);
+    if is_current || !cx.once(|shared| shared.is_placed())? {
         return Ok(local);
     }
-    let holder = cx.once(|shared| shared.router.reader(catalog))?;
     match cx.ask(holder, NodeRequest::Status)? {
         NodeReply::Status(status) => Ok(status
             .groups
