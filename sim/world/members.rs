@@ -94,6 +94,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.memberships[index].latest()
     }
 
+    /// Returns false if the latest membership of a group lacks the node.
+    pub(super) fn is_latest_member(&self, group: GroupId, node: NodeId) -> bool {
+        self.group_index(group).is_none_or(|index| self.memberships[index].latest().is_member(node))
+    }
+
     /// Returns a group's membership if no further membership change is planned.
     pub(super) fn lasting_membership(&self, group: GroupId) -> Option<&Membership> {
         let known =

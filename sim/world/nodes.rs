@@ -7,7 +7,7 @@ use chronon_core::kernel::{ChrApplication, Halt, Schema};
 use chronon_core::node::{
     AdminOp, AdminRequest, Answer, Effect, HaltReason, Input, Message, Phase, Reply, Role, Route,
 };
-use chronon_core::types::{EntryKind, GroupId, NodeId};
+use chronon_core::types::{EntryKind, NodeId};
 
 use super::brokers::Asker;
 use super::faults::skipped::Injection;
@@ -362,10 +362,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             return;
         }
         // A group does not wait for a node that it has removed, which may still fetch a snapshot to learn of that.
-        let is_member = |group: GroupId| {
-            self.group_index(group)
-                .is_none_or(|index| self.memberships[index].latest().is_member(machine.node))
-        };
+        let is_member = |group| self.is_latest_member(group, machine.node);
         let later =
             self.changed.iter().find(|status| status.schema > Schema::FIRST && is_member(status.group));
         if let Some(status) = later {

@@ -3,7 +3,7 @@
 
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::Phase;
-use chronon_core::types::NodeId;
+use chronon_core::types::{GroupId, NodeId};
 
 use super::World;
 use super::machine::Machine;
@@ -56,13 +56,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let is_running = |machine: &&Machine<A>| {
             machine.process.as_ref().is_some_and(|process| process.status.phase == Phase::Running)
         };
-        // A node that has left every group holds no copy that counts, and the members need not answer it.
-        let is_member = |machine: &&Machine<A>| {
-            self.groups.iter().any(|init| self.membership(init).is_member(machine.node))
-        };
-        let members = self.machines.iter().filter(is_running).filter(is_member);
-        let mut damaged = members.filter(|machine| machine.was_corrupted);
-        damaged.find_map(|machine| Some((machine.node, find_damage(&machine.disk)?)))
+        let mut damaged = self.machines.iter().filter(is_running).filter(|machine| machine.was_corrupted);
+        damaged.find_map(|machine| {
+            let is_member = |group: GroupId| self.is_latest_member(group, machine.node);
+            Some((machine.node, find_damage(&machine.disk, &is_member)?))
+        })
     }
 }
 

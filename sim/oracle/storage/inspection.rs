@@ -2,10 +2,10 @@
 //! damage on other disks.
 
 use chronon_core::engine::{
-    self, Damage, FileId, Finding, InspectedChunk, Inspection, ReadFile, RecoveredEntry,
+    self, Damage, FileId, Finding, InspectedChunk, Inspection, ReadFile, RecordName, RecoveredEntry,
 };
 use chronon_core::node::{GroupStatus, NodeStatus};
-use chronon_core::types::{NodeId, Op};
+use chronon_core::types::{GroupId, NodeId, Op};
 
 use crate::env::disk::{DiskImage, SimDisk};
 use crate::oracle::Violation;
@@ -21,22 +21,24 @@ pub(crate) fn check_inspection(node: NodeId, disk: &DiskImage, status: &NodeStat
     Some(Violation::new("InspectionTrue", what).at(node))
 }
 
-/// Describes the first damage to the data that a disk's manifest lists.
-pub(crate) fn find_damage(disk: &SimDisk) -> Option<String> {
+/// Describes the first damage to the data that a disk's manifest lists. The members of a group do not answer a
+/// node that has left it, so only the groups with `is_member` count.
+pub(crate) fn find_damage(disk: &SimDisk, is_member: &dyn Fn(GroupId) -> bool) -> Option<String> {
     let inspection = match engine::inspect(|file| disk.read_offline(file)) {
         Ok(inspection) => inspection,
         Err(cause) => return Some(cause),
     };
     let Inspection { damaged_copies, snapshots, chunks, .. } = &inspection;
     let copy = damaged_copies.first().map(|offset| format!("the manifest's copy at offset {offset}"));
-    let snapshot = snapshots.iter().find(|snapshot| !snapshot.is_whole).map(|found| format!("{found:?}"));
-    let chunk = chunks.iter().find(|chunk| chunk.holds.is_none()).map(|found| format!("{found:?}"));
-    let part = copy.or(snapshot).or(chunk).or_else(|| find_journal_damage(&inspection))?;
+    let snapshot = snapshots.iter().find(|snapshot| !snapshot.is_whole && is_member(snapshot.group));
+    let chunk = chunks.iter().find(|chunk| chunk.holds.is_none() && is_member(chunk.group));
+    let file = snapshot.map(|found| format!("{found:?}")).or(chunk.map(|found| format!("{found:?}")));
+    let part = copy.or(file).or_else(|| find_journal_damage(&inspection, is_member))?;
     Some(format!("an inspection still finds damage in {part}"))
 }
 
 /// A corrupt flush stays until its segment is sealed, but every entry that a boot needs must have an intact copy.
-fn find_journal_damage(inspection: &Inspection) -> Option<String> {
+fn find_journal_damage(inspection: &Inspection, is_member: &dyn Fn(GroupId) -> bool) -> Option<String> {
     // The manifest also lists the spare segments, which follow the open one.
     let newest = inspection.flushes.last()?;
     let open = inspection
@@ -44,15 +46,21 @@ fn find_journal_damage(inspection: &Inspection) -> Option<String> {
         .iter()
         .rfind(|segment| segment.slot == newest.slot && segment.from <= newest.offset)?;
     let is_sealed = |finding: &&Finding| finding.slot != open.slot || finding.offset < open.from;
-    let mut corrupt = inspection.findings.iter().filter(|finding| finding.damage != Damage::Torn);
-    if let Some(finding) = corrupt.find(is_sealed) {
-        return Some(format!("a sealed segment: {finding:?}"));
-    }
     let logs = match &inspection.logs {
         Ok(logs) => logs,
         Err(cause) => return Some(format!("the journal: {cause}")),
     };
-    logs.iter().find_map(|(group, log)| {
+    let mut corrupt = inspection.findings.iter().filter(|finding| finding.damage != Damage::Torn);
+    // A corrupt entry of a group that the node has left keeps its segment until the journal needs the space.
+    let is_left = |record: &RecordName| matches!(record, RecordName::Entry(group, _) if !is_member(*group));
+    let keeps_segments = inspection.findings.iter().any(|finding| match &finding.damage {
+        Damage::Head(lost) | Damage::Body(lost) => lost.iter().any(is_left),
+        Damage::Torn => false,
+    });
+    if let Some(finding) = corrupt.find(is_sealed).filter(|_| !keeps_segments) {
+        return Some(format!("a sealed segment: {finding:?}"));
+    }
+    logs.iter().filter(|(group, _)| is_member(**group)).find_map(|(group, log)| {
         let snapshot = inspection.snapshots.iter().find(|snapshot| snapshot.group == *group);
         let mut needed = log.entries.range(snapshot.map_or(Op::GENESIS, |snapshot| snapshot.op).next()..);
         let (op, _) = needed.find(|(_, (_, entry))| matches!(entry, RecoveredEntry::Faulty(_)))?;

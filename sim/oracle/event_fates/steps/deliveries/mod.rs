@@ -261,7 +261,7 @@ impl Group {
 
     fn seek(&mut self, to: Start, before: Option<&Picture>) {
         self.stages.retain(|_, stage| matches!(stage, Stage::Dead { .. }));
-        self.jobs.seek();
+        self.jobs.seek(self.stages.keys().copied().collect());
         (self.fresh_from, self.is_placed) = (before.map(|before| before.first_from(to)), true);
     }
 

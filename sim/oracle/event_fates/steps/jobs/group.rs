@@ -150,11 +150,11 @@ impl GroupJobs {
         self.flow_rates.lose_sight(count as u64, now);
     }
 
-    /// Forgets the deliveries. The limits and their paces stay.
-    pub(in super::super) fn seek(&mut self) {
+    /// Forgets the deliveries. The dead `letters`, the limits and their paces stay.
+    pub(in super::super) fn seek(&mut self, letters: SortedSet<u64>) {
         self.running.clear();
         self.lost_leases.clear();
-        self.tried.clear();
+        self.tried = letters;
         // A grant of the same entry may precede the new start.
         self.entry.has_two_limits = true;
     }
