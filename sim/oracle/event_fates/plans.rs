@@ -144,14 +144,21 @@ impl Plans {
     /// not withdraw.
     pub(super) fn check_declaration(
         &mut self,
-        Declaration { topic, schedule, after_ms, transfer, kept: kept_names, .. }: &Declaration,
+        Declaration { topic, schedule, after_ms, stale_from_ms, transfer, kept: kept_names, .. }: &Declaration,
         answer: &ExtendedAnswer,
         kept: impl Iterator<Item = u64>,
         now: u64,
     ) -> Result<(), Broken> {
-        let mut expected_ms = after_ms.unwrap_or(i64::MAX).min((now / 1_000_000) as i64);
+        let now_ms = (now / 1_000_000) as i64;
+        let mut expected_ms = after_ms.unwrap_or(i64::MAX).min(now_ms);
         let mut staying: Vec<u64> = kept.collect();
         if let Some(known) = self.0.get_mut(&(topic.clone(), schedule.clone())) {
+            if let Some(at_ms) = stale_from_ms.filter(|at_ms| *at_ms <= known.until_ms.min(now_ms)) {
+                let what = format!(
+                    "expected the declaration of schedule {schedule} to be refused, because the instant {at_ms} has fired"
+                );
+                return Err(Broken::new("PlannedOnce", what));
+            }
             expected_ms = expected_ms.min(known.until_ms);
             staying.extend(kept_names.iter().filter_map(|name| known.offsets.get(name)));
             known.planned.retain(|offset, _| !staying.contains(offset));

@@ -397,6 +397,7 @@ impl<'a> Content<'a> {
             event: packer.pack(event),
             revision,
             after_ms: None,
+            stale_from_ms: None,
             kept: Vec::new(),
             transfer: None,
         };

@@ -114,6 +114,7 @@ impl Users {
                     event,
                     revision,
                     after_ms: self.one_in(4).then(|| self.now_ms() - 150),
+                    stale_from_ms: self.one_in(4).then(|| self.now_ms() - 50),
                     kept,
                     transfer: None,
                 };

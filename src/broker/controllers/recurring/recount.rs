@@ -35,6 +35,7 @@ pub(super) fn recount(
         event: packer.pack(template),
         revision: Some(schedule.view.revision),
         after_ms: None,
+        stale_from_ms: None,
         kept: Vec::new(),
         transfer: None,
     };

@@ -175,6 +175,7 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
         event: packer.pack(event.clone()),
         revision: Some(seen.revision),
         after_ms: None,
+        stale_from_ms: None,
         kept: definition.begun(cx.wall_ms()?),
         transfer: None,
     };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use chronon_core::events::internal::{Declaration, EventData, FieldTable};
 use chronon_core::events::{Due, EventsAnswer, EventsCommand, Published, Rule};
 use chronon_core::node::Freshness;
+use chronon_core::types::Nanos;
 
 use super::stored::{await_planner, describe, settled};
 use crate::access::Viewer;
@@ -20,7 +21,7 @@ pub(crate) enum Declared {
     Stored,
     /// The group's schema is older than 3, so the schedule runs from now on.
     StoredFromNow,
-    /// Another call has changed the schedule first.
+    /// Another call has changed the schedule first, or an occurrence has fired that the edit would repeat.
     Overtaken,
 }
 
@@ -96,6 +97,7 @@ impl Edit<'_> {
             event: packer.pack(event),
             revision: None,
             after_ms: past.after_ms,
+            stale_from_ms: None,
             kept: Vec::new(),
             transfer: None,
         };
@@ -103,6 +105,10 @@ impl Edit<'_> {
             self.hand_over(cx, before, &mut declaration)?;
         }
         declaration.after_ms = declaration.after_ms.into_iter().chain(count_start_ms).min();
+        if past.after_ms.is_none() {
+            declaration.stale_from_ms =
+                declaration.after_ms.and_then(|after_ms| self.first_repeatable(after_ms));
+        }
         match topics::revise(cx, self.partition, &declaration, &packer.fields)? {
             Revised::Stored { .. } => Ok(Declared::Stored),
             Revised::Overtaken => Ok(Declared::Overtaken),
@@ -173,6 +179,18 @@ impl Edit<'_> {
             }
             _ => Some(start_ms),
         }
+    }
+
+    /// Returns the first instant that would fire twice, if the edit commits after it and takes the plan back.
+    fn first_repeatable(&self, after_ms: i64) -> Option<i64> {
+        let before = self.before.as_ref().filter(|before| !before.view.is_paused)?;
+        // An edit may never fit between two such instants. They are planned only seconds ahead, so their ids last.
+        let is_rapid = matches!(before.view.rule, Rule::Every { ms: ..RAPID_BELOW_MS });
+        if is_rapid && self.partition.topic.topic.config.dedup_window >= LASTING_WINDOW {
+            return None;
+        }
+        // A rule that cannot be evaluated is not planned.
+        before.series().instants(after_ms, 1).ok()?.pop()
     }
 
     /// Provides for the past instants of the stored schedule, which the new one may not name.
@@ -272,3 +290,7 @@ impl Edit<'_> {
         Ok(Declared::StoredFromNow)
     }
 }
+
+const RAPID_BELOW_MS: u64 = 1000;
+/// A deduplication window that outlasts an edit and the plan that follows it.
+const LASTING_WINDOW: Nanos = Nanos::from_secs(3600);

@@ -66,7 +66,7 @@ impl Partition {
     /// past instants that it has yet to plan.
     ///
     /// # Errors
-    /// Also [`EventsError::StalePlan`], if the schedule has another revision.
+    /// Also [`EventsError::StalePlan`], if the schedule has another revision, or has reached `stale_from_ms`.
     pub(in crate::events) fn declare(
         &mut self,
         declaration: Declaration,
@@ -74,11 +74,23 @@ impl Partition {
         moment: Moment,
         agenda: &mut Agenda,
     ) -> Result<EventsAnswer, EventsError> {
-        let Declaration { schedule: name, rule, event, revision, after_ms, kept, transfer, .. } = declaration;
+        let Declaration {
+            schedule: name,
+            rule,
+            event,
+            revision,
+            after_ms,
+            stale_from_ms,
+            kept,
+            transfer,
+            ..
+        } = declaration;
         check_schedule(&name, &rule, &event)?;
         let number = self.schedule_named(&name).ok();
         let before = number.and_then(|number| self.recurring.get(&number));
-        if revision != before.map(|before| before.revision) {
+        let fired_to_ms = before.map(|before| before.until_ms.min(now_ms(moment)));
+        let is_late = stale_from_ms.is_some_and(|at_ms| Some(at_ms) <= fired_to_ms);
+        if is_late || revision != before.map(|before| before.revision) {
             return Err(EventsError::StalePlan(name));
         }
         let was_paused = before.is_some_and(|before| before.is_paused);

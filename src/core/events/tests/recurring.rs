@@ -220,16 +220,7 @@ fn a_declaration_keeps_due_occurrences_and_unplanned_instants() {
         let (revision, start_ms, _) = fixture.recurs(100);
         assert_eq!(fixture.plans((revision, start_ms), 100, 4), Ok(1400));
         fixture.now_ms = now_ms;
-        let declare = ExtendedCommand::Declare(Declaration {
-            topic: "t".to_string(),
-            schedule: "s".to_string(),
-            rule: Rule::Every { ms: 100 },
-            event: event("", "", Due::In(0)),
-            revision: Some(revision),
-            after_ms: None,
-            kept: Vec::new(),
-            transfer: None,
-        });
+        let declare = ExtendedCommand::Declare(edit_of(revision));
         let moment = fixture.moment();
         let answer = ExtendedAnswer::Base(EventsAnswer::Recurs { revision: moment.op, until_ms, withdrawn });
         assert_eq!(
@@ -241,6 +232,39 @@ fn a_declaration_keeps_due_occurrences_and_unplanned_instants() {
             fixture.state.execute_extended(declare, &Default::default(), 1, moment),
             Err(EventsError::StalePlan("s".into()))
         );
+    }
+}
+
+#[test]
+fn a_declaration_does_not_take_the_plan_back_over_an_instant_that_has_fired() {
+    for (now_ms, stale_from_ms, is_stored) in [(1199, 1200, true), (1200, 1200, false), (9000, 1500, true)] {
+        let mut fixture = Fixture::new(TopicConfig::default());
+        fixture.upgrade();
+        let (revision, start_ms, _) = fixture.recurs(100);
+        assert_eq!(fixture.plans((revision, start_ms), 100, 4), Ok(1400));
+        fixture.now_ms = now_ms;
+        let declare = ExtendedCommand::Declare(Declaration {
+            after_ms: Some(stale_from_ms - 1),
+            stale_from_ms: Some(stale_from_ms),
+            ..edit_of(revision)
+        });
+        let moment = fixture.moment();
+        let result = fixture.state.execute_extended(declare, &Default::default(), 0, moment);
+        assert_eq!(result.err(), (!is_stored).then(|| EventsError::StalePlan("s".into())), "at {now_ms}");
+    }
+}
+
+fn edit_of(revision: Op) -> Declaration {
+    Declaration {
+        topic: "t".to_string(),
+        schedule: "s".to_string(),
+        rule: Rule::Every { ms: 100 },
+        event: event("", "", Due::In(0)),
+        revision: Some(revision),
+        after_ms: None,
+        stale_from_ms: None,
+        kept: Vec::new(),
+        transfer: None,
     }
 }
 
@@ -274,14 +298,8 @@ fn a_transfer_sets_the_end_of_the_plan_and_a_guard_refuses_a_command_that_has_mi
     fixture.upgrade();
     let (first_revision, ..) = fixture.recurs(100);
     let declare = ExtendedCommand::Declare(Declaration {
-        topic: "t".to_string(),
-        schedule: "s".to_string(),
-        rule: Rule::Every { ms: 100 },
-        event: event("", "", Due::In(0)),
-        revision: Some(first_revision),
-        after_ms: None,
-        kept: Vec::new(),
         transfer: Some(Transfer { until_ms: Some(77_000), is_paused: false }),
+        ..edit_of(first_revision)
     });
     let moved = fixture.moment();
     fixture.state.execute_extended(declare, &Default::default(), 0, moved).expect("the current revision");
