@@ -192,7 +192,8 @@ impl Partition {
             if passed_count <= spare_count || spare_count >= STEPS_MAX.into() {
                 return fronts;
             }
-            spare_count = 2 * passed_count;
+            // With fixed steps, more credits never give a shorter front. A freeze relies on that.
+            spare_count = passed_count.next_power_of_two();
         }
     }
 
