@@ -25,7 +25,7 @@ use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::Op;
 
-use super::activation::{ask_form, decide_schema, prompt_form};
+use super::activation::{ask_form, decide_schema, prompt_form, require_jobs};
 use super::occurrence_ids::{IdCopy, answering_siblings, event_view};
 use super::partition::log_time_ms;
 use super::schedule_records::{Records, ScheduleRecord, check_patience, records};
@@ -149,12 +149,31 @@ pub(crate) fn reserve_for_schedule(
     rule: &Rule,
     template: &EventData,
 ) -> Step<()> {
+    prepare_groups(cx, holder, template)?;
     let Some(target) = target_of(cx, holder, name, template)? else { return Ok(()) };
     let is_home = cx.placement().partition_of(&holder.topic, name).id == target.id;
     if !is_home && takes_schedules(cx, &target)? {
         reserve(cx, &target, Content { name, rule, template, role: None, left_ms: None, copied_ms: None })?;
     }
     Ok(())
+}
+
+/// Activates the cluster's schema in groups that were just founded. A schedule would otherwise start in the partition
+/// of its name, and its first occurrence could fire there.
+fn prepare_groups(cx: &mut Context<'_>, holder: &Partition, template: &EventData) -> Step<()> {
+    if template.ordering_key.is_empty() {
+        return Ok(());
+    }
+    let target = cx.placement().partition_for(&holder.topic, template);
+    if target.id == holder.id {
+        return Ok(());
+    }
+    // Under placement, no group gets schema 3 before all nodes support it.
+    if cx.once(|shared| shared.is_placed() && shared.knows_tagged_group())? {
+        require_jobs(cx, holder.group)?;
+        return require_jobs(cx, target.group);
+    }
+    decide_schema(cx, holder.group).map(drop)
 }
 
 /// Prepares the partition in which a restored schedule will run. The backup may have met it amid a move, with
