@@ -40,6 +40,8 @@ pub(super) struct Duties {
     excused_groups: SortedSet<String>,
     /// The consumer groups in which a subscription has lost its JWT. Its member stays, to resume with the next one.
     lapsed_groups: SortedSet<String>,
+    /// The last time at which each call for a split was open.
+    splits: SortedMap<CallId, WorldTime>,
 }
 
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -181,6 +183,23 @@ impl Duties {
         self.streams.get(&call).is_none_or(SortedSet::is_empty)
     }
 
+    /// Counts the other splits that a call may have to finish, because it changes all partitions of a topic.
+    fn splits_before(&self, call: &Call) -> u64 {
+        use Request as R;
+        let spans_topic = matches!(
+            call.request,
+            R::SplitTopic(_)
+                | R::CreateGroup(_)
+                | R::AlterGroup(_)
+                | R::PauseGroup(_)
+                | R::DeleteGroup(_)
+                | R::SetGroupLimits(_)
+                | R::SetEndpoint(_)
+        );
+        let others = self.splits.iter().filter(|(id, open_at)| **id != call.id && **open_at >= call.asked_at);
+        if spans_topic { others.count() as u64 } else { 0 }
+    }
+
     pub(super) fn is_survey_due(&self, now: WorldTime) -> bool {
         now >= self.next_survey
     }
@@ -188,10 +207,13 @@ impl Duties {
     pub(super) fn survey(&mut self, now: WorldTime, survey: &Survey<'_>, findings: &mut Findings) {
         self.next_survey = now.after(SURVEY_EVERY_NS);
         let mut duties = Vec::new();
+        let splits = survey.calls.values().filter(|call| matches!(call.request, Request::SplitTopic(_)));
+        self.splits.extend(splits.map(|call| (call.id, now)));
         for call in survey.calls.values() {
             let age_ns = now.since(call.asked_at);
-            let is_in_time = allowed_wait(&call.request, survey)
-                .is_none_or(|wait| age_ns <= wait.as_nanos() as u64 + CALL_NS_MAX);
+            let is_in_time = allowed_wait(&call.request, survey).is_none_or(|wait| {
+                age_ns <= wait.as_nanos() as u64 + (1 + self.splits_before(call)) * CALL_NS_MAX
+            });
             findings.check("NothingWaits", is_in_time, || {
                 format!(
                     "expected an answer by now, but for {age_ns} ns there is none to {:.400}",

@@ -480,7 +480,8 @@ impl Model {
             Refused::OverQuota { .. } => self.has_quota(now, call),
             Refused::NotFound(_) | Refused::Invalid(_) if call.has_rival => true,
             Refused::NotFound(_) => {
-                refusals::lacks_its_topic(request, window) || refusals::lacks_its_object(request, window)
+                refusals::lacks_its_topic(request, window)
+                    || refusals::lacks_its_object(request, window, &self.ledger)
             }
             Refused::Invalid(_) => {
                 let is_future = matches!(request, Request::Backfill(backfill)

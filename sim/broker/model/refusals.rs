@@ -8,12 +8,13 @@ use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint, PARTITIONS_MAX, TOP
 use chronon_core::coordinator::{Phase, TopicPartition, TransactionKey};
 use chronon_core::events::internal::{CatchUp, ScheduleOptions};
 use chronon_core::events::{
-    EventName, EventStatus, EventsQuery, EventsView, FateReport, GrantId, GroupOptions, Start,
+    EventName, EventStatus, EventsCommand, EventsQuery, EventsView, FateReport, GrantId, GroupOptions, Start,
 };
 
 use super::super::names::{BAD_PAGE, BAD_RULES, MIX_HOOK_TOPICS, MIX_TOPICS, hook_topic};
 use super::intents::{plain_form, restores};
 use super::jobs::has_bad_option;
+use super::ledger::Ledger;
 use super::logs::{Content, Place};
 use super::rights::{Need, Scope, matches_pattern, needs};
 use super::window::Window;
@@ -87,9 +88,17 @@ pub(super) fn lacks_its_topic(request: &Request, window: Window<'_>) -> bool {
 }
 
 /// Returns true if another object that the call needs was absent at some time.
-pub(super) fn lacks_its_object(request: &Request, window: Window<'_>) -> bool {
+pub(super) fn lacks_its_object(request: &Request, window: Window<'_>, ledger: &Ledger) -> bool {
     use Request as R;
-    let lacks_group = |topic: &str, group: &str| window.groups_in_topic(topic, group).contains(&None);
+    // No state shows a group that one entry deletes and creates again.
+    let was_deleted = |place: &Place, name: &str| {
+        let mut acts = ledger.acts_since(window.since, place.id);
+        acts.any(|act| matches!(&act.command, EventsCommand::DeleteGroup { group, .. } if group == name))
+    };
+    let lacks_group = |topic: &str, group: &str| {
+        window.groups_in_topic(topic, group).contains(&None)
+            || window.places(topic).iter().any(|place| was_deleted(place, group))
+    };
     let lacks_event = |topic, event| window.lasting_events(topic, event, |_| true).is_empty();
     let lacks_id = |topic: &str, id: i32| {
         let places = window.lasting_places(topic);
@@ -183,7 +192,7 @@ pub(super) fn lacks_its_object(request: &Request, window: Window<'_>) -> bool {
         R::CreateToken(call) => call.identity.is_none() && lacks_identity(&call.name),
         // The model does not follow the subscriptions of each broker, or the nodes.
         R::SetCredits(_) | R::TransferLeader(_) | R::ChangeNodes(_) | R::ChangePlacement(_) => true,
-        _ => plain_form(request).is_some_and(|plain| lacks_its_object(&plain, window)),
+        _ => plain_form(request).is_some_and(|plain| lacks_its_object(&plain, window, ledger)),
     }
 }
 

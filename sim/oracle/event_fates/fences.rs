@@ -30,8 +30,17 @@ pub(super) fn check(
     // A forward has no result for an event that has arrived before.
     let has_result =
         |item: &u32| !matches!(answer, EventsAnswer::Forwarded(all) if all[*item as usize].is_none());
+    let mut ids_max = topic.crowding.ids_max();
     for (published, item) in results(command, answer).into_iter().zip((0..).filter(has_result)) {
-        check_event(topic, published, (fields.get(item), extended.is_some()), now, compared)?;
+        // An earlier event of the command may have evicted the id.
+        let may_be_evicted =
+            !topic.config.strict && ids_max > topic.config.dedup_ids_max.max(topic.crowding.ids_max());
+        let has_moved = PublishOutcome::from(published.1) == PublishOutcome::KeyMoved
+            && topic.fences.iter().any(|half| contains(*half, published.0, fields.get(item)));
+        if !(may_be_evicted && has_moved) {
+            check_event(topic, published, (fields.get(item), extended.is_some()), now, compared)?;
+        }
+        ids_max += u64::from(matches!(published.1, Published::Accepted { .. }));
     }
     Ok(())
 }
