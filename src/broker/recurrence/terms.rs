@@ -20,6 +20,8 @@ pub(crate) struct Terms {
     pub options: ScheduleOptions,
     from_ms: Option<i64>,
     to_ms: Option<i64>,
+    /// An instant that an earlier revision has dealt with. It is never due again.
+    pub spent_ms: Option<i64>,
 }
 
 /// A rule with its zone and terms.
@@ -98,7 +100,7 @@ impl Terms {
         let counted_to =
             counted.checked_sub(1).and_then(|last| Some(ahead.get(last)?.midpoint(*ahead.get(counted)?)));
         let from_ms = if count.is_some() { Some(after_ms + 1) } else { start_ms };
-        Ok(Self { options, from_ms, to_ms: end_ms.into_iter().chain(counted_to).min() })
+        Ok(Self { options, from_ms, to_ms: end_ms.into_iter().chain(counted_to).min(), spent_ms: None })
     }
 
     /// Returns the time after which the count began, if a declaration with `options` continues it.
@@ -136,14 +138,16 @@ impl Terms {
         if earliest_ms.is_some_and(|ms| ms <= 0) || longest_ms > SPAN_MS_MAX {
             return Err("the schedule's options have a time before 1970 or a span above 365 days".to_owned());
         }
-        Ok(Self { options, from_ms, to_ms })
+        let spent_ms = template.fields.as_ref().and_then(|fields| fields.schedule_spent_ms);
+        Ok(Self { options, from_ms, to_ms, spent_ms })
     }
 
     /// Returns the template with these terms.
     pub(crate) fn stored_in(self, mut template: EventData) -> EventData {
-        let Self { options, from_ms, to_ms } = self;
+        let Self { options, from_ms, to_ms, spent_ms } = self;
         if self != Self::default() {
             template.fields_mut().schedule_terms = Some(ScheduleTerms { options, from_ms, to_ms });
+            template.fields_mut().schedule_spent_ms = spent_ms;
         }
         template
     }
@@ -212,6 +216,7 @@ impl Series<'_> {
             options,
             from_ms: Some(after_ms + 1),
             to_ms: options.end_ms.into_iter().chain(counted_to).min(),
+            spent_ms: self.terms.spent_ms,
         })
     }
 
@@ -224,7 +229,7 @@ impl Series<'_> {
             let Some(last) = instants.last() else { break };
             from_ms = *last;
             let dues = instants.iter().map(|at| (*at, self.terms.due_ms((self.topic, self.name), *at)));
-            found.extend(dues.filter(|(_, due_ms)| *due_ms > after_ms));
+            found.extend(dues.filter(|(at, due_ms)| *due_ms > after_ms && Some(*at) != self.terms.spent_ms));
         }
         found.order_by_key(|(_, due_ms)| *due_ms);
         Ok(found)
@@ -253,6 +258,7 @@ impl Series<'_> {
 /// Removes the terms and the owner from a template.
 pub(crate) fn without_terms(mut template: EventData) -> EventData {
     template.take_field(|fields| &mut fields.schedule_terms);
+    template.take_field(|fields| &mut fields.schedule_spent_ms);
     template.take_field(|fields| &mut fields.schedule_owner);
     crate::format::remove_unreadable_terms(&mut template);
     template

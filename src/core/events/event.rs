@@ -78,6 +78,9 @@ pub struct OptionalFields {
     /// The last instant up to which the partition has copied the ids of the schedule whose template this is from
     /// the partitions that the schedule has left. Occurrences and backups have none.
     pub schedule_copied_ms: Option<i64>,
+    /// An instant that an earlier revision of the schedule whose template this is has dealt with, and that its jitter
+    /// would make due again. Occurrences have none.
+    pub schedule_spent_ms: Option<i64>,
 }
 
 /// The settings of one scheduled webhook beside its headers.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chronon_core::events::internal::{Declaration, EventData, FieldTable};
-use chronon_core::events::{Due, EventsAnswer, EventsCommand, Published, Rule};
+use chronon_core::events::{Due, EventName, EventsAnswer, EventsCommand, Published, Rule, TopicConfig};
 use chronon_core::node::Freshness;
 use chronon_core::types::Nanos;
 
@@ -32,6 +32,17 @@ pub(super) struct Past {
     pub after_ms: Option<i64>,
     /// The time up to which another partition may be the only one that knows an occurrence.
     pub left_ms: Option<i64>,
+}
+
+/// What a new revision takes over from the one that it replaces.
+#[derive(Default)]
+struct Handover {
+    kept: Vec<EventName>,
+    /// The next plan must start no later than this.
+    after_ms: Option<i64>,
+    spent_ms: Option<i64>,
+    /// The instants after this time get other due times, so one that fires before the commit may be due again.
+    shifted_after_ms: Option<i64>,
 }
 
 /// Stores the schedule that `wanted` derives from the current one.
@@ -89,26 +100,29 @@ impl Edit<'_> {
         }
         let has_terms = Terms::of(&event) != Ok(Terms::default());
         let count_start_ms = self.start_of_new_count(&event);
+        let handover = match &self.before {
+            Some(before) => self.hand_over(cx, before, &event, past)?,
+            None => Handover { after_ms: past.after_ms, ..Handover::default() },
+        };
+        if handover.spent_ms.is_some() {
+            event.fields_mut().schedule_spent_ms = handover.spent_ms;
+        }
+        let after_ms = handover.after_ms.into_iter().chain(count_start_ms).min();
+        // A restore goes back on purpose, and brings the ids.
+        let repeatable_after_ms =
+            after_ms.into_iter().chain(handover.shifted_after_ms).min().filter(|_| past.after_ms.is_none());
         let mut packer = Packer::new(topics::form_for(cx, self.partition.group, [&event])?);
-        let mut declaration = Declaration {
+        let declaration = Declaration {
             topic: self.partition.state_name(),
             schedule: self.request.name.clone(),
             rule: self.rule.clone(),
             event: packer.pack(event),
-            revision: None,
-            after_ms: past.after_ms,
-            stale_from_ms: None,
-            kept: Vec::new(),
+            revision: self.before.as_ref().map(|before| before.view.revision),
+            after_ms,
+            stale_from_ms: repeatable_after_ms.and_then(|after_ms| self.first_repeatable(after_ms)),
+            kept: handover.kept,
             transfer: None,
         };
-        if let Some(before) = &self.before {
-            self.hand_over(cx, before, &mut declaration)?;
-        }
-        declaration.after_ms = declaration.after_ms.into_iter().chain(count_start_ms).min();
-        if past.after_ms.is_none() {
-            declaration.stale_from_ms =
-                declaration.after_ms.and_then(|after_ms| self.first_repeatable(after_ms));
-        }
         match topics::revise(cx, self.partition, &declaration, &packer.fields)? {
             Revised::Stored { .. } => Ok(Declared::Stored),
             Revised::Overtaken => Ok(Declared::Overtaken),
@@ -181,12 +195,12 @@ impl Edit<'_> {
         }
     }
 
-    /// Returns the first instant that would fire twice, if the edit commits after it and takes the plan back.
+    /// Returns the first instant that may fire twice if the edit commits after it.
     fn first_repeatable(&self, after_ms: i64) -> Option<i64> {
         let before = self.before.as_ref().filter(|before| !before.view.is_paused)?;
-        // An edit may never fit between two such instants. They are planned only seconds ahead, so their ids last.
-        let is_rapid = matches!(before.view.rule, Rule::Every { ms: ..RAPID_BELOW_MS });
-        if is_rapid && self.partition.topic.topic.config.dedup_window >= LASTING_WINDOW {
+        // An edit may never fit between two such instants. They are planned only minutes ahead, so their ids last.
+        let is_rapid = matches!(before.view.rule, Rule::Every { ms: ..=RAPID_MS_MAX });
+        if is_rapid && keeps_recent_ids(&self.partition.topic.topic.config) {
             return None;
         }
         // A rule that cannot be evaluated is not planned.
@@ -198,25 +212,40 @@ impl Edit<'_> {
         &self,
         cx: &mut Context<'_>,
         before: &Arc<Definition>,
-        declaration: &mut Declaration,
-    ) -> Step<()> {
+        template: &EventData,
+        past: Past,
+    ) -> Step<Handover> {
         let now_ms = topics::log_time_ms(cx, self.partition)?;
-        declaration.revision = Some(before.view.revision);
         let has_same_rule = recurrence::is_same(&before.view.rule, &self.rule);
         if has_same_rule && before.terms.options == self.request.options {
-            declaration.kept = before.begun(now_ms);
-            return Ok(());
+            return Ok(Handover {
+                kept: before.begun(now_ms),
+                after_ms: past.after_ms,
+                ..Handover::default()
+            });
         }
         let current = self.require_planned(cx, before, now_ms)?;
-        declaration.kept = current.begun(now_ms);
-        // A rule that cannot be evaluated has nothing to hand over.
-        let Ok(Some((at, _))) = current.first_unplanned() else { return Ok(()) };
-        if at > now_ms {
-            // The instant may pass before the commit, and a shorter jitter would leave it behind the plan.
-            declaration.after_ms = has_same_rule.then_some(at - 1);
-            return Ok(());
+        let mut handover =
+            Handover { kept: current.begun(now_ms), after_ms: past.after_ms, ..Handover::default() };
+        let terms = Terms::of(template).map_err(Refused::invalid)?;
+        if terms.options.jitter_ms > 0 {
+            let zone = cx.zone(recurrence::zone_name(&self.rule))?;
+            let series = Series { rule: &self.rule, zone: &zone, terms, ..current.series() };
+            handover.spent_ms = first_spent(&series, &current, now_ms);
+            handover.shifted_after_ms = Some(now_ms);
         }
-        // Only its jitter holds this occurrence back. It fires now, which needs no room in the topic.
+        // A rule that cannot be evaluated has nothing to hand over.
+        match current.first_unplanned() {
+            Ok(Some((at, _))) if at <= now_ms => self.fire_early(cx, &current, at, now_ms)?,
+            // The instant may pass before the commit, and a shorter jitter would leave it behind the plan.
+            Ok(Some((at, _))) => handover.after_ms = has_same_rule.then_some(at - 1),
+            Ok(None) | Err(_) => {}
+        }
+        Ok(handover)
+    }
+
+    /// Publishes an occurrence that only its jitter holds back. It is due at once, which needs no room in the topic.
+    fn fire_early(&self, cx: &mut Context<'_>, current: &Definition, at: i64, now_ms: i64) -> Step<()> {
         let event = EventData { due: Due::At(now_ms), ..occurrence(&current.view, &current.template, at) };
         match topics::publish_occurrences(
             cx,
@@ -291,6 +320,16 @@ impl Edit<'_> {
     }
 }
 
-const RAPID_BELOW_MS: u64 = 1000;
-/// A deduplication window that outlasts an edit and the plan that follows it.
-const LASTING_WINDOW: Nanos = Nanos::from_secs(3600);
+/// Returns a past instant that the stored schedule has dealt with, and that the jitter of `series` makes due again.
+/// Its id is no protection: a partition forgets that a window after the plan, which may be before the instant.
+fn first_spent(series: &Series<'_>, stored: &Definition, now_ms: i64) -> Option<i64> {
+    let (at, _) = series.due_after(stored.view.until_ms.min(now_ms), 1).ok()?.pop()?;
+    (at <= now_ms && stored.series().instants(at - 1, 1).ok()? == [at]).then_some(at)
+}
+
+/// Returns true if a topic knows an id for longer than an edit and the plan that follows it take.
+fn keeps_recent_ids(config: &TopicConfig) -> bool {
+    config.dedup_window >= Nanos::from_secs(3600) && (config.strict || config.dedup_ids_max >= 1_000_000)
+}
+
+const RAPID_MS_MAX: u64 = 60_000;

@@ -25,8 +25,8 @@ pub struct Declaration {
     pub revision: Option<Op>,
     /// The next plan starts after this time, if that is earlier than it would start otherwise.
     pub after_ms: Option<i64>,
-    /// The first instant after `after_ms` that the replaced revision has. Once that has fired, the declaration is
-    /// stale: the next plan could repeat it, because the partition may forget its id.
+    /// The first instant of the replaced revision that the next plan could repeat. Once that has fired, the declaration
+    /// is stale, because the partition may forget its id.
     pub stale_from_ms: Option<i64>,
     /// Planned occurrences that stay although they are not due.
     pub kept: Vec<EventName>,

@@ -27,6 +27,7 @@ const SCHEDULE_OWNER: u8 = 14;
 const JOB: u8 = 16;
 const WEBHOOK_TERMS: u8 = 18;
 const SCHEDULE_COPIED: u8 = 20;
+const SCHEDULE_SPENT: u8 = 22;
 
 impl OptionalFields {
     /// Returns the stored form.
@@ -42,6 +43,7 @@ impl OptionalFields {
             job,
             webhook_terms,
             schedule_copied_ms,
+            schedule_spent_ms,
         } = self;
         let mut bytes = Vec::new();
         if let Some(headers) = webhook_headers {
@@ -74,6 +76,9 @@ impl OptionalFields {
         if let Some(copied_ms) = schedule_copied_ms {
             put(&mut bytes, SCHEDULE_COPIED, copied_ms);
         }
+        if let Some(spent_ms) = schedule_spent_ms {
+            put(&mut bytes, SCHEDULE_SPENT, spent_ms);
+        }
         bytes
     }
 
@@ -94,6 +99,7 @@ impl OptionalFields {
             job: reader.take(JOB)?,
             webhook_terms: reader.take(WEBHOOK_TERMS)?,
             schedule_copied_ms: reader.take(SCHEDULE_COPIED)?,
+            schedule_spent_ms: reader.take(SCHEDULE_SPENT)?,
         };
         reader.finish()?;
         Ok(fields)
