@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::types::NodeId;
+use chronon_core::events::EventsCommand;
+use chronon_core::events::internal::Command;
+use chronon_core::kernel::commands;
+use chronon_core::types::{Entry, EntryKind, NodeId};
 use serde::Deserialize;
 
 use super::super::history::Findings;
@@ -14,7 +17,9 @@ use super::super::history::Findings;
 pub(crate) enum Traffic {
     /// The payload of one committed entry.
     Logged(u64),
-    /// The same in a group of another application, whose clients may still be at work.
+    /// The part of it in which compaction copies waiting events out of a full archive.
+    Carried(u64),
+    /// The payload of an entry in a group of another application, whose clients may still be at work.
     Unrelated(u64),
     /// One write to a node's disk. A new file counts with its size.
     Written(NodeId, u64),
@@ -30,6 +35,7 @@ pub(crate) enum Traffic {
 pub(super) struct Meter {
     entries: u64,
     logged: u64,
+    carried: u64,
     /// The bytes that a node may store for unrelated entries.
     unrelated: u64,
     written: SortedMap<NodeId, u64>,
@@ -54,6 +60,7 @@ impl Meter {
                 self.entries += 1;
                 self.logged += bytes;
             }
+            Traffic::Carried(bytes) => self.carried += bytes,
             Traffic::Unrelated(bytes) => self.unrelated += 2 * bytes + ENTRY_BYTES,
             Traffic::Written(node, bytes) => *self.written.entry(node).or_default() += bytes,
             Traffic::Stored(node, bytes) => *self.stored.entry(node).or_default() += bytes,
@@ -75,7 +82,8 @@ impl Meter {
         let bytes = events * (payload_bytes + EVENT_BYTES);
         let written = self.written.values().copied().max().unwrap_or_default();
         spend("LogCost", "entries", self.entries, ENTRIES_PER_EVENT * events, findings);
-        spend("LogCost", "logged bytes", self.logged, bytes, findings);
+        spend("LogCost", "logged bytes", self.logged - self.carried, bytes, findings);
+        spend("LogCost", "bytes that compaction copies", self.carried, bytes / 2, findings);
         let stored = self.stored.values().copied().max().unwrap_or_default();
         let budget = 2 * bytes + self.entries * ENTRY_BYTES + self.unrelated;
         let copied = self.segments.values().max().map_or(0, |count| count * SEGMENT_BYTES);
@@ -83,6 +91,20 @@ impl Meter {
         spend("WriteCost", "bytes written on a node", written, SMALL_FILES_FACTOR * budget, findings);
         spend("ReadCost", "bytes read from the log", self.read, 2 * bytes, findings);
     }
+}
+
+/// Returns the bytes of an entry's commands that carry events forward.
+pub(super) fn carried_bytes(entry: &Entry) -> u64 {
+    if entry.header().kind() != EntryKind::Commands {
+        return 0;
+    }
+    let is_carry = |body: &[u8]| {
+        matches!(Command::decode_with_fields(body), Ok((Command::Base(EventsCommand::Carry { .. }), _)))
+    };
+    let all = commands(entry.payload()).map_while(Result::ok);
+    all.filter(|command| is_carry(command.body.as_slice()))
+        .map(|command| command.body.as_slice().len() as u64)
+        .sum()
 }
 
 #[track_caller]

@@ -229,6 +229,9 @@ impl Calm {
         let bytes = entry.payload().len() as u64;
         let has_brokers = ["catalog", "events"].contains(&init.kind.as_str());
         self.count(now, if has_brokers { Traffic::Logged(bytes) } else { Traffic::Unrelated(bytes) });
+        if init.kind == "events" && matches!(self.stage, Stage::Playing(_)) {
+            self.count(now, Traffic::Carried(cost::carried_bytes(entry)));
+        }
     }
 
     pub(crate) fn count(&mut self, now: WorldTime, traffic: Traffic) {
