@@ -161,11 +161,8 @@ pub(crate) fn reserve_for_schedule(
 /// Activates the cluster's schema in groups that were just founded. A schedule would otherwise start in the partition
 /// of its name, and its first occurrence could fire there.
 fn prepare_groups(cx: &mut Context<'_>, holder: &Partition, template: &EventData) -> Step<()> {
-    if template.ordering_key.is_empty() {
-        return Ok(());
-    }
     let target = cx.placement().partition_for(&holder.topic, template);
-    if target.id == holder.id {
+    if template.ordering_key.is_empty() || target.id == holder.id {
         return Ok(());
     }
     // Under placement, no group gets schema 3 before all nodes support it.
