@@ -6,12 +6,12 @@
 mod backlog;
 mod clocks;
 mod cluster;
+mod jitter;
 mod kafka_habits;
 mod kafka_records;
 mod late_group;
 mod limits;
 mod lost_majority;
-mod new_jitter;
 mod partial_outage;
 mod rebuild;
 mod site;
@@ -46,7 +46,7 @@ fn disaster(seed: u64) -> Outcome {
         2 if seed % 20 == 17 => ("NoticeOnce", backlog::restore_notices(seed)),
         2 => ("JumpWaits", wrong_boot::run(seed)),
         3 if seed % 20 == 3 => ("OutageNamed", webhook_outage::run(seed)),
-        3 if seed % 20 == 8 => ("CronOnce", new_jitter::run(seed)),
+        3 if seed % 20 == 8 => ("CronOnce", jitter::run(seed)),
         3 if seed % 20 == 13 => ("ReplyTrue", late_group::run(seed)),
         3 if seed % 20 == 18 => ("KafkaHabitsHold", kafka_habits::run(seed)),
         4 if seed % 2 == 1 => ("OutageNamed", partial_outage::run(seed)),

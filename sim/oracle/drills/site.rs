@@ -46,6 +46,8 @@ pub(super) struct Site {
     subscriptions: SortedMap<&'static str, Option<(NodeId, CallId)>>,
     /// The call that the drill waits for, and its end.
     awaited: (CallId, Option<Ending>),
+    /// The node whose broker crashes once it has sent a command with this text.
+    doomed: Option<(NodeId, &'static str)>,
     last_number: u64,
     status_due_ns: u64,
 }
@@ -76,6 +78,7 @@ impl Site {
             askers: SortedMap::new(),
             subscriptions: SortedMap::new(),
             awaited: (CallId(0), None),
+            doomed: None,
             last_number: 0,
             status_due_ns: 0,
         };
@@ -176,6 +179,15 @@ impl Site {
         let call = self.begin_call(node, request.into());
         self.streams.insert(call, Stream::default());
         call
+    }
+
+    /// Starts a call through a gateway that serves no consumer. Its broker crashes after a command that has `text`.
+    pub(super) fn break_off(&mut self, request: impl Into<Request>, text: &'static str) {
+        let mut gateways = self.gateways.clone();
+        gateways.retain(|node| self.subscriptions.values().flatten().all(|(server, _)| server != node));
+        let node = *self.cluster.draw.pick(&gateways);
+        self.doomed = Some((node, text));
+        self.begin_call(node, request.into());
     }
 
     /// Like [`Self::try_call`], for a call whose outcome the drill does not rely on.
@@ -324,7 +336,15 @@ impl Site {
                 input,
                 &mut effects,
             );
+            let is_fatal = |(doomed, text): &mut (NodeId, &str)| {
+                *doomed == node && effects.iter().any(|effect| is_command_with(effect, text))
+            };
+            let crashes = self.doomed.take_if(is_fatal).is_some();
             effects.drain(..).for_each(|effect| self.carry_out(node, effect));
+            if crashes {
+                self.stop_broker(node);
+                self.start_broker(node);
+            }
         }
     }
 
@@ -441,6 +461,11 @@ impl Site {
             report,
         }
     }
+}
+
+fn is_command_with(effect: &Effect, text: &str) -> bool {
+    let Effect::Send { request: NodeRequest::Command(request), .. } = effect else { return false };
+    request.command.body.as_slice().windows(text.len()).any(|bytes| bytes == text.as_bytes())
 }
 
 pub(super) fn creation(topic: &str, partitions: u32) -> CreateTopic {

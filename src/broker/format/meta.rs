@@ -17,7 +17,7 @@ pub fn fold(event: &mut EventData) {
     event.take_field(|fields| &mut fields.schedule_role);
     event.take_field(|fields| &mut fields.schedule_left_ms);
     event.take_field(|fields| &mut fields.schedule_copied_ms);
-    event.take_field(|fields| &mut fields.schedule_spent_ms);
+    event.take_field(|fields| &mut fields.schedule_early_due);
     event.take_field(|fields| &mut fields.schedule_owner);
     event.take_field(|fields| &mut fields.job);
     event.take_field(|fields| &mut fields.webhook_terms);

@@ -4,7 +4,7 @@
 
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::Rule;
-use chronon_core::events::internal::{EventData, ScheduleTerms};
+use chronon_core::events::internal::{EarlyDue, EventData, ScheduleTerms};
 use chronon_core::types::{CLOCK_JUMP_MAX, Hash};
 
 use super::{instants, label};
@@ -20,8 +20,8 @@ pub(crate) struct Terms {
     pub options: ScheduleOptions,
     from_ms: Option<i64>,
     to_ms: Option<i64>,
-    /// An instant that an earlier revision has dealt with. It is never due again.
-    pub spent_ms: Option<i64>,
+    /// The occurrence whose jitter an edit has cut short.
+    pub early_due: Option<EarlyDue>,
 }
 
 /// A rule with its zone and terms.
@@ -100,7 +100,7 @@ impl Terms {
         let counted_to =
             counted.checked_sub(1).and_then(|last| Some(ahead.get(last)?.midpoint(*ahead.get(counted)?)));
         let from_ms = if count.is_some() { Some(after_ms + 1) } else { start_ms };
-        Ok(Self { options, from_ms, to_ms: end_ms.into_iter().chain(counted_to).min(), spent_ms: None })
+        Ok(Self { options, from_ms, to_ms: end_ms.into_iter().chain(counted_to).min(), early_due: None })
     }
 
     /// Returns the time after which the count began, if a declaration with `options` continues it.
@@ -138,16 +138,16 @@ impl Terms {
         if earliest_ms.is_some_and(|ms| ms <= 0) || longest_ms > SPAN_MS_MAX {
             return Err("the schedule's options have a time before 1970 or a span above 365 days".to_owned());
         }
-        let spent_ms = template.fields.as_ref().and_then(|fields| fields.schedule_spent_ms);
-        Ok(Self { options, from_ms, to_ms, spent_ms })
+        let early_due = template.fields.as_ref().and_then(|fields| fields.schedule_early_due);
+        Ok(Self { options, from_ms, to_ms, early_due })
     }
 
     /// Returns the template with these terms.
     pub(crate) fn stored_in(self, mut template: EventData) -> EventData {
-        let Self { options, from_ms, to_ms, spent_ms } = self;
+        let Self { options, from_ms, to_ms, early_due } = self;
         if self != Self::default() {
             template.fields_mut().schedule_terms = Some(ScheduleTerms { options, from_ms, to_ms });
-            template.fields_mut().schedule_spent_ms = spent_ms;
+            template.fields_mut().schedule_early_due = early_due;
         }
         template
     }
@@ -163,7 +163,10 @@ impl Terms {
         }
         let hash = Hash::of_pieces(&[topic.as_bytes(), b"\0", name.as_bytes(), &at_ms.to_le_bytes()]);
         let number = hash.as_bytes().iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte));
-        at_ms.saturating_add(signed(number % (self.options.jitter_ms + 1)))
+        let jittered_ms = at_ms.saturating_add(signed(number % (self.options.jitter_ms + 1)));
+        // A backup may have any value.
+        let early_due = self.early_due.filter(|early| early.at_ms == at_ms);
+        early_due.map_or(jittered_ms, |early| early.due_ms.clamp(at_ms, jittered_ms))
     }
 }
 
@@ -216,7 +219,7 @@ impl Series<'_> {
             options,
             from_ms: Some(after_ms + 1),
             to_ms: options.end_ms.into_iter().chain(counted_to).min(),
-            spent_ms: self.terms.spent_ms,
+            early_due: self.terms.early_due,
         })
     }
 
@@ -229,7 +232,7 @@ impl Series<'_> {
             let Some(last) = instants.last() else { break };
             from_ms = *last;
             let dues = instants.iter().map(|at| (*at, self.terms.due_ms((self.topic, self.name), *at)));
-            found.extend(dues.filter(|(at, due_ms)| *due_ms > after_ms && Some(*at) != self.terms.spent_ms));
+            found.extend(dues.filter(|(_, due_ms)| *due_ms > after_ms));
         }
         found.order_by_key(|(_, due_ms)| *due_ms);
         Ok(found)
@@ -258,7 +261,7 @@ impl Series<'_> {
 /// Removes the terms and the owner from a template.
 pub(crate) fn without_terms(mut template: EventData) -> EventData {
     template.take_field(|fields| &mut fields.schedule_terms);
-    template.take_field(|fields| &mut fields.schedule_spent_ms);
+    template.take_field(|fields| &mut fields.schedule_early_due);
     template.take_field(|fields| &mut fields.schedule_owner);
     crate::format::remove_unreadable_terms(&mut template);
     template

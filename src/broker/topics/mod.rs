@@ -45,8 +45,8 @@ pub(crate) use publish::{PublishCommand, publish, publish_all, publish_occurrenc
 pub(crate) use restores::{create_restored, end_restore, resume_restore};
 pub(crate) use routing::{Routed, may_know, partly_stored, route};
 pub(crate) use schedule_moves::{
-    awaits_move, forget_schedule, gather_for_edit, gather_occurrences, require_tagged, reserve_for_schedule,
-    settle_schedule, tidy_schedule,
+    awaits_move, forget_schedule, gather_for_edit, gather_occurrences, hasten_occurrence, require_tagged,
+    reserve_for_schedule, settle_schedule, tidy_schedule,
 };
 pub(crate) use schedule_records::{
     ScheduleRecord, check_patience, defining_records, locate_schedule, locate_schedules,

@@ -19,7 +19,7 @@
 //! * No call changes a schedule before its move has ended.
 //! * A `Leaving` or `Standby` record asks for a plan, which makes the planner finish an interrupted move.
 
-use chronon_core::events::internal::{Declaration, EventData, ScheduleRole, Transfer};
+use chronon_core::events::internal::{Declaration, EarlyDue, EventData, ScheduleRole, Transfer};
 use chronon_core::events::{EventsCommand, RecurringView, Rule};
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
@@ -46,6 +46,8 @@ struct Content<'a> {
     role: Option<ScheduleRole>,
     left_ms: Option<i64>,
     copied_ms: Option<i64>,
+    /// Replaces that of the template.
+    early_due: Option<EarlyDue>,
 }
 
 /// The reason for which a broker stores a running record again.
@@ -57,6 +59,8 @@ enum Revision {
     Staying,
     /// The partition now knows the ids of its instants up to this one.
     Copied { copied_ms: i64 },
+    /// An edit waits for this occurrence, which has no plan yet and would have been due at `jittered_ms`.
+    Hastened { early_due: EarlyDue, jittered_ms: i64 },
 }
 
 /// Returns a schedule's running record, once that is in the partition of its key. Under an older schema it
@@ -153,7 +157,9 @@ pub(crate) fn reserve_for_schedule(
     let Some(target) = target_of(cx, holder, name, template)? else { return Ok(()) };
     let is_home = cx.placement().partition_of(&holder.topic, name).id == target.id;
     if !is_home && takes_schedules(cx, &target)? {
-        reserve(cx, &target, Content { name, rule, template, role: None, left_ms: None, copied_ms: None })?;
+        let content =
+            Content { name, rule, template, role: None, left_ms: None, copied_ms: None, early_due: None };
+        reserve(cx, &target, content)?;
     }
     Ok(())
 }
@@ -319,6 +325,16 @@ fn freeze(cx: &mut Context<'_>, record: &ScheduleRecord, target: &Partition) -> 
     declare_again(cx, record, Revision::Leaving { position: target.position() })
 }
 
+/// Makes an unplanned occurrence due before `jittered_ms`, unless it fires or the schedule changes first.
+pub(crate) fn hasten_occurrence(
+    cx: &mut Context<'_>,
+    record: &ScheduleRecord,
+    early_due: EarlyDue,
+    jittered_ms: i64,
+) -> Step<()> {
+    declare_again(cx, record, Revision::Hastened { early_due, jittered_ms })
+}
+
 /// Stores a running record again, which withdraws its future occurrences. Those that a user has moved stay.
 fn declare_again(cx: &mut Context<'_>, record: &ScheduleRecord, revision: Revision) -> Step<()> {
     let ScheduleRecord { partition, view, .. } = record;
@@ -331,7 +347,8 @@ fn declare_again(cx: &mut Context<'_>, record: &ScheduleRecord, revision: Revisi
         Ok((due_ms.is_some() && due_ms != planned_ms).then(|| name.clone()))
     })?;
     kept.extend(moved.iter().flatten().cloned());
-    let after_ms = schedule.start_of_count().map_err(Refused::invalid)?;
+    let mut after_ms = schedule.start_of_count().map_err(Refused::invalid)?;
+    let mut stale_from_ms = None;
     let mut content = Content::of(record, &schedule.template, record.role);
     let mut transfer = None;
     match revision {
@@ -341,9 +358,15 @@ fn declare_again(cx: &mut Context<'_>, record: &ScheduleRecord, revision: Revisi
         }
         Revision::Staying => content.role = Some(ScheduleRole::Staying),
         Revision::Copied { copied_ms } => content.copied_ms = Some(copied_ms),
+        Revision::Hastened { early_due, jittered_ms } => {
+            content.early_due = Some(early_due);
+            after_ms = after_ms.into_iter().chain([early_due.due_ms - 1]).min();
+            stale_from_ms = Some(jittered_ms);
+        }
     }
     content.store(cx, partition, Some(view.revision), |declaration| {
         declaration.after_ms = after_ms;
+        declaration.stale_from_ms = stale_from_ms;
         declaration.kept = kept;
         declaration.transfer = transfer;
     })?;
@@ -383,7 +406,7 @@ fn start_in_place_of(cx: &mut Context<'_>, frozen: &ScheduleRecord, idle: &Sched
 impl<'a> Content<'a> {
     fn of(record: &'a ScheduleRecord, template: &'a EventData, role: Option<ScheduleRole>) -> Self {
         let RecurringView { name, rule, .. } = &record.view;
-        Self { name, rule, template, role, left_ms: record.left_ms, copied_ms: None }
+        Self { name, rule, template, role, left_ms: record.left_ms, copied_ms: None, early_due: None }
     }
 
     /// Stores the record in place of the one with this revision. Returns false if that has changed.
@@ -404,6 +427,9 @@ impl<'a> Content<'a> {
         }
         if self.copied_ms.is_some() {
             event.fields_mut().schedule_copied_ms = self.copied_ms;
+        }
+        if self.early_due.is_some() {
+            event.fields_mut().schedule_early_due = self.early_due;
         }
         let mut packer = Packer::new(Form::Tagged);
         let mut declaration = Declaration {

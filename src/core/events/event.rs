@@ -11,7 +11,7 @@ use core::fmt;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::command::{Due, Expires, NewEvent};
 use crate::events::api::jobs::JobOptions;
-use crate::events::api::planning::{ScheduleRole, ScheduleTerms};
+use crate::events::api::planning::{EarlyDue, ScheduleRole, ScheduleTerms};
 use crate::events::name::EventName;
 use crate::types::{Blob, Timestamp};
 
@@ -78,9 +78,8 @@ pub struct OptionalFields {
     /// The last instant up to which the partition has copied the ids of the schedule whose template this is from
     /// the partitions that the schedule has left. Occurrences and backups have none.
     pub schedule_copied_ms: Option<i64>,
-    /// An instant that an earlier revision of the schedule whose template this is has dealt with, and that its jitter
-    /// would make due again. Occurrences have none.
-    pub schedule_spent_ms: Option<i64>,
+    /// The occurrence whose jitter an edit has cut short, in the schedule whose template this is. Occurrences have none.
+    pub schedule_early_due: Option<EarlyDue>,
 }
 
 /// The settings of one scheduled webhook beside its headers.

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::internal::{Declaration, EventData, FieldTable};
+use chronon_core::events::internal::{Declaration, EarlyDue, EventData, FieldTable};
 use chronon_core::events::{Due, EventName, EventsAnswer, EventsCommand, Published, Rule, TopicConfig};
+use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::Nanos;
 
@@ -21,7 +22,7 @@ pub(crate) enum Declared {
     Stored,
     /// The group's schema is older than 3, so the schedule runs from now on.
     StoredFromNow,
-    /// Another call has changed the schedule first, or an occurrence has fired that the edit would repeat.
+    /// The schedule has changed first, or an occurrence has fired that the edit would repeat.
     Overtaken,
 }
 
@@ -100,12 +101,13 @@ impl Edit<'_> {
         }
         let has_terms = Terms::of(&event) != Ok(Terms::default());
         let count_start_ms = self.start_of_new_count(&event);
-        let handover = match &self.before {
-            Some(before) => self.hand_over(cx, before, &event, past)?,
-            None => Handover { after_ms: past.after_ms, ..Handover::default() },
+        let handover = match self.record.zip(self.before.as_ref()) {
+            Some((record, before)) => self.hand_over(cx, (record, before), &event, past)?,
+            None => Some(Handover { after_ms: past.after_ms, ..Handover::default() }),
         };
-        if handover.spent_ms.is_some() {
-            event.fields_mut().schedule_spent_ms = handover.spent_ms;
+        let Some(handover) = handover else { return Ok(Declared::Overtaken) };
+        if let Some(at_ms) = handover.spent_ms {
+            event.fields_mut().schedule_early_due = Some(EarlyDue { at_ms, due_ms: at_ms });
         }
         let after_ms = handover.after_ms.into_iter().chain(count_start_ms).min();
         // A restore goes back on purpose, and brings the ids.
@@ -207,22 +209,20 @@ impl Edit<'_> {
         before.series().instants(after_ms, 1).ok()?.pop()
     }
 
-    /// Provides for the past instants of the stored schedule, which the new one may not name.
+    /// Provides for the past instants of the stored schedule, which the new one may not name. Returns `None` if that
+    /// has changed the stored schedule.
     fn hand_over(
         &self,
         cx: &mut Context<'_>,
-        before: &Arc<Definition>,
+        (record, before): (&ScheduleRecord, &Arc<Definition>),
         template: &EventData,
         past: Past,
-    ) -> Step<Handover> {
+    ) -> Step<Option<Handover>> {
         let now_ms = topics::log_time_ms(cx, self.partition)?;
         let has_same_rule = recurrence::is_same(&before.view.rule, &self.rule);
         if has_same_rule && before.terms.options == self.request.options {
-            return Ok(Handover {
-                kept: before.begun(now_ms),
-                after_ms: past.after_ms,
-                ..Handover::default()
-            });
+            let kept = before.begun(now_ms);
+            return Ok(Some(Handover { kept, after_ms: past.after_ms, ..Handover::default() }));
         }
         let current = self.require_planned(cx, before, now_ms)?;
         let mut handover =
@@ -236,15 +236,22 @@ impl Edit<'_> {
         }
         // A rule that cannot be evaluated has nothing to hand over.
         match current.first_unplanned() {
-            Ok(Some((at, _))) if at <= now_ms => self.fire_early(cx, &current, at, now_ms)?,
+            // Only its jitter holds this occurrence back. Once it is due, it needs no room in the topic.
+            Ok(Some((at, due_ms))) if at <= now_ms => {
+                if topics::ask_form(cx, self.partition.group, Freshness::Linearizable)? == Form::Tagged {
+                    topics::hasten_occurrence(cx, record, EarlyDue { at_ms: at, due_ms: now_ms }, due_ms)?;
+                    return Ok(None);
+                }
+                self.fire_early(cx, &current, at, now_ms)?;
+            }
             // The instant may pass before the commit, and a shorter jitter would leave it behind the plan.
             Ok(Some((at, _))) => handover.after_ms = has_same_rule.then_some(at - 1),
             Ok(None) | Err(_) => {}
         }
-        Ok(handover)
+        Ok(Some(handover))
     }
 
-    /// Publishes an occurrence that only its jitter holds back. It is due at once, which needs no room in the topic.
+    /// Publishes an occurrence outside a plan, because an older schema cannot store another due time for it.
     fn fire_early(&self, cx: &mut Context<'_>, current: &Definition, at: i64, now_ms: i64) -> Step<()> {
         let event = EventData { due: Due::At(now_ms), ..occurrence(&current.view, &current.template, at) };
         match topics::publish_occurrences(

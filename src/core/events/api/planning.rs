@@ -123,6 +123,16 @@ pub struct ScheduleTerms {
     pub to_ms: Option<i64>,
 }
 
+/// An occurrence that is due earlier than its jitter would make it.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct EarlyDue {
+    /// Its instant, in milliseconds since the Unix epoch.
+    pub at_ms: i64,
+    /// Its due time.
+    pub due_ms: i64,
+}
+
 /// Limits on the instants of a rule, and on their timing. The default has none.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]

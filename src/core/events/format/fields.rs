@@ -27,7 +27,7 @@ const SCHEDULE_OWNER: u8 = 14;
 const JOB: u8 = 16;
 const WEBHOOK_TERMS: u8 = 18;
 const SCHEDULE_COPIED: u8 = 20;
-const SCHEDULE_SPENT: u8 = 22;
+const SCHEDULE_EARLY_DUE: u8 = 22;
 
 impl OptionalFields {
     /// Returns the stored form.
@@ -43,7 +43,7 @@ impl OptionalFields {
             job,
             webhook_terms,
             schedule_copied_ms,
-            schedule_spent_ms,
+            schedule_early_due,
         } = self;
         let mut bytes = Vec::new();
         if let Some(headers) = webhook_headers {
@@ -76,8 +76,8 @@ impl OptionalFields {
         if let Some(copied_ms) = schedule_copied_ms {
             put(&mut bytes, SCHEDULE_COPIED, copied_ms);
         }
-        if let Some(spent_ms) = schedule_spent_ms {
-            put(&mut bytes, SCHEDULE_SPENT, spent_ms);
+        if let Some(early_due) = schedule_early_due {
+            put(&mut bytes, SCHEDULE_EARLY_DUE, early_due);
         }
         bytes
     }
@@ -99,7 +99,7 @@ impl OptionalFields {
             job: reader.take(JOB)?,
             webhook_terms: reader.take(WEBHOOK_TERMS)?,
             schedule_copied_ms: reader.take(SCHEDULE_COPIED)?,
-            schedule_spent_ms: reader.take(SCHEDULE_SPENT)?,
+            schedule_early_due: reader.take(SCHEDULE_EARLY_DUE)?,
         };
         reader.finish()?;
         Ok(fields)
