@@ -34,8 +34,8 @@ pub(super) struct Duties {
     next_survey: WorldTime,
     /// The partition, consumer group, position and attempt of each delivery that a user has received.
     received: SortedSet<(i32, String, u64, u32)>,
-    /// The streams that have sent an item, each with the partition, member and grant of its unsettled deliveries.
-    streams: SortedMap<CallId, SortedSet<(i32, MemberId, GrantId)>>,
+    /// The streams that have sent an item, each with its unsettled deliveries.
+    streams: SortedMap<CallId, SortedSet<Unsettled>>,
     /// The consumer groups in which a consumer may have left deliveries behind since the last survey.
     excused_groups: SortedSet<String>,
     /// The consumer groups in which a subscription has lost its JWT. Its member stays, to resume with the next one.
@@ -43,6 +43,9 @@ pub(super) struct Duties {
     /// The last time at which each call for a split was open.
     splits: SortedMap<CallId, WorldTime>,
 }
+
+/// The partition, consumer group, member and grant of a delivery. Two groups may share all the rest.
+type Unsettled = (i32, String, MemberId, GrantId);
 
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 enum Duty {
@@ -103,9 +106,11 @@ impl Duties {
     pub(super) fn streamed(&mut self, call: CallId, item: &Item) {
         let unsettled = self.streams.entry(call).or_default();
         if let Item::Deliveries(deliveries) = item {
-            unsettled.extend(deliveries.iter().map(|delivered| {
-                (delivered.partition.id, delivered.membership.member, delivered.delivery.grant)
-            }));
+            unsettled.extend(deliveries.iter().map(
+                |Delivered { partition, membership, delivery, .. }| {
+                    (partition.id, membership.group.clone(), membership.member, delivery.grant)
+                },
+            ));
             self.note_received(deliveries);
         }
     }
@@ -140,6 +145,7 @@ impl Duties {
                 {
                     let delivery = (
                         settle.membership.partition,
+                        settle.membership.group.clone(),
                         settle.membership.member,
                         GrantId { op: settlement.granted, seq: settlement.seq },
                     );

@@ -111,8 +111,8 @@ impl ViewChangeRequests {
         Err(Broken::new("Undisturbed", what))
     }
 
-    /// Records that the survivor of a forced reconfiguration enters `view` as primary, which needs
-    /// no quorum.
+    /// Records that the survivor of a forced reconfiguration enters `view`. It is a quorum by itself,
+    /// also when it resigns for a stalled disk.
     pub(in crate::oracle) fn enter_as_survivor(&mut self, view: u64) {
         self.compared += u64::from(view > self.highest);
         self.highest = self.highest.max(view);

@@ -205,7 +205,7 @@ impl Replication {
             let disk = self.disks.get(node).and_then(|disk| disk.log(status.group));
             raft.show(node, status, self.trigger, &mut model.group, disk)
         } else {
-            if model.group.is_lone(status.view.get()) {
+            if model.group.is_survivor(node) || model.group.is_lone(status.view.get()) {
                 model.requests.enter_as_survivor(status.view.get());
             }
             model.requests.show(node, status.view.get())

@@ -434,10 +434,9 @@ impl Replica {
         let is_recent = |at| process.now - at <= timeouts.disk_patience.as_nanos();
         let is_stalled = process.disk.troubled_at.is_some_and(is_recent);
         let is_impaired = status.lacks_clock || status.missing.is_some() || self.status.halted.is_some();
-        // Its next entry needs rows from a corrupt chunk, which no peer has supplied.
-        let lacks_rows = status.archive_rot.is_some()
-            && self.has_unapplied()
-            && process.now - self.applied_at >= timeouts.abdicate.as_nanos();
+        // Its next entry needs rows from a corrupt or missing chunk, which no peer has supplied.
+        let lacks_rows =
+            self.has_unapplied() && process.now - self.applied_at >= timeouts.abdicate.as_nanos();
         if waited >= timeouts.abdicate.as_nanos() || is_stalled || is_impaired || lacks_rows {
             return Ok(());
         }
