@@ -257,6 +257,9 @@ impl<K: Clone> Feeds<K> {
         outcome: Outcome,
     ) -> Option<(K, FeedId, FeedEvent)> {
         let (id, event) = self.tasks.resume(shared, waiter, outcome)?;
+        if matches!(event, Event::Attached(..)) {
+            shared.dev_clock.joining.remove(&id.0);
+        }
         let feed = self.feeds.get_mut(&id)?;
         let progress = match event {
             Event::Ended => {
@@ -305,6 +308,10 @@ impl<K: Clone> Feeds<K> {
                     move |_| (id, Event::Ended),
                 );
             } else {
+                // A member that keeps failing to join must not hold the clock.
+                if shared.config.clock_ahead.is_some() && pause.is_zero() {
+                    shared.dev_clock.joining.insert(id.0);
+                }
                 self.tasks.spawn(
                     shared,
                     move |cx| {

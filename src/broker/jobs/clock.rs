@@ -65,6 +65,8 @@ pub(crate) fn advance_clock(
     cx.repeat(start, |cx, advance| {
         let ignored = advance.left_behind.iter().cloned().collect();
         let query = FateQuery::Activity { ignored };
+        // A subscription opens before its member has joined, and a reading that begins earlier may lack it.
+        let is_joining = cx.once(|shared| !shared.dev_clock.joining.is_empty())?;
         let seen = cx.each(&groups, |cx, group| read(cx, *group, &query))?;
         let (now, wall, served) =
             cx.once(|shared| (shared.now(), shared.scheduler.wall, served(shared, &seen, patience)))?;
@@ -73,7 +75,7 @@ pub(crate) fn advance_clock(
         // The groups are read in turn, so an event may pass between them during one reading.
         if std::mem::replace(&mut advance.seen, seen) != advance.seen {
             advance.changed_at = now;
-        } else if !advance.is_busy(now, wall) {
+        } else if !is_joining && !advance.is_busy(now, wall) {
             if advance.remaining.is_zero() {
                 return Ok(Next::Done);
             }

@@ -101,6 +101,8 @@ pub(crate) struct DevClock {
     pub planned_at: Duration,
     /// The topics and consumer groups of the claims that wait for events. Some may have ended.
     pub claims: SortedMap<CallId, Vec<(String, String)>>,
+    /// The numbers of the feeds whose members are joining their groups. The groups do not show them yet.
+    pub joining: SortedSet<u64>,
 }
 
 /// A cache of the driver's time zone table.
