@@ -108,6 +108,12 @@ impl Effects<'_> {
             })
     }
 
+    /// Returns true if an edit makes an occurrence due at once, as it may under schema 2.
+    pub(super) fn is_hastened(&self, place: &Place, event: &EventName, due: Due) -> bool {
+        let Some((name, _)) = event.message_id.rsplit_once('@') else { return false };
+        due == Due::In(0) && self.intents.any(|request| is_edit(request, place, name))
+    }
+
     /// Returns true if the partition did not run this schedule. A move leaves such records behind.
     pub(super) fn is_idle_schedule(&self, place: &Place, name: &str) -> bool {
         self.window.schedules(place)[0].iter().all(|view| view.name != name)

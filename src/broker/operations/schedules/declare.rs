@@ -3,16 +3,17 @@
 use std::sync::Arc;
 
 use chronon_core::events::internal::{Declaration, EarlyDue, EventData, FieldTable};
-use chronon_core::events::{Due, EventName, EventsAnswer, EventsCommand, Published, Rule, TopicConfig};
+use chronon_core::events::{Due, EventName, EventsAnswer, EventsCommand, Rule, TopicConfig};
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::Nanos;
 
+use super::older_schema::{Preparation, Succession, has_room_for_ids};
 use super::stored::{await_planner, describe, settled};
 use crate::access::Viewer;
-use crate::api::internal::{Partition, Refused, Schedule, ScheduleOptions, SetSchedule, error_text};
+use crate::api::internal::{Partition, Refused, Schedule, ScheduleOptions, SetSchedule};
 use crate::format::Packer;
-use crate::recurrence::{self, Series, Terms, occurrence};
+use crate::recurrence::{self, Series, Terms};
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics::{self, Definition, Revised, ScheduleRecord};
 
@@ -44,6 +45,8 @@ struct Handover {
     spent_ms: Option<i64>,
     /// The instants after this time get other due times, so one that fires before the commit may be due again.
     shifted_after_ms: Option<i64>,
+    /// True if the occurrences are prepared for the command of schema 2, which an activation must not replace.
+    is_for_schema_2: bool,
 }
 
 /// Stores the schedule that `wanted` derives from the current one.
@@ -125,6 +128,9 @@ impl Edit<'_> {
             kept: handover.kept,
             transfer: None,
         };
+        if handover.is_for_schema_2 {
+            return self.store_from_now(cx, declaration, &packer.fields, has_terms);
+        }
         match topics::revise(cx, self.partition, &declaration, &packer.fields)? {
             Revised::Stored { .. } => Ok(Declared::Stored),
             Revised::Overtaken => Ok(Declared::Overtaken),
@@ -228,9 +234,16 @@ impl Edit<'_> {
         let mut handover =
             Handover { kept: current.begun(now_ms), after_ms: past.after_ms, ..Handover::default() };
         let terms = Terms::of(template).map_err(Refused::invalid)?;
+        let zone = cx.zone(recurrence::zone_name(&self.rule))?;
+        let series = Series { rule: &self.rule, zone: &zone, terms, ..current.series() };
+        let count_start_ms = self.start_of_new_count(template);
+        let has_jitter = terms.options.jitter_ms > 0 || current.terms.options.jitter_ms > 0;
+        if (has_jitter || count_start_ms.is_some()) && self.is_under_schema_2(cx)? {
+            let succession = Succession { record, stored: &current, next: series, count_start_ms, now_ms };
+            let is_prepared = succession.prepare(cx)? == Preparation::Done;
+            return Ok(is_prepared.then_some(Handover { is_for_schema_2: true, ..handover }));
+        }
         if terms.options.jitter_ms > 0 {
-            let zone = cx.zone(recurrence::zone_name(&self.rule))?;
-            let series = Series { rule: &self.rule, zone: &zone, terms, ..current.series() };
             handover.spent_ms = first_spent(&series, &current, now_ms);
             handover.shifted_after_ms = Some(now_ms);
         }
@@ -238,11 +251,8 @@ impl Edit<'_> {
         match current.first_unplanned() {
             // Only its jitter holds this occurrence back. Once it is due, it needs no room in the topic.
             Ok(Some((at, due_ms))) if at <= now_ms => {
-                if topics::ask_form(cx, self.partition.group, Freshness::Linearizable)? == Form::Tagged {
-                    topics::hasten_occurrence(cx, record, EarlyDue { at_ms: at, due_ms: now_ms }, due_ms)?;
-                    return Ok(None);
-                }
-                self.fire_early(cx, &current, at, now_ms)?;
+                topics::hasten_occurrence(cx, record, EarlyDue { at_ms: at, due_ms: now_ms }, due_ms)?;
+                return Ok(None);
             }
             // The instant may pass before the commit, and a shorter jitter would leave it behind the plan.
             Ok(Some((at, _))) => handover.after_ms = has_same_rule.then_some(at - 1),
@@ -251,21 +261,11 @@ impl Edit<'_> {
         Ok(Some(handover))
     }
 
-    /// Publishes an occurrence outside a plan, because an older schema cannot store another due time for it.
-    fn fire_early(&self, cx: &mut Context<'_>, current: &Definition, at: i64, now_ms: i64) -> Step<()> {
-        let event = EventData { due: Due::At(now_ms), ..occurrence(&current.view, &current.template, at) };
-        match topics::publish_occurrences(
-            cx,
-            self.partition,
-            self.record.map(ScheduleRecord::guard),
-            vec![event],
-        )?
-        .swap_remove(0)
-        .published
-        {
-            Published::Accepted { .. } | Published::Duplicate { .. } => Ok(()),
-            Published::Refused(refusal) => Err(Refused::invalid(error_text::of_refusal(&refusal)).into()),
-        }
+    /// Schema 1 stores no options, so neither version of a schedule has a jitter or a count there.
+    fn is_under_schema_2(&self, cx: &mut Context<'_>) -> Step<bool> {
+        let group = self.partition.group;
+        Ok(topics::decide_schema(cx, group)?
+            && topics::ask_form(cx, group, Freshness::Linearizable)? == Form::Folded)
     }
 
     fn require_planned(
@@ -336,7 +336,7 @@ fn first_spent(series: &Series<'_>, stored: &Definition, now_ms: i64) -> Option<
 
 /// Returns true if a topic knows an id for longer than an edit and the plan that follows it take.
 fn keeps_recent_ids(config: &TopicConfig) -> bool {
-    config.dedup_window >= Nanos::from_secs(3600) && (config.strict || config.dedup_ids_max >= 1_000_000)
+    config.dedup_window >= Nanos::from_secs(3600) && has_room_for_ids(config)
 }
 
 const RAPID_MS_MAX: u64 = 60_000;

@@ -2,6 +2,7 @@
 
 mod declare;
 mod merge;
+mod older_schema;
 mod stored;
 
 use std::sync::Arc;
