@@ -235,6 +235,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "TimeMonotone",
         "each log entry has a later timestamp than the previous one, even across views, unless an operator sets the time back",
     ),
+    ("AdvanceWaits", "an advance of a development node's clock waits for each subscription that has opened"),
     (
         "JumpWaits",
         "a large jump of the clocks moves no log's time until an operator accepts it, and an outage needs none",

@@ -7,6 +7,7 @@ pub(crate) const OF_THE_WORLD: &[&str] = &[
     "AcknowledgedRead",
     "AcksRestored",
     "Addressed",
+    "AdvanceWaits",
     "ApplyPure",
     "AttemptsTrue",
     "BackupIsCut",

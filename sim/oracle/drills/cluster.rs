@@ -30,6 +30,8 @@ pub(super) struct Cluster {
     pub isolated: SortedSet<(NodeId, GroupId)>,
     /// The answers on all routes but 0, which is the drill's own.
     pub replies: Vec<(Route, NodeReply)>,
+    /// The span by which a development node has advanced both of its clocks. Its broker adds that by itself.
+    pub ahead_ns: u64,
     now_ns: u64,
     /// The messages in flight, each with its sender and receiver.
     messages: Vec<(NodeId, NodeId, PeerMessage)>,
@@ -78,6 +80,7 @@ impl Cluster {
             loss_percent: 0,
             isolated: SortedSet::new(),
             replies: Vec::new(),
+            ahead_ns: 0,
             now_ns: 0,
             messages: Vec::new(),
             write: (ClientId::new(0), None),
@@ -128,7 +131,11 @@ impl Cluster {
                 }
             }
             for id in self.nodes() {
-                if self.machine(id).node.deadline().is_some_and(|at| at.as_nanos() <= self.now_ns) {
+                if self.machines[&id]
+                    .node
+                    .deadline()
+                    .is_some_and(|at| at.as_nanos() <= self.now_ns + self.ahead_ns)
+                {
                     self.step(id, NodeInput::Timeout);
                 }
             }
@@ -178,7 +185,11 @@ impl Cluster {
 
     /// Steps a node until its disk is idle. Returns its answer to a repair request.
     pub(super) fn step(&mut self, id: NodeId, input: NodeInput) -> Option<RepairAnswer> {
-        let now = self.machines.contains_key(&id).then(|| self.clocks(id))?;
+        let clocks = self.machines.contains_key(&id).then(|| self.clocks(id))?;
+        let now = Now {
+            monotonic: Monotonic::from_nanos(clocks.monotonic.as_nanos() + self.ahead_ns),
+            wall: Wall::from_nanos(clocks.wall.as_nanos() + self.ahead_ns),
+        };
         let Machine { node, disk, .. } = self.machines.get_mut(&id)?;
         let mut effects = Vec::new();
         let mut repair_answer = None;

@@ -43,7 +43,7 @@ fn break_off_edits(site: &mut Site) -> Result<(), String> {
     let catch_up = *site.cluster.draw.pick(&[CatchUp::Latest, CatchUp::Skip]);
     let declaration = with_new_jitter(site, catch_up);
     site.call(&declaration)?;
-    await_instant(site);
+    await_instant(site, PERIOD_MS);
     let first_count = site.deliveries.len();
     let pauses = site.cluster.draw.coin();
     for _ in 0..EDITS {
@@ -53,7 +53,7 @@ fn break_off_edits(site: &mut Site) -> Result<(), String> {
         if pauses {
             pause_and_resume(site)?;
         }
-        await_instant(site);
+        await_instant(site, PERIOD_MS);
     }
     site.run_for(SECOND);
     check_once(site, "edits that broke off")?;
@@ -65,7 +65,7 @@ fn break_off_edits(site: &mut Site) -> Result<(), String> {
     Ok(())
 }
 
-fn check_once(site: &Site, cause: &str) -> Result<(), String> {
+pub(super) fn check_once(site: &Site, cause: &str) -> Result<(), String> {
     let ids = Vec::from_iter(site.deliveries.iter().map(|(_, delivered)| &delivered.event.name.message_id));
     if ids.is_sorted_by(|one, next| one < next) {
         Ok(())
@@ -74,16 +74,16 @@ fn check_once(site: &Site, cause: &str) -> Result<(), String> {
     }
 }
 
-fn pause_and_resume(site: &mut Site) -> Result<(), String> {
+pub(super) fn pause_and_resume(site: &mut Site) -> Result<(), String> {
     for pauses in [true, false] {
         site.call(&PauseSchedule { topic: TOPIC.to_owned(), name: NAME.to_owned(), pauses })?;
     }
     Ok(())
 }
 
-/// Runs until just after the next instant of the schedule.
-fn await_instant(site: &mut Site) {
-    let period_ns = PERIOD_MS * MILLISECOND;
+/// Runs until just after the next instant of a schedule with this period.
+pub(super) fn await_instant(site: &mut Site, period_ms: u64) {
+    let period_ns = period_ms * MILLISECOND;
     let wall_ns = site.cluster.clocks(site.gateways[0]).wall.as_nanos();
     site.run_for(period_ns - wall_ns % period_ns + 50 * MILLISECOND);
 }
@@ -97,7 +97,7 @@ fn with_new_jitter(site: &mut Site, catch_up: CatchUp) -> SetSchedule {
     schedule(ScheduleOptions { jitter_ms, catch_up, ..ScheduleOptions::default() })
 }
 
-fn schedule(options: ScheduleOptions) -> SetSchedule {
+pub(super) fn schedule(options: ScheduleOptions) -> SetSchedule {
     SetSchedule {
         topic: TOPIC.to_owned(),
         name: NAME.to_owned(),
@@ -109,7 +109,7 @@ fn schedule(options: ScheduleOptions) -> SetSchedule {
     }
 }
 
-const TOPIC: &str = "reports";
-const NAME: &str = "digest";
+pub(super) const TOPIC: &str = "reports";
+pub(super) const NAME: &str = "digest";
 const PERIOD_MS: u64 = 3000;
 const EDITS: usize = 5;

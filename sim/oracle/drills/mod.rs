@@ -6,12 +6,14 @@
 mod backlog;
 mod clocks;
 mod cluster;
+mod dev_clock;
 mod jitter;
 mod kafka_habits;
 mod kafka_records;
 mod late_group;
 mod limits;
 mod lost_majority;
+mod older_schema;
 mod partial_outage;
 mod rebuild;
 mod site;
@@ -33,7 +35,7 @@ pub(crate) fn run(seed: u64) -> Result<Vec<&'static str>, Violation> {
             .map(|()| invariant)
             .map_err(|what| Violation::new(invariant, format!("in a drill, expected {what}")))
     };
-    [disaster(seed)].into_iter().chain(limits).map(judge).collect()
+    [disaster(seed)].into_iter().chain(limits).chain(short(seed)).map(judge).collect()
 }
 
 fn disaster(seed: u64) -> Outcome {
@@ -51,6 +53,15 @@ fn disaster(seed: u64) -> Outcome {
         3 if seed % 20 == 18 => ("KafkaHabitsHold", kafka_habits::run(seed)),
         4 if seed % 2 == 1 => ("OutageNamed", partial_outage::run(seed)),
         _ => ("RebuildServes", lost_majority::run(seed)),
+    }
+}
+
+/// Runs the drill that follows the disaster in some seeds.
+fn short(seed: u64) -> Option<Outcome> {
+    match seed % 20 {
+        4 | 14 => Some(("CronOnce", older_schema::run(seed))),
+        11 => Some(("AdvanceWaits", dev_clock::run(seed))),
+        _ => None,
     }
 }
 

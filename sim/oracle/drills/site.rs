@@ -15,9 +15,10 @@ use chronon_core::builtin::Builtin;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Disposition, Due, EventName, Published, Settlement, Start, TopicConfig};
-use chronon_core::kernel::ChrApplication;
-use chronon_core::node::Route;
+use chronon_core::kernel::{ChrApplication, Schema};
+use chronon_core::model::Feature;
 use chronon_core::node::internal::NodeInput;
+use chronon_core::node::{AdminOp, AdminRequest, Answer, Route};
 use chronon_core::placement::{Change, Map};
 use chronon_core::types::{GroupId, NodeId, Wall};
 use chronon_status::{PeerReport, StatusReport};
@@ -48,8 +49,22 @@ pub(super) struct Site {
     awaited: (CallId, Option<Ending>),
     /// The node whose broker crashes once it has sent a command with this text.
     doomed: Option<(NodeId, &'static str)>,
+    /// The text of the commands that are slow to reach their node, and their delay.
+    slow_commands: Option<(&'static str, u64)>,
+    /// The slow commands that are under way, each with its time of arrival and its sender.
+    delayed: VecDeque<(u64, NodeId, Effect)>,
+    mode: Mode,
     last_number: u64,
     status_due_ns: u64,
+}
+
+#[derive(Clone, Copy, Eq, PartialEq)]
+enum Mode {
+    Production,
+    /// The groups decline schema 3, as if a member still ran version 0.2.0.
+    Upgrading,
+    /// The node can advance its clock.
+    Development,
 }
 
 /// The answers to a streaming call so far.
@@ -65,6 +80,18 @@ pub(super) type Ending = (Result<Response, Refused>, Vec<i32>);
 impl Site {
     /// Starts a catalog and two events groups on one of these numbers of nodes.
     pub(super) fn start(seed: u64, sizes: &[u64]) -> Result<Self, String> {
+        Self::start_in(Mode::Production, seed, sizes)
+    }
+
+    pub(super) fn start_under_schema_2(seed: u64, sizes: &[u64]) -> Result<Self, String> {
+        Self::start_in(Mode::Upgrading, seed, sizes)
+    }
+
+    pub(super) fn start_for_development(seed: u64) -> Result<Self, String> {
+        Self::start_in(Mode::Development, seed, &[1])
+    }
+
+    fn start_in(mode: Mode, seed: u64, sizes: &[u64]) -> Result<Self, String> {
         let cluster = Cluster::new(seed, sizes, &["catalog", "events", "events"]);
         let mut site = Self {
             gateways: cluster.nodes(),
@@ -79,15 +106,20 @@ impl Site {
             subscriptions: SortedMap::new(),
             awaited: (CallId(0), None),
             doomed: None,
+            slow_commands: None,
+            delayed: VecDeque::new(),
+            mode,
             last_number: 0,
             status_due_ns: 0,
         };
         site.cluster.nodes().into_iter().for_each(|node| site.start_broker(node));
+        let schema =
+            if mode == Mode::Upgrading { Schema::introducing(Feature::Fates) } else { Builtin::SCHEMA };
         site.run_until("all groups to activate the newest schema", |site| {
             let mut statuses = site.cluster.machines.values().flat_map(|machine| {
                 site.cluster.groups.iter().map(|init| machine.node.group_status(init.group))
             });
-            statuses.all(|status| status.is_some_and(|status| status.schema == Builtin::SCHEMA))
+            statuses.all(|status| status.is_some_and(|status| status.schema == schema))
         })?;
         Ok(site)
     }
@@ -190,6 +222,11 @@ impl Site {
         self.begin_call(node, request.into());
     }
 
+    /// Delays each later command that has `text`. Queries overtake it.
+    pub(super) fn delay_commands(&mut self, text: &'static str, delay_ns: u64) {
+        self.slow_commands = Some((text, delay_ns));
+    }
+
     /// Like [`Self::try_call`], for a call whose outcome the drill does not rely on.
     pub(super) fn attempt(&mut self, request: impl Into<Request>) {
         let (_unknown, _) = self.try_call(request, PATIENCE_NS);
@@ -271,6 +308,7 @@ impl Site {
         config.timeouts.survey = Duration::from_secs(1);
         config.timeouts.member_lease = Duration::from_secs(4);
         config.limits.batch_bytes = COMMAND_BYTES_MAX / 2;
+        config.clock_ahead = (self.mode == Mode::Development).then_some(Duration::ZERO);
         let entropy = std::array::from_fn(|_| self.cluster.draw.word() as u8);
         self.brokers.insert(node, Broker::new(config, entropy).expect("the cluster has event groups"));
     }
@@ -286,6 +324,12 @@ impl Site {
 
     fn tick(&mut self) {
         self.cluster.run_for(TICK_NS);
+        let now_ns = self.cluster.true_time_ns();
+        while let Some((_, node, effect)) =
+            self.delayed.pop_front_if(|(arrival_ns, ..)| *arrival_ns <= now_ns)
+        {
+            self.carry_out(node, effect);
+        }
         if self.cluster.true_time_ns() >= self.status_due_ns {
             self.status_due_ns = self.cluster.true_time_ns() + 100 * MILLISECOND;
             for node in self.cluster.nodes() {
@@ -340,7 +384,14 @@ impl Site {
                 *doomed == node && effects.iter().any(|effect| is_command_with(effect, text))
             };
             let crashes = self.doomed.take_if(is_fatal).is_some();
-            effects.drain(..).for_each(|effect| self.carry_out(node, effect));
+            for effect in effects.drain(..) {
+                match self.slow_commands.filter(|(text, _)| is_command_with(&effect, text)) {
+                    Some((_, delay_ns)) => {
+                        self.delayed.push_back((self.cluster.true_time_ns() + delay_ns, node, effect))
+                    }
+                    None => self.carry_out(node, effect),
+                }
+            }
             if crashes {
                 self.stop_broker(node);
                 self.start_broker(node);
@@ -381,7 +432,11 @@ impl Site {
                 self.inputs
                     .push_back((node, Input::Posted { id, outcome: PostOutcome::Accepted { status: 200 } }));
             }
-            Effect::Disconnect { .. } | Effect::SetClockAhead(_) | Effect::Drained => {
+            Effect::SetClockAhead(ahead) => {
+                self.cluster.ahead_ns =
+                    ahead.as_nanos().try_into().expect("an advance has a limit of 100 years")
+            }
+            Effect::Disconnect { .. } | Effect::Drained => {
                 panic!("no call of a drill causes {effect:?}")
             }
         }
@@ -428,6 +483,12 @@ impl Site {
             NodeRequest::Command(request) => NodeInput::Client { route, request },
             NodeRequest::Query(query) => NodeInput::Query { route, query },
             NodeRequest::LookUp { group, sought } => NodeInput::LookUp { route, group, sought },
+            NodeRequest::Admin(AdminRequest { deed: AdminOp::Activate(schema), .. })
+                if self.mode == Mode::Upgrading && schema.has(Feature::TaggedForm) =>
+            {
+                let why = "a member knows only schema 2".to_owned();
+                return self.cluster.replies.push((route, NodeReply::Answer(Answer::Declined { why })));
+            }
             NodeRequest::Admin(order) => NodeInput::Order { route, order },
             NodeRequest::AdminIn(epoch, order) => match machine.node.refusal_of(&order, Some(epoch)) {
                 Some(answer) => return self.cluster.replies.push((route, NodeReply::Answer(answer))),

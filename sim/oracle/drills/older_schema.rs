@@ -1,0 +1,107 @@
+//! Edits of a schedule with jitter during an upgrade, while its group is under schema 2 (`CronOnce`).
+
+use chronon_broker::api::internal::{CatchUp, CreateTopic, Retry, ScheduleOptions, SetSchedule};
+use chronon_core::events::TopicConfig;
+use chronon_core::types::Nanos;
+
+use super::jitter::{NAME, TOPIC, await_instant, check_once, pause_and_resume, schedule};
+use super::site::{Site, creation, event};
+use crate::time::{MILLISECOND, SECOND};
+
+pub(super) fn run(seed: u64) -> Result<(), String> {
+    let with_window =
+        |seconds| TopicConfig { dedup_window: Nanos::from_secs(seconds), ..TopicConfig::default() };
+    match seed % 3 {
+        0 => edit_with_short_window(&mut start(seed, 3, with_window(1))?),
+        1 => edit_with_long_window(&mut start(seed, 1, TopicConfig::default())?),
+        _ => {
+            add_jitter_after_the_window(&mut start(seed, 1, TopicConfig { kept_max: 0, ..with_window(80) })?)
+        }
+    }
+}
+
+fn start(seed: u64, nodes: u64, config: TopicConfig) -> Result<Site, String> {
+    let mut site = Site::start_under_schema_2(seed, &[nodes])?;
+    site.call(&CreateTopic { config, ..creation(TOPIC, 1) })?;
+    site.consume(TOPIC);
+    Ok(site)
+}
+
+/// No id lasts as long as the jitter. An edit may break off or be refused, but it repeats nothing.
+fn edit_with_short_window(site: &mut Site) -> Result<(), String> {
+    let declaration = drawn(site, SHORT_PERIOD_MS);
+    site.call(&declaration)?;
+    for _ in 0..EDITS {
+        await_instant(site, SHORT_PERIOD_MS);
+        let declaration = drawn(site, SHORT_PERIOD_MS);
+        if site.cluster.draw.coin() {
+            site.break_off(declaration, NAME);
+        } else if let Err(refusal) = site.try_call(declaration, SECOND).0
+            && refusal.retry() == Retry::Never
+        {
+            return Err(format!("an edit to succeed or to ask for a retry, but got: {refusal}"));
+        }
+        if site.cluster.draw.coin() {
+            site.run_for(SECOND / 2);
+            pause_and_resume(site)?;
+        }
+    }
+    await_instant(site, SHORT_PERIOD_MS);
+    check_once(site, "edits under schema 2")
+}
+
+/// With the default window, each edit succeeds at once, and no instant is left out.
+fn edit_with_long_window(site: &mut Site) -> Result<(), String> {
+    await_instant(site, LONG_PERIOD_MS);
+    site.call(&every(LONG_PERIOD_MS, ScheduleOptions::default()))?;
+    for _ in 0..EDITS {
+        await_instant(site, LONG_PERIOD_MS);
+        let declaration = drawn(site, LONG_PERIOD_MS);
+        edit_at_once(site, declaration)?;
+    }
+    await_instant(site, LONG_PERIOD_MS);
+    check_once(site, "edits under schema 2")?;
+    // The last instant has only just passed.
+    let count = site.deliveries.len();
+    if !(EDITS..=EDITS + 1).contains(&count) {
+        return Err(format!("an occurrence for each of {EDITS} edits under schema 2, but got {count}"));
+    }
+    Ok(())
+}
+
+/// The last occurrence was planned more than a window ago, so the topic forgets its id at the next publish.
+fn add_jitter_after_the_window(site: &mut Site) -> Result<(), String> {
+    site.call(&every(LONG_PERIOD_MS, ScheduleOptions::default()))?;
+    site.run_for(80 * SECOND);
+    await_instant(site, LONG_PERIOD_MS);
+    site.run_for(200 * MILLISECOND);
+    for index in 0..4 {
+        site.publish(TOPIC, event(&format!("other-{index}"), 3_600_000))?;
+    }
+    let options = ScheduleOptions { jitter_ms: LONG_PERIOD_MS - 1, ..ScheduleOptions::default() };
+    edit_at_once(site, every(LONG_PERIOD_MS, options))?;
+    await_instant(site, LONG_PERIOD_MS);
+    check_once(site, "a new jitter under schema 2")
+}
+
+fn edit_at_once(site: &mut Site, declaration: SetSchedule) -> Result<(), String> {
+    let (result, _) = site.try_call(declaration, 2 * SECOND);
+    result.map(drop).map_err(|refusal| format!("an edit under schema 2 to succeed, but got: {refusal}"))
+}
+
+/// Draws a schedule with a long jitter, or with none.
+fn drawn(site: &mut Site, period_ms: u64) -> SetSchedule {
+    let draw = &mut site.cluster.draw;
+    let jitter_ms = if draw.below(3) == 0 { 0 } else { draw.between(period_ms / 2, period_ms - 1) };
+    let catch_up = *draw.pick(&CatchUp::ALL);
+    every(period_ms, ScheduleOptions { jitter_ms, catch_up, ..ScheduleOptions::default() })
+}
+
+fn every(every_ms: u64, options: ScheduleOptions) -> SetSchedule {
+    SetSchedule { every_ms, ..schedule(options) }
+}
+
+const SHORT_PERIOD_MS: u64 = 3000;
+/// It is longer than an edit may take.
+const LONG_PERIOD_MS: u64 = 15_000;
+const EDITS: usize = 5;
