@@ -66,8 +66,9 @@ pub(crate) fn advance_clock(
         let ignored = advance.left_behind.iter().cloned().collect();
         let query = FateQuery::Activity { ignored };
         // A subscription opens before its member has joined, and a reading that begins earlier may lack it.
-        let is_joining = cx.once(|shared| !shared.dev_clock.joining.is_empty())?;
+        let was_joining = cx.once(|shared| has_joining_member(shared))?;
         let seen = cx.each(&groups, |cx, group| read(cx, *group, &query))?;
+        let is_joining = was_joining || cx.once(|shared| has_joining_member(shared))?;
         let (now, wall, served) =
             cx.once(|shared| (shared.now(), shared.scheduler.wall, served(shared, &seen, patience)))?;
         advance.served.extend(served);
@@ -130,6 +131,10 @@ fn check(shared: &Shared, by: Duration) -> Result<(), Refused> {
         return Ok(());
     };
     Err(Refused::invalid(why.to_owned()))
+}
+
+fn has_joining_member(shared: &Shared) -> bool {
+    !shared.dev_clock.joining.is_empty()
 }
 
 /// Reads the activity of a consensus group.
