@@ -12,7 +12,10 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     let with_window =
         |seconds| TopicConfig { dedup_window: Nanos::from_secs(seconds), ..TopicConfig::default() };
     match seed % 3 {
-        0 => edit_with_short_window(&mut start(seed, 3, with_window(1))?),
+        0 => {
+            edit_with_short_window(&mut start(seed, 3, with_window(1))?)?;
+            edit_a_young_count(&mut start(seed, 1, with_window(1))?)
+        }
         1 => edit_with_long_window(&mut start(seed, 1, TopicConfig::default())?),
         _ => {
             add_jitter_after_the_window(&mut start(seed, 1, TopicConfig { kept_max: 0, ..with_window(80) })?)
@@ -50,21 +53,45 @@ fn edit_with_short_window(site: &mut Site) -> Result<(), String> {
     check_once(site, "edits under schema 2")
 }
 
+/// The planner goes back to the start of a young count after each edit.
+fn edit_a_young_count(site: &mut Site) -> Result<(), String> {
+    let mut declaration =
+        every(SHORT_PERIOD_MS, ScheduleOptions { count: Some(100), ..ScheduleOptions::default() });
+    site.call(&declaration)?;
+    site.run_for(3 * SHORT_PERIOD_MS * MILLISECOND);
+    declaration.event = event("corrected", 0);
+    site.attempt(declaration);
+    await_instant(site, SHORT_PERIOD_MS);
+    check_once(site, "an edit of a count under schema 2")
+}
+
 /// With the default window, each edit succeeds at once, and no instant is left out.
 fn edit_with_long_window(site: &mut Site) -> Result<(), String> {
     await_instant(site, LONG_PERIOD_MS);
+    let start_ns = site.cluster.true_time_ns();
     site.call(&every(LONG_PERIOD_MS, ScheduleOptions::default()))?;
     for _ in 0..EDITS {
         await_instant(site, LONG_PERIOD_MS);
+        // Some edits begin a moment before an instant, and are slow to commit.
+        if site.cluster.draw.coin() {
+            site.run_for((LONG_PERIOD_MS - 200) * MILLISECOND);
+            site.delay_commands(NAME, 300 * MILLISECOND);
+        }
         let declaration = drawn(site, LONG_PERIOD_MS);
         edit_at_once(site, declaration)?;
+        site.delay_commands(NAME, 0);
     }
     await_instant(site, LONG_PERIOD_MS);
     check_once(site, "edits under schema 2")?;
-    // The last instant has only just passed.
-    let count = site.deliveries.len();
-    if !(EDITS..=EDITS + 1).contains(&count) {
-        return Err(format!("an occurrence for each of {EDITS} edits under schema 2, but got {count}"));
+    // The jitter may still hold back the last instant.
+    let instant_count = (site.cluster.true_time_ns() - start_ns) / (LONG_PERIOD_MS * MILLISECOND);
+    let times =
+        Vec::from_iter(site.deliveries.iter().map(|(_, delivered)| delivered.delivery.due_ms.unsigned_abs()));
+    let has_gap = times.windows(2).any(|pair| pair[0] / LONG_PERIOD_MS + 1 != pair[1] / LONG_PERIOD_MS);
+    if has_gap || (times.len() as u64) + 1 < instant_count {
+        return Err(format!(
+            "each of {instant_count} instants to occur under schema 2, but got the due times {times:?}"
+        ));
     }
     Ok(())
 }
@@ -85,7 +112,7 @@ fn add_jitter_after_the_window(site: &mut Site) -> Result<(), String> {
 }
 
 fn edit_at_once(site: &mut Site, declaration: SetSchedule) -> Result<(), String> {
-    let (result, _) = site.try_call(declaration, 2 * SECOND);
+    let (result, _) = site.try_call(declaration, 4 * SECOND);
     result.map(drop).map_err(|refusal| format!("an edit under schema 2 to succeed, but got: {refusal}"))
 }
 

@@ -53,7 +53,8 @@ pub(crate) use schedule_records::{
     partition_of_schedule,
 };
 pub(crate) use schedules::{
-    Definition, PLAN_INSTANTS, Revised, command_if, find_schedule, revise, revise_from_now,
+    COMMIT_MS_MAX, Definition, PLAN_INSTANTS, Revised, command_if, find_schedule, revise, revise_from_now,
+    start_of_young_count,
 };
 pub(crate) use schema::{extended, extended_or, fates, fates_of_all};
 pub(crate) use selection::{

@@ -75,7 +75,7 @@ impl ScheduleRecord {
         ScheduleGuard { name: NameHash::of_schedule(&self.view.name), revision: self.view.revision }
     }
 
-    pub(super) fn is_unchanged(&self, cx: &mut Context<'_>) -> Step<bool> {
+    pub(crate) fn is_unchanged(&self, cx: &mut Context<'_>) -> Step<bool> {
         let latest = find_schedule(cx, &self.partition, &self.view.name)?;
         Ok(latest.is_some_and(|view| view.revision == self.view.revision))
     }

@@ -160,14 +160,19 @@ fn unplanned_count(
     view: &RecurringView,
     terms: Terms,
 ) -> Step<Option<i64>> {
-    let is_recent = |after_ms: &i64| (1..=COMMIT_MS_MAX).contains(&(view.until_ms - after_ms));
-    let after_ms = terms.counted_after(&terms.options).filter(is_recent);
-    if after_ms.is_none() || view.revision != view.made.op || terms.options.catch_up != CatchUp::All {
+    let after_ms = start_of_young_count(terms, view.until_ms).filter(|after_ms| *after_ms < view.until_ms);
+    if after_ms.is_none() || view.revision != view.made.op {
         return Ok(None);
     }
     let entry = cx.holder(group, view.made, [], Patience::Full)?;
     let command = entry.command(view.made.index).and_then(|body| Command::decode(body.as_slice()).ok());
     Ok(after_ms.filter(|_| !matches!(command, Some(Command::Extended(ExtendedCommand::Declare(_))))))
+}
+
+/// Returns the start of a count to which the planner goes back, if a command of schema 2 stores it at `now_ms`.
+pub(crate) fn start_of_young_count(terms: Terms, now_ms: i64) -> Option<i64> {
+    let is_young = |after_ms: &i64| now_ms - after_ms <= COMMIT_MS_MAX;
+    terms.counted_after(&terms.options).filter(is_young).filter(|_| terms.options.catch_up == CatchUp::All)
 }
 
 pub(crate) fn find_schedule(
@@ -258,6 +263,6 @@ pub(crate) const PLAN_INSTANTS: usize = 16;
 /// A clock that lags no further behind a schedule's previous partition catches up before an outage is noticed.
 const LEAD_MS_MAX: i64 = 2_000;
 /// The longest time that a declaration is expected to take.
-const COMMIT_MS_MAX: i64 = 60_000;
+pub(crate) const COMMIT_MS_MAX: i64 = 60_000;
 /// The plans that the instants of that time fill at the shortest interval, 100 ms.
 const LATE_PLANS_MAX: usize = 600 / PLAN_INSTANTS + 1;

@@ -226,22 +226,24 @@ impl Edit<'_> {
     ) -> Step<Option<Handover>> {
         let now_ms = topics::log_time_ms(cx, self.partition)?;
         let has_same_rule = recurrence::is_same(&before.view.rule, &self.rule);
-        if has_same_rule && before.terms.options == self.request.options {
+        let terms = Terms::of(template).map_err(Refused::invalid)?;
+        let keeps_times = has_same_rule && before.terms.options == self.request.options;
+        let has_jitter = terms.options.jitter_ms > 0 || before.terms.options.jitter_ms > 0;
+        let has_young_count = topics::start_of_young_count(terms, now_ms).is_some();
+        let is_for_schema_2 =
+            (has_young_count || (has_jitter && !keeps_times)) && self.is_under_schema_2(cx)?;
+        if keeps_times && !is_for_schema_2 {
             let kept = before.begun(now_ms);
             return Ok(Some(Handover { kept, after_ms: past.after_ms, ..Handover::default() }));
         }
         let current = self.require_planned(cx, before, now_ms)?;
         let mut handover =
             Handover { kept: current.begun(now_ms), after_ms: past.after_ms, ..Handover::default() };
-        let terms = Terms::of(template).map_err(Refused::invalid)?;
         let zone = cx.zone(recurrence::zone_name(&self.rule))?;
         let series = Series { rule: &self.rule, zone: &zone, terms, ..current.series() };
-        let count_start_ms = self.start_of_new_count(template);
-        let has_jitter = terms.options.jitter_ms > 0 || current.terms.options.jitter_ms > 0;
-        if (has_jitter || count_start_ms.is_some()) && self.is_under_schema_2(cx)? {
-            let succession = Succession { record, stored: &current, next: series, count_start_ms, now_ms };
-            let is_prepared = succession.prepare(cx)? == Preparation::Done;
-            return Ok(is_prepared.then_some(Handover { is_for_schema_2: true, ..handover }));
+        if is_for_schema_2 {
+            let preparation = Succession { record, stored: &current, next: series, now_ms }.prepare(cx)?;
+            return Ok((preparation == Preparation::Done).then_some(Handover { is_for_schema_2, ..handover }));
         }
         if terms.options.jitter_ms > 0 {
             handover.spent_ms = first_spent(&series, &current, now_ms);

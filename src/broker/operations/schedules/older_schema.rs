@@ -23,59 +23,111 @@ pub(super) struct Succession<'a> {
     pub record: &'a ScheduleRecord,
     pub stored: &'a Definition,
     pub next: Series<'a>,
-    /// The time to which a count takes the next plan back.
-    pub count_start_ms: Option<i64>,
     pub now_ms: i64,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Preparation {
     Done,
-    /// An occurrence has been moved, and the edit would withdraw it until it has fired.
+    /// The edit must read the schedule again.
     Pending,
+}
+
+/// What the stored schedule has done about an instant.
+#[derive(Clone, Copy)]
+enum Standing {
+    /// The instant has not passed, but may before the commit.
+    Future,
+    /// Its jitter holds the occurrence back.
+    Held { due_ms: i64 },
+    /// It has not fired, and a resumption or the plan of a new count will still find it.
+    Owed,
+    /// It has fired or been left out.
+    Spent,
 }
 
 impl Succession<'_> {
     /// Makes sure that each recent occurrence fires once, whether the edit commits or breaks off.
     pub(super) fn prepare(&self, cx: &mut Context<'_>) -> Step<Preparation> {
+        if let Some(pause) = self.time_to_imminent_instant() {
+            return cx.sleep(pause).map(|()| Preparation::Pending);
+        }
         let committed_by_ms = self.now_ms + span_ms(cx.config().timeouts.request);
-        for at in self.instants_in_doubt(committed_by_ms) {
-            let name = occurrence_name(&self.stored.view.name, at);
-            let known = topics::event_view(cx, &self.record.partition, &name)?;
-            let next_due_ms = due_in(&self.next, at).unwrap_or(at);
-            let Some(held_until_ms) = self.held_until(at, known.as_ref()) else {
-                self.require_id(at, known.as_ref(), next_due_ms)?;
-                if known.is_none() && at <= self.now_ms {
-                    self.remember(cx, at)?;
-                }
-                continue;
-            };
-            // The next version fires it.
-            if held_until_ms.min(next_due_ms) > committed_by_ms {
-                continue;
+        let count_start_ms = topics::start_of_young_count(self.next.terms, self.now_ms);
+        let instants = self.instants_in_doubt(count_start_ms, committed_by_ms);
+        // The instants of a count that are not among these were planned after its start.
+        if let Some((start_ms, first)) = count_start_ms.zip(instants.first()) {
+            self.require_id(*first, start_ms, start_ms + topics::COMMIT_MS_MAX)?;
+        }
+        for at in instants {
+            if cx.scope(|cx| self.prepare_instant(cx, at, committed_by_ms))? == Preparation::Pending {
+                return Ok(Preparation::Pending);
             }
-            self.require_id(at, known.as_ref(), held_until_ms.max(next_due_ms))?;
-            if known.is_some() {
-                return self.move_to_now(cx, at).map(|()| Preparation::Pending);
-            }
-            self.publish_now(cx, at)?;
         }
         Ok(Preparation::Done)
     }
 
-    /// Returns the instants that the stored schedule holds back, and those that both versions may fire. A rule that
-    /// cannot be evaluated is not planned, so it has none.
-    fn instants_in_doubt(&self, committed_by_ms: i64) -> Vec<i64> {
+    fn prepare_instant(&self, cx: &mut Context<'_>, at: i64, committed_by_ms: i64) -> Step<Preparation> {
+        let name = occurrence_name(&self.stored.view.name, at);
+        let known = topics::event_view(cx, &self.record.partition, &name)?;
+        // Another edit may have withdrawn it for its next plan.
+        if known.is_none() && !self.record.is_unchanged(cx)? {
+            return Ok(Preparation::Pending);
+        }
+        let accepted_ms = known.as_ref().map_or(self.now_ms, |event| millis(event.accepted_at));
+        let next_due_ms = due_in(&self.next, at).unwrap_or(at);
+        match self.standing(at, known.as_ref()) {
+            Standing::Owed => {}
+            Standing::Future => self.require_id(at, accepted_ms, next_due_ms)?,
+            Standing::Spent => {
+                self.require_id(at, accepted_ms, next_due_ms.max(self.now_ms))?;
+                if known.is_none() {
+                    self.remember(cx, at)?;
+                }
+            }
+            // The next version fires it.
+            Standing::Held { due_ms } if due_ms.min(next_due_ms) > committed_by_ms => {}
+            Standing::Held { due_ms } => {
+                self.require_id(at, accepted_ms, due_ms.max(next_due_ms))?;
+                if known.is_some() {
+                    // The edit would withdraw it until it has fired.
+                    return self.move_to_now(cx, at).map(|()| Preparation::Pending);
+                }
+                self.publish_now(cx, at)?;
+            }
+        }
+        Ok(Preparation::Done)
+    }
+
+    /// Returns the time until an instant has passed that the stored jitter might hold back at the commit. The edit
+    /// would withdraw that occurrence, and the next plan might start behind it.
+    fn time_to_imminent_instant(&self) -> Option<Duration> {
+        if self.stored.view.is_paused || self.stored.terms.options.jitter_ms == 0 {
+            return None;
+        }
+        let instants = self.stored.series().instants(self.now_ms, 2).ok()?;
+        let first = *instants.first()?;
+        let gap_ms = instants.get(1).map_or(i64::MAX, |second| second - first);
+        let remaining_ms = first - self.now_ms;
+        // An edit may never fit between the instants of a faster rule.
+        let is_imminent = gap_ms >= IMMINENT_MS && remaining_ms < IMMINENT_MS.min(gap_ms / 2);
+        is_imminent.then(|| Duration::from_millis(remaining_ms.unsigned_abs() + 1))
+    }
+
+    /// Returns the instants that the stored schedule holds back, and the first that both versions may fire. A rule
+    /// that cannot be evaluated is not planned, so it has none.
+    fn instants_in_doubt(&self, count_start_ms: Option<i64>, committed_by_ms: i64) -> Vec<i64> {
         let stored = self.stored.series();
         let is_running = !self.stored.view.is_paused;
         let last_ms = if is_running { committed_by_ms } else { self.now_ms };
-        let plan_start_ms = self.count_start_ms.map_or(self.now_ms, |start_ms| start_ms.min(self.now_ms));
         let is_repeatable = |(at, due_ms): &(i64, i64)| {
-            *at <= last_ms && (due_ms > at || self.count_start_ms.is_some()) && due_in(&stored, *at).is_some()
+            *at <= last_ms && (due_ms > at || count_start_ms.is_some()) && due_in(&stored, *at).is_some()
         };
-        // The ids of later instants last at least as long as these.
-        let repeatable =
-            self.next.due_after(plan_start_ms, 2).unwrap_or_default().into_iter().filter(is_repeatable);
+        let replanned = match count_start_ms {
+            Some(start_ms) => self.next.due_after(start_ms, 2 * topics::PLAN_INSTANTS),
+            None => self.next.due_after(self.now_ms, 2),
+        };
+        let repeatable = replanned.unwrap_or_default().into_iter().filter(is_repeatable);
         let held = stored.due_after(self.now_ms, 1).unwrap_or_default();
         let held = held.into_iter().filter(|(at, _)| is_running && *at <= self.now_ms);
         let mut instants = Vec::from_iter(repeatable.chain(held).map(|(at, _)| at));
@@ -84,26 +136,33 @@ impl Succession<'_> {
         instants
     }
 
-    /// Returns the due time of an occurrence whose instant has passed, unless it has fired or been left out.
-    fn held_until(&self, at: i64, known: Option<&EventView>) -> Option<i64> {
-        let due_ms = match known {
-            Some(EventView { state: EventState::Scheduled, open, .. }) => open.map(|(due_ms, _)| due_ms),
-            Some(_) => None,
-            None => self
-                .stored
-                .first_unplanned()
-                .ok()?
-                .filter(|(first, _)| *first == at)
-                .map(|(_, due_ms)| due_ms),
-        };
-        due_ms.filter(|_| at <= self.now_ms)
+    fn standing(&self, at: i64, known: Option<&EventView>) -> Standing {
+        let stored = self.stored;
+        match known {
+            _ if at > self.now_ms => Standing::Future,
+            Some(EventView { state: EventState::Scheduled, open: Some((due_ms, _)), .. }) => {
+                Standing::Held { due_ms: *due_ms }
+            }
+            Some(_) => Standing::Spent,
+            None if stored.view.is_paused && due_in(&stored.series(), at) > Some(self.now_ms) => {
+                Standing::Owed
+            }
+            None if stored
+                .start_of_count()
+                .is_ok_and(|start_ms| start_ms.is_some_and(|start_ms| start_ms < at)) =>
+            {
+                Standing::Owed
+            }
+            None => match stored.first_unplanned() {
+                Ok(Some((first, due_ms))) if first == at => Standing::Held { due_ms },
+                _ => Standing::Spent,
+            },
+        }
     }
 
-    /// Fails unless the topic knows the id of an occurrence until a planner has passed `due_ms`. An id that it does
-    /// not know yet counts from now.
-    fn require_id(&self, at: i64, known: Option<&EventView>, due_ms: i64) -> Result<(), Refused> {
+    /// Fails unless the topic knows the id of an occurrence until a planner has passed `due_ms`.
+    fn require_id(&self, at: i64, accepted_ms: i64, due_ms: i64) -> Result<(), Refused> {
         let config = &self.record.partition.topic.topic.config;
-        let accepted_ms = known.map_or(self.now_ms, |event| millis(event.accepted_at));
         let forgotten_ms = accepted_ms.saturating_add(span_ms(duration(config.dedup_window)));
         if has_room_for_ids(config) && forgotten_ms >= due_ms + PLAN_DELAY_MS_MAX {
             return Ok(());
@@ -171,3 +230,5 @@ fn span_ms(span: Duration) -> i64 {
 
 /// The time within which a planner is expected to deal with an occurrence that is due.
 const PLAN_DELAY_MS_MAX: i64 = 60_000;
+/// The time that an edit usually needs to commit, with a wide margin.
+const IMMINENT_MS: i64 = 1000;
