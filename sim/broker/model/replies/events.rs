@@ -213,7 +213,7 @@ impl Judge<'_> {
             });
             self.expect(is_restored || may_be_left_out, || format!("the restore of {saved:?}"));
             if is_restored {
-                self.restored_expiry(saved);
+                self.restored_expiry(call, saved);
             }
             if is_restored && !self.call.has_rival {
                 self.restored_apart(call, saved);
@@ -245,7 +245,7 @@ impl Judge<'_> {
     }
 
     /// Checks that a restored event keeps its expiry, and gets no new time to live once it was due.
-    fn restored_expiry(&mut self, saved: &BackedUpEvent) {
+    fn restored_expiry(&mut self, call: &Restore, saved: &BackedUpEvent) {
         let copies = self.ledger.events.get(saved.event.payload.as_slice()).into_iter().flatten();
         let mut copies =
             copies.filter(|(topic, _)| *topic == saved.topic).filter_map(|(_, event)| event.as_ref());
@@ -266,7 +266,14 @@ impl Judge<'_> {
             return;
         };
         let may_be_scheduled = saved.due_ms >= *self.wall_ms.start();
-        let is_kept = copy.expires == saved.expires_ms.map(Expires::At)
+        // A repeated debounce stores the same event twice, and the copy may be that of either.
+        let has_its_expiry = |record: &BackupRecord| {
+            matches!(record, BackupRecord::Event(twin) if twin.topic == saved.topic
+                && twin.event.payload == saved.event.payload
+                && twin.due_ms == saved.due_ms
+                && copy.expires == twin.expires_ms.map(Expires::At))
+        };
+        let is_kept = call.records.iter().any(has_its_expiry)
             || may_be_scheduled && copy.expires.is_some() && copy.expires == saved.ttl_ms.map(Expires::After);
         let is_occurrence = saved.event.name.message_id.contains('@');
         self.expect(is_kept || is_occurrence, || format!("the expiry of {saved:?}, not {:?}", copy.expires));

@@ -42,8 +42,8 @@ pub(super) struct Consumers {
     released: SortedMap<u64, (Op, u32)>,
     /// The same for attempts that a detach released.
     left: SortedMap<u64, (Op, u32)>,
-    /// The deadlines of renewed attempts. Under a lowered ack timeout, a renewal makes the deadline earlier.
-    renewed: SortedMap<(u64, u32), u64>,
+    /// The holders and deadlines of renewed attempts. Under a lowered ack timeout, a renewal makes the deadline earlier.
+    renewed: SortedMap<(u64, u32), (MemberId, u64)>,
     acked: SortedSet<u64>,
     /// The acknowledgements that wait for a decision, each with its transaction.
     held: SortedMap<u64, (u64, Settlement)>,
@@ -230,6 +230,8 @@ impl Consumers {
     ) {
         self.attempts.detached(member, begun, times);
         self.members.remove(&member);
+        // An attempt that it hands back keeps its number, but gets a new deadline.
+        self.renewed.retain(|_, (holder, _)| *holder != member);
         let of_it = self.granted.iter().filter(|(_, (grant, of, _))| *of == member && *grant > begun);
         for (seq, (.., attempt)) in of_it {
             self.unbegun.insert((*seq, *attempt));
@@ -364,7 +366,8 @@ impl Consumers {
             workers.push(self.worker(member, settlement, is_late));
             self.attempts.accepted(member, settlement, times, compared)?;
             if *disposition == Disposition::InProgress {
-                self.renewed.insert((*seq, *attempt), self.attempts.deadline_from(times.now, *timing));
+                self.renewed
+                    .insert((*seq, *attempt), (member, self.attempts.deadline_from(times.now, *timing)));
                 continue;
             }
             if *disposition == Disposition::Release {
@@ -551,7 +554,7 @@ impl Consumers {
         let goes_on = matches!(state, DeliveryState::Processing { attempt: open, .. } if open == attempt);
         let has_left = self.members.get(member).is_none_or(|known| known.since > times.audited);
         let has_ended = [&self.ended, &self.unbegun].iter().any(|over| over.contains(&(seq, *attempt)));
-        let deadline = self.renewed.get(&(seq, *attempt)).copied().unwrap_or(until.as_nanos());
+        let deadline = self.renewed.get(&(seq, *attempt)).map_or(until.as_nanos(), |(_, deadline)| *deadline);
         let is_over = has_ended || deadline <= times.woken || has_left;
         let has_expired = *state == DeliveryState::Expired;
         if !goes_on && !is_over && !has_expired {
@@ -635,7 +638,7 @@ impl Consumers {
             step.shift(&mut member.until);
             step.shift(&mut member.since);
         }
-        self.renewed.values_mut().for_each(|deadline| step.shift(deadline));
+        self.renewed.values_mut().for_each(|(_, deadline)| step.shift(deadline));
         self.attempts.step_back(step);
     }
 }
