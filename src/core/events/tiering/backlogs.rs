@@ -197,6 +197,11 @@ impl BacklogUse {
         if group.retiring() { self.is_wakeup } else { self.retires(&group.head.name) }
     }
 
+    /// Returns true if a compaction or an abort may remove this record, whatever its age.
+    fn may_remove_record(&self, seq: u64) -> bool {
+        self.compacts && self.seqs.contains(&seq) || self.aborted.iter().any(|window| window.from <= seq)
+    }
+
     fn add_alarm(&mut self, partition: &Partition, alarm: Alarm) {
         self.is_wakeup = true;
         self.finished += 1;
@@ -397,7 +402,7 @@ impl Partition {
             let born_at = self.backlog.born_at(&bounds, seq, &ready);
             // A record with a late timestamp may have kept retention from older ones behind it.
             let is_unpredictable =
-                is_unpredictable || effect.compacts && effect.seqs.contains(&seq) && bounds.since.is_some();
+                is_unpredictable || effect.may_remove_record(seq) && bounds.since.is_some();
             match stage {
                 Stage::Unended => {
                     let may_go = self.may_expire(seq) && bounds.is_exceeded_by(seq, born_at, bytes);
