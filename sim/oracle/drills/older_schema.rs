@@ -69,7 +69,9 @@ fn edit_a_young_count(site: &mut Site) -> Result<(), String> {
 fn edit_with_long_window(site: &mut Site) -> Result<(), String> {
     await_instant(site, LONG_PERIOD_MS);
     let start_ns = site.cluster.true_time_ns();
-    site.call(&every(LONG_PERIOD_MS, ScheduleOptions::default()))?;
+    // The first edit meets an occurrence that is planned and held back.
+    let options = ScheduleOptions { jitter_ms: LONG_PERIOD_MS - 1, ..ScheduleOptions::default() };
+    site.call(&every(LONG_PERIOD_MS, options))?;
     for _ in 0..EDITS {
         await_instant(site, LONG_PERIOD_MS);
         // Some edits begin a moment before an instant, and are slow to commit.
