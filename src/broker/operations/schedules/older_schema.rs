@@ -33,7 +33,7 @@ pub(super) enum Preparation {
     Pending,
 }
 
-/// What the stored schedule has done about an instant.
+/// The state of an instant under the stored schedule.
 #[derive(Clone, Copy)]
 enum Standing {
     /// The instant has not passed, but may before the commit.
