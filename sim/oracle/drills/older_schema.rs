@@ -1,7 +1,9 @@
-//! Edits of a schedule with jitter during an upgrade, while its group is under schema 2 (`CronOnce`).
+//! Edits of a schedule during an upgrade, while its group is under schema 2 (`CronOnce`).
 
-use chronon_broker::api::internal::{CatchUp, CreateTopic, Retry, ScheduleOptions, SetSchedule};
-use chronon_core::events::TopicConfig;
+use chronon_broker::api::internal::{
+    CatchUp, CreateTopic, RescheduleEvents, Retry, ScheduleOptions, SetSchedule,
+};
+use chronon_core::events::{Due, EventName, TopicConfig};
 use chronon_core::types::Nanos;
 
 use super::jitter::{NAME, TOPIC, await_instant, check_once, pause_and_resume, schedule};
@@ -14,11 +16,17 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     match seed % 3 {
         0 => {
             edit_with_short_window(&mut start(seed, 3, with_window(1))?)?;
-            edit_a_young_count(&mut start(seed, 1, with_window(1))?)
+            edit_a_young_count(&mut start(seed, 1, with_window(1))?)?;
+            commit_behind_a_forgotten_id(&mut start(seed, 1, TopicConfig { kept_max: 0, ..with_window(1) })?)
         }
         1 => edit_with_long_window(&mut start(seed, 1, TopicConfig::default())?),
         _ => {
-            add_jitter_after_the_window(&mut start(seed, 1, TopicConfig { kept_max: 0, ..with_window(80) })?)
+            add_jitter_after_the_window(&mut start(
+                seed,
+                1,
+                TopicConfig { kept_max: 0, ..with_window(80) },
+            )?)?;
+            commit_behind_an_instant(&mut start(seed, 1, TopicConfig::default())?)
         }
     }
 }
@@ -84,18 +92,76 @@ fn edit_with_long_window(site: &mut Site) -> Result<(), String> {
         site.delay_commands(NAME, 0);
     }
     await_instant(site, LONG_PERIOD_MS);
+    check_each_once(site, start_ns)
+}
+
+/// Each edit reads the schedule before an instant, and commits after it. The occurrence has then fired, is held
+/// back, or has no plan yet. A last edit meets an occurrence that a user has postponed.
+fn commit_behind_an_instant(site: &mut Site) -> Result<(), String> {
+    await_instant(site, LONG_PERIOD_MS);
+    let start_ns = site.cluster.true_time_ns();
+    let jittered = ScheduleOptions { jitter_ms: 5000, ..ScheduleOptions::default() };
+    let catch_up = *site.cluster.draw.pick(&[CatchUp::Latest, CatchUp::Skip]);
+    let unplanned = ScheduleOptions { catch_up, ..ScheduleOptions::default() };
+    site.call(&every(LONG_PERIOD_MS, jittered))?;
+    for options in [unplanned, ScheduleOptions::default(), jittered, ScheduleOptions::default()] {
+        site.run_for((LONG_PERIOD_MS - 1300) * MILLISECOND);
+        site.delay_commands(NAME, 1400 * MILLISECOND);
+        edit_at_once(site, every(LONG_PERIOD_MS, options))?;
+        site.delay_commands(NAME, 0);
+        await_instant(site, LONG_PERIOD_MS);
+    }
+
+    let next_ms = instants(site).last().ok_or("an occurrence under schema 2")? + LONG_PERIOD_MS as i64;
+    let label = jiff::Timestamp::from_millisecond(next_ms).expect("a run is in this era");
+    let postponed = EventName { partition_key: String::new(), message_id: format!("{NAME}@{label}") };
+    site.call(&RescheduleEvents { topic: TOPIC.to_owned(), event: postponed, due: Due::At(next_ms + 5000) })?;
+    await_instant(site, LONG_PERIOD_MS);
+    let declaration = every(LONG_PERIOD_MS, ScheduleOptions::default());
+    edit_at_once(site, SetSchedule { event: event("corrected", 0), ..declaration })?;
+    await_instant(site, LONG_PERIOD_MS);
+    check_each_once(site, start_ns)
+}
+
+/// An occurrence fires during the edit, and the topic forgets its id before the commit.
+fn commit_behind_a_forgotten_id(site: &mut Site) -> Result<(), String> {
+    await_instant(site, LONG_PERIOD_MS);
+    let declaration = every(LONG_PERIOD_MS, ScheduleOptions::default());
+    site.call(&declaration)?;
+    site.run_for((LONG_PERIOD_MS - 500) * MILLISECOND);
+    site.delay_commands(NAME, 1400 * MILLISECOND);
+    site.open(SetSchedule { event: event("corrected", 0), ..declaration });
+    site.run_for(SECOND);
+    for index in 0..4 {
+        site.publish(TOPIC, event(&format!("other-{index}"), 3_600_000))?;
+    }
+    site.run_for(4 * SECOND);
+    match site.deliveries.len() {
+        1 => Ok(()),
+        count => Err(format!("one occurrence during a slow edit under schema 2, but got {count}")),
+    }
+}
+
+/// Fails if an instant since `start_ns` has not occurred once. The jitter may still hold back the last one.
+fn check_each_once(site: &Site, start_ns: u64) -> Result<(), String> {
     check_once(site, "edits under schema 2")?;
-    // The jitter may still hold back the last instant.
     let instant_count = (site.cluster.true_time_ns() - start_ns) / (LONG_PERIOD_MS * MILLISECOND);
-    let times =
-        Vec::from_iter(site.deliveries.iter().map(|(_, delivered)| delivered.delivery.due_ms.unsigned_abs()));
-    let has_gap = times.windows(2).any(|pair| pair[0] / LONG_PERIOD_MS + 1 != pair[1] / LONG_PERIOD_MS);
-    if has_gap || (times.len() as u64) + 1 < instant_count {
+    let instants = instants(site);
+    let has_gap = instants.windows(2).any(|pair| pair[0].abs_diff(pair[1]) != LONG_PERIOD_MS);
+    if has_gap || (instants.len() as u64) + 1 < instant_count {
         return Err(format!(
-            "each of {instant_count} instants to occur under schema 2, but got the due times {times:?}"
+            "each of {instant_count} instants to occur under schema 2, but got {instants:?}"
         ));
     }
     Ok(())
+}
+
+/// Returns the instants of the delivered occurrences.
+fn instants(site: &Site) -> Vec<i64> {
+    let labels = site.deliveries.iter().filter_map(|(_, delivered)| {
+        delivered.event.name.message_id.rsplit_once('@')?.1.parse::<jiff::Timestamp>().ok()
+    });
+    labels.map(jiff::Timestamp::as_millisecond).collect()
 }
 
 /// The last occurrence was planned more than a window ago, so the topic forgets its id at the next publish.
@@ -114,7 +180,7 @@ fn add_jitter_after_the_window(site: &mut Site) -> Result<(), String> {
 }
 
 fn edit_at_once(site: &mut Site, declaration: SetSchedule) -> Result<(), String> {
-    let (result, _) = site.try_call(declaration, 4 * SECOND);
+    let (result, _) = site.try_call(declaration, 6 * SECOND);
     result.map(drop).map_err(|refusal| format!("an edit under schema 2 to succeed, but got: {refusal}"))
 }
 

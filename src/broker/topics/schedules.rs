@@ -41,11 +41,13 @@ pub(crate) struct Definition {
 }
 
 /// The result of a command that stores a schedule.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum Revised {
     Stored {
         revision: Op,
         until_ms: i64,
+        /// The offsets of the occurrences that the command has withdrawn.
+        withdrawn: Vec<u64>,
     },
     /// The schedule has another revision than the command expects.
     Overtaken,
@@ -244,8 +246,8 @@ fn store(
     }
     let failure =
         match try_execute(cx, partition, |encoding| encoding.encode_with(command.clone(), fields.clone()))? {
-            Ok((_, ExtendedAnswer::Base(EventsAnswer::Recurs { revision, until_ms, .. }))) => {
-                return Ok(Revised::Stored { revision, until_ms });
+            Ok((_, ExtendedAnswer::Base(EventsAnswer::Recurs { revision, until_ms, withdrawn }))) => {
+                return Ok(Revised::Stored { revision, until_ms, withdrawn });
             }
             Ok((_, other)) => return Err(Refused::unexpected(&other).into()),
             Err(failure) => failure,

@@ -9,6 +9,7 @@ use chronon_core::node::Freshness;
 use chronon_core::types::Nanos;
 
 use super::older_schema::{Preparation, Succession, has_room_for_ids};
+use super::outstanding::Outstanding;
 use super::stored::{await_planner, describe, settled};
 use crate::access::Viewer;
 use crate::api::internal::{Partition, Refused, Schedule, ScheduleOptions, SetSchedule};
@@ -102,10 +103,10 @@ impl Edit<'_> {
             topics::require_tagged(cx, self.partition)?;
             event.fields_mut().schedule_left_ms = Some(left_ms);
         }
-        let has_terms = Terms::of(&event) != Ok(Terms::default());
+        let terms = Terms::of(&event).map_err(Refused::invalid)?;
         let count_start_ms = self.start_of_new_count(&event);
         let handover = match self.record.zip(self.before.as_ref()) {
-            Some((record, before)) => self.hand_over(cx, (record, before), &event, past)?,
+            Some((record, before)) => self.hand_over(cx, (record, before), terms, past)?,
             None => Some(Handover { after_ms: past.after_ms, ..Handover::default() }),
         };
         let Some(handover) = handover else { return Ok(Declared::Overtaken) };
@@ -129,12 +130,12 @@ impl Edit<'_> {
             transfer: None,
         };
         if handover.is_for_schema_2 {
-            return self.store_from_now(cx, declaration, &packer.fields, has_terms);
+            return self.store_from_now(cx, declaration, &packer.fields, terms);
         }
         match topics::revise(cx, self.partition, &declaration, &packer.fields)? {
             Revised::Stored { .. } => Ok(Declared::Stored),
             Revised::Overtaken => Ok(Declared::Overtaken),
-            Revised::Unsupported => self.store_from_now(cx, declaration, &packer.fields, has_terms),
+            Revised::Unsupported => self.store_from_now(cx, declaration, &packer.fields, terms),
         }
     }
 
@@ -221,12 +222,11 @@ impl Edit<'_> {
         &self,
         cx: &mut Context<'_>,
         (record, before): (&ScheduleRecord, &Arc<Definition>),
-        template: &EventData,
+        terms: Terms,
         past: Past,
     ) -> Step<Option<Handover>> {
         let now_ms = topics::log_time_ms(cx, self.partition)?;
         let has_same_rule = recurrence::is_same(&before.view.rule, &self.rule);
-        let terms = Terms::of(template).map_err(Refused::invalid)?;
         let keeps_times = has_same_rule && before.terms.options == self.request.options;
         let has_jitter = terms.options.jitter_ms > 0 || before.terms.options.jitter_ms > 0;
         let has_young_count = topics::start_of_young_count(terms, now_ms).is_some();
@@ -285,37 +285,61 @@ impl Edit<'_> {
         .into())
     }
 
-    /// Uses the command of an older schema, which drops the occurrences that have not fired.
+    /// Uses the command of an older schema, and makes up for the occurrences that it drops.
     fn store_from_now(
         &self,
         cx: &mut Context<'_>,
         declaration: Declaration,
         fields: &FieldTable,
-        has_terms: bool,
+        terms: Terms,
     ) -> Step<Declared> {
+        let zone = cx.zone(recurrence::zone_name(&self.rule))?;
+        let mut outstanding = None;
         if let Some(before) = &self.before {
             let now_ms = topics::log_time_ms(cx, self.partition)?;
             self.require_planned(cx, before, now_ms)?;
+            let view = topics::find_schedule(cx, self.partition, &self.request.name)?;
+            let Some(view) = view.filter(|view| view.revision == before.view.revision) else {
+                return Ok(Declared::Overtaken);
+            };
+            let stored = Definition::read(cx, self.partition.group, &view)?;
+            let next = Series { rule: &self.rule, zone: &zone, terms, ..before.series() };
+            outstanding = Some(Outstanding::read(cx, self.partition, stored, next, now_ms)?);
         }
-        match topics::revise_from_now(cx, self.partition, &declaration, fields)? {
-            Revised::Stored { .. } => return Ok(Declared::StoredFromNow),
+        let (until_ms, withdrawn) = match topics::revise_from_now(cx, self.partition, &declaration, fields)? {
+            Revised::Stored { until_ms, withdrawn, .. } => (until_ms, withdrawn),
             Revised::Overtaken => return Ok(Declared::Overtaken),
-            Revised::Unsupported => {}
+            // A leader of version 0.1.0 would ignore the options.
+            Revised::Unsupported if terms != Terms::default() => {
+                return topics::refuse_feature(
+                    cx,
+                    "a schedule with a start, end, count, jitter or catch-up policy",
+                );
+            }
+            Revised::Unsupported => self.store_under_schema_1(cx, declaration, fields)?,
+        };
+        if let Some(outstanding) = outstanding {
+            outstanding.make_up(cx, until_ms, &withdrawn)?;
         }
-        let Declaration { topic, schedule, rule, event, .. } = declaration;
-        // A leader of version 0.1.0 would ignore the options.
-        if has_terms {
-            return topics::refuse_feature(
-                cx,
-                "a schedule with a start, end, count, jitter or catch-up policy",
-            );
-        }
+        Ok(Declared::StoredFromNow)
+    }
+
+    /// Returns the time of the commit, and the offsets of the occurrences that it has withdrawn.
+    fn store_under_schema_1(
+        &self,
+        cx: &mut Context<'_>,
+        Declaration { topic, schedule, rule, event, .. }: Declaration,
+        fields: &FieldTable,
+    ) -> Step<(i64, Vec<u64>)> {
         // The command of schema 1 ends a pause.
         let pause = EventsCommand::Pause { topic: topic.clone(), schedule: schedule.clone(), pauses: true };
         let recur = EventsCommand::Recur { topic, schedule, rule, event };
-        topics::execute::<EventsAnswer>(cx, self.partition, |encoding| {
+        let (_, answer) = topics::execute(cx, self.partition, |encoding| {
             encoding.encode_with(recur.clone(), fields.clone())
         })?;
+        let EventsAnswer::Recurs { until_ms, withdrawn, .. } = answer else {
+            return Err(Refused::unexpected(&answer).into());
+        };
         if self.before.as_ref().is_some_and(|before| before.view.is_paused)
             && let Err(error) = topics::command(cx, self.partition, &pause).catch()?
         {
@@ -325,7 +349,7 @@ impl Edit<'_> {
             ))
             .into());
         }
-        Ok(Declared::StoredFromNow)
+        Ok((until_ms, withdrawn))
     }
 }
 

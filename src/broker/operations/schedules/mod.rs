@@ -3,6 +3,7 @@
 mod declare;
 mod merge;
 mod older_schema;
+mod outstanding;
 mod stored;
 
 use std::sync::Arc;

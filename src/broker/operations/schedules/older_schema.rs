@@ -3,16 +3,17 @@
 //! That schema's edit withdraws the occurrences that have not fired, and plans all that are due after its commit.
 //! Only an occurrence's id keeps it from firing twice, so the edit is refused while the topic may forget one too soon.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::events::internal::EventData;
+use chronon_core::events::internal::{EventData, ScheduleGuard};
 use chronon_core::events::{
     Due, EventState, EventView, EventsCommand, NameHash, PastEnd, PastName, Published, TopicConfig,
 };
 use chronon_core::types::{Nanos, Timestamp};
 
-use crate::api::internal::{ErrorCode, Refused, error_text};
+use crate::api::internal::{ErrorCode, Partition, Refused, error_text};
 use crate::recurrence::{Series, label, occurrence, occurrence_name};
 use crate::task::{Catch, Context, Step};
 use crate::topics::{self, Definition, ScheduleRecord};
@@ -49,9 +50,6 @@ enum Standing {
 impl Succession<'_> {
     /// Makes sure that each recent occurrence fires once, whether the edit commits or breaks off.
     pub(super) fn prepare(&self, cx: &mut Context<'_>) -> Step<Preparation> {
-        if let Some(pause) = self.time_to_imminent_instant() {
-            return cx.sleep(pause).map(|()| Preparation::Pending);
-        }
         let committed_by_ms = self.now_ms + span_ms(cx.config().timeouts.request);
         let count_start_ms = topics::start_of_young_count(self.next.terms, self.now_ms);
         let instants = self.instants_in_doubt(count_start_ms, committed_by_ms);
@@ -93,25 +91,11 @@ impl Succession<'_> {
                     // The edit would withdraw it until it has fired.
                     return self.move_to_now(cx, at).map(|()| Preparation::Pending);
                 }
-                self.publish_now(cx, at)?;
+                let guard = Some(self.record.guard());
+                publish_occurrence(cx, &self.record.partition, guard, self.stored, at, self.now_ms)?;
             }
         }
         Ok(Preparation::Done)
-    }
-
-    /// Returns the time until an instant has passed that the stored jitter might hold back at the commit. The edit
-    /// would withdraw that occurrence, and the next plan might start behind it.
-    fn time_to_imminent_instant(&self) -> Option<Duration> {
-        if self.stored.view.is_paused || self.stored.terms.options.jitter_ms == 0 {
-            return None;
-        }
-        let instants = self.stored.series().instants(self.now_ms, 2).ok()?;
-        let first = *instants.first()?;
-        let gap_ms = instants.get(1).map_or(i64::MAX, |second| second - first);
-        let remaining_ms = first - self.now_ms;
-        // An edit may never fit between the instants of a faster rule.
-        let is_imminent = gap_ms >= IMMINENT_MS && remaining_ms < IMMINENT_MS.min(gap_ms / 2);
-        is_imminent.then(|| Duration::from_millis(remaining_ms.unsigned_abs() + 1))
     }
 
     /// Returns the instants that the stored schedule holds back, and the first that both versions may fire. A rule
@@ -160,24 +144,8 @@ impl Succession<'_> {
         }
     }
 
-    /// Fails unless the topic knows the id of an occurrence until a planner has passed `due_ms`.
     fn require_id(&self, at: i64, accepted_ms: i64, due_ms: i64) -> Result<(), Refused> {
-        let config = &self.record.partition.topic.topic.config;
-        let forgotten_ms = accepted_ms.saturating_add(span_ms(duration(config.dedup_window)));
-        if has_room_for_ids(config) && forgotten_ms >= due_ms + PLAN_DELAY_MS_MAX {
-            return Ok(());
-        }
-        let remedy = if at > self.now_ms {
-            "pause it first".to_owned()
-        } else {
-            format!("try again after {}", label(due_ms))
-        };
-        Err(Refused::Unavailable(format!(
-            "this change could repeat the occurrence of schedule {} at {}, because the topic may forget its id; \
-             {remedy}, or wait until every node has been upgraded",
-            self.stored.view.name,
-            label(at)
-        )))
+        require_id(&self.record.partition, self.stored, self.now_ms, at, accepted_ms..due_ms)
     }
 
     fn remember(&self, cx: &mut Context<'_>, at: i64) -> Step<()> {
@@ -199,18 +167,47 @@ impl Succession<'_> {
             result => Ok(result.map(drop)?),
         }
     }
+}
 
-    fn publish_now(&self, cx: &mut Context<'_>, at: i64) -> Step<()> {
-        let event = EventData {
-            due: Due::At(self.now_ms),
-            ..occurrence(&self.stored.view, &self.stored.template, at)
-        };
-        let guard = Some(self.record.guard());
-        let mut receipts = topics::publish_occurrences(cx, &self.record.partition, guard, vec![event])?;
-        match receipts.swap_remove(0).published {
-            Published::Accepted { .. } | Published::Duplicate { .. } => Ok(()),
-            Published::Refused(refusal) => Err(Refused::invalid(error_text::of_refusal(&refusal)).into()),
-        }
+/// Fails unless the topic knows the id of an occurrence for its whole `life`: from its acceptance until a planner
+/// has passed its due time.
+pub(super) fn require_id(
+    partition: &Partition,
+    stored: &Definition,
+    now_ms: i64,
+    at: i64,
+    life: Range<i64>,
+) -> Result<(), Refused> {
+    let config = &partition.topic.topic.config;
+    let forgotten_ms = life.start.saturating_add(span_ms(duration(config.dedup_window)));
+    let due_ms = life.end;
+    if has_room_for_ids(config) && forgotten_ms >= due_ms + PLAN_DELAY_MS_MAX {
+        return Ok(());
+    }
+    let remedy =
+        if at > now_ms { "pause it first".to_owned() } else { format!("try again after {}", label(due_ms)) };
+    Err(Refused::Unavailable(format!(
+        "this change could repeat the occurrence of schedule {} at {}, because the topic may forget its id; \
+         {remedy}, or wait until every node has been upgraded",
+        stored.view.name,
+        label(at)
+    )))
+}
+
+/// Publishes an occurrence of the stored schedule outside its plan.
+pub(super) fn publish_occurrence(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    guard: Option<ScheduleGuard>,
+    stored: &Definition,
+    at: i64,
+    due_ms: i64,
+) -> Step<()> {
+    let event = EventData { due: Due::At(due_ms), ..occurrence(&stored.view, &stored.template, at) };
+    let mut receipts = topics::publish_occurrences(cx, partition, guard, vec![event])?;
+    match receipts.swap_remove(0).published {
+        Published::Accepted { .. } | Published::Duplicate { .. } => Ok(()),
+        Published::Refused(refusal) => Err(Refused::invalid(error_text::of_refusal(&refusal)).into()),
     }
 }
 
@@ -220,15 +217,13 @@ pub(super) fn has_room_for_ids(config: &TopicConfig) -> bool {
 }
 
 /// Returns the due time of an instant, if the series has it.
-fn due_in(series: &Series<'_>, at: i64) -> Option<i64> {
+pub(super) fn due_in(series: &Series<'_>, at: i64) -> Option<i64> {
     (series.instants(at - 1, 1).ok()? == [at]).then(|| series.terms.due_ms((series.topic, series.name), at))
 }
 
-fn span_ms(span: Duration) -> i64 {
+pub(super) fn span_ms(span: Duration) -> i64 {
     signed(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
 }
 
 /// The time within which a planner is expected to deal with an occurrence that is due.
 const PLAN_DELAY_MS_MAX: i64 = 60_000;
-/// The time that an edit usually needs to commit, with a wide margin.
-const IMMINENT_MS: i64 = 1000;
