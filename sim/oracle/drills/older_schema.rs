@@ -96,7 +96,7 @@ fn edit_with_long_window(site: &mut Site) -> Result<(), String> {
 }
 
 /// Each edit reads the schedule before an instant, and commits after it. The occurrence has then fired, is held
-/// back, or has no plan yet. A last edit meets an occurrence that a user has postponed.
+/// back, or has no plan yet. A last edit has to wait for an occurrence that a user has postponed.
 fn commit_behind_an_instant(site: &mut Site) -> Result<(), String> {
     await_instant(site, LONG_PERIOD_MS);
     let start_ns = site.cluster.true_time_ns();
@@ -118,7 +118,7 @@ fn commit_behind_an_instant(site: &mut Site) -> Result<(), String> {
     site.call(&RescheduleEvents { topic: TOPIC.to_owned(), event: postponed, due: Due::At(next_ms + 5000) })?;
     await_instant(site, LONG_PERIOD_MS);
     let declaration = every(LONG_PERIOD_MS, ScheduleOptions::default());
-    edit_at_once(site, SetSchedule { event: event("corrected", 0), ..declaration })?;
+    site.call(&SetSchedule { event: event("corrected", 0), ..declaration })?;
     await_instant(site, LONG_PERIOD_MS);
     check_each_once(site, start_ns)
 }

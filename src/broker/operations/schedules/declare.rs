@@ -8,7 +8,7 @@ use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::Nanos;
 
-use super::older_schema::{Preparation, Succession, has_room_for_ids};
+use super::older_schema::{Preparation, Succession, has_room_for_ids, span_ms};
 use super::outstanding::Outstanding;
 use super::stored::{await_planner, describe, settled};
 use crate::access::Viewer;
@@ -296,6 +296,7 @@ impl Edit<'_> {
         let zone = cx.zone(recurrence::zone_name(&self.rule))?;
         let mut outstanding = None;
         if let Some(before) = &self.before {
+            let started = cx.now()?;
             let now_ms = topics::log_time_ms(cx, self.partition)?;
             self.require_planned(cx, before, now_ms)?;
             let view = topics::find_schedule(cx, self.partition, &self.request.name)?;
@@ -304,7 +305,10 @@ impl Edit<'_> {
             };
             let stored = Definition::read(cx, self.partition.group, &view)?;
             let next = Series { rule: &self.rule, zone: &zone, terms, ..before.series() };
-            outstanding = Some(Outstanding::read(cx, self.partition, stored, next, now_ms)?);
+            let occurrences = Outstanding::read(cx, self.partition, stored, next, now_ms)?;
+            let deadline = cx.now()? + cx.config().timeouts.request;
+            occurrences.check(now_ms + span_ms(deadline - started))?;
+            outstanding = Some(occurrences);
         }
         let (until_ms, withdrawn) = match topics::revise_from_now(cx, self.partition, &declaration, fields)? {
             Revised::Stored { until_ms, withdrawn, .. } => (until_ms, withdrawn),

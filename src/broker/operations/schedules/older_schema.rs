@@ -92,7 +92,7 @@ impl Succession<'_> {
                     return self.move_to_now(cx, at).map(|()| Preparation::Pending);
                 }
                 let guard = Some(self.record.guard());
-                publish_occurrence(cx, &self.record.partition, guard, self.stored, at, self.now_ms)?;
+                publish_unplanned(cx, &self.record.partition, guard, self.stored, &[(at, self.now_ms)])?;
             }
         }
         Ok(Preparation::Done)
@@ -149,6 +149,16 @@ impl Succession<'_> {
     }
 
     fn remember(&self, cx: &mut Context<'_>, at: i64) -> Step<()> {
+        // The previous edit may have withdrawn the occurrence, and be about to publish it again.
+        let made_up_by_ms = self.stored.declared_ms + span_ms(cx.config().timeouts.request);
+        if at <= self.stored.declared_ms && self.now_ms < made_up_by_ms {
+            return Err(Refused::Unavailable(format!(
+                "schedule {} has just been changed; try again after {}",
+                self.stored.view.name,
+                label(made_up_by_ms)
+            ))
+            .into());
+        }
         let partition = &self.record.partition;
         let name = NameHash::of(&occurrence_name(&self.stored.view.name, at));
         let accepted_at = Timestamp::from_nanos(Nanos::from_millis(self.now_ms.unsigned_abs()).as_nanos());
@@ -194,21 +204,27 @@ pub(super) fn require_id(
     )))
 }
 
-/// Publishes an occurrence of the stored schedule outside its plan.
-pub(super) fn publish_occurrence(
+/// Publishes occurrences of the stored schedule outside its plan. Each has an instant and a due time.
+pub(super) fn publish_unplanned(
     cx: &mut Context<'_>,
     partition: &Partition,
     guard: Option<ScheduleGuard>,
     stored: &Definition,
-    at: i64,
-    due_ms: i64,
+    dues: &[(i64, i64)],
 ) -> Step<()> {
-    let event = EventData { due: Due::At(due_ms), ..occurrence(&stored.view, &stored.template, at) };
-    let mut receipts = topics::publish_occurrences(cx, partition, guard, vec![event])?;
-    match receipts.swap_remove(0).published {
-        Published::Accepted { .. } | Published::Duplicate { .. } => Ok(()),
-        Published::Refused(refusal) => Err(Refused::invalid(error_text::of_refusal(&refusal)).into()),
+    if dues.is_empty() {
+        return Ok(());
     }
+    let event = |&(at, due_ms): &(i64, i64)| EventData {
+        due: Due::At(due_ms),
+        ..occurrence(&stored.view, &stored.template, at)
+    };
+    for receipt in topics::publish_occurrences(cx, partition, guard, dues.iter().map(event).collect())? {
+        if let Published::Refused(refusal) = receipt.published {
+            return Err(Refused::invalid(error_text::of_refusal(&refusal)).into());
+        }
+    }
+    Ok(())
 }
 
 /// Returns true if the limit on ids does not end a topic's window early.

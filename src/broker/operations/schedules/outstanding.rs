@@ -6,14 +6,16 @@
 use std::iter;
 use std::sync::Arc;
 
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{EventName, EventState, EventView};
 
-use super::older_schema::{due_in, publish_occurrence, require_id, span_ms};
+use super::older_schema::{due_in, publish_unplanned, require_id};
 use crate::api::internal::{CatchUp, Partition, Refused};
 use crate::recurrence::{Series, instant_of, label, occurrence_name};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Step};
 use crate::topics::{self, Definition};
+use crate::units::millis;
 
 /// The occurrences of a stored schedule that had not fired at `now_ms`.
 pub(super) struct Outstanding<'a> {
@@ -28,6 +30,7 @@ pub(super) struct Outstanding<'a> {
 struct Scheduled {
     at: i64,
     due_ms: i64,
+    accepted_ms: i64,
     offset: u64,
 }
 
@@ -41,10 +44,6 @@ impl<'a> Outstanding<'a> {
         now_ms: i64,
     ) -> Step<Self> {
         let mut outstanding = Self { partition, stored, next, now_ms, scheduled: Vec::new() };
-        let committed_by_ms = now_ms + span_ms(cx.config().timeouts.request);
-        if let Some(at) = outstanding.unplanned(committed_by_ms).next() {
-            outstanding.require_new_id(at, committed_by_ms)?;
-        }
         let planned = &outstanding.stored.view.planned;
         let scheduled = cx.each(planned, |cx, name| outstanding.read_scheduled(cx, name))?;
         outstanding.scheduled.extend(scheduled.iter().flatten());
@@ -54,11 +53,36 @@ impl<'a> Outstanding<'a> {
     fn read_scheduled(&self, cx: &mut Context<'_>, name: &EventName) -> Step<Option<Scheduled>> {
         let Some(at) = instant_of(name).filter(|at| *at <= self.horizon_ms()) else { return Ok(None) };
         Ok(match topics::event_view(cx, self.partition, name)? {
-            Some(EventView { state: EventState::Scheduled, open: Some((due_ms, _)), offset, .. }) => {
-                Some(Scheduled { at, due_ms, offset })
-            }
+            Some(EventView {
+                state: EventState::Scheduled,
+                open: Some((due_ms, _)),
+                offset,
+                accepted_at,
+                ..
+            }) => Some(Scheduled { at, due_ms, accepted_ms: millis(accepted_at), offset }),
             _ => None,
         })
+    }
+
+    /// Fails if an edit that commits by this time could not fire each occurrence once.
+    pub(super) fn check(&self, committed_by_ms: i64) -> Result<(), Refused> {
+        for &Scheduled { at, due_ms, accepted_ms, .. } in &self.scheduled {
+            // No plan can take it over, and a pause would not stop an event outside the plan.
+            if at <= self.now_ms && due_ms > self.stored_due_ms(at).max(self.now_ms) {
+                return Err(Refused::Unavailable(format!(
+                    "this change would drop the postponed occurrence of schedule {} at {}; cancel it, try again \
+                     after {}, or wait until every node has been upgraded",
+                    self.stored.view.name,
+                    label(at),
+                    label(due_ms)
+                )));
+            }
+            let next_due_ms = due_in(&self.next, at).unwrap_or(at);
+            if due_ms <= committed_by_ms && next_due_ms > self.stored_due_ms(at) {
+                self.require_id(at, accepted_ms, next_due_ms)?;
+            }
+        }
+        self.unplanned(committed_by_ms).try_for_each(|at| self.require_new_id(at, committed_by_ms))
     }
 
     /// Follows an edit that has committed at `until_ms`, and has withdrawn the events with these offsets.
@@ -67,45 +91,51 @@ impl<'a> Outstanding<'a> {
             return Ok(());
         };
         // A retry would find the schedule changed, and do nothing.
-        let from_ms =
-            self.scheduled.iter().map(|scheduled| scheduled.at).chain(self.unplanned(until_ms).next());
+        let instants = self.scheduled.iter().map(|scheduled| scheduled.at).chain(self.unplanned(until_ms));
         Err(Refused::invalid(format!(
             "schedule {} is changed, but its occurrences from {} to {} may be missing; backfill those that are: {error}",
             self.stored.view.name,
-            label(from_ms.fold(self.now_ms, i64::min)),
+            label(instants.fold(self.now_ms, i64::min)),
             label(until_ms)
         ))
         .into())
     }
 
     fn publish_dropped(&self, cx: &mut Context<'_>, until_ms: i64, withdrawn: &[u64]) -> Step<()> {
-        let is_dropped = |scheduled: &&Scheduled| {
-            withdrawn.contains(&scheduled.offset) && self.is_left_behind(scheduled.at, until_ms)
+        // Under schema 1, another edit may have withdrawn it first. If it has fired instead, its id says so.
+        let may_be_dropped = |scheduled: &&Scheduled| {
+            withdrawn.contains(&scheduled.offset)
+                || self.require_id(scheduled.at, scheduled.accepted_ms, until_ms).is_ok()
         };
-        cx.each(&Vec::from_iter(self.scheduled.iter().filter(is_dropped)), |cx, scheduled| {
-            let is_postponed = scheduled.due_ms != self.stored_due_ms(scheduled.at);
-            let due_ms = if is_postponed { scheduled.due_ms } else { scheduled.due_ms.min(until_ms) };
-            self.publish(cx, scheduled.at, due_ms)
-        })?;
+        let planned = self.scheduled.iter().filter(may_be_dropped).map(|scheduled| scheduled.at);
+        let unplanned = Vec::from_iter(self.unplanned(until_ms));
+        let (wanted, missed): (Vec<_>, Vec<_>) =
+            unplanned.iter().partition(|at| self.is_wanted(**at, until_ms, unplanned.last() == Some(at)));
+        let provable = wanted.iter().copied().filter(|at| self.require_new_id(*at, until_ms).is_ok());
 
-        let unplanned =
-            Vec::from_iter(self.unplanned(until_ms).filter(|at| self.is_left_behind(*at, until_ms)));
-        cx.each(&unplanned, |cx, at| {
-            self.require_new_id(*at, until_ms)?;
-            let due_ms = self.stored_due_ms(*at);
-            let is_timely = due_ms > until_ms - self.stored.terms.grace_ms();
-            match self.stored.terms.options.catch_up {
-                CatchUp::Latest if !is_timely && unplanned.last() != Some(at) => self.report_missed(cx, *at),
-                CatchUp::Skip if !is_timely => self.report_missed(cx, *at),
-                CatchUp::All | CatchUp::Latest | CatchUp::Skip => self.publish(cx, *at, due_ms.min(until_ms)),
-            }
-        })?;
+        let instants = planned.chain(provable).filter(|at| self.is_left_behind(*at, until_ms));
+        let mut dues = Vec::from_iter(instants.map(|at| (at, self.stored_due_ms(at).min(until_ms))));
+        dues.order();
+        // No later version of the schedule plans these instants, in any partition, so they need no guard.
+        publish_unplanned(cx, self.partition, None, &self.stored, &dues)?;
 
+        cx.each(&missed, |cx, at| self.report_missed(cx, *at, until_ms))?;
+        wanted.iter().try_for_each(|at| self.require_new_id(*at, until_ms))?;
         let beyond = self.stored.series().instants(self.horizon_ms(), 1).unwrap_or_default();
         if !self.stored.view.is_paused && beyond.first().is_some_and(|at| *at <= until_ms) {
             return Err(Refused::Unavailable("the change has taken more than a minute".to_owned()).into());
         }
         Ok(())
+    }
+
+    /// Returns true if the catch-up policy still fires an occurrence at `until_ms`.
+    fn is_wanted(&self, at: i64, until_ms: i64, is_last: bool) -> bool {
+        let is_timely = self.stored_due_ms(at) > until_ms - self.stored.terms.grace_ms();
+        match self.stored.terms.options.catch_up {
+            CatchUp::All => true,
+            CatchUp::Latest => is_timely || is_last,
+            CatchUp::Skip => is_timely,
+        }
     }
 
     /// Returns true if an instant has passed and must fire, but the new version will not plan it.
@@ -121,19 +151,26 @@ impl<'a> Outstanding<'a> {
         instants.take_while(move |at| *at <= last_ms)
     }
 
-    /// A planner may publish an unplanned instant before the commit, and only its id shows that.
+    /// A planner may fire an unplanned instant that is due before the commit, and only its id shows that.
     fn require_new_id(&self, at: i64, until_ms: i64) -> Result<(), Refused> {
-        require_id(self.partition, &self.stored, self.now_ms, at, self.now_ms..until_ms)
+        if self.stored_due_ms(at) > until_ms {
+            return Ok(());
+        }
+        match due_in(&self.next, at) {
+            None if at > self.now_ms => Ok(()),
+            next_due_ms => self.require_id(at, self.now_ms, next_due_ms.unwrap_or(at).max(until_ms)),
+        }
     }
 
-    fn publish(&self, cx: &mut Context<'_>, at: i64, due_ms: i64) -> Step<()> {
-        // No later version of the schedule plans the instant, in any partition.
-        publish_occurrence(cx, self.partition, None, &self.stored, at, due_ms)
+    fn require_id(&self, at: i64, accepted_ms: i64, due_ms: i64) -> Result<(), Refused> {
+        require_id(self.partition, &self.stored, self.now_ms, at, accepted_ms..due_ms)
     }
 
-    fn report_missed(&self, cx: &mut Context<'_>, at: i64) -> Step<()> {
+    fn report_missed(&self, cx: &mut Context<'_>, at: i64, until_ms: i64) -> Step<()> {
         let schedule = self.stored.view.name.clone();
-        if topics::event_view(cx, self.partition, &occurrence_name(&schedule, at))?.is_some() {
+        if !self.is_left_behind(at, until_ms)
+            || topics::event_view(cx, self.partition, &occurrence_name(&schedule, at))?.is_some()
+        {
             return Ok(());
         }
         let due_ms = self.stored_due_ms(at);
