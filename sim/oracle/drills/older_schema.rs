@@ -19,7 +19,10 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
             edit_a_young_count(&mut start(seed, 1, with_window(1))?)?;
             commit_behind_a_forgotten_id(&mut start(seed, 1, TopicConfig { kept_max: 0, ..with_window(1) })?)
         }
-        1 => edit_with_long_window(&mut start(seed, 1, TopicConfig::default())?),
+        1 => {
+            edit_with_long_window(&mut start(seed, 1, TopicConfig::default())?)?;
+            break_off_beside_a_held_occurrence(&mut start(seed, 3, TopicConfig::default())?)
+        }
         _ => {
             add_jitter_after_the_window(&mut start(
                 seed,
@@ -95,6 +98,21 @@ fn edit_with_long_window(site: &mut Site) -> Result<(), String> {
     check_each_once(site, start_ns)
 }
 
+/// The edit ends after its first command, so it makes up for nothing.
+fn break_off_beside_a_held_occurrence(site: &mut Site) -> Result<(), String> {
+    let options = ScheduleOptions { jitter_ms: SHORT_PERIOD_MS - 1, ..ScheduleOptions::default() };
+    site.call(&every(SHORT_PERIOD_MS, options))?;
+    await_instant(site, SHORT_PERIOD_MS);
+    let wall_ms = site.cluster.clocks(site.gateways[0]).wall.as_nanos() / MILLISECOND;
+    let held_ms = (wall_ms - wall_ms % SHORT_PERIOD_MS) as i64;
+    site.break_off(every(SHORT_PERIOD_MS, ScheduleOptions::default()), NAME);
+    await_instant(site, SHORT_PERIOD_MS);
+    if !instants(site).contains(&held_ms) {
+        return Err("a held occurrence to fire when an edit under schema 2 breaks off".to_owned());
+    }
+    check_once(site, "an edit that broke off under schema 2")
+}
+
 /// Each edit reads the schedule before an instant, and commits after it. The occurrence has then fired, is held
 /// back, or has no plan yet. A last edit has to wait for an occurrence that a user has postponed.
 fn commit_behind_an_instant(site: &mut Site) -> Result<(), String> {
@@ -104,9 +122,9 @@ fn commit_behind_an_instant(site: &mut Site) -> Result<(), String> {
     let catch_up = *site.cluster.draw.pick(&[CatchUp::Latest, CatchUp::Skip]);
     let unplanned = ScheduleOptions { catch_up, ..ScheduleOptions::default() };
     site.call(&every(LONG_PERIOD_MS, jittered))?;
-    for options in [unplanned, ScheduleOptions::default(), jittered, ScheduleOptions::default()] {
-        site.run_for((LONG_PERIOD_MS - 1300) * MILLISECOND);
-        site.delay_commands(NAME, 1400 * MILLISECOND);
+    let plain = ScheduleOptions::default();
+    for (options, command_count) in [(unplanned, 1), (plain, PLAIN_COMMANDS), (jittered, 1), (plain, 1)] {
+        run_to_slow_edit(site, command_count);
         edit_at_once(site, every(LONG_PERIOD_MS, options))?;
         site.delay_commands(NAME, 0);
         await_instant(site, LONG_PERIOD_MS);
@@ -128,10 +146,10 @@ fn commit_behind_a_forgotten_id(site: &mut Site) -> Result<(), String> {
     await_instant(site, LONG_PERIOD_MS);
     let declaration = every(LONG_PERIOD_MS, ScheduleOptions::default());
     site.call(&declaration)?;
-    site.run_for((LONG_PERIOD_MS - 500) * MILLISECOND);
-    site.delay_commands(NAME, 1400 * MILLISECOND);
+    run_to_slow_edit(site, PLAIN_COMMANDS);
     site.open(SetSchedule { event: event("corrected", 0), ..declaration });
-    site.run_for(SECOND);
+    await_instant(site, LONG_PERIOD_MS);
+    site.run_for(200 * MILLISECOND);
     for index in 0..4 {
         site.publish(TOPIC, event(&format!("other-{index}"), 3_600_000))?;
     }
@@ -140,6 +158,14 @@ fn commit_behind_a_forgotten_id(site: &mut Site) -> Result<(), String> {
         1 => Ok(()),
         count => Err(format!("one occurrence during a slow edit under schema 2, but got {count}")),
     }
+}
+
+/// Delays the commands about the schedule, and runs until the next instant would fall amid the last of an edit's.
+fn run_to_slow_edit(site: &mut Site, command_count: u64) {
+    let period_ns = LONG_PERIOD_MS * MILLISECOND;
+    let wall_ns = site.cluster.clocks(site.gateways[0]).wall.as_nanos();
+    site.run_for(period_ns - wall_ns % period_ns + DELAY_NS / 2 - command_count * DELAY_NS);
+    site.delay_commands(NAME, DELAY_NS);
 }
 
 /// Fails if an instant since `start_ns` has not occurred once. The jitter may still hold back the last one.
@@ -199,4 +225,8 @@ fn every(every_ms: u64, options: ScheduleOptions) -> SetSchedule {
 const SHORT_PERIOD_MS: u64 = 3000;
 /// It is longer than an edit may take.
 const LONG_PERIOD_MS: u64 = 15_000;
+/// It is shorter than one attempt of a command.
+const DELAY_NS: u64 = 1400 * MILLISECOND;
+/// An edit with no jitter and no count tries the command of schema 3 first.
+const PLAIN_COMMANDS: u64 = 2;
 const EDITS: usize = 5;
