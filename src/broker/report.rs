@@ -177,6 +177,10 @@ pub enum ScheduleNotice {
     Missed(Skipped),
     /// The schedule was paused or deleted before it had caught up with these occurrences.
     Abandoned(Skipped),
+    /// An edit under an older schema may have dropped these occurrences, and the topic has forgotten whether they fired.
+    InDoubt(Skipped),
+    /// The occurrences that such an edit may have dropped could not be published.
+    NotMadeUp(Refused),
     /// A restore could not tell or use the time of the next occurrence.
     RestoredFromNow,
     /// The schedule cannot be planned, so its occurrences are late.

@@ -38,3 +38,8 @@ pub(crate) fn signed(count: u64) -> i64 {
 pub(crate) fn millis(at: Timestamp) -> i64 {
     signed(at.as_nanos() / 1_000_000)
 }
+
+/// Returns a duration in milliseconds, saturating.
+pub(crate) fn span_ms(span: Duration) -> i64 {
+    i64::try_from(span.as_millis()).unwrap_or(i64::MAX)
+}

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chronon_broker::api::internal::{AdvanceClock, Item};
 
-use super::site::{GROUP, Site, event, subscription};
+use super::site::{GROUP, Site, event, has_text, subscription};
 use crate::time::MILLISECOND;
 
 pub(super) fn run(seed: u64) -> Result<(), String> {
@@ -19,7 +19,7 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     }
     // The stream opens before its member has joined the group.
     let delay_ns = site.cluster.draw.between(0, 400) * MILLISECOND;
-    site.delay_commands(GROUP, delay_ns);
+    site.delay_commands(|body| has_text(body, GROUP), delay_ns);
     let stream = site.open(subscription(TOPIC, GROUP));
     site.run_until("a subscription to open", |site| {
         matches!(site.streams[&stream].items.first(), Some(Item::Opened))

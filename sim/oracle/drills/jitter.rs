@@ -1,10 +1,12 @@
 //! Edits of a schedule whose jitter is longer than its topic remembers ids (`CronOnce`).
 
-use chronon_broker::api::internal::{CatchUp, CreateTopic, PauseSchedule, ScheduleOptions, SetSchedule};
+use chronon_broker::api::internal::{
+    CatchUp, CreateTopic, Delivered, PauseSchedule, ScheduleOptions, SetSchedule,
+};
 use chronon_core::events::TopicConfig;
 use chronon_core::types::Nanos;
 
-use super::site::{Site, creation, event};
+use super::site::{Site, creation, event, has_text};
 use crate::time::{MILLISECOND, SECOND};
 
 pub(super) fn run(seed: u64) -> Result<(), String> {
@@ -48,7 +50,7 @@ fn break_off_edits(site: &mut Site) -> Result<(), String> {
     let pauses = site.cluster.draw.coin();
     for _ in 0..EDITS {
         let declaration = with_new_jitter(site, catch_up);
-        site.break_off(declaration, NAME);
+        site.break_off(declaration, names_schedule);
         site.run_for(SECOND / 2);
         if pauses {
             pause_and_resume(site)?;
@@ -79,6 +81,16 @@ pub(super) fn pause_and_resume(site: &mut Site) -> Result<(), String> {
         site.call(&PauseSchedule { topic: TOPIC.to_owned(), name: NAME.to_owned(), pauses })?;
     }
     Ok(())
+}
+
+pub(super) fn names_schedule(body: &[u8]) -> bool {
+    has_text(body, NAME)
+}
+
+/// Returns the instant of an occurrence.
+pub(super) fn instant_of(delivered: &Delivered) -> Option<i64> {
+    let (_, label) = delivered.event.name.message_id.rsplit_once('@')?;
+    label.parse().ok().map(jiff::Timestamp::as_millisecond)
 }
 
 /// Runs until just after the next instant of a schedule with this period.

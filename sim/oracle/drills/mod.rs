@@ -4,6 +4,7 @@
 //! clocks whose every move is known, and the limit of webhook origins needs more topics than a whole run can afford.
 
 mod backlog;
+mod broken_edits;
 mod clocks;
 mod cluster;
 mod dev_clock;
@@ -60,6 +61,7 @@ fn disaster(seed: u64) -> Outcome {
 fn short(seed: u64) -> Option<Outcome> {
     match seed % 20 {
         4 | 14 => Some(("CronOnce", older_schema::run(seed))),
+        9 => Some(("CronOnce", broken_edits::run(seed))),
         11 => Some(("AdvanceWaits", dev_clock::run(seed))),
         _ => None,
     }

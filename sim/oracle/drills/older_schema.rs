@@ -3,10 +3,15 @@
 use chronon_broker::api::internal::{
     CatchUp, CreateTopic, RescheduleEvents, Retry, ScheduleOptions, SetSchedule,
 };
-use chronon_core::events::{Due, EventName, TopicConfig};
+use chronon_core::events::internal::Command;
+use chronon_core::events::{Due, EventName, EventsCommand, ExtendedCommand, TopicConfig};
+use chronon_core::kernel::Schema;
+use chronon_core::model::Feature;
 use chronon_core::types::Nanos;
 
-use super::jitter::{NAME, TOPIC, await_instant, check_once, pause_and_resume, schedule};
+use super::jitter::{
+    NAME, TOPIC, await_instant, check_once, instant_of, names_schedule, pause_and_resume, schedule,
+};
 use super::site::{Site, creation, event};
 use crate::time::{MILLISECOND, SECOND};
 
@@ -17,6 +22,7 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
         0 => {
             edit_with_short_window(&mut start(seed, 3, with_window(1))?)?;
             edit_a_young_count(&mut start(seed, 1, with_window(1))?)?;
+            edit_at_an_instant_without_ids(&mut start(seed, 1, with_window(1))?)?;
             commit_behind_a_forgotten_id(&mut start(seed, 1, TopicConfig { kept_max: 0, ..with_window(1) })?)
         }
         1 => {
@@ -35,7 +41,7 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
 }
 
 fn start(seed: u64, nodes: u64, config: TopicConfig) -> Result<Site, String> {
-    let mut site = Site::start_under_schema_2(seed, &[nodes])?;
+    let mut site = Site::start_under(Schema::introducing(Feature::Fates), seed, &[nodes])?;
     site.call(&CreateTopic { config, ..creation(TOPIC, 1) })?;
     site.consume(TOPIC);
     Ok(site)
@@ -49,7 +55,7 @@ fn edit_with_short_window(site: &mut Site) -> Result<(), String> {
         await_instant(site, SHORT_PERIOD_MS);
         let declaration = drawn(site, SHORT_PERIOD_MS);
         if site.cluster.draw.coin() {
-            site.break_off(declaration, NAME);
+            site.break_off(declaration, names_schedule);
         } else if let Err(refusal) = site.try_call(declaration, SECOND).0
             && refusal.retry() == Retry::Never
         {
@@ -67,13 +73,27 @@ fn edit_with_short_window(site: &mut Site) -> Result<(), String> {
 /// The planner goes back to the start of a young count after each edit.
 fn edit_a_young_count(site: &mut Site) -> Result<(), String> {
     let mut declaration =
-        every(SHORT_PERIOD_MS, ScheduleOptions { count: Some(100), ..ScheduleOptions::default() });
+        every(LONG_PERIOD_MS, ScheduleOptions { count: Some(100), ..ScheduleOptions::default() });
     site.call(&declaration)?;
-    site.run_for(3 * SHORT_PERIOD_MS * MILLISECOND);
+    (0..3).for_each(|_| await_instant(site, LONG_PERIOD_MS));
     declaration.event = event("corrected", 0);
     site.attempt(declaration);
-    await_instant(site, SHORT_PERIOD_MS);
+    site.run_for(3 * SECOND);
     check_once(site, "an edit of a count under schema 2")
+}
+
+/// No id would show that the edit has dropped an instant, so it must not commit behind one.
+fn edit_at_an_instant_without_ids(site: &mut Site) -> Result<(), String> {
+    let declaration =
+        every(LONG_PERIOD_MS, ScheduleOptions { catch_up: CatchUp::Skip, ..ScheduleOptions::default() });
+    site.call(&declaration)?;
+    await_instant(site, LONG_PERIOD_MS);
+    let start_ns = site.cluster.true_time_ns();
+    site.run_for(LONG_PERIOD_MS * MILLISECOND - DELAY_NS / 2);
+    site.delay_commands(is_edit_or_plan, DELAY_NS);
+    site.open(SetSchedule { event: event("corrected", 0), ..declaration });
+    site.run_for(2 * LONG_PERIOD_MS * MILLISECOND);
+    check_each_once(site, start_ns)
 }
 
 /// With the default window, each edit succeeds at once, and no instant is left out.
@@ -88,24 +108,24 @@ fn edit_with_long_window(site: &mut Site) -> Result<(), String> {
         // Some edits begin a moment before an instant, and are slow to commit.
         if site.cluster.draw.coin() {
             site.run_for((LONG_PERIOD_MS - 200) * MILLISECOND);
-            site.delay_commands(NAME, 300 * MILLISECOND);
+            site.delay_commands(is_edit_or_plan, 300 * MILLISECOND);
         }
         let declaration = drawn(site, LONG_PERIOD_MS);
         edit_at_once(site, declaration)?;
-        site.delay_commands(NAME, 0);
+        site.delay_commands(is_edit_or_plan, 0);
     }
     await_instant(site, LONG_PERIOD_MS);
     check_each_once(site, start_ns)
 }
 
-/// The edit ends after its first command, so it makes up for nothing.
+/// The new rule lacks the instant, so no broker makes up for it after the edit.
 fn break_off_beside_a_held_occurrence(site: &mut Site) -> Result<(), String> {
     let options = ScheduleOptions { jitter_ms: SHORT_PERIOD_MS - 1, ..ScheduleOptions::default() };
     site.call(&every(SHORT_PERIOD_MS, options))?;
     await_instant(site, SHORT_PERIOD_MS);
     let wall_ms = site.cluster.clocks(site.gateways[0]).wall.as_nanos() / MILLISECOND;
     let held_ms = (wall_ms - wall_ms % SHORT_PERIOD_MS) as i64;
-    site.break_off(every(SHORT_PERIOD_MS, ScheduleOptions::default()), NAME);
+    site.break_off(every(SHORT_PERIOD_MS + 1, ScheduleOptions::default()), is_edit);
     await_instant(site, SHORT_PERIOD_MS);
     if !instants(site).contains(&held_ms) {
         return Err("a held occurrence to fire when an edit under schema 2 breaks off".to_owned());
@@ -122,11 +142,13 @@ fn commit_behind_an_instant(site: &mut Site) -> Result<(), String> {
     let catch_up = *site.cluster.draw.pick(&[CatchUp::Latest, CatchUp::Skip]);
     let unplanned = ScheduleOptions { catch_up, ..ScheduleOptions::default() };
     site.call(&every(LONG_PERIOD_MS, jittered))?;
+    await_instant(site, LONG_PERIOD_MS);
     let plain = ScheduleOptions::default();
-    for (options, command_count) in [(unplanned, 1), (plain, PLAIN_COMMANDS), (jittered, 1), (plain, 1)] {
-        run_to_slow_edit(site, command_count);
+    for options in [unplanned, plain, jittered, plain] {
+        site.run_for(LONG_PERIOD_MS * MILLISECOND - DELAY_NS / 2);
+        site.delay_commands(is_edit_or_plan, DELAY_NS);
         edit_at_once(site, every(LONG_PERIOD_MS, options))?;
-        site.delay_commands(NAME, 0);
+        site.delay_commands(is_edit_or_plan, 0);
         await_instant(site, LONG_PERIOD_MS);
     }
 
@@ -141,12 +163,12 @@ fn commit_behind_an_instant(site: &mut Site) -> Result<(), String> {
     check_each_once(site, start_ns)
 }
 
-/// An occurrence fires during the edit, and the topic forgets its id before the commit.
+/// The command of an edit outlasts its call. An occurrence fires meanwhile, and the topic forgets its id.
 fn commit_behind_a_forgotten_id(site: &mut Site) -> Result<(), String> {
-    await_instant(site, LONG_PERIOD_MS);
     let declaration = every(LONG_PERIOD_MS, ScheduleOptions::default());
     site.call(&declaration)?;
-    run_to_slow_edit(site, PLAIN_COMMANDS);
+    await_instant(site, LONG_PERIOD_MS);
+    site.delay_commands(is_edit, LONG_PERIOD_MS * MILLISECOND + SECOND);
     site.open(SetSchedule { event: event("corrected", 0), ..declaration });
     await_instant(site, LONG_PERIOD_MS);
     site.run_for(200 * MILLISECOND);
@@ -154,18 +176,19 @@ fn commit_behind_a_forgotten_id(site: &mut Site) -> Result<(), String> {
         site.publish(TOPIC, event(&format!("other-{index}"), 3_600_000))?;
     }
     site.run_for(4 * SECOND);
-    match site.deliveries.len() {
-        1 => Ok(()),
-        count => Err(format!("one occurrence during a slow edit under schema 2, but got {count}")),
-    }
+    check_once(site, "an edit under schema 2 that commits late")
 }
 
-/// Delays the commands about the schedule, and runs until the next instant would fall amid the last of an edit's.
-fn run_to_slow_edit(site: &mut Site, command_count: u64) {
-    let period_ns = LONG_PERIOD_MS * MILLISECOND;
-    let wall_ns = site.cluster.clocks(site.gateways[0]).wall.as_nanos();
-    site.run_for(period_ns - wall_ns % period_ns + DELAY_NS / 2 - command_count * DELAY_NS);
-    site.delay_commands(NAME, DELAY_NS);
+/// Returns true for the command that replaces a schedule under schema 1 or 2.
+pub(super) fn is_edit(body: &[u8]) -> bool {
+    matches!(
+        Command::decode(body),
+        Ok(Command::Base(EventsCommand::Recur { .. }) | Command::Extended(ExtendedCommand::Recur { .. }))
+    )
+}
+
+pub(super) fn is_edit_or_plan(body: &[u8]) -> bool {
+    is_edit(body) || matches!(Command::decode(body), Ok(Command::Base(EventsCommand::Occur { .. })))
 }
 
 /// Fails if an instant since `start_ns` has not occurred once. The jitter may still hold back the last one.
@@ -184,10 +207,7 @@ fn check_each_once(site: &Site, start_ns: u64) -> Result<(), String> {
 
 /// Returns the instants of the delivered occurrences.
 fn instants(site: &Site) -> Vec<i64> {
-    let labels = site.deliveries.iter().filter_map(|(_, delivered)| {
-        delivered.event.name.message_id.rsplit_once('@')?.1.parse::<jiff::Timestamp>().ok()
-    });
-    labels.map(jiff::Timestamp::as_millisecond).collect()
+    site.deliveries.iter().filter_map(|(_, delivered)| instant_of(delivered)).collect()
 }
 
 /// The last occurrence was planned more than a window ago, so the topic forgets its id at the next publish.
@@ -218,7 +238,7 @@ fn drawn(site: &mut Site, period_ms: u64) -> SetSchedule {
     every(period_ms, ScheduleOptions { jitter_ms, catch_up, ..ScheduleOptions::default() })
 }
 
-fn every(every_ms: u64, options: ScheduleOptions) -> SetSchedule {
+pub(super) fn every(every_ms: u64, options: ScheduleOptions) -> SetSchedule {
     SetSchedule { every_ms, ..schedule(options) }
 }
 
@@ -227,6 +247,4 @@ const SHORT_PERIOD_MS: u64 = 3000;
 const LONG_PERIOD_MS: u64 = 15_000;
 /// It is shorter than one attempt of a command.
 const DELAY_NS: u64 = 1400 * MILLISECOND;
-/// An edit with no jitter and no count tries the command of schema 3 first.
-const PLAIN_COMMANDS: u64 = 2;
 const EDITS: usize = 5;

@@ -11,14 +11,15 @@ use chronon_broker::api::internal::{
 };
 use chronon_broker::config::{Config, TopicPolicy};
 use chronon_broker::io::{Effect, Input, LocalStatus, NodeReply, NodeRequest, Post, PostOutcome, RequestId};
-use chronon_core::builtin::Builtin;
+use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinView};
+use chronon_core::catalog::CatalogQuery;
+use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Disposition, Due, EventName, Published, Settlement, Start, TopicConfig};
 use chronon_core::kernel::{ChrApplication, Schema};
-use chronon_core::model::Feature;
 use chronon_core::node::internal::NodeInput;
-use chronon_core::node::{AdminOp, AdminRequest, Answer, Route};
+use chronon_core::node::{About, AdminOp, AdminRequest, Answer, Freshness, Query, QueryAnswer, Route};
 use chronon_core::placement::{Change, Map};
 use chronon_core::types::{GroupId, NodeId, Wall};
 use chronon_status::{PeerReport, StatusReport};
@@ -47,22 +48,33 @@ pub(super) struct Site {
     subscriptions: SortedMap<&'static str, Option<(NodeId, CallId)>>,
     /// The call that the drill waits for, and its end.
     awaited: (CallId, Option<Ending>),
-    /// The node whose broker crashes once it has sent a command with this text.
-    doomed: Option<(NodeId, &'static str)>,
-    /// The text of the commands that are slow to reach their node, and their delay.
-    slow_commands: Option<(&'static str, u64)>,
-    /// The slow commands that are under way, each with its time of arrival and its sender.
-    delayed: VecDeque<(u64, NodeId, Effect)>,
+    /// The node whose broker crashes once it has sent such a command.
+    doomed: Option<(NodeId, Selector)>,
+    /// The commands that are slow to reach their node, and their delay.
+    slow_commands: Option<(Selector, u64)>,
+    delayed: VecDeque<Delayed>,
     mode: Mode,
     last_number: u64,
     status_due_ns: u64,
 }
 
+/// Selects commands by their bodies.
+type Selector = fn(&[u8]) -> bool;
+
+/// A slow command that is under way.
+struct Delayed {
+    arrival_ns: u64,
+    sender: NodeId,
+    /// False once the broker that has sent it has stopped.
+    is_awaited: bool,
+    effect: Effect,
+}
+
 #[derive(Clone, Copy, Eq, PartialEq)]
 enum Mode {
     Production,
-    /// The groups decline schema 3, as if a member still ran version 0.2.0.
-    Upgrading,
+    /// The groups decline any later schema, as if a member still ran an earlier version.
+    Upgrading(Schema),
     /// The node can advance its clock.
     Development,
 }
@@ -83,8 +95,8 @@ impl Site {
         Self::start_in(Mode::Production, seed, sizes)
     }
 
-    pub(super) fn start_under_schema_2(seed: u64, sizes: &[u64]) -> Result<Self, String> {
-        Self::start_in(Mode::Upgrading, seed, sizes)
+    pub(super) fn start_under(schema: Schema, seed: u64, sizes: &[u64]) -> Result<Self, String> {
+        Self::start_in(Mode::Upgrading(schema), seed, sizes)
     }
 
     pub(super) fn start_for_development(seed: u64) -> Result<Self, String> {
@@ -113,8 +125,7 @@ impl Site {
             status_due_ns: 0,
         };
         site.cluster.nodes().into_iter().for_each(|node| site.start_broker(node));
-        let schema =
-            if mode == Mode::Upgrading { Schema::introducing(Feature::Fates) } else { Builtin::SCHEMA };
+        let schema = if let Mode::Upgrading(schema) = mode { schema } else { Builtin::SCHEMA };
         site.run_until("all groups to activate the newest schema", |site| {
             let mut statuses = site.cluster.machines.values().flat_map(|machine| {
                 site.cluster.groups.iter().map(|init| machine.node.group_status(init.group))
@@ -213,18 +224,36 @@ impl Site {
         call
     }
 
-    /// Starts a call through a gateway that serves no consumer. Its broker crashes after a command that has `text`.
-    pub(super) fn break_off(&mut self, request: impl Into<Request>, text: &'static str) {
+    /// Starts a call through a gateway that serves no consumer. Its broker crashes after a fatal command.
+    pub(super) fn break_off(&mut self, request: impl Into<Request>, is_fatal: Selector) {
         let mut gateways = self.gateways.clone();
         gateways.retain(|node| self.subscriptions.values().flatten().all(|(server, _)| server != node));
         let node = *self.cluster.draw.pick(&gateways);
-        self.doomed = Some((node, text));
+        self.doomed = Some((node, is_fatal));
         self.begin_call(node, request.into());
     }
 
-    /// Delays each later command that has `text`. Queries overtake it.
-    pub(super) fn delay_commands(&mut self, text: &'static str, delay_ns: u64) {
-        self.slow_commands = Some((text, delay_ns));
+    /// Delays each later command that is selected. Queries overtake it.
+    pub(super) fn delay_commands(&mut self, is_slow: Selector, delay_ns: u64) {
+        self.slow_commands = Some((is_slow, delay_ns));
+    }
+
+    /// Returns the topics in the catalog's first replica, with those that are hidden or being deleted.
+    pub(super) fn stored_topics(&mut self) -> Vec<String> {
+        let body = codec::encode(&BuiltinQuery::Catalog(CatalogQuery::TopicsAfter(String::new()))).into();
+        let group = self.cluster.groups[0].group;
+        let query = Query { number: 0, group, about: About::State, body, freshness: Freshness::Stale };
+        self.last_number += 1;
+        let route = Route(self.last_number);
+        self.cluster.step(self.gateways[0], NodeInput::Query { route, query });
+        let reply = self.cluster.replies.extract_if(.., |(answered, _)| *answered == route).next();
+        let Some((_, NodeReply::Query(QueryAnswer::State { body, .. }))) = reply else {
+            panic!("a replica answers a stale query at once, but got {reply:?}")
+        };
+        match codec::decode(body.as_slice()) {
+            Ok(BuiltinView::Topics(topics)) => topics.into_iter().map(|(name, _)| name).collect(),
+            other => panic!("the catalog lists its topics, but got {other:?}"),
+        }
     }
 
     /// Like [`Self::try_call`], for a call whose outcome the drill does not rely on.
@@ -317,6 +346,7 @@ impl Site {
         self.brokers.remove(&node);
         self.inputs.retain(|(receiver, _)| *receiver != node);
         self.askers.retain(|_, (asker, _)| *asker != node);
+        self.delayed.iter_mut().for_each(|delayed| delayed.is_awaited &= delayed.sender != node);
         for subscription in self.subscriptions.values_mut() {
             subscription.take_if(|(server, _)| *server == node);
         }
@@ -325,10 +355,14 @@ impl Site {
     fn tick(&mut self) {
         self.cluster.run_for(TICK_NS);
         let now_ns = self.cluster.true_time_ns();
-        while let Some((_, node, effect)) =
-            self.delayed.pop_front_if(|(arrival_ns, ..)| *arrival_ns <= now_ns)
-        {
-            self.carry_out(node, effect);
+        while let Some(delayed) = self.delayed.pop_front_if(|delayed| delayed.arrival_ns <= now_ns) {
+            match delayed.effect {
+                Effect::Send { to, request: NodeRequest::Command(request), .. } if !delayed.is_awaited => {
+                    self.last_number += 1;
+                    self.cluster.step(to, NodeInput::Client { route: Route(self.last_number), request });
+                }
+                effect => self.carry_out(delayed.sender, effect),
+            }
         }
         if self.cluster.true_time_ns() >= self.status_due_ns {
             self.status_due_ns = self.cluster.true_time_ns() + 100 * MILLISECOND;
@@ -380,14 +414,20 @@ impl Site {
                 input,
                 &mut effects,
             );
-            let is_fatal = |(doomed, text): &mut (NodeId, &str)| {
-                *doomed == node && effects.iter().any(|effect| is_command_with(effect, text))
+            let is_fatal = |(doomed, selects): &mut (NodeId, Selector)| {
+                *doomed == node && effects.iter().any(|effect| is_selected(effect, *selects))
             };
             let crashes = self.doomed.take_if(is_fatal).is_some();
             for effect in effects.drain(..) {
-                match self.slow_commands.filter(|(text, _)| is_command_with(&effect, text)) {
+                match self.slow_commands.filter(|(selects, _)| is_selected(&effect, *selects)) {
                     Some((_, delay_ns)) => {
-                        self.delayed.push_back((self.cluster.true_time_ns() + delay_ns, node, effect))
+                        let arrival_ns = self.cluster.true_time_ns() + delay_ns;
+                        self.delayed.push_back(Delayed {
+                            arrival_ns,
+                            sender: node,
+                            is_awaited: true,
+                            effect,
+                        });
                     }
                     None => self.carry_out(node, effect),
                 }
@@ -483,10 +523,9 @@ impl Site {
             NodeRequest::Command(request) => NodeInput::Client { route, request },
             NodeRequest::Query(query) => NodeInput::Query { route, query },
             NodeRequest::LookUp { group, sought } => NodeInput::LookUp { route, group, sought },
-            NodeRequest::Admin(AdminRequest { deed: AdminOp::Activate(schema), .. })
-                if self.mode == Mode::Upgrading && schema.has(Feature::TaggedForm) =>
+            NodeRequest::Admin(AdminRequest { deed: AdminOp::Activate(schema), .. }) if matches!(self.mode, Mode::Upgrading(known) if known < schema) =>
             {
-                let why = "a member knows only schema 2".to_owned();
+                let why = "a member runs an earlier version".to_owned();
                 return self.cluster.replies.push((route, NodeReply::Answer(Answer::Declined { why })));
             }
             NodeRequest::Admin(order) => NodeInput::Order { route, order },
@@ -524,9 +563,12 @@ impl Site {
     }
 }
 
-fn is_command_with(effect: &Effect, text: &str) -> bool {
-    let Effect::Send { request: NodeRequest::Command(request), .. } = effect else { return false };
-    request.command.body.as_slice().windows(text.len()).any(|bytes| bytes == text.as_bytes())
+fn is_selected(effect: &Effect, selects: Selector) -> bool {
+    matches!(effect, Effect::Send { request: NodeRequest::Command(request), .. } if selects(request.command.body.as_slice()))
+}
+
+pub(super) fn has_text(body: &[u8], text: &str) -> bool {
+    body.windows(text.len()).any(|bytes| bytes == text.as_bytes())
 }
 
 pub(super) fn creation(topic: &str, partitions: u32) -> CreateTopic {

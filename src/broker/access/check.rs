@@ -8,8 +8,8 @@ use chronon_core::catalog::PARTITIONS_MAX;
 use chronon_core::catalog::access::{AccessState, Action, Identity};
 use chronon_core::types::{Nanos, Timestamp};
 
-use crate::api::internal::WEBHOOK_TENANT_PREFIX;
 use crate::api::internal::{Claims, Credential, Need, OVERVIEW, Refused, Request, Target, WebhookUrl};
+use crate::api::internal::{INTENT_TOPIC_PREFIX, WEBHOOK_TENANT_PREFIX};
 use crate::shared::Shared;
 use crate::units::{nanos, usize_of};
 
@@ -154,6 +154,8 @@ pub(super) fn authorize(
         Need::Worker => identity.rights.iter().any(|right| right.action != Action::Read),
         Need::Sight(target) => topic_of(shared, target)?.is_none_or(|topic| identity.sees_topic(&topic)),
         Need::Right(action, target, group) => match topic_of(shared, target)? {
+            // Brokers act on the contents of such a topic.
+            Some(topic) if topic.starts_with(INTENT_TOPIC_PREFIX) => false,
             Some(topic) => identity.may(action, &topic, group),
             None => identity.may_everywhere(action, group),
         },

@@ -1,6 +1,7 @@
 //! Calls about recurring schedules.
 
 use super::events::Fate;
+use super::topics::KnownTopic;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::Rule;
 use chronon_core::events::internal::EventData;
@@ -157,4 +158,14 @@ pub struct Backfill {
 pub struct Backfilled {
     pub published: u32,
     pub duplicates: u32,
+}
+
+/// Starts the name of each hidden topic that records an unfinished edit of a schedule.
+pub const INTENT_TOPIC_PREFIX: &str = "__chronon_edit.";
+
+impl KnownTopic {
+    /// Returns false for a topic that is hidden or being deleted.
+    pub(crate) fn is_listed(&self) -> bool {
+        !self.topic.is_going && !self.name.starts_with(INTENT_TOPIC_PREFIX)
+    }
 }

@@ -52,7 +52,8 @@ pub(super) fn await_matches(
             let version = Some(shared.catalog.version());
             let all = (version != *searched).then(|| shared.catalog.topics()).into_iter().flatten();
             let new = all.filter(|known| {
-                !joined.contains(&known.topic.number)
+                known.is_listed()
+                    && !joined.contains(&known.topic.number)
                     && topic_set::matches_pattern(&request.topics, &known.name)
             });
             (version, new.cloned().collect::<Vec<_>>())

@@ -44,7 +44,7 @@ impl Controllers {
         tasks.spawn(shared, topic::survey, |ended| ended);
         tasks.spawn(shared, schema::upgrade_catalog, |ended| ended);
         tasks.spawn(shared, balancer::run, |ended| ended);
-        tasks.spawn(shared, recurring::finish_moves, |ended| ended);
+        tasks.spawn(shared, recurring::finish_changes, |ended| ended);
         for task in [placement::follow, placement::report, placement::control, schema::follow_forms] {
             tasks.spawn(shared, task, |ended| ended);
         }

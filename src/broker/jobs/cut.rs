@@ -368,7 +368,7 @@ fn with_topics(cx: &mut Context<'_>, cut: Cut, names: &[String]) -> Step<(States
             let page = cut.topics(cx, &CatalogQuery::TopicsAfter(after.clone()))?;
             let Some(last) = page.last() else { return Ok(Next::Done) };
             after.clone_from(&last.name);
-            all.extend(page.into_iter().filter(|known| !known.topic.is_going));
+            all.extend(page.into_iter().filter(|known| known.is_listed()));
             Ok(Next::Again)
         })?;
         all

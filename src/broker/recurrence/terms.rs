@@ -223,6 +223,11 @@ impl Series<'_> {
         })
     }
 
+    /// Returns the due time of one of its instants.
+    pub(crate) fn due_ms(&self, at_ms: i64) -> i64 {
+        self.terms.due_ms((self.topic, self.name), at_ms)
+    }
+
     /// Returns up to `count` occurrences that are due after `after_ms`, each as its instant and its
     /// due time. Fewer mean that the schedule ends.
     pub(crate) fn due_after(&self, after_ms: i64, count: usize) -> Result<Vec<(i64, i64)>, String> {
@@ -231,7 +236,7 @@ impl Series<'_> {
             let instants = self.instants(from_ms, count - found.len())?;
             let Some(last) = instants.last() else { break };
             from_ms = *last;
-            let dues = instants.iter().map(|at| (*at, self.terms.due_ms((self.topic, self.name), *at)));
+            let dues = instants.iter().map(|at| (*at, self.due_ms(*at)));
             found.extend(dues.filter(|(_, due_ms)| *due_ms > after_ms));
         }
         found.order_by_key(|(_, due_ms)| *due_ms);

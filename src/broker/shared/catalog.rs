@@ -54,6 +54,12 @@ impl Catalog {
         self.by_number.values()
     }
 
+    pub(crate) fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<KnownTopic>> {
+        let matching =
+            self.topics.range(prefix.to_owned()..).take_while(move |(name, _)| name.starts_with(prefix));
+        matching.filter_map(|(_, (_, known))| known.as_ref())
+    }
+
     /// Returns a number that grows when a listing has brought changes.
     pub(crate) fn version(&self) -> u64 {
         self.listed_at.get()

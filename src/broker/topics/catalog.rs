@@ -66,12 +66,27 @@ pub(crate) fn existing(cx: &mut Context<'_>, name: &str) -> Step<Arc<KnownTopic>
     Ok(find(cx, name)?.ok_or_else(|| Refused::no_topic(name))?)
 }
 
-/// Lists all topics with a linearizable read.
+/// Lists all topics of users with a linearizable read.
 pub(crate) fn list(cx: &mut Context<'_>) -> Step<Listing> {
     cx.scope(|cx| {
         let all = list_as(cx, Freshness::Linearizable)?;
-        Ok(Arc::new(all.iter().filter(|known| !known.topic.is_going).cloned().collect()))
+        Ok(Arc::new(all.iter().filter(|known| known.is_listed()).cloned().collect()))
     })
+}
+
+/// Lists the topics whose names go on after `prefix`, with a linearizable read.
+pub(super) fn list_with_prefix(cx: &mut Context<'_>, prefix: &str) -> Step<Listing> {
+    let (_, found) = cx.collect(prefix.to_owned(), |cx, after, found| {
+        let (_, page) = ask(cx, CatalogQuery::TopicsAfter(after.clone()), Freshness::Linearizable)?;
+        let matching = page.iter().filter(|known| known.name.starts_with(prefix));
+        found.extend(matching.filter(|known| !known.topic.is_going).cloned());
+        let Some(last) = page.last().filter(|last| last.name.starts_with(prefix)) else {
+            return Ok(Next::Done);
+        };
+        after.clone_from(&last.name);
+        Ok(Next::Again)
+    })?;
+    Ok(found)
 }
 
 /// Lists the topics of the local replica, including those that are being deleted.
@@ -258,7 +273,17 @@ fn execute(cx: &mut Context<'_>, name: &str, command: &CatalogCommand) -> Step<T
 
 /// Removes the partitions of a deleted topic, then frees its name. This is idempotent.
 pub(crate) fn finish_deletion(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> Step<DeletedCounts> {
-    let (name, id) = (&topic.name, topic.topic.number);
+    let deleted = close_partitions(cx, topic)?;
+    // A folded publish only names its topic, and a new topic of this name has other partitions. So the
+    // other brokers get time to drop this one from their caches.
+    if cx.once(|shared| shared.status.nodes.len() > 1)? {
+        cx.sleep(cx.config().timeouts.reconcile * 2)?;
+    }
+    free_name(cx, topic).map(|()| deleted)
+}
+
+pub(super) fn close_partitions(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> Step<DeletedCounts> {
+    let id = topic.topic.number;
     let mut deleted = DeletedCounts::default();
     let close = |partition: &Partition, encoding: Encoding| {
         encoding.encode(EventsCommand::Close { topic: partition.state_name(), id })
@@ -285,14 +310,14 @@ pub(crate) fn finish_deletion(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> 
             Ok(())
         })?;
     }
-    // A folded publish only names its topic, and a new topic of this name has other partitions. So the
-    // other brokers get time to drop this one from their caches.
-    if cx.once(|shared| shared.status.nodes.len() > 1)? {
-        cx.sleep(cx.config().timeouts.reconcile * 2)?;
-    }
-    match execute(cx, name, &CatalogCommand::Remove { name: name.clone(), number: id }).catch()? {
+    Ok(deleted)
+}
+
+pub(super) fn free_name(cx: &mut Context<'_>, topic: &KnownTopic) -> Step<()> {
+    let removal = CatalogCommand::Remove { name: topic.name.clone(), number: topic.topic.number };
+    match execute(cx, &topic.name, &removal).catch()? {
         // Another broker may have finished first.
-        Ok(_) | Err(Refused::NotFound(_)) => Ok(deleted),
+        Ok(_) | Err(Refused::NotFound(_)) => Ok(()),
         Err(error) => Err(error.into()),
     }
 }

@@ -2,6 +2,7 @@
 
 mod activation;
 mod catalog;
+mod edit_intents;
 mod endpoint_groups;
 mod jobs;
 mod logs;
@@ -29,13 +30,16 @@ pub(crate) use catalog::{
     existing, find, find_entry, finish_deletion, get, get_uncached, is_malformed, list, list_stale,
     named_or_all,
 };
+pub(crate) use edit_intents::{
+    AtRisk, EditIntent, FINISH_EDIT, discard_intent, finish_edit, finish_edits, publish_unplanned,
+};
 pub(crate) use endpoint_groups::{alter_endpoint_groups, endpoint_group_differs, reconcile_endpoint_group};
 pub(crate) use jobs::{divide_limits, job_command, job_view, job_view_in, job_views};
 pub(crate) use logs::{
     at_position, execute_log, hold_all, log_command, log_id, log_queries, log_read, read_log, read_logs,
     require_logs,
 };
-pub(crate) use occurrence_ids::{event_view, fired_elsewhere, known_occurrences};
+pub(crate) use occurrence_ids::{event_view, fired_elsewhere, id_life_ms, known_occurrences};
 pub(crate) use outage::Outage;
 pub(crate) use partition::{
     applied_op, command, commands, current, execute, group_view, log_time_ms, long_poll, open, open_all,

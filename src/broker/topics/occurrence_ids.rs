@@ -8,7 +8,7 @@ use std::sync::Arc;
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::events::{
     EventName, EventState, EventView, EventsCommand, EventsQuery, EventsView, FateQuery, FateView,
-    MovedEvent, NameHash, PastEnd, PastName,
+    MovedEvent, NameHash, PastEnd, PastName, TopicConfig,
 };
 use chronon_core::types::{GroupId, Timestamp};
 
@@ -19,7 +19,7 @@ use super::schema::fates_of_all;
 use crate::api::internal::{Partition, Refused};
 use crate::recurrence::{Series, label, occurrence_name};
 use crate::task::{Context, Next, Patience, Step};
-use crate::units::signed;
+use crate::units::{duration, signed, span_ms};
 
 /// The copy of one schedule's ids.
 pub(super) struct IdCopy<'a> {
@@ -182,6 +182,12 @@ pub(crate) fn event_view(
         EventsView::Event(event) => Ok(event.clone()),
         _ => Ok(None),
     }
+}
+
+/// Returns the time for which a topic surely knows an id. A low limit on ids may end its window at any time.
+pub(crate) fn id_life_ms(config: &TopicConfig) -> i64 {
+    let has_room = config.strict || config.dedup_ids_max >= 1_000_000;
+    if has_room { span_ms(duration(config.dedup_window)) } else { 0 }
 }
 
 /// Returns for each instant the index of a partition that knows the id of its occurrence.

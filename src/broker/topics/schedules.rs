@@ -46,8 +46,6 @@ pub(crate) enum Revised {
     Stored {
         revision: Op,
         until_ms: i64,
-        /// The offsets of the occurrences that the command has withdrawn.
-        withdrawn: Vec<u64>,
     },
     /// The schedule has another revision than the command expects.
     Overtaken,
@@ -246,8 +244,8 @@ fn store(
     }
     let failure =
         match try_execute(cx, partition, |encoding| encoding.encode_with(command.clone(), fields.clone()))? {
-            Ok((_, ExtendedAnswer::Base(EventsAnswer::Recurs { revision, until_ms, withdrawn }))) => {
-                return Ok(Revised::Stored { revision, until_ms, withdrawn });
+            Ok((_, ExtendedAnswer::Base(EventsAnswer::Recurs { revision, until_ms, .. }))) => {
+                return Ok(Revised::Stored { revision, until_ms });
             }
             Ok((_, other)) => return Err(Refused::unexpected(&other).into()),
             Err(failure) => failure,

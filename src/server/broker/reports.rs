@@ -291,6 +291,19 @@ fn note_schedule(metrics: &GatewayMetrics, topic: &str, schedule: &str, notice: 
                 "a recurring schedule was paused or deleted before it had caught up, so it skipped occurrences"
             );
         }
+        ScheduleNotice::InDoubt(Skipped { count, from, to, .. }) => {
+            tracing::warn!(
+                ?topic,
+                ?schedule,
+                count,
+                from,
+                to,
+                "an edit during an upgrade may have dropped occurrences whose ids are forgotten; backfill only those that did not run"
+            );
+        }
+        ScheduleNotice::NotMadeUp(error) => {
+            tracing::warn!(%error, ?topic, ?schedule, "cannot publish the occurrences that an edit during an upgrade may have dropped");
+        }
         ScheduleNotice::RestoredFromNow => {
             tracing::warn!(
                 ?topic,

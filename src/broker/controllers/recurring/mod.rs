@@ -14,9 +14,14 @@ mod sweep;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
+use crate::api::internal::INTENT_TOPIC_PREFIX;
 use crate::task::{Context, Next, Step};
 use crate::topics;
 use crate::units::nanos;
@@ -51,17 +56,41 @@ pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
     Ok(())
 }
 
-/// Moves the schedules that the planners have passed over. A planner must not wait for other groups itself.
-pub(super) fn finish_moves(cx: &mut Context<'_>) -> Step<()> {
-    cx.repeat((), |cx, ()| {
+/// Moves the schedules that the planners have passed over, and finishes the edits whose calls have broken off. A
+/// planner must not wait for other groups itself.
+pub(super) fn finish_changes(cx: &mut Context<'_>) -> Step<()> {
+    cx.repeat(Sightings::default(), |cx, sightings| {
         match cx.once(|shared| shared.moving_schedules.pop_front())? {
             Some((partition, name)) => {
                 let action = "move a schedule to the partition of its key";
                 cx.attempt(action, |cx| topics::tidy_schedule(cx, &partition, &name))?;
             }
-            None => cx.sleep(cx.config().timeouts.reconcile / 2)?,
+            None => {
+                finish_edits(cx, sightings)?;
+                cx.sleep(cx.config().timeouts.reconcile / 2)?;
+            }
         }
         Ok(Next::Again)
     })?;
+    Ok(())
+}
+
+/// The time at which this broker first saw each topic that holds an intent, by the topic's id.
+type Sightings = Arc<SortedMap<u32, Duration>>;
+
+/// Every broker does this, because the primaries may run an earlier version.
+fn finish_edits(cx: &mut Context<'_>, sightings: &mut Sightings) -> Step<()> {
+    let now = cx.now()?;
+    let holders: Arc<[_]> =
+        cx.once(|shared| shared.catalog.with_prefix(INTENT_TOPIC_PREFIX).cloned().collect())?;
+    // Most calls finish their own edits before a second sighting.
+    cx.each(&holders, |cx, holder| match sightings.get(&holder.topic.number) {
+        Some(seen_at) => {
+            cx.attempt(topics::FINISH_EDIT, |cx| topics::finish_edit(cx, holder, now - *seen_at))
+        }
+        None => Ok(None),
+    })?;
+    let ids = holders.iter().map(|holder| holder.topic.number);
+    *sightings = Arc::new(ids.map(|id| (id, sightings.get(&id).copied().unwrap_or(now))).collect());
     Ok(())
 }

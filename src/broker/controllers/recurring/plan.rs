@@ -86,10 +86,9 @@ fn ahead(schedule: &Definition) -> Result<Plan, String> {
     let after_ms = schedule.first_unplanned()?.map_or(planned_to_ms, |(at, _)| planned_to_ms.min(at - 1));
     let after_ms = schedule.start_of_count()?.map_or(after_ms, |start| start.min(after_ms));
     let instants = series.instants(after_ms, AT_ONCE)?;
-    let due_ms = |at: &i64| series.terms.due_ms((series.topic, series.name), *at);
-    let dues = instants.iter().map(|at| (*at, due_ms(at))).collect();
+    let dues = instants.iter().map(|at| (*at, series.due_ms(*at))).collect();
     // A last instant behind the end would be planned again and again until the end has passed its jitter.
-    let end_ms = instants.last().map(|last| if *last > planned_to_ms { *last } else { due_ms(last) });
+    let end_ms = instants.last().map(|last| if *last > planned_to_ms { *last } else { series.due_ms(*last) });
     let until_ms = end_ms.as_ref().map(|last| (planned_to_ms + 1).max(*last));
     Ok(Plan { dues, until_ms, skipped: None })
 }

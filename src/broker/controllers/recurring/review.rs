@@ -184,7 +184,7 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
         revised = topics::revise_from_now(cx, &partition, &declaration, &packer.fields)?;
     }
     // Otherwise a later review replaces the plan.
-    let Revised::Stored { revision, until_ms, .. } = revised else { return Ok(None) };
+    let Revised::Stored { revision, until_ms } = revised else { return Ok(None) };
     let count = if exceptions.is_empty() { AT_ONCE } else { 2 * AT_ONCE };
     let instants = definition.series().instants(until_ms, count).map_err(Refused::invalid)?;
     let dues = drift::carry_over(&planned(seen), &exceptions, &instants, until_ms);

@@ -6,10 +6,9 @@ use chronon_core::events::internal::{Declaration, EarlyDue, EventData, FieldTabl
 use chronon_core::events::{Due, EventName, EventsAnswer, EventsCommand, Rule, TopicConfig};
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
-use chronon_core::types::Nanos;
 
-use super::older_schema::{Preparation, Succession, has_room_for_ids, span_ms};
-use super::outstanding::Outstanding;
+use super::older_schema::{Preparation, Succession};
+use super::outstanding::{Moment, Outstanding};
 use super::stored::{await_planner, describe, settled};
 use crate::access::Viewer;
 use crate::api::internal::{Partition, Refused, Schedule, ScheduleOptions, SetSchedule};
@@ -90,6 +89,7 @@ struct Edit<'a> {
 impl Edit<'_> {
     fn store(&self, cx: &mut Context<'_>, past: Past) -> Step<Declared> {
         let Some(mut event) = self.template(cx)? else { return Ok(Declared::Stored) };
+        topics::finish_edits(cx, &self.partition.topic.name, &self.request.name)?;
         if let Some((name, _)) = self.viewer.tenant() {
             // The folded form drops the owner, so neither a group that is new nor a stale answer may choose it.
             topics::decide_schema(cx, self.partition.group)?;
@@ -293,57 +293,69 @@ impl Edit<'_> {
         fields: &FieldTable,
         terms: Terms,
     ) -> Step<Declared> {
+        // A leader of version 0.1.0 would ignore the options.
+        if terms != Terms::default() && !topics::decide_schema(cx, self.partition.group)? {
+            return topics::refuse_feature(
+                cx,
+                "a schedule with a start, end, count, jitter or catch-up policy",
+            );
+        }
+        let Some(before) = &self.before else { return self.execute_from_now(cx, declaration, fields) };
         let zone = cx.zone(recurrence::zone_name(&self.rule))?;
-        let mut outstanding = None;
-        if let Some(before) = &self.before {
-            let started = cx.now()?;
-            let now_ms = topics::log_time_ms(cx, self.partition)?;
-            self.require_planned(cx, before, now_ms)?;
-            let view = topics::find_schedule(cx, self.partition, &self.request.name)?;
-            let Some(view) = view.filter(|view| view.revision == before.view.revision) else {
-                return Ok(Declared::Overtaken);
-            };
-            let stored = Definition::read(cx, self.partition.group, &view)?;
-            let next = Series { rule: &self.rule, zone: &zone, terms, ..before.series() };
-            let occurrences = Outstanding::read(cx, self.partition, stored, next, now_ms)?;
-            let deadline = cx.now()? + cx.config().timeouts.request;
-            occurrences.check(now_ms + span_ms(deadline - started))?;
-            outstanding = Some(occurrences);
-        }
-        let (until_ms, withdrawn) = match topics::revise_from_now(cx, self.partition, &declaration, fields)? {
-            Revised::Stored { until_ms, withdrawn, .. } => (until_ms, withdrawn),
-            Revised::Overtaken => return Ok(Declared::Overtaken),
-            // A leader of version 0.1.0 would ignore the options.
-            Revised::Unsupported if terms != Terms::default() => {
-                return topics::refuse_feature(
-                    cx,
-                    "a schedule with a start, end, count, jitter or catch-up policy",
-                );
-            }
-            Revised::Unsupported => self.store_under_schema_1(cx, declaration, fields)?,
+        let next = Series { rule: &self.rule, zone: &zone, terms, ..before.series() };
+        let moment = Moment { asked_at: cx.now()?, now_ms: topics::log_time_ms(cx, self.partition)? };
+        self.require_planned(cx, before, moment.now_ms)?;
+        let view = topics::find_schedule(cx, self.partition, &self.request.name)?;
+        let Some(view) = view.filter(|view| view.revision == before.view.revision) else {
+            return Ok(Declared::Overtaken);
         };
-        if let Some(outstanding) = outstanding {
-            outstanding.make_up(cx, until_ms, &withdrawn)?;
+        let stored = Definition::read(cx, self.partition.group, &view)?;
+        let outstanding = Outstanding::read(cx, self.partition, stored, next, moment)?;
+        if outstanding.has_overdue() {
+            cx.sleep(cx.config().timeouts.reconcile / 10)?;
+            return Ok(Declared::Overtaken);
         }
-        Ok(Declared::StoredFromNow)
+        let intent = outstanding.intent(cx)?;
+        outstanding.check(cx)?;
+        let Some(intent) = intent else { return self.execute_from_now(cx, declaration, fields) };
+        let holder = intent.store(cx)?;
+        // That may have taken long. After any failure from here on, a controller deals with the intent.
+        outstanding.check(cx)?;
+        let declared = self.execute_from_now(cx, declaration, fields)?;
+        cx.attempt(topics::FINISH_EDIT, |cx| match declared {
+            Declared::Overtaken => topics::discard_intent(cx, &holder),
+            Declared::Stored | Declared::StoredFromNow => intent.finish(cx, &holder),
+        })?;
+        Ok(declared)
     }
 
-    /// Returns the time of the commit, and the offsets of the occurrences that it has withdrawn.
+    fn execute_from_now(
+        &self,
+        cx: &mut Context<'_>,
+        declaration: Declaration,
+        fields: &FieldTable,
+    ) -> Step<Declared> {
+        match topics::revise_from_now(cx, self.partition, &declaration, fields)? {
+            Revised::Stored { .. } => Ok(Declared::StoredFromNow),
+            Revised::Overtaken => Ok(Declared::Overtaken),
+            Revised::Unsupported => {
+                self.store_under_schema_1(cx, declaration, fields).map(|()| Declared::StoredFromNow)
+            }
+        }
+    }
+
     fn store_under_schema_1(
         &self,
         cx: &mut Context<'_>,
         Declaration { topic, schedule, rule, event, .. }: Declaration,
         fields: &FieldTable,
-    ) -> Step<(i64, Vec<u64>)> {
+    ) -> Step<()> {
         // The command of schema 1 ends a pause.
         let pause = EventsCommand::Pause { topic: topic.clone(), schedule: schedule.clone(), pauses: true };
         let recur = EventsCommand::Recur { topic, schedule, rule, event };
-        let (_, answer) = topics::execute(cx, self.partition, |encoding| {
+        topics::execute::<EventsAnswer>(cx, self.partition, |encoding| {
             encoding.encode_with(recur.clone(), fields.clone())
         })?;
-        let EventsAnswer::Recurs { until_ms, withdrawn, .. } = answer else {
-            return Err(Refused::unexpected(&answer).into());
-        };
         if self.before.as_ref().is_some_and(|before| before.view.is_paused)
             && let Err(error) = topics::command(cx, self.partition, &pause).catch()?
         {
@@ -353,7 +365,7 @@ impl Edit<'_> {
             ))
             .into());
         }
-        Ok((until_ms, withdrawn))
+        Ok(())
     }
 }
 
@@ -366,7 +378,7 @@ fn first_spent(series: &Series<'_>, stored: &Definition, now_ms: i64) -> Option<
 
 /// Returns true if a topic knows an id for longer than an edit and the plan that follows it take.
 fn keeps_recent_ids(config: &TopicConfig) -> bool {
-    config.dedup_window >= Nanos::from_secs(3600) && has_room_for_ids(config)
+    topics::id_life_ms(config) >= 3_600_000
 }
 
 const RAPID_MS_MAX: u64 = 60_000;

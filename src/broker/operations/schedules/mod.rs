@@ -161,6 +161,7 @@ fn change(
     cx.repeat((), |cx, ()| {
         topics::check_patience(cx, deadline, name)?;
         let record = settled(cx, topic, name)?;
+        cx.attempt(topics::FINISH_EDIT, |cx| topics::finish_edits(cx, topic, name))?;
         Ok(Next::again_if(!attempt(cx, &record)?))
     })
 }

@@ -4,20 +4,16 @@
 //! Only an occurrence's id keeps it from firing twice, so the edit is refused while the topic may forget one too soon.
 
 use std::ops::Range;
-use std::time::Duration;
 
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::events::internal::{EventData, ScheduleGuard};
-use chronon_core::events::{
-    Due, EventState, EventView, EventsCommand, NameHash, PastEnd, PastName, Published, TopicConfig,
-};
+use chronon_core::events::{Due, EventState, EventView, EventsCommand, NameHash, PastEnd, PastName};
 use chronon_core::types::{Nanos, Timestamp};
 
-use crate::api::internal::{ErrorCode, Partition, Refused, error_text};
-use crate::recurrence::{Series, label, occurrence, occurrence_name};
+use crate::api::internal::{ErrorCode, Partition, Refused};
+use crate::recurrence::{Series, label, occurrence_name};
 use crate::task::{Catch, Context, Step};
 use crate::topics::{self, Definition, ScheduleRecord};
-use crate::units::{duration, millis, signed};
+use crate::units::{millis, span_ms};
 
 /// A stored schedule and the version that replaces it.
 pub(super) struct Succession<'a> {
@@ -91,8 +87,7 @@ impl Succession<'_> {
                     // The edit would withdraw it until it has fired.
                     return self.move_to_now(cx, at).map(|()| Preparation::Pending);
                 }
-                let guard = Some(self.record.guard());
-                publish_unplanned(cx, &self.record.partition, guard, self.stored, &[(at, self.now_ms)])?;
+                topics::publish_unplanned(cx, self.record, self.stored, &[(at, self.now_ms)])?;
             }
         }
         Ok(Preparation::Done)
@@ -188,10 +183,9 @@ pub(super) fn require_id(
     at: i64,
     life: Range<i64>,
 ) -> Result<(), Refused> {
-    let config = &partition.topic.topic.config;
-    let forgotten_ms = life.start.saturating_add(span_ms(duration(config.dedup_window)));
+    let forgotten_ms = life.start + topics::id_life_ms(&partition.topic.topic.config);
     let due_ms = life.end;
-    if has_room_for_ids(config) && forgotten_ms >= due_ms + PLAN_DELAY_MS_MAX {
+    if forgotten_ms >= due_ms + PLAN_DELAY_MS_MAX {
         return Ok(());
     }
     let remedy =
@@ -204,41 +198,9 @@ pub(super) fn require_id(
     )))
 }
 
-/// Publishes occurrences of the stored schedule outside its plan. Each has an instant and a due time.
-pub(super) fn publish_unplanned(
-    cx: &mut Context<'_>,
-    partition: &Partition,
-    guard: Option<ScheduleGuard>,
-    stored: &Definition,
-    dues: &[(i64, i64)],
-) -> Step<()> {
-    if dues.is_empty() {
-        return Ok(());
-    }
-    let event = |&(at, due_ms): &(i64, i64)| EventData {
-        due: Due::At(due_ms),
-        ..occurrence(&stored.view, &stored.template, at)
-    };
-    for receipt in topics::publish_occurrences(cx, partition, guard, dues.iter().map(event).collect())? {
-        if let Published::Refused(refusal) = receipt.published {
-            return Err(Refused::invalid(error_text::of_refusal(&refusal)).into());
-        }
-    }
-    Ok(())
-}
-
-/// Returns true if the limit on ids does not end a topic's window early.
-pub(super) fn has_room_for_ids(config: &TopicConfig) -> bool {
-    config.strict || config.dedup_ids_max >= 1_000_000
-}
-
 /// Returns the due time of an instant, if the series has it.
 pub(super) fn due_in(series: &Series<'_>, at: i64) -> Option<i64> {
-    (series.instants(at - 1, 1).ok()? == [at]).then(|| series.terms.due_ms((series.topic, series.name), at))
-}
-
-pub(super) fn span_ms(span: Duration) -> i64 {
-    signed(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
+    (series.instants(at - 1, 1).ok()? == [at]).then(|| series.due_ms(at))
 }
 
 /// The time within which a planner is expected to deal with an occurrence that is due.

@@ -1,0 +1,116 @@
+//! Edits under schemas 1 and 2 whose calls break off, on three nodes (`CronOnce`).
+
+use chronon_broker::api::internal::{
+    CatchUp, CreateTopic, Delivered, INTENT_TOPIC_PREFIX, ListTopics, PauseSchedule, ScheduleOptions,
+    SetSchedule,
+};
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::events::TopicConfig;
+use chronon_core::kernel::Schema;
+use chronon_core::types::Nanos;
+
+use super::jitter::{NAME, TOPIC, instant_of, names_schedule};
+use super::older_schema::{every, is_edit, is_edit_or_plan};
+use super::site::{Site, creation, event, has_text};
+use crate::time::{MILLISECOND, SECOND};
+
+pub(super) fn run(seed: u64) -> Result<(), String> {
+    let schema = Schema(1 + (seed / 20 % 2) as u32);
+    let mut site = Site::start_under(schema, seed, &[3])?;
+    let forgets_ids = site.cluster.draw.below(5) == 0;
+    let mut config = TopicConfig::default();
+    if forgets_ids {
+        config = TopicConfig { dedup_window: Nanos::from_secs(1), kept_max: 0, ..config };
+    }
+    site.call(&CreateTopic { config, ..creation(TOPIC, 1) })?;
+    site.consume(TOPIC);
+    site.call(&every(PERIOD_MS, ScheduleOptions::default()))?;
+    site.run_until("a first occurrence", |site| !site.deliveries.is_empty())?;
+    for index in 0..EDITS {
+        let declaration = drawn(&mut site, schema, index);
+        break_edit(&mut site, declaration);
+    }
+    check_each_once(&mut site)?;
+    check_intents_end(&mut site)
+}
+
+/// Plans are slow, so the commit of an edit often finds an instant that has none.
+fn break_edit(site: &mut Site, declaration: SetSchedule) {
+    site.delay_commands(is_edit_or_plan, DELAY_NS);
+    run_for_up_to(site, 2 * SECOND);
+    match site.cluster.draw.below(6) {
+        0 => site.break_off(declaration, names_schedule),
+        1 => site.break_off(declaration, |body| has_text(body, INTENT_TOPIC_PREFIX)),
+        // The client gives up, which cancels the call.
+        2 => _ = site.try_call(declaration, DELAY_NS / 2),
+        3 => {
+            site.open(declaration);
+            run_for_up_to(site, DELAY_NS);
+            let node = site.cluster.any_node();
+            site.restart(node);
+        }
+        _ => site.break_off(declaration, is_edit),
+    }
+    site.run_for(2 * DELAY_NS);
+    site.delay_commands(is_edit_or_plan, 0);
+    run_for_up_to(site, SECOND);
+}
+
+/// A restart repeats deliveries and a repair comes late, so offsets count and the order does not.
+fn check_each_once(site: &mut Site) -> Result<(), String> {
+    let end_ms = (site.cluster.clocks(site.gateways[0]).wall.as_nanos() / MILLISECOND) as i64;
+    site.run_for(2 * SECOND);
+    site.call(&PauseSchedule { topic: TOPIC.to_owned(), name: NAME.to_owned(), pauses: true })?;
+    site.run_until("each instant to occur after edits that broke off", |site| {
+        let instants =
+            SortedSet::from_iter(site.deliveries.iter().filter_map(|(_, event)| instant_of(event)));
+        let is_complete =
+            |first: &i64| (*first..end_ms).step_by(PERIOD_MS as usize).all(|at| instants.contains(&at));
+        instants.first().is_some_and(is_complete)
+    })?;
+    let mut offsets = SortedMap::new();
+    for (_, Delivered { event, delivery, .. }) in &site.deliveries {
+        let id = &event.name.message_id;
+        if offsets.insert(id, delivery.offset).is_some_and(|other| other != delivery.offset) {
+            return Err(format!("{id} to occur once after edits that broke off"));
+        }
+    }
+    Ok(())
+}
+
+fn check_intents_end(site: &mut Site) -> Result<(), String> {
+    let listed = site.call(&ListTopics)?;
+    if listed.len() != 1 {
+        return Err(format!("a listing with only the user's topic, but got {listed:?}"));
+    }
+    for _ in 0..INTENT_SECONDS_MAX {
+        if site.stored_topics() == [TOPIC] {
+            return Ok(());
+        }
+        site.run_for(SECOND);
+    }
+    Err(format!("the topics of intents to be deleted, but got {:?}", site.stored_topics()))
+}
+
+/// Draws another payload, and under schema 2 other options.
+fn drawn(site: &mut Site, schema: Schema, index: usize) -> SetSchedule {
+    let mut options = ScheduleOptions::default();
+    if schema != Schema::FIRST {
+        options.catch_up = *site.cluster.draw.pick(&CatchUp::ALL);
+        options.jitter_ms = *site.cluster.draw.pick(&[0, 0, PERIOD_MS / 2]);
+    }
+    SetSchedule { event: event(&format!("version {index}"), 0), ..every(PERIOD_MS, options) }
+}
+
+fn run_for_up_to(site: &mut Site, span_ns: u64) {
+    let drawn_ns = site.cluster.draw.below(span_ns);
+    site.run_for(drawn_ns);
+}
+
+/// The shortest interval.
+const PERIOD_MS: u64 = 100;
+/// It is longer than half a plan, and shorter than one attempt of a command.
+const DELAY_NS: u64 = 1400 * MILLISECOND;
+const EDITS: usize = 5;
+/// An intent whose edit never commits stays for a minute.
+const INTENT_SECONDS_MAX: u64 = 80;
