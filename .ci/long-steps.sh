@@ -188,6 +188,7 @@ step_upgrades() {
   for release in "${RELEASES[@]}"; do "${upgrade[@]}" --from "$release"; done
   "${upgrade[@]}" --consensus raft
   "${upgrade[@]}" --placed
+  for release in "${RELEASES[@]}"; do python3 tests/compat/tools/broken_edits.py "$NODE" --from "$release"; done
   for release in "${RELEASES[@]}"; do python3 tests/compat/tools/migration.py "$NODE" "$release"; done
 }
 
