@@ -208,7 +208,7 @@ lint_exec_library() (
   cp -R sim/testbed/exec/libraries "$work"
   ln -s ../clients/typescript/node_modules "$work/node_modules"
   cd "$work" || exit
-  node_modules/.bin/tsc --allowJs --checkJs --noEmit --strict --skipLibCheck --target es2023 \
+  node_modules/.bin/tsc --allowJs --checkJs --noEmit --strict --skipLibCheck --target es2025 \
     --module nodenext --types node node.mjs
   node_modules/.bin/eslint --max-warnings 0 .
 )

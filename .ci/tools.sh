@@ -73,7 +73,7 @@ require_python() {
 
 require_node() {
   require npm
-  node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)' || skip "it needs Node.js 20 or later"
+  node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)' || skip "it needs Node.js 26 or later"
 }
 
 # require_component COMMAND COMPONENT: installs a part of the Rust toolchain, or skips the step.

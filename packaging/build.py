@@ -90,7 +90,7 @@ def build_python_client(out: Path) -> None:
 
 
 def build_typescript_client(out: Path) -> None:
-    require("npm", "install Node.js 20 or later, or pass `--only wheel python-client`")
+    require("npm", "install Node.js 26 or later, or pass `--only wheel python-client`")
     # A copy keeps node_modules and dist out of the source tree.
     with tempfile.TemporaryDirectory() as scratch:
         copy = Path(scratch) / "client"

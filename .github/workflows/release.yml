@@ -70,7 +70,7 @@ jobs:
           python-version: "3.11"
       - uses: actions/setup-node@v4
         with:
-          node-version: 20
+          node-version: 26
       - name: Build
         run: |
           rustup target add "$TARGET"

@@ -151,8 +151,8 @@ class NpmPackages(Installation):
     @classmethod
     def setUpClass(cls) -> None:
         cls.create_home("node", "npm")
-        if int(cls.output("node", "-p", "process.versions.node.split('.')[0]")) < 20:
-            raise unittest.SkipTest("the client needs Node.js 20 or later")
+        if int(cls.output("node", "-p", "process.versions.node.split('.')[0]")) < 26:
+            raise unittest.SkipTest("the client needs Node.js 26 or later")
         (cls.home / "package.json").write_text("{}")
         flags = ("--offline", "--ignore-scripts", "--no-audit", "--no-update-notifier", "--cache=cache")
         cls.output("npm", "install", *flags, built.programs("npm"), built.client("typescript"))

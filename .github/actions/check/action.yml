@@ -1,5 +1,5 @@
 name: Run steps of the check
-description: Installs Rust, restores the job's cache, runs ./check, and keeps the logs of a failure.
+description: Installs Rust and Node.js, restores the job's cache, runs ./check, and keeps the logs of a failure.
 
 inputs:
   name:
@@ -13,6 +13,9 @@ runs:
   using: composite
   steps:
     - uses: ./.github/actions/rust
+    - uses: actions/setup-node@v4
+      with:
+        node-version: 26
     - uses: taiki-e/install-action@v2
       with:
         tool: cargo-nextest@0.9.143

@@ -1,27 +1,25 @@
-/**
- * Reads and writes JSON without rounding.
- *
- * The `JSON` of Node.js 20 neither shows nor takes the digits of a number, so those of a `bigint` or an
- * `ExactNumber` pass through it as a string with a random prefix.
- */
+/** Reads and writes JSON without rounding. */
 
-import { randomUUID } from "node:crypto";
 import { inspect, types } from "node:util";
 
 import { ExactNumber } from "../exact-number.js";
 
 /** A `number` holds any 15 digits that have no exponent. */
 const LONG_NUMBER = /(?:^|[\s:,[])-?(?:[\d.]{16}|[\d.]+[eE])/;
-const TOKENS = /\\.|"|-?\d[\d.eE+-]*/g;
 const INTEGER = /^-?\d+$/;
+
+/** The access to source text of ES2026, which the TypeScript version of eslint does not declare. */
+const exactJson = JSON as unknown as {
+  parse(text: string, reviver: typeof restoreNumber): unknown;
+  rawJSON(text: string): object;
+};
 
 let hasWarned = false;
 
 /** Returns undefined for text that is not JSON, or is nested too deeply. */
 export function parseJson(text: string): unknown {
   try {
-    const value: unknown = JSON.parse(text);
-    return LONG_NUMBER.test(text) ? restoreNumbers(text, value) : value;
+    return LONG_NUMBER.test(text) ? exactJson.parse(text, restoreNumber) : JSON.parse(text);
   } catch {
     return undefined;
   }
@@ -29,36 +27,22 @@ export function parseJson(text: string): unknown {
 
 /** Serializes JSON, and refuses the values that `JSON.stringify` would silently change. */
 export function stringify(body: object): string {
-  let marker: string | undefined;
-  const text = JSON.stringify(body, function (this: Record<string, unknown>, key, value: unknown) {
+  return JSON.stringify(body, function (this: Record<string, unknown>, key, value: unknown) {
     // An `ExactNumber` has become a string by now.
     if (typeof value === "bigint" || (typeof value === "string" && this[key] instanceof ExactNumber)) {
-      marker ??= randomUUID();
-      return `${marker}${value}`;
+      return exactJson.rawJSON(String(value));
     }
     if (isLost(value))
       throw new TypeError(`${key}: ${inspect(value, { depth: -1 })} is not JSON; convert it first`);
     if (typeof value === "number") warnIfUnsafe(key, value);
     return value;
   });
-  return marker === undefined ? text : text.replace(new RegExp(`"${marker}([^"]+)"`, "g"), "$1");
 }
 
-/** Parses valid JSON again if `parsed` has a rounded number. */
-function restoreNumbers(text: string, parsed: unknown): unknown {
-  const marker = randomUUID();
-  let isInString = false;
-  const marked = text.replace(TOKENS, (token) => {
-    if (token === '"') isInString = !isInString;
-    else if (!isInString && !fitsNumber(token)) return `"${marker}${token}"`;
-    return token;
-  });
-  if (marked.length === text.length) return parsed;
-  return JSON.parse(marked, (_, value: unknown) => {
-    if (typeof value !== "string" || !value.startsWith(marker)) return value;
-    const token = value.slice(marker.length);
-    return INTEGER.test(token) ? BigInt(token) : new ExactNumber(token);
-  });
+/** Replaces a parsed number that was rounded. */
+function restoreNumber(_: string, value: unknown, { source }: { source?: string }): unknown {
+  if (typeof value !== "number" || source === undefined || fitsNumber(source)) return value;
+  return INTEGER.test(source) ? BigInt(source) : new ExactNumber(source);
 }
 
 function fitsNumber(token: string): boolean {

@@ -111,7 +111,9 @@ export class Node {
   static async start() {
     console.log = console.info = console.debug = console.error;
     const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
-    const init = JSON.parse((await lines.next()).value);
+    const first = await lines.next();
+    if (first.done) throw new Error("the input ended before `init`: run this node with `chronon-sim exec`");
+    const init = JSON.parse(first.value);
     if (!("now_us" in init)) {
       throw new Error("this node needs the stepped mode: run it with `chronon-sim exec --mode stepped`");
     }
