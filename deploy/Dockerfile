@@ -3,7 +3,7 @@
 #   docker build -f deploy/Dockerfile --build-arg CHRONON_COMMIT=$(git rev-parse --short=12 HEAD) -t chronon:local .
 #
 # `--build-context programs=DIR` takes both programs from DIR, such as a release archive's bin/, and compiles nothing.
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /chronon
 COPY . .
 # The build context has no git history. Without this argument, `--version` says "unknown".

@@ -7,7 +7,10 @@ use std::hint::black_box;
 use std::time::Duration;
 use std::{io, ptr, thread};
 
-use libmimalloc_sys::{mi_collect, mi_option_get, mi_option_set_default, mi_option_t, mi_process_info};
+use libmimalloc_sys::{
+    mi_collect, mi_option_allow_thp, mi_option_get, mi_option_purge_delay, mi_option_set_default,
+    mi_option_t, mi_process_info,
+};
 
 // mimalloc reuses large buffers. Mapping 16 MiB afresh takes as long as hashing them.
 #[global_allocator]
@@ -74,15 +77,14 @@ const IDLE_SHARE: u32 = 20;
 
 /// The name, number and value of each mimalloc option that matters to a node.
 ///
-/// The bindings do not name these options. The numbers are positions in `mi_option_e` of mimalloc 3
-/// (`include/mimalloc.h`), and a test of `--version` checks them. mimalloc reads both values at every
-/// purge, so setting them in `main` has the same effect as compiling them in.
+/// mimalloc reads both values at every purge, so setting them in `main` has the same effect as
+/// compiling them in.
 const OPTIONS: [(&str, mi_option_t, c_long); 2] = [
     // The delay before unused memory returns to the system, in milliseconds. It exceeds the interval
     // between log truncations. Otherwise each page of the log is mapped and zeroed again, which
     // costs a tenth of the time of batch publishing.
-    ("purge_delay", 15, 10_000),
+    ("purge_delay", mi_option_purge_delay, 10_000),
     // Uses huge pages, but also returns parts of them. With 2, only whole ones return: a device then writes
     // very large payloads faster, but an idle node keeps about 100 MB more.
-    ("allow_thp", 43, 1),
+    ("allow_thp", mi_option_allow_thp, 1),
 ];

@@ -101,7 +101,7 @@ impl Span {
     /// The span ends after the year 9999.
     pub fn length_from(self, start: SystemTime, zone: &TimeZone) -> Result<Duration, Error> {
         let length = || {
-            let start = Timestamp::try_from(start)?.to_zoned(zone.clone());
+            let start = Timestamp::try_from(start)?.to_zoned_datetime(zone.clone());
             let calendar = jiff::Span::new().try_months(self.months)?.try_days(self.days)?;
             let end = start.checked_add(calendar)?.checked_add(self.clock)?;
             Duration::try_from(end.duration_since(&start))

@@ -47,12 +47,10 @@ unsafe impl GlobalAlloc for Counted {
 /// Sets the same allocator options as `src/main.rs`, so that a truncated log regrows into memory
 /// that is still mapped.
 pub fn keep_memory() {
-    const PURGE_DELAY: i32 = 15;
-    const ALLOW_THP: i32 = 43;
     // SAFETY: no other thread runs yet, and the calls take no pointers.
     unsafe {
-        libmimalloc_sys::mi_option_set(PURGE_DELAY, 10_000);
-        libmimalloc_sys::mi_option_set_default(ALLOW_THP, 1);
+        libmimalloc_sys::mi_option_set(libmimalloc_sys::mi_option_purge_delay, 10_000);
+        libmimalloc_sys::mi_option_set_default(libmimalloc_sys::mi_option_allow_thp, 1);
     }
 }
 

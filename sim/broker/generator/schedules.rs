@@ -40,8 +40,8 @@ pub(super) fn update(scene: &mut Scene<'_>) -> Option<UpdateSchedule> {
         start_ms: given.start_ms,
         end_ms: given.end_ms,
         count: given.count,
-        jitter_ms: Some(given.jitter_ms).filter(|_| scene.one_in(4)),
-        catch_up: Some(given.catch_up).filter(|_| scene.one_in(4)),
+        jitter_ms: scene.one_in(4).then_some(given.jitter_ms),
+        catch_up: scene.one_in(4).then_some(given.catch_up),
         grace_ms: given.grace_ms,
     };
     Some(UpdateSchedule {

@@ -137,7 +137,7 @@ impl DiskImage {
         }
         let Some(file) = self.files.get_mut(&file).map(Arc::make_mut) else { return false };
         let first = (offset / BLOCK_BYTES as u64) as usize;
-        for (index, block) in (first..).zip(data.chunks_exact(BLOCK_BYTES)) {
+        for (index, block) in (first..).zip(data.as_chunks::<BLOCK_BYTES>().0) {
             *file.slot(index) = Some(trimmed(block));
         }
         true

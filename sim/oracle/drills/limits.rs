@@ -163,7 +163,7 @@ const SCHEDULES: &[Limit] = &[
         SetSchedule { name: format!("count-{count}"), options, ..schedule() }.into()
     }),
     Limit::at_most("the year in which a schedule ends", 2500, |year| {
-        let first_day = jiff::civil::date(year as i16, 1, 1).to_zoned(jiff::tz::TimeZone::UTC);
+        let first_day = jiff::civil::date(year as i16, 1, 1).to_zoned_datetime(jiff::tz::TimeZone::UTC);
         let end_ms = first_day.expect("the year is in the calendar").timestamp().as_millisecond();
         let options = ScheduleOptions { end_ms: Some(end_ms), ..ScheduleOptions::default() };
         SetSchedule { name: format!("end-{year}"), options, ..schedule() }.into()

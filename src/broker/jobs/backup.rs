@@ -613,7 +613,7 @@ impl Reading<'_> {
             let (expires_ms, ttl_ms) = match event.expires {
                 Some(Expires::At(at)) => (Some(at), None),
                 Some(Expires::After(ttl_ms)) => {
-                    (Some(start_ms.saturating_add(signed(ttl_ms))), Some(ttl_ms).filter(|_| ready.is_none()))
+                    (Some(start_ms.saturating_add(signed(ttl_ms))), ready.is_none().then_some(ttl_ms))
                 }
                 None => (None, None),
             };

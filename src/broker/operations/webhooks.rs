@@ -96,7 +96,7 @@ fn store(
                 IfKnown::Replace { rearms } => ids::replace_webhook(cx, consent, &topic, &event, rearms)?,
                 IfKnown::Duplicate => {
                     // No partition has an id that this call has made up.
-                    let lookup = Some(consent).filter(|_| !request.id.is_empty());
+                    let lookup = (!request.id.is_empty()).then_some(consent);
                     Replaced { receipt: publish(cx, lookup, &topic, event)?, count: 0 }
                 }
             })

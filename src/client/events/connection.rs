@@ -126,7 +126,7 @@ impl Gateways {
     /// Shows each new token of the source to the current gateway.
     pub(super) async fn show_new_tokens(&self) -> Infallible {
         let Some(login) = self.0.login.as_ref().filter(|login| login.has_source()) else {
-            return std::future::pending().await;
+            std::future::pending().await
         };
         let mut shown = login.token();
         loop {

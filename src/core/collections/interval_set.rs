@@ -249,7 +249,7 @@ impl Stretch {
 
 /// Returns the lowest consecutive bits that are set.
 fn lowest_run(bits: u64) -> u64 {
-    bits & !bits.wrapping_add(bits & bits.wrapping_neg())
+    bits & !bits.wrapping_add(bits.isolate_lowest_one())
 }
 
 const WORD: u64 = 64;

@@ -254,11 +254,8 @@ pub fn scan_bytes(scanner: &mut Scanner<'_>) -> Result<Vec<u8>, NotationError> {
 
 /// Decodes pairs of hex digits. Returns `None` if `text` is malformed.
 pub fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digits = text.as_bytes();
-    if !digits.len().is_multiple_of(2) {
-        return None;
-    }
-    digits.chunks_exact(2).map(|pair| u8::from_str_radix(core::str::from_utf8(pair).ok()?, 16).ok()).collect()
+    let (pairs, []) = text.as_bytes().as_chunks::<2>() else { return None };
+    pairs.iter().map(|pair| u8::from_str_radix(core::str::from_utf8(pair).ok()?, 16).ok()).collect()
 }
 
 /// Implements `Display` and `FromStr` for a type that implements [`Notation`].

@@ -106,7 +106,11 @@ pub(super) async fn stage_offsets(
         link: session.state.borrow().link(&request.transactional_id),
         commit: CommitOffsets {
             group: request.group_id.to_string(),
-            member: member(&request.member_id, request.group_instance_id.as_deref(), request.generation_id),
+            member: member(
+                &request.member_id,
+                request.group_instance_id.as_deref(),
+                request.generation_id_or_member_epoch,
+            ),
             offsets: offsets.collect(),
         },
     };

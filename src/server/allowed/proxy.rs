@@ -32,9 +32,9 @@ impl Proxy {
     pub(crate) fn matcher(&self) -> Matcher {
         // The matcher applies `*` to names only, and curl to addresses too.
         if self.bypassed.split(',').any(|host| host.trim() == "*") {
-            return Matcher::builder().build();
+            return Matcher::builder().build_lossy();
         }
-        Matcher::builder().all(self.url.as_str()).no(self.bypassed.as_str()).build()
+        Matcher::builder().all(self.url.as_str()).no(self.bypassed.as_str()).build_lossy()
     }
 
     /// Returns a proxy's URL, valid or not, without its user and password.

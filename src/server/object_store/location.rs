@@ -101,7 +101,7 @@ mod tests {
                 .map(|(_, value)| (*value).to_owned())
         };
         let found = Location::read(url, &environment)?;
-        Ok(found.bucket.object_url(&found.path).unwrap().to_string())
+        Ok(found.bucket.object_url(&found.path).to_string())
     }
 
     #[test]

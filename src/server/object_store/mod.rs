@@ -17,7 +17,6 @@ use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use rustls::crypto::ring;
 use rustls::{ClientConfig, RootCertStore};
 use rusty_s3::S3Action;
 use rusty_s3::actions::CreateMultipartUpload;
@@ -79,12 +78,11 @@ impl ObjectStore {
             None => RootCertStore::empty(),
         };
         trusted.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
-        let tls =
-            ClientConfig::builder_with_details(Arc::new(ring::default_provider()), tls::clock::provider())
-                .with_safe_default_protocol_versions()
-                .expect(tls::USUAL_VERSIONS)
-                .with_root_certificates(trusted)
-                .with_no_client_auth();
+        let tls = ClientConfig::builder_with_details(tls::provider(), tls::clock::provider())
+            .with_safe_default_protocol_versions()
+            .expect(tls::USUAL_VERSIONS)
+            .with_root_certificates(trusted)
+            .with_no_client_auth();
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
@@ -188,7 +186,10 @@ impl ObjectStore {
         let Location { bucket, credentials, .. } = &*self.location;
         let tags = tags.iter().map(String::as_str);
         let action = bucket.complete_multipart_upload(Some(credentials), &upload.key, &upload.id, tags);
-        let body = action.clone().body().into();
+        let list = action.clone().body();
+        let body = list
+            .map_err(|error| ObjectError::without_status(format!("its parts cannot be listed: {error}")))?
+            .into();
         let (_, answer) = self.send(action, Extras { body, range: None }).await?;
         // This request sends its status before it has done its work.
         error_code(&answer)

@@ -18,7 +18,6 @@
 mod connector;
 mod fetch;
 
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::{Bytes, BytesMut};
@@ -31,7 +30,6 @@ use hyper::body::{Body as HttpBody, Incoming};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::{Client, Error as ClientError};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use rustls::crypto::ring;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::time::timeout;
 
@@ -124,12 +122,11 @@ impl Poster {
     fn resolving_with(cluster: ClusterId, receivers: Receivers, lookup: Lookup) -> Self {
         let Receivers { allowed, authorities: mut trusted } = receivers;
         trusted.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
-        let tls =
-            ClientConfig::builder_with_details(Arc::new(ring::default_provider()), tls::clock::provider())
-                .with_safe_default_protocol_versions()
-                .expect(tls::USUAL_VERSIONS)
-                .with_root_certificates(trusted)
-                .with_no_client_auth();
+        let tls = ClientConfig::builder_with_details(tls::provider(), tls::clock::provider())
+            .with_safe_default_protocol_versions()
+            .expect(tls::USUAL_VERSIONS)
+            .with_root_certificates(trusted)
+            .with_no_client_auth();
         let connector = Connector::new(&allowed, Reach::Listed, lookup);
         let mut builder = Client::builder(TokioExecutor::new());
         // The status says what the receiver has done, however untidy its headers are.

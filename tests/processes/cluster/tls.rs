@@ -283,7 +283,9 @@ fn webhooks_tunnel_through_a_proxy_and_trust_the_systems_authorities() {
 /// Answers the first request and returns it.
 fn receive_over_tls(tcp: TcpStream, [certificate, key]: &[String; 2]) -> String {
     let certificate = CertificateDer::from_pem_file(certificate).unwrap();
-    let shown = ServerConfig::builder()
+    let shown = ServerConfig::builder_with_provider(chronon_wire::tls::provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
         .with_no_client_auth()
         .with_single_cert(vec![certificate], PrivateKeyDer::from_pem_file(key).unwrap());
     let connection = ServerConnection::new(Arc::new(shown.unwrap())).unwrap();

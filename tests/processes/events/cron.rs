@@ -108,7 +108,7 @@ fn a_backup_restores_a_rule_that_is_refused_for_new_schedules() {
 
     let again = json(&node, &["publish", "old", "go", "--id", "weekly", "--cron", quartz]);
     let next = Timestamp::from_millisecond(again["next"][0].as_i64().unwrap()).unwrap();
-    assert_eq!(next.to_zoned(TimeZone::UTC).weekday(), Weekday::Tuesday);
+    assert_eq!(next.to_zoned_datetime(TimeZone::UTC).weekday(), Weekday::Tuesday);
     let refused = run(&node, &["publish", "old", "go", "--id", "new", "--cron", quartz]).unwrap_err();
     assert!(refused.contains("write names"), "{refused}");
 }

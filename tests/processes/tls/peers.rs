@@ -104,7 +104,11 @@ fn a_dialling_node_refuses_another_node_at_its_peers_address() {
     cluster.start(1).unwrap();
     let [certificate, key, _] = files_of(&folder, "tls/node-3");
     let (chain, key) = (tls::certificates(&certificate), tls::private_key(&key));
-    let config = ServerConfig::builder().with_no_client_auth().with_single_cert(chain.unwrap(), key.unwrap());
+    let config = ServerConfig::builder_with_provider(chronon_wire::tls::provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(chain.unwrap(), key.unwrap());
     let mut connection = ServerConnection::new(config.unwrap().into()).unwrap();
     assert_logged(&cluster, 1, "serving");
     assert!(connection.complete_io(&mut listener.accept().unwrap().0).is_err());

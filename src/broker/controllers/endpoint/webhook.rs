@@ -119,7 +119,7 @@ pub(super) fn verdict(outcome: PostOutcome, sent: &Sent) -> Verdict {
     match outcome {
         PostOutcome::Accepted { .. } => Verdict::Settle(Disposition::Ack),
         PostOutcome::Failed { why, retry_after, .. } if sent.has_own_url => {
-            Verdict::Settle(retry(Some(nanos(retry_after)).filter(|_| !retry_after.is_zero()), why))
+            Verdict::Settle(retry((!retry_after.is_zero()).then_some(nanos(retry_after)), why))
         }
         PostOutcome::Rejected { status: GONE, why } if sent.has_own_url => {
             Verdict::Settle(Disposition::Term { why: reason(why) })

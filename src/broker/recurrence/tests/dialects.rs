@@ -182,7 +182,7 @@ fn croner_and_the_translation_agree_on_every_expression_that_both_accept() {
         "MON,5#1",
     ];
     let years = ["*", "2028", "2027-2040/3", "*/2", "*/1"];
-    let start = NOW.parse::<Timestamp>().unwrap().to_zoned(TimeZone::UTC).datetime();
+    let start = NOW.parse::<Timestamp>().unwrap().to_zoned_datetime(TimeZone::UTC).datetime();
     let (mut dice, mut compared) = (Dice(1), 0);
     for _ in 0..1000 {
         let fields: [&[&str]; 7] = [&times, &times, &times, &days, &months, &weekdays, &years];
@@ -199,7 +199,10 @@ fn croner_and_the_translation_agree_on_every_expression_that_both_accept() {
             let found = stored.first_from(from);
             assert_eq!(translated.first_from(from), found, "{expression} from {from}");
             if found.is_some() {
-                assert_eq!(croner.find_next_occurrence(&from, true).ok(), found, "{expression} from {from}");
+                let naive =
+                    |time: jiff::civil::DateTime| time.to_string().parse::<chrono::NaiveDateTime>().unwrap();
+                let searched = croner.find_next_occurrence(&naive(from), true);
+                assert_eq!(searched.ok(), found.map(naive), "{expression} from {from}");
                 compared += 1;
             }
         }

@@ -206,7 +206,7 @@ fn split(reader: &mut Reader, text: &str) -> Split {
     }
 }
 
-const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
+const DELIMITERS: [u8; 4] = *b",;\t|";
 /// The number of lines with text that may precede the header.
 const TITLE_LINES_MAX: usize = 20;
 const COLUMNS_MAX: usize = 256;

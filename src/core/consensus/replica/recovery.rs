@@ -144,13 +144,14 @@ impl Replica {
             .as_ref()
             .and_then(|(_, state)| Some(HardState::from_bytes(protocol, state).ok()?.0));
         let stored = state.map_or_else(|| Membership::founding(init), |state| state.membership);
-        let behind = recovered.entries.range(stored.at.next()..).filter_map(|(_, (_, entry))| match entry {
-            RecoveredEntry::Whole(entry) if entry.header().kind() == EntryKind::Membership => {
-                codec::decode(entry.payload()).ok()
-            }
-            RecoveredEntry::Whole(_) | RecoveredEntry::Faulty(_) => None,
-        });
-        behind.last().unwrap_or(stored)
+        let mut behind =
+            recovered.entries.range(stored.at.next()..).filter_map(|(_, (_, entry))| match entry {
+                RecoveredEntry::Whole(entry) if entry.header().kind() == EntryKind::Membership => {
+                    codec::decode(entry.payload()).ok()
+                }
+                RecoveredEntry::Whole(_) | RecoveredEntry::Faulty(_) => None,
+            });
+        behind.next_back().unwrap_or(stored)
     }
 
     /// Returns the membership at `commit` of a recovered log, and the commit index. The commit is

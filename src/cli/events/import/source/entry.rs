@@ -108,10 +108,10 @@ fn row(mut fields: Vec<Vec<u8>>) -> Result<Row, String> {
     if fields.len() > 2 * FIELDS_MAX {
         return Err(format!("it has more than {FIELDS_MAX} fields"));
     }
-    let payload = fields.chunks_exact(2).position(|field| field[0] == b"payload");
+    let payload = fields.as_chunks().0.iter().position(|[name, _]| name == b"payload");
     let payload = payload.and_then(|index| fields.drain(2 * index..2 * index + 2).next_back());
     let (mut row, mut object) = (Row::default(), serde_json::Map::new());
-    for field in fields.chunks_exact(2) {
+    for field in fields.as_chunks::<2>().0 {
         let (Ok(name), Ok(value)) = (str::from_utf8(&field[0]), str::from_utf8(&field[1])) else {
             let name = quoted(&String::from_utf8_lossy(&field[0]));
             return Err(format!("the field {name} is not UTF-8; only `payload` may be binary"));
