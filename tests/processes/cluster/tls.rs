@@ -204,7 +204,7 @@ fn replaced_certificates_are_reloaded_without_dropping_connections() {
     let [certificate, key] = before.sign_until("node", 2020);
     let node = Node::dev_in(&folder, &["--grpc-certificate", &certificate, "--grpc-key", &key]);
     wait_until("it warns", || node.log().contains("the certificate for gRPC has expired"));
-    assert_eq!(metric(&node, "chronon_tls_certificate_expiry_timestamp_seconds{}"), 1_577_836_800.0);
+    assert_eq!(metric(&node, "chronon_tls_certificate_expiry_timestamp_seconds"), 1_577_836_800.0);
 
     before.sign("node");
     wait_until("it is renewed", || ask(&node, &["--tls-ca", &before.file()]).status.success());

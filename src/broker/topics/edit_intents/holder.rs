@@ -1,0 +1,101 @@
+//! Stores the intents of one edit as the events of a hidden topic, which older versions replicate like any other.
+
+use std::sync::Arc;
+
+use chronon_core::catalog::CatalogCommand;
+use chronon_core::codec;
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{Due, EventName, EventView, EventsQuery, EventsView, Published, TopicConfig};
+use chronon_core::types::Hash;
+
+use super::super::catalog::{change, close_partitions, create, free_name, list_with_prefix};
+use super::super::partition::prompt_views;
+use super::super::publish::publish_all;
+use super::{EditIntent, FINISH_EDIT};
+use crate::api::internal::{INTENT_TOPIC_PREFIX, KnownTopic, Receipt, Refused};
+use crate::scheduler::id_of;
+use crate::task::{Catch, Context, Next, Step, encoded};
+
+/// Stores the first intent of an edit, and returns the topic that holds it.
+pub(crate) fn store_intent(cx: &mut Context<'_>, intent: &EditIntent) -> Step<Arc<KnownTopic>> {
+    assert_eq!(intent.number, 0, "a successor joins the topic of the first intent");
+    let id = cx.once(|shared| shared.scheduler.random_id())?;
+    let name = format!("{}{id:032x}", prefix_of(&intent.topic, &intent.schedule));
+    let holder = create(cx, &name, 1, TopicConfig::default())?;
+    let Err(error) = append(cx, &holder, intent).catch()? else { return Ok(holder) };
+    // Its group may be down, and the topic of a retry gets another.
+    cx.attempt(FINISH_EDIT, |cx| change(cx, &name, &CatalogCommand::Delete { name: name.clone() }))?;
+    Err(error.into())
+}
+
+/// Stores an intent, unless another broker has stored one with its number.
+pub(super) fn append(cx: &mut Context<'_>, holder: &Arc<KnownTopic>, intent: &EditIntent) -> Step<()> {
+    let event = EventData {
+        name: event_name(intent.number),
+        ordering_key: String::new(),
+        due: Due::In(KEPT_MS),
+        expires: None,
+        payload: encoded(intent),
+        meta: Vec::new(),
+        allow_duplicate: false,
+        fields: None,
+    };
+    let partition = cx.placement().nth(holder, 0);
+    match publish_all(cx, &partition, vec![event])?.as_slice() {
+        [Receipt { published: Published::Accepted { .. } | Published::Duplicate { .. }, .. }] => Ok(()),
+        receipts => Err(Refused::unexpected(&receipts).into()),
+    }
+}
+
+pub(super) fn read_last(cx: &mut Context<'_>, holder: &Arc<KnownTopic>) -> Step<Option<EditIntent>> {
+    let partition = cx.placement().nth(holder, 0);
+    let (_, last) = cx.repeat((0, None), |cx, (number, last)| {
+        let query = |topic| EventsQuery::Event { topic, event: event_name(*number) };
+        let view = prompt_views(cx, std::slice::from_ref(&partition), query)?[0].clone()?;
+        let EventsView::Event(Some(EventView { open: Some((_, stored)), .. })) = view else {
+            return Ok(Next::Done);
+        };
+        *last = Some(stored);
+        *number += 1;
+        Ok(Next::Again)
+    })?;
+    let Some(stored) = last else { return Ok(None) };
+    let payload = cx.event(partition.group, stored)?.payload;
+    cx.attempt(FINISH_EDIT, |_| {
+        let unreadable = |error| Refused::invalid(format!("topic {} holds no intent: {error}", holder.name));
+        Ok(codec::decode(payload.as_slice()).map_err(unreadable)?)
+    })
+}
+
+/// Deletes the topic of an edit's intents. Its name is never used again, so no cache has to forget it first.
+pub(crate) fn discard_intents(cx: &mut Context<'_>, holder: &KnownTopic) -> Step<()> {
+    let deleted =
+        match change(cx, &holder.name, &CatalogCommand::Delete { name: holder.name.clone() }).catch()? {
+            Err(Refused::NotFound(_)) => return Ok(()),
+            result => result?,
+        };
+    close_partitions(cx, &deleted)?;
+    free_name(cx, &deleted)
+}
+
+/// Lists the topics that hold the intents of one schedule.
+pub(super) fn list(cx: &mut Context<'_>, topic: &str, schedule: &str) -> Step<Arc<Vec<Arc<KnownTopic>>>> {
+    let prefix = prefix_of(topic, schedule);
+    // The first group activates schema 3 when all nodes are upgraded, so no call needs to ask the catalog afterwards.
+    match cx.once(|shared| shared.knows_tagged_group())? {
+        true => cx.once(|shared| Arc::new(shared.catalog.with_prefix(&prefix).cloned().collect())),
+        false => list_with_prefix(cx, &prefix),
+    }
+}
+
+fn prefix_of(topic: &str, schedule: &str) -> String {
+    let hash = id_of(&Hash::of_pieces(&[topic.as_bytes(), b"\0", schedule.as_bytes()]));
+    format!("{INTENT_TOPIC_PREFIX}{hash:032x}.")
+}
+
+fn event_name(number: u32) -> EventName {
+    EventName { partition_key: String::new(), message_id: format!("intent-{number}") }
+}
+
+/// An intent stays scheduled, so that no consumer receives it.
+const KEPT_MS: u64 = 365 * 24 * 3_600_000;
