@@ -179,7 +179,7 @@ pub enum ScheduleNotice {
     Abandoned(Skipped),
     /// An edit under an older schema may have dropped these occurrences, and the topic has forgotten whether they fired.
     InDoubt(Skipped),
-    /// The occurrences that such an edit may have dropped could not be published.
+    /// The occurrences that such an edit may have dropped cannot be published yet.
     NotMadeUp(Refused),
     /// A restore could not tell or use the time of the next occurrence.
     RestoredFromNow,

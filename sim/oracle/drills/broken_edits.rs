@@ -1,8 +1,10 @@
 //! Edits under schemas 1 and 2 whose calls break off, on three nodes (`CronOnce`).
 
+use std::ops::Range;
+
 use chronon_broker::api::internal::{
-    CatchUp, CreateTopic, Delivered, INTENT_TOPIC_PREFIX, ListTopics, PauseSchedule, ScheduleOptions,
-    SetSchedule,
+    AlterTopic, CatchUp, CreateTopic, Delivered, INTENT_TOPIC_PREFIX, ListTopics, PauseSchedule,
+    ScheduleOptions, SetSchedule,
 };
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::TopicConfig;
@@ -10,7 +12,7 @@ use chronon_core::kernel::Schema;
 use chronon_core::types::Nanos;
 
 use super::jitter::{NAME, TOPIC, instant_of, names_schedule};
-use super::older_schema::{every, is_edit, is_edit_or_plan};
+use super::older_schema::{every, is_edit, is_edit_or_plan, is_plan};
 use super::site::{Site, creation, event, has_text};
 use crate::time::{MILLISECOND, SECOND};
 
@@ -24,14 +26,74 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     }
     site.call(&CreateTopic { config, ..creation(TOPIC, 1) })?;
     site.consume(TOPIC);
+    let mut pause_ms = 0..0;
+    if schema == Schema::FIRST && !forgets_ids {
+        pause_ms = commit_behind_a_retry(&mut site)?;
+    }
     site.call(&every(PERIOD_MS, ScheduleOptions::default()))?;
     site.run_until("a first occurrence", |site| !site.deliveries.is_empty())?;
+    let fills_topic = !forgets_ids && site.cluster.draw.below(4) == 0;
+    // The other policies leave out what a full topic delays beyond their grace period.
+    let policies: &[CatchUp] = if fills_topic { &[CatchUp::All] } else { &CatchUp::ALL };
     for index in 0..EDITS {
-        let declaration = drawn(&mut site, schema, index);
+        let declaration = drawn(&mut site, schema, policies, index);
         break_edit(&mut site, declaration);
     }
-    check_each_once(&mut site)?;
+    if fills_topic {
+        edit_beside_a_full_topic(&mut site)?;
+    }
+    check_each_once(&mut site, pause_ms)?;
     check_intents_end(&mut site)
+}
+
+/// Lets the command of a creation or of a new rule commit after its retry. Returns a period in which the schedule was
+/// paused in between, which may be empty. Each instant after that must occur.
+fn commit_behind_a_retry(site: &mut Site) -> Result<Range<i64>, String> {
+    if site.cluster.draw.below(2) == 0 {
+        site.call(&every(24 * 3_600_000, ScheduleOptions::default()))?;
+    }
+    let declaration = every(PERIOD_MS, ScheduleOptions::default());
+    site.delay_commands(is_edit, LATE_NS);
+    site.break_off(declaration.clone(), is_edit);
+    site.run_until("the command of an edit", Site::has_broken_off)?;
+    let late_ns = site.cluster.true_time_ns() + LATE_NS;
+    site.delay_commands(is_edit, 0);
+    site.call(&declaration)?;
+    let mut pause_ms = 0..0;
+    if site.cluster.draw.below(2) == 0 {
+        set_paused(site, true)?;
+        let start_ms = wall_ms(site);
+        site.run_for(5 * PERIOD_MS * MILLISECOND);
+        pause_ms = start_ms..wall_ms(site);
+        set_paused(site, false)?;
+    }
+    site.delay_commands(is_plan, DELAY_NS);
+    site.run_for(late_ns.saturating_sub(site.cluster.true_time_ns()) + DELAY_NS);
+    site.delay_commands(is_plan, 0);
+    Ok(pause_ms)
+}
+
+/// The topic refuses what the edit has dropped for longer than the edit may take.
+fn edit_beside_a_full_topic(site: &mut Site) -> Result<(), String> {
+    let limit = |ids_max| AlterTopic {
+        topic: TOPIC.to_owned(),
+        strict: Some(true),
+        dedup_ids_max: Some(ids_max),
+        ..AlterTopic::default()
+    };
+    let options = ScheduleOptions::default();
+    site.delay_commands(is_edit, LATE_NS);
+    site.break_off(SetSchedule { event: event("last version", 0), ..every(PERIOD_MS, options) }, is_edit);
+    site.run_until("the command of an edit", Site::has_broken_off)?;
+    site.delay_commands(is_edit, 0);
+    site.call(&limit(1))?;
+    site.run_for(INTENT_SECONDS_MAX * SECOND);
+    site.call(&limit(TopicConfig::default().dedup_ids_max))?;
+    // A pause would skip the rest of the backlog.
+    let now_ms = wall_ms(site);
+    site.run_until("a schedule to catch up once its topic has room", |site| {
+        site.deliveries.iter().any(|(_, event)| instant_of(event) >= Some(now_ms))
+    })
 }
 
 /// Plans are slow, so the commit of an edit often finds an instant that has none.
@@ -57,17 +119,21 @@ fn break_edit(site: &mut Site, declaration: SetSchedule) {
 }
 
 /// A restart repeats deliveries and a repair comes late, so offsets count and the order does not.
-fn check_each_once(site: &mut Site) -> Result<(), String> {
-    let end_ms = (site.cluster.clocks(site.gateways[0]).wall.as_nanos() / MILLISECOND) as i64;
+fn check_each_once(site: &mut Site, pause_ms: Range<i64>) -> Result<(), String> {
+    let end_ms = wall_ms(site);
     site.run_for(2 * SECOND);
-    site.call(&PauseSchedule { topic: TOPIC.to_owned(), name: NAME.to_owned(), pauses: true })?;
+    set_paused(site, true)?;
     site.run_until("each instant to occur after edits that broke off", |site| {
-        let instants =
-            SortedSet::from_iter(site.deliveries.iter().filter_map(|(_, event)| instant_of(event)));
+        let instants = site.deliveries.iter().filter_map(|(_, event)| instant_of(event));
+        let instants = SortedSet::from_iter(instants.filter(|at| *at >= pause_ms.end));
         let is_complete =
             |first: &i64| (*first..end_ms).step_by(PERIOD_MS as usize).all(|at| instants.contains(&at));
         instants.first().is_some_and(is_complete)
     })?;
+    let mut instants = site.deliveries.iter().filter_map(|(_, event)| instant_of(event));
+    if let Some(at) = instants.find(|at| pause_ms.contains(at)) {
+        return Err(format!("no occurrence in the pause {pause_ms:?}, but got one at {at}"));
+    }
     let mut offsets = SortedMap::new();
     for (_, Delivered { event, delivery, .. }) in &site.deliveries {
         let id = &event.name.message_id;
@@ -93,13 +159,21 @@ fn check_intents_end(site: &mut Site) -> Result<(), String> {
 }
 
 /// Draws another payload, and under schema 2 other options.
-fn drawn(site: &mut Site, schema: Schema, index: usize) -> SetSchedule {
+fn drawn(site: &mut Site, schema: Schema, policies: &[CatchUp], index: usize) -> SetSchedule {
     let mut options = ScheduleOptions::default();
     if schema != Schema::FIRST {
-        options.catch_up = *site.cluster.draw.pick(&CatchUp::ALL);
+        options.catch_up = *site.cluster.draw.pick(policies);
         options.jitter_ms = *site.cluster.draw.pick(&[0, 0, PERIOD_MS / 2]);
     }
     SetSchedule { event: event(&format!("version {index}"), 0), ..every(PERIOD_MS, options) }
+}
+
+fn set_paused(site: &mut Site, pauses: bool) -> Result<(), String> {
+    site.call(&PauseSchedule { topic: TOPIC.to_owned(), name: NAME.to_owned(), pauses }).map(drop)
+}
+
+fn wall_ms(site: &Site) -> i64 {
+    (site.cluster.clocks(site.gateways[0]).wall.as_nanos() / MILLISECOND) as i64
 }
 
 fn run_for_up_to(site: &mut Site, span_ns: u64) {
@@ -111,6 +185,8 @@ fn run_for_up_to(site: &mut Site, span_ns: u64) {
 const PERIOD_MS: u64 = 100;
 /// It is longer than half a plan, and shorter than one attempt of a command.
 const DELAY_NS: u64 = 1400 * MILLISECOND;
+/// A client has made several other calls by then.
+const LATE_NS: u64 = 6 * SECOND;
 const EDITS: usize = 5;
 /// An intent whose edit never commits stays for a minute.
 const INTENT_SECONDS_MAX: u64 = 80;

@@ -188,7 +188,11 @@ pub(super) fn is_edit(body: &[u8]) -> bool {
 }
 
 pub(super) fn is_edit_or_plan(body: &[u8]) -> bool {
-    is_edit(body) || matches!(Command::decode(body), Ok(Command::Base(EventsCommand::Occur { .. })))
+    is_edit(body) || is_plan(body)
+}
+
+pub(super) fn is_plan(body: &[u8]) -> bool {
+    matches!(Command::decode(body), Ok(Command::Base(EventsCommand::Occur { .. })))
 }
 
 /// Fails if an instant since `start_ns` has not occurred once. The jitter may still hold back the last one.

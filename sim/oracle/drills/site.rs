@@ -52,6 +52,7 @@ pub(super) struct Site {
     doomed: Option<(NodeId, Selector)>,
     /// The commands that are slow to reach their node, and their delay.
     slow_commands: Option<(Selector, u64)>,
+    /// In the order of their arrival.
     delayed: VecDeque<Delayed>,
     mode: Mode,
     last_number: u64,
@@ -231,6 +232,10 @@ impl Site {
         let node = *self.cluster.draw.pick(&gateways);
         self.doomed = Some((node, is_fatal));
         self.begin_call(node, request.into());
+    }
+
+    pub(super) fn has_broken_off(&self) -> bool {
+        self.doomed.is_none()
     }
 
     /// Delays each later command that is selected. Queries overtake it.
@@ -422,12 +427,9 @@ impl Site {
                 match self.slow_commands.filter(|(selects, _)| is_selected(&effect, *selects)) {
                     Some((_, delay_ns)) => {
                         let arrival_ns = self.cluster.true_time_ns() + delay_ns;
-                        self.delayed.push_back(Delayed {
-                            arrival_ns,
-                            sender: node,
-                            is_awaited: true,
-                            effect,
-                        });
+                        let place = self.delayed.partition_point(|other| other.arrival_ns <= arrival_ns);
+                        self.delayed
+                            .insert(place, Delayed { arrival_ns, sender: node, is_awaited: true, effect });
                     }
                     None => self.carry_out(node, effect),
                 }

@@ -302,7 +302,7 @@ fn note_schedule(metrics: &GatewayMetrics, topic: &str, schedule: &str, notice: 
             );
         }
         ScheduleNotice::NotMadeUp(error) => {
-            tracing::warn!(%error, ?topic, ?schedule, "cannot publish the occurrences that an edit during an upgrade may have dropped");
+            tracing::warn!(%error, ?topic, ?schedule, "cannot publish the occurrences that an edit during an upgrade may have dropped; retrying");
         }
         ScheduleNotice::RestoredFromNow => {
             tracing::warn!(

@@ -23,7 +23,7 @@ use chronon_core::types::GroupId;
 
 use crate::api::internal::INTENT_TOPIC_PREFIX;
 use crate::task::{Context, Next, Step};
-use crate::topics;
+use crate::topics::{self, EditStage, Repair};
 use crate::units::nanos;
 use review::Review;
 use sweep::{Progress, Sweep};
@@ -75,22 +75,39 @@ pub(super) fn finish_changes(cx: &mut Context<'_>) -> Step<()> {
     Ok(())
 }
 
-/// The time at which this broker first saw each topic that holds an intent, by the topic's id.
-type Sightings = Arc<SortedMap<u32, Duration>>;
+/// The topics that hold intents, by their ids.
+type Sightings = Arc<SortedMap<u32, Sighting>>;
+
+#[derive(Clone, Copy)]
+struct Sighting {
+    first_at: Duration,
+    /// The earliest time of the next attempt.
+    due_at: Duration,
+}
 
 /// Every broker does this, because the primaries may run an earlier version.
 fn finish_edits(cx: &mut Context<'_>, sightings: &mut Sightings) -> Step<()> {
     let now = cx.now()?;
     let holders: Arc<[_]> =
         cx.once(|shared| shared.catalog.with_prefix(INTENT_TOPIC_PREFIX).cloned().collect())?;
-    // Most calls finish their own edits before a second sighting.
-    cx.each(&holders, |cx, holder| match sightings.get(&holder.topic.number) {
-        Some(seen_at) => {
-            cx.attempt(topics::FINISH_EDIT, |cx| topics::finish_edit(cx, holder, now - *seen_at))
+    let updated = cx.each(&holders, |cx, holder| {
+        let id = holder.topic.number;
+        // Most calls finish their own edits before a second sighting.
+        let Some(mut sighting) = sightings.get(&id).copied() else {
+            return Ok((id, Sighting { first_at: now, due_at: now }));
+        };
+        if sighting.due_at <= now {
+            let age = now - sighting.first_at;
+            let repair =
+                cx.attempt(topics::FINISH_EDIT, |cx| topics::finish_edit(cx, holder, EditStage::at(age)))?;
+            if repair == Some(Repair::Refused) {
+                sighting.due_at = now + age.min(REPAIR_BACKOFF_MAX);
+            }
         }
-        None => Ok(None),
+        Ok((id, sighting))
     })?;
-    let ids = holders.iter().map(|holder| holder.topic.number);
-    *sightings = Arc::new(ids.map(|id| (id, sightings.get(&id).copied().unwrap_or(now))).collect());
+    *sightings = Arc::new(updated.iter().copied().collect());
     Ok(())
 }
+
+const REPAIR_BACKOFF_MAX: Duration = Duration::from_secs(10);

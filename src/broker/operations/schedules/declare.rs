@@ -11,11 +11,11 @@ use super::older_schema::{Preparation, Succession};
 use super::outstanding::{Moment, Outstanding};
 use super::stored::{await_planner, describe, settled};
 use crate::access::Viewer;
-use crate::api::internal::{Partition, Refused, Schedule, ScheduleOptions, SetSchedule};
+use crate::api::internal::{Partition, Refused, Retry, Schedule, ScheduleOptions, SetSchedule};
 use crate::format::Packer;
 use crate::recurrence::{self, Series, Terms};
 use crate::task::{Catch, Context, Next, Step};
-use crate::topics::{self, Definition, Revised, ScheduleRecord};
+use crate::topics::{self, Definition, EditIntent, EditStage, Revised, ScheduleRecord, Version};
 
 /// The result of one attempt.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -74,6 +74,7 @@ pub(super) fn declare(
         Ok(Next::again_if(*outcome == Declared::Overtaken))
     })?;
     let record = settled(cx, topic, name)?;
+    topics::follow_change(cx, &record.partition, name)?;
     Ok((describe(cx, &record)?, outcome))
 }
 
@@ -293,40 +294,102 @@ impl Edit<'_> {
         fields: &FieldTable,
         terms: Terms,
     ) -> Step<Declared> {
+        let is_fenced = topics::decide_schema(cx, self.partition.group)?;
         // A leader of version 0.1.0 would ignore the options.
-        if terms != Terms::default() && !topics::decide_schema(cx, self.partition.group)? {
+        if terms != Terms::default() && !is_fenced {
             return topics::refuse_feature(
                 cx,
                 "a schedule with a start, end, count, jitter or catch-up policy",
             );
         }
-        let Some(before) = &self.before else { return self.execute_from_now(cx, declaration, fields) };
+        if self.before.is_none() && is_fenced {
+            return self.execute_from_now(cx, declaration, fields);
+        }
         let zone = cx.zone(recurrence::zone_name(&self.rule))?;
-        let next = Series { rule: &self.rule, zone: &zone, terms, ..before.series() };
         let moment = Moment { asked_at: cx.now()?, now_ms: topics::log_time_ms(cx, self.partition)? };
+        let mut outstanding = None;
+        if let Some(before) = &self.before {
+            let next = Series { rule: &self.rule, zone: &zone, terms, ..before.series() };
+            let Some(found) = self.read_outstanding(cx, before, next, moment)? else {
+                return Ok(Declared::Overtaken);
+            };
+            found.check(cx)?;
+            outstanding = Some(found);
+        }
+        let at_risk = outstanding.as_ref().map(|found| found.at_risk(cx)).transpose()?.flatten();
+        // The command of schema 1 may commit behind a later version, and drop that one's occurrences.
+        let first = cx.once(|_| recurrence::instants(&self.rule, &zone, moment.now_ms, 1).ok()?.pop())?;
+        let endangers_later = !is_fenced && first.is_some_and(|at| at <= moment.horizon_ms());
+        if at_risk.is_none() && !endangers_later {
+            return self.execute_from_now(cx, declaration, fields);
+        }
+        let intent = EditIntent {
+            topic: self.partition.topic.name.clone(),
+            topic_id: self.partition.topic.topic.number,
+            schedule: self.request.name.clone(),
+            number: 0,
+            started_ms: moment.now_ms,
+            is_fenced,
+            version: self.before.as_ref().map(|before| Version::of(&before.view)),
+            at_risk,
+            owed: Vec::new(),
+        };
+        let holder = topics::store_intent(cx, &intent)?;
+        let is_ready = self.is_ready(cx, &intent, outstanding.as_ref(), moment).catch()?;
+        let declared = match is_ready {
+            Ok(true) => self.execute_from_now(cx, declaration, fields).catch()?,
+            Ok(false) => Ok(Declared::Overtaken),
+            Err(ref error) => Err(error.clone()),
+        };
+        cx.attempt(topics::FINISH_EDIT, |cx| match &declared {
+            Ok(Declared::Overtaken) => topics::discard_intents(cx, &holder),
+            Err(_) if is_ready.is_err() => topics::discard_intents(cx, &holder),
+            // The command may yet commit, so a controller deals with the intent.
+            Err(error) if error.retry() != Retry::Never => Ok(()),
+            Ok(_) | Err(_) => topics::finish_edit(cx, &holder, EditStage::Ended).map(drop),
+        })?;
+        Ok(declared?)
+    }
+
+    /// Returns `None` if the edit must read the schedule again.
+    fn read_outstanding<'a>(
+        &'a self,
+        cx: &mut Context<'_>,
+        before: &Arc<Definition>,
+        next: Series<'a>,
+        moment: Moment,
+    ) -> Step<Option<Outstanding<'a>>> {
         self.require_planned(cx, before, moment.now_ms)?;
         let view = topics::find_schedule(cx, self.partition, &self.request.name)?;
-        let Some(view) = view.filter(|view| view.revision == before.view.revision) else {
-            return Ok(Declared::Overtaken);
-        };
+        let Some(view) = view.filter(|view| view.revision == before.view.revision) else { return Ok(None) };
         let stored = Definition::read(cx, self.partition.group, &view)?;
         let outstanding = Outstanding::read(cx, self.partition, stored, next, moment)?;
         if outstanding.has_overdue() {
             cx.sleep(cx.config().timeouts.reconcile / 10)?;
-            return Ok(Declared::Overtaken);
+            return Ok(None);
         }
-        let intent = outstanding.intent(cx)?;
-        outstanding.check(cx)?;
-        let Some(intent) = intent else { return self.execute_from_now(cx, declaration, fields) };
-        let holder = intent.store(cx)?;
-        // That may have taken long. After any failure from here on, a controller deals with the intent.
-        outstanding.check(cx)?;
-        let declared = self.execute_from_now(cx, declaration, fields)?;
-        cx.attempt(topics::FINISH_EDIT, |cx| match declared {
-            Declared::Overtaken => topics::discard_intent(cx, &holder),
-            Declared::Stored | Declared::StoredFromNow => intent.finish(cx, &holder),
-        })?;
-        Ok(declared)
+        Ok(Some(outstanding))
+    }
+
+    /// Repeats the checks of an edit, because storing its intent may have taken long. Returns false if the edit must
+    /// read the schedule again.
+    fn is_ready(
+        &self,
+        cx: &mut Context<'_>,
+        intent: &EditIntent,
+        outstanding: Option<&Outstanding<'_>>,
+        moment: Moment,
+    ) -> Step<bool> {
+        // A change that has come before the intent has stored no successor.
+        let view = topics::find_schedule(cx, self.partition, &self.request.name)?;
+        if view.as_ref().map(Version::of) != intent.version {
+            return Ok(false);
+        }
+        match outstanding {
+            Some(outstanding) => outstanding.check(cx)?,
+            None => _ = moment.commit_limit_ms(cx, &self.request.name)?,
+        }
+        Ok(true)
     }
 
     fn execute_from_now(

@@ -140,11 +140,21 @@ pub(crate) fn pause(
         if *pauses { stop(cx, record, execute) } else { execute(cx) }
     })?;
     let record = existing(cx, topic, name)?;
+    if *pauses {
+        cx.attempt(topics::FINISH_EDIT, |cx| topics::follow_change(cx, &record.partition, name))?;
+    } else {
+        // No caller may count on occurrences that a late edit could still drop unnoticed.
+        topics::follow_change(cx, &record.partition, name)?;
+    }
     describe(cx, &record)
 }
 
 pub(crate) fn delete(cx: &mut Context<'_>, DeleteSchedule { topic, name }: &DeleteSchedule) -> Step<()> {
-    change(cx, topic, name, |cx, record| stop(cx, record, |cx| topics::forget_schedule(cx, record)))?;
+    change(cx, topic, name, |cx, record| {
+        let is_deleted = stop(cx, record, |cx| topics::forget_schedule(cx, record))?;
+        cx.attempt(topics::FINISH_EDIT, |cx| topics::follow_change(cx, &record.partition, name))?;
+        Ok(is_deleted)
+    })?;
     // This removes the pointer of a schedule that ran away from its home. So does any later call for the name.
     cx.attempt("free the name of a deleted schedule", |cx| topics::settle_schedule(cx, topic, name))?;
     Ok(())

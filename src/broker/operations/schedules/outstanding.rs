@@ -1,4 +1,4 @@
-//! Finds the occurrences that an edit under schema 1 or 2 may drop, for its [`EditIntent`].
+//! Finds the occurrences that an edit under schema 1 or 2 may drop, for its [`topics::EditIntent`].
 
 use std::iter;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use super::older_schema::{due_in, require_id};
 use crate::api::internal::{Partition, Refused};
 use crate::recurrence::{Series, instant_of, label};
 use crate::task::{Context, Step};
-use crate::topics::{self, AtRisk, Definition, EditIntent};
+use crate::topics::{self, AtRisk, Definition};
 use crate::units::{millis, span_ms};
 
 /// The occurrences of a stored schedule that had not fired at one moment.
@@ -39,6 +39,24 @@ struct Waiting {
     accepted_ms: i64,
 }
 
+impl Moment {
+    /// Returns the latest time at which the edit is expected to commit.
+    pub(super) fn horizon_ms(self) -> i64 {
+        self.now_ms + topics::COMMIT_MS_MAX
+    }
+
+    /// Returns the time by which a command that is sent now commits or times out. Fails if that is past the horizon.
+    pub(super) fn commit_limit_ms(self, cx: &mut Context<'_>, schedule: &str) -> Step<i64> {
+        let deadline = cx.now()? + cx.config().timeouts.request;
+        let limit_ms = self.now_ms + span_ms(deadline - self.asked_at);
+        if limit_ms > self.horizon_ms() {
+            let why = format!("the change of schedule {schedule} has taken too long; try again");
+            return Err(Refused::Unavailable(why).into());
+        }
+        Ok(limit_ms)
+    }
+}
+
 impl<'a> Outstanding<'a> {
     /// The caller must have read `stored` after the moment, so that no later plan has an older id.
     pub(super) fn read(
@@ -64,16 +82,8 @@ impl<'a> Outstanding<'a> {
 
     /// Fails if a command that is sent now could lose an occurrence, or let one fire twice.
     pub(super) fn check(&self, cx: &mut Context<'_>) -> Step<()> {
-        let Moment { now_ms, asked_at } = self.moment;
-        let deadline = cx.now()? + cx.config().timeouts.request;
-        let committed_by_ms = now_ms + span_ms(deadline - asked_at);
-        if committed_by_ms > self.horizon_ms() {
-            let name = &self.stored.view.name;
-            return Err(Refused::Unavailable(format!(
-                "the change of schedule {name} has taken too long; try again"
-            ))
-            .into());
-        }
+        let now_ms = self.moment.now_ms;
+        let committed_by_ms = self.moment.commit_limit_ms(cx, &self.stored.view.name)?;
         // No plan can take it over, and a pause would not stop an event outside the plan.
         let is_postponed = |waiting: &&Waiting| {
             waiting.at <= now_ms && waiting.due_ms > self.stored.series().due_ms(waiting.at)
@@ -100,23 +110,8 @@ impl<'a> Outstanding<'a> {
         Ok(())
     }
 
-    /// Returns `None` if no occurrence is at risk.
-    pub(super) fn intent(&self, cx: &mut Context<'_>) -> Step<Option<EditIntent>> {
-        let view = &self.stored.view;
-        let Some(at_risk) = self.at_risk(cx)? else { return Ok(None) };
-        Ok(Some(EditIntent {
-            topic: self.partition.topic.name.clone(),
-            topic_id: self.partition.topic.topic.number,
-            schedule: view.name.clone(),
-            revision: view.revision,
-            made: view.made.op,
-            is_fenced: topics::decide_schema(cx, self.partition.group)?,
-            at_risk,
-        }))
-    }
-
     /// An instant that the new version lacks is not owed, because the edit may take effect from the start of its call.
-    fn at_risk(&self, cx: &mut Context<'_>) -> Step<Option<AtRisk>> {
+    pub(super) fn at_risk(&self, cx: &mut Context<'_>) -> Step<Option<AtRisk>> {
         cx.once(|_| {
             let owed = Vec::from_iter(
                 self.waiting.iter().filter(|waiting| due_in(&self.next, waiting.at).is_some()),
@@ -132,7 +127,7 @@ impl<'a> Outstanding<'a> {
     }
 
     fn read_scheduled(&self, cx: &mut Context<'_>, name: &EventName) -> Step<Option<Waiting>> {
-        let Some(at) = instant_of(name).filter(|at| *at <= self.horizon_ms()) else { return Ok(None) };
+        let Some(at) = instant_of(name).filter(|at| *at <= self.moment.horizon_ms()) else { return Ok(None) };
         Ok(match topics::event_view(cx, self.partition, name)? {
             Some(EventView {
                 state: EventState::Scheduled, open: Some((due_ms, _)), accepted_at, ..
@@ -147,11 +142,6 @@ impl<'a> Outstanding<'a> {
         let first = self.stored.first_unplanned().unwrap_or_default().map(|(at, _)| at);
         let instants = iter::successors(first, move |at| series.instants(*at, 1).ok()?.pop());
         let waiting = move |at| Waiting { at, due_ms: series.due_ms(at), accepted_ms: self.moment.now_ms };
-        instants.take_while(|at| *at <= self.horizon_ms()).map(waiting)
-    }
-
-    /// Returns the latest time at which the edit is expected to commit.
-    fn horizon_ms(&self) -> i64 {
-        self.moment.now_ms + topics::COMMIT_MS_MAX
+        instants.take_while(|at| *at <= self.moment.horizon_ms()).map(waiting)
     }
 }

@@ -18,7 +18,7 @@ use crate::report::{Report, ScheduleNotice, Skipped};
 use crate::task::{Context, Step};
 use crate::units::{span_ms, u64_of};
 
-/// Consecutive instants of a rule, none of which had fired before the edit.
+/// Consecutive instants of a rule, each of which must have an occurrence.
 #[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub(crate) struct AtRisk {
@@ -56,6 +56,30 @@ pub(crate) fn publish_unplanned(
 }
 
 impl AtRisk {
+    /// Returns the instants of a schedule from its current plan up to `last_ms`, if it has any.
+    pub(super) fn of_unfired(
+        cx: &mut Context<'_>,
+        record: &ScheduleRecord,
+        accepted_ms: i64,
+        last_ms: i64,
+    ) -> Step<Option<Self>> {
+        let ScheduleRecord { partition, view, .. } = record;
+        if view.is_paused {
+            return Ok(None);
+        }
+        let schedule = Definition::read(cx, partition.group, view)?;
+        // A rule that cannot be evaluated is not planned.
+        let unplanned = cx.once(|_| schedule.first_unplanned().unwrap_or_default())?.map(|(at, _)| at);
+        let first_ms = view.planned.iter().filter_map(recurrence::instant_of).chain(unplanned).min();
+        Ok(first_ms.filter(|first_ms| *first_ms <= last_ms).map(|first_ms| Self {
+            rule: view.rule.clone(),
+            first_ms,
+            last_ms,
+            accepted_ms,
+            id_life_ms: id_life_ms(&partition.topic.topic.config),
+        }))
+    }
+
     pub(super) fn publish_dropped(&self, cx: &mut Context<'_>, record: &ScheduleRecord) -> Step<()> {
         let partition = &record.partition;
         let current = Definition::read(cx, partition.group, &record.view)?;

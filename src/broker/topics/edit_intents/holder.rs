@@ -16,20 +16,30 @@ use crate::api::internal::{INTENT_TOPIC_PREFIX, KnownTopic, Receipt, Refused};
 use crate::scheduler::id_of;
 use crate::task::{Catch, Context, Next, Step, encoded};
 
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Appended {
+    Stored,
+    /// Another broker has stored an intent with this number, or has deleted the topic.
+    Overtaken,
+}
+
 /// Stores the first intent of an edit, and returns the topic that holds it.
 pub(crate) fn store_intent(cx: &mut Context<'_>, intent: &EditIntent) -> Step<Arc<KnownTopic>> {
     assert_eq!(intent.number, 0, "a successor joins the topic of the first intent");
     let id = cx.once(|shared| shared.scheduler.random_id())?;
     let name = format!("{}{id:032x}", prefix_of(&intent.topic, &intent.schedule));
     let holder = create(cx, &name, 1, TopicConfig::default())?;
-    let Err(error) = append(cx, &holder, intent).catch()? else { return Ok(holder) };
+    let error = match append(cx, &holder, intent).catch()? {
+        Ok(Appended::Stored) => return Ok(holder),
+        Ok(Appended::Overtaken) => Refused::Unavailable(format!("topic {name} has been deleted; try again")),
+        Err(error) => error,
+    };
     // Its group may be down, and the topic of a retry gets another.
     cx.attempt(FINISH_EDIT, |cx| change(cx, &name, &CatalogCommand::Delete { name: name.clone() }))?;
     Err(error.into())
 }
 
-/// Stores an intent, unless another broker has stored one with its number.
-pub(super) fn append(cx: &mut Context<'_>, holder: &Arc<KnownTopic>, intent: &EditIntent) -> Step<()> {
+pub(super) fn append(cx: &mut Context<'_>, holder: &Arc<KnownTopic>, intent: &EditIntent) -> Step<Appended> {
     let event = EventData {
         name: event_name(intent.number),
         ordering_key: String::new(),
@@ -41,9 +51,13 @@ pub(super) fn append(cx: &mut Context<'_>, holder: &Arc<KnownTopic>, intent: &Ed
         fields: None,
     };
     let partition = cx.placement().nth(holder, 0);
-    match publish_all(cx, &partition, vec![event])?.as_slice() {
-        [Receipt { published: Published::Accepted { .. } | Published::Duplicate { .. }, .. }] => Ok(()),
-        receipts => Err(Refused::unexpected(&receipts).into()),
+    match publish_all(cx, &partition, vec![event]).catch()?.as_deref() {
+        Ok([Receipt { published: Published::Accepted { .. }, .. }]) => Ok(Appended::Stored),
+        Ok([Receipt { published: Published::Duplicate { .. }, .. }]) | Err(Refused::NotFound(_)) => {
+            Ok(Appended::Overtaken)
+        }
+        Ok(receipts) => Err(Refused::unexpected(&receipts).into()),
+        Err(error) => Err(error.clone().into()),
     }
 }
 
