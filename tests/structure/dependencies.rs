@@ -71,7 +71,8 @@ const CORE_MAY_LINK: [&str; 24] = [
 ];
 
 /// The further packages that the core's build may run.
-const CORE_MAY_BUILD_WITH: [&str; 5] = ["cc", "find-msvc-tools", "shlex", "rustc_version", "semver"];
+const CORE_MAY_BUILD_WITH: [&str; 6] =
+    ["cc", "find-msvc-tools", "shlex", "rustc_version", "rustversion", "semver"];
 
 /// Packages with their own runtime, sockets, threads or clock. The simulator may use none of them.
 const RUNTIMES: [&str; 3] = ["tokio", "axum", "mio"];
