@@ -1,4 +1,5 @@
-//! Chooses the nodes to ask about a group. Without placement, every node holds every group.
+//! Chooses the nodes to ask about a group. Without placement, every node holds every group, except while
+//! it joins or leaves.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,9 +52,24 @@ impl Router {
         }
     }
 
+    /// Follows the local roles of a cluster without placement.
+    pub(crate) fn set_left_groups(&mut self, status: &LocalStatus) {
+        let left =
+            status.report.groups.iter().filter(|group| group.is(Role::Outside) && !status.is_outside());
+        self.left_groups = left.map(|group| GroupId::new(group.group)).collect();
+    }
+
+    pub(crate) fn has_left(&self, group: GroupId) -> bool {
+        self.holders.is_none() && self.left_groups.contains(&group)
+    }
+
     /// Returns the node to read a group from: the local one if its replica is current, and else the
     /// last known primary.
     pub(crate) fn reader(&mut self, group: GroupId) -> NodeId {
+        if self.has_left(group) {
+            self.try_next_node(group, self.config.node);
+            return self.likely_primary(group);
+        }
         let is_local = self.holders.as_ref().is_none_or(|holders| holders.local.contains(&group));
         if is_local { self.config.node } else { self.likely_primary(group) }
     }

@@ -44,6 +44,9 @@ pub(crate) struct Router {
     nodes: Vec<NodeId>,
     /// `Some` once the cluster is known to use placement.
     holders: Option<Holders>,
+    /// Without placement, the groups that this node is outside of while it serves others, as in an unfinished
+    /// replacement. Their local replicas do not advance.
+    left_groups: SortedSet<GroupId>,
     pending: SortedMap<RequestId, Pending>,
     deadlines: SortedSet<(Duration, RequestId)>,
     pools: SortedMap<GroupId, SessionPool>,
@@ -89,6 +92,7 @@ impl Router {
         Self {
             nodes: vec![config.node],
             holders: None,
+            left_groups: SortedSet::new(),
             stalls: Stalls::new(config.timeouts),
             objects: Objects::default(),
             config,

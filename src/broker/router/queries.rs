@@ -105,6 +105,11 @@ impl Router {
             Freshness::Awaited { patience } => duration(patience),
             Freshness::Linearizable | Freshness::Stale => Duration::ZERO,
         };
+        let freshness = match freshness {
+            // The other node may have left the group too.
+            Freshness::Stale if job.node.is_none() && self.has_left(group) => Freshness::Linearizable,
+            _ => freshness,
+        };
         // The driver matches the answer by the request's id, so the number is unused.
         let query = Query { number: 0, group, about: About::State, body: job.body.clone(), freshness };
         if let Some(node) = job.node {
@@ -148,7 +153,7 @@ impl Router {
                     let began = job.until.saturating_sub(self.config.timeouts.request);
                     self.stalls.note_lost_attempt(scheduler.now, job.group, began);
                 }
-                if self.holders.is_some() && job.node.is_none() {
+                if (self.holders.is_some() || self.has_left(job.group)) && job.node.is_none() {
                     self.try_next_node(job.group, node);
                 }
                 return self.pause(scheduler, Job::Query(job));

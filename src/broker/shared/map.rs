@@ -59,7 +59,8 @@ impl Shared {
     /// Returns an op that the catalog has applied. It changes soon after any topic does.
     pub(crate) fn catalog_op(&self) -> Option<u64> {
         let local = self.status.group(self.placement.catalog).map(|report| report.applied);
-        local.max(self.is_placed().then(|| self.placed.catalog_op.get()))
+        let asks_others = self.is_placed() || self.router.has_left(self.placement.catalog);
+        local.max(asks_others.then(|| self.placed.catalog_op.get()))
     }
 
     /// Records an answer of the catalog. A map that is older than the node's assignment is ignored.
@@ -78,7 +79,7 @@ impl Shared {
         self.router
             .set_member_counts(groups.map(|report| (GroupId::new(report.group), report.members.len())));
         if !self.is_placed() {
-            return;
+            return self.router.set_left_groups(&self.status);
         }
         let (map, is_running) = (Arc::clone(&self.placed.map), self.is_running());
         self.router.set_placement(&map, &self.status);
