@@ -6,7 +6,7 @@ readonly RELEASES=(729db8d 4845303)
 readonly RELEASE_NODE=target/release/chronon
 # Seeds 5 and 13 have a single node. All but 5 encode their messages.
 readonly TRACE_SEEDS=(3 5 13 24 27)
-readonly SEMVER_CHECKS_VERSION=0.51.0
+readonly SEMVER_CHECKS_VERSION=0.52.0
 
 simulator() {
   target/release/chronon-sim "$@"
