@@ -13,7 +13,9 @@
 use std::collections::VecDeque;
 use std::fmt::Debug;
 
-use chronon_broker::api::internal::{BackupRecord, CallId, Item, KafkaRecord, Refused, Request, Response};
+use chronon_broker::api::internal::{
+    BackupRecord, CallId, INTENT_TOPIC_PREFIX, Item, KafkaRecord, Refused, Request, Response,
+};
 use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinView};
 use chronon_core::catalog::{CatalogQuery, PARTITIONS_MAX, TopicEntry};
 use chronon_core::codec;
@@ -342,6 +344,8 @@ impl Instant {
                 _ => break,
             }
         }
+        // The topics of unfinished edits hold no user's data.
+        topics.retain(|entry| !entry.name.starts_with(INTENT_TOPIC_PREFIX));
         topics.retain(|entry| !entry.topic.is_going && (names.is_empty() || names.contains(&entry.name)));
         topics
     }
