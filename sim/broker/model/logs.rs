@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use chronon_broker::api::internal::INTENT_TOPIC_PREFIX;
 use chronon_broker::records::{DELAY_HEADER, DUE_HEADER, Record, Records};
 use chronon_core::builtin::{Builtin, BuiltinState};
 use chronon_core::catalog::access::{AccessQuery, AccessState, TokenId};
@@ -40,7 +41,7 @@ pub(crate) struct Logs {
 /// The settings of the cluster after one entry of the catalog.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Catalog {
-    /// It includes the topics that are being deleted.
+    /// It includes the topics that are being deleted, but not the hidden topics of edits, which no listing may show.
     pub topics: SortedMap<String, TopicEntry>,
     pub access: Arc<AccessState>,
     /// True if the entry had several commands. No read can see the states between them.
@@ -242,7 +243,8 @@ impl Logs {
 
     fn note_catalog(&mut self, now: WorldTime, executed: &[Executed]) {
         let state = self.replicas[&self.catalog_group].executor.state();
-        let topics = read_topics(state);
+        let mut topics = read_topics(state);
+        topics.retain(|name, _| !name.starts_with(INTENT_TOPIC_PREFIX));
         let access = read_access(state, &self.catalog().access);
         let is_same = topics == self.catalog().topics && Arc::ptr_eq(&access, &self.catalog().access);
         // Two changes of a topic may undo each other.
