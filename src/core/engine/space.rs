@@ -177,11 +177,19 @@ impl Space {
     pub(in crate::engine) fn shrink(&mut self, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
         if self.resizing.is_none()
             && !self.cuts_wait
-            && let Some(removal) = self.unused.pop()
+            && let Some(removal) = self.take_next_removal()
         {
             let id = ids();
             out.push(removal.into_op(id));
             self.resizing = Some((id, Sizing::Nothing(removal)));
+        }
+    }
+
+    /// Chunks go first. On a slow disk, a busy journal's segments would keep them waiting without end.
+    fn take_next_removal(&mut self) -> Option<Removal> {
+        match self.unused.iter().rposition(|removal| matches!(removal, Removal::Chunks { .. })) {
+            Some(index) => Some(self.unused.remove(index)),
+            None => self.unused.pop(),
         }
     }
 
