@@ -22,9 +22,9 @@ pub struct Archives {
     /// Each chunk as it was first written.
     chunks: SortedMap<(GroupId, u64), Seen>,
     logs: SortedMap<GroupId, Log>,
-    /// Pending lookups, each with the op that the node had applied when it began.
+    /// Pending lookups, each with the node's progress when it began.
     looks: SortedMap<(NodeId, Route), Look>,
-    applied: SortedMap<(NodeId, GroupId), u64>,
+    progress: SortedMap<(NodeId, GroupId), Progress>,
     written: u64,
     found: u64,
 }
@@ -53,7 +53,14 @@ struct Log {
 struct Look {
     group: GroupId,
     sought: LogLookup,
+    progress: Progress,
+}
+
+/// The last ops that a replica has applied and archived. Either may be ahead.
+#[derive(Clone, Copy, Debug, Default)]
+struct Progress {
     applied: u64,
+    archived: u64,
 }
 
 impl Archives {
@@ -144,13 +151,14 @@ impl Archives {
     }
 
     fn found(&mut self, node: NodeId, route: Route, found: &LookupResult) -> Result<(), (GroupId, String)> {
-        let Some(Look { group, sought, applied }) = self.looks.remove(&(node, route)) else { return Ok(()) };
+        let Some(Look { group, sought, progress }) = self.looks.remove(&(node, route)) else { return Ok(()) };
+        let Progress { applied, archived } = progress;
         let at = sought.at;
         let log = self.logs.entry(group).or_default();
         self.found += 1;
         let judged = match found {
             LookupResult::Entries(entries) => log.check_lookup(group, sought, entries),
-            LookupResult::Later => match log.op_at(at, log.last_reset(applied)) {
+            LookupResult::Later => match log.op_at(at, log.last_reset(applied.max(archived))) {
                 Some(op) if op <= applied => Err(format!(
                     "expected a log lookup of {at} to find op {op}, because op {applied} was applied, \
                      but the node reports it as not yet written"
@@ -252,10 +260,10 @@ impl Log {
         Ok(())
     }
 
-    /// Returns the last op up to `applied` that has set the time back, or 0. A time that the log has
+    /// Returns the last op up to `end` that has set the time back, or 0. A time that the log has
     /// reached only before that op is still to come.
-    fn last_reset(&self, applied: u64) -> u64 {
-        self.resets.iter().copied().filter(|op| *op <= applied).max().unwrap_or(0)
+    fn last_reset(&self, end: u64) -> u64 {
+        self.resets.iter().copied().filter(|op| *op <= end).max().unwrap_or(0)
     }
 
     /// Returns the op that `at` refers to, if known. A time refers to no op below `from`.
@@ -280,18 +288,20 @@ impl Oracle for Archives {
             }
             Observed::Start { node, .. } => {
                 self.looks.retain(|(other, _), _| other != node);
-                self.applied.retain(|(other, _), _| other != node);
+                self.progress.retain(|(other, _), _| other != node);
             }
             Observed::Applied { group, entry } if entry.header().resets_time() => {
                 self.logs.entry(*group).or_default().resets.push(entry.op().get());
             }
             Observed::Input { node, input: Input::LookUp { route, group, sought }, .. } => {
-                let applied = self.applied.get(&(*node, *group)).copied().unwrap_or_default();
-                self.looks.insert((*node, *route), Look { group: *group, sought: *sought, applied });
+                let progress = self.progress.get(&(*node, *group)).copied().unwrap_or_default();
+                self.looks.insert((*node, *route), Look { group: *group, sought: *sought, progress });
             }
             Observed::Step { node, effects, changed, .. } => {
                 for status in *changed {
-                    self.applied.insert((*node, status.group), status.applied.get());
+                    let progress =
+                        Progress { applied: status.applied.get(), archived: status.archived.get() };
+                    self.progress.insert((*node, status.group), progress);
                     let log = self.logs.entry(status.group).or_default();
                     if let CommitIndex::At(commit) = status.commit {
                         log.commit = log.commit.max(Op::get(commit));
@@ -322,7 +332,7 @@ impl Oracle for Archives {
     }
 
     fn observe_holding(&mut self, node: NodeId, group: GroupId, _is_held: bool) {
-        self.applied.remove(&(node, group));
+        self.progress.remove(&(node, group));
     }
 
     fn invariants(&self) -> &'static [&'static str] {
