@@ -85,10 +85,13 @@ fn edit_beside_a_full_topic(site: &mut Site) -> Result<(), String> {
     site.delay_commands(is_edit, LATE_NS);
     site.break_off(SetSchedule { event: event("last version", 0), ..every(PERIOD_MS, options) }, is_edit);
     site.run_until("the command of an edit", Site::has_broken_off)?;
-    site.delay_commands(is_edit, 0);
+    // Before schema 3, a plan that meets a full topic commits without its occurrences. So none may be under way.
+    site.delay_commands(is_plan, 2 * INTENT_SECONDS_MAX * SECOND);
+    site.run_for(2 * DELAY_NS);
     site.call(&limit(1))?;
     site.run_for(INTENT_SECONDS_MAX * SECOND);
     site.call(&limit(TopicConfig::default().dedup_ids_max))?;
+    site.delay_commands(is_plan, 0);
     // A pause would skip the rest of the backlog.
     let now_ms = wall_ms(site);
     site.run_until("a schedule to catch up once its topic has room", |site| {
