@@ -120,7 +120,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let copied_at = self.copied.1.as_nanos().min(changed_at + self.config.heal_ns);
         let quiet_since = changed_at.max(copied_at)
             + self.scrubbing_ns
-            + self.brokers.as_ref().map_or(0, |brokers| brokers.delay_ns + brokers.copying_ns);
+            + self.brokers.as_ref().map_or(0, |brokers| brokers.delay_ns + brokers.progress_ns);
         if self.now.as_nanos() > quiet_since + self.config.heal_ns {
             if let Some(stalls) = self.justified_stalls() {
                 self.finish_stalled(&stalls);

@@ -164,6 +164,11 @@ impl History {
         self.logs.latest_live_ms() - wall_ms
     }
 
+    /// Returns the number of delivered occurrences whose instants precede the end of the fault phase.
+    pub(crate) fn occurred_before_healing(&self) -> usize {
+        self.schedules.occurred_before_healing()
+    }
+
     /// Checks every obligation. The run may end once there is no violation among the findings.
     pub(crate) fn owed(&self, now: WorldTime, placement: &Placement) -> Findings {
         let mut findings = Findings::default();

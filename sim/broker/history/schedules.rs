@@ -54,6 +54,11 @@ impl Schedules {
         self.healed_ms = Some(wall_ms);
     }
 
+    pub(super) fn occurred_before_healing(&self) -> usize {
+        let Some(healed_ms) = self.healed_ms else { return 0 };
+        self.by_name.values().map(|schedule| schedule.occurred.range(..=healed_ms).count()).sum()
+    }
+
     /// Checks every instant up to the end of the fault phase, and every backfilled one.
     pub(super) fn owed(&self, findings: &mut Findings) {
         for (name, schedule) in &self.by_name {

@@ -67,10 +67,12 @@ pub(super) struct Brokers {
     is_stopped: bool,
     /// The time by which a clock fault and the calm phase have extended the healing phase.
     pub(super) delay_ns: u64,
-    /// The time by which moves that copy archives have extended it.
-    pub(super) copying_ns: u64,
+    /// The time by which moves that copy archives, and schedules that catch up, have extended it.
+    pub(super) progress_ns: u64,
     /// The total number of ops that the targets of moves had archived at the last check.
     copied: u64,
+    /// The number of occurrences from the fault phase that had been delivered then.
+    caught_up: usize,
 }
 
 /// An event on the agenda that concerns the brokers.
@@ -118,8 +120,9 @@ impl Brokers {
             draws: 0,
             is_stopped: false,
             delay_ns: 0,
-            copying_ns: 0,
+            progress_ns: 0,
             copied: 0,
+            caught_up: 0,
         }
     }
 
@@ -282,24 +285,24 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if !healing_ns.is_multiple_of(SECOND) {
             return false;
         }
-        if let Some(Brokers { calm: Some(calm), delay_ns, copying_ns, .. }) = &mut self.brokers {
+        if let Some(Brokers { calm: Some(calm), delay_ns, progress_ns, .. }) = &mut self.brokers {
             if !calm.is_over() {
                 *delay_ns += SECOND;
                 return false;
             }
             // A trial's last topics may have made placement found a group, which only brokers can start.
-            let is_late = healing_ns >= *delay_ns + *copying_ns + self.config.heal_ns / 4 * 3;
+            let is_late = healing_ns >= *delay_ns + *progress_ns + self.config.heal_ns / 4 * 3;
             if !is_late && !self.owed_by_placement().violations.is_empty() {
                 return false;
             }
             self.stop_brokers();
             return true;
         }
-        self.note_copying();
+        self.note_progress();
         let can_activate = !self.has_old_build() && !self.has_lost_member();
         let (placement, mut owed) = (self.placement(), self.owed_by_placement());
         let Some(brokers) = &mut self.brokers else { return true };
-        let is_late = healing_ns >= brokers.delay_ns + brokers.copying_ns + self.config.heal_ns / 4 * 3;
+        let is_late = healing_ns >= brokers.delay_ns + brokers.progress_ns + self.config.heal_ns / 4 * 3;
         // Only schema 3 lets an operator set the time back.
         let cannot_wait =
             brokers.delay_ns == DELAY_NS_MAX && !can_activate && !brokers.users.history.has_newest_schema();

@@ -120,17 +120,21 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
     }
 
-    /// Extends the healing phase by the last second if a move has copied archive chunks in it, which
-    /// takes long on a slow disk. The phase at most doubles, so a move that never ends still fails.
-    pub(super) fn note_copying(&mut self) {
+    /// Extends the healing phase by the last second if a move has copied archive chunks in it, which takes long on a
+    /// slow disk, or if a schedule has caught up with a jump of the clock. The phase at most doubles, so work that
+    /// never ends still fails.
+    pub(super) fn note_progress(&mut self) {
         let processes = self.machines.iter().filter_map(|machine| machine.process.as_ref());
         let replicas = processes.flat_map(|process| &process.status.groups);
         let targets =
             replicas.filter(|status| status.role == Role::Learner && self.is_moved_by_brokers(status.group));
         let archived: u64 = targets.map(|status| status.archived.get()).sum();
         let Some(brokers) = &mut self.brokers else { return };
-        if std::mem::replace(&mut brokers.copied, archived) < archived {
-            brokers.copying_ns = self.config.heal_ns.min(brokers.copying_ns + SECOND);
+        let occurred = brokers.users.history.occurred_before_healing();
+        let has_copied = std::mem::replace(&mut brokers.copied, archived) < archived;
+        let has_caught_up = std::mem::replace(&mut brokers.caught_up, occurred) < occurred;
+        if has_copied || has_caught_up {
+            brokers.progress_ns = self.config.heal_ns.min(brokers.progress_ns + SECOND);
         }
     }
 
