@@ -3,15 +3,16 @@
 use std::ops::Range;
 
 use chronon_broker::api::internal::{
-    AlterTopic, CatchUp, CreateTopic, Delivered, INTENT_TOPIC_PREFIX, ListTopics, PauseSchedule,
+    BackupRecord, CatchUp, CreateTopic, Delivered, INTENT_TOPIC_PREFIX, ListTopics, PauseSchedule,
     ScheduleOptions, SetSchedule,
 };
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::TopicConfig;
+use chronon_core::events::{NameHash, TopicConfig};
 use chronon_core::kernel::Schema;
 use chronon_core::types::Nanos;
 
-use super::jitter::{NAME, TOPIC, instant_of, names_schedule};
+use super::full_topic::{id_limit, make_room};
+use super::jitter::{NAME, TOPIC, instant_of, names_schedule, occurrence_name};
 use super::older_schema::{every, is_edit, is_edit_or_plan, is_plan};
 use super::site::{Site, creation, event, has_text};
 use crate::time::{MILLISECOND, SECOND};
@@ -32,6 +33,9 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     }
     site.call(&every(PERIOD_MS, ScheduleOptions::default()))?;
     site.run_until("a first occurrence", |site| !site.deliveries.is_empty())?;
+    if !forgets_ids {
+        back_up_before_a_repair(&mut site)?;
+    }
     let fills_topic = !forgets_ids && site.cluster.draw.below(4) == 0;
     // The other policies leave out what a full topic delays beyond their grace period.
     let policies: &[CatchUp] = if fills_topic { &[CatchUp::All] } else { &CatchUp::ALL };
@@ -62,9 +66,9 @@ fn commit_behind_a_retry(site: &mut Site) -> Result<Range<i64>, String> {
     let mut pause_ms = 0..0;
     if site.cluster.draw.below(2) == 0 {
         set_paused(site, true)?;
-        let start_ms = wall_ms(site);
+        let start_ms = site.wall_ms();
         site.run_for(5 * PERIOD_MS * MILLISECOND);
-        pause_ms = start_ms..wall_ms(site);
+        pause_ms = start_ms..site.wall_ms();
         set_paused(site, false)?;
     }
     site.delay_commands(is_plan, DELAY_NS);
@@ -75,28 +79,45 @@ fn commit_behind_a_retry(site: &mut Site) -> Result<Range<i64>, String> {
 
 /// The topic refuses what the edit has dropped for longer than the edit may take.
 fn edit_beside_a_full_topic(site: &mut Site) -> Result<(), String> {
-    let limit = |ids_max| AlterTopic {
-        topic: TOPIC.to_owned(),
-        strict: Some(true),
-        dedup_ids_max: Some(ids_max),
-        ..AlterTopic::default()
-    };
     let options = ScheduleOptions::default();
     site.delay_commands(is_edit, LATE_NS);
     site.break_off(SetSchedule { event: event("last version", 0), ..every(PERIOD_MS, options) }, is_edit);
     site.run_until("the command of an edit", Site::has_broken_off)?;
-    // Before schema 3, a plan that meets a full topic commits without its occurrences. So none may be under way.
-    site.delay_commands(is_plan, 2 * INTENT_SECONDS_MAX * SECOND);
-    site.run_for(2 * DELAY_NS);
-    site.call(&limit(1))?;
+    site.delay_commands(is_edit, 0);
+    site.call(&id_limit(1))?;
     site.run_for(INTENT_SECONDS_MAX * SECOND);
-    site.call(&limit(TopicConfig::default().dedup_ids_max))?;
-    site.delay_commands(is_plan, 0);
     // A pause would skip the rest of the backlog.
-    let now_ms = wall_ms(site);
-    site.run_until("a schedule to catch up once its topic has room", |site| {
-        site.deliveries.iter().any(|(_, event)| instant_of(event) >= Some(now_ms))
-    })
+    make_room(site)
+}
+
+/// A restore starts a schedule at its position in the backup, so the backup must have each earlier instant.
+fn back_up_before_a_repair(site: &mut Site) -> Result<(), String> {
+    let start_ms = site.wall_ms();
+    let declaration = every(PERIOD_MS, ScheduleOptions::default());
+    site.delay_commands(names_schedule, DELAY_NS);
+    site.break_off(SetSchedule { event: event("saved version", 0), ..declaration }, is_edit);
+    site.run_until("the command of an edit", Site::has_broken_off)?;
+    site.run_for(DELAY_NS + 100 * MILLISECOND);
+    let records = site.back_up()?;
+    site.delay_commands(names_schedule, 0);
+
+    let mut names = SortedSet::new();
+    let mut position_ms = None;
+    for record in &records {
+        match record {
+            BackupRecord::Event(saved) => _ = names.insert(NameHash::of(&saved.event.name)),
+            BackupRecord::Ids { ids, .. } => names.extend(ids.iter().map(|(past, _)| past.name)),
+            BackupRecord::SchedulePosition { after_ms, .. } => position_ms = Some(*after_ms),
+            _ => {}
+        }
+    }
+    let position_ms = position_ms.ok_or("the position of a schedule in a backup")?;
+    let first_ms = start_ms - start_ms % PERIOD_MS as i64;
+    let mut instants = (first_ms..=position_ms).step_by(PERIOD_MS as usize);
+    match instants.find(|at| !names.contains(&NameHash::of(&occurrence_name(*at)))) {
+        Some(at) => Err(format!("the occurrence at {at} in a backup up to {position_ms}")),
+        None => Ok(()),
+    }
 }
 
 /// Plans are slow, so the commit of an edit often finds an instant that has none.
@@ -123,7 +144,7 @@ fn break_edit(site: &mut Site, declaration: SetSchedule) {
 
 /// A restart repeats deliveries and a repair comes late, so offsets count and the order does not.
 fn check_each_once(site: &mut Site, pause_ms: Range<i64>) -> Result<(), String> {
-    let end_ms = wall_ms(site);
+    let end_ms = site.wall_ms();
     site.run_for(2 * SECOND);
     set_paused(site, true)?;
     site.run_until("each instant to occur after edits that broke off", |site| {
@@ -173,10 +194,6 @@ fn drawn(site: &mut Site, schema: Schema, policies: &[CatchUp], index: usize) ->
 
 fn set_paused(site: &mut Site, pauses: bool) -> Result<(), String> {
     site.call(&PauseSchedule { topic: TOPIC.to_owned(), name: NAME.to_owned(), pauses }).map(drop)
-}
-
-fn wall_ms(site: &Site) -> i64 {
-    (site.cluster.clocks(site.gateways[0]).wall.as_nanos() / MILLISECOND) as i64
 }
 
 fn run_for_up_to(site: &mut Site, span_ns: u64) {

@@ -3,7 +3,7 @@
 use chronon_broker::api::internal::{
     CatchUp, CreateTopic, Delivered, PauseSchedule, ScheduleOptions, SetSchedule,
 };
-use chronon_core::events::TopicConfig;
+use chronon_core::events::{EventName, TopicConfig};
 use chronon_core::types::Nanos;
 
 use super::site::{Site, creation, event, has_text};
@@ -85,6 +85,11 @@ pub(super) fn pause_and_resume(site: &mut Site) -> Result<(), String> {
 
 pub(super) fn names_schedule(body: &[u8]) -> bool {
     has_text(body, NAME)
+}
+
+pub(super) fn occurrence_name(at_ms: i64) -> EventName {
+    let label = jiff::Timestamp::from_millisecond(at_ms).expect("a run is in this era");
+    EventName { partition_key: String::new(), message_id: format!("{NAME}@{label}") }
 }
 
 /// Returns the instant of an occurrence.

@@ -8,6 +8,7 @@ mod broken_edits;
 mod clocks;
 mod cluster;
 mod dev_clock;
+mod full_topic;
 mod jitter;
 mod kafka_habits;
 mod kafka_records;
@@ -63,6 +64,7 @@ fn short(seed: u64) -> Option<Outcome> {
         4 | 14 => Some(("CronOnce", older_schema::run(seed))),
         9 => Some(("CronOnce", broken_edits::run(seed))),
         11 => Some(("AdvanceWaits", dev_clock::run(seed))),
+        16 => Some(("CronOnce", full_topic::run(seed))),
         _ => None,
     }
 }

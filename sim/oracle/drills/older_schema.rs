@@ -4,13 +4,13 @@ use chronon_broker::api::internal::{
     CatchUp, CreateTopic, RescheduleEvents, Retry, ScheduleOptions, SetSchedule,
 };
 use chronon_core::events::internal::Command;
-use chronon_core::events::{Due, EventName, EventsCommand, ExtendedCommand, TopicConfig};
+use chronon_core::events::{Due, EventsCommand, ExtendedCommand, TopicConfig};
 use chronon_core::kernel::Schema;
 use chronon_core::model::Feature;
 use chronon_core::types::Nanos;
 
 use super::jitter::{
-    NAME, TOPIC, await_instant, check_once, instant_of, names_schedule, pause_and_resume, schedule,
+    TOPIC, await_instant, check_once, instant_of, names_schedule, occurrence_name, pause_and_resume, schedule,
 };
 use super::site::{Site, creation, event};
 use crate::time::{MILLISECOND, SECOND};
@@ -123,8 +123,7 @@ fn break_off_beside_a_held_occurrence(site: &mut Site) -> Result<(), String> {
     let options = ScheduleOptions { jitter_ms: SHORT_PERIOD_MS - 1, ..ScheduleOptions::default() };
     site.call(&every(SHORT_PERIOD_MS, options))?;
     await_instant(site, SHORT_PERIOD_MS);
-    let wall_ms = site.cluster.clocks(site.gateways[0]).wall.as_nanos() / MILLISECOND;
-    let held_ms = (wall_ms - wall_ms % SHORT_PERIOD_MS) as i64;
+    let held_ms = site.wall_ms() - site.wall_ms() % SHORT_PERIOD_MS as i64;
     site.break_off(every(SHORT_PERIOD_MS + 1, ScheduleOptions::default()), is_edit);
     await_instant(site, SHORT_PERIOD_MS);
     if !instants(site).contains(&held_ms) {
@@ -153,8 +152,7 @@ fn commit_behind_an_instant(site: &mut Site) -> Result<(), String> {
     }
 
     let next_ms = instants(site).last().ok_or("an occurrence under schema 2")? + LONG_PERIOD_MS as i64;
-    let label = jiff::Timestamp::from_millisecond(next_ms).expect("a run is in this era");
-    let postponed = EventName { partition_key: String::new(), message_id: format!("{NAME}@{label}") };
+    let postponed = occurrence_name(next_ms);
     site.call(&RescheduleEvents { topic: TOPIC.to_owned(), event: postponed, due: Due::At(next_ms + 5000) })?;
     await_instant(site, LONG_PERIOD_MS);
     let declaration = every(LONG_PERIOD_MS, ScheduleOptions::default());

@@ -14,7 +14,7 @@ use chronon_broker::io::{Effect, Input, LocalStatus, NodeReply, NodeRequest, Pos
 use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinView};
 use chronon_core::catalog::CatalogQuery;
 use chronon_core::codec;
-use chronon_core::collections::sorted::SortedMap;
+use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Disposition, Due, EventName, Published, Settlement, Start, TopicConfig};
 use chronon_core::kernel::{ChrApplication, Schema};
@@ -241,6 +241,22 @@ impl Site {
     /// Delays each later command that is selected. Queries overtake it.
     pub(super) fn delay_commands(&mut self, is_slow: Selector, delay_ns: u64) {
         self.slow_commands = Some((is_slow, delay_ns));
+    }
+
+    pub(super) fn has_delayed(&self, selects: Selector) -> bool {
+        self.delayed.iter().any(|delayed| is_selected(&delayed.effect, selects))
+    }
+
+    /// Lets the selected commands that are under way arrive at the next tick.
+    pub(super) fn hasten_delayed(&mut self, selects: Selector) {
+        let selected = self.delayed.iter_mut().filter(|delayed| is_selected(&delayed.effect, selects));
+        selected.for_each(|delayed| delayed.arrival_ns = 0);
+        self.delayed.make_contiguous().order_by_key(|delayed| delayed.arrival_ns);
+    }
+
+    /// Returns the time of the first gateway's clock.
+    pub(super) fn wall_ms(&self) -> i64 {
+        (self.cluster.clocks(self.gateways[0]).wall.as_nanos() / MILLISECOND) as i64
     }
 
     /// Returns the topics in the catalog's first replica, with those that are hidden or being deleted.

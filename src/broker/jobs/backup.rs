@@ -49,10 +49,18 @@ struct Reading<'a> {
     states: &'a States,
     partition: &'a Partition,
     forwards: &'a [Forward],
-    /// The planned occurrences of recurring schedules, each with its schedule's name.
-    planned: Arc<SortedMap<EventName, String>>,
+    planned: Arc<Planned>,
     /// True if a restore must keep the Kafka offsets.
     is_numbered: bool,
+}
+
+/// The planned occurrences of a partition's schedules. A restore continues each schedule from them.
+#[derive(Default)]
+struct Planned {
+    /// The name of each occurrence's schedule.
+    schedules: SortedMap<EventName, String>,
+    /// A later event with such a name belongs to the plan after an edit, which may have left a gap before it.
+    end_offset: u64,
 }
 
 /// An endpoint that forwards to another topic of the same cut.
@@ -77,6 +85,8 @@ struct Tally {
 type Ready = (u64, i64, Vec<(Ending, EventStatus)>);
 
 pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> Step<()> {
+    // A cut just after the activation of schema 3 would miss what an earlier edit has dropped.
+    topics::try_finishing_edits(cx)?;
     let (states, all) = cut::choose(cx, call, request)?;
     let states = &states;
     let committed = kafka_backup::committed_offsets(cx, states, &all)?;
@@ -343,17 +353,20 @@ fn write_schedules(cx: &mut Context<'_>, call: CallId, states: &States, known: &
     Ok(())
 }
 
-/// Returns the occurrences that a partition's schedules have planned.
-fn planned_occurrences(
-    cx: &mut Context<'_>,
-    states: &States,
-    partition: &Partition,
-) -> Step<Arc<SortedMap<EventName, String>>> {
+fn planned_occurrences(cx: &mut Context<'_>, states: &States, partition: &Partition) -> Step<Arc<Planned>> {
     let (_, view) = states.view(cx, partition, EventsQuery::Recurring { topic: partition.state_name() })?;
     let EventsView::Recurring(rows) = &*view else { return Ok(Arc::default()) };
+    if rows.is_empty() {
+        return Ok(Arc::default());
+    }
+    let (_, end_offset) = latest(cx, states, partition)?;
+    // An edit before schema 3 may have dropped an occurrence behind the position that the backup has recorded.
+    if !states.is_partial() {
+        topics::require_finished_edits(cx, &partition.topic.name, rows)?;
+    }
     let planned =
         rows.iter().flat_map(|row| row.planned.iter().map(|event| (event.clone(), row.name.clone())));
-    Ok(Arc::new(planned.collect()))
+    Ok(Arc::new(Planned { schedules: planned.collect(), end_offset: end_offset.unwrap_or_default() }))
 }
 
 /// Writes the message ids that are retained only for deduplication.
@@ -618,7 +631,9 @@ impl Reading<'_> {
                 None => (None, None),
             };
             let (topic, partition_id) = (self.partition.topic.name.clone(), self.partition.id);
-            let planned_by = self.planned.get(&event.name).cloned().unwrap_or_default();
+            let schedule =
+                self.planned.schedules.get(&event.name).filter(|_| offset < self.planned.end_offset);
+            let planned_by = schedule.cloned().unwrap_or_default();
             let bytes = event_bytes(&event) + RECORD_BYTES * (endings.len() + 1);
             let record = BackedUpEvent {
                 topic,

@@ -91,6 +91,10 @@ pub(super) fn choose(cx: &mut Context<'_>, call: CallId, request: &Backup) -> St
 }
 
 impl States {
+    pub(super) fn is_partial(&self) -> bool {
+        matches!(self, Self::Frozen(cut) if !cut.outage.is_empty())
+    }
+
     /// Returns false for a partition that a partial backup leaves out.
     pub(super) fn covers(&self, partition: &Partition) -> bool {
         match self {

@@ -19,7 +19,7 @@ use crate::kernel::runs::{Needs, Tiered, Upcoming};
 use crate::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
 use crate::model::Feature;
 use crate::types::slices::{ExcerptRequest, Slicer};
-use crate::types::{GroupInit, Op, TimeReset, Timestamp};
+use crate::types::{Blob, GroupInit, Op, TimeReset, Timestamp};
 use model::{Query, View};
 pub use released::{BuiltinQuery, BuiltinView};
 
@@ -184,6 +184,16 @@ impl ChrApplication for Builtin {
             | BuiltinState::Post(_)
             | BuiltinState::Register(_)
             | BuiltinState::Unknown => {}
+        }
+    }
+
+    fn needs_screening(&self, state: &BuiltinState, command: &[u8]) -> bool {
+        matches!(state, BuiltinState::Events(state) if Events.needs_screening(state, command))
+    }
+
+    fn screen(&self, state: &BuiltinState, commands: &mut [&mut Blob], now: Timestamp) {
+        if let BuiltinState::Events(state) = state {
+            Events.screen(state, commands, now);
         }
     }
 

@@ -72,7 +72,7 @@ use crate::collections::PersistentMap;
 use crate::kernel::runs::{Needs, Tiered, Upcoming};
 use crate::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
 use crate::model::{Feature, Form};
-use crate::types::{GroupInit, Nanos, Op, Timestamp};
+use crate::types::{Blob, GroupInit, Nanos, Op, Timestamp};
 use agenda::Agenda;
 pub use api::answer::{Deliveries, Delivery, EventsAnswer, Published, Settled};
 pub use api::command::{
@@ -222,6 +222,14 @@ impl ChrApplication for Events {
     fn migrate(&self, state: &mut EventsState, _from: Schema, to: Schema) {
         state.partitions.forget_touches();
         state.activate(to);
+    }
+
+    fn needs_screening(&self, state: &EventsState, command: &[u8]) -> bool {
+        state.is_unprotected_plan(command)
+    }
+
+    fn screen(&self, state: &EventsState, commands: &mut [&mut Blob], now: Timestamp) {
+        state.void_overflowing_plans(commands, now);
     }
 
     /// Allows the commands that let consumers progress or that free space.

@@ -94,15 +94,18 @@ pub(crate) fn discard_intents(cx: &mut Context<'_>, holder: &KnownTopic) -> Step
 
 /// Lists the topics that hold the intents of one schedule.
 pub(super) fn list(cx: &mut Context<'_>, topic: &str, schedule: &str) -> Step<Arc<Vec<Arc<KnownTopic>>>> {
-    let prefix = prefix_of(topic, schedule);
+    list_by_prefix(cx, &prefix_of(topic, schedule))
+}
+
+pub(super) fn list_by_prefix(cx: &mut Context<'_>, prefix: &str) -> Step<Arc<Vec<Arc<KnownTopic>>>> {
     // The first group activates schema 3 when all nodes are upgraded, so no call needs to ask the catalog afterwards.
     match cx.once(|shared| shared.knows_tagged_group())? {
-        true => cx.once(|shared| Arc::new(shared.catalog.with_prefix(&prefix).cloned().collect())),
-        false => list_with_prefix(cx, &prefix),
+        true => cx.once(|shared| Arc::new(shared.catalog.with_prefix(prefix).cloned().collect())),
+        false => list_with_prefix(cx, prefix),
     }
 }
 
-fn prefix_of(topic: &str, schedule: &str) -> String {
+pub(super) fn prefix_of(topic: &str, schedule: &str) -> String {
     let hash = id_of(&Hash::of_pieces(&[topic.as_bytes(), b"\0", schedule.as_bytes()]));
     format!("{INTENT_TOPIC_PREFIX}{hash:032x}.")
 }

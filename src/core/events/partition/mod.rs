@@ -87,6 +87,14 @@ pub(in crate::events) struct Partition {
     pub(in crate::events) cold: cold::Cold,
 }
 
+/// Tells whether a command has counted the ids of all its events beforehand.
+#[derive(Clone, Copy, Eq, PartialEq)]
+enum IdRoom {
+    Unchecked,
+    /// The command forgets at least as many ids as it adds beyond the limit, so a table above its limit does not grow.
+    Checked,
+}
+
 impl Partition {
     pub(in crate::events) fn new(
         number: u32,
@@ -150,6 +158,17 @@ impl Partition {
     /// Accepts an event, or returns the reason for not accepting it.
     pub(in crate::events) fn publish(
         &mut self,
+        event: (&EventInPlace<'_>, EventHashes),
+        stored: Stored,
+        moment: Moment,
+        agenda: &mut Agenda,
+    ) -> PublishOutcome {
+        self.publish_with(IdRoom::Unchecked, event, stored, moment, agenda)
+    }
+
+    fn publish_with(
+        &mut self,
+        id_room: IdRoom,
         (event, EventHashes { name, key }): (&EventInPlace<'_>, EventHashes),
         stored: Stored,
         moment: Moment,
@@ -167,7 +186,8 @@ impl Partition {
         if known.is_none() && self.log.staged_as(name).is_some() {
             return PublishOutcome::Refused(Rejection::IdInTransaction);
         }
-        if known.is_none() && !self.ids.make_room(self.id_limits(), moment.now) {
+        let lacks_room = known.is_none() && !self.ids.make_room(self.id_limits(), moment.now);
+        if lacks_room && id_room == IdRoom::Unchecked {
             return PublishOutcome::Refused(Rejection::TooManyIds(self.config.dedup_ids_max));
         }
         let due_ms = due_ms(event.due, moment);
@@ -622,10 +642,15 @@ pub(in crate::events) fn expires_ms(expires: Option<Expires>, due: Timestamp) ->
 
 /// Resolves a due time to milliseconds since the Unix epoch.
 pub(in crate::events) fn due_ms(due: Due, moment: Moment) -> i64 {
+    due_ms_from(due, moment.now)
+}
+
+/// Like [`due_ms`], for a command that has no op yet.
+pub(in crate::events) fn due_ms_from(due: Due, now: Timestamp) -> i64 {
     match due {
         Due::At(at) => at,
         Due::In(delay) => {
-            let at = (moment.now.as_nanos() / NANOS_PER_MS).saturating_add(delay);
+            let at = (now.as_nanos() / NANOS_PER_MS).saturating_add(delay);
             // Round up, so that the event is never early: the current millisecond has already
             // begun.
             i64::try_from(at.saturating_add(u64::from(delay > 0))).unwrap_or(i64::MAX)

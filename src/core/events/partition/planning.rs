@@ -14,12 +14,12 @@ use crate::events::event::FieldTable;
 use crate::events::group::Moment;
 use crate::events::ids::Fate;
 use crate::events::name::{EventName, NameHash};
-use crate::events::partition::Partition;
+use crate::events::partition::{IdRoom, Partition};
 use crate::events::recurring::{
     Plan, RECURRING_PAYLOAD_BYTES_MAX, Recurring, SCHEDULE_NAME_BYTES_MAX, SCHEDULES_MAX,
 };
 use crate::events::schedule::at_ms;
-use crate::model::PublishOutcome;
+use crate::model::{Feature, PublishOutcome};
 use crate::types::u64_of;
 
 impl Partition {
@@ -161,9 +161,12 @@ impl Partition {
         }
         let mut published = Vec::with_capacity(events.len());
         let (mut planned, mut dues) = (Vec::new(), Vec::new());
+        let id_room =
+            if self.schema.has(Feature::ScheduleContinuity) { IdRoom::Checked } else { IdRoom::Unchecked };
         for (item, event) in (0..).zip(events) {
             let in_place = fields.in_place(event, item);
-            let result = self.publish((&in_place, in_place.hashes()), stored(item), moment, agenda);
+            let result =
+                self.publish_with(id_room, (&in_place, in_place.hashes()), stored(item), moment, agenda);
             if let PublishOutcome::Accepted { due_ms, .. } = result {
                 planned.push(event.name.clone());
                 dues.push(due_ms);

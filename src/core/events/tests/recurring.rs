@@ -4,15 +4,18 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
+use proptest::{prop_assert_eq, proptest};
+
 use super::{Fixture, event};
+use crate::codec;
 use crate::events::api::command::EventsCommand as Command;
-use crate::events::internal::{Declaration, Encoding, ScheduleGuard, Transfer};
+use crate::events::internal::{Declaration, Encoding, PlanCursor, ScheduleGuard, Transfer};
 use crate::events::{
     Due, EventName, EventState, EventsAnswer, EventsError, EventsQuery, EventsView, ExtendedAnswer,
     ExtendedCommand, NameHash, NewEvent, Published, Rule, TopicConfig,
 };
 use crate::model::Form;
-use crate::types::Op;
+use crate::types::{Blob, Nanos, Op, usize_of};
 
 impl Fixture {
     fn recurs(&mut self, every_ms: u64) -> (Op, i64, Vec<u64>) {
@@ -290,6 +293,81 @@ fn schema_3_refuses_a_plan_that_does_not_fit_and_spares_due_occurrences() {
     let delete = Command::Forget { topic: "t".into(), schedule: "s".into() };
     assert_eq!(fixture.state.protect_occurrences(&delete, moment), Ok(()));
     assert_eq!(fixture.ask(delete), Ok(EventsAnswer::Forgotten { withdrawn: alloc::vec![1] }));
+}
+
+/// Returns a plan of occurrences that are due at once, with the next free names.
+fn due_plan(fixture: &Fixture, count: u64) -> Blob {
+    let (revision, after_ms) = fixture.wanting();
+    let events = (0..count).map(|nth| event(&format!("s@{nth}"), "", Due::At(1))).collect();
+    let until_ms = after_ms + 1;
+    let plan =
+        Command::Occur { topic: "t".into(), schedule: "s".into(), revision, after_ms, until_ms, events };
+    Encoding::from(Form::Folded).encode(plan)
+}
+
+/// Returns a partition with a new schedule, and with ids that are old, finished and in use, in this order.
+fn with_ids(config: TopicConfig, [old, finished, scheduled]: [u64; 3]) -> Fixture {
+    let dedup_window = Nanos::from_secs(10);
+    let mut fixture = Fixture::new(TopicConfig { dedup_window, ..TopicConfig::default() });
+    for index in 0..old + finished + scheduled {
+        let id = format!("e{index}");
+        fixture.now_ms = if index < old { 1000 } else { 9000 };
+        fixture.publish(&id, "", Due::In(3_600_000));
+        if index < old + finished {
+            let event = event(&id, "", Due::In(0)).name;
+            fixture.ask(Command::Cancel { topic: "t".into(), event }).expect("a scheduled event");
+        }
+    }
+    fixture.now_ms = 12_000;
+    let config = TopicConfig { dedup_window, kept_max: 0, revision: 1, ..config };
+    fixture.ask(Command::Open { topic: "t".into(), config, id: 1 }).expect("a later revision");
+    fixture.recurs(100);
+    fixture
+}
+
+/// Screens a plan as a primary does, and applies it. Returns the number of accepted occurrences, unless it is stale.
+fn commit(mut fixture: Fixture, mut plan: Blob) -> Option<usize> {
+    let moment = fixture.moment();
+    if fixture.state.is_unprotected_plan(plan.as_slice()) {
+        fixture.state.void_overflowing_plans(&mut [&mut plan], moment.now);
+    }
+    match fixture.state.apply(plan.as_slice(), 0, moment).map(|answer| codec::decode(&answer)) {
+        Ok(Ok(EventsAnswer::Occurred { published, .. })) => {
+            Some(published.iter().filter(|result| matches!(result, Published::Accepted { .. })).count())
+        }
+        Err(EventsError::StalePlan(_)) => None,
+        other => panic!("{other:?}"),
+    }
+}
+
+proptest! {
+    #[test]
+    fn a_plan_commits_whole_if_it_fits_the_room_and_otherwise_not_at_all(
+        counts in [0..40_u64, 0..8_u64, 0..8_u64],
+        dedup_ids_max in 1..50_u64,
+        strict: bool,
+        is_upgraded: bool,
+        count in 1..=16_u64,
+    ) {
+        let mut fixture = with_ids(TopicConfig { dedup_ids_max, strict, ..TopicConfig::default() }, counts);
+        if is_upgraded {
+            fixture.upgrade();
+        }
+        let (_, room) = fixture.state.unplanned(PlanCursor::default(), 1, 12_000).rows[0];
+        let plan = due_plan(&fixture, count);
+        prop_assert_eq!(commit(fixture, plan), (count <= room.ids).then_some(usize_of(count)));
+    }
+}
+
+#[test]
+fn the_plans_of_one_entry_share_the_room() {
+    let mut fixture =
+        with_ids(TopicConfig { dedup_ids_max: 5, strict: true, ..TopicConfig::default() }, [0; 3]);
+    let plans = [3, 3, 2].map(|count| due_plan(&fixture, count));
+    let mut screened = plans.clone();
+    let now = fixture.moment().now;
+    fixture.state.void_overflowing_plans(&mut screened.each_mut(), now);
+    assert_eq!([0, 1, 2].map(|index| screened[index] == plans[index]), [true, false, true]);
 }
 
 #[test]

@@ -6,6 +6,7 @@ pub(super) mod chunk_cursor;
 mod halted;
 mod queue;
 mod runs;
+mod screening;
 pub(super) mod state_reads;
 mod time;
 mod work;
@@ -15,6 +16,7 @@ use alloc::vec::Vec;
 
 use queue::Queue;
 use runs::GroupRuns;
+use screening::Screening;
 
 use crate::collections::sorted::SortedMap;
 use crate::consensus::{Beat, Replica};
@@ -52,6 +54,7 @@ pub(in crate::node) struct Group<A: ChrApplication> {
     executor: Executor<A>,
     /// Requests that are not in an entry yet.
     queue: Queue,
+    screening: Screening,
     /// The number and reply route of each client's queued or prepared request.
     waiting: SortedMap<ClientId, (RequestNumber, Route)>,
     /// The op of the wake-up entry that is prepared but not yet applied.
@@ -119,6 +122,7 @@ impl<A: ChrApplication> Group<A> {
             comparison: Comparison::new(checkpoint(&executor)),
             executor,
             queue: Queue::default(),
+            screening: Screening::default(),
             waiting: SortedMap::new(),
             waking: None,
             led: false,
@@ -336,6 +340,8 @@ impl<A: ChrApplication> Group<A> {
         let in_flight = before.is_some_and(|(number, _)| number == command.number);
         if in_flight {
             marks.hit(Mark::RetryUnderWay);
+        } else if self.executor.needs_screening(&command) {
+            self.screening.queue.push(command);
         } else {
             self.queue.push(command);
         }
@@ -392,7 +398,7 @@ impl<A: ChrApplication> Group<A> {
             marks.hit(Mark::OutboxFull);
             return Some(Answer::Busy);
         }
-        if u64_of(self.queue.len()) >= u64::from(limits.queue_requests_max) {
+        if u64_of(self.queue.len() + self.screening.queue.len()) >= u64::from(limits.queue_requests_max) {
             marks.hit(Mark::QueueFull);
             return Some(Answer::Busy);
         }
@@ -431,6 +437,9 @@ impl<A: ChrApplication> Group<A> {
     }
 
     fn has_work(&self) -> bool {
+        if self.screening.is_waiting() {
+            return self.has_applied_head();
+        }
         self.side_effects.wants_to_report() || self.may_take_batch() || self.runs.has_work()
     }
 
@@ -440,13 +449,14 @@ impl<A: ChrApplication> Group<A> {
 
     /// Returns the consensus time at which this primary must prepare a wake-up entry.
     pub(in crate::node) fn wakeup(&self) -> Option<Timestamp> {
-        let is_idle = self.waking.is_none() && self.halted.is_none() && !self.runs.holds_timers();
+        let is_held = self.runs.holds_timers() || self.screening.holds_timers();
+        let is_idle = self.waking.is_none() && self.halted.is_none() && !is_held;
         let may_wake = is_idle && self.replica.leads() && !self.awaits_handshake();
         if may_wake { self.executor.next_wakeup() } else { None }
     }
 
-    /// Prepares at most one entry. In order of priority: a due wake-up, side effect outcomes, a change of
-    /// a run, or a batch of queued commands.
+    /// Prepares at most one entry. In order of priority: a due wake-up, screened commands, side effect
+    /// outcomes, a change of a run, or a batch of queued commands.
     pub(in crate::node) fn propose(&mut self, ctx: &mut Context<'_>, pace: Pace) {
         if self.halted.is_some() || self.is_paused() {
             return;
@@ -467,14 +477,19 @@ impl<A: ChrApplication> Group<A> {
         if self.wakeup().is_some_and(|at| at <= time) {
             self.waking = Some(self.replica.propose_entry(ctx, time, EntryKind::Wakeup, bytes::Bytes::new()));
             self.note_wakeup(ctx.now.monotonic, time);
+            self.screening.note_wakeup();
             return;
         }
-        if self.side_effects.wants_to_report() {
+        if self.screening.is_waiting() {
+            if !self.has_applied_head() {
+                return;
+            }
+            self.screen(ctx.limits, time);
+        } else if self.side_effects.wants_to_report() {
             let payload = self.side_effects.report(pace);
             self.replica.propose_entry(ctx, time, EntryKind::SideEffects, payload);
             return;
-        }
-        if self.propose_run_change(ctx, time) || !self.may_take_batch() {
+        } else if self.propose_run_change(ctx, time) || !self.may_take_batch() {
             return;
         }
         let Some(batch) = self.queue.take_batch(ctx.limits) else { return };
@@ -487,7 +502,7 @@ impl<A: ChrApplication> Group<A> {
 
     /// Returns the size of the queued commands in bytes.
     pub(in crate::node) fn queued_bytes(&self) -> usize {
-        self.queue.bytes()
+        self.queue.bytes() + self.screening.queue.bytes()
     }
 
     /// Applies committed entries and answers the clients that wait for them. Redirects waiting
@@ -599,7 +614,8 @@ impl<A: ChrApplication> Group<A> {
         if !self.queue.is_empty() {
             marks.hit(Mark::QueueTurnedAway);
         }
-        for command in self.queue.take_all() {
+        let unscreened = core::mem::take(&mut self.screening).queue.take_all();
+        for command in self.queue.take_all().into_iter().chain(unscreened) {
             if let Some((number, route)) = self.waiting.remove(&command.client) {
                 let reply = self.reply(command.client, number, answer.clone());
                 effects.push(NodeEffect::Reply { route, reply });

@@ -1,6 +1,7 @@
 //! The queue of client commands that wait on the primary to be batched into a log entry.
 
 use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 
 use bytes::Bytes;
 
@@ -38,20 +39,43 @@ impl Queue {
     /// batch limits allow, but at least one. Returns `None` if the queue is empty.
     pub(super) fn take_batch(&mut self, limits: &Limits) -> Option<Bytes> {
         // Measure first: the log would retain any spare capacity of the buffer.
-        let (mut commands, mut bytes) = (0, 0);
-        for command in self.commands.iter().take(usize_of(u64::from(limits.batch_commands_max))) {
-            let with_it = bytes + batched_bytes(command);
-            if commands > 0 && u64_of(with_it) > u64::from(limits.batch_bytes_max) {
-                break;
-            }
-            (commands, bytes) = (commands + 1, with_it);
-        }
-        (commands > 0).then(|| {
+        let (count, bytes) = self.measure_batch(limits);
+        (count > 0).then(|| {
             self.bytes -= bytes;
             let mut batch = Batch::with_room(bytes);
-            self.commands.drain(..commands).for_each(|command| batch.push(&command));
+            self.commands.drain(..count).for_each(|command| batch.push(&command));
             batch.finish()
         })
+    }
+
+    /// Removes the commands that [`Self::take_batch`] would take.
+    pub(super) fn take_commands(&mut self, limits: &Limits) -> Vec<Command> {
+        let (count, bytes) = self.measure_batch(limits);
+        self.bytes -= bytes;
+        self.commands.drain(..count).collect()
+    }
+
+    /// Puts commands before all others.
+    pub(super) fn prepend(&mut self, commands: Vec<Command>) {
+        for command in commands.into_iter().rev() {
+            self.bytes += batched_bytes(&command);
+            self.commands.push_front(command);
+        }
+    }
+
+    /// Returns the number of commands in the next batch, and their size.
+    fn measure_batch(&self, limits: &Limits) -> (usize, usize) {
+        let mut count = 0;
+        let mut bytes = 0;
+        for command in self.commands.iter().take(usize_of(u64::from(limits.batch_commands_max))) {
+            let with_it = bytes + batched_bytes(command);
+            if count > 0 && u64_of(with_it) > u64::from(limits.batch_bytes_max) {
+                break;
+            }
+            count += 1;
+            bytes = with_it;
+        }
+        (count, bytes)
     }
 
     pub(super) fn take_all(&mut self) -> VecDeque<Command> {
