@@ -44,7 +44,7 @@ fn start_above_the_limit(site: &mut Site) -> Result<i64, String> {
     site.call(&AlterTopic { strict, ..id_limit(1) })?;
     site.call(&every(PERIOD_MS, ScheduleOptions::default()))?;
     let start_ms = site.wall_ms();
-    site.run_for(SECOND);
+    site.run_until("an occurrence in a topic whose ids are all old", |site| !site.deliveries.is_empty())?;
     make_room(site)?;
     Ok(start_ms)
 }

@@ -30,12 +30,13 @@ use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, Op};
 
 use super::cut::{self, States, Topics};
+use super::edit_backup::between_edits;
 use super::emit::{RECORD_BYTES, emit, item, write};
 use super::{access_backup, kafka_backup, notice_backup, transaction_backup};
 use crate::api::internal::{
-    AlterTopic, BackedUpEvent, Backup, BackupRecord, CallId, CreateGroup, GroupRequest, KafkaRecord,
-    KnownTopic, Partition, PauseGroup, PauseSchedule, PauseTopic, Refused, ScheduleOptions, SetEndpoint,
-    SetSchedule, TokenMark, event_bytes,
+    AlterTopic, BackedUpEvent, Backup, BackupRecord, CallId, Coverage, CreateGroup, GroupRequest,
+    KafkaRecord, KnownTopic, Partition, PauseGroup, PauseSchedule, PauseTopic, Refused, ScheduleOptions,
+    SetEndpoint, SetSchedule, TokenMark, event_bytes,
 };
 use crate::api::internal::{GroupLimits, SetGroupLimits};
 use crate::operations::ids::is_scheduled;
@@ -49,18 +50,11 @@ struct Reading<'a> {
     states: &'a States,
     partition: &'a Partition,
     forwards: &'a [Forward],
-    planned: Arc<Planned>,
+    /// The planned occurrences of recurring schedules, each with its schedule's name.
+    planned: Arc<SortedMap<EventName, String>>,
     /// True if a restore must keep the Kafka offsets.
     is_numbered: bool,
-}
-
-/// The planned occurrences of a partition's schedules. A restore continues each schedule from them.
-#[derive(Default)]
-struct Planned {
-    /// The name of each occurrence's schedule.
-    schedules: SortedMap<EventName, String>,
-    /// A later event with such a name belongs to the plan after an edit, which may have left a gap before it.
-    end_offset: u64,
+    coverage: Coverage,
 }
 
 /// An endpoint that forwards to another topic of the same cut.
@@ -85,8 +79,6 @@ struct Tally {
 type Ready = (u64, i64, Vec<(Ending, EventStatus)>);
 
 pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> Step<()> {
-    // A cut just after the activation of schema 3 would miss what an earlier edit has dropped.
-    topics::try_finishing_edits(cx)?;
     let (states, all) = cut::choose(cx, call, request)?;
     let states = &states;
     let committed = kafka_backup::committed_offsets(cx, states, &all)?;
@@ -115,7 +107,9 @@ pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> S
         cx.each(&partitions, |cx, partition| {
             let planned = cx.scope(|cx| planned_occurrences(cx, states, partition))?;
             let is_numbered = numbered.contains(&known.name);
-            Reading { call, states, partition, forwards: &forwards, planned, is_numbered }.write_events(cx)
+            let coverage = request.coverage;
+            Reading { call, states, partition, forwards: &forwards, planned, is_numbered, coverage }
+                .write_events(cx)
         })?;
         Ok(())
     })?;
@@ -353,20 +347,17 @@ fn write_schedules(cx: &mut Context<'_>, call: CallId, states: &States, known: &
     Ok(())
 }
 
-fn planned_occurrences(cx: &mut Context<'_>, states: &States, partition: &Partition) -> Step<Arc<Planned>> {
+/// Returns the occurrences that a partition's schedules have planned.
+fn planned_occurrences(
+    cx: &mut Context<'_>,
+    states: &States,
+    partition: &Partition,
+) -> Step<Arc<SortedMap<EventName, String>>> {
     let (_, view) = states.view(cx, partition, EventsQuery::Recurring { topic: partition.state_name() })?;
     let EventsView::Recurring(rows) = &*view else { return Ok(Arc::default()) };
-    if rows.is_empty() {
-        return Ok(Arc::default());
-    }
-    let (_, end_offset) = latest(cx, states, partition)?;
-    // An edit before schema 3 may have dropped an occurrence behind the position that the backup has recorded.
-    if !states.is_partial() {
-        topics::require_finished_edits(cx, &partition.topic.name, rows)?;
-    }
     let planned =
         rows.iter().flat_map(|row| row.planned.iter().map(|event| (event.clone(), row.name.clone())));
-    Ok(Arc::new(Planned { schedules: planned.collect(), end_offset: end_offset.unwrap_or_default() }))
+    Ok(Arc::new(planned.collect()))
 }
 
 /// Writes the message ids that are retained only for deduplication.
@@ -410,7 +401,10 @@ impl Reading<'_> {
         if let States::Frozen(_) = self.states {
             return self.write_frozen_scheduled(cx);
         }
-        let (began, Some(end_offset)) = latest(cx, self.states, self.partition)? else { return Ok(()) };
+        let latest = |cx: &mut Context<'_>| latest(cx, self.states, self.partition);
+        let (began, Some(end_offset)) = between_edits(cx, self.partition, self.coverage, latest)? else {
+            return Ok(());
+        };
         let tally = Tally { end_offset, owed: PersistentMap::default(), recorded: PersistentMap::default() };
         let tally = self.write_scheduled(cx, tally)?;
         let tally = self.write_changed(cx, began, tally)?;
@@ -631,9 +625,7 @@ impl Reading<'_> {
                 None => (None, None),
             };
             let (topic, partition_id) = (self.partition.topic.name.clone(), self.partition.id);
-            let schedule =
-                self.planned.schedules.get(&event.name).filter(|_| offset < self.planned.end_offset);
-            let planned_by = schedule.cloned().unwrap_or_default();
+            let planned_by = self.planned.get(&event.name).cloned().unwrap_or_default();
             let bytes = event_bytes(&event) + RECORD_BYTES * (endings.len() + 1);
             let record = BackedUpEvent {
                 topic,

@@ -20,7 +20,9 @@ use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, NodeId, Op, Timestamp};
 
-use crate::api::internal::{Backup, CallId, KnownTopic, LeftOutPartitions, Partition, Refused};
+use crate::api::internal::{
+    Backup, CallId, Coverage, INTENT_TOPIC_PREFIX, KnownTopic, LeftOutPartitions, Partition, Refused,
+};
 use crate::shared::{Placement, Shared};
 use crate::task::{Catch, Context, Next, Step, encoded};
 use crate::topics::{Outage, ScheduleRecord};
@@ -76,7 +78,9 @@ pub(super) fn choose(cx: &mut Context<'_>, call: CallId, request: &Backup) -> St
             return Ok(Next::Again);
         }
         let primaries = located?;
-        match take(cx, call, &primaries, pause, outage).and_then(|cut| with_topics(cx, cut, names)).catch()? {
+        let cut = take(cx, call, &primaries, pause, outage);
+        let cut = cut.and_then(|cut| without_edits(cx, cut, request.coverage));
+        match cut.and_then(|cut| with_topics(cx, cut, names)).catch()? {
             Ok(taken) => *chosen = Some(taken),
             Err(Refused::Unavailable(_)) if *attempts < PAUSES.len() => {
                 cx.once(|shared| shared.router.release_frozen(&mut shared.scheduler, call))?;
@@ -91,10 +95,6 @@ pub(super) fn choose(cx: &mut Context<'_>, call: CallId, request: &Backup) -> St
 }
 
 impl States {
-    pub(super) fn is_partial(&self) -> bool {
-        matches!(self, Self::Frozen(cut) if !cut.outage.is_empty())
-    }
-
     /// Returns false for a partition that a partial backup leaves out.
     pub(super) fn covers(&self, partition: &Partition) -> bool {
         match self {
@@ -363,6 +363,20 @@ fn take(
         |_, answer| if answer == FreezeAnswer::Done { Ok(()) } else { Err(disturbed()) },
     )?;
     Ok(cut)
+}
+
+/// Refuses a cut that may lie between an edit under an older schema and its repair, unless the backup may be partial.
+fn without_edits(cx: &mut Context<'_>, cut: Cut, coverage: Coverage) -> Step<Cut> {
+    if coverage == Coverage::Partial {
+        return Ok(cut);
+    }
+    let next = cut.topics(cx, &CatalogQuery::TopicsAfter(INTENT_TOPIC_PREFIX.to_owned()))?;
+    if !next.iter().any(|known| known.name.starts_with(INTENT_TOPIC_PREFIX) && !known.topic.is_going) {
+        return Ok(cut);
+    }
+    let why = "the edit of a schedule from before schema 3 is unfinished, so a backup could lack an occurrence; try again \
+               in a minute, or pass --partial";
+    Err(Refused::Unavailable(why.to_owned()).into())
 }
 
 /// Reads the topics from the frozen catalog.

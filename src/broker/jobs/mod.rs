@@ -5,6 +5,7 @@ mod backup;
 mod cancel;
 mod clock;
 mod cut;
+mod edit_backup;
 mod emit;
 mod kafka_backup;
 mod membership;

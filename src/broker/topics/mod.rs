@@ -31,9 +31,8 @@ pub(crate) use catalog::{
     named_or_all,
 };
 pub(crate) use edit_intents::{
-    AtRisk, EditIntent, EditStage, FINISH_EDIT, Repair, Version, cached_holders, discard_intents,
-    finish_edit, finish_edits, follow_change, publish_unplanned, require_finished_edits, store_intent,
-    try_finishing_edits,
+    AtRisk, EditIntent, EditStage, FINISH_EDIT, Repair, Version, discard_intents, finish_edit, finish_edits,
+    finish_edits_of_all, follow_change, publish_unplanned, store_intent,
 };
 pub(crate) use endpoint_groups::{alter_endpoint_groups, endpoint_group_differs, reconcile_endpoint_group};
 pub(crate) use jobs::{divide_limits, job_command, job_view, job_view_in, job_views};

@@ -128,13 +128,14 @@ impl EventsState {
 impl Partition {
     fn room(&self, now: Timestamp) -> Room {
         let limits = self.id_limits();
-        let is_checked_singly = !self.schema.has(Feature::ScheduleContinuity);
-        let ids = if is_checked_singly && self.ids.len() > limits.ids_max {
-            self.ids.room_above_limit(now, limits, IDS_FORGOTTEN_AT_ONCE, OCCURRENCES_MAX)
-        } else {
-            self.ids.room(now, limits, usize_of(OCCURRENCES_MAX))
-        };
-        Room { pending: self.config.pending_max.saturating_sub(self.schedule.len()), ids }
+        let pending = self.config.pending_max.saturating_sub(self.schedule.len());
+        if self.schema.has(Feature::ScheduleContinuity) || self.ids.len() <= limits.ids_max {
+            let ids = self.ids.room(now, limits, usize_of(OCCURRENCES_MAX));
+            return Room { pending, ids, idle_publishes: 0 };
+        }
+        let ids = self.ids.room_above_limit(now, limits, IDS_FORGOTTEN_AT_ONCE, OCCURRENCES_MAX);
+        let old_ids = if ids == 0 { self.ids.count_old(now, limits.window, OLD_IDS_MAX) } else { 0 };
+        Room { pending, ids, idle_publishes: old_ids.div_ceil(u64_of(IDS_FORGOTTEN_AT_ONCE)) }
     }
 
     /// Returns what a plan leaves of `room`, or `None` if it does not fit.
@@ -146,8 +147,11 @@ impl Partition {
         Some(Room {
             pending: room.pending.checked_sub(u64_of(pending))?,
             ids: room.ids.checked_sub(u64_of(events.len()))?,
+            ..room
         })
     }
 }
 
 const ROWS_MAX: u32 = 1000;
+/// Each row of a page may count so many ids.
+const OLD_IDS_MAX: usize = 4096;

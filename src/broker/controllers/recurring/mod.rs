@@ -21,6 +21,7 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
+use crate::api::internal::INTENT_TOPIC_PREFIX;
 use crate::task::{Context, Next, Step};
 use crate::topics::{self, EditStage, Repair};
 use crate::units::nanos;
@@ -87,7 +88,8 @@ struct Sighting {
 /// Every broker does this, because the primaries may run an earlier version.
 fn finish_edits(cx: &mut Context<'_>, sightings: &mut Sightings) -> Step<()> {
     let now = cx.now()?;
-    let holders = topics::cached_holders(cx)?;
+    let holders: Arc<[_]> =
+        cx.once(|shared| shared.catalog.with_prefix(INTENT_TOPIC_PREFIX).cloned().collect())?;
     let updated = cx.each(&holders, |cx, holder| {
         let id = holder.topic.number;
         // Most calls finish their own edits before a second sighting.

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::events::internal::{PlanCursor, Room, ScheduleRole};
-use chronon_core::events::{EventsAnswer, FateQuery, FateView, RecurringView};
+use chronon_core::events::{
+    Due, EventName, EventsAnswer, EventsCommand, Expires, FateQuery, FateView, NewEvent, RecurringView,
+};
 use chronon_core::node::Freshness;
-use chronon_core::types::GroupId;
+use chronon_core::types::{Blob, GroupId};
 
 use super::attendance::Attendance;
 use super::catch_up::Plan;
@@ -19,7 +21,7 @@ use crate::api::internal::{Partition, Refused};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step, refused};
 use crate::topics::{self, Definition};
-use crate::units::u32_of;
+use crate::units::{u32_of, usize_of};
 
 /// The planner's state in one consensus group.
 #[derive(Clone, Default)]
@@ -83,6 +85,9 @@ impl Sweep {
             let Some((view, partition_room)): Option<&Row> = rows.get(*index) else { return Ok(Next::Done) };
             if *index == 0 || rows[*index - 1].0.topic != view.topic {
                 *room = *partition_room;
+                if room.idle_publishes > 0 {
+                    cx.attempt(ACTION, |cx| forget_old_ids(cx, group, view, partition_room.idle_publishes))?;
+                }
             }
             *index += 1;
             let planned = match plannable(cx, group, view, self.attendance.now_ms()).catch()? {
@@ -145,6 +150,24 @@ fn plannable(
         pass_over(cx, &partition, &view.name)?;
     }
     Ok(Some(schedule))
+}
+
+/// Before schema 3, only a publish makes a partition forget old ids. One that is above a lowered limit, and has no other
+/// publisher, would never get room. These events have expired, so the partition refuses each after that step.
+fn forget_old_ids(cx: &mut Context<'_>, group: GroupId, view: &RecurringView, count: u64) -> Step<()> {
+    let partition = topics::partition_of_schedule(cx, group, view)?;
+    let expired = NewEvent {
+        name: EventName { partition_key: String::new(), message_id: view.name.clone() },
+        ordering_key: String::new(),
+        due: Due::In(0),
+        expires: Some(Expires::At(1)),
+        payload: Blob::default(),
+        meta: Vec::new(),
+        allow_duplicate: false,
+    };
+    let publish =
+        EventsCommand::Publish { topic: partition.state_name(), events: vec![expired; usize_of(count)] };
+    topics::command(cx, &partition, &publish).map(drop)
 }
 
 fn is_pointer(schedule: &Definition) -> bool {

@@ -82,40 +82,21 @@ pub(crate) fn finish_edits(cx: &mut Context<'_>, topic: &str, schedule: &str) ->
     cx.each(&holders, |cx, holder| finish_edit(cx, holder, EditStage::Open)).map(drop)
 }
 
-/// Makes one attempt for each edit in the cached catalog. A failure is only reported.
-pub(crate) fn try_finishing_edits(cx: &mut Context<'_>) -> Step<()> {
-    let holders = cached_holders(cx)?;
-    cx.each(&holders, |cx, holder| cx.attempt(FINISH_EDIT, |cx| finish_edit(cx, holder, EditStage::Open)))
-        .map(drop)
-}
-
-/// Returns the topics in the cached catalog that hold intents.
-pub(crate) fn cached_holders(cx: &mut Context<'_>) -> Step<Arc<[Arc<KnownTopic>]>> {
-    cx.once(|shared| shared.catalog.with_prefix(INTENT_TOPIC_PREFIX).cloned().collect())
-}
-
-/// Like [`finish_edits`], for many schedules. Fails if the topic still lacks an occurrence that an edit has dropped.
-pub(crate) fn require_finished_edits(
+/// Like [`finish_edits`], for many schedules. Returns the name of one whose dropped occurrences are still missing.
+pub(crate) fn finish_edits_of_all(
     cx: &mut Context<'_>,
     topic: &str,
     schedules: &[RecurringView],
-) -> Step<()> {
+) -> Step<Option<String>> {
     let holders = holder::list_by_prefix(cx, INTENT_TOPIC_PREFIX)?;
-    cx.each(&holders, |cx, holder| {
+    let unfinished = cx.each(&holders, |cx, holder| {
         let is_meant = |view: &&RecurringView| holder.name.starts_with(&holder::prefix_of(topic, &view.name));
         let Some(name) = cx.once(|_| schedules.iter().find(is_meant).map(|view| view.name.clone()))? else {
-            return Ok(());
+            return Ok(None);
         };
-        match finish_edit(cx, holder, EditStage::Open)? {
-            Repair::Done => Ok(()),
-            Repair::Refused => Err(Refused::Unavailable(format!(
-                "topic {topic} refuses occurrences that an edit of schedule {name} has dropped; raise its limits with \
-                 `chronon topic alter`, and try again"
-            ))
-            .into()),
-        }
-    })
-    .map(drop)
+        Ok((finish_edit(cx, holder, EditStage::Open)? == Repair::Refused).then_some(name))
+    })?;
+    Ok(unfinished.iter().flatten().next().cloned())
 }
 
 /// Stores the successors that a change needs under schema 1, before its caller can count on the new version.

@@ -109,6 +109,8 @@ pub struct Room {
     pub pending: u64,
     /// By its limit of message ids. This is a lower bound.
     pub ids: u64,
+    /// The publishes that would only forget old ids, while those leave no room. It is zero from schema 3 on.
+    pub idle_publishes: u64,
 }
 
 /// The declared options of a schedule, and the period that they came to when they were declared.

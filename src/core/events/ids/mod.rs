@@ -342,12 +342,17 @@ impl Ids {
     /// Returns the number of further names that fit. It looks at up to `scanned_max` old names.
     pub(in crate::events) fn room(&self, now: Timestamp, limits: IdLimits, scanned_max: usize) -> u64 {
         let freeable = if limits.is_strict {
-            let oldest = self.ended.values().take(scanned_max).filter_map(|name| self.names.get(name));
-            oldest.take_while(|named| named.is_over(now, limits.window)).map(|_| 1).sum()
+            self.count_old(now, limits.window, scanned_max)
         } else {
             self.finished_count()
         };
         limits.ids_max.saturating_sub(self.len()).saturating_add(freeable)
+    }
+
+    /// Returns the number of names, up to `scanned_max`, that [`Self::forget_old`] can forget.
+    pub(in crate::events) fn count_old(&self, now: Timestamp, window: Nanos, scanned_max: usize) -> u64 {
+        let oldest = self.ended.values().take(scanned_max).filter_map(|name| self.names.get(name));
+        oldest.take_while(|named| named.is_over(now, window)).map(|_| 1).sum()
     }
 
     /// Returns the number of publishes, up to `count_max`, that succeed in a row while the table is above its limit.
