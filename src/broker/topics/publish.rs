@@ -43,9 +43,22 @@ pub(crate) struct PublishCommand {
 impl PublishCommand {
     /// Encodes events in their order, in as few commands as hold them.
     pub(crate) fn of(shared: &mut Shared, partition: &Partition, events: Vec<EventData>) -> Vec<Self> {
-        let mut packed = PackedEvents::of(&events);
+        Self::within(shared, partition, &events, events_bytes_max())
+    }
+
+    fn within(
+        shared: &mut Shared,
+        partition: &Partition,
+        events: &[EventData],
+        bytes_max: usize,
+    ) -> Vec<Self> {
+        let mut packed = PackedEvents::of(events);
         Self::prepare(shared, &mut packed);
-        Self::of_packed(shared, partition, &packed, &Vec::from_iter(0..events.len()))
+        let indexes = Vec::from_iter(0..events.len());
+        split(&packed, &indexes, bytes_max)
+            .into_iter()
+            .map(|run| Self::new(shared, partition, &packed, run))
+            .collect()
     }
 
     /// Hashes events once for all replicas. On a lone node, that would only make the log longer.
@@ -62,7 +75,10 @@ impl PublishCommand {
         events: &PackedEvents,
         indexes: &[usize],
     ) -> Vec<Self> {
-        split(events, indexes).into_iter().map(|run| Self::new(shared, partition, events, run)).collect()
+        split(events, indexes, events_bytes_max())
+            .into_iter()
+            .map(|run| Self::new(shared, partition, events, run))
+            .collect()
     }
 
     fn new(shared: &mut Shared, partition: &Partition, events: &PackedEvents, indexes: &[usize]) -> Self {
@@ -153,13 +169,15 @@ pub(crate) fn publish(
     Ok(receipts)
 }
 
-/// Like [`publish`], for events that a task has made.
+/// Like [`publish`], for events that a task has made. They need not commit together, so no command exceeds a batch.
 pub(crate) fn publish_all(
     cx: &mut Context<'_>,
     partition: &Partition,
     events: Vec<EventData>,
 ) -> Step<Vec<Receipt>> {
-    let commands = cx.once(|shared| Arc::new(PublishCommand::of(shared, partition, events)))?;
+    let bytes_max = cx.config().limits.batch_bytes.min(events_bytes_max());
+    let commands =
+        cx.once(|shared| Arc::new(PublishCommand::within(shared, partition, &events, bytes_max)))?;
     publish(cx, partition, &commands)
 }
 
@@ -274,14 +292,14 @@ fn cancelled_duplicates(
     }
 }
 
-/// Splits events into runs that each fit into one command.
-fn split<'a>(events: &PackedEvents, indexes: &'a [usize]) -> Vec<&'a [usize]> {
+/// Splits events into runs that each fit into one command. A longer event than `bytes_max` is a run by itself.
+fn split<'a>(events: &PackedEvents, indexes: &'a [usize], bytes_max: usize) -> Vec<&'a [usize]> {
     let mut runs = Vec::new();
     let mut start = 0;
     let mut run_bytes = 0;
     for (position, index) in indexes.iter().enumerate() {
         let bytes = packed_bytes(events, [*index]);
-        let is_full = u64_of(position - start) == BATCH_MAX || run_bytes + bytes > events_bytes_max();
+        let is_full = u64_of(position - start) == BATCH_MAX || run_bytes + bytes > bytes_max;
         if is_full && position > start {
             runs.push(&indexes[start..position]);
             start = position;
@@ -309,7 +327,7 @@ mod tests {
     use crate::api::internal::event_bytes;
 
     fn lengths(events: Vec<EventData>) -> Vec<usize> {
-        split(&PackedEvents::of(&events), &Vec::from_iter(0..events.len()))
+        split(&PackedEvents::of(&events), &Vec::from_iter(0..events.len()), events_bytes_max())
             .iter()
             .map(|run| run.len())
             .collect()
