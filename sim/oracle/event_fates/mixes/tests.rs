@@ -60,9 +60,18 @@ fn an_event_in_another_flow_waits_for_an_expiring_one_of_its_key() {
 
 #[test]
 fn the_late_ack_of_a_dead_letter_is_refused_once_its_event_has_expired() {
-    // These are the mixes of seed 17629.
+    judge_mixes_of(17629);
+}
+
+#[test]
+fn retention_reads_the_events_behind_a_dead_letter_that_an_entry_displaces() {
+    judge_mixes_of(53260);
+}
+
+/// Has the oracle judge the mixes that follow the run of a seed.
+fn judge_mixes_of(run_seed: u64) {
     for index in 0..4 {
-        let seed = Randomness::new(17629, 0).draw(Purpose::Config, index, &[0xbb]).word();
+        let seed = Randomness::new(run_seed, 0).draw(Purpose::Config, index, &[0xbb]).word();
         super::run_mix(seed).unwrap_or_else(|violation| panic!("mix {index}: {}", violation.what));
     }
 }

@@ -405,7 +405,11 @@ impl Partition {
                 is_unpredictable || effect.may_remove_record(seq) && bounds.since.is_some();
             match stage {
                 Stage::Unended => {
-                    let may_go = self.may_expire(seq) && bounds.is_exceeded_by(seq, born_at, bytes);
+                    // A dead letter from before a seek may end, and no group protects the events behind it.
+                    let may_uncover =
+                        effect.finished > 0 && self.groups.values().all(|group| seq < group.head.start);
+                    let may_go =
+                        (self.may_expire(seq) || may_uncover) && bounds.is_exceeded_by(seq, born_at, bytes);
                     (is_unpredictable || may_go) && self.backlog.lacks(*stage, 0, count)
                 }
                 Stage::Ended => {
