@@ -78,7 +78,9 @@ pub(crate) fn change(cx: &mut Context<'_>, change: &Change) -> Step<PlacementRep
         (None, Change::Configure { .. }) => map_command(change, &answered(&cx.statuses()?)),
         (None, _) => return Err(Refused::invalid(PlacementError::Off.to_string()).into()),
     };
-    if change.feature() == Feature::Enrolment && !cx.once(|shared| shared.placed.has_newest_schema)? {
+    if change.feature() == Feature::Enrolment
+        && !cx.once(|shared| shared.placed.catalog_schema.has(Feature::Enrolment))?
+    {
         let reason = "this change waits for schema 3, which starts once every node runs this release";
         return Err(Refused::Unavailable(reason.to_owned()).into());
     }

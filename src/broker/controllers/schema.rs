@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
-use chronon_core::events::FateQuery;
+use chronon_core::events::{FateQuery, FateView};
 use chronon_core::kernel::Schema;
 use chronon_core::model::{Feature, Form};
 use chronon_core::node::{About, Answer, Freshness, Query, QueryAnswer};
@@ -35,8 +35,11 @@ pub(super) fn upgrade_catalog(cx: &mut Context<'_>) -> Step<()> {
     let catalog = cx.placement().catalog;
     cx.repeat((), |cx, ()| {
         cx.sleep(cx.config().timeouts.reconcile)?;
-        if cx.attempt("read the catalog's schema", topics::catalog_schema)?.flatten().is_some_and(is_newest) {
-            return Ok(Next::Done);
+        if let Some(schema) = cx.attempt("read the catalog's schema", topics::catalog_schema)?.flatten() {
+            topics::note_catalog_schema(cx, schema)?;
+            if is_newest(schema) {
+                return Ok(Next::Done);
+            }
         }
         if cx.leads(catalog)? {
             cx.attempt(ACTION, |cx| {
@@ -48,8 +51,7 @@ pub(super) fn upgrade_catalog(cx: &mut Context<'_>) -> Step<()> {
             })?;
         }
         Ok(Next::Again)
-    })?;
-    topics::note_newest_catalog(cx)
+    })
 }
 
 /// Learns the forms of the groups that this broker sends commands to. The node's status shows only
@@ -58,7 +60,7 @@ pub(super) fn follow_forms(cx: &mut Context<'_>) -> Step<()> {
     cx.repeat((), |cx, ()| {
         cx.sleep(cx.config().timeouts.reconcile)?;
         let groups: Arc<[GroupId]> = cx.once(|shared| {
-            let is_upgraded = shared.is_placed() && shared.placed.has_newest_schema;
+            let is_upgraded = shared.is_placed() && shared.placed.catalog_schema.has(Feature::TaggedForm);
             let groups = if is_upgraded { shared.event_groups() } else { Arc::default() };
             let is_unknown =
                 |group: &GroupId| shared.router.has_session(*group) && shared.form(*group) == Form::Folded;
@@ -73,7 +75,7 @@ fn is_newest(schema: Schema) -> bool {
     schema.has(Feature::NEWEST)
 }
 
-/// Fails unless each node answers a query that came with schema 3. Heartbeats cannot
+/// Fails unless each node says that it supports the newest schema. Heartbeats cannot
 /// tell, because nodes that share no group exchange none.
 fn require_upgraded_nodes(cx: &mut Context<'_>) -> Step<()> {
     let replicas: Option<Arc<[(NodeId, GroupId)]>> = cx.once(|shared| {
@@ -86,11 +88,11 @@ fn require_upgraded_nodes(cx: &mut Context<'_>) -> Step<()> {
     let unknown = || Refused::Unavailable("a node that holds no events cannot show its version".to_owned());
     let replicas = replicas.filter(|replicas| !replicas.is_empty()).ok_or_else(unknown)?;
     cx.each(&replicas, |cx, &(node, group)| {
-        let body =
-            encoded(&BuiltinQuery::fates(&FateQuery::Schedule { topic: String::new(), name: String::new() }));
+        let body = encoded(&BuiltinQuery::fates(&FateQuery::SupportedSchema));
         let query = Query { number: 0, group, about: About::State, body, freshness: Freshness::Stale };
         if let NodeReply::Query(QueryAnswer::State { body, .. }) = cx.ask(node, NodeRequest::Query(query))?
-            && codec::decode::<BuiltinView>(body.as_slice()).is_ok_and(|view| view.fates().is_some())
+            && let Ok(view) = codec::decode::<BuiltinView>(body.as_slice())
+            && matches!(view.fates(), Some(FateView::Schema(number)) if is_newest(Schema(number)))
         {
             return Ok(());
         }

@@ -18,6 +18,7 @@ pub fn fold(event: &mut EventData) {
     event.take_field(|fields| &mut fields.schedule_left_ms);
     event.take_field(|fields| &mut fields.schedule_copied_ms);
     event.take_field(|fields| &mut fields.schedule_early_due);
+    event.take_field(|fields| &mut fields.schedule_anchor_ms);
     event.take_field(|fields| &mut fields.schedule_owner);
     event.take_field(|fields| &mut fields.job);
     event.take_field(|fields| &mut fields.webhook_terms);

@@ -15,8 +15,8 @@ use crate::io::Effect;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MapCopy {
     pub map: Arc<Map>,
-    /// True once the catalog has the newest schema, which proves that all nodes support it.
-    pub has_newest_schema: bool,
+    /// The newest schema that the catalog has shown. From schema 3 on, that proves that all nodes support it.
+    pub catalog_schema: Schema,
     /// The highest op that a replica of the catalog has shown.
     catalog_op: Op,
     /// The version of the map from which the node was last sent its assignment.
@@ -94,8 +94,8 @@ impl Shared {
             && !self.has_lost_disk()
             && let Some(mut assignment) = map.assignment(self.config.node)
         {
-            if self.placed.has_newest_schema {
-                assignment.schema = Schema::introducing(Feature::NEWEST).0;
+            if self.placed.catalog_schema.has(Feature::TaggedForm) {
+                assignment.schema = self.placed.catalog_schema.0;
             }
             self.placed.sent = map.version;
             let nodes = map.nodes.iter().map(|(node, entry)| (*node, entry.address.clone())).collect();

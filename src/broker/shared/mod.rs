@@ -71,6 +71,8 @@ pub(crate) struct Shared {
     pub tracking_fates: SortedSet<GroupId>,
     /// The groups that are known to accept [`Form::Tagged`].
     pub tagged_groups: SortedSet<GroupId>,
+    /// The groups that are known to have the newest schema.
+    pub upgraded_groups: SortedSet<GroupId>,
     /// The time until which the last answer counts that a group accepts only [`Form::Folded`].
     pub folded_until: Duration,
     /// The last known ack timeout of the groups that workers claim from, by partition and name.
@@ -139,6 +141,7 @@ impl Shared {
             publish_bytes: 0,
             tracking_fates: SortedSet::new(),
             tagged_groups: SortedSet::new(),
+            upgraded_groups: SortedSet::new(),
             folded_until: Duration::ZERO,
             ack_timeouts: SortedMap::new(),
             large_deliveries: SortedMap::new(),
@@ -166,6 +169,7 @@ impl Shared {
         self.read_ahead.runs.clear();
         self.tracking_fates = SortedSet::new();
         self.tagged_groups = SortedSet::new();
+        self.upgraded_groups = SortedSet::new();
         self.placed.forget_catalog_op();
         self.router.forget_logs();
     }

@@ -4,7 +4,7 @@
 //! that knows the schema, so brokers simply retry until it does.
 //!
 //! Placement may move a group to any node, so there the members are not enough. The catalog gets
-//! schema 3 once all nodes support it, and the other groups follow the catalog.
+//! a schema once all nodes support it, and the other groups follow the catalog.
 
 use std::sync::Arc;
 
@@ -85,16 +85,69 @@ fn try_activation(cx: &mut Context<'_>, group: GroupId) -> Step<Activation> {
     })
 }
 
-/// Asks a group's primary for the newest schema, or else for schema 2. The inner error says why there
-/// is no answer.
+/// Asks a group's primary for the newest schema that it accepts. The inner error says why there is no answer.
 pub(crate) fn request_activation(cx: &mut Context<'_>, group: GroupId) -> Step<Result<Answer, String>> {
-    if cx.once(|shared| !shared.is_placed() || shared.placed.has_newest_schema)? {
-        let answer = request_schema(cx, group, Schema::introducing(Feature::NEWEST))?;
+    let oldest = Schema::introducing(Feature::Fates);
+    let newest = cx.once(|shared| match shared.is_placed() {
+        true => shared.placed.catalog_schema,
+        false => Schema::introducing(Feature::NEWEST),
+    })?;
+    for schema in (oldest.0 + 1..=newest.0).rev().map(Schema) {
+        let answer = request_schema(cx, group, schema)?;
         if !matches!(answer, Ok(Answer::Declined { .. })) {
             return Ok(answer);
         }
     }
-    request_schema(cx, group, Schema::introducing(Feature::Fates))
+    request_schema(cx, group, oldest)
+}
+
+/// Fails unless a group has the newest schema. This is the only refusal of calls that wait for an upgrade to end.
+pub(crate) fn require_newest_schema(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
+    if has_newest_schema(cx, group)? {
+        return Ok(());
+    }
+    // The controller of a new group may not have activated the schema yet.
+    refresh_catalog_schema(cx)?;
+    if matches!(request_activation(cx, group)?, Ok(Answer::Committed { .. } | Answer::Declined { .. }))
+        && has_newest_schema(cx, group)?
+    {
+        return Ok(());
+    }
+    let why = format!(
+        "this call needs schema {}, which group {group} activates once every node has been upgraded and started; \
+         `chronon status` shows the nodes",
+        Schema::introducing(Feature::NEWEST)
+    );
+    Err(Refused::Unavailable(why).into())
+}
+
+fn has_newest_schema(cx: &mut Context<'_>, group: GroupId) -> Step<bool> {
+    if cx.once(|shared| shared.upgraded_groups.contains(&group))? {
+        return Ok(true);
+    }
+    let schema = if group == cx.placement().catalog {
+        catalog_schema(cx)?
+    } else {
+        match &*fates_as(cx, group, Freshness::Linearizable, &FateQuery::Schema)? {
+            FateView::Schema(number) => Some(Schema(*number)),
+            other => return Err(Refused::unexpected(other).into()),
+        }
+    };
+    let is_newest = schema.is_some_and(|schema| schema.has(Feature::NEWEST));
+    if is_newest {
+        cx.once(|shared| shared.upgraded_groups.insert(group))?;
+    }
+    Ok(is_newest)
+}
+
+/// A broker that has just started has not learned of the upgrade yet, and would ask for an older schema.
+fn refresh_catalog_schema(cx: &mut Context<'_>) -> Step<()> {
+    if cx.once(|shared| shared.is_placed() && !shared.placed.catalog_schema.has(Feature::NEWEST))?
+        && let Some(schema) = catalog_schema(cx)?
+    {
+        note_catalog_schema(cx, schema)?;
+    }
+    Ok(())
 }
 
 /// Asks a group's primary once to activate a schema.
@@ -140,10 +193,12 @@ pub(crate) fn catalog_schema(cx: &mut Context<'_>) -> Step<Option<Schema>> {
     }
 }
 
-pub(crate) fn note_newest_catalog(cx: &mut Context<'_>) -> Step<()> {
+pub(crate) fn note_catalog_schema(cx: &mut Context<'_>, schema: Schema) -> Step<()> {
     cx.once(|shared| {
-        shared.placed.has_newest_schema = true;
-        shared.tagged_groups.insert(shared.placement.catalog);
+        shared.placed.catalog_schema = shared.placed.catalog_schema.max(schema);
+        if schema.has(Feature::TaggedForm) {
+            shared.tagged_groups.insert(shared.placement.catalog);
+        }
     })
 }
 
@@ -166,9 +221,18 @@ pub(crate) fn form_for<'a>(
     group: GroupId,
     events: impl IntoIterator<Item = &'a EventData>,
 ) -> Step<Form> {
-    let (has_fields, has_jobs) = events.into_iter().fold((false, false), |(has_fields, has_jobs), event| {
-        (has_fields || event.fields.is_some(), has_jobs || event.needs_tagged_form())
-    });
+    let mut has_fields = false;
+    let mut has_jobs = false;
+    let mut has_anchor = false;
+    for event in events {
+        has_fields |= event.fields.is_some();
+        has_jobs |= event.needs_tagged_form();
+        has_anchor |= event.fields.as_ref().is_some_and(|fields| fields.schedule_anchor_ms.is_some());
+    }
+    if has_anchor {
+        require_newest_schema(cx, group)?;
+        return ask_form(cx, group, Freshness::Linearizable);
+    }
     if has_jobs {
         return require_jobs(cx, group).map(|()| Form::Tagged);
     }
@@ -183,12 +247,7 @@ pub(crate) fn require_jobs(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
     if ask_form(cx, group, Freshness::Linearizable)? == Form::Tagged {
         return Ok(());
     }
-    // A broker that has just started has not learned of the upgrade yet, and would ask for the older schema.
-    if cx.once(|shared| shared.is_placed() && !shared.placed.has_newest_schema)?
-        && catalog_schema(cx)?.is_some_and(|schema| schema.has(Feature::NEWEST))
-    {
-        note_newest_catalog(cx)?;
-    }
+    refresh_catalog_schema(cx)?;
     // The controller of a new group may not have activated the schema yet.
     let answer = request_activation(cx, group)?;
     if ask_form(cx, group, Freshness::Linearizable)? == Form::Tagged {

@@ -23,7 +23,8 @@ mod webhooks;
 
 pub(crate) use activation::{
     ask_form, catalog_schema, decide_schema, fates_as, form_for, learn_forms, local_schema,
-    note_newest_catalog, refuse_feature, request_activation, request_schema, require_jobs,
+    note_catalog_schema, refuse_feature, request_activation, request_schema, require_jobs,
+    require_newest_schema,
 };
 pub(crate) use catalog::{
     GROUP_PARTITIONS_MAX, catalog_refusal, change, change_layout, check_new, check_partitions, create,

@@ -80,6 +80,9 @@ pub struct OptionalFields {
     pub schedule_copied_ms: Option<i64>,
     /// The occurrence whose jitter an edit has cut short, in the schedule whose template this is. Occurrences have none.
     pub schedule_early_due: Option<EarlyDue>,
+    /// The instant from which the interval of the schedule whose template this is counts, if not from 1970.
+    /// Occurrences have none.
+    pub schedule_anchor_ms: Option<i64>,
 }
 
 /// The settings of one scheduled webhook beside its headers.

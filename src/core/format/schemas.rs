@@ -4,7 +4,7 @@ use crate::model::Feature;
 
 impl Feature {
     /// A feature of the newest schema. A consensus group that has it has all others.
-    pub const NEWEST: Self = Self::ScheduleContinuity;
+    pub const NEWEST: Self = Self::SafeDefaults;
 
     pub(crate) const fn first_schema(self) -> u32 {
         match self {
@@ -44,6 +44,7 @@ impl Feature {
             | Self::Allotments
             | Self::Enrolment
             | Self::TimedProducerIds => 3,
+            Self::SafeDefaults => 4,
         }
     }
 }

@@ -76,4 +76,6 @@ pub enum Feature {
     RefusalsKeepOrder,
     /// A transaction that has staged an id keeps it from a replacement, even after a split has moved its key.
     StagedIdsStay,
+    /// The rules of schema 4, such as that the window of a message id begins when its event ends.
+    SafeDefaults,
 }

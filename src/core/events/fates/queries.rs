@@ -154,6 +154,9 @@ pub enum FateQuery {
     /// Examines some objects that end after this op. Only builds that support schema 3 know this query.
     #[doc(hidden)]
     UnusedObjects(Op),
+    /// Asks for the newest schema that the answering node supports. Only builds that support schema 4 know this query.
+    #[doc(hidden)]
+    SupportedSchema,
 }
 
 /// The answer to a [`FateQuery`].

@@ -12,6 +12,7 @@ use crate::events::log_state::Owner;
 use crate::events::name::{EventName, NameHash};
 use crate::events::partition::Partition;
 use crate::events::{EventsState, LogId};
+use crate::kernel::Schema;
 use crate::model::Feature;
 
 impl EventsState {
@@ -19,6 +20,7 @@ impl EventsState {
     pub fn fates(&self, query: &FateQuery) -> FateView {
         let view = match query {
             FateQuery::Schema => Some(FateView::Schema(self.schema.0)),
+            FateQuery::SupportedSchema => Some(FateView::Schema(Schema::introducing(Feature::NEWEST).0)),
             FateQuery::Jobs(query) => self.job_view(query).map(FateView::Jobs),
             FateQuery::Holds(wanted) => Some(FateView::Holds(self.holds(wanted))),
             FateQuery::Producers(log) => Some(FateView::Producers(self.producers(log))),

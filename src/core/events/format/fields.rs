@@ -28,6 +28,7 @@ const JOB: u8 = 16;
 const WEBHOOK_TERMS: u8 = 18;
 const SCHEDULE_COPIED: u8 = 20;
 const SCHEDULE_EARLY_DUE: u8 = 22;
+const SCHEDULE_ANCHOR: u8 = 24;
 
 impl OptionalFields {
     /// Returns the stored form.
@@ -44,6 +45,7 @@ impl OptionalFields {
             webhook_terms,
             schedule_copied_ms,
             schedule_early_due,
+            schedule_anchor_ms,
         } = self;
         let mut bytes = Vec::new();
         if let Some(headers) = webhook_headers {
@@ -79,6 +81,9 @@ impl OptionalFields {
         if let Some(early_due) = schedule_early_due {
             put(&mut bytes, SCHEDULE_EARLY_DUE, early_due);
         }
+        if let Some(anchor_ms) = schedule_anchor_ms {
+            put(&mut bytes, SCHEDULE_ANCHOR, anchor_ms);
+        }
         bytes
     }
 
@@ -100,6 +105,7 @@ impl OptionalFields {
             webhook_terms: reader.take(WEBHOOK_TERMS)?,
             schedule_copied_ms: reader.take(SCHEDULE_COPIED)?,
             schedule_early_due: reader.take(SCHEDULE_EARLY_DUE)?,
+            schedule_anchor_ms: reader.take(SCHEDULE_ANCHOR)?,
         };
         reader.finish()?;
         Ok(fields)

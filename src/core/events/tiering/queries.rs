@@ -141,6 +141,7 @@ impl EventsState {
             | FateQuery::Activity { .. }
             | FateQuery::Schedule { .. }
             | FateQuery::Schema
+            | FateQuery::SupportedSchema
             | FateQuery::StaleSettlement { .. }
             | FateQuery::Arrived { .. }
             | FateQuery::ForgottenIds
