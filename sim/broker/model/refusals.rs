@@ -225,6 +225,13 @@ pub(super) fn conflicts(request: &Request, window: Window<'_>) -> bool {
                         || entry.layout.original_count(entry.topic.partitions) != call.partitions
                 })
         }
+        R::SetSchedule(call) if is_being_restored(window, &call.topic) => true,
+        R::ScheduleWebhook(call)
+            if matches!(call.timing, WebhookTiming::Recurring { .. })
+                && is_being_restored(window, hook_topic(&call.url)) =>
+        {
+            true
+        }
         R::SplitTopic(call) if is_being_restored(window, &call.topic) => true,
         R::GrowLog(call) if is_being_restored(window, &call.topic) => true,
         R::SplitTopic(call) => {

@@ -168,7 +168,7 @@ impl Topic {
         Ok(())
     }
 
-    /// Makes an event scheduled or ready. Its deduplication window begins.
+    /// Makes an event scheduled or ready.
     pub(super) fn admit(&mut self, arrival: Arrival, now: u64, compared: &mut Compared) {
         let Arrival { offset, stored, name, shares_name, key, content, due_ms, expires } = arrival;
         compared.fate(EventFate::Accepted);
@@ -176,7 +176,14 @@ impl Topic {
         self.contents.insert(offset, content);
         self.is_due_at(offset, nanos(due_ms), now);
         self.expires.extend(expires.map(|expires| (offset, expires)));
-        let known = Known { offset, accepted_at: now, key, state: None, seen: SortedMap::new() };
+        let known = Known {
+            offset,
+            accepted_at: now,
+            counts_from_end: self.counts_from_end,
+            key,
+            state: None,
+            seen: SortedMap::new(),
+        };
         let Some(name) = name else {
             self.records.insert(offset, known);
             return;
@@ -195,7 +202,7 @@ impl Topic {
             return IdUse::Unknown;
         }
         let by_event = self.names.get(name).map(|known| self.remembers(known, now));
-        let by_backup = self.past.get(&NameHash::of(name)).map(|(_, at)| self.is_protected(*at, now));
+        let by_backup = self.past.get(&NameHash::of(name)).map(|(_, at)| self.is_protected(*at, *at, now));
         match by_event.max(by_backup) {
             None => IdUse::Free,
             Some(true) => IdUse::Held,

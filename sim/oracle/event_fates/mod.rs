@@ -423,10 +423,10 @@ impl Ledger {
             self.model.show(States { before, after: after.clone() });
         }
         if kind == EntryKind::Activation {
-            self.model.activated();
             let asked = codec::decode(entry.payload()).expect("the executor has decoded the activation");
             // Two activations may be prepared side by side, and a schema never falls.
             self.schema = self.schema.max(asked);
+            self.model.activated(self.schema);
         }
         for (index, ((command, about_logs), done)) in (0..).zip(sent.iter().zip(&about_logs).zip(executed)) {
             let known = self.outcomes.entry((done.client, done.number)).or_default();

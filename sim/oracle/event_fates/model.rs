@@ -52,6 +52,8 @@ pub(super) struct Model {
     pub histories: SortedMap<String, History>,
     /// A lower bound on the active schema.
     schema: Schema,
+    /// True once the window of a message id begins at the end of its event.
+    counts_from_end: bool,
     /// The id of the last deleted topic of each name, and true if the name is in use again.
     closed: SortedMap<String, (u32, bool)>,
     pub times: OpTimes,
@@ -67,6 +69,7 @@ impl Model {
         let before = self.now;
         (self.op, self.now) = (op, now.as_nanos());
         self.times.insert(op, self.now);
+        self.topics.values_mut().for_each(|topic| topic.counts_from_end = self.counts_from_end);
         if wakes && self.now >= before.saturating_add(QUIET_NS) {
             compared.fate(EventFate::Quiet);
         }
@@ -83,8 +86,9 @@ impl Model {
         self.states = Some(states);
     }
 
-    pub(super) fn activated(&mut self) {
+    pub(super) fn activated(&mut self, schema: Schema) {
         self.schema = Schema::introducing(Feature::Fates);
+        self.counts_from_end |= schema.has(Feature::SafeDefaults);
     }
 
     /// Returns the names of all topics.
@@ -423,7 +427,7 @@ impl Model {
                     return Err(Broken::new("OwnerOnly", what));
                 }
                 topic.check_waits(offset, "cancelled")?;
-                topic.cancel(offset);
+                topic.cancel(offset, times.now);
                 compared.fate(EventFate::Cancelled);
                 Ok(())
             }
@@ -450,7 +454,7 @@ impl Model {
                     topic.check_waits(offset, "withdrawn by its recurring schedule")?;
                     // The schedule may plan the same instant again, and reuse the message id.
                     topic.names.retain(|_, known| known.offset != offset);
-                    topic.cancel(offset);
+                    topic.cancel(offset, times.now);
                 }
                 Ok(())
             }

@@ -53,6 +53,10 @@ pub(super) struct Topic {
     /// Events that were not yet due when they were accepted or last rescheduled.
     pub(super) waited: SortedSet<u64>,
     pub(super) cancelled: SortedSet<u64>,
+    /// The time at which each of those was cancelled.
+    cancelled_at: SortedMap<u64, u64>,
+    /// True if the windows of new message ids begin at the ends of their events.
+    pub(super) counts_from_end: bool,
     /// The expiry time of each event that has one.
     pub(super) expires: SortedMap<u64, u64>,
     /// The log position of each published event.
@@ -92,6 +96,8 @@ pub(super) struct Content {
 pub(super) struct Known {
     pub(super) offset: u64,
     pub(super) accepted_at: u64,
+    /// False if it was accepted before schema 4, and its window may begin at that time.
+    pub(super) counts_from_end: bool,
     /// The hash of its ordering key.
     pub(super) key: u64,
     pub(super) state: Option<EventState>,
@@ -121,7 +127,17 @@ impl Topic {
     /// or while the event is scheduled.
     pub(super) fn remembers(&self, known: &Known, now: u64) -> bool {
         let is_due = self.due.get(&known.offset).is_none_or(|due| *due <= now);
-        self.is_protected(known.accepted_at, now) || !is_due && !self.cancelled.contains(&known.offset)
+        self.is_protected(known.accepted_at, self.earliest_end(known), now)
+            || !is_due && !self.cancelled.contains(&known.offset)
+    }
+
+    /// Returns a lower bound on the start of an event's window. It ends by a cancel, or else once it is due.
+    fn earliest_end(&self, known: &Known) -> u64 {
+        let end = self.cancelled_at.get(&known.offset).or(self.due.get(&known.offset));
+        match end {
+            Some(end) if known.counts_from_end => known.accepted_at.max(*end),
+            _ => known.accepted_at,
+        }
     }
 
     /// Returns the position at which consumers must wait for a transaction, or else the next one.
@@ -147,13 +163,13 @@ impl Topic {
     }
 
     /// Returns true if a message id is within its window, and the table has had no reason to evict it.
-    pub(super) fn is_protected(&self, accepted_at: u64, now: u64) -> bool {
-        !self.is_over(accepted_at, now) && !self.crowding.may_have_evicted(accepted_at)
+    pub(super) fn is_protected(&self, accepted_at: u64, window_start: u64, now: u64) -> bool {
+        !self.is_over(window_start, now) && !self.crowding.may_have_evicted(accepted_at)
     }
 
-    /// Returns true if the deduplication window of an event accepted at `accepted_at` has ended.
-    pub(super) fn is_over(&self, accepted_at: u64, now: u64) -> bool {
-        accepted_at.saturating_add(self.config.dedup_window.as_nanos()) <= now
+    /// Returns true if the deduplication window that began at `start` has ended.
+    pub(super) fn is_over(&self, start: u64, now: u64) -> bool {
+        start.saturating_add(self.config.dedup_window.as_nanos()) <= now
     }
 
     /// Records and checks the deliveries that a member receives.
@@ -264,7 +280,8 @@ impl Topic {
     }
 
     /// Records that a scheduled event was cancelled or withdrawn.
-    pub(super) fn cancel(&mut self, offset: u64) {
+    pub(super) fn cancel(&mut self, offset: u64, now: u64) {
+        self.cancelled_at.insert(offset, now);
         self.cancelled.insert(offset);
         self.expires.remove(&offset);
         self.order.remove(offset);
@@ -549,6 +566,7 @@ impl Topic {
             step.clamp(&mut known.accepted_at);
             known.seen.values_mut().for_each(|state| step.shift_delivery(state));
         }
+        self.cancelled_at.values_mut().for_each(|at| step.clamp(at));
         self.past.values_mut().for_each(|(_, accepted_at)| step.clamp(accepted_at));
         // An event that is ready stays so, and so does one that has expired.
         for offset in self.seqs.keys().chain(&self.order.singletons.skipped) {

@@ -353,8 +353,8 @@ fn planned_occurrences(
     states: &States,
     partition: &Partition,
 ) -> Step<Arc<SortedMap<EventName, String>>> {
-    let (_, view) = states.view(cx, partition, EventsQuery::Recurring { topic: partition.state_name() })?;
-    let EventsView::Recurring(rows) = &*view else { return Ok(Arc::default()) };
+    let rows =
+        topics::all_schedules(cx, &partition.state_name(), &|cx, query| states.fates(cx, partition, query))?;
     let planned =
         rows.iter().flat_map(|row| row.planned.iter().map(|event| (event.clone(), row.name.clone())));
     Ok(Arc::new(planned.collect()))

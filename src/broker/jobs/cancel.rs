@@ -117,9 +117,10 @@ impl Scan<'_> {
 
     /// Returns the occurrences that the partition's schedules have planned.
     fn planned(&self, cx: &mut Context<'_>) -> Step<Arc<SortedSet<EventName>>> {
-        let view =
-            topics::view(cx, self.partition, EventsQuery::Recurring { topic: self.partition.state_name() })?;
-        let EventsView::Recurring(schedules) = &*view else { return Ok(Arc::default()) };
+        let partition = self.partition;
+        let schedules = topics::all_schedules(cx, &partition.state_name(), &|cx, query| {
+            topics::fates(cx, partition, query)
+        })?;
         Ok(Arc::new(schedules.iter().flat_map(|schedule| &schedule.planned).cloned().collect()))
     }
 

@@ -175,15 +175,15 @@ impl States {
         known: &Arc<KnownTopic>,
     ) -> Step<Arc<Vec<ScheduleRecord>>> {
         if matches!(self, Self::Live) {
-            return topics::locate_schedules(cx, known, &Outage::default());
+            return topics::locate_schedules(cx, known, "", usize::MAX, &Outage::default());
         }
         cx.scope(|cx| {
             let partitions = self.partitions(cx.placement(), known);
             let records = cx.each(&partitions, |cx, partition| {
-                let (_, view) =
-                    self.view(cx, partition, EventsQuery::Recurring { topic: partition.state_name() })?;
-                let EventsView::Recurring(rows) = &*view else { return Ok(Arc::default()) };
-                cx.each(rows, |cx, row| ScheduleRecord::of(cx, partition, row))
+                let rows = topics::all_schedules(cx, &partition.state_name(), &|cx, query| {
+                    self.fates(cx, partition, query)
+                })?;
+                cx.each(&rows, |cx, row| ScheduleRecord::of(cx, partition, row))
             })?;
             let records: Vec<&ScheduleRecord> = records.iter().flat_map(|records| records.iter()).collect();
             let home_of = |name: &str| cx.placement().partition_of(known, name);

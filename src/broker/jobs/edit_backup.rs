@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{EventsQuery, EventsView, RecurringView};
+use chronon_core::events::RecurringView;
 
 use crate::api::internal::{Coverage, Partition, Refused};
 use crate::task::{Catch, Context, Next, Step};
@@ -57,11 +57,6 @@ fn read_when_repaired<T: Clone + Send + Sync + 'static>(
     Ok(result.expect("the loop ends only with a result"))
 }
 
-fn schedules(cx: &mut Context<'_>, partition: &Partition) -> Step<Arc<[RecurringView]>> {
-    cx.scope(|cx| {
-        match &*topics::view(cx, partition, EventsQuery::Recurring { topic: partition.state_name() })? {
-            EventsView::Recurring(rows) => Ok(rows.iter().cloned().collect()),
-            _ => Ok(Arc::default()),
-        }
-    })
+fn schedules(cx: &mut Context<'_>, partition: &Partition) -> Step<Arc<Vec<RecurringView>>> {
+    topics::all_schedules(cx, &partition.state_name(), &|cx, query| topics::fates(cx, partition, query))
 }

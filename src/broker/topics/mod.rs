@@ -12,6 +12,7 @@ mod partition;
 mod publish;
 mod restores;
 mod routing;
+mod schedule_identity;
 mod schedule_moves;
 mod schedule_records;
 mod schedules;
@@ -50,6 +51,7 @@ pub(crate) use partition::{
 pub(crate) use publish::{PublishCommand, publish, publish_all, publish_occurrences, publish_to_holder};
 pub(crate) use restores::{create_restored, end_restore, resume_restore};
 pub(crate) use routing::{Routed, may_know, partly_stored, route};
+pub(crate) use schedule_identity::{created_ms, new_identity, occurrence};
 pub(crate) use schedule_moves::{
     awaits_move, forget_schedule, gather_for_edit, gather_occurrences, hasten_occurrence, require_tagged,
     reserve_for_schedule, settle_schedule, tidy_schedule,
@@ -59,8 +61,8 @@ pub(crate) use schedule_records::{
     partition_of_schedule,
 };
 pub(crate) use schedules::{
-    COMMIT_MS_MAX, Definition, PLAN_INSTANTS, Revised, command_if, find_schedule, revise, revise_from_now,
-    start_of_young_count,
+    COMMIT_MS_MAX, Definition, PLAN_INSTANTS, Revised, all_schedules, command_if, find_schedule, revise,
+    revise_from_now, start_of_young_count,
 };
 pub(crate) use schema::{extended, extended_or, fates, fates_of_all};
 pub(crate) use selection::{

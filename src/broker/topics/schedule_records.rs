@@ -6,15 +6,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::collections::sorted::SortedMap;
+use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::events::internal::{EventData, ScheduleGuard, ScheduleRole};
-use chronon_core::events::{EventsQuery, EventsView, NameHash, RecurringView};
+use chronon_core::events::{FateQuery, NameHash, RecurringView};
 use chronon_core::types::GroupId;
 
 use super::catalog::existing;
 use super::outage::Outage;
-use super::partition::{current, views};
-use super::schedules::find_schedule;
+use super::partition::current;
+use super::schedule_identity::identify;
+use super::schedules::{find_schedule, schedule_page};
+use super::schema::fates;
 use crate::api::internal::{KnownTopic, Partition, Refused, topic_of};
 use crate::task::{Context, Next, Step};
 use crate::units::usize_of;
@@ -61,9 +63,10 @@ impl ScheduleRecord {
         Ok(Self { partition: partition.clone(), view, role, left_ms })
     }
 
-    /// Reads the template of the occurrences, with its terms.
+    /// Reads the template of the occurrences, with its terms and its identity.
     pub(crate) fn template(&self, cx: &mut Context<'_>) -> Step<EventData> {
-        let mut template = cx.event(self.partition.group, self.view.made)?;
+        let (declared, mut template) = cx.next_event(self.partition.group, self.view.made, [])?;
+        identify(&mut template, &self.partition.topic.name, &self.view.name, declared);
         template.take_field(|fields| &mut fields.schedule_role);
         template.take_field(|fields| &mut fields.schedule_left_ms);
         template.take_field(|fields| &mut fields.schedule_copied_ms);
@@ -108,45 +111,59 @@ pub(crate) fn locate_schedule(cx: &mut Context<'_>, topic: &str, name: &str) -> 
     })
 }
 
-/// Like [`locate_schedule`], for all schedules of a topic. Each is listed once, even if it moves meanwhile.
+/// Like [`locate_schedule`], for the first `count` schedules of a topic whose names follow `after`. Each is listed once, even
+/// if it moves meanwhile.
 pub(crate) fn locate_schedules(
     cx: &mut Context<'_>,
     topic: &Arc<KnownTopic>,
+    after: &str,
+    count: usize,
     outage: &Outage,
 ) -> Step<Arc<Vec<ScheduleRecord>>> {
-    cx.scope(|cx| {
-        let partitions = cx.placement().partitions(topic);
-        let spared = outage.spared(&partitions);
-        let views = views(cx, &spared, |_, topic| EventsQuery::Recurring { topic })?;
-        let rows_at = |position: u32| match spared
-            .binary_search_by_key(&position, Partition::position)
-            .map(|index| &views[index])
-        {
-            Ok(EventsView::Recurring(rows)) => rows.as_slice(),
-            _ => &[],
-        };
-        let by_partition = cx.each(&partitions, |cx, partition| {
-            cx.each(rows_at(partition.position()), |cx, row| {
-                if cx.placement().partition_of(topic, &row.name).id != partition.id {
-                    return Ok(None);
-                }
-                let home = ScheduleRecord::of(cx, partition, row)?;
-                let Some(ScheduleRole::Pointer { position }) = home.role else { return Ok(Some(home)) };
-                if let Some(away) = rows_at(position).iter().find(|away| away.name == row.name) {
-                    let record = ScheduleRecord::of(cx, &partitions[usize_of(position)], away)?;
-                    if record.is_running() {
-                        return Ok(Some(record));
-                    }
-                }
-                if partitions.get(usize_of(position)).is_some_and(|away| !outage.spares(away)) {
-                    return Ok(None);
-                }
-                // The schedule has moved between the reads of the two partitions.
-                locate_schedule(cx, &topic.name, &row.name)
-            })
+    let partitions = cx.placement().partitions(topic);
+    let spared = outage.spared(&partitions);
+    let (_, records) = cx.collect((after.to_owned(), 0), |cx, (after, found_count), records| {
+        let wanted_count = count - *found_count;
+        let pages = cx.each(&spared, |cx, partition| {
+            let ask = |cx: &mut Context<'_>, query: &FateQuery| fates(cx, partition, query);
+            schedule_page(cx, &partition.state_name(), after, wanted_count, &ask)
         })?;
-        Ok(Arc::new(by_partition.iter().flat_map(|records| records.iter().flatten().cloned()).collect()))
-    })
+        // Beyond the first page that ends early, the others may have gaps.
+        let ends = pages.iter().filter(|page| page.has_more).filter_map(|page| page.rows.last());
+        let end = ends.map(|row| &row.name).min();
+        let mut rows: Vec<(&Partition, &RecurringView)> = Vec::new();
+        for (partition, page) in spared.iter().zip(pages.iter()) {
+            let covered = page.rows.iter().filter(|row| end.is_none_or(|end| row.name <= *end));
+            let at_home =
+                covered.filter(|row| cx.placement().partition_of(topic, &row.name).id == partition.id);
+            rows.extend(at_home.map(|row| (partition, row)));
+        }
+        rows.order_by(|(_, one), (_, other)| one.name.cmp(&other.name));
+        let located = cx.each(&rows, |cx, (partition, row)| {
+            let home = ScheduleRecord::of(cx, partition, row)?;
+            let Some(ScheduleRole::Pointer { position }) = home.role else { return Ok(Some(home)) };
+            if let Ok(index) = spared.binary_search_by_key(&position, Partition::position)
+                && let Some(away) = pages[index].rows.iter().find(|away| away.name == row.name)
+            {
+                let record = ScheduleRecord::of(cx, &spared[index], away)?;
+                if record.is_running() {
+                    return Ok(Some(record));
+                }
+            }
+            if partitions.get(usize_of(position)).is_some_and(|away| !outage.spares(away)) {
+                return Ok(None);
+            }
+            // The schedule has moved between the reads of the two partitions.
+            locate_schedule(cx, &topic.name, &row.name)
+        })?;
+        let before_count = records.len();
+        records.extend(located.iter().flatten().take(wanted_count).cloned());
+        *found_count += records.len() - before_count;
+        let Some(end) = end.filter(|_| *found_count < count) else { return Ok(Next::Done) };
+        after.clone_from(end);
+        Ok(Next::Again)
+    })?;
+    Ok(records)
 }
 
 /// Selects the records that define schedules, from all that a topic had at one instant.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chronon_core::builtin::{BuiltinError, BuiltinQuery};
 use chronon_core::codec;
 use chronon_core::events::internal::{
-    Command, Declaration, Encoding, EventData, FieldTable, ScheduleGuard, ScheduleRole,
+    Command, Declaration, Encoding, EventData, FieldTable, ScheduleGuard, SchedulePage, ScheduleRole,
 };
 use chronon_core::events::{
     EventName, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, ExtendedAnswer,
@@ -16,12 +16,13 @@ use chronon_core::types::{GroupId, Op};
 
 use super::activation::{ask_form, decide_schema};
 use super::partition::{try_execute, view};
+use super::schedule_identity::identify;
 use crate::api::internal::{CatchUp, Partition, Refused, topic_of};
 use crate::io::Zone;
 use crate::recurrence::{self, Series, Terms};
 use crate::scheduler::Failure;
-use crate::task::{Context, Patience, Step, refused};
-use crate::units::millis;
+use crate::task::{Context, Next, Patience, Step, refused};
+use crate::units::{millis, u32_of};
 
 /// A stored schedule with all that is needed to compute its occurrences.
 #[derive(Clone)]
@@ -57,6 +58,7 @@ impl Definition {
     pub(crate) fn read(cx: &mut Context<'_>, group: GroupId, view: &RecurringView) -> Step<Arc<Self>> {
         cx.scope(|cx| {
             let (declared, mut template) = cx.next_event(group, view.made, [])?;
+            identify(&mut template, topic_of(&view.topic), &view.name, declared);
             let role = template.take_field(|fields| &mut fields.schedule_role);
             let left_ms = template.take_field(|fields| &mut fields.schedule_left_ms);
             let copied_ms = template.take_field(|fields| &mut fields.schedule_copied_ms);
@@ -194,6 +196,39 @@ pub(crate) fn find_schedule(
     }
 }
 
+/// Reads the schedules of a partition whose names follow `after`. `ask` gives the answer to a query.
+pub(super) fn schedule_page(
+    cx: &mut Context<'_>,
+    state_name: &str,
+    after: &str,
+    count: usize,
+    ask: &dyn Fn(&mut Context<'_>, &FateQuery) -> Step<Arc<FateView>>,
+) -> Step<SchedulePage> {
+    let count = u32_of(cx.config().limits.page_items(count.min(PAGE_SCHEDULES)));
+    match &*ask(cx, &FateQuery::Schedules { topic: state_name.to_owned(), after: after.to_owned(), count })? {
+        FateView::Schedules(page) => Ok(page.clone()),
+        FateView::Unknown => Ok(SchedulePage::default()),
+        other => Err(Refused::unexpected(other).into()),
+    }
+}
+
+/// Like [`schedule_page`], for all schedules of the partition.
+pub(crate) fn all_schedules(
+    cx: &mut Context<'_>,
+    state_name: &str,
+    ask: &dyn Fn(&mut Context<'_>, &FateQuery) -> Step<Arc<FateView>>,
+) -> Step<Arc<Vec<RecurringView>>> {
+    let (_, schedules) = cx.collect(String::new(), |cx, after, schedules| {
+        let SchedulePage { rows, has_more } = schedule_page(cx, state_name, after, PAGE_SCHEDULES, ask)?;
+        if let Some(last) = rows.last() {
+            after.clone_from(&last.name);
+        }
+        schedules.extend(rows);
+        Ok(Next::again_if(has_more))
+    })?;
+    Ok(schedules)
+}
+
 /// Executes a command, unless the guard's schedule has changed. Returns true if it has executed it.
 pub(crate) fn command_if(
     cx: &mut Context<'_>,
@@ -266,3 +301,5 @@ const LEAD_MS_MAX: i64 = 2_000;
 pub(crate) const COMMIT_MS_MAX: i64 = 60_000;
 /// The plans that the instants of that time fill at the shortest interval, 100 ms.
 const LATE_PLANS_MAX: usize = 600 / PLAN_INSTANTS + 1;
+/// With their planned occurrences, the rows of a page stay far below the size of a reply.
+const PAGE_SCHEDULES: usize = 500;

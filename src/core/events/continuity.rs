@@ -15,7 +15,7 @@ use super::{EventsState, OCCURRENCES_MAX};
 use crate::collections::sorted::SortedMap;
 use crate::events::api::command::{EventsCommand, NewEvent};
 use crate::events::api::error::EventsError;
-use crate::events::api::planning::{PlanCursor, Room, ScheduleGuard, UnplannedPage};
+use crate::events::api::planning::{PlanCursor, Room, ScheduleGuard, SchedulePage, UnplannedPage};
 use crate::events::format::Encoding;
 use crate::events::group::Moment;
 use crate::events::model::Command;
@@ -91,15 +91,22 @@ impl EventsState {
     /// Refuses the command of a broker that has missed a change, a move or the deletion of a schedule.
     pub(super) fn require_schedule(&self, topic: &str, guard: ScheduleGuard) -> Result<(), EventsError> {
         let is_met = self.partition_of(topic).is_some_and(|partition| {
-            let mut revised =
-                partition.recurring.iter().filter(|(_, known)| known.revision == guard.revision);
-            revised.any(|(_, known)| NameHash::of_schedule(&known.name) == guard.name)
+            partition.recurring.with_hash(guard.name).is_some_and(|known| known.revision == guard.revision)
         });
         if is_met {
             Ok(())
         } else {
             Err(EventsError::StalePlan(alloc::format!("at revision {}", guard.revision)))
         }
+    }
+
+    /// Returns up to `count` schedules whose names follow `after`.
+    pub(super) fn schedules_after(&self, topic: &str, after: &str, count: u32) -> Option<SchedulePage> {
+        let partition = self.partition_of(topic)?;
+        let mut later = partition.recurring.after_name(after);
+        let page = later.by_ref().take(usize_of(u64::from(count.clamp(1, ROWS_MAX))));
+        let rows = page.map(|known| partition.recurring_seen(known)).collect();
+        Some(SchedulePage { rows, has_more: later.next().is_some() })
     }
 
     /// Returns the partition and the number of each schedule that [`Self::unplanned`] lists.
@@ -116,7 +123,7 @@ impl EventsState {
         for (topic, schedule) in self.unplanned_page(after, count) {
             last = PlanCursor { topic, schedule };
             if let Some(partition) = self.partitions.get(&topic)
-                && let Some(known) = partition.recurring.get(&schedule)
+                && let Some(known) = partition.recurring.get(schedule)
             {
                 rows.push((partition.recurring_seen(known), partition.room(at_ms(now_ms))));
             }

@@ -220,7 +220,9 @@ impl EventsState {
         if !is_earlier {
             return false;
         }
-        let Some(due) = change.due else { return partition.cancel(&change.event, agenda).is_ok() };
+        let Some(due) = change.due else {
+            return partition.cancel(&change.event, moment.now, agenda).is_ok();
+        };
         // The append grants once at its end, because a grant visits every consumer group.
         let Ok((offset, due_ms)) = partition.reschedule(&change.event, due, moment, agenda) else {
             return false;

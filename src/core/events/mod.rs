@@ -128,8 +128,8 @@ pub mod internal {
     pub use super::api::log_command::{HoldChange, RecordChange, Saving};
     pub use super::api::log_view::{Hold, ProducerView, StablePage};
     pub use super::api::planning::{
-        CatchUp, Declaration, EarlyDue, PlanCursor, Room, ScheduleGuard, ScheduleOptions, ScheduleRole,
-        ScheduleTerms, Transfer, UnplannedPage,
+        CatchUp, Declaration, EarlyDue, PlanCursor, Room, ScheduleGuard, ScheduleOptions, SchedulePage,
+        ScheduleRole, ScheduleTerms, Transfer, UnplannedPage,
     };
     pub use super::event::{
         EventData, EventOrigin, EventRef, FieldRow, FieldTable, OptionalFields, RecordParts, WebhookTerms,

@@ -83,15 +83,15 @@ impl EventsState {
             },
             EventsQuery::Recurring { topic } => match self.partition_of(topic) {
                 Some(partition) => {
-                    let rows = partition.recurring.values().take(ROWS_MAX);
-                    EventsView::Recurring(rows.map(|known| partition.recurring_seen(known)).collect())
+                    let rows = partition.recurring.after_number(None).take(ROWS_MAX);
+                    EventsView::Recurring(rows.map(|(_, known)| partition.recurring_seen(known)).collect())
                 }
                 None => EventsView::Unknown,
             },
             EventsQuery::Unplanned => {
                 let row = |(topic, schedule)| {
                     let partition = self.partitions.get(&topic)?;
-                    Some(partition.recurring_seen(partition.recurring.get(&schedule)?))
+                    Some(partition.recurring_seen(partition.recurring.get(schedule)?))
                 };
                 EventsView::Recurring(self.agenda.unplanned().filter_map(row).take(PARTITIONS_MAX).collect())
             }

@@ -33,7 +33,7 @@ use crate::events::forwarding_dedup::{ForwardDedup, Origin, Received};
 use crate::events::gaps::Gaps;
 use crate::events::group::{self, Group, GroupRow, GroupRowKey};
 use crate::events::history::{HistoryKey, HistoryRow};
-use crate::events::ids::{Named, OlderNames};
+use crate::events::ids::{Fate, Named, OlderNames, Sweep};
 use crate::events::job_state::{JobRow, JobRowKey};
 use crate::events::log_state::{LogKey, LogRow, ParticipantKey, ParticipantRow};
 use crate::events::name::{NameHash, NameTag};
@@ -54,7 +54,7 @@ use crate::types::{Op, TimeReset, Timestamp};
 #[bincode(crate = "crate::codec::wire")]
 enum Row {
     FoldedPartition(Box<Head>),
-    Name(NameHash, Named),
+    Name(NameHash, Accepted),
     Scheduled(Record),
     Expires(u64, i64),
     Recurring(u32, Box<Recurring>),
@@ -65,7 +65,7 @@ enum Row {
     Source(u32, Box<Origin>),
     FoldedReceived(u64, Op, Option<Box<Refusal>>),
     TracksFates,
-    Duplicate(NameTag, Named),
+    Duplicate(NameTag, Accepted),
     Keyed(NameTag, Slot),
     AcknowledgedEarlier(u64),
     Splits(Box<(Splits, OlderNames)>),
@@ -81,6 +81,29 @@ enum Row {
     Cold(ColdRow),
     History(Box<HistoryRow>),
     ManyAcknowledgedEarlier(SavedStretch),
+    /// A name whose window begins after its acceptance.
+    DelayedName(NameHash, Named),
+    /// It stands for `ForgottenIds` too.
+    Sweep(u64, Sweep),
+}
+
+/// An entry of the id table whose window begins at its acceptance.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+struct Accepted {
+    offset: u64,
+    at: Timestamp,
+    fate: Fate,
+}
+
+impl Accepted {
+    fn of(named: Named) -> Self {
+        Self { offset: named.offset, at: named.accepted_at, fate: named.fate }
+    }
+
+    fn named(self) -> Named {
+        Named::new(self.offset, self.at, self.fate)
+    }
 }
 
 /// The fields of a partition other than its collections.
@@ -178,7 +201,12 @@ impl Row {
         match self {
             Self::FoldedPartition(head) => head.reset_time(reset),
             Self::Partition(tagged) => tagged.0.reset_time(reset),
-            Self::Name(_, named) | Self::Duplicate(_, named) => reset.clamp(&mut named.accepted_at),
+            Self::Name(_, accepted) | Self::Duplicate(_, accepted) => reset.clamp(&mut accepted.at),
+            Self::DelayedName(_, named) => {
+                reset.clamp(&mut named.accepted_at);
+                reset.clamp(&mut named.window_start);
+            }
+            Self::Sweep(_, sweep) => sweep.reset_time(reset),
             Self::Ready(_, ready) => {
                 reset.clamp(&mut ready.at);
                 ready.expires.iter_mut().for_each(|at| Ready::reset_expiry(at, reset));
@@ -279,7 +307,7 @@ fn sections_of(partition: &Partition, after: RowKey) -> Vec<Section<'_>> {
     let in_names = after < RowKey::Scheduled(Slot::FIRST);
     let last_name = if let RowKey::Name(name) = after { Some(name) } else { None };
     let names = in_names.then(|| partition.ids.saved(last_name)).into_iter().flatten();
-    let names = names.map(move |(name, named)| ((number, RowKey::Name(name)), Row::Name(name, named)));
+    let names = names.map(move |(name, named)| ((number, RowKey::Name(name)), name_row(name, named)));
     let in_scheduled = after < RowKey::Expires(0);
     let last_scheduled = if let RowKey::Scheduled(slot) = after { Some(slot) } else { None };
     let scheduled = in_scheduled.then(|| partition.schedule.saved(last_scheduled)).into_iter().flatten();
@@ -292,11 +320,10 @@ fn sections_of(partition: &Partition, after: RowKey) -> Vec<Section<'_>> {
     let expires =
         expires.map(move |(offset, at)| ((number, RowKey::Expires(*offset)), Row::Expires(*offset, *at)));
     let in_recurring = after < RowKey::Ready(0);
-    let last_recurring =
-        if let RowKey::Recurring(number) = after { Bound::Excluded(number) } else { Bound::Unbounded };
-    let recurring = in_recurring.then(|| partition.recurring.range((last_recurring, Bound::Unbounded)));
+    let last_recurring = if let RowKey::Recurring(number) = after { Some(number) } else { None };
+    let recurring = in_recurring.then(|| partition.recurring.after_number(last_recurring));
     let recurring = recurring.into_iter().flatten().map(move |(schedule, known)| {
-        ((number, RowKey::Recurring(*schedule)), Row::Recurring(*schedule, Box::new(known.clone())))
+        ((number, RowKey::Recurring(schedule)), Row::Recurring(schedule, Box::new(known.clone())))
     });
     let in_ready = after < RowKey::Source(0, None);
     let last_ready = if let RowKey::Ready(seq) = after { Some(seq) } else { None };
@@ -332,7 +359,24 @@ fn sections_of(partition: &Partition, after: RowKey) -> Vec<Section<'_>> {
     ]
 }
 
-/// Returns the rows that schemas 2 and 3 add to a partition, after `after`.
+fn name_row(name: NameHash, named: Named) -> Row {
+    if named.window_start == named.accepted_at {
+        Row::Name(name, Accepted::of(named))
+    } else {
+        Row::DelayedName(name, named)
+    }
+}
+
+/// Returns the row with the counters of a partition's id table, unless they are as they began.
+fn id_table_row(partition: &Partition) -> Option<Row> {
+    let ids = &partition.ids;
+    if ids.sweep != Sweep::default() {
+        return Some(Row::Sweep(ids.forgotten_early, ids.sweep));
+    }
+    (ids.forgotten_early > 0).then_some(Row::ForgottenIds(ids.forgotten_early))
+}
+
+/// Returns the rows that later schemas add to a partition, after `after`.
 fn rows_of_fates(partition: &Partition, after: RowKey) -> impl Iterator<Item = (RowKey, Row)> {
     let (duplicates, keyed, acknowledged) = match after {
         RowKey::Head | RowKey::Gaps | RowKey::ForgottenIds | RowKey::Splits | RowKey::Log(_) => {
@@ -350,8 +394,8 @@ fn rows_of_fates(partition: &Partition, after: RowKey) -> impl Iterator<Item = (
         .flat_map(|last| parts_of(&partition.acknowledged_earlier, last, partition.schema));
     let gaps = (after == RowKey::Head && !partition.gaps.is_empty())
         .then(|| (RowKey::Gaps, Row::Gaps(Box::new(partition.gaps.clone()))));
-    let forgotten = (after < RowKey::ForgottenIds && partition.ids.forgotten_early > 0)
-        .then_some((RowKey::ForgottenIds, Row::ForgottenIds(partition.ids.forgotten_early)));
+    let id_table = if after < RowKey::ForgottenIds { id_table_row(partition) } else { None };
+    let forgotten = id_table.map(|row| (RowKey::ForgottenIds, row));
     let splits = (after < RowKey::Splits && partition.splits != Splits::default())
         .then(|| (RowKey::Splits, Row::Splits(Box::new((partition.splits.clone(), partition.ids.older)))));
     let last = if let RowKey::Log(last) = after { Some(last) } else { None };
@@ -363,7 +407,10 @@ fn rows_of_fates(partition: &Partition, after: RowKey) -> impl Iterator<Item = (
         .chain(forgotten)
         .chain(splits)
         .chain(log.map(|(key, row)| (RowKey::Log(key), Row::Log(Box::new(row)))))
-        .chain(duplicates.map(|(key, named)| (RowKey::Duplicate(key), Row::Duplicate(key.0, named))))
+        .chain(
+            duplicates
+                .map(|(key, named)| (RowKey::Duplicate(key), Row::Duplicate(key.0, Accepted::of(named)))),
+        )
         .chain(keyed.map(|(id, slot)| (RowKey::Keyed((id, slot.offset)), Row::Keyed(id, slot))))
         .chain(acknowledged.map(|part| {
             (
@@ -459,7 +506,7 @@ fn take(state: &mut EventsState, schema: Schema, row: Row) -> Option<()> {
             }
             partition.log.restore(&mut partition.backlog, *row);
         }
-        Row::Duplicate(tag, named) => partition.ids.duplicates.put(tag, named),
+        Row::Duplicate(tag, accepted) => partition.ids.duplicates.put(tag, accepted.named()),
         Row::Splits(splits) => (partition.splits, partition.ids.older) = *splits,
         Row::ForgottenIds(count) => partition.ids.forgotten_early = count,
         Row::Keyed(id, slot) => partition.ids.keyed.add(id, slot),
@@ -467,7 +514,12 @@ fn take(state: &mut EventsState, schema: Schema, row: Row) -> Option<()> {
             partition.acknowledged_earlier.insert(seq);
         }
         Row::ManyAcknowledgedEarlier(seqs) => seqs.restore(&mut partition.acknowledged_earlier),
-        Row::Name(name, named) => partition.ids.restore(name, named),
+        Row::Name(name, accepted) => partition.ids.restore(name, accepted.named()),
+        Row::DelayedName(name, named) => partition.ids.restore(name, named),
+        Row::Sweep(forgotten_count, sweep) => {
+            partition.ids.forgotten_early = forgotten_count;
+            partition.ids.sweep = sweep;
+        }
         Row::Scheduled(record) => {
             let before = partition.schedule.next();
             partition.references.add(record.stored.op);

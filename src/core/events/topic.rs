@@ -13,8 +13,7 @@ pub struct TopicConfig {
     pub payload_bytes_max: u32,
     /// The maximum number of scheduled events in a partition.
     pub pending_max: u64,
-    /// A message id is remembered this long after it was accepted, and while its event is
-    /// unfinished.
+    /// A message id is remembered while its event is unfinished, and for this long after its end.
     pub dedup_window: Nanos,
     /// The maximum number of message ids in a partition. At the limit, the oldest id of a finished
     /// event is evicted early.
@@ -25,7 +24,7 @@ pub struct TopicConfig {
     /// groups. The oldest is removed first.
     pub kept_max: u64,
     /// The maximum number of dead letters of a consumer group in a partition. The oldest is dropped
-    /// first.
+    /// first. The default is more than a partition can hold.
     pub dead_max: u32,
     /// Events that have been ready for this long are removed.
     pub retain_age: Option<Nanos>,
@@ -48,7 +47,7 @@ impl Default for TopicConfig {
             dedup_ids_max: COUNT_UNLIMITED,
             strict: false,
             kept_max: 100_000,
-            dead_max: 100_000,
+            dead_max: u32::MAX,
             retain_age: None,
             retain_bytes: None,
             expires_unsettled: false,

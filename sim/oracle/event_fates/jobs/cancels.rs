@@ -16,6 +16,7 @@ impl Model {
         events: &[CancelledEvent],
         compared: &mut Compared,
     ) -> Result<(), Broken> {
+        let now = self.at().now;
         let topic = self.topics.entry(name.to_owned()).or_default();
         let history = self.histories.entry(name.to_owned()).or_default();
         let named: Vec<u64> = match command {
@@ -46,7 +47,7 @@ impl Model {
             self.plans.cancelled(name, offset);
             compared.fate(EventFate::Cancelled);
             let Some(seq) = seq else {
-                topic.cancel(offset);
+                topic.cancel(offset, now);
                 continue;
             };
             topic.jobs.revoked.insert(offset);

@@ -306,10 +306,13 @@ fn check_ids(before: &Picture, change: &Change<'_>, compared: &mut Compared) -> 
     compared.retention += 1;
     let (was, is) = (past(change.topic, step.ask_before), past(change.topic, step.ask));
     let is_kept = |(offset, _): &&(u64, PastName)| is.iter().any(|(other, _)| other == offset);
-    let evicted: Vec<_> = was.iter().skip_while(|id| !is_kept(id)).filter(|id| !is_kept(id)).collect();
     let is_early = |(_, id): &&(u64, PastName)| {
         id.accepted_at.as_nanos().saturating_add(config.dedup_window.as_nanos()) > step.now
     };
+    // Under schema 4, ids whose window has passed may go before an older one whose window has not.
+    let counts_order = |id: &&(u64, PastName)| is_early(id) || !step.schema.has(Feature::SafeDefaults);
+    let passed_over = was.iter().skip_while(|id| !is_kept(id));
+    let evicted: Vec<_> = passed_over.filter(|id| !is_kept(id)).filter(counts_order).collect();
     let early = was.iter().filter(|id| !is_kept(id)).filter(is_early).count() as u64;
     let room_needed = (ids.0 + events.len() as u64).saturating_sub(limit(before.view.scheduled));
     // A replacement takes over an id, whatever its age.

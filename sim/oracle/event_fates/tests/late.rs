@@ -4,6 +4,8 @@ use chronon_core::events::{
     Deliveries, DeliveryState, Disposition, EventsAnswer, EventsCommand, GrantId, MemberId, Mode, Settled,
     Settlement,
 };
+use chronon_core::kernel::Schema;
+use chronon_core::model::Feature;
 use chronon_core::types::{Op, Timestamp};
 
 use super::{ANNE, BERT, Script, Seen, group, ready, topic};
@@ -12,7 +14,7 @@ use super::{ANNE, BERT, Script, Seen, group, ready, topic};
 fn overdue(attempt: u32, is_schema_2: bool) -> (Script, Settlement) {
     let mut script = Script::new(Mode::Shared);
     if is_schema_2 {
-        script.model.activated();
+        script.model.activated(Schema::introducing(Feature::Fates));
     }
     script.accepts("a", 0);
     let ack = grant(&mut script, ANNE, attempt);

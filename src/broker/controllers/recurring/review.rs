@@ -118,13 +118,12 @@ fn list(cx: &mut Context<'_>, group: GroupId) -> Step<(Arc<Vec<RecurringView>>, 
     let (_, view) = topics::read(cx, group, Freshness::Stale, EventsQuery::Topics)?;
     let EventsView::Topics(names) = &*view else { return Err(Refused::unexpected(&view).into()) };
     let ((_, row_count), schedules) = cx.collect((0, 0), |cx, (index, row_count), schedules| {
-        let Some(topic) = names.get(*index).cloned() else { return Ok(Next::Done) };
-        if let EventsView::Recurring(rows) =
-            &*topics::read(cx, group, Freshness::Stale, EventsQuery::Recurring { topic })?.1
-        {
-            *row_count += u32_of(rows.len());
-            schedules.extend(rows.iter().filter(|row| matches!(row.rule, Rule::Cron { .. })).cloned());
-        }
+        let Some(topic) = names.get(*index) else { return Ok(Next::Done) };
+        let rows = topics::all_schedules(cx, topic, &|cx, query| {
+            topics::fates_as(cx, group, Freshness::Stale, query)
+        })?;
+        *row_count += u32_of(rows.len());
+        schedules.extend(rows.iter().filter(|row| matches!(row.rule, Rule::Cron { .. })).cloned());
         *index += 1;
         Ok(Next::Again)
     })?;

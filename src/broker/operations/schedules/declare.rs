@@ -150,6 +150,13 @@ impl Edit<'_> {
         event.take_field(|fields| &mut fields.schedule_role);
         event.take_field(|fields| &mut fields.schedule_left_ms);
         event.take_field(|fields| &mut fields.schedule_copied_ms);
+        // The identity is that of the stored schedule, of the one in a backup, or new.
+        let stored = self.before.as_ref().map_or(&event, |before| &before.template);
+        let identity = match stored.fields.as_ref().and_then(|fields| fields.origin) {
+            Some(identity) => identity,
+            None => topics::new_identity(&self.partition.topic.name, name, cx.wall_ms()?),
+        };
+        event.fields_mut().origin = Some(identity);
         // An administrator's edit keeps the owner, and so does a declaration that changes nothing.
         if let Some(owner) = self.before.as_ref().and_then(|before| before.owner()) {
             event.fields_mut().schedule_owner = Some(owner.clone());

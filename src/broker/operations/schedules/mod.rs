@@ -8,7 +8,6 @@ mod stored;
 
 use std::sync::Arc;
 
-use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Due, EventsCommand, META_BYTES_MAX, NAME_BYTES_MAX, Published, Refusal, Rule};
 
@@ -18,11 +17,11 @@ use crate::api::internal::{
     PauseSchedule, Receipt, Refused, Schedule, SetSchedule, TriggerSchedule, UpdateSchedule,
     WEBHOOK_TOPIC_PREFIX, error_text, event_bytes,
 };
-use crate::recurrence::{self, Series, Terms, occurrence};
+use crate::recurrence::{self, Series, Terms};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics::Outage;
-use crate::topics::{self, Definition, ScheduleRecord};
+use crate::topics::{self, Definition, ScheduleRecord, occurrence};
 use crate::units::{u32_of, usize_of};
 pub(crate) use declare::Declared;
 use declare::{Past, declare};
@@ -64,7 +63,8 @@ pub(crate) fn get(
     GetSchedule { topic, name }: &GetSchedule,
 ) -> Step<(Schedule, Box<EventData>)> {
     let record = existing(cx, topic, name)?;
-    let template = recurrence::without_terms(record.template(cx)?);
+    let mut template = recurrence::without_terms(record.template(cx)?);
+    template.take_field(|fields| &mut fields.origin);
     Ok((describe(cx, &record)?, Box::new(template)))
 }
 
@@ -88,6 +88,13 @@ fn check(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Rule> {
         }
     }
     check_fits(cx, topic, &request.event)?;
+    // The backup may hold the same occurrences under another key, and so in another partition.
+    if topics::existing(cx, topic)?.restore.is_some() {
+        return Err(Refused::invalid(format!(
+            "topic {topic} takes no schedule until its restore has ended; if that was interrupted, run it again"
+        ))
+        .into());
+    }
     Ok(rule)
 }
 
@@ -119,13 +126,11 @@ pub(crate) fn list(
 ) -> Step<Vec<ListedSchedule>> {
     let known = topics::existing(cx, topic)?;
     let outage = Outage::of_topics(cx, call, std::slice::from_ref(&known))?;
-    let records = topics::locate_schedules(cx, &known, &outage)?;
+    let records = topics::locate_schedules(cx, &known, "", usize::MAX, &outage)?;
     let rows = cx.each(&records, |cx, record| {
         Ok(ListedSchedule { schedule: describe(cx, record)?, job: record.template(cx)?.job().cloned() })
     })?;
-    let mut schedules = rows.to_vec();
-    schedules.order_by(|a, b| a.schedule.name.cmp(&b.schedule.name));
-    Ok(schedules)
+    Ok(rows.to_vec())
 }
 
 pub(crate) fn pause(

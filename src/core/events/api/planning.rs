@@ -186,3 +186,13 @@ impl CatchUp {
         Self::ALL.into_iter().find(|policy| policy.word() == word)
     }
 }
+
+/// Some schedules of a partition, in the order of their names.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct SchedulePage {
+    /// The schedules.
+    pub rows: Vec<RecurringView>,
+    /// True if further ones follow.
+    pub has_more: bool,
+}

@@ -215,11 +215,11 @@ impl Backlog {
     }
 
     /// Counts one group's settlement. The event ends once the count reaches the result of
-    /// `holders`.
+    /// `holders`. Returns true if it has ended just now.
     ///
     /// # Panics
     /// If the event is no longer retained, which means that a group settled it twice.
-    pub(in crate::events) fn settle(&mut self, seq: u64, holders: impl Fn(u64, &Ready) -> u32) {
+    pub(in crate::events) fn settle(&mut self, seq: u64, holders: impl Fn(u64, &Ready) -> u32) -> bool {
         let ends = self.events.update_settlement(seq, |ready| {
             let groups = holders(seq, ready);
             ready.settled_by += 1;
@@ -230,20 +230,29 @@ impl Backlog {
             let is_new = self.ended.insert(seq);
             assert!(is_new, "event {seq} ends once");
         }
+        ends
     }
 
-    /// Marks an event as ended if `groups` groups have settled it.
-    pub(in crate::events) fn end_settled_by(&mut self, seq: u64, groups: u32) {
-        if self.events.update(seq, |ready| ready.ends_with(groups)) == Some(true) {
+    /// Marks an event as ended if `groups` groups have settled it. Returns true if it has ended just now.
+    pub(in crate::events) fn end_settled_by(&mut self, seq: u64, groups: u32) -> bool {
+        let ends = self.events.update(seq, |ready| ready.ends_with(groups)) == Some(true);
+        if ends {
             self.ended.insert(seq);
         }
+        ends
     }
 
     /// Removes a retiring group from an event's count. The event has ended if the remaining
     /// `groups` have settled it. If no group remains, it ends only if `alone` is set or it has
-    /// expired.
-    pub(in crate::events) fn release(&mut self, seq: u64, had_settled: bool, groups: u32, alone: bool) {
-        let Some(mut ready) = self.get(seq) else { return };
+    /// expired. Returns true if it has ended just now.
+    pub(in crate::events) fn release(
+        &mut self,
+        seq: u64,
+        had_settled: bool,
+        groups: u32,
+        alone: bool,
+    ) -> bool {
+        let Some(mut ready) = self.get(seq) else { return false };
         if had_settled && !ready.expired {
             ready.settled_by -= 1;
         }
@@ -254,6 +263,7 @@ impl Backlog {
             self.ended.remove(seq);
         }
         self.events.update(seq, |stored| *stored = Ready { ended: has_ended, ..ready });
+        has_ended && !ready.ended
     }
 
     /// Removes the oldest ended event if it exceeds the bounds. An event that newer groups still

@@ -40,14 +40,14 @@ impl EventsState {
                     agenda.set(at, alarm);
                     handled = 0;
                 }
-                (Alarm::Expires { seq, .. }, _) => partition.expire(seq, agenda),
+                (Alarm::Expires { seq, .. }, _) => partition.expire(seq, moment.now, agenda),
                 (Alarm::Close { .. }, _) => {
                     partition.close_further(moment, agenda);
                     if partition.closes.is_none() {
                         self.partitions.remove(&topic);
                     }
                 }
-                (Alarm::Retain { .. }, _) => partition.retain_alarm_was_taken(agenda),
+                (Alarm::Retain { .. }, _) => partition.retain_alarm_was_taken(moment.now, agenda),
                 (Alarm::Plan { schedule, .. }, _) => partition.wants_plan(schedule, agenda),
                 (_, None) => {}
                 (Alarm::BackoffEnded { seq, .. }, Some(group)) => group.end_backoff(seq, self.schema),

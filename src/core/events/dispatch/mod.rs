@@ -142,7 +142,7 @@ impl EventsState {
             }
             EventsCommand::Cancel { topic, event } => {
                 let (partition, agenda) = self.partition(&topic)?;
-                partition.cancel(&event, agenda).map(|offset| EventsAnswer::Cancelled { offset })
+                partition.cancel(&event, moment.now, agenda).map(|offset| EventsAnswer::Cancelled { offset })
             }
             EventsCommand::Reschedule { topic, event, due } => {
                 let (partition, agenda) = self.partition(&topic)?;
@@ -169,7 +169,7 @@ impl EventsState {
             }
             EventsCommand::Forget { topic, schedule } => {
                 let (partition, agenda) = self.partition(&topic)?;
-                partition.forget_schedule(&schedule, agenda)
+                partition.forget_schedule(&schedule, moment.now, agenda)
             }
             EventsCommand::MakeGroup { topic, group, options } => {
                 let (partition, _) = self.partition(&topic)?;
@@ -252,7 +252,7 @@ impl EventsState {
                 for seq in letters {
                     let group = partition.groups.get_mut(&number);
                     if let Some(ended) = group.and_then(|group| group.discard(seq)) {
-                        partition.settled(&ended);
+                        partition.settled(&ended, moment.now);
                         count += 1;
                     }
                 }

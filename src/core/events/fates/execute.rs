@@ -35,6 +35,11 @@ impl EventsState {
                 partition.groups.values_mut().for_each(|group| group.records_attempts = true);
                 partition.adopt_duplicates();
             }
+            if gains(Feature::SafeDefaults) {
+                let next_seq = partition.backlog.next_seq();
+                partition.jobs.attempts.hold_earlier_pages(next_seq);
+                partition.jobs.results.hold_earlier_pages(next_seq);
+            }
             if gains(Feature::Logs) {
                 for (seq, ready) in partition.backlog.in_memory(None) {
                     partition.log.times.note(seq, ready.record.due_ms);
@@ -56,7 +61,12 @@ impl EventsState {
                 .map(ExtendedAnswer::Base),
             ExtendedCommand::Cancel { topic, event } => {
                 let (partition, agenda) = self.partition(&topic)?;
-                Ok(ExtendedAnswer::Cancelled(partition.cancel_named(NameHash::of(&event), None, agenda)))
+                Ok(ExtendedAnswer::Cancelled(partition.cancel_named(
+                    NameHash::of(&event),
+                    None,
+                    moment.now,
+                    agenda,
+                )))
             }
             ExtendedCommand::Reschedule { topic, event, offset, due, ttl_ms } => {
                 let (partition, agenda) = self.partition(&topic)?;
@@ -75,10 +85,7 @@ impl EventsState {
             }
             ExtendedCommand::Recur { topic, schedule, rule, event, revision } => {
                 let (partition, agenda) = self.partition(&topic)?;
-                let known = partition
-                    .schedule_named(&schedule)
-                    .ok()
-                    .and_then(|number| partition.recurring.get(&number));
+                let known = partition.recurring.named(&schedule);
                 if revision.is_some() && revision != known.map(|known| known.revision) {
                     return Err(EventsError::StalePlan(schedule));
                 }
@@ -152,17 +159,23 @@ impl Partition {
                 // Schema 1 did not keep the time. The holder of the name was accepted earlier.
                 let accepted_at =
                     self.ids.holder(record.name).map_or(Timestamp::default(), |holder| holder.accepted_at);
-                self.ids.duplicates.put(record.name, Named { offset: record.offset, accepted_at, fate });
+                self.ids.duplicates.put(record.name, Named::new(record.offset, accepted_at, fate));
             }
         }
     }
 
     /// Cancels the scheduled events of a name, except the one at offset `spared`. Returns their
     /// offsets.
-    fn cancel_named(&mut self, name: NameHash, spared: Option<u64>, agenda: &mut Agenda) -> Vec<u64> {
+    fn cancel_named(
+        &mut self,
+        name: NameHash,
+        spared: Option<u64>,
+        now: Timestamp,
+        agenda: &mut Agenda,
+    ) -> Vec<u64> {
         let slots = self.ids.scheduled(name).filter(|slot| Some(slot.offset) != spared);
         let slots: Vec<Slot> = slots.take(usize_of(BATCH_MAX)).collect();
-        slots.into_iter().filter_map(|slot| self.cancel_slot(slot, agenda).ok()).collect()
+        slots.into_iter().filter_map(|slot| self.cancel_slot(slot, now, agenda).ok()).collect()
     }
 
     fn reschedule_one(
@@ -196,9 +209,8 @@ impl Partition {
     ) -> (PublishOutcome, Vec<u64>) {
         let mut event = EventInPlace { allow_duplicate: true, ..fields.in_place(event, stored.item) };
         let name = event.name();
-        let has_fired = |newest: &&Named| {
-            newest.fate != Fate::Cancelled && !newest.is_over(moment.now, self.config.dedup_window)
-        };
+        let has_fired =
+            |newest: &&Named| newest.fate != Fate::Cancelled && !self.is_beyond_window(newest, moment.now);
         if !rearms
             && self.ids.scheduled(name).next().is_none()
             && let Some(fired) = self.ids.newest(name).filter(has_fired)
@@ -207,7 +219,7 @@ impl Partition {
         }
         // The replacement of a moved key stays beside the events of its id, so that it is atomic.
         let has_moved = self.has_moved(&event);
-        let is_over = |named: &Named| named.is_over(moment.now, self.config.dedup_window);
+        let is_over = |named: &Named| self.is_beyond_window(named, moment.now);
         if has_moved && self.ids.scheduled(name).next().is_none() && self.ids.newest(name).is_none_or(is_over)
         {
             let is_staged = self.schema.has(Feature::StagedIdsStay) && self.log.staged_as(name).is_some();
@@ -229,7 +241,7 @@ impl Partition {
         if has_moved {
             self.note_moved_ids(moment.now);
         }
-        (published, self.cancel_named(name, Some(offset), agenda))
+        (published, self.cancel_named(name, Some(offset), moment.now, agenda))
     }
 
     fn remember_as(&mut self, past: &PastName, status: EventStatus, moment: Moment) -> Option<u64> {

@@ -115,21 +115,22 @@ impl EventsState {
         check_range("reports", u64_of(reports.len()), 0, u64_of(settlements.len()))?;
         let (partition, _) = self.partition(&topic)?;
         // The settlements may remove their events, so the offsets are read first.
-        let mut offsets = Vec::with_capacity(reports.len());
+        let mut subjects = Vec::with_capacity(reports.len());
         for report in &reports {
             let (settlement, _) =
                 settlements.get(usize_of(u64::from(report.index))).ok_or(EventsError::Malformed)?;
             check_report(report, settlement)?;
-            offsets.push(partition.backlog.get_in_memory(settlement.seq).map(|ready| ready.record.offset));
+            let ready = partition.backlog.get_in_memory(settlement.seq);
+            subjects.push(ready.map(|ready| partition.subject(settlement.seq, ready.record.offset)));
         }
         let answer = self.settle((&topic, &group), member, (settlements, &statuses), after, moment)?;
         let EventsAnswer::Settled { results, .. } = &answer else { unreachable!("settlements have results") };
         let (partition, _) = self.partition(&topic)?;
-        for (report, offset) in reports.into_iter().zip(offsets) {
-            if let Some(offset) =
-                offset.filter(|_| results[usize_of(u64::from(report.index))] == Settled::Done)
+        for (report, subject) in reports.into_iter().zip(subjects) {
+            if let Some(subject) =
+                subject.filter(|_| results[usize_of(u64::from(report.index))] == Settled::Done)
             {
-                partition.record_report(&group, offset, report, moment);
+                partition.record_report(&group, subject, report, moment);
             }
         }
         Ok(ExtendedAnswer::Base(answer))
@@ -189,7 +190,8 @@ impl EventsState {
     ) -> Result<JobAnswer, EventsError> {
         check_range("events", u64_of(places.len()), 0, BATCH_MAX)?;
         let (partition, agenda) = self.partition(topic)?;
-        let cancelled = places.iter().filter_map(|place| partition.cancel_at(*place, agenda)).collect();
+        let cancelled =
+            places.iter().filter_map(|place| partition.cancel_at(*place, moment.now, agenda)).collect();
         partition.grant(None, moment, agenda);
         Ok(JobAnswer::Cancelled(cancelled))
     }

@@ -10,7 +10,7 @@ use crate::events::api::command::{Source, Stored};
 use crate::events::api::job_calls::{JobQuery, JobView};
 use crate::events::api::log_command::{LogId, Saving};
 use crate::events::api::log_view::{Hold, LogPage, LogRead, ProducerView, StablePage};
-use crate::events::api::planning::{PlanCursor, UnplannedPage};
+use crate::events::api::planning::{PlanCursor, SchedulePage, UnplannedPage};
 use crate::events::api::view::{EventView, EventsQuery, EventsView, RecurringView};
 use crate::events::group::DeliveryAttempt;
 use crate::events::history::api::{HistoryObject, HistoryView, UnusedObjects};
@@ -157,6 +157,16 @@ pub enum FateQuery {
     /// Asks for the newest schema that the answering node supports. Only builds that support schema 4 know this query.
     #[doc(hidden)]
     SupportedSchema,
+    /// Lists recurring schedules by name. Only builds that support schema 4 know this query.
+    #[doc(hidden)]
+    Schedules {
+        /// The topic.
+        topic: String,
+        /// The last name of the previous page, or empty.
+        after: String,
+        /// The most rows.
+        count: u32,
+    },
 }
 
 /// The answer to a [`FateQuery`].
@@ -237,6 +247,9 @@ pub enum FateView {
     /// The answer to the query of the same name.
     #[doc(hidden)]
     UnusedObjects(UnusedObjects),
+    /// A page of schedules.
+    #[doc(hidden)]
+    Schedules(SchedulePage),
 }
 
 impl FateView {

@@ -63,9 +63,13 @@ impl EventsState {
                 FateView::StaleSettlement(found.and_then(|(_, known)| known.stale_at))
             }),
             FateQuery::Schedule { topic, name } => self.partition_of(topic).map(|partition| {
-                let found = partition.recurring.values().find(|known| known.name == *name);
-                FateView::Schedule(found.map(|known| partition.recurring_seen(known)))
+                FateView::Schedule(
+                    partition.recurring.named(name).map(|known| partition.recurring_seen(known)),
+                )
             }),
+            FateQuery::Schedules { topic, after, count } => {
+                self.schedules_after(topic, after, *count).map(FateView::Schedules)
+            }
             FateQuery::Arrived { topic, source, seqs } => self.partition_of(topic).map(|partition| {
                 let arrivals = partition.sources.values().find(|known| known.from.source == *source);
                 let has_arrived = |seq: &u64| arrivals.is_some_and(|known| known.has_accepted(*seq));

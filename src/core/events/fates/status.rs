@@ -80,7 +80,7 @@ impl Partition {
 }
 
 /// Returns the status of the delivery of a retained event to one group.
-pub(super) fn delivery_status(group: &Group, seq: u64, ready: &Ready) -> EventStatus {
+pub(in crate::events) fn delivery_status(group: &Group, seq: u64, ready: &Ready) -> EventStatus {
     match delivery_state(group, seq, ready) {
         DeliveryState::Buffered => EventStatus::Buffered,
         DeliveryState::Processing { .. } => EventStatus::Open,

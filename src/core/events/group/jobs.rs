@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 
 use super::flows::Flows;
 use super::limits::{Allowance, OutdatedPaces, Pace};
+use super::stopping::Stopping;
 use super::{Group, GroupKey, Moment, Open};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
@@ -28,7 +29,9 @@ pub(super) struct Jobs {
     pub flows: Flows,
     /// By sequence number.
     pub running: PersistentMap<u64, Running>,
-    /// The number of each flow's entries in `running`.
+    /// By sequence number. Empty before schema 4.
+    pub stopping: PersistentMap<u64, Stopping>,
+    /// The number of each flow's entries in `running` and `stopping`.
     pub open_by_flow: PersistentMap<u64, u32>,
     pub pace: Option<Pace>,
     pub flow_paces: PersistentMap<u64, Pace>,
@@ -63,10 +66,13 @@ pub(in crate::events) enum JobNews {
 
 impl Jobs {
     pub(super) fn insert_running(&mut self, seq: u64, running: Running) {
-        let flow = running.job.lane.flow;
-        self.open_by_flow.insert(flow, self.open_by_flow.get(&flow).map_or(1, |count| count + 1));
+        self.count_for_flow(running.job.lane.flow);
         let replaced = self.running.insert(seq, running);
         assert!(replaced.is_none(), "event {seq} runs once at a time");
+    }
+
+    pub(super) fn count_for_flow(&mut self, flow: u64) {
+        self.open_by_flow.insert(flow, self.open_by_flow.get(&flow).map_or(1, |count| count + 1));
     }
 }
 
@@ -159,8 +165,13 @@ impl Group {
         if self.jobs.running.is_empty() {
             return;
         }
-        let Some(running) = self.jobs.running.remove(&seq) else { return };
-        let flow = running.job.lane.flow;
+        if let Some(running) = self.jobs.running.remove(&seq) {
+            self.leave_flow(running.job.lane.flow);
+        }
+    }
+
+    /// Frees one place of a flow.
+    pub(super) fn leave_flow(&mut self, flow: u64) {
         match self.jobs.open_by_flow.get_mut(&flow).expect("a running delivery counts for its flow") {
             1 => _ = self.jobs.open_by_flow.remove(&flow),
             count => *count -= 1,

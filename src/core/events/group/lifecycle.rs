@@ -76,7 +76,7 @@ impl Group {
         self.head.retiring = Some(why);
     }
 
-    /// Ends up to `most` open deliveries, backoffs or paces, and clears their alarms. Returns their
+    /// Ends up to `most` open deliveries, backoffs, paces or held places, and clears their alarms. Returns their
     /// number.
     pub(in crate::events) fn end_deliveries(
         &mut self,
@@ -94,7 +94,7 @@ impl Group {
             } else if let Some((seq, backoff)) = self.resting.pop_first() {
                 agenda.clear(backoff.until, Alarm::BackoffEnded { topic, group, seq });
                 self.again.insert(seq, backoff.attempts);
-            } else if !self.drop_any_pace(place, agenda) {
+            } else if !self.drop_any_pace(place, agenda) && !self.free_any_place(place, agenda) {
                 break;
             }
             count += 1;

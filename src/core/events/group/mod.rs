@@ -29,6 +29,7 @@ mod saved_jobs;
 mod settle;
 mod sorting;
 mod staged;
+mod stopping;
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;

@@ -8,6 +8,7 @@ use alloc::vec;
 use super::flows::{Place, Streaks};
 use super::jobs::Running;
 use super::limits::{Allowance, OutdatedPaces, Pace};
+use super::stopping::Stopping;
 use super::{Group, GroupKey};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Agenda;
@@ -28,6 +29,7 @@ pub(in crate::events) enum Section {
     Pace,
     LostLeases,
     Turn(u8),
+    Stopping,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -39,6 +41,7 @@ pub(in crate::events) enum JobsRow {
     Pace(u64, Pace),
     LostLeases(u64, u32),
     Turn(u64, Lane),
+    Stopping(u64, Stopping),
 }
 
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
@@ -61,6 +64,7 @@ impl JobsRow {
                 running.started.iter_mut().for_each(|started| reset.shift(started));
                 running.deadline.iter_mut().for_each(|deadline| reset.shift(deadline));
             }
+            Self::Stopping(_, stopping) => reset.shift(&mut stopping.until),
             Self::Place(..) | Self::LostLeases(..) | Self::Turn(..) => {}
         }
     }
@@ -73,6 +77,7 @@ impl JobsRow {
             Self::Pace(flow, _) => (Section::Pace, *flow),
             Self::LostLeases(seq, _) => (Section::LostLeases, *seq),
             Self::Turn(ticket, lane) => (Section::Turn(lane.level), *ticket),
+            Self::Stopping(seq, _) => (Section::Stopping, *seq),
         }
     }
 }
@@ -100,6 +105,7 @@ impl Group {
             let row = move |ticket, flow| JobsRow::Turn(ticket, Lane { flow, level });
             sections.push(rows_after(turns, Section::Turn(level), after, row));
         }
+        sections.push(rows_after(&jobs.stopping, Section::Stopping, after, JobsRow::Stopping));
         let head = head.filter(|head| *head != JobsHead::default()).map(JobsRow::Head);
         head.into_iter().chain(sections.into_iter().flatten().map(|(_, row)| row))
     }
@@ -119,6 +125,7 @@ impl Group {
             JobsRow::Pace(flow, pace) => self.put_pace(place, Some(flow), pace, agenda),
             JobsRow::LostLeases(seq, count) => _ = self.jobs.lost_leases.insert(seq, count),
             JobsRow::Turn(ticket, lane) => self.jobs.flows.restore_turn(lane, ticket),
+            JobsRow::Stopping(seq, stopping) => self.restore_stopping(place, seq, stopping, agenda),
         }
     }
 }

@@ -47,6 +47,7 @@ impl Group {
             return Ok(Some(ended));
         }
         let Settlement { seq, attempt, granted, disposition } = settlement;
+        self.note_told(place, seq, member, agenda);
         if granted < self.head.since {
             return Err(format!(
                 "it was granted at op {granted}, and that is over: the consumer group was made, or set to another place, at op {}",
@@ -125,6 +126,7 @@ impl Group {
         moment: Moment,
         agenda: &mut Agenda,
     ) {
+        self.end_stopping_lease(seq);
         if let Some(open) = self.open.get(&seq).copied() {
             // `fail` clears the alarm, so the one that just fired must be set again.
             agenda.set(open.until, unsettled(place, seq));

@@ -1,7 +1,8 @@
 //! Events that share their name with the event that holds it.
 //!
 //! `allow_duplicate` and replacement create them. They take no part in deduplication and do not
-//! count against its limit. A finished one is forgotten by the same window and limit as a name.
+//! count against its limit. A finished one is forgotten by the same limit as a name, and by a window that
+//! begins at its acceptance.
 
 use core::ops::Bound;
 
@@ -31,7 +32,7 @@ impl Duplicates {
     /// Adds an event, or updates it.
     pub(in crate::events) fn put(&mut self, tag: NameTag, named: Named) {
         let key = key(tag, named.offset);
-        self.events.insert(key, named);
+        self.events.insert(key, Named { window_start: named.accepted_at, ..named });
         if matches!(named.fate, Fate::Scheduled { .. }) {
             self.scheduled.insert(key, ());
         } else {

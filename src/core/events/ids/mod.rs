@@ -2,11 +2,12 @@
 //!
 //! An event's *name* is its partition key and message id. The table stores a 128-bit hash of the
 //! name. It keeps the name while the event is unfinished, and for the deduplication window after
-//! the event was accepted.
+//! its end. Before schema 4, the window began at the event's acceptance.
 
 mod cold;
 mod duplicates;
 mod keyed;
+mod sweep;
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -15,6 +16,7 @@ use core::ops::Bound;
 pub(in crate::events) use self::cold::ColdIds;
 use self::duplicates::Duplicates;
 use self::keyed::KeyedEvents;
+pub(in crate::events) use self::sweep::Sweep;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{PersistentMap, RadixMap};
 use crate::events::api::command::{PastEnd, PastName};
@@ -76,14 +78,25 @@ impl Fate {
 pub(in crate::events) struct Named {
     pub offset: u64,
     pub accepted_at: Timestamp,
+    /// The start of the deduplication window, once the event has ended. It is never before the acceptance.
+    pub window_start: Timestamp,
     pub fate: Fate,
 }
 
 impl Named {
+    pub(in crate::events) fn new(offset: u64, accepted_at: Timestamp, fate: Fate) -> Self {
+        Self { offset, accepted_at, window_start: accepted_at, fate }
+    }
+
+    /// Returns the time from the acceptance to the start of the window.
+    pub(in crate::events) fn window_delay(&self) -> Nanos {
+        self.window_start.since(self.accepted_at)
+    }
+
     /// Returns true if the deduplication window has passed, so that another event may take the
     /// name.
     pub(in crate::events) fn is_over(&self, now: Timestamp, window: Nanos) -> bool {
-        self.accepted_at.as_nanos().saturating_add(window.as_nanos()) <= now.as_nanos()
+        self.window_start.as_nanos().saturating_add(window.as_nanos()) <= now.as_nanos()
     }
 
     /// Returns the event's slot in the schedule.
@@ -117,6 +130,7 @@ pub(in crate::events) struct Ids {
     /// The names that were evicted within their window. Zero before schema 3.
     pub(in crate::events) forgotten_early: u64,
     pub(in crate::events) cold: ColdIds,
+    pub(in crate::events) sweep: Sweep,
 }
 
 /// The limits of a table at one moment.
@@ -126,6 +140,8 @@ pub(in crate::events) struct IdLimits {
     pub window: Nanos,
     pub is_strict: bool,
     pub counts_evictions: bool,
+    /// True if a window begins when its event ends.
+    pub counts_from_end: bool,
 }
 
 /// The number of names whose events are below an offset.
@@ -214,7 +230,7 @@ impl Ids {
     }
 
     /// Adds the name of a finished event from a backup. Returns false if it is known, too old, or
-    /// does not fit.
+    /// does not fit. A backup does not say when the event has ended, so the window begins anew.
     pub(in crate::events) fn remember(
         &mut self,
         past: &PastName,
@@ -227,7 +243,10 @@ impl Ids {
             PastEnd::Cancelled => Fate::Cancelled,
             PastEnd::Expired => Fate::Expired { seq: NOWHERE },
         };
-        let named = Named { offset, accepted_at: past.accepted_at.min(now), fate };
+        let mut named = Named::new(offset, past.accepted_at.min(now), fate);
+        if limits.counts_from_end {
+            named.window_start = now;
+        }
         let is_news = !named.is_over(now, limits.window) && self.get(past.name).is_none();
         if !is_news || !self.make_room(limits, now) {
             return false;
@@ -266,6 +285,14 @@ impl Ids {
         }
     }
 
+    /// Lets the window of the event that holds a name begin no earlier than `start`.
+    #[inline]
+    pub(in crate::events) fn delay_window(&mut self, tag: NameTag, offset: u64, start: Timestamp) {
+        if let Some(named) = self.name_of(tag, offset).and_then(|name| self.names.get_mut(&name)) {
+            named.window_start = named.window_start.max(start);
+        }
+    }
+
     /// Gives an event that leaves the backlog its last fate, unless it has expired.
     pub(in crate::events) fn set_last_fate(&mut self, tag: NameTag, offset: u64, fate: Fate) {
         let Some(name) = self.name_of(tag, offset) else {
@@ -292,9 +319,11 @@ impl Ids {
         }
     }
 
-    /// Frees the name of a ready event for another event.
+    /// Frees the name of an event that has ended.
     pub(in crate::events) fn free(&mut self, name: NameHash) {
-        self.remove(name);
+        if let Some(named) = self.remove(name) {
+            self.ended.remove(&named.offset);
+        }
     }
 
     /// Returns true if the event with this name is not due yet.
@@ -341,10 +370,12 @@ impl Ids {
 
     /// Returns the number of further names that fit. It looks at up to `scanned_max` old names.
     pub(in crate::events) fn room(&self, now: Timestamp, limits: IdLimits, scanned_max: usize) -> u64 {
-        let freeable = if limits.is_strict {
-            self.count_old(now, limits.window, scanned_max)
-        } else {
+        let freeable = if !limits.is_strict {
             self.finished_count()
+        } else if limits.counts_from_end {
+            u64_of(self.over_among_first(now, limits.window, scanned_max).count())
+        } else {
+            self.count_old(now, limits.window, scanned_max)
         };
         limits.ids_max.saturating_sub(self.len()).saturating_add(freeable)
     }
@@ -387,10 +418,10 @@ impl Ids {
         self.names.behind(after.as_ref()).map(|(name, named)| (*name, *named))
     }
 
-    /// Returns the acceptance time of the name that the next insertion would evict, if any.
+    /// Returns the start of the window of the name that the next insertion would evict, if any.
     pub(in crate::events) fn next_eviction(&self, limits: IdLimits) -> Option<Timestamp> {
         let is_crowded = self.len() >= limits.ids_max && !limits.is_strict;
-        self.oldest().filter(|_| is_crowded).map(|named| named.accepted_at)
+        self.oldest().filter(|_| is_crowded).map(|named| named.window_start)
     }
 
     /// Starts to count the present names, which are all below the offset `next`, as they are forgotten.

@@ -1,6 +1,6 @@
-//! A log of notes about events that keeps the newest within a budget of bytes.
+//! A log of notes about events. It keeps those of retained events, and the newest within a budget of bytes.
 //!
-//! A note outlasts its event, because a caller may ask for a result after retention has removed the event.
+//! A note may so outlast its event, because a caller may ask for a result after retention has removed the event.
 //!
 //! A note's *position* is the size of all notes before it, so its position alone says whether it is still kept. It is stored
 //! in *parts*, each of which can move to a run as one row.
@@ -32,6 +32,22 @@ pub(in crate::events) struct JobResult {
     pub result: Blob,
 }
 
+/// The event that a note is about.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::events) struct Subject {
+    pub offset: u64,
+    /// `None` before schema 4, where only the budget counts.
+    pub stay: Option<Stay>,
+}
+
+/// The place of an event among the retained ones.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::events) struct Stay {
+    pub seq: u64,
+    /// The notes about the events from this sequence number on must stay.
+    pub retained_from: u64,
+}
+
 /// Holds notes of one type.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct Journal {
@@ -44,6 +60,8 @@ pub(in crate::events) struct Journal {
     hot_rows: u64,
     /// The highest offset in each page of notes, by the position of its first note.
     pub(super) pages: PersistentMap<u64, u64>,
+    /// Likewise the highest sequence number. Empty before schema 4.
+    pub(super) page_seqs: PersistentMap<u64, u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
@@ -75,7 +93,7 @@ impl Part {
 }
 
 impl Journal {
-    pub(in crate::events) fn push<T: Note>(&mut self, offset: u64, note: &T) {
+    pub(in crate::events) fn push<T: Note>(&mut self, Subject { offset, stay }: Subject, note: &T) {
         let position = self.head.end;
         for (index, bytes) in (0..).zip(codec::encode(note).chunks(PART_BYTES)) {
             self.admit(position + u64::from(index), Part { offset, index, bytes: bytes.to_vec().into() });
@@ -84,8 +102,22 @@ impl Journal {
         let (first, offset_max) = page.map_or((position, offset), |(first, max)| (*first, offset.max(*max)));
         self.pages.insert(first, offset_max);
         self.head.end += u64_of(note.bytes() + NOTE_BYTES);
-        self.head.start = self.head.end.saturating_sub(T::BYTES_MAX);
+        let mut start = self.head.end.saturating_sub(T::BYTES_MAX);
+        if let Some(Stay { seq, retained_from }) = stay {
+            self.page_seqs.insert(first, self.page_seqs.get(&first).map_or(seq, |most| seq.max(*most)));
+            let mut pages = self.page_seqs.iter().take_while(|(first, _)| **first < start).enumerate();
+            let staying = pages.find(|(index, (_, seq))| **seq >= retained_from || *index == PAGES_AT_ONCE);
+            start = staying.map_or(start, |(_, (first, _))| *first);
+        }
+        self.head.start = self.head.start.max(start);
         self.drop_displaced();
+    }
+
+    /// Keeps the notes from before schema 4 until the events below `next_seq` have gone.
+    pub(in crate::events) fn hold_earlier_pages(&mut self, next_seq: u64) {
+        for (first, _) in self.pages.iter() {
+            self.page_seqs.insert(*first, next_seq.saturating_sub(1));
+        }
     }
 
     /// Returns the last `count` notes of an event, newest first. All their parts must be in memory.
@@ -151,6 +183,7 @@ impl Journal {
         {
             self.head.lost_to = self.head.lost_to.max(Some(offset_max));
             self.pages.pop_first();
+            self.page_seqs.remove(&first);
         }
     }
 
@@ -180,3 +213,5 @@ const NOTE_BYTES: usize = 160;
 /// With its offset and index, a part fits into a row.
 const PART_BYTES: usize = 2000;
 const PAGE_BYTES: u64 = 16 << 10;
+/// The pages that one new note displaces.
+const PAGES_AT_ONCE: usize = 64;

@@ -10,9 +10,10 @@ mod notices;
 mod saved;
 
 pub(in crate::events) use job::{Job, Lane, Terms};
-pub(in crate::events) use journal::{JobResult, Journal};
+pub(in crate::events) use journal::{JobResult, Journal, Stay, Subject};
 pub(in crate::events) use saved::{JobRow, JobRowKey, Rows, rows_after};
 
+use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
@@ -29,6 +30,8 @@ pub(in crate::events) struct JobState {
     ready: PersistentMap<u64, Job>,
     /// The sequence number of the last retained event with each singleton key.
     pub singletons: PersistentMap<u64, u64>,
+    /// The earlier ones that some consumer group had not finished when the last one became ready.
+    pub earlier_singletons: PersistentMap<u64, Vec<u64>>,
     /// The sequence numbers of the latest events that were cancelled while a consumer held them.
     revoked: PersistentMap<u64, ()>,
     /// Of `AttemptDetail`s.
@@ -91,12 +94,24 @@ impl JobState {
     /// Drops the options of an event that has left the backlog or the memory.
     #[inline]
     pub(in crate::events) fn forget(&mut self, seq: u64) {
-        if !self.ready.is_empty()
-            && let Some(key) = self.ready.remove(&seq).and_then(|job| job.terms().singleton)
-            && self.singletons.get(&key) == Some(&seq)
-        {
+        if self.ready.is_empty() {
+            return;
+        }
+        let Some(key) = self.ready.remove(&seq).and_then(|job| job.terms().singleton) else { return };
+        if self.singletons.get(&key) == Some(&seq) {
             self.singletons.remove(&key);
         }
+        if let Some(earlier) = self.earlier_singletons.get_mut(&key) {
+            earlier.retain(|other| *other != seq);
+            if earlier.is_empty() {
+                self.earlier_singletons.remove(&key);
+            }
+        }
+    }
+
+    /// Returns the retained events with a singleton key that may be unfinished.
+    pub(in crate::events) fn singletons_of(&self, key: u64) -> impl Iterator<Item = u64> {
+        self.earlier_singletons.get(&key).into_iter().flatten().chain(self.singletons.get(&key)).copied()
     }
 
     pub(in crate::events) fn note_revoked(&mut self, grant: GrantId) {
@@ -117,6 +132,7 @@ impl JobState {
         self.pending.pop_first().is_some()
             || self.ready.pop_first().is_some()
             || self.singletons.pop_first().is_some()
+            || self.earlier_singletons.pop_first().is_some()
             || self.revoked.pop_first().is_some()
             || self.attempts.forget_any()
             || self.results.forget_any()

@@ -29,6 +29,9 @@ pub(in crate::events) enum Section {
     Result,
     ResultPage,
     Notice,
+    EarlierSingletons,
+    AttemptPageSeq,
+    ResultPageSeq,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -44,6 +47,9 @@ pub(in crate::events) enum JobRow {
     Result(u64, Part),
     ResultPage(u64, u64),
     Notice(u64, Notice),
+    EarlierSingletons(u64, vec::Vec<u64>),
+    AttemptPageSeq(u64, u64),
+    ResultPageSeq(u64, u64),
 }
 
 /// Consecutive rows with their keys.
@@ -66,6 +72,14 @@ impl JobState {
             rows_after(self.results.parts(), Section::Result, after, JobRow::Result),
             rows_after(&self.results.pages, Section::ResultPage, after, JobRow::ResultPage),
             rows_after(&self.notices.by_number, Section::Notice, after, JobRow::Notice),
+            rows_after(
+                &self.earlier_singletons,
+                Section::EarlierSingletons,
+                after,
+                JobRow::EarlierSingletons,
+            ),
+            rows_after(&self.attempts.page_seqs, Section::AttemptPageSeq, after, JobRow::AttemptPageSeq),
+            rows_after(&self.results.page_seqs, Section::ResultPageSeq, after, JobRow::ResultPageSeq),
         ];
         Box::new(
             has_head.then_some(((Section::Head, 0), head)).into_iter().chain(sections.into_iter().flatten()),
@@ -88,6 +102,9 @@ impl JobState {
             JobRow::Result(position, part) => self.results.admit(position, part),
             JobRow::ResultPage(first, offset_max) => _ = self.results.pages.insert(first, offset_max),
             JobRow::Notice(number, notice) => self.notices.restore(number, notice),
+            JobRow::EarlierSingletons(key, seqs) => _ = self.earlier_singletons.insert(key, seqs),
+            JobRow::AttemptPageSeq(first, seq_max) => _ = self.attempts.page_seqs.insert(first, seq_max),
+            JobRow::ResultPageSeq(first, seq_max) => _ = self.results.page_seqs.insert(first, seq_max),
         }
     }
 }

@@ -118,7 +118,7 @@ impl Partition {
             if self.is_next_release_on_disk(number) {
                 break;
             }
-            if !self.release_next(number, agenda) {
+            if !self.release_next(number, moment, agenda) {
                 if let Some(mut group) = self.groups.remove(&number) {
                     assert!(group.cold_count() == 0, "a group releases its events on disk too");
                     group.clear_alarm(place, agenda);
@@ -142,7 +142,7 @@ impl Partition {
     }
 
     /// Releases one event of a retiring group. Returns false if none is left.
-    fn release_next(&mut self, number: u32, agenda: &mut Agenda) -> bool {
+    fn release_next(&mut self, number: u32, moment: Moment, agenda: &mut Agenda) -> bool {
         let Some(group) = self.groups.get_mut(&number) else { return false };
         let seq = if let Some(seq) = group.release_earlier() {
             seq
@@ -155,7 +155,9 @@ impl Partition {
         let had_settled = group.had_settled(seq, key);
         let alone = group.head.retiring == Some(Retirement::Sought);
         self.keep_acknowledgement(number, seq);
-        self.backlog.release(seq, had_settled, self.groups_that_hold(seq), alone);
+        if self.backlog.release(seq, had_settled, self.groups_that_hold(seq), alone) {
+            self.note_end(seq, moment.now);
+        }
         // The walk would otherwise gather the records of all events on disk in memory.
         let place = self.place(number);
         if let Some(group) = self.groups.get_mut(&number).filter(|_| self.schema.has(Feature::Runs)) {

@@ -117,7 +117,9 @@ impl Partition {
         let grace = self.log.head.cleaning.grace.filter(|grace| moment.now.since(grace.since) >= retention);
         let old = tombstones.iter().filter(|seq| grace.is_some_and(|grace| **seq < grace.below));
         for &seq in superseded.iter().chain(old) {
-            self.backlog.end_settled_by(seq, self.groups_that_hold(seq));
+            if self.backlog.end_settled_by(seq, self.groups_that_hold(seq)) {
+                self.note_end(seq, moment.now);
+            }
             self.evict_ended(seq, agenda);
         }
         superseded.iter().chain(tombstones).copied().filter(|seq| self.backlog.get(*seq).is_some()).min()

@@ -110,7 +110,7 @@ impl Partition {
         if transaction.is_some() && self.log.staged_count() + batch.records.len() > STAGED_MAX {
             return Err(Rejection::TooManyStaged);
         }
-        self.ids.forget_old(moment.now, self.config.dedup_window, IDS_FORGOTTEN_AT_ONCE * batch.marked.len());
+        self.forget_old_ids(moment.now, IDS_FORGOTTEN_AT_ONCE * batch.marked.len());
         let (mut names, mut duplicates, mut scheduled) = (BTreeSet::new(), BTreeSet::new(), 0);
         for mark in &batch.marked {
             if let Some(name) = mark.message_id.as_deref().map(|id| NameHash::new("", id))

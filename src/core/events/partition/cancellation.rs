@@ -14,7 +14,8 @@ use crate::events::group::GroupKey;
 use crate::events::ids::{Fate, Named};
 use crate::events::name::NameHash;
 use crate::events::schedule::Slot;
-use crate::types::usize_of;
+use crate::model::Feature;
+use crate::types::{Timestamp, usize_of};
 
 impl Partition {
     /// Returns the places of a name's unfinished events, as many as one command may cancel.
@@ -32,14 +33,15 @@ impl Partition {
     pub(in crate::events) fn cancel_at(
         &mut self,
         place: EventPlace,
+        now: Timestamp,
         agenda: &mut Agenda,
     ) -> Option<CancelledEvent> {
         match place {
             EventPlace::Scheduled { due_ms, offset } => {
-                self.cancel_slot(Slot { due_ms, offset }, agenda).ok()?;
+                self.cancel_slot(Slot { due_ms, offset }, now, agenda).ok()?;
                 Some(CancelledEvent { offset, stage: CancelledStage::Scheduled })
             }
-            EventPlace::Ready(seq) => self.cancel_ready(seq, agenda),
+            EventPlace::Ready(seq) => self.cancel_ready(seq, now, agenda),
         }
     }
 
@@ -49,13 +51,22 @@ impl Partition {
         ready.is_some_and(|ready| !self.status_of_ready(seq, &ready).is_final())
     }
 
-    fn cancel_ready(&mut self, seq: u64, agenda: &mut Agenda) -> Option<CancelledEvent> {
+    fn cancel_ready(&mut self, seq: u64, now: Timestamp, agenda: &mut Agenda) -> Option<CancelledEvent> {
         let ready = self.backlog.get(seq).filter(|_| self.is_unfinished(seq))?;
-        Some(CancelledEvent { offset: ready.record.offset, stage: self.remove_ready(seq, &ready, agenda) })
+        Some(CancelledEvent {
+            offset: ready.record.offset,
+            stage: self.remove_ready(seq, &ready, now, agenda),
+        })
     }
 
     /// Removes a retained event from all consumer groups, and from the partition.
-    pub(super) fn remove_ready(&mut self, seq: u64, ready: &Ready, agenda: &mut Agenda) -> CancelledStage {
+    pub(super) fn remove_ready(
+        &mut self,
+        seq: u64,
+        ready: &Ready,
+        now: Timestamp,
+        agenda: &mut Agenda,
+    ) -> CancelledStage {
         let topic = self.number;
         let mut stage = CancelledStage::Waiting;
         let mut ended_count = 0;
@@ -66,13 +77,18 @@ impl Partition {
                 stage = CancelledStage::Running;
                 self.jobs.note_revoked(GrantId { op: open.granted, seq });
             }
-            let ended = group.cancel(GroupKey { topic, group: *number }, seq, ready.record.key, agenda);
+            let place = GroupKey { topic, group: *number };
+            let stopping = if self.schema.has(Feature::SafeDefaults) { group.stopping_of(seq) } else { None };
+            let ended = group.cancel(place, seq, ready.record.key, agenda);
+            if let Some(stopping) = stopping {
+                group.hold_place(place, seq, stopping, agenda);
+            }
             ended_count += u32::from(ended.is_some());
         }
         if let Some(at) = ready.expires {
             agenda.clear(at, Alarm::Expires { topic, seq });
         }
-        self.ids.moved(ready.record.name, ready.record.offset, Fate::Cancelled);
+        self.set_fate(&ready.record, Fate::Cancelled, now);
         self.backlog.expire(seq, ended_count);
         self.backlog.end_settled_by(seq, self.groups_that_hold(seq));
         // A Kafka consumer at the old start would be out of range, and skip to the end. It reads queues too.

@@ -5,9 +5,10 @@
 //! retained   flags | any followers | ready time | due time | any expiry | name and acceptance, or else any tag
 //!            | op | command | item | bytes | settlements | any key hash | any options and deliveries
 //! follower   bytes, and a bit for the next field | any key hash
-//! finished   name and acceptance | fate
+//! finished   name and acceptance | fate | any delay of the window
 //! ```
 //!
+//! In the first two, a flag announces a delay of the id's window, which follows the acceptance.
 //! Hashes and times have a fixed size. The key of a row has the event's offset, and the due time of a scheduled one
 //! or the last sequence number of a retained row.
 
@@ -68,10 +69,14 @@ impl ScheduledRow {
         out.push(
             flag(self.holder.is_some(), HAS_NAME)
                 | flag(self.bare_id.is_some(), HAS_BARE_ID)
-                | flag(has_options, HAS_OPTIONS),
+                | flag(has_options, HAS_OPTIONS)
+                | flag(self.holder.as_ref().is_some_and(Holder::has_delay), SCHEDULED_HAS_DELAY),
         );
         match &self.holder {
-            Some(holder) => holder.put_name(resets, out),
+            Some(holder) => {
+                holder.put_name(resets, out);
+                holder.put_delay(out);
+            }
             None => out.extend(self.record.name.number().to_le_bytes()),
         }
         put_payload(self.record, out);
@@ -88,11 +93,11 @@ impl ScheduledRow {
         let due_ms = key.position.cast_signed();
         let mut holder = None;
         if flags & HAS_NAME != 0 {
-            let (name, accepted_at) = take_name(rest, resets)?;
-            holder = Some(Holder {
-                name,
-                named: Named { offset: key.id, accepted_at, fate: Fate::Scheduled { due_ms } },
-            });
+            let name = NameHash::from_bytes(take_array(rest)?);
+            let (accepted_at, later_resets) = take_time(rest, resets)?;
+            let delay = if flags & SCHEDULED_HAS_DELAY != 0 { varint::take(rest)? } else { 0 };
+            let named = Named::new(key.id, accepted_at, Fate::Scheduled { due_ms });
+            holder = Some(Holder::as_written(name, named, delay, later_resets)?);
         }
         let name = holder.as_ref().map(|holder| holder.name.tag()).or_else(|| take_tag(rest))?;
         let (stored, bytes) = take_payload(rest)?;
@@ -178,6 +183,7 @@ impl RetainedRow {
         out.push(
             flag(self.holder.is_some(), HAS_NAME)
                 | flag(has_tag, HAS_TAG_ALONE)
+                | flag(self.holder.as_ref().is_some_and(Holder::has_delay), RETAINED_HAS_DELAY)
                 | flag(record.key != 0, HAS_KEY)
                 | flag(expires.is_some(), HAS_EXPIRY)
                 | flag(!self.followers.is_empty(), HAS_FOLLOWERS)
@@ -193,9 +199,10 @@ impl RetainedRow {
         if let Some(expires) = expires {
             varint::put(out, expires.as_nanos().wrapping_sub(at.as_nanos()));
         }
-        if let Some(Holder { name, named }) = self.holder {
-            out.extend(name.to_bytes());
-            varint::put(out, at.as_nanos().wrapping_sub(named.accepted_at.as_nanos()));
+        if let Some(holder) = &self.holder {
+            out.extend(holder.name.to_bytes());
+            varint::put(out, at.as_nanos().wrapping_sub(holder.named.accepted_at.as_nanos()));
+            holder.put_delay(out);
         } else if has_tag {
             out.extend(record.name.number().to_le_bytes());
         }
@@ -225,9 +232,9 @@ impl RetainedRow {
         if flags & HAS_NAME != 0 {
             let name = NameHash::from_bytes(take_array(rest)?);
             let accepted_at = Timestamp::from_nanos(at.as_nanos().wrapping_sub(varint::take(rest)?));
-            let accepted_at = after_resets(accepted_at, later_resets);
-            let fate = Fate::Ready { seq };
-            holder = Some(Holder { name, named: Named { offset, accepted_at, fate } });
+            let delay = if flags & RETAINED_HAS_DELAY != 0 { varint::take(rest)? } else { 0 };
+            let named = Named::new(offset, accepted_at, Fate::Ready { seq });
+            holder = Some(Holder::as_written(name, named, delay, later_resets)?);
             tag = name.tag();
         } else if flags & HAS_TAG_ALONE != 0 {
             tag = take_tag(rest)?;
@@ -273,11 +280,34 @@ impl Holder {
     pub(super) fn put(&self, resets: Resets<'_>, out: &mut Vec<u8>) {
         self.put_name(resets, out);
         codec::encode_to(&self.named.fate, out);
+        self.put_delay(out);
     }
 
     pub(super) fn of(key: RowKey, mut value: &[u8], resets: Resets<'_>) -> Option<Self> {
-        let (name, accepted_at) = take_name(&mut value, resets)?;
-        Some(Self { name, named: Named { offset: key.id, accepted_at, fate: decode(value)? } })
+        let rest = &mut value;
+        let name = NameHash::from_bytes(take_array(rest)?);
+        let (accepted_at, later_resets) = take_time(rest, resets)?;
+        let fate = codec::take_in_place(rest).ok()?;
+        let delay = if rest.is_empty() { 0 } else { varint::take(rest)? };
+        Self::as_written(name, Named::new(key.id, accepted_at, fate), delay, later_resets)
+    }
+
+    /// Returns the holder whose row had these times before the resets.
+    fn as_written(name: NameHash, mut named: Named, delay: u64, later_resets: Resets<'_>) -> Option<Self> {
+        let window_start = Timestamp::from_nanos(named.accepted_at.as_nanos().checked_add(delay)?);
+        named.window_start = after_resets(window_start, later_resets);
+        named.accepted_at = after_resets(named.accepted_at, later_resets);
+        Some(Self { name, named })
+    }
+
+    fn has_delay(&self) -> bool {
+        self.named.window_start > self.named.accepted_at
+    }
+
+    fn put_delay(&self, out: &mut Vec<u8>) {
+        if self.has_delay() {
+            varint::put(out, self.named.window_delay().as_nanos());
+        }
     }
 
     fn put_name(&self, resets: Resets<'_>, out: &mut Vec<u8>) {
@@ -318,12 +348,6 @@ fn take_payload(rest: &mut &[u8]) -> Option<(Stored, u32)> {
     Some((stored, take_u32(rest)?))
 }
 
-fn take_name(rest: &mut &[u8], resets: Resets<'_>) -> Option<(NameHash, Timestamp)> {
-    let name = NameHash::from_bytes(take_array(rest)?);
-    let (accepted_at, later_resets) = take_time(rest, resets)?;
-    Some((name, after_resets(accepted_at, later_resets)))
-}
-
 fn take_tag(rest: &mut &[u8]) -> Option<NameTag> {
     take_array(rest).map(|bytes| NameTag::from_number(u64::from_le_bytes(bytes)))
 }
@@ -344,6 +368,9 @@ const HAS_NAME: u8 = 1;
 const HAS_BARE_ID: u8 = 2;
 const HAS_OPTIONS: u8 = 4;
 const HAS_TAG_ALONE: u8 = 8;
+const SCHEDULED_HAS_DELAY: u8 = 8;
+/// A row with a name never has a tag alone, so the bit serves twice.
+const RETAINED_HAS_DELAY: u8 = HAS_TAG_ALONE;
 const HAS_KEY: u8 = 16;
 const HAS_EXPIRY: u8 = 32;
 const HAS_FOLLOWERS: u8 = 64;

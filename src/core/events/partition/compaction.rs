@@ -148,8 +148,8 @@ impl Partition {
     ) -> impl Iterator<Item = Reference> {
         let pending =
             |holder, stored, bytes| Reference { holder, stored, bytes, ended: false, is_covered: false };
-        let recurring = self.recurring.iter().map(move |(schedule, known)| {
-            pending(Holder::Recurring { schedule: *schedule, revision: known.revision }, known.made, 0)
+        let recurring = self.recurring.after_number(None).map(move |(schedule, known)| {
+            pending(Holder::Recurring { schedule, revision: known.revision }, known.made, 0)
         });
         let recurring = recurring.filter(move |reference| after.is_none_or(|after| reference.holder > after));
         let slot = match after {
@@ -182,7 +182,7 @@ impl Partition {
     pub(in crate::events) fn relocate(&mut self, carried: &Carried, stored: Stored) -> bool {
         let before = match carried.holder {
             Holder::Recurring { schedule, revision } => {
-                let known = self.recurring.get_mut(&schedule).filter(|known| known.revision == revision);
+                let known = self.recurring.get_mut(schedule).filter(|known| known.revision == revision);
                 known.map(|known| core::mem::replace(&mut known.made, stored))
             }
             Holder::Scheduled { due_ms, offset } => self.schedule.relocate(Slot { due_ms, offset }, stored),

@@ -6,17 +6,24 @@ use crate::events::ids::Fate;
 use crate::events::partition::Partition;
 use crate::events::status::EventStatus;
 use crate::model::Feature;
+use crate::types::Timestamp;
 
 impl Partition {
     /// Expires a ready event whose alarm has fired.
-    pub(in crate::events) fn expire(&mut self, seq: u64, agenda: &mut Agenda) {
+    pub(in crate::events) fn expire(&mut self, seq: u64, now: Timestamp, agenda: &mut Agenda) {
         self.backlog.clear_expiry(seq);
-        self.expire_for_all(seq, false, agenda);
+        self.expire_for_all(seq, false, now, agenda);
     }
 
     /// Expires an event for every group that has not settled it. With `letters_too`, also drops its
     /// dead letters.
-    pub(in crate::events) fn expire_for_all(&mut self, seq: u64, letters_too: bool, agenda: &mut Agenda) {
+    pub(in crate::events) fn expire_for_all(
+        &mut self,
+        seq: u64,
+        letters_too: bool,
+        now: Timestamp,
+        agenda: &mut Agenda,
+    ) {
         let Some(ready) = self.backlog.get(seq).filter(|ready| !ready.expired || letters_too) else {
             return;
         };
@@ -42,7 +49,7 @@ impl Partition {
         // An event that a former group acknowledged, and that no group waits for, stays processed.
         let was_processed = ended == 0 && self.acknowledged_earlier.contains(seq);
         if has_missed_some && !was_processed {
-            self.ids.moved(ready.record.name, ready.record.offset, Fate::Expired { seq });
+            self.set_fate(&ready.record, Fate::Expired { seq }, now);
         }
         self.backlog.end_settled_by(seq, self.groups_that_hold(seq));
     }

@@ -1,4 +1,4 @@
-//! A partition's part in jobs: it keeps their options, skips those that overlap, and records their outcomes.
+//! A partition's part in jobs: it keeps their options and records their outcomes.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -13,9 +13,9 @@ use crate::events::api::job_calls::{AttemptDetail, EventOutcome, Notice, NoticeS
 use crate::events::api::jobs::{AttemptReport, TRACE_BYTES_MAX};
 use crate::events::group::{JobNews, Moment};
 use crate::events::in_place::EventInPlace;
-use crate::events::job_state::{Job, JobResult};
+use crate::events::job_state::{Job, JobResult, Stay, Subject};
 use crate::events::name::NameHash;
-use crate::events::schedule::at_ms;
+use crate::model::Feature;
 use crate::types::{Nanos, Timestamp};
 
 impl Partition {
@@ -24,21 +24,6 @@ impl Partition {
     pub(super) fn keep_job(&mut self, offset: u64, event: &EventInPlace<'_>) {
         if let Some(options) = &event.job.0 {
             self.jobs.accept(offset, Job::of(options));
-        }
-    }
-
-    /// Returns true if an event that is due must be skipped, because the last one with its singleton key is unfinished.
-    pub(super) fn overlaps(&self, job: &Job) -> bool {
-        let last = job.terms().singleton.and_then(|key| self.jobs.singletons.get(&key));
-        last.is_some_and(|seq| self.is_unfinished(*seq))
-    }
-
-    /// Keeps a restored event that is due from being skipped. The old cluster may have begun to deliver it.
-    pub(super) fn spare_restored(&mut self, event: &EventInPlace<'_>, moment: Moment) {
-        if let Some(key) = event.job.0.as_ref().and_then(|options| Job::of(options).terms().singleton)
-            && at_ms(due_ms(event.due, moment)) <= moment.now
-        {
-            self.jobs.singletons.remove(&key);
         }
     }
 
@@ -85,15 +70,27 @@ impl Partition {
 
     pub(super) fn record_attempt(&mut self, seq: u64, detail: &AttemptDetail) {
         if let Some(ready) = self.backlog.get(seq) {
-            self.jobs.attempts.push(ready.record.offset, detail);
+            self.jobs.attempts.push(self.subject(seq, ready.record.offset), detail);
         }
+    }
+
+    /// Describes a retained event for a note about it.
+    pub(in crate::events) fn subject(&self, seq: u64, offset: u64) -> Subject {
+        if !self.schema.has(Feature::SafeDefaults) {
+            return Subject { offset, stay: None };
+        }
+        // A dead letter does not count, or a single one would keep all later notes for ever.
+        let floors = self.present().map(|(_, group)| group.head.floor);
+        let first_ended = self.backlog.first_ended().map(|(seq, _)| seq);
+        let retained_from = floors.chain(first_ended).min().unwrap_or(seq);
+        Subject { offset, stay: Some(Stay { seq, retained_from }) }
     }
 
     /// Keeps the report of a settlement that has been applied.
     pub(in crate::events) fn record_report(
         &mut self,
         group: &str,
-        offset: u64,
+        subject: Subject,
         report: AttemptReport,
         moment: Moment,
     ) {
@@ -101,12 +98,12 @@ impl Partition {
         if !trace.is_empty() {
             trace.truncate(trace.floor_char_boundary(TRACE_BYTES_MAX));
             self.jobs.attempts.push(
-                offset,
+                subject,
                 &AttemptDetail { group: group.into(), at: moment.now, trace, ..AttemptDetail::default() },
             );
         }
         if let Some(result) = result {
-            self.jobs.results.push(offset, &JobResult { group: group.into(), result });
+            self.jobs.results.push(subject, &JobResult { group: group.into(), result });
         }
     }
 

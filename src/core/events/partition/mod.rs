@@ -11,10 +11,12 @@ pub(super) mod compaction;
 pub(super) mod deletion;
 pub(super) mod expiry;
 pub(super) mod forwarding;
+mod id_windows;
 pub(super) mod jobs;
 pub(super) mod planning;
 pub(super) mod retention;
 mod settlement;
+mod singletons;
 pub(super) mod splitting;
 mod stability;
 mod staging;
@@ -42,7 +44,7 @@ use crate::events::in_place::EventInPlace;
 use crate::events::job_state::JobState;
 use crate::events::log_state::LogState;
 use crate::events::name::{EventHashes, EventName, NameHash};
-use crate::events::recurring::Recurring;
+use crate::events::recurring::Schedules;
 use crate::events::references::References;
 use crate::events::schedule::{self, Record, Schedule, Slot, at_ms};
 use crate::events::status::EventStatus;
@@ -51,6 +53,7 @@ use crate::kernel::Schema;
 use crate::model::{Feature, PublishOutcome, Rejection};
 use crate::types::{Nanos, Timestamp, u64_of};
 pub(in crate::events) use batches::Changes;
+use singletons::Overlap;
 
 /// A partition. Its consumer groups are numbered in order of creation.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -70,8 +73,7 @@ pub(in crate::events) struct Partition {
     pub(in crate::events) groups: BTreeMap<u32, Group>,
     /// The expiry times of scheduled events, by offset.
     pub(in crate::events) expiries: PersistentMap<u64, i64>,
-    /// Recurring schedules, numbered in order of creation.
-    pub(in crate::events) recurring: BTreeMap<u32, Recurring>,
+    pub(in crate::events) recurring: Schedules,
     /// Sources of forwarded events, numbered in order of arrival.
     pub(in crate::events) sources: BTreeMap<u32, ForwardDedup>,
     /// The time of the next check of the retention age.
@@ -115,7 +117,7 @@ impl Partition {
             gaps: Gaps::default(),
             groups: BTreeMap::new(),
             expiries: PersistentMap::default(),
-            recurring: BTreeMap::new(),
+            recurring: Schedules::default(),
             sources: BTreeMap::new(),
             retain_at: None,
             references: References::default(),
@@ -137,6 +139,7 @@ impl Partition {
             window: dedup_window,
             is_strict: strict,
             counts_evictions: are_apart,
+            counts_from_end: self.counts_from_end(),
         }
     }
 
@@ -177,7 +180,7 @@ impl Partition {
         if let Some(refusal) = self.refusal(event) {
             return PublishOutcome::Refused(refusal);
         }
-        self.ids.forget_old(moment.now, self.config.dedup_window, IDS_FORGOTTEN_AT_ONCE);
+        self.forget_old_ids(moment.now, IDS_FORGOTTEN_AT_ONCE);
         self.ids.duplicates.forget_old(moment.now, &self.config, IDS_FORGOTTEN_AT_ONCE);
         let known = self.holder_of(name, moment.now).map(|named| named.offset);
         if let Some(offset) = known.filter(|_| !event.allow_duplicate) {
@@ -207,7 +210,7 @@ impl Partition {
         }
         self.keep_job(offset, event);
         let fate = self.wait(record, moment, agenda);
-        let named = Named { offset, accepted_at: moment.now, fate };
+        let named = Named::new(offset, moment.now, fate);
         if known.is_none() {
             self.ids.add(name, named);
         } else if self.schema.has(Feature::Fates) {
@@ -220,20 +223,6 @@ impl Partition {
             self.ids.keyed.add(NameHash::new("", event.message_id).tag(), record.slot());
         }
         PublishOutcome::Accepted { offset: record.offset, due_ms }
-    }
-
-    /// Returns the event that holds this name. An ended event that is retained for future groups
-    /// gives up its name once the deduplication window has passed.
-    fn holder_of(&mut self, name: NameHash, now: Timestamp) -> Option<Named> {
-        let named = *self.ids.get(name)?;
-        if let Fate::Ready { seq } = named.fate
-            && named.is_over(now, self.config.dedup_window)
-            && self.backlog.get(seq).is_some_and(|ready| ready.ended)
-        {
-            self.ids.free(name);
-            return None;
-        }
-        Some(named)
     }
 
     /// Accepts an event from a backup. Consumer groups that had finished with it do not receive it.
@@ -263,7 +252,7 @@ impl Partition {
                     if let Some(status) = status.filter(|status| *status != EventStatus::Processed) {
                         self.note_outcome(number, seq, status);
                     }
-                    self.settled(&ended);
+                    self.settled(&ended, moment.now);
                 }
             }
         }
@@ -304,9 +293,10 @@ impl Partition {
     pub(in crate::events) fn cancel(
         &mut self,
         event: &EventName,
+        now: Timestamp,
         agenda: &mut Agenda,
     ) -> Result<u64, EventsError> {
-        self.cancel_slot(self.slot_of(event)?, agenda)
+        self.cancel_slot(self.slot_of(event)?, now, agenda)
     }
 
     /// Cancels the event in a slot of the schedule. Returns its offset.
@@ -316,11 +306,12 @@ impl Partition {
     pub(in crate::events) fn cancel_slot(
         &mut self,
         slot: Slot,
+        now: Timestamp,
         agenda: &mut Agenda,
     ) -> Result<u64, EventsError> {
         let record = self.take_scheduled(slot, agenda)?;
         self.references.remove(record.stored.op);
-        self.ids.moved(record.name, record.offset, Fate::Cancelled);
+        self.set_fate(&record, Fate::Cancelled, now);
         self.jobs.take_pending(record.offset);
         self.expiries.remove(&record.offset);
         Ok(record.offset)
@@ -362,7 +353,7 @@ impl Partition {
         let mut record = self.take_scheduled(slot, agenda)?;
         record.due_ms = due_ms;
         let fate = self.wait(record, moment, agenda);
-        self.ids.moved(record.name, record.offset, fate);
+        self.set_fate(&record, fate, moment.now);
         Ok((record.offset, record.due_ms))
     }
 
@@ -482,7 +473,7 @@ impl Partition {
                 self.groups.get_mut(&number).and_then(|group| group.drop_oldest_letter(self.config.dead_max))
             {
                 self.note_outcome(number, ended.seq(), EventStatus::Dropped);
-                self.settled(&ended);
+                self.settled(&ended, moment.now);
             }
             if let Some(group) = self.groups.get_mut(&number)
                 && group.awaits_oldest_letter(self.config.dead_max)
@@ -538,20 +529,21 @@ impl Partition {
     /// Makes a scheduled event ready.
     fn open(&mut self, due: &schedule::Due, moment: Moment, agenda: &mut Agenda) {
         let fate = self.make_ready(due, moment, agenda);
-        self.ids.moved(due.record().name, due.record().offset, fate);
+        self.set_fate(due.record(), fate, moment.now);
     }
 
     fn make_ready(&mut self, due: &schedule::Due, moment: Moment, agenda: &mut Agenda) -> Fate {
         let record = due.record();
         let expires = self.expiries.remove(&record.offset).map(at_ms);
         let job = self.jobs.take_pending(record.offset);
-        if job.as_ref().is_some_and(|job| self.overlaps(job)) {
+        let overlap = job.as_ref().map_or(Overlap::None, |job| self.overlap_of(job));
+        if matches!(overlap, Overlap::Whole) {
             self.references.remove(record.stored.op);
             return Fate::Unprocessed(EventStatus::Skipped);
         }
         let seq = self.backlog.open(due, moment.now, expires);
         if let Some(job) = job {
-            self.jobs.make_ready(seq, job);
+            self.begin_job(seq, job, overlap, moment);
         }
         if self.schema.has(Feature::Logs) {
             self.log.times.note(seq, record.due_ms);

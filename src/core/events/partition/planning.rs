@@ -14,13 +14,14 @@ use crate::events::event::FieldTable;
 use crate::events::group::Moment;
 use crate::events::ids::Fate;
 use crate::events::name::{EventName, NameHash};
-use crate::events::partition::{IdRoom, Partition};
+use crate::events::partition::{IdRoom, Partition, due_ms};
 use crate::events::recurring::{
     Plan, RECURRING_PAYLOAD_BYTES_MAX, Recurring, SCHEDULE_NAME_BYTES_MAX, SCHEDULES_MAX,
+    SCHEDULES_MAX_BEFORE_SCHEMA_4,
 };
 use crate::events::schedule::at_ms;
 use crate::model::{Feature, PublishOutcome};
-use crate::types::u64_of;
+use crate::types::{Timestamp, u64_of};
 
 impl Partition {
     /// Creates or replaces a recurring schedule.
@@ -37,15 +38,15 @@ impl Partition {
     ) -> Result<EventsAnswer, EventsError> {
         check_schedule(&name, &rule, event)?;
         let known = self.schedule_named(&name).ok();
-        if known.is_none() && u64_of(self.recurring.len()) >= u64::from(SCHEDULES_MAX) {
-            return Err(EventsError::TooMany { what: "schedules of the topic".into(), max: SCHEDULES_MAX });
+        if known.is_none() {
+            self.check_room_for_schedule()?;
         }
-        let withdrawn = known.map(|number| self.withdraw(number, agenda)).unwrap_or_default();
-        if let Some(before) = known.and_then(|number| self.recurring.get(&number)) {
+        let withdrawn = known.map(|number| self.withdraw(number, moment.now, agenda)).unwrap_or_default();
+        if let Some(before) = known.and_then(|number| self.recurring.get(number)) {
             self.references.remove(before.made.op);
         }
         self.references.add(made.op);
-        let number = known.unwrap_or_else(|| self.recurring.last_key_value().map_or(1, |(last, _)| last + 1));
+        let number = known.unwrap_or_else(|| self.recurring.next_number());
         let (revision, until_ms) = (moment.op, now_ms(moment));
         let recurring = Recurring {
             name,
@@ -87,7 +88,7 @@ impl Partition {
         } = declaration;
         check_schedule(&name, &rule, &event)?;
         let number = self.schedule_named(&name).ok();
-        let before = number.and_then(|number| self.recurring.get(&number));
+        let before = number.and_then(|number| self.recurring.get(number));
         let fired_to_ms = before.map(|before| before.until_ms.min(now_ms(moment)));
         let is_late = stale_from_ms.is_some_and(|at_ms| Some(at_ms) <= fired_to_ms);
         if is_late || revision != before.map(|before| before.revision) {
@@ -101,11 +102,11 @@ impl Partition {
             transfer.and_then(|transfer| transfer.until_ms).map_or(until_ms, |until_ms| until_ms.max(0));
 
         let staying = number.map(|number| self.detach_occurrences(number, &kept, moment)).unwrap_or_default();
-        let withdrawn = number.map(|number| self.withdraw(number, agenda)).unwrap_or_default();
+        let withdrawn = number.map(|number| self.withdraw(number, moment.now, agenda)).unwrap_or_default();
         // This fails only for a new schedule, for which nothing has changed so far.
         self.recur(name.clone(), rule, (&event, made), moment, agenda)?;
         let number = self.schedule_named(&name)?;
-        if let Some(known) = self.recurring.get_mut(&number) {
+        if let Some(known) = self.recurring.get_mut(number) {
             assert!(known.planned.is_empty(), "a declared schedule has no plan");
             if transfer.is_none() {
                 known.planned = staying;
@@ -127,7 +128,7 @@ impl Partition {
         kept: &[EventName],
         moment: Moment,
     ) -> Vec<EventName> {
-        let Some(known) = self.recurring.get_mut(&number) else { return Vec::new() };
+        let Some(known) = self.recurring.get_mut(number) else { return Vec::new() };
         let is_due = |name: &EventName| {
             let fate = self.ids.get(NameHash::of(name)).map(|named| named.fate);
             matches!(fate, Some(Fate::Scheduled { due_ms }) if at_ms(due_ms) <= moment.now)
@@ -150,7 +151,7 @@ impl Partition {
         agenda: &mut Agenda,
     ) -> Result<EventsAnswer, EventsError> {
         let number = self.schedule_named(name)?;
-        let known = self.recurring.get(&number).filter(|known| {
+        let known = self.recurring.get(number).filter(|known| {
             known.wants_plan()
                 && known.revision == plan.revision
                 && known.until_ms == plan.after_ms
@@ -163,10 +164,12 @@ impl Partition {
         let (mut planned, mut dues) = (Vec::new(), Vec::new());
         let id_room =
             if self.schema.has(Feature::ScheduleContinuity) { IdRoom::Checked } else { IdRoom::Unchecked };
+        self.free_ids_for_plan(moment.now);
         for (item, event) in (0..).zip(events) {
             let in_place = fields.in_place(event, item);
-            let result =
-                self.publish_with(id_room, (&in_place, in_place.hashes()), stored(item), moment, agenda);
+            let hashes = in_place.hashes();
+            let result = self.publish_with(id_room, (&in_place, hashes), stored(item), moment, agenda);
+            self.protect_occurrence(hashes.name, at_ms(due_ms(event.due, moment)));
             if let PublishOutcome::Accepted { due_ms, .. } = result {
                 planned.push(event.name.clone());
                 dues.push(due_ms);
@@ -182,7 +185,7 @@ impl Partition {
             agenda.set(at, Alarm::Plan { topic: self.number, schedule: number });
         }
         agenda.want_no_plan(self.number, number);
-        if let Some(known) = self.recurring.get_mut(&number) {
+        if let Some(known) = self.recurring.get_mut(number) {
             // Occurrences of the previous plan that are still scheduled may also have to be
             // cancelled.
             let before = core::mem::take(&mut known.planned);
@@ -196,7 +199,7 @@ impl Partition {
 
     /// Requests the next plan, after the `Plan` alarm has fired.
     pub(in crate::events) fn wants_plan(&mut self, number: u32, agenda: &mut Agenda) {
-        if let Some(known) = self.recurring.get_mut(&number) {
+        if let Some(known) = self.recurring.get_mut(number) {
             known.wants_at = None;
             agenda.want_plan(self.number, number);
         }
@@ -214,11 +217,11 @@ impl Partition {
         agenda: &mut Agenda,
     ) -> Result<EventsAnswer, EventsError> {
         let number = self.schedule_named(name)?;
-        if let Some(known) = self.recurring.get(&number).filter(|known| known.is_paused == pauses) {
+        if let Some(known) = self.recurring.get(number).filter(|known| known.is_paused == pauses) {
             return Ok(known.place());
         }
-        let withdrawn = self.withdraw(number, agenda);
-        let Some(known) = self.recurring.get_mut(&number) else {
+        let withdrawn = self.withdraw(number, moment.now, agenda);
+        let Some(known) = self.recurring.get_mut(number) else {
             return Ok(EventsAnswer::Forgotten { withdrawn });
         };
         (known.is_paused, known.revision, known.until_ms) = (pauses, moment.op, now_ms(moment));
@@ -235,11 +238,12 @@ impl Partition {
     pub(in crate::events) fn forget_schedule(
         &mut self,
         name: &str,
+        now: Timestamp,
         agenda: &mut Agenda,
     ) -> Result<EventsAnswer, EventsError> {
         let number = self.schedule_named(name)?;
-        let withdrawn = self.withdraw(number, agenda);
-        if let Some(known) = self.recurring.remove(&number) {
+        let withdrawn = self.withdraw(number, now, agenda);
+        if let Some(known) = self.recurring.remove(number) {
             self.references.remove(known.made.op);
         }
         Ok(EventsAnswer::Forgotten { withdrawn })
@@ -247,7 +251,7 @@ impl Partition {
 
     /// Drops all schedules of a deleted topic. Their occurrences are freed with the other events.
     pub(in crate::events) fn forget_schedules(&mut self, agenda: &mut Agenda) {
-        for (number, known) in core::mem::take(&mut self.recurring) {
+        for (number, known) in core::mem::take(&mut self.recurring).after_number(None) {
             if let Some(at) = known.wants_at {
                 agenda.clear(at, Alarm::Plan { topic: self.number, schedule: number });
             }
@@ -278,14 +282,24 @@ impl Partition {
     /// # Errors
     /// [`EventsError::UnknownSchedule`].
     pub(in crate::events) fn schedule_named(&self, name: &str) -> Result<u32, EventsError> {
-        let found = self.recurring.iter().find(|(_, known)| known.name == name);
-        found.map(|(number, _)| *number).ok_or_else(|| EventsError::UnknownSchedule(name.into()))
+        self.recurring.number_of(name).ok_or_else(|| EventsError::UnknownSchedule(name.into()))
+    }
+
+    fn check_room_for_schedule(&self) -> Result<(), EventsError> {
+        let (what, max) = match self.schema.has(Feature::SafeDefaults) {
+            true => ("schedules in one partition (`chronon topic split` adds a partition)", SCHEDULES_MAX),
+            false => ("schedules of the topic", SCHEDULES_MAX_BEFORE_SCHEMA_4),
+        };
+        if u64_of(self.recurring.len()) >= u64::from(max) {
+            return Err(EventsError::TooMany { what: what.into(), max });
+        }
+        Ok(())
     }
 
     /// Cancels the occurrences that are not due yet, and any request for a plan. Returns their
     /// offsets.
-    fn withdraw(&mut self, number: u32, agenda: &mut Agenda) -> Vec<u64> {
-        let Some(known) = self.recurring.get_mut(&number) else { return Vec::new() };
+    fn withdraw(&mut self, number: u32, now: Timestamp, agenda: &mut Agenda) -> Vec<u64> {
+        let Some(known) = self.recurring.get_mut(number) else { return Vec::new() };
         if let Some(at) = known.wants_at.take() {
             agenda.clear(at, Alarm::Plan { topic: self.number, schedule: number });
         }
@@ -293,7 +307,7 @@ impl Partition {
         let planned = core::mem::take(&mut known.planned);
         // Occurrences that are already due, or that a user has cancelled, stay as they are.
         let withdrawn = planned.iter().filter_map(|name| {
-            let offset = self.cancel(name, agenda).ok()?;
+            let offset = self.cancel(name, now, agenda).ok()?;
             // A later plan may contain the same occurrence.
             self.ids.forget_cancelled(name);
             Some(offset)

@@ -109,7 +109,7 @@ impl Partition {
             // Kafka's consumers settle nothing, so they may still need an event that has ended.
             if keeps_order {
                 self.reopen_first(bounds);
-                self.expire_first(bounds, agenda);
+                self.expire_first(bounds, moment.now, agenda);
                 if !self.backlog.stamps.is_empty()
                     && self.backlog.first().is_some_and(|(seq, ready)| !ready.ended && self.may_expire(seq))
                 {
@@ -120,7 +120,7 @@ impl Partition {
                 gone.push(oldest);
                 continue;
             }
-            if self.awaits_disk(bounds) || !self.expire_first(bounds, agenda) {
+            if self.awaits_disk(bounds) || !self.expire_first(bounds, moment.now, agenda) {
                 break;
             }
         }
@@ -141,9 +141,9 @@ impl Partition {
     }
 
     /// Records that the retention alarm has fired, which also continues an abort.
-    pub(in crate::events) fn retain_alarm_was_taken(&mut self, agenda: &mut Agenda) {
+    pub(in crate::events) fn retain_alarm_was_taken(&mut self, now: Timestamp, agenda: &mut Agenda) {
         self.retain_at = None;
-        self.remove_aborted(agenda);
+        self.remove_aborted(now, agenda);
     }
 
     /// Clears the retention alarm, for example because the configuration has changed.
@@ -159,9 +159,11 @@ impl Partition {
     }
 
     /// Records that a consumer group has finished with an event.
-    pub(in crate::events) fn settled(&mut self, ended: &Ended) {
+    pub(in crate::events) fn settled(&mut self, ended: &Ended, now: Timestamp) {
         let groups = &self.groups;
-        self.backlog.settle(ended.seq(), |seq, ready| groups_that_hold(groups, seq, ready));
+        if self.backlog.settle(ended.seq(), |seq, ready| groups_that_hold(groups, seq, ready)) {
+            self.note_end(ended.seq(), now);
+        }
     }
 
     /// Lets the first event expire for a consumer group that came after its end. Retention would otherwise
@@ -176,13 +178,13 @@ impl Partition {
     }
 
     /// Ends the first event if it exceeds the bounds and no consumer group protects it.
-    fn expire_first(&mut self, bounds: &Bounds, agenda: &mut Agenda) -> bool {
+    fn expire_first(&mut self, bounds: &Bounds, now: Timestamp, agenda: &mut Agenda) -> bool {
         let Some((seq, ready)) = self.backlog.first() else { return false };
         let goes = !ready.ended && self.backlog.exceeds(bounds, seq, &ready);
         if !goes || !self.may_expire(seq) {
             return false;
         }
-        self.expire_for_all(seq, true, agenda);
+        self.expire_for_all(seq, true, now, agenda);
         true
     }
 

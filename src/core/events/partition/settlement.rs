@@ -48,7 +48,7 @@ impl Partition {
             {
                 singly_until = results.len() + seqs.len();
                 if let Some(run) = group.acknowledge_run(place, member, (&settlement, seqs), moment, agenda) {
-                    run.for_each(|event| self.settled(&event));
+                    run.for_each(|event| self.settled(&event, moment.now));
                     results.resize(singly_until, Settled::Done);
                     continue;
                 }
@@ -85,7 +85,7 @@ impl Partition {
                         if is_filtered {
                             self.note_outcome(number, ended.seq(), EventStatus::Filtered);
                         }
-                        self.settled(&ended);
+                        self.settled(&ended, moment.now);
                     }
                     Settled::Done
                 }

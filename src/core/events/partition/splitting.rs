@@ -87,7 +87,7 @@ impl Partition {
         if !self.has_moved(event) {
             return self.publish((event, hashes), stored, moment, agenda);
         }
-        self.ids.forget_old(moment.now, window, IDS_FORGOTTEN_AT_ONCE);
+        self.forget_old_ids(moment.now, IDS_FORGOTTEN_AT_ONCE);
         let original = self.holder_of(name, moment.now).filter(|_| !event.allow_duplicate);
         original.map_or(PublishOutcome::KeyMoved, |named| PublishOutcome::Duplicate { offset: named.offset })
     }

@@ -10,6 +10,7 @@ use crate::events::api::log_command::RecordBatch;
 use crate::events::backlog::Ready;
 use crate::events::log_state::Owner;
 use crate::model::{Feature, Retention};
+use crate::types::Timestamp;
 
 impl Partition {
     /// Returns the sequence number at which consumers wait for a transaction, or else the end of the ready sequence.
@@ -41,13 +42,19 @@ impl Partition {
             && self.log.staged_from(transaction, 0).next().is_none()
     }
 
-    pub(super) fn resolve_records(&mut self, transaction: u64, commits: bool, agenda: &mut Agenda) {
+    pub(super) fn resolve_records(
+        &mut self,
+        transaction: u64,
+        commits: bool,
+        now: Timestamp,
+        agenda: &mut Agenda,
+    ) {
         while let Some(seqs) = self.log.uncommitted.take_first(Owner::Transaction(transaction)) {
             if !commits {
                 self.log.uncommitted.insert(Owner::Aborted, seqs);
             }
         }
-        self.remove_aborted(agenda);
+        self.remove_aborted(now, agenda);
     }
 
     pub(super) fn has_aborted(&self) -> bool {
@@ -55,14 +62,14 @@ impl Partition {
     }
 
     /// Removes a bounded number of aborted records, and stops at one on disk. The alarm of retention continues.
-    pub(super) fn remove_aborted(&mut self, agenda: &mut Agenda) {
+    pub(super) fn remove_aborted(&mut self, now: Timestamp, agenda: &mut Agenda) {
         let mut budget = EVENTS_AT_ONCE;
         while let Some(seqs) = self.log.uncommitted.take_first(Owner::Aborted) {
             while let Some(seq) = self.backlog.next_retained(seqs.start).filter(|seq| *seq < seqs.end) {
                 let Some(ready) = self.backlog.get_in_memory(seq).filter(|_| budget > 0) else {
                     return self.log.uncommitted.insert(Owner::Aborted, seq..seqs.end);
                 };
-                self.remove_ready(seq, &ready, agenda);
+                self.remove_ready(seq, &ready, now, agenda);
                 budget -= 1;
             }
         }

@@ -52,7 +52,7 @@ impl Partition {
         moment: Moment,
         agenda: &mut Agenda,
     ) {
-        self.resolve_records(transaction, commits, agenda);
+        self.resolve_records(transaction, commits, moment.now, agenda);
         while let Some(event) = self.log.take_staged(transaction) {
             if commits {
                 self.admit(event, moment, agenda);
@@ -67,7 +67,7 @@ impl Partition {
             if let Some(ended) =
                 group.and_then(|group| group.resolve(place, (transaction, commits), seq, moment, agenda))
             {
-                self.settled(&ended);
+                self.settled(&ended, moment.now);
             }
         }
         self.grant(None, moment, agenda);
@@ -94,7 +94,7 @@ impl Partition {
             None => self.wait(record, moment, agenda),
         };
         let Some(name) = name else { return };
-        let named = Named { offset: record.offset, accepted_at: moment.now, fate };
+        let named = Named::new(record.offset, moment.now, fate);
         if self.ids.get(name).is_some() {
             self.ids.duplicates.put(name.tag(), named);
         } else {
@@ -153,7 +153,7 @@ impl Partition {
         moment: Moment,
     ) -> Result<PublishOutcome, Rejection> {
         self.refusal(event).map_or(Ok(()), Err)?;
-        self.ids.forget_old(moment.now, self.config.dedup_window, IDS_FORGOTTEN_AT_ONCE);
+        self.forget_old_ids(moment.now, IDS_FORGOTTEN_AT_ONCE);
         self.ids.duplicates.forget_old(moment.now, &self.config, IDS_FORGOTTEN_AT_ONCE);
         let name = event.name();
         if let Some(offset) =

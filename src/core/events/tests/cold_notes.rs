@@ -47,8 +47,23 @@ fn outcome(twins: &mut Twins<Builtin>, offset: u64) -> EventOutcome {
 }
 
 #[test]
-fn the_newest_results_stay_on_disk_and_the_others_leave_it() {
-    let mut twins = with_cold_backlog(TopicConfig::default(), 1);
+fn a_result_stays_as_long_as_its_event() {
+    let mut twins = with_cold_backlog(TopicConfig { kept_max: 350, ..TopicConfig::default() }, 1);
+    for _ in 0..4 {
+        (0..100).for_each(|_| finish_next(&mut twins));
+        twins.build_all();
+        twins.restart();
+    }
+    assert!(outcome(&mut twins, 40).may_lack_results);
+    for offset in [50, 399] {
+        assert!(outcome(&mut twins, offset).results == [("g".to_string(), result_of(offset).into())]);
+    }
+    twins.assert_equal_states();
+}
+
+#[test]
+fn the_newest_results_outlast_their_events_on_disk_and_the_others_leave_it() {
+    let mut twins = with_cold_backlog(TopicConfig { kept_max: 0, ..TopicConfig::default() }, 1);
     for _ in 0..5 {
         (0..100).for_each(|_| finish_next(&mut twins));
         twins.build_all();

@@ -525,3 +525,44 @@ fn a_reservation_takes_only_its_events_and_none_that_another_member_holds() {
     assert_eq!(Vec::from_iter(held.iter().map(|delivery| delivery.offset)), [2]);
     assert_eq!(fixture.claim_seqs(5), [1, 3]);
 }
+
+#[test]
+fn a_cancelled_job_keeps_its_place_until_its_worker_is_told_or_its_lease_ends() {
+    let limits = [
+        GroupLimits { flow_concurrency: Some(1), ..GroupLimits::default() },
+        GroupLimits { concurrency: Some(1), ..GroupLimits::default() },
+    ];
+    for limits in limits {
+        let mut fixture = Fixture::for_jobs(options(Mode::Shared));
+        fixture.limit(limits);
+        ["a", "b", "c"].into_iter().for_each(|id| fixture.publish_job(id, "", Due::In(0), in_flow("site")));
+        assert_eq!(fixture.claim_seqs(3), [0]);
+        fixture.job_command(JobCommand::CancelNamed(name("a")));
+        assert_eq!(fixture.claim_seqs(3), []);
+        fixture.assert_survives_a_snapshot();
+
+        assert!(matches!(fixture.end_attempt(0, 1, Disposition::InProgress), Settled::Stale { .. }));
+        assert_eq!(fixture.claim_seqs(3), [1]);
+
+        fixture.job_command(JobCommand::CancelNamed(name("b")));
+        fixture.pass(499);
+        assert_eq!(fixture.claim_seqs(3), []);
+        fixture.pass(2);
+        assert_eq!(fixture.claim_seqs(3), [2]);
+    }
+}
+
+#[test]
+fn an_idle_group_skips_runs_for_itself_alone() {
+    let mut fixture = Fixture::for_jobs(options(Mode::Shared));
+    fixture.attach("idle", 2, 0, options(Mode::Shared));
+    let alone = || JobOptions { singleton: "s".to_string(), ..JobOptions::default() };
+    for seq in 0..3 {
+        fixture.publish_job(&format!("run-{seq}"), "", Due::In(0), alone());
+        assert_eq!(fixture.work(1), [seq]);
+        fixture.assert_survives_a_snapshot();
+    }
+    assert_eq!(fixture.status_of("run-2"), EventStatus::Processed);
+    let waiting = fixture.attach("idle", 2, 10, options(Mode::Shared));
+    assert_eq!(Vec::from_iter(waiting.iter().map(|delivery| delivery.grant.seq)), [0]);
+}

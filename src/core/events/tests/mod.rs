@@ -7,6 +7,7 @@ mod cold_queues;
 mod fields;
 mod forms;
 mod forwarding;
+mod id_windows;
 mod jobs;
 mod late;
 mod limits;

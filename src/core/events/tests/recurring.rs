@@ -394,3 +394,20 @@ fn a_transfer_sets_the_end_of_the_plan_and_a_guard_refuses_a_command_that_has_mi
     assert!(!deletes("another", moved.op));
     assert!(deletes("s", moved.op));
 }
+
+#[test]
+fn a_partition_holds_more_schedules_than_one_page_lists() {
+    let mut fixture = Fixture::new(TopicConfig::default());
+    fixture.upgrade();
+    let names: Vec<String> = (0..1500).map(|tenant| format!("report-{tenant:04}")).collect();
+    for schedule in names.iter().rev().cloned() {
+        let rule = Rule::Every { ms: 1000 };
+        fixture
+            .ask(Command::Recur { topic: "t".to_string(), schedule, rule, event: event("", "", Due::In(0)) })
+            .unwrap();
+    }
+    let first = fixture.state.schedules_after("t", "", u32::MAX).unwrap();
+    let second = fixture.state.schedules_after("t", &first.rows.last().unwrap().name, u32::MAX).unwrap();
+    assert!(first.has_more && !second.has_more);
+    assert_eq!(Vec::from_iter(first.rows.into_iter().chain(second.rows).map(|row| row.name)), names);
+}

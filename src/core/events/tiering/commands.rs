@@ -8,10 +8,11 @@ use crate::events::api::command::{EventsCommand, Holder, NewEvent};
 use crate::events::api::job_calls::{EventPlace, JobCommand};
 use crate::events::api::log_command::LogCommand;
 use crate::events::fates::ExtendedCommand;
+use crate::events::ids::Sweep;
 use crate::events::in_place::EventInPlace;
 use crate::events::model::Command;
 use crate::events::name::{EventName, NameHash};
-use crate::events::partition::cold::{FINISHED, SCHEDULED};
+use crate::events::partition::cold::{FINISHED, SCHEDULED, finished_key};
 use crate::events::partition::{IDS_FORGOTTEN_AT_ONCE, Partition};
 use crate::events::schedule::Slot;
 use crate::events::{ALARMS_MAX, EventsState, OCCURRENCES_MAX};
@@ -89,8 +90,17 @@ impl Partition {
         let Some(oldest) = self.ids.cold.oldest.filter(|_| id_table.new_names > 0) else { return };
         let limits = self.id_limits();
         let is_crowded = self.ids.len() + id_table.new_names >= limits.ids_max;
-        if id_table.is_unpredictable || is_crowded || oldest.is_over(now, limits.window) {
-            let count = id_table.new_names * (u64_of(IDS_FORGOTTEN_AT_ONCE) + 1);
+        let mut count = id_table.new_names * (u64_of(IDS_FORGOTTEN_AT_ONCE) + 1);
+        let mut may_sweep = false;
+        if limits.counts_from_end {
+            // A sweep looks at as many again, behind those that the entry forgets.
+            count *= 2;
+            may_sweep = self.ids.sweep.may_begin(now, limits.window);
+            if let Sweep::After(offset) = self.ids.sweep {
+                needs.range(self.table_id(), FINISHED, Some(finished_key(offset)), 0, count);
+            }
+        }
+        if id_table.is_unpredictable || is_crowded || may_sweep || oldest.is_over(now, limits.window) {
             needs.range(self.table_id(), FINISHED, None, 0, self.ids.lacking_finished(count));
         }
     }
@@ -275,8 +285,7 @@ impl<'a> Declaration<'a> {
     /// Adds the planned occurrences of a recurring schedule.
     fn add_schedule(&mut self, topic: &str, name: &str) {
         let Some(partition) = self.unpredictable(topic) else { return };
-        let schedule = partition.recurring.values().find(|schedule| schedule.name == name);
-        for occurrence in schedule.into_iter().flat_map(|schedule| &schedule.planned) {
+        for occurrence in partition.recurring.named(name).into_iter().flat_map(|schedule| &schedule.planned) {
             partition.declare_name(NameHash::of(occurrence), self.needs);
         }
     }

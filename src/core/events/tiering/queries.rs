@@ -142,6 +142,7 @@ impl EventsState {
             | FateQuery::Schedule { .. }
             | FateQuery::Schema
             | FateQuery::SupportedSchema
+            | FateQuery::Schedules { .. }
             | FateQuery::StaleSettlement { .. }
             | FateQuery::Arrived { .. }
             | FateQuery::ForgottenIds

@@ -5,9 +5,9 @@ use chronon_core::events::internal::JobCommand;
 use chronon_core::events::{DeliveryState, EventsCommand, EventsQuery, EventsView, GrantId, GroupView};
 use chronon_core::types::Nanos;
 
-use super::super::jobs::Seen;
+use super::super::jobs::{Lease, Seen};
 use super::super::picture::Change;
-use super::{Group, Member};
+use super::{Group, Member, Stage};
 use crate::oracle::event_fates::Compared;
 use crate::oracle::event_fates::broken::Broken;
 
@@ -30,8 +30,19 @@ impl Group {
         }
     }
 
-    pub(in super::super) fn cancel(&mut self, seq: u64) {
-        self.stages.remove(&seq);
+    /// `is_alone` is true if the entry has no other act in the topic, which may have granted the event.
+    pub(in super::super) fn cancel(&mut self, seq: u64, was_running: bool, is_alone: bool) {
+        let stage = self.stages.remove(&seq);
+        if !was_running {
+            return;
+        }
+        match stage {
+            _ if !is_alone || self.fresh_from.is_none() => self.jobs.cancel_open(seq, None),
+            Some(Stage::Open { member, until, .. }) => {
+                self.jobs.cancel_open(seq, Some(Lease { member, until }))
+            }
+            _ => {}
+        }
     }
 
     pub(super) fn check_jobs(

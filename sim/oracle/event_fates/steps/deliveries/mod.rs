@@ -267,6 +267,7 @@ impl Group {
 
     fn settle(&mut self, by: MemberId, settlement: &Settlement, is_done: bool, now: u64) {
         let seq = settlement.seq;
+        self.jobs.stopping.tell(seq, by);
         let Some(Stage::Open { member, attempt, granted, .. }) = self.stages.get(&seq).copied() else {
             // `LateAckHolds` checks that a late acknowledgement may be accepted.
             if is_done {
@@ -391,8 +392,12 @@ impl Group {
         let mut grants = Grants::default();
         for (row, state) in after.rows.iter().zip(states) {
             let is_fresh = fresh_from.is_some_and(|from| row.seq >= from);
-            let stage =
-                expected.remove(&row.seq).or(is_fresh.then_some(Stage::Waiting { attempts: Some(0) }));
+            // `SingletonHolds` checks the events that a group skips.
+            let is_skipped = *state == DeliveryState::Processed
+                && step.schema.has(Feature::SafeDefaults)
+                && change.history().job_at(row.seq).is_some_and(|job| !job.singleton.is_empty());
+            let is_new = is_fresh && !is_skipped;
+            let stage = expected.remove(&row.seq).or(is_new.then_some(Stage::Waiting { attempts: Some(0) }));
             let mut seen = stage_of(state);
             if let Some(Stage::Open { granted, .. }) = &mut seen {
                 *granted = self.jobs.granted(row.seq);

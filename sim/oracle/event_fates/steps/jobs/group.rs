@@ -4,11 +4,13 @@ use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::internal::{GroupLimits, JobOptions, JobQuery, JobView, Rate, Share};
 use chronon_core::events::{DeliveryState, GroupOptions, Mode};
+use chronon_core::model::Feature;
 use chronon_core::types::{Nanos, Op};
 
 use super::lanes::{Grant, Lane, Lanes, check_oldest_first};
 use super::notices::Owed;
 use super::paces::Paces;
+use super::stopping::{Lease, Stopping};
 use crate::oracle::event_fates::Compared;
 use crate::oracle::event_fates::broken::Broken;
 use crate::oracle::event_fates::consumers::is_in_progress;
@@ -27,6 +29,7 @@ pub(in super::super) struct GroupJobs {
     has_lanes: bool,
     /// The open deliveries that had options or limits at their grant, by position.
     running: SortedMap<u64, Running>,
+    pub stopping: Stopping,
     /// The leases that each event has lost without using an attempt. `None` is an unknown number.
     lost_leases: SortedMap<u64, Option<u32>>,
     /// The grant of each event's last attempt that has reached its timeout.
@@ -153,10 +156,19 @@ impl GroupJobs {
     /// Forgets the deliveries. The dead `letters`, the limits and their paces stay.
     pub(in super::super) fn seek(&mut self, letters: SortedSet<u64>) {
         self.running.clear();
+        self.stopping = Stopping::default();
         self.lost_leases.clear();
         self.tried = letters;
         // A grant of the same entry may precede the new start.
         self.entry.has_two_limits = true;
+    }
+
+    /// Records the cancel of a delivery that was open, or with `None` may have been.
+    pub(in super::super) fn cancel_open(&mut self, seq: u64, lease: Option<Lease>) {
+        if self.limits.as_ref().is_some_and(|limits| limits.concurrency.or(limits.flow_concurrency).is_some())
+        {
+            self.stopping.add(seq, lease);
+        }
     }
 
     pub(in super::super) fn release(&mut self, seq: u64) {
@@ -314,7 +326,11 @@ impl GroupJobs {
     ) -> Result<(), Broken> {
         self.check_settings(seen.name, change)?;
         let step = change.step;
+        if !step.schema.has(Feature::SafeDefaults) {
+            self.stopping = Stopping::default();
+        }
         if step.wakes {
+            self.stopping.wake(step.now);
             self.rate.wake(step.now);
             self.flow_rates.wake(step.now);
         }
@@ -326,8 +342,8 @@ impl GroupJobs {
         self.check_limits(&grants, seen, change, compared)?;
         self.check_turns(&grants, seen, change, compared)?;
         self.open_by_flow.clear();
-        for (seq, ..) in seen.rows.iter().filter(|(.., state)| is_open(state)) {
-            *self.open_by_flow.entry(lane_at(*seq, change).flow).or_default() += 1;
+        for seq in open_seqs(seen).chain(self.stopping.possible()) {
+            *self.open_by_flow.entry(lane_at(seq, change).flow).or_default() += 1;
         }
         self.was_blind = !change.after.is_whole;
         Ok(())
@@ -350,6 +366,7 @@ impl GroupJobs {
             .values_mut()
             .flat_map(|running| &mut running.deadline)
             .for_each(|deadline| step.shift(deadline));
+        self.stopping.step_back(step);
         self.rate.step_back(step);
         self.flow_rates.step_back(step);
     }
@@ -432,12 +449,12 @@ impl GroupJobs {
         if self.limits.is_none() || self.entry.has_two_limits || self.entry.has_reserved {
             return Ok(());
         }
-        let open_count = seen.rows.iter().filter(|(.., state)| is_open(state)).count();
+        let running: Vec<u64> = open_seqs(seen).chain(self.stopping.certain()).collect();
+        let open_count = running.len();
         for Grant { seq, lane, .. } in grants {
             compared.limits += 1;
-            let open_rows = seen.rows.iter().filter(|(.., state)| is_open(state));
             let flow_count =
-                open_rows.filter(|(other, ..)| lane_at(*other, change).flow == lane.flow).count();
+                running.iter().filter(|other| lane_at(**other, change).flow == lane.flow).count();
             let broken = if self.concurrency().is_some_and(|most| open_count > most) {
                 "concurrency"
             } else if self.flow_concurrency().is_some_and(|most| flow_count > most) {
@@ -538,8 +555,9 @@ fn lane_of(job: Option<&JobOptions>) -> Lane {
     Lane { priority, flow: job.map(|job| job.flow.clone()).unwrap_or_default() }
 }
 
-fn is_open(state: &DeliveryState) -> bool {
-    matches!(state, DeliveryState::Processing { .. })
+fn open_seqs(seen: &Seen<'_>) -> impl Iterator<Item = u64> {
+    let open = seen.rows.iter().filter(|(.., state)| matches!(state, DeliveryState::Processing { .. }));
+    open.map(|(seq, ..)| *seq)
 }
 
 const PRIORITY_DEFAULT: u8 = 3;

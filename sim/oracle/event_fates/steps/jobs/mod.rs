@@ -5,12 +5,16 @@
 //! | `group` | An attempt ends, backs off and dies by the options of its event and the limits of its group. |
 //! | `paces` | A rate is never exceeded, and holds events no longer than it must. |
 //! | `lanes` | Flows take turns, and no priority starves. |
+//! | `overlaps` | A consumer group runs one event of a singleton key at a time, whatever other groups do. |
+//! | `stopping` | A cancelled job counts against the limits until its worker is told. |
 //! | `notices` | Each dead letter gets one notice, which stays until a command removes it. |
 
 mod group;
 mod lanes;
 mod notices;
+mod overlaps;
 mod paces;
+mod stopping;
 
 use chronon_core::events::DeliveryState;
 use chronon_core::events::internal::{CancelledEvent, CancelledStage, EventPlace, JobAnswer, JobCommand};
@@ -20,10 +24,10 @@ use super::picture::{Change, Picture};
 use crate::oracle::event_fates::Compared;
 use crate::oracle::event_fates::broken::Broken;
 use crate::oracle::event_fates::consumers::is_in_progress;
-use crate::oracle::event_fates::job_state::Overlap;
 use crate::oracle::event_fates::topic;
 pub(super) use group::{Failure, GroupJobs, Seen};
 pub(super) use notices::Notices;
+pub(super) use stopping::Lease;
 
 impl Topic {
     /// Applies a command about jobs. `is_alone` is true if its entry has no other act in the topic.
@@ -35,8 +39,10 @@ impl Topic {
     ) {
         match (command, answer) {
             (_, JobAnswer::Cancelled(events)) => {
-                for seq in events.iter().filter_map(|event| history.seqs.get(&event.offset)) {
-                    self.cancel(*seq);
+                for event in events {
+                    if let Some(seq) = history.seqs.get(&event.offset) {
+                        self.cancel_job(*seq, event.stage == CancelledStage::Running, is_alone);
+                    }
                 }
             }
             (JobCommand::Noticed(numbers), _) => self.notices.remove(numbers),
@@ -55,8 +61,13 @@ impl Topic {
         }
     }
 
+    /// Removes a record that no consumer has had.
     pub(super) fn cancel(&mut self, seq: u64) {
-        self.groups.values_mut().for_each(|group| group.cancel(seq));
+        self.cancel_job(seq, false, true);
+    }
+
+    fn cancel_job(&mut self, seq: u64, was_running: bool, is_alone: bool) {
+        self.groups.values_mut().for_each(|group| group.cancel(seq, was_running, is_alone));
         self.bounds.iter_mut().for_each(|bounds| bounds.pin());
     }
 
@@ -109,29 +120,6 @@ impl Topic {
                 );
                 return Err(Broken::new("CancelWins", what));
             }
-        }
-        Ok(())
-    }
-
-    /// An entry with one command finishes events, but makes none unfinished again before it skips.
-    fn check_overlap(
-        &self,
-        Overlap { offset, last_seq, is_skipped }: Overlap,
-        before: &Picture,
-        change: &Change<'_>,
-        compared: &mut Compared,
-    ) -> Result<(), Broken> {
-        compared.singletons += 1;
-        let is_wrong = if is_skipped {
-            last_seq < before.view.next_seq && self.is_unfinished(before, last_seq) == Some(false)
-        } else {
-            self.is_unfinished(change.after, last_seq) == Some(true)
-        };
-        if is_wrong {
-            let what = format!(
-                "expected event {offset} to be skipped exactly if the event at position {last_seq}, which has its singleton key, is unfinished, but it is skipped: {is_skipped}"
-            );
-            return Err(Broken::new("SingletonHolds", what));
         }
         Ok(())
     }

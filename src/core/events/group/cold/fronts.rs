@@ -74,6 +74,8 @@ impl Group {
         let running = endings.deliveries.iter().filter_map(|seq| self.jobs.running.get(seq));
         let mut woken = endings.paced_flows.clone();
         woken.extend(running.map(|running| running.job.lane.flow));
+        let stopping = endings.deliveries.iter().filter_map(|seq| self.jobs.stopping.get(seq));
+        woken.extend(stopping.map(|stopping| stopping.flow));
         flows.in_rounds(level, in_turn.chain(woken), room.min(usize_of(burst)), usize_of(STEPS_MAX.into()))
     }
 

@@ -12,6 +12,8 @@
 //! twice. Changing or pausing a schedule cancels its planned occurrences; a later plan may publish
 //! them again.
 
+mod table;
+
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -22,6 +24,7 @@ use crate::events::api::command::{Rule, Stored};
 use crate::events::api::error::{EventsError, check_name};
 use crate::events::name::EventName;
 use crate::types::{Op, TimeReset, Timestamp};
+pub(in crate::events) use table::Schedules;
 
 /// A recurring schedule.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -91,7 +94,8 @@ impl Rule {
 }
 
 /// The maximum number of recurring schedules in a partition.
-pub(in crate::events) const SCHEDULES_MAX: u32 = 1000;
+pub(in crate::events) const SCHEDULES_MAX: u32 = 100_000;
+pub(in crate::events) const SCHEDULES_MAX_BEFORE_SCHEMA_4: u32 = 1000;
 /// Leaves room for a time in the message id of an occurrence.
 pub(in crate::events) const SCHEDULE_NAME_BYTES_MAX: u64 = 80;
 /// The maximum payload of a recurring schedule. A plan repeats it for every occurrence.

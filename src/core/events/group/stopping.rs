@@ -1,0 +1,95 @@
+//! The cancelled deliveries whose workers have not been told yet.
+//!
+//! Such a job is still running, so it keeps its place in the group's limits of concurrency. The answer to its worker's next
+//! settlement tells of the cancel, and frees the place. So does the end of its lease.
+
+use super::{Group, GroupKey};
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::events::agenda::{Agenda, Alarm};
+use crate::events::api::command::MemberId;
+use crate::types::{Timestamp, u64_of};
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) struct Stopping {
+    pub member: MemberId,
+    pub flow: u64,
+    /// The end of its lease.
+    pub until: Timestamp,
+}
+
+impl Group {
+    /// Returns what an open delivery leaves behind if it is cancelled now.
+    pub(in crate::events) fn stopping_of(&self, seq: u64) -> Option<Stopping> {
+        let limits = self.limits()?;
+        // A delivery that a transaction holds has no member, and has stopped running.
+        let open = self.open.get(&seq).filter(|open| self.members.contains_key(&open.member))?;
+        let flow = self.jobs.running.get(&seq)?.job.lane.flow;
+        let is_limited = limits.concurrency.is_some() || limits.flow_concurrency.is_some();
+        is_limited.then_some(Stopping { member: open.member, flow, until: open.until })
+    }
+
+    pub(in crate::events) fn hold_place(
+        &mut self,
+        place: GroupKey,
+        seq: u64,
+        stopping: Stopping,
+        agenda: &mut Agenda,
+    ) {
+        self.restore_stopping(place, seq, stopping, agenda);
+        if self.is_at_limit(stopping.flow) {
+            self.jobs.flows.park(stopping.flow);
+        }
+    }
+
+    pub(super) fn restore_stopping(
+        &mut self,
+        place: GroupKey,
+        seq: u64,
+        stopping: Stopping,
+        agenda: &mut Agenda,
+    ) {
+        let replaced = self.jobs.stopping.insert(seq, stopping);
+        assert!(replaced.is_none(), "event {seq} is cancelled once");
+        self.jobs.count_for_flow(stopping.flow);
+        agenda.set(stopping.until, alarm(place, seq));
+    }
+
+    /// Frees the place of a cancelled delivery, if this is its worker.
+    #[inline]
+    pub(super) fn note_told(&mut self, place: GroupKey, seq: u64, member: MemberId, agenda: &mut Agenda) {
+        if self.jobs.stopping.get(&seq).is_some_and(|stopping| stopping.member == member) {
+            self.free_place(place, seq, agenda);
+        }
+    }
+
+    /// Frees the place of a cancelled delivery whose alarm has fired, if there is one.
+    pub(super) fn end_stopping_lease(&mut self, seq: u64) {
+        if let Some(stopping) = self.jobs.stopping.remove(&seq) {
+            self.leave_flow(stopping.flow);
+        }
+    }
+
+    /// Frees one place of a retiring group. Returns false if there is none.
+    pub(super) fn free_any_place(&mut self, place: GroupKey, agenda: &mut Agenda) -> bool {
+        let Some((&seq, _)) = self.jobs.stopping.first() else { return false };
+        self.free_place(place, seq, agenda);
+        true
+    }
+
+    /// Returns the number of further deliveries that the limits of the whole group allow now.
+    #[inline]
+    pub(super) fn free_places(&self) -> u64 {
+        self.room_in_limits().saturating_sub(u64_of(self.jobs.stopping.len()))
+    }
+
+    fn free_place(&mut self, place: GroupKey, seq: u64, agenda: &mut Agenda) {
+        let stopping = self.jobs.stopping.remove(&seq).expect("the caller has found it");
+        agenda.clear(stopping.until, alarm(place, seq));
+        self.leave_flow(stopping.flow);
+    }
+}
+
+fn alarm(GroupKey { topic, group }: GroupKey, seq: u64) -> Alarm {
+    Alarm::Unsettled { topic, group, seq }
+}
