@@ -26,15 +26,17 @@ pub(super) struct MergeArgs {
     dirs: Vec<PathBuf>,
     /// TOML file of known failures and unreachable coverage marks.
     ///
-    /// Known failures do not affect the exit status. Every mark that the file does not list must
-    /// have been reached, or the exit status is 14.
+    /// Known failures do not affect the exit status. A file that lists a mark implies --all-marks.
     #[arg(long, value_name = "FILE")]
     known: Option<PathBuf>,
+    /// Exit with 14 unless every coverage mark that --known does not list was reached.
+    #[arg(long)]
+    all_marks: bool,
     /// Append a Markdown report to FILE, such as a CI job summary.
     #[arg(long, value_name = "FILE")]
     markdown: Option<PathBuf>,
     /// Write a JUnit XML report, with a test case for each seed.
-    #[arg(long, value_name = "FILE", conflicts_with = "known")]
+    #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
     /// Print all statistics and the coverage marks that no run reached. JSON output always has
     /// them.
@@ -45,8 +47,10 @@ pub(super) struct MergeArgs {
 /// Merges the results, prints them and returns the exit status.
 pub(super) fn run(args: &MergeArgs, json: bool) -> Result<u8, String> {
     let known = args.known.as_deref().map(Known::load).transpose()?;
+    let known = known.or_else(|| args.all_marks.then(Known::default));
     if let Some(path) = &args.junit {
         let inputs = args.dirs.iter().map(|dir| dir.join(RESULTS)).chain(args.markdown.clone());
+        let inputs = inputs.chain(args.known.clone());
         Junit::prepare(path, program(), &Vec::from_iter(inputs))?;
     }
     let merged = merge(&args.dirs).map_err(|error| error.to_string())?;
@@ -59,7 +63,8 @@ pub(super) fn run(args: &MergeArgs, json: bool) -> Result<u8, String> {
         super::print::verdicts(&merged.brief().to_string());
     }
     let news = match &known {
-        Some(known) => News::new(&merged, known),
+        Some(known) if args.all_marks || known.lists_marks() => News::new(&merged, known),
+        Some(known) => News::new(&merged, known).without_marks(),
         None => News::without_known(&merged),
     };
     match (&known, json) {
@@ -71,7 +76,9 @@ pub(super) fn run(args: &MergeArgs, json: bool) -> Result<u8, String> {
         append(path, &news.markdown()).map_err(|error| format!("--markdown {}: {error}", path.display()))?;
     }
     if let Some(path) = &args.junit {
-        merged.junit.write(path, program(), merged.missing().as_deref())?;
+        let mut junit = merged.junit.clone();
+        junit.excuse(|key| Some(known.as_ref()?.failure(key)?.why.clone()));
+        junit.write(path, program(), merged.missing().or_else(|| news.unreached()).as_deref())?;
     }
     Ok(news.exit_code())
 }

@@ -44,7 +44,6 @@ use chronon_testbed::terminal::{format, interrupt, jobs, print, progress};
 use chronon_testbed::{check, exec};
 use clap::{CommandFactory, Parser, Subcommand};
 
-use crate::faults::plan::kind::STAGED_WORDS;
 use crate::record::chronicle::{BROKER_DELIVERIES, BROKER_PUBLISHES, BROKER_TRANSACTIONS};
 use crate::record::tally::Tally;
 use crate::run::{Cause, Simulation, WRONG_USAGE};
@@ -336,6 +335,7 @@ fn print_record(record: &Record, json: bool) {
     let verdict = match (&record.cause, &record.stall) {
         (Some(_), _) => "FAILED",
         (None, Some(_)) => "held, stalled",
+        (None, None) if !record.waived.is_empty() => "held, without [expect]",
         (None, None) => "held",
     };
     let name = chronon_text::escape_line(&name);
@@ -357,19 +357,13 @@ fn print_record(record: &Record, json: bool) {
     if let Some(stall) = &record.stall {
         println!("  the cluster stalled, which beyond_budget allows: {stall}");
     }
+    record.waived.iter().for_each(|waived| println!("  {waived}"));
     record.deviations.iter().take(DEVIATIONS_SHOWN).for_each(|deviation| println!("  {deviation}"));
     let more = record.deviations.len().saturating_sub(DEVIATIONS_SHOWN);
     if more > 0 {
         println!("  and {} that did not run as planned; --json lists all", plural(more, "more fault"));
     }
-    for (word, _) in STAGED_WORDS {
-        if let Some(count) = tally.spared.get(*word) {
-            println!(
-                "  {word}: spared {}, whose moment did not come or whose target was down",
-                plural(count, "fault")
-            );
-        }
-    }
+    record.spared_staged().for_each(|spared| println!("  {spared}"));
     record.idle_changes.iter().for_each(|idle| println!("  {idle}"));
 }
 
@@ -404,7 +398,7 @@ Exit status (of several failures, the first of 10, 12, 11, 13, 14):
   11   the cluster made no progress, and no fault explains it
   12   a node panicked or halted
   13   two runs of one seed differed, or a replay differed from its recording
-  14   nothing was checked, or a scenario's expectations were not met
+  14   nothing was checked, or a scenario missed an expectation or a fault
   15   a limit was reached before there was a verdict
   130  stopped by Ctrl-C before any failure
   141  the output pipe was closed";

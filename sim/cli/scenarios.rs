@@ -65,10 +65,14 @@ where
         let (index, consensus) = runs[place];
         let scenario = &scenarios[index];
         let mut report = simulation.execute_and_confirm(scenario.run_config_under(consensus));
+        let mut waived = Vec::new();
         if args.consensus.is_some() || scenario.has_expectations_for(consensus) {
             report = scenario.judge(report);
+        } else if report.cause.is_none() {
+            waived = scenario.unmet(&report);
         }
-        Record::of_scenario(&report, &scenario.name, &files[index].display().to_string()).under(consensus)
+        let file = files[index].display().to_string();
+        Record::of_scenario(&report, &scenario.name, &file).under(consensus).waiving(&waived)
     };
     // The exit status of each scenario that has run, by its index.
     let mut codes: SortedMap<usize, u8> = SortedMap::new();

@@ -116,8 +116,8 @@ where
         program()
     }
 
-    fn seed_timeout(&self) -> Option<Duration> {
-        Some(SEED_TIMEOUT)
+    fn seed_timeout(&self) -> Duration {
+        SEED_TIMEOUT
     }
 
     fn begin(&mut self, shared: swarm::Header, earlier: Option<&Header>) -> Result<Header, String> {

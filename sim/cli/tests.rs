@@ -344,6 +344,26 @@ fn run_has_the_same_status_on_several_threads() {
 }
 
 #[test]
+fn junit_tells_what_a_run_was_excused_from() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let [out, known, junit] =
+        ["out", "known", "junit"].map(|name| folder.path().join(name).display().to_string());
+    let report = || std::fs::read_to_string(&junit).expect("a report");
+    let file = crash_scenario(folder.path(), "a.toml", "crashes_min = 2");
+    assert_eq!(status_of(&format!("run {file} --junit {junit}")), Ok(14));
+    assert!(report().contains("<system-out>1 crashes where"), "{}", report());
+
+    assert_eq!(status_of(&format!("swarm {file} --seeds 1 --out {out}")), Ok(14));
+    std::fs::write(&known, "[[failure]]\nkind = 'unexpected'\nsite = 'crashes_min'\nreason = 'planted'")
+        .expect("a file");
+    let merge = format!("merge {out} --known {known} --junit {junit}");
+    assert_eq!(status_of(&merge), Ok(0));
+    assert!(report().contains("<skipped") && !report().contains("<failure"), "{}", report());
+    assert_eq!(status_of(&format!("{merge} --all-marks")), Ok(14));
+    assert!(report().contains("never reached"), "{}", report());
+}
+
+#[test]
 fn a_fork_at_a_time_starts_at_the_last_step_before_it() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = crash_scenario(folder.path(), "a.toml", "");

@@ -403,6 +403,12 @@ const HABITS: &[Description] = &[
 ];
 
 const EXPECT: &[Description] = &[
+    (
+        "all_faults",
+        "bool",
+        "(true, unless the seed is in quotes as in a saved file)",
+        "each fault must strike at least once",
+    ),
     ("committed_min", "count", "1", "minimum acknowledged operations"),
     ("deliveries_min", "count", "0", "minimum deliveries and webhook posts to the users of brokers"),
     ("deliveries_max", "count", "(no limit)", "maximum deliveries and webhook posts to the users of brokers"),

@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use chronon_testbed::input::abridged;
+
 /// An error message and the byte range of the file that it refers to, if any.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Located {
@@ -42,14 +44,18 @@ impl Located {
 
     /// Formats the error as `FILE:LINE:COLUMN: message`, followed by the source line and a caret.
     pub(crate) fn show(&self, file: &str, text: &str) -> String {
-        let Some(span) = &self.span else { return format!("{file}: {}", self.what) };
+        let what = abridged(&self.what);
+        let Some(span) = &self.span else { return format!("{file}: {what}") };
         let start = span.start.min(text.len());
         let before = text.get(..start).unwrap_or(text);
         let line = before.matches('\n').count() + 1;
         let line_start = before.rfind('\n').map_or(0, |at| at + 1);
         let column = before[line_start..].chars().count() + 1;
-        let shown = text[line_start..].lines().next().unwrap_or("");
-        format!("{file}:{line}:{column}: {}\n  {shown}\n  {:>column$}", self.what, "^")
+        let source = text[line_start..].lines().next().unwrap_or("");
+        let skipped = column.saturating_sub(SHOWN_CHARS_MAX / 2);
+        let shown: String = source.chars().skip(skipped).take(SHOWN_CHARS_MAX).collect();
+        let caret = column - skipped;
+        format!("{file}:{line}:{column}: {what}\n  {shown}\n  {:>caret$}", "^")
     }
 }
 
@@ -70,7 +76,7 @@ fn wrong_kind_count(message: &str, text: &str) -> Option<String> {
 fn near_miss(message: &str) -> Option<String> {
     let rest = message.strip_prefix("unknown field ").or_else(|| message.strip_prefix("unknown variant "))?;
     let mut words = rest.split('`').skip(1).step_by(2);
-    let unknown = words.next()?;
+    let unknown = words.next().filter(|unknown| unknown.len() <= SHOWN_CHARS_MAX)?;
     words
         .map(|known| (distance(unknown, known), known))
         .min()
@@ -93,6 +99,9 @@ fn distance(a: &str, b: &str) -> usize {
     }
     row[b.len()]
 }
+
+/// The most characters of a source line that an error shows.
+const SHOWN_CHARS_MAX: usize = 240;
 
 #[cfg(test)]
 mod tests {

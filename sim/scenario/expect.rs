@@ -7,7 +7,9 @@ use chronon_core::types::Protocol;
 
 use super::error::Located;
 use super::shape::ExpectShape;
+use super::strikes::never_struck;
 use super::value::Spanned;
+use crate::config::{BrokerSetup, RunConfig};
 use crate::env::sink::Verdict;
 use crate::oracle::{EventFate, OF_THE_WORLD};
 use crate::record::marks::AnyMark;
@@ -16,6 +18,8 @@ use crate::run::{Report, Unmet};
 /// The validated expectations of a scenario.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Expect {
+    /// True if each fault must strike at least once.
+    all_faults: bool,
     committed_min: u64,
     /// Bounds on the deliveries and posts to the users of brokers.
     deliveries_min: u64,
@@ -61,6 +65,7 @@ impl Expect {
             return Err(Located::at(most.span(), what));
         }
         Ok(Self {
+            all_faults: shape.all_faults.unwrap_or_default(),
             committed_min: shape.committed_min.unwrap_or(1),
             deliveries_min: shape.deliveries_min.unwrap_or(0),
             deliveries_max: shape.deliveries_max.unwrap_or(u64::MAX),
@@ -99,12 +104,25 @@ impl Expect {
     ///
     /// The keys become the failure's `site`, which lists of known failures match on. So
     /// `corruptions_min` is reported under its former name.
-    pub(super) fn unmet(&self, report: &Report) -> Vec<Unmet> {
+    pub(super) fn unmet(&self, config: &RunConfig, report: &Report) -> Vec<Unmet> {
         let (tally, mut unmet) = (&report.tally, Vec::new());
         // That oracle checks each delivery and post once.
         let checks = report.counts.iter().find(|(invariant, _)| *invariant == "PayloadIntact");
         let deliveries = checks.map_or(0, |(_, count)| count);
         let mut note = |key: &str, what: String| unmet.push(Unmet { key: key.to_owned(), what });
+        let missed = if self.all_faults { never_struck(config, report) } else { Vec::new() };
+        if !missed.is_empty() {
+            let remedy = "change the fault, or allow this with `all_faults = false` in [expect]";
+            note("all_faults", format!("{}; {remedy}", missed.join("; ")));
+        }
+        if self.deliveries_max < u64::MAX
+            && deliveries == 0
+            && !config.broker.as_ref().is_some_and(has_receiver)
+        {
+            let what = "deliveries_max checks nothing, because no user receives events; add one to [broker], as \
+                        in `fast = 1`";
+            note("deliveries_max", what.to_owned());
+        }
         for (key, what, found, least) in [
             ("committed_min", "committed operations", tally.committed, self.committed_min),
             ("deliveries_min", "deliveries", deliveries, self.deliveries_min),
@@ -178,7 +196,8 @@ impl Expect {
 /// Writes an `[expect]` table that parses to the same value, or nothing if all values are defaults.
 impl fmt::Display for Expect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut lines = Vec::new();
+        // The table follows a saved run, in which `all_faults` is off by default.
+        let mut lines = Vec::from_iter(self.all_faults.then(|| "all_faults = true".to_owned()));
         for (key, value, usual) in [
             ("committed_min", self.committed_min, 1),
             ("deliveries_min", self.deliveries_min, 0),
@@ -211,6 +230,17 @@ impl fmt::Display for Expect {
         }
         if lines.is_empty() { Ok(()) } else { write!(f, "\n[expect]\n{}\n", lines.join("\n")) }
     }
+}
+
+/// Returns true if a user of the brokers would see a delivery or a post.
+fn has_receiver(setup: &BrokerSetup) -> bool {
+    let consumers = setup.fast + setup.slow + setup.vanishing + setup.workers;
+    consumers > 0
+        || setup.filter
+        || setup.forward
+        || setup.webhook
+        || setup.customer
+        || !setup.schedules.is_empty()
 }
 
 /// Looks up a coverage mark by its text.

@@ -28,13 +28,31 @@ pub(super) struct FaultScope {
 }
 
 impl FaultScope {
-    /// Adds the occurrences of one `[[fault]]` table to `setup`: one, or several if it has `every`.
+    /// Adds the faults of all `[[fault]]` tables to `setup`.
     pub(super) fn add_faults(
         &self,
-        shape: &Spanned<FaultShape>,
+        shapes: &[Spanned<FaultShape>],
         setup: &mut RunConfig,
     ) -> Result<(), Located> {
-        let (first, what) = self.fault(shape)?;
+        let mut link_count = 0;
+        for shape in shapes {
+            let (first, mut what) = self.fault(shape)?;
+            let moments = self.moments(shape, first)?;
+            link_count += moments.len() * what.links_mut().map_or(0, |links| links.len());
+            if setup.plan.len() + moments.len() > FAULTS_MAX || link_count > LINKS_MAX {
+                let what = format!(
+                    "a scenario has at most {FAULTS_MAX} faults on {LINKS_MAX} links in all, repetitions \
+                     included; remove some, or increase `every`"
+                );
+                return Err(Located::at(shape.span(), what));
+            }
+            setup.plan.extend(moments.into_iter().map(|at| Fault { at, what: what.clone() }));
+        }
+        Ok(())
+    }
+
+    /// Returns the times of a fault: one, or several if it has `every`.
+    fn moments(&self, shape: &Spanned<FaultShape>, first: WorldTime) -> Result<Vec<WorldTime>, Located> {
         let (from, mut apart) = (first.as_nanos(), u64::MAX);
         if let Some(every) = shape.get_ref().every() {
             apart = every.get_ref().0;
@@ -45,8 +63,7 @@ impl FaultScope {
             }
         }
         let moments = (from..self.length_ns).step_by(usize::try_from(apart).unwrap_or(usize::MAX));
-        setup.plan.extend(moments.map(|at| Fault { at: WorldTime::from_nanos(at), what: what.clone() }));
-        Ok(())
+        Ok(moments.map(WorldTime::from_nanos).collect())
     }
 
     fn fault(&self, shape: &Spanned<FaultShape>) -> Result<(WorldTime, FaultKind), Located> {
@@ -334,3 +351,5 @@ fn listed(ids: &[impl Display]) -> String {
 
 /// Maximum number of occurrences of one fault with `every`.
 const REPETITIONS_MAX: u64 = 20_000;
+const FAULTS_MAX: usize = 200_000;
+const LINKS_MAX: usize = 4_000_000;

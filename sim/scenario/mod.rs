@@ -45,6 +45,7 @@ mod save;
 pub(crate) mod schema;
 mod shape;
 mod staged;
+mod strikes;
 mod value;
 
 use std::num::NonZeroU32;
@@ -52,12 +53,13 @@ use std::ops::Range;
 use std::path::Path;
 
 use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, NodeId, PLACED_NODES_MAX, Protocol};
+use chronon_testbed::input::{Limit, is_saved_scenario};
 use chronon_testbed::toml_reader::from_toml;
 
 use crate::config::{Asks, CLIENTS_MAX, Fork, GROUPS_MAX, NODES_MAX, RunConfig, WorldConfig};
 use crate::faults::plan::kind::sort_plan;
 pub use crate::released::scenario::{quiet_config, text_of, text_of_setup};
-use crate::run::{Cause, Report};
+use crate::run::{Cause, Report, Unmet};
 use crate::time::{SECOND, WorldTime};
 use changes::changes;
 use error::Located;
@@ -94,7 +96,7 @@ impl Scenario {
     /// value and the allowed values.
     pub fn load(path: &Path, kinds: &[&str]) -> Result<Self, String> {
         let path = &files::current_path(path)?;
-        let text = std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
+        let text = Limit::TOML.read_text(path).map_err(|error| format!("{}: {error}", path.display()))?;
         Self::parse(&text, kinds).map_err(|error| error.show(&path.display().to_string(), &text))
     }
 
@@ -140,7 +142,7 @@ impl Scenario {
         check_requests_suffice(&config)?;
         let groups = config.groups.iter().map(|init| init.group).collect();
         let scope = FaultScope { nodes, groups, clients: config.client_ids(), length_ns: config.faults_ns };
-        file.fault.iter().try_for_each(|fault| scope.add_faults(fault, &mut config))?;
+        scope.add_faults(&file.fault, &mut config)?;
         sort_plan(&mut config.plan);
         config.changes = changes(&file.change, &scope, &config.groups)?;
         file.placement.iter().try_for_each(|placement| placement.apply(&scope, &mut config))?;
@@ -149,6 +151,8 @@ impl Scenario {
         let checked = config.check_changes();
         checked.map_err(|(place, what)| Located::at(file.change[place].span(), what))?;
         config.steps_max = config.steps_max.max(config.faults_ns / SECOND * STEPS_A_SECOND_MAX);
+        // A saved file holds the faults of a seed, which draws them without regard to whether they can strike.
+        file.expect.all_faults.get_or_insert(!config.plan.is_empty() && !is_saved_scenario(text));
         let expect = Expect::read(std::mem::take(&mut file.expect), file.beyond_budget)?;
         let is_for_both = consensus::apply(&file, &expect, &mut config)?;
         let has_consensus_key = file.consensus.is_some();
@@ -198,9 +202,13 @@ impl Scenario {
         matches!(cause, Cause::Unexpected { unmet } if unmet.iter().any(|unmet| !self.expect.is_maximum(&unmet.key)))
     }
 
+    pub(crate) fn unmet(&self, report: &Report) -> Vec<Unmet> {
+        self.expect.unmet(&self.run_config(), report)
+    }
+
     /// Returns the report, marked as failed if the run misses an expectation.
     pub fn judge(&self, mut report: Report) -> Report {
-        let unmet = self.expect.unmet(&report);
+        let unmet = self.unmet(&report);
         if report.cause.is_none() && !unmet.is_empty() {
             report.cause = Some(Cause::Unexpected { unmet });
         }

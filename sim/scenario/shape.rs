@@ -254,6 +254,7 @@ pub(super) struct AsksShape {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct ExpectShape {
+    pub(super) all_faults: Option<bool>,
     pub(super) committed_min: Option<u64>,
     pub(super) deliveries_min: Option<u64>,
     pub(super) deliveries_max: Option<u64>,

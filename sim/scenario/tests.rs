@@ -553,3 +553,52 @@ fn a_percentage_is_refused_with_the_form_of_a_fraction() {
     let error = error.show("a.toml", &text);
     assert!(error.contains("such as 0.3 for 30%"), "{error}");
 }
+
+/// Returns the site of the failure of a short run on one node, or an empty text if it passes.
+fn site_of(rest: &str) -> String {
+    let text =
+        format!("name = 'a'\nlength = '3s'\ncluster = {{ nodes = 1 }}\nclients = {{ think = '1s' }}\n{rest}");
+    let scenario = Scenario::parse(&text, standard::simulation().kinds()).expect("a scenario");
+    let report = scenario.judge(standard::simulation().execute(scenario.run_config(), None));
+    report.cause.map(|cause| cause.site()).unwrap_or_default()
+}
+
+#[test]
+fn a_fault_that_a_person_has_stated_must_strike_once() {
+    let pause = "{ pause = { at = '1s', node = 1, for = '10ms' } }";
+    let early = |every| format!("{{ crash = {{ at = '0s', node = 'primary', down = '10ms'{every} }} }}");
+    let idle = "{ aimed = { at = '1s', moment = 'snapshot', strike = 'crash', for = '1s' } }";
+    let missed = format!("fault = [{pause}, {}]", early(""));
+    assert_eq!(site_of(&missed), "all_faults");
+    assert_eq!(site_of(&format!("fault = [{pause}, {idle}]")), "all_faults");
+    assert_eq!(site_of(&format!("fault = [{}]", early(", every = '2s'"))), "");
+    assert_eq!(site_of(&format!("{missed}\nexpect = {{ all_faults = false }}")), "");
+    assert_eq!(site_of(&format!("{missed}\nseed = \"0x1\"")), "", "a saved file holds the faults of a seed");
+}
+
+#[test]
+fn an_event_that_is_not_due_is_not_lost_and_a_limit_on_deliveries_needs_a_receiver() {
+    let site = |users: &str, delay: &str| {
+        site_of(&format!(
+            "heal = '20s'\ngroup = [{{ kind = 'register' }}, {{ kind = 'catalog' }}, \
+             {{ kind = 'events', archive = {{ chunk_bytes = 16384, chunks_max = 1000 }} }}]\n\
+             broker = {{ groups = [2, 3], {users}publish = [{{ at = '2s', delay = '{delay}' }}] }}\n\
+             expect = {{ deliveries_max = 0 }}"
+        ))
+    };
+    assert_eq!(site("fast = 1, ", "10m"), "");
+    assert_eq!(site("fast = 1, ", "10s"), "deliveries_max", "the run waits for an event that is due soon");
+    assert_eq!(site("", "100ms"), "deliveries_max");
+}
+
+#[test]
+fn huge_input_is_refused_in_a_few_lines() {
+    let huge = "x".repeat(1 << 20);
+    for line in [format!("{huge} = 1"), format!("delay = '{huge}'"), format!("id = '{huge}' ?")] {
+        assert!(refuse(&format!("{HEAD}{line}")).len() < 3000);
+    }
+    let faults = "[[fault]]\npause = { at = '1s', node = 1, for = '1ms', every = '1ms' }\n".repeat(11);
+    assert!(refuse(&format!("{HEAD}{faults}")).contains("at most 200000 faults"));
+    let endless = Scenario::load(std::path::Path::new("/dev/zero"), standard::simulation().kinds());
+    assert!(endless.expect_err("no end").contains("shorten it"));
+}

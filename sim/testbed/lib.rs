@@ -38,6 +38,8 @@ pub mod exec;
 pub mod exit;
 pub mod files;
 #[doc(hidden)]
+pub mod input;
+#[doc(hidden)]
 pub mod page;
 pub mod panics;
 pub mod process;

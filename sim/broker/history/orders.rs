@@ -10,6 +10,7 @@ use chronon_core::types::GroupId;
 use super::super::names::{
     self, COPY_GROUP, FILTERED, HOOK_GROUP, MIRROR, NEVER_MS, ORDERS, RED, TICKS, WORKERS,
 };
+use super::History;
 use super::findings::Findings;
 use super::journeys::Journeys;
 use super::log_times::LogTimes;
@@ -28,6 +29,8 @@ pub(super) struct Orders {
     /// The event of each idempotency key.
     labels_by_key: SortedMap<String, String>,
     last_call: CallId,
+    /// The run cannot wait for an event that is due after this time.
+    awaited_until_ms: i64,
 }
 
 #[derive(Clone)]
@@ -69,6 +72,13 @@ enum Outlook {
 /// The log's times, and the number of the topic's pause that is certainly in effect.
 type Moment<'a> = (&'a LogTimes, Option<u64>);
 
+impl History {
+    /// Stops waiting for the events that are due after `due_ms`. They still must not arrive early.
+    pub(crate) fn await_events_until(&mut self, due_ms: i64) {
+        self.orders.awaited_until_ms = due_ms;
+    }
+}
+
 impl Orders {
     pub(super) fn new(setup: &BrokerSetup) -> Self {
         let groups = names::served_groups(setup).filter(|(topic, _)| *topic != TICKS);
@@ -78,6 +88,7 @@ impl Orders {
             partitions: SortedMap::new(),
             labels_by_key: SortedMap::new(),
             last_call: CallId(0),
+            awaited_until_ms: i64::MAX,
         }
     }
 
@@ -96,6 +107,10 @@ impl Orders {
                 findings.check("FateTrue", sent.outlook != Outlook::Undecided, || {
                     format!("expected a query to tell the final fate of event {label}, but none did")
                 });
+            }
+            if sent.outlook == Outlook::Owed && sent.due_ms > self.awaited_until_ms {
+                findings.waive("AcceptedArrives: the event is due after the run");
+                continue;
             }
             let is_owed =
                 |group: &str| sent.outlook == Outlook::Owed && (group != FILTERED || is_red(&sent.event));
@@ -170,7 +185,11 @@ impl Orders {
                 Ok(_) => self.receipt(&label, receipts.get(index), findings),
                 Err(error) => self.refused(&label, request, error),
             };
-            journeys.note(now, &label, what, None);
+            let is_accepted = matches!(
+                receipts.get(index),
+                Some(Ok(Receipt { published: Published::Accepted { .. } | Published::Duplicate { .. }, .. }))
+            );
+            journeys.answered(now, &label, what, is_accepted);
         }
         check_batch_order(&receipts, findings);
         let name = match request {

@@ -8,7 +8,7 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Published, Settled};
 
-use super::super::fields::{grant_of, header};
+use super::super::fields::header;
 use super::deliveries::{Slot, slot, verb};
 use super::journeys::Journeys;
 use crate::time::WorldTime;
@@ -34,7 +34,8 @@ impl Trails {
         journeys: &mut Journeys,
     ) {
         for (index, (_, event)) in events_of(request).into_iter().enumerate() {
-            journeys.note(now, &label_of(event), verdict(result, index), None);
+            let (what, is_accepted) = verdict(result, index);
+            journeys.answered(now, &label_of(event), what, is_accepted);
         }
         match (request, result) {
             (Request::Settle(settle), Ok(Response::Settle(settled))) => {
@@ -66,7 +67,8 @@ impl Trails {
 
     pub(crate) fn posted(now: WorldTime, post: &Post, outcome: &PostOutcome, journeys: &mut Journeys) {
         let message_id = header(post, "Chronon-Message-Id").unwrap_or_default();
-        journeys.posted(now, &label(message_id, &post.body), grant_of(post), outcome);
+        // The generator restores topics, after which a fencing token is no op.
+        journeys.note_post(now, &label(message_id, &post.body), None, outcome);
     }
 
     fn settled(&self, now: WorldTime, settle: &Settle, settled: &Settlements, journeys: &mut Journeys) {
@@ -97,24 +99,24 @@ fn events_of(request: &Request) -> Vec<(&String, &EventData)> {
     listed.iter().map(|(topic, event)| (topic, event)).collect()
 }
 
-/// Describes the result for the event at `index` of a call.
-fn verdict(result: &Result<Response, Refused>, index: usize) -> String {
+/// Describes the result for the event at `index` of a call. The flag is true if the call has stored it.
+fn verdict(result: &Result<Response, Refused>, index: usize) -> (String, bool) {
     let receipt = match result {
         Ok(Response::Publish(receipt)) => Ok(receipt),
         Ok(Response::ReplaceEvent(replaced)) => Ok(&replaced.receipt),
         Ok(Response::PublishBatch(receipts)) if index < receipts.len() => receipts[index].as_ref(),
         Ok(Response::Transact(staged) | Response::Stage(staged)) if !staged.is_accepted() => {
-            return "its transaction is refused".to_owned();
+            return ("its transaction is refused".to_owned(), false);
         }
-        Ok(_) => return "the call succeeds".to_owned(),
+        Ok(_) => return ("the call succeeds".to_owned(), true),
         Err(refusal) => Err(refusal),
     };
     match receipt {
         Ok(Receipt { partition_id, published: Published::Accepted { offset, .. }, .. }) => {
-            format!("accepted by partition {partition_id} at offset {offset}")
+            (format!("accepted by partition {partition_id} at offset {offset}"), true)
         }
-        Ok(Receipt { published, .. }) => format!("not accepted: {published:?}"),
-        Err(refusal) => format!("the call fails: {refusal}"),
+        Ok(Receipt { published, .. }) => (format!("not accepted: {published:?}"), false),
+        Err(refusal) => (format!("the call fails: {refusal}"), false),
     }
 }
 

@@ -79,11 +79,11 @@ impl Facts<'_> {
     /// Lists the steps of each event that went through a broker.
     fn events(&self) -> Vec<Value> {
         let events = self.journeys.all.iter().map(|journey| {
-            let steps = journey.steps.iter().map(|step| {
-                let (group, op) = step.entry.map(|(group, op)| (group.get(), op.get())).unzip();
+            let steps = journey.steps.iter().enumerate().map(|(index, step)| {
+                let (group, op) = journey.entry(index).map(|(group, op)| (group.get(), op.get())).unzip();
                 json!({ "at": step.at.as_nanos(), "what": step.what, "group": group, "op": op })
             });
-            json!({ "name": journey.label, "steps": steps.collect::<Vec<_>>() })
+            json!({ "name": journey.label, "shortfall": journey.shortfall(), "steps": steps.collect::<Vec<_>>() })
         });
         events.collect()
     }

@@ -24,6 +24,7 @@ use std::path::{Component, Path, PathBuf};
 
 use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::types::Protocol;
+use chronon_testbed::input::Limit;
 use chronon_testbed::toml_reader::from_toml;
 use serde::Deserialize;
 use toml::Spanned;
@@ -129,7 +130,7 @@ impl Mutant {
     /// # Errors
     /// The file is unreadable or invalid. The message gives the line and column.
     pub fn load(path: &Path) -> Result<Self, String> {
-        let text = fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
+        let text = Limit::TOML.read_text(path).map_err(|error| format!("{}: {error}", path.display()))?;
         let read = || {
             let shape: Shape = from_toml(&text).map_err(|error| Located::of_toml(&error, &text))?;
             check(&shape, path)?;

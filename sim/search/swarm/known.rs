@@ -17,6 +17,8 @@
 use std::path::Path;
 
 use chronon_core::types::Mark;
+use chronon_testbed::input::Limit;
+use chronon_testbed::search::swarm::KnownFailure;
 use chronon_testbed::toml_reader::from_toml;
 use serde::Deserialize;
 use toml::Spanned;
@@ -30,20 +32,6 @@ use crate::scenario::error::Located;
 pub struct Known {
     failures: Vec<KnownFailure>,
     marks: Vec<(AnyMark, String)>,
-}
-
-/// A known failure, identified by kind and site.
-#[derive(Clone, Debug, Deserialize, Eq, PartialEq)]
-#[serde(deny_unknown_fields)]
-pub struct KnownFailure {
-    /// The kind, as printed in a summary.
-    pub kind: String,
-    /// The site, as printed in a summary. The line number of a file may be omitted, because lines
-    /// move.
-    pub site: String,
-    /// The reason why the failure is tolerated.
-    #[serde(rename = "reason", alias = "why")]
-    pub why: String,
 }
 
 #[derive(Deserialize)]
@@ -69,7 +57,7 @@ impl Known {
     /// # Errors
     /// A message with the position of the mistake.
     pub fn load(path: &Path) -> Result<Self, String> {
-        let text = std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
+        let text = Limit::TOML.read_text(path).map_err(|error| format!("{}: {error}", path.display()))?;
         Self::read(&text).map_err(|mistake| mistake.show(&path.display().to_string(), &text))
     }
 
@@ -96,6 +84,11 @@ impl Known {
         &self.failures
     }
 
+    /// Returns true if the file lists a mark, which says that all others must be reached.
+    pub(crate) fn lists_marks(&self) -> bool {
+        !self.marks.is_empty()
+    }
+
     /// Returns true if `mark` is listed as unreachable.
     pub fn excuses(&self, mark: Mark) -> bool {
         self.marks().any(|excused| excused == mark)
@@ -109,14 +102,6 @@ impl Known {
     /// Returns all marks that are listed as unreachable.
     pub(super) fn unreachable(&self) -> impl Iterator<Item = AnyMark> {
         self.marks.iter().map(|(mark, _)| *mark)
-    }
-}
-
-impl KnownFailure {
-    /// Returns true if `key` matches this failure.
-    pub fn is(&self, key: &CauseKey) -> bool {
-        let line = key.site.strip_prefix(&self.site);
-        self.kind == key.kind && line.is_some_and(|line| line.is_empty() || line.starts_with(':'))
     }
 }
 

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use chronon_core::kernel::ChrApplication;
 use chronon_testbed::search::swarm::{Event, Schedule, run_seeds};
-pub use chronon_testbed::search::swarm::{Ranges, Seeds};
+pub use chronon_testbed::search::swarm::{KnownFailure, Ranges, Seeds};
 
 use crate::config::RunConfig;
 use crate::run::{Report, Simulation};
@@ -32,7 +32,7 @@ use crate::scenario::Scenario;
 use crate::workload::Workload;
 
 use forking::Forking;
-pub use known::{Known, KnownFailure};
+pub use known::Known;
 pub use merge::{Merged, merge};
 pub use news::News;
 pub use record::Record;
@@ -63,14 +63,7 @@ impl SwarmPlan {
     }
 
     fn schedule(&self) -> Schedule<'_> {
-        Schedule {
-            seeds: self.seeds,
-            done: &self.done,
-            time: self.time,
-            jobs: self.jobs,
-            seed_timeout: None,
-            slow_after: None,
-        }
+        Schedule { seeds: self.seeds, done: &self.done, time: self.time, jobs: self.jobs, seed_timeout: None }
     }
 }
 
@@ -89,7 +82,7 @@ pub fn swarm<A, W>(
     let runner = SeedRunner::new(None, plan.check_determinism, plan.fork_share);
     run_seeds(&plan.schedule(), stop, &|seed| runner.run(simulation, seed), &mut |event| match event {
         Event::Finished(report) => tell(&report),
-        Event::Slow(_) | Event::Hung(_) => unreachable!("the schedule has no timeout"),
+        Event::Hung(_) => unreachable!("the schedule has no timeout"),
     });
 }
 

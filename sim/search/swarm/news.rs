@@ -3,9 +3,9 @@
 
 use std::fmt::{self, Write};
 
-use chronon_testbed::search::swarm::Failures;
+use chronon_testbed::search::swarm::{Failures, KnownFailure};
 
-use super::known::{Known, KnownFailure};
+use super::known::Known;
 use super::merge::Merged;
 use super::record::is_custom;
 use crate::record::marks::AnyMark;
@@ -49,6 +49,12 @@ impl<'a> News<'a> {
         Self { merged, fresh, old, gone, missing, excused_in_vain, has_known: true }
     }
 
+    /// Requires no coverage mark. Only a long swarm of random clusters can reach them all.
+    #[must_use]
+    pub(crate) fn without_marks(self) -> Self {
+        Self { missing: Vec::new(), ..self }
+    }
+
     /// Reports on `merged` without a file of known failures. Every failure is new, and no mark is required.
     pub(crate) fn without_known(merged: &'a Merged) -> Self {
         Self {
@@ -69,6 +75,11 @@ impl<'a> News<'a> {
         let unseen = !is_whole || self.merged.summary.runs() == 0;
         let unseen = if unseen { NOTHING_COMPARED } else { ALL_HELD };
         gravest(self.fresh.iter().map(|(key, _)| key.exit).chain([unseen]))
+    }
+
+    /// Says how many of the required marks no run has reached, if any.
+    pub(crate) fn unreached(&self) -> Option<String> {
+        (!self.missing.is_empty()).then(|| format!("{} never reached", plural(self.missing.len(), "mark")))
     }
 
     /// Returns the comparison as a JSON object.
@@ -119,9 +130,7 @@ impl<'a> News<'a> {
             0 if self.merged.summary.runs() == 0 => return "nothing was run".to_owned(),
             // The missing runs might have failed, or reached the missing marks.
             0 if !is_complete => return "incomplete results".to_owned(),
-            0 if !self.missing.is_empty() => {
-                return format!("{} never reached", plural(self.missing.len(), "mark"));
-            }
+            0 if let Some(unreached) = self.unreached() => return unreached,
             0 => return if self.has_known { "nothing new" } else { "all held" }.to_owned(),
             1 => "a new failure".to_owned(),
             several => format!("{several} new failures"),

@@ -8,14 +8,15 @@ use chronon_testbed::search::swarm::{Failed, RunRecord};
 use serde::{Deserialize, Serialize};
 
 use crate::config::{Feature, profile_option};
+use crate::faults::plan::kind::STAGED_WORDS;
 use crate::oracle::Counts;
 use crate::record::marks::MarkCounts;
 use crate::record::tally::Tally;
 use crate::record::usage::Usage;
-use crate::run::{ALL_HELD, Cause, CauseKey, Future, Report};
+use crate::run::{ALL_HELD, Cause, CauseKey, Future, Report, Unmet};
 use crate::search::consensus_text;
 use crate::search::results_file::{LineError, read_json};
-use crate::units::{as_file, quoted};
+use crate::units::{as_file, plural, quoted};
 
 /// The result of a run, as written to results files and JSON output.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
@@ -61,6 +62,9 @@ pub struct Record {
     /// The changes of a scenario that were due but had no effect, with the reasons.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub idle_changes: Vec<String>,
+    /// The expectations that the run missed, and that do not apply under its protocol.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) waived: Vec<String>,
     /// The run's counters.
     pub tally: Tally,
     /// Number of oracle comparisons, by invariant.
@@ -99,6 +103,22 @@ impl Record {
         Self { consensus, replay: self.replay + &consensus_text::option(consensus), ..self }
     }
 
+    /// Notes the expectations that the run missed, but did not have to meet.
+    pub(crate) fn waiving(self, unmet: &[Unmet]) -> Self {
+        let text = |unmet: &Unmet| {
+            format!("{}; [expect] applies to this run only with `consensus = \"both\"`", unmet.what)
+        };
+        Self { waived: unmet.iter().map(text).collect(), ..self }
+    }
+
+    /// Describes the staged faults that were spared, by kind.
+    pub(crate) fn spared_staged(&self) -> impl Iterator<Item = String> {
+        STAGED_WORDS.iter().filter_map(|(word, _)| {
+            let faults = plural(self.tally.spared.get(*word)?, "fault");
+            Some(format!("{word}: spared {faults}, whose moment did not come or whose target was down"))
+        })
+    }
+
     /// Notes the run's profile in the replay command.
     pub(crate) fn with_profile(self, profile: Option<Feature>) -> Self {
         Self { replay: self.replay + &profile_option(profile), ..self }
@@ -132,6 +152,7 @@ impl Record {
             stall: report.stall.clone(),
             deviations: Vec::new(),
             idle_changes: Vec::new(),
+            waived: Vec::new(),
             tally: report.tally.clone(),
             compared,
             usage,
@@ -195,6 +216,15 @@ impl RunRecord for Record {
             replay: self.replay.clone(),
             verdict: None,
         })
+    }
+
+    fn notes(&self) -> Vec<String> {
+        // A seed routinely draws faults that cannot strike.
+        if self.name.is_none() {
+            return Vec::new();
+        }
+        let listed = self.waived.iter().chain(&self.deviations).chain(&self.idle_changes);
+        listed.cloned().chain(self.spared_staged()).collect()
     }
 
     fn replay_twice(&self, options: &str) -> String {

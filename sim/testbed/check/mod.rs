@@ -4,8 +4,8 @@ mod output;
 mod page;
 
 use std::fmt::Display;
-use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::fs;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use chronon_text::escape_line;
@@ -16,6 +16,7 @@ use crate::checker::anomalies::{Conclusion, Consistency, Findings, Workload, fin
 use crate::checker::formats::{self, Disorder, FILE_BYTES_MAX, ReadOptions, Reading, Values};
 use crate::checker::{CheckError, History, Limits, MODELS, Value, Verdict, check, check_register};
 use crate::exit::{ALL_HELD, GAVE_UP, INVARIANT_BROKE, NOTHING_COMPARED};
+use crate::input::Limit;
 use crate::terminal::print;
 use page::Page;
 
@@ -224,20 +225,10 @@ fn model_names() -> PossibleValuesParser {
     PossibleValuesParser::new(MODELS.into_iter().chain(Workload::ALL.iter().map(|workload| workload.name())))
 }
 
-/// Reads the file. Stops one byte beyond the size limit, which the parser then reports.
 fn bytes_of(path: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let most = FILE_BYTES_MAX as u64;
-    if path.as_os_str() == "-" {
-        io::stdin().take(most + 1).read_to_end(&mut bytes)?;
-        return Ok(bytes);
-    }
-    let file = File::open(path)?;
-    if file.metadata()?.len() > most {
-        return Err(io::Error::other(format!("the file is larger than {} GiB; split it by key", most >> 30)));
-    }
-    file.take(most + 1).read_to_end(&mut bytes)?;
-    Ok(bytes)
+    let bytes_max = FILE_BYTES_MAX as u64;
+    let limit = Limit { bytes_max, memory_per_byte: 16, memory_per_line: 1024, remedy: "split it by key" };
+    if path.as_os_str() == "-" { limit.read(io::stdin()) } else { limit.read_file(path) }
 }
 
 fn positive(text: &str) -> Result<usize, String> {

@@ -18,7 +18,7 @@ pub(super) fn to_text(
 ) -> String {
     match verdict {
         Verdict::Linearizable { operations: 0, .. } => {
-            "compared nothing: the history has no operation that can be checked\n".to_owned()
+            "compared nothing: no response in the history shows the state\n".to_owned()
         }
         Verdict::Linearizable { keys, operations } => {
             format!(

@@ -41,6 +41,32 @@ fn times_out_of_order_are_refused_only_if_they_change_the_verdict() {
 }
 
 #[test]
+fn a_history_in_which_no_response_shows_the_state_is_no_pass() {
+    for (model, f, value) in [
+        ("cas-register", "write", "1"),
+        ("kv-append", "append", r#""a""#),
+        ("queue", "enqueue", "1"),
+        ("bank", "transfer", "[1, 2, 3]"),
+        ("set", "add", "1"),
+        ("counter", "add", "1"),
+        ("list-append", "txn", r#"[["append", "x", 1]]"#),
+    ] {
+        assert_eq!(
+            status(&format!("--model {model}"), &calls(&[(f, value)])),
+            Ok(NOTHING_COMPARED),
+            "{model}"
+        );
+    }
+}
+
+#[test]
+fn only_an_invoked_read_may_lack_its_list() {
+    let history = |answer: &str| format!("1 :invoke :txn [[:r :x]]\n1 :ok :txn [[:r :x{answer}]]");
+    assert_eq!(status("--model list-append", &history(" []")), Ok(ALL_HELD));
+    assert!(status("--model list-append", &history("")).is_err());
+}
+
+#[test]
 fn a_register_starts_with_the_given_value() {
     let from_zero = |history: &[(&str, &str)]| status("--model cas-register --initial 0", &calls(history));
     assert_eq!(from_zero(&[("read", "0"), ("cas", "[0,1]"), ("write", "0"), ("read", "0")]), Ok(ALL_HELD));

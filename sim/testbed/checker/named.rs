@@ -27,7 +27,8 @@ pub enum Verdict {
     Linearizable {
         /// Number of keys.
         keys: usize,
-        /// Number of operations that constrain the state or may have taken effect.
+        /// Number of operations that constrain the state or may have taken effect. It is zero if no response
+        /// shows the state, because such a history is linearizable whatever the system has lost.
         operations: usize,
     },
     /// The operations on one key are not linearizable.
@@ -81,10 +82,10 @@ pub fn check(name: &str, history: &History, limits: Limits) -> Result<Verdict, C
     let values = Numbers::default();
     match name {
         "cas-register" => check_register(&Value::Null, history, limits),
-        "kv-append" => by_key(history, limits, &Text, values, |operation, _| text(operation)),
-        "mutex" => by_key(history, limits, &Mutex, values, |operation, _| mutex(operation)),
-        "queue" => by_key(history, limits, &Queue, values, queue),
-        "log" => by_key(history, limits, &Log, values, log),
+        "kv-append" => by_key(history, limits, &Text, values, &["get"], |operation, _| text(operation)),
+        "mutex" => by_key(history, limits, &Mutex, values, &[], |operation, _| mutex(operation)),
+        "queue" => by_key(history, limits, &Queue, values, &["dequeue"], queue),
+        "log" => by_key(history, limits, &Log, values, &[], log),
         "bank" => {
             // The model needs the number of accounts first. `by_key` reports any invalid operation.
             let mut accounts = Numbers { first: 0, ..values };
@@ -92,7 +93,7 @@ pub fn check(name: &str, history: &History, limits: Limits) -> Result<Verdict, C
                 bank(operation, &mut accounts).ok();
             }
             let model = Bank::founded(accounts.numbers.len());
-            by_key(history, limits, &model, accounts, bank)
+            by_key(history, limits, &model, accounts, &["read"], bank)
         }
         _ => Err(CheckError::Model { name: name.to_owned() }),
     }
@@ -104,7 +105,8 @@ pub(crate) fn check_register(
     history: &History,
     limits: Limits,
 ) -> Result<Verdict, CheckError> {
-    by_key(history, limits, &Register, Numbers { initial: initial.clone(), ..Numbers::default() }, register)
+    let values = Numbers { initial: initial.clone(), ..Numbers::default() };
+    by_key(history, limits, &Register, values, &["read", "cas"], register)
 }
 
 /// Checks `history` against any model. `translate` returns `None` for an operation to leave out.
@@ -114,25 +116,30 @@ pub(crate) fn check_model<M: Model>(
     history: &History,
     limits: Limits,
 ) -> Result<Verdict, CheckError> {
-    by_key(history, limits, model, Numbers::default(), |operation, _| {
+    by_key(history, limits, model, Numbers::default(), &[], |operation, _| {
         translate(operation).or_else(|what| wrong(Part::F, what))
     })
 }
 
 /// Checks each key separately. A violation takes precedence over giving up.
+///
+/// `observers` are the operations whose responses show the state. If it is empty, all do.
 fn by_key<M: Model>(
     history: &History,
     limits: Limits,
     model: &M,
     mut values: Numbers,
+    observers: &[&str],
     read: impl Fn(&Operation, &mut Numbers) -> ReadOp<M::Op>,
 ) -> Result<Verdict, CheckError> {
     let mut keys: BTreeMap<&Value, Object<M::Op>> = BTreeMap::new();
+    let mut is_observed = false;
     for (index, operation) in history.operations().iter().enumerate() {
         let op =
             read(operation, &mut values).map_err(|Wrong { part, what }| unfit(history, index, part, what))?;
         let returned = operation.answered();
         if let Some(op) = op {
+            is_observed |= returned.is_some() && (observers.is_empty() || observers.contains(&&*operation.f));
             let object = keys
                 .entry(&operation.key)
                 .or_insert_with(|| Object { indexes: Vec::new(), timed: Vec::new() });
@@ -140,10 +147,8 @@ fn by_key<M: Model>(
             object.timed.push(Timed { op, invoked: operation.invoked, returned });
         }
     }
-    let mut verdict = Verdict::Linearizable {
-        keys: keys.len(),
-        operations: keys.values().map(|object| object.indexes.len()).sum(),
-    };
+    let operations = if is_observed { keys.values().map(|object| object.indexes.len()).sum() } else { 0 };
+    let mut verdict = Verdict::Linearizable { keys: keys.len(), operations };
     for (key, Object { indexes, timed }) in keys {
         match judge(model, &timed, limits) {
             Judged::Linearizable => {}

@@ -465,7 +465,7 @@ fn a_mismatch_constrains_the_order_and_other_failures_do_not() {
     assert!(matches!(verdict("cas-register", &lines("mismatch")), Verdict::Violation(_)));
     assert!(matches!(
         verdict("cas-register", &lines("timeout")),
-        Verdict::Linearizable { operations: 1, .. }
+        Verdict::Linearizable { operations: 0, .. }
     ));
 }
 

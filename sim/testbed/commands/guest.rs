@@ -16,7 +16,7 @@ pub(crate) trait Guest: Subject + Clone + Send + 'static {
 
     /// The numbers among [`Verdict::extra`] that a swarm adds up, and prints as in `12 answered`.
     const TOTALS: &'static [&'static str];
-    /// The largest size of a scenario file. [`Self::parse`] gets one byte more at most, and refuses that.
+    /// The largest size of a scenario file.
     const FILE_BYTES_MAX: u64;
 
     /// Applies `--with` or `--without` to every plan that is drawn or read.
@@ -34,6 +34,7 @@ pub(crate) trait Guest: Subject + Clone + Send + 'static {
     fn failure(report: &Self::Report) -> Option<Self::Failure>;
     fn describe(failure: &Self::Failure) -> FailureText;
     fn verdict(plan: &Self::Plan, report: &Self::Report) -> Verdict;
+    fn strikes(plan: &Self::Plan, report: &Self::Report) -> Strikes;
     /// Returns one line for each step.
     fn trace(report: &Self::Report) -> impl Iterator<Item = String>;
     /// Returns what `explain` prints before the parts that the failure needs.
@@ -111,6 +112,13 @@ pub(crate) struct Verdict {
     pub(crate) extra: Map<String, Value>,
     /// The number of times that the run reached each mark.
     pub(crate) marks: BTreeMap<String, u64>,
+}
+
+/// What became of the faults of a plan.
+pub(crate) struct Strikes {
+    pub(crate) count: usize,
+    /// Describes each fault that never struck.
+    pub(crate) missed: Vec<String>,
 }
 
 /// A failure in words. Failures with equal `exit`, `kind` and `site` count as one bug.

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
 use super::guest::{Guest, shrinkable};
-use super::session::{Selected, Session};
+use super::session::{Origin, SEED_TIMEOUT, Selected, Session};
 use super::summary::Summary;
 use crate::exit::ALL_HELD;
 use crate::search::parallel;
@@ -141,14 +141,8 @@ fn run<G: Guest>(guest: G, options: Options) -> Result<SwarmReport, String> {
     let shared = Arc::clone(&session);
     // This thread is left behind if a seed hangs.
     let coordinator = thread::spawn(move || {
-        let schedule = Schedule {
-            seeds,
-            done: &BTreeSet::new(),
-            time: None,
-            jobs,
-            seed_timeout: Some(seed_timeout),
-            slow_after: None,
-        };
+        let schedule =
+            Schedule { seeds, done: &BTreeSet::new(), time: None, jobs, seed_timeout: Some(seed_timeout) };
         let stop = AtomicBool::new(false);
         let run_seed = |seed| {
             Ok::<_, String>(shared.run_in_swarm(
@@ -169,7 +163,6 @@ fn run<G: Guest>(guest: G, options: Options) -> Result<SwarmReport, String> {
         has_hung = matches!(event, Event::Hung(_));
         let records = match event {
             Event::Finished(record) => vec![record?],
-            Event::Slow(_) => unreachable!("the schedule asks for no warning"),
             Event::Hung(seeds) => {
                 seeds.into_iter().map(|seed| session.hung(&selected(seed, ()), seed, seed_timeout)).collect()
             }
@@ -205,7 +198,12 @@ fn run<G: Guest>(guest: G, options: Options) -> Result<SwarmReport, String> {
 }
 
 fn selected<P>(seed: u64, plan: P) -> Selected<P> {
-    Selected { name: format!("seed {seed}"), replay: format!("swarm({seed}..={seed})"), plan }
+    Selected {
+        name: format!("seed {seed}"),
+        replay: format!("swarm({seed}..={seed})"),
+        plan,
+        origin: Origin::Seed,
+    }
 }
 
 /// Returns `None` if this kind of failure cannot be shrunk, or a smaller run hangs.
@@ -222,5 +220,4 @@ fn shrunk<G: Guest>(guest: G, seed: u64, time: Duration, seed_timeout: Duration)
     result.recv_timeout(time.saturating_add(seed_timeout)).ok()
 }
 
-const SEED_TIMEOUT: Duration = Duration::from_secs(120);
 const SHRINK_TIME: Duration = Duration::from_secs(10);

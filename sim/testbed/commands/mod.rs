@@ -18,7 +18,7 @@ use crate::exit::WRONG_USAGE;
 use crate::terminal::{format, print};
 #[cfg(test)]
 pub(crate) use explanation::Explanation;
-pub(crate) use guest::{FailureText, Guest, RunOptions, Section, Size, Verdict, shrinkable};
+pub(crate) use guest::{FailureText, Guest, RunOptions, Section, Size, Strikes, Verdict, shrinkable};
 pub use in_test::{Swarm, SwarmReport};
 pub(crate) use session::{RunArgs, Session};
 
@@ -116,7 +116,7 @@ Exit status (of several failures, the first of 10, 12, 11, 13, 14):
   11   the cluster made no progress after the faults
   12   the code under test panicked, looped or hung
   13   two runs of one seed differed
-  14   nothing was checked
+  14   nothing was checked, or a fault of the scenario file never struck
   15   a limit was reached before there was a verdict
   130  stopped by Ctrl-C before any failure
   141  the output pipe was closed";

@@ -1,15 +1,15 @@
 //! The arguments that select a run, and the wording of its verdict.
 
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use chronon_text::escape_line;
 use clap::Args;
 
-use super::guest::{Guest, RunOptions, Verdict};
+use super::guest::{FailureText, Guest, RunOptions, Strikes, Verdict};
 use super::record::{Labels, Record};
+use crate::exit::NOTHING_COMPARED;
+use crate::input::{self, Limit};
 use crate::search::swarm::{Failed, RunRecord};
 use crate::terminal::print;
 use crate::units::{as_file, parse_seed, plural, quoted};
@@ -57,8 +57,10 @@ pub(crate) struct Session<G> {
     /// The way in which the guest is run, if there are several.
     pub(crate) mode: Option<&'static str>,
     /// The default of `--seed-timeout`.
-    pub(crate) seed_timeout: Option<Duration>,
+    pub(crate) seed_timeout: Duration,
     pub(crate) json: bool,
+    /// The files that hold the guest's code, beside this executable.
+    pub(crate) sources: Vec<PathBuf>,
     /// The overrides, as the flags that a printed command needs.
     pub(crate) flags: String,
 }
@@ -69,6 +71,18 @@ pub(crate) struct Selected<P> {
     /// The command that repeats the run.
     pub(crate) replay: String,
     pub(crate) plan: P,
+    pub(crate) origin: Origin,
+}
+
+/// The source of a plan, which decides how many of its faults must strike.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Origin {
+    /// A seed draws its faults blindly, so none needs to.
+    Seed,
+    /// A file with a seed may hold the faults of a seed. One must.
+    SavedFile,
+    /// A person has stated each fault, and all must.
+    WrittenFile,
 }
 
 impl<G: Guest> Session<G> {
@@ -78,8 +92,9 @@ impl<G: Guest> Session<G> {
             program: program.to_owned(),
             suffix: String::new(),
             mode: None,
-            seed_timeout: None,
+            seed_timeout: SEED_TIMEOUT,
             json,
+            sources: Vec::new(),
             flags: String::new(),
         }
     }
@@ -131,34 +146,40 @@ impl<G: Guest> Session<G> {
     }
 
     pub(crate) fn seed(&self, seed: u64) -> Result<Selected<G::Plan>, String> {
-        let Selected { name, replay, plan: () } = self.name_seed(seed);
-        Ok(Selected { name, replay, plan: self.guest.draw(seed)? })
+        let Selected { name, replay, plan: (), origin } = self.name_seed(seed);
+        Ok(Selected { name, replay, plan: self.guest.draw(seed)?, origin })
     }
 
     /// Selects a seed without drawing its plan, which runs code of the guest.
     pub(super) fn name_seed(&self, seed: u64) -> Selected<()> {
-        Selected { name: format!("seed {seed}"), replay: self.replay_command(&seed.to_string()), plan: () }
+        Selected {
+            name: format!("seed {seed}"),
+            replay: self.replay_command(&seed.to_string()),
+            plan: (),
+            origin: Origin::Seed,
+        }
     }
 
     /// Reads a scenario file. If that fails, the error says that the path is `unreadable`.
     pub(super) fn file(&self, path: &Path, unreadable: &str) -> Result<Selected<G::Plan>, String> {
         let word = path.to_string_lossy();
-        let mut text = String::new();
-        let refuse = |error| format!("{word} is {unreadable}: {error}");
-        File::open(path)
-            .map_err(refuse)?
-            .take(G::FILE_BYTES_MAX + 1)
-            .read_to_string(&mut text)
-            .map_err(refuse)?;
-        let plan = self.guest.parse(&text).map_err(|error| format!("{word}: {error}"))?;
-        Ok(Selected { name: escape_line(&word).into_owned(), replay: self.replay_command(&word), plan })
+        let text = Limit::toml(G::FILE_BYTES_MAX).read_text(path);
+        let text = text.map_err(|error| format!("{word} is {unreadable}: {error}"))?;
+        let plan = self.guest.parse(&text).map_err(|error| format!("{word}: {}", input::abridged(&error)))?;
+        let origin = if input::is_saved_scenario(&text) { Origin::SavedFile } else { Origin::WrittenFile };
+        Ok(Selected {
+            name: escape_line(&word).into_owned(),
+            replay: self.replay_command(&word),
+            plan,
+            origin,
+        })
     }
 
     pub(super) fn reseeded(&self, base: &Selected<G::Plan>, seed: u64) -> Selected<G::Plan> {
         let mut plan = base.plan.clone();
         *G::seed_mut(&mut plan) = seed;
         let replay = self.extended(&base.replay, &format!(" --seed {seed}"));
-        Selected { name: format!("{}, seed {seed}", base.name), replay, plan }
+        Selected { name: format!("{}, seed {seed}", base.name), replay, plan, origin: base.origin }
     }
 
     pub(super) fn forked(
@@ -172,6 +193,7 @@ impl<G: Guest> Session<G> {
             replay: self.extended(&base.replay, &format!(" --fork-at {step} --branch {branch}")),
             plan: G::fork(&base.plan, step, branch)
                 .ok_or("--fork-at: this guest has no forks; use `swarm FILE` to vary a run")?,
+            origin: base.origin,
         })
     }
 
@@ -224,7 +246,9 @@ impl<G: Guest> Session<G> {
         let seed = *G::seed_mut(&mut selected.plan.clone());
         let record =
             Record { steps, trace: format!("{hash:016x}"), marks, extra, ..self.blank(selected, seed) };
-        let Some(failure) = G::failure(report).as_ref().map(G::describe) else {
+        let failure = G::failure(report).as_ref().map(G::describe);
+        let Some(failure) = failure.or_else(|| selected.origin.judge(G::strikes(&selected.plan, report)))
+        else {
             return Record { verdict: format!("held {head}"), ..record };
         };
         let promise =
@@ -276,6 +300,27 @@ impl<G: Guest> Session<G> {
     }
 }
 
+impl Origin {
+    /// Fails a run that has not tested what its file states.
+    fn judge(self, Strikes { count, missed }: Strikes) -> Option<FailureText> {
+        let first = missed.first()?;
+        if self == Self::Seed || (self == Self::SavedFile && count > 0) {
+            return None;
+        }
+        let kind = "never struck";
+        let what = format!("{first}; aim the fault at a moment that comes, or remove it");
+        Some(FailureText {
+            exit: NOTHING_COMPARED,
+            kind,
+            site: String::new(),
+            headline: format!("{kind}: {what}"),
+            what,
+            promise: None,
+            details: missed[1..].iter().map(|fault| format!("  {kind}: {fault}\n")).collect(),
+        })
+    }
+}
+
 impl RunArgs {
     /// Checks that no output file is the scenario file or another output.
     pub(crate) fn check_outputs(&self, outputs: &[(&str, Option<&Path>)]) -> Result<(), String> {
@@ -294,4 +339,6 @@ impl RunArgs {
     }
 }
 
+/// The default of `--seed-timeout`.
+pub(super) const SEED_TIMEOUT: Duration = Duration::from_secs(120);
 const RUN_TWICE_EVERY: u64 = 16;

@@ -1,18 +1,26 @@
 //! The commands `swarm` and `merge` of a guest.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, fs};
 
 use clap::Args;
+use serde::Deserialize;
+use serde_json::json;
 
 use super::guest::Guest;
 use super::record::Record;
 use super::session::{Overrides, Selected, Session};
 use super::summary::Summary;
+use crate::exit::{ALL_HELD, CauseKey};
+use crate::input::{Limit, abridged};
 use crate::search::results_file::{LineError, read_json, read_lines};
-use crate::search::swarm::{self, Campaign, Header, Junit, Merge, RESULTS, SwarmOptions, Verdicts};
+use crate::search::swarm::{
+    self, Campaign, Header, Junit, KnownFailure, Merge, RESULTS, RunRecord, SwarmOptions, Verdicts,
+};
+use crate::toml_reader::from_toml;
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct SwarmArgs {
@@ -27,15 +35,33 @@ pub(crate) struct MergeArgs {
     /// Directories that `swarm --out DIR` wrote.
     #[arg(required = true, value_name = "DIR")]
     dirs: Vec<PathBuf>,
+    /// TOML file of known failures, which do not affect the exit status.
+    #[arg(long, value_name = "FILE")]
+    known: Option<PathBuf>,
     /// Write a JUnit XML report, with a test case for each seed.
     #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct KnownFile {
+    #[serde(default)]
+    failure: Vec<KnownFailure>,
+}
+
 impl MergeArgs {
+    fn known(&self) -> Result<Vec<KnownFailure>, String> {
+        let Some(path) = &self.known else { return Ok(Vec::new()) };
+        let refuse = |error: String| format!("--known {}: {}", path.display(), abridged(&error));
+        let text = Limit::TOML.read_text(path).map_err(|error| refuse(error.to_string()))?;
+        Ok(from_toml::<KnownFile>(&text).map_err(|error| refuse(error.to_string()))?.failure)
+    }
+
     pub(super) fn prepare_junit(&self, program: &str) -> Result<(), String> {
         let Some(path) = &self.junit else { return Ok(()) };
-        Junit::prepare(path, program, &Vec::from_iter(self.dirs.iter().map(|dir| dir.join(RESULTS))))
+        let inputs = self.dirs.iter().map(|dir| dir.join(RESULTS)).chain(self.known.clone());
+        Junit::prepare(path, program, &Vec::from_iter(inputs))
     }
 }
 
@@ -50,15 +76,33 @@ pub(super) fn run<G: Guest>(session: Session<G>, args: &SwarmArgs) -> Result<u8,
 }
 
 pub(super) fn merge<G: Guest>(session: &Session<G>, args: &MergeArgs) -> Result<u8, String> {
+    let known = args.known()?;
+    let reason = |key: &CauseKey| known.iter().find(|known| known.is(key)).map(|known| known.why.clone());
     let mut summary = Summary::default();
     let read = |dir: &Path| read_lines(&dir.join(RESULTS), Guests::<G>::read_header, Record::read);
     let merged =
         swarm::merge(&args.dirs, read, Header::clone, &mut |record| summary.add_statistics::<G>(record));
-    let Merge { coverage, verdicts, junit } = merged.map_err(|error| error.to_string())?;
+    let Merge { coverage, mut verdicts, mut junit } = merged.map_err(|error| error.to_string())?;
     if session.json {
         println!("{}", coverage.to_json());
     } else {
         println!("{coverage}");
+    }
+    junit.excuse(reason);
+    for (key, failures) in verdicts.take_known(|key| reason(key).is_some()) {
+        if session.json {
+            println!(
+                "{}",
+                json!({ "type": "known", "failure": failures.to_json(&key), "reason": reason(&key) })
+            );
+        } else {
+            println!(
+                "known: {}, seeds {}: {}",
+                key.title(),
+                failures.seeds(),
+                reason(&key).unwrap_or_default()
+            );
+        }
     }
     let exit = verdicts.exit_code();
     summary.verdicts = verdicts;
@@ -102,7 +146,7 @@ impl<G: Guest> Campaign for Guests<'_, G> {
         &self.session.program
     }
 
-    fn seed_timeout(&self) -> Option<Duration> {
+    fn seed_timeout(&self) -> Duration {
         self.session.seed_timeout
     }
 
@@ -119,11 +163,11 @@ impl<G: Guest> Campaign for Guests<'_, G> {
         header.options.clone_from(&session.flags);
         header.scenario = self.file.as_ref().map(|file| hash_of(G::to_toml(&session.reseeded(file, 0).plan)));
         if self.is_stored {
-            let executable = env::current_exe().and_then(fs::read).map_err(|error| {
-                format!("cannot read this executable, whose hash identifies its results: {error}")
+            let code = hash_of_code(&session.sources).map_err(|error| {
+                format!("cannot read the program, whose hash identifies its results: {error}")
             })?;
             // One executable may have several guests.
-            header.program = hash_of((executable, &session.program, &session.suffix));
+            header.program = hash_of((code, &session.program, &session.suffix));
         }
         self.header = Some(header.clone());
         Ok(header)
@@ -137,6 +181,19 @@ impl<G: Guest> Campaign for Guests<'_, G> {
         };
         let index = (seed - header.start) / header.shard.map_or(1, |shard| shard.of);
         Ok(self.session.run_in_swarm(&selected, index, header.check_determinism))
+    }
+
+    /// No hash covers the modules that a program imports, or its environment. So one seed runs again.
+    fn confirm(&self, earlier: &[Record]) -> Result<(), String> {
+        let Some(stored) = earlier.iter().find(|record| record.exit == ALL_HELD) else { return Ok(()) };
+        let again = self.run(stored.seed)?;
+        if again.exit == stored.exit && again.trace() == stored.trace() {
+            return Ok(());
+        }
+        Err(format!(
+            "seed {} no longer runs as it did, so the program has changed; use another --out directory",
+            stored.seed
+        ))
     }
 
     fn hung(&self, seed: u64, timeout: Duration) -> Record {
@@ -164,6 +221,20 @@ impl<G: Guest> Campaign for Guests<'_, G> {
     fn print_summary(&self, summary: &Summary, exit: u8, wall: Duration) {
         summary.print(self.session, exit, Some(wall));
     }
+}
+
+/// Hashes the contents of this executable and of `sources`.
+fn hash_of_code(sources: &[PathBuf]) -> io::Result<u64> {
+    let mut hasher = DefaultHasher::new();
+    for path in [&env::current_exe()?].into_iter().chain(sources) {
+        let mut file = BufReader::new(fs::File::open(path)?);
+        while let bytes @ [_, ..] = file.fill_buf()? {
+            hasher.write(bytes);
+            let length = bytes.len();
+            file.consume(length);
+        }
+    }
+    Ok(hasher.finish())
 }
 
 /// The hash may change with the compiler, but only results of one build are compared.

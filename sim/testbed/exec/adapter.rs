@@ -20,7 +20,7 @@ pub(super) struct Outside {
     workload: Workload,
     /// The requests that have reached a node. Request `N` is the only one of the client `cN`.
     requests: BTreeMap<u64, Call>,
-    services: Services,
+    pub(super) services: Services,
 }
 
 pub(super) struct Adapter {
@@ -134,8 +134,8 @@ impl Adapter {
             Output::Message(message) => message,
         };
         let dest = message.dest.as_str();
-        if let Some(node) = number_in(dest, 'n').filter(|node| (1..=self.nodes).contains(node)) {
-            effects.send(node, message);
+        if let Some(index) = number_in(dest, 'n').filter(|index| *index < self.nodes) {
+            effects.send(index + 1, message);
         } else if let Some((&id, call)) =
             number_in(dest, 'c').and_then(|id| outside.requests.get_key_value(&id))
         {
@@ -148,13 +148,13 @@ impl Adapter {
             }
         } else if SERVICES.contains(&dest) {
             effects.note(&format!("asks {dest}: {}", message.describe()));
-            effects.send(self.id, outside.services.execute(&message)?);
+            effects.send(self.id, outside.services.execute(self.id, &message)?);
         } else if dest == SETUP_CLIENT {
             self.on_setup_reply(&message, outside.workload)?;
         } else {
             return Err(message.invalid(&format!(
-                "nobody has this address; use n1 to n{}, the sender of a request, or one of {}",
-                self.nodes,
+                "nobody has this address; use n0 to {}, the sender of a request, or one of {}",
+                node_name(self.nodes),
                 SERVICES.join(", ")
             )));
         }

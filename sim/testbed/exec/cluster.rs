@@ -43,6 +43,8 @@ pub(super) struct Node {
     disk: Vec<u8>,
     cluster: Cluster,
     adapter: Adapter,
+    /// The monotonic time of the program's last input.
+    last_input: Duration,
 }
 
 impl Cluster {
@@ -106,9 +108,13 @@ impl Process for Node {
 
     fn start(boot: &Boot<'_>) -> Self {
         let cluster = boot.context::<Cluster>().expect("the run has a host").clone();
+        let mut entropy = boot.entropy.clone();
+        let seed = entropy.below(SEEDS);
+        cluster.lock().outside.services.seed = entropy.word();
         Self {
             id: boot.id,
-            seed: boot.entropy.clone().below(SEEDS),
+            seed,
+            last_input: boot.now.monotonic,
             disk: boot.read(0, boot.disk_len()),
             adapter: Adapter::new(boot.id, boot.nodes.len() as u64, cluster.program.mode),
             cluster,
@@ -207,7 +213,10 @@ impl Node {
                 self.adapter.on_output(output, outside, effects)?;
             }
             let Some(input) = self.adapter.inputs.pop_front() else { return Ok(()) };
-            outputs = member.child.step(now, Some(&input))?;
+            // No real program gets two inputs at one instant, and ids that come from the clock rely on that.
+            self.last_input = now.monotonic.max(self.last_input + INPUT_TIME);
+            let wall = now.wall + (self.last_input - now.monotonic);
+            outputs = member.child.step(Now { monotonic: self.last_input, wall }, Some(&input))?;
         }
     }
 
@@ -226,4 +235,6 @@ impl Drop for Node {
 
 /// Seeds are below this number, so that JavaScript holds them exactly.
 const SEEDS: u64 = 1 << 48;
+/// The least time between two inputs, which is the resolution of the stepped protocol.
+const INPUT_TIME: Duration = Duration::from_micros(1);
 const RUN_BYTES_MAX: usize = 256 << 20;

@@ -7,7 +7,7 @@ use super::adapter::{Adapter, opts_in};
 use super::child::Child;
 use super::error::NodeError;
 use super::program::{Mode, Program};
-use super::protocol::Output;
+use super::protocol::{Output, node_name};
 use crate::process::Now;
 
 /// Starts the program once or twice, as the first of `nodes` nodes. Without a `chosen_timeout`, the time
@@ -40,7 +40,7 @@ pub(super) fn detect(
 
 fn greet(program: Program, nodes: u64) -> Result<Vec<Output>, NodeError> {
     let init = Adapter::new(1, nodes, program.mode).init(0, &[]);
-    Child::spawn(&Arc::new(program), "n1", NOW, 0)?.greet(NOW, &init)
+    Child::spawn(&Arc::new(program), &node_name(1), NOW, 0)?.greet(NOW, &init)
 }
 
 const PATIENCE: Duration = Duration::from_secs(3);

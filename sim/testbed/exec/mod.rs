@@ -23,6 +23,7 @@ mod services;
 mod supervisor;
 mod workload;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Parser;
@@ -115,7 +116,8 @@ fn simulate(
     let words: Vec<_> = args.program.iter().map(|word| quoted(word)).collect();
     session.suffix = format!(" -- {}", words.join(" "));
     session.mode = Some(mode.name());
-    session.seed_timeout = Some(SEED_TIMEOUT);
+    session.seed_timeout = SEED_TIMEOUT;
+    session.sources = args.program.iter().map(PathBuf::from).filter(|path| path.is_file()).collect();
     match command {
         Some(command) => command.run(session),
         None if mode == Mode::RealTime => {

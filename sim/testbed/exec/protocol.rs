@@ -157,8 +157,9 @@ pub(super) fn number_in(address: &str, prefix: char) -> Option<u64> {
     digits.parse().ok().filter(|number: &u64| number.to_string() == digits)
 }
 
+/// Maelstrom counts its nodes from `n0`, and programs rely on that.
 pub(super) fn node_name(id: u64) -> String {
-    format!("n{id}")
+    format!("n{}", id - 1)
 }
 
 fn excerpt(text: &str) -> String {

@@ -206,6 +206,38 @@ impl File {
     }
 }
 
+/// A sync that takes time. It covers only the changes that existed at its start.
+#[cfg(any(test, feature = "tokio"))]
+pub(crate) struct PendingSync {
+    change_count: u64,
+}
+
+#[cfg(any(test, feature = "tokio"))]
+impl PendingSync {
+    pub(crate) fn begin(fs: &Fs) -> Self {
+        Self { change_count: fs.machine().files.change_count }
+    }
+
+    pub(crate) fn begin_on(file: &File) -> Self {
+        Self::begin(&file.0.fs)
+    }
+
+    pub(crate) fn complete_directory(self, fs: &Fs, path: &str) -> io::Result<()> {
+        fs.call(Call::new(CallKind::SyncDir, path), |files| files.sync_dir_before(path, self.change_count))
+    }
+
+    pub(crate) fn complete(self, file: &File) -> io::Result<()> {
+        let OpenFile { fs, inode } = &*file.0;
+        fs.call(Call::new(CallKind::Sync, file.path()), |files| files.sync_before(*inode, self.change_count))
+    }
+
+    /// Leaves some of the covered data readable, but never writes it.
+    pub(crate) fn fail(self, file: &File, draw: &mut crate::random::Draw) {
+        let OpenFile { fs, inode } = &*file.0;
+        fs.machine().files.mark_clean(*inode, |serial| serial < self.change_count && draw.coin());
+    }
+}
+
 impl Drop for OpenFile {
     fn drop(&mut self) {
         // The lock is poisoned only while a panic of the model unwinds, and a second would abort.

@@ -140,7 +140,7 @@ impl Injector {
                 let boundary = stop - stop % SECTOR_BYTES as u64;
                 files.write(inode, offset, &data[..boundary.saturating_sub(offset) as usize])?;
             }
-            Target::Sync(inode) if self.hardware.has_lossy_sync => files.mark_clean(inode),
+            Target::Sync(inode) if self.hardware.has_lossy_sync => files.mark_clean(inode, |_| true),
             Target::Write { .. } | Target::Sync(_) | Target::None => {}
         }
         Err(error)

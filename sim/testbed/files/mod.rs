@@ -10,4 +10,6 @@ mod handles;
 pub(crate) mod machine;
 pub(crate) mod model;
 
+#[cfg(any(test, feature = "tokio"))]
+pub(crate) use handles::PendingSync;
 pub use handles::{File, Fs};

@@ -13,7 +13,7 @@ use super::trace::Detail;
 use super::verdict::{Failure, Report};
 use super::{explain, page};
 use crate::commands::{
-    self, Command, FailureText, Guest, RunOptions, Section, Session, Size, Swarm, Verdict,
+    self, Command, FailureText, Guest, RunOptions, Section, Session, Size, Strikes, Swarm, Verdict,
 };
 use crate::search::needs::Part;
 use crate::units::plural;
@@ -116,6 +116,13 @@ impl Guest for Testbed {
             ),
             extra: extra.into_iter().map(|(key, value)| (key.to_owned(), value)).collect(),
             marks: report.marks.iter().map(|(name, mark)| (name.clone(), mark.count)).collect(),
+        }
+    }
+
+    fn strikes(_: &Scenario, report: &Report) -> Strikes {
+        Strikes {
+            count: report.struck.len(),
+            missed: report.unstruck.iter().map(ToString::to_string).collect(),
         }
     }
 

@@ -55,6 +55,12 @@ pub trait Process: Sized {
         format!("{message:?}")
     }
 
+    /// Returns the bytes of a message that [`Self::describe`] only sums up. If two runs differ in them, the
+    /// verdict shows where.
+    fn payload(_message: &Self::Message) -> &[u8] {
+        &[]
+    }
+
     /// Returns the client call for request number `id`, or `None` to send none. By default half of
     /// the calls are reads, and the others write their `id`.
     fn call(id: u64, draw: &mut Draw) -> Option<Call> {
@@ -103,6 +109,7 @@ impl Settings {
             check: P::MODEL.map(HistoryCheck::named),
             liveness: Liveness::Cluster,
             is_repeatable: true,
+            has_sockets: false,
             prepare_thread: None,
             context: None,
             new_host: None,

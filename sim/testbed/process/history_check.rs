@@ -94,6 +94,7 @@ impl HistoryCheck {
     ) -> Self {
         let promise = "every operation takes effect at one instant between its request and its reply";
         Self::new("Linearizable", promise, move |history| match check(history) {
+            Ok(Verdict::Linearizable { operations: 0, .. }) => Err(Finding::ComparedNothing),
             Ok(Verdict::Linearizable { .. }) => Ok(()),
             Ok(Verdict::Violation(violation)) => Err(not_linearizable(history, &violation)),
             Ok(Verdict::GaveUp { .. }) => Err(Finding::GaveUp(

@@ -111,7 +111,8 @@ pub enum Input<M> {
     /// A client's request, with an id that is unique in the run. A request arrives at most once.
     Request(u64, Call),
     /// On ordered links, the connection to the node with this id has broken. The last messages in
-    /// each direction may be lost. Messages from now on use a new connection.
+    /// each direction may be lost. Messages from now on use a new connection. After a power loss or
+    /// a long cut, a node gets this only once either end sends.
     Reset(u64),
     /// Under the fault `io_error`, the sync with this token has failed. Its writes stay readable
     /// until a power loss, but a later sync need not make them durable.

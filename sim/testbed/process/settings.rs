@@ -42,6 +42,9 @@ pub struct Settings {
     pub liveness: Liveness,
     /// False for a guest that depends on real time. Its failures are not repeated or shrunk.
     pub is_repeatable: bool,
+    /// True if the guest keeps connections of its own over the ordered links, and resets those that it
+    /// does not know. So its half-open connections need no notice.
+    pub(crate) has_sockets: bool,
     /// Gives each run a new thread, and is called on that thread with the seed. The thread-local
     /// state of a guest's libraries then cannot pass from one run to the next.
     pub(crate) prepare_thread: Option<fn(u64)>,

@@ -98,6 +98,8 @@ pub(super) struct Sent {
     /// The index of the sending step, and of the output in that step.
     pub(super) place: (usize, usize),
     pub(super) text: Arc<str>,
+    /// The first bytes of `Process::payload`, unless it is empty.
+    pub(super) payload: Option<Arc<[u8]>>,
 }
 
 impl Sent {

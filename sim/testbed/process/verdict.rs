@@ -22,6 +22,8 @@ pub struct Report {
     pub marks: BTreeMap<String, MarkCount>,
     /// The faults that took place. An aimed fault has an entry for each node that it struck.
     pub(super) struck: Vec<Fault>,
+    /// The aimed faults that found no node before the fault phase ended.
+    pub(super) unstruck: Vec<Fault>,
     /// The trace. It ends at the failure.
     pub(super) steps: Vec<Step>,
 }
@@ -69,7 +71,7 @@ impl Report {
                 }
             }
         }
-        Self { failure, answered, marks, struck, steps }
+        Self { failure, answered, marks, struck, unstruck: Vec::new(), steps }
     }
 
     /// Returns the exit status for this run.
@@ -101,6 +103,7 @@ impl Report {
     pub(super) fn compared_with(mut self, again: &Self) -> Self {
         let same = self.steps.iter().zip(&again.steps).take_while(|(one, other)| one == other).count();
         let (one, other) = (self.steps.get(same), again.steps.get(same));
+        let payloads = one.zip(other).and_then(|(one, other)| differing_payloads(one, other));
         let (at_ns, what) = match one.or(other) {
             Some(step) => {
                 let [one, other] =
@@ -118,9 +121,30 @@ impl Report {
             }
         };
         self.steps.truncate(same + 1);
-        self.failure = Some(Failure::new("not deterministic", NOT_DETERMINISTIC, at_ns, what));
+        let failure = Failure::new("not deterministic", NOT_DETERMINISTIC, at_ns, what);
+        self.failure = Some(Failure { diagram: payloads.unwrap_or_default(), ..failure });
         self
     }
+}
+
+/// Shows the first bytes in which the messages of two steps differ.
+fn differing_payloads(one: &Step, other: &Step) -> Option<String> {
+    let (one, other) = payloads_of(one).zip(payloads_of(other)).find(|(one, other)| one != other)?;
+    let same = one.iter().zip(other).take_while(|(one, other)| one == other).count();
+    let start = same.saturating_sub(CONTEXT_BYTES);
+    let [one, other] =
+        [one, other].map(|bytes| bytes[start..bytes.len().min(same + CONTEXT_BYTES)].escape_ascii());
+    Some(format!(
+        "  from byte {start}, one run sends: {one}\n  from byte {start}, the other:     {other}\n  \
+         if a library reads the real clock or the system's randomness, add `chronon_testbed::seed_getrandom!();`\n"
+    ))
+}
+
+fn payloads_of(step: &Step) -> impl Iterator<Item = &[u8]> {
+    step.outputs.iter().filter_map(|output| match output {
+        Output::Send { sent, .. } => sent.payload.as_deref(),
+        _ => None,
+    })
 }
 
 impl Failure {
@@ -154,3 +178,6 @@ impl fmt::Display for Failure {
         write!(f, ": {}", self.what)
     }
 }
+
+/// The bytes that a verdict shows on each side of a difference.
+const CONTEXT_BYTES: usize = 40;

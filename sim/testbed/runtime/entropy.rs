@@ -1,4 +1,4 @@
-//! Random numbers for a guest, and the seeds of the generators that its libraries hide.
+//! Random numbers for a guest, and the generators and clocks that its libraries hide.
 //!
 //! std draws a thread's `HashMap` keys once, from `getrandom`. So each run gets a new thread, and the
 //! guest's program replaces that function. tokio also mixes a process-wide counter into the generator
@@ -6,8 +6,10 @@
 
 use std::cell::RefCell;
 use std::io::{self, Read};
+use std::time::Duration;
 
-use super::node::with_node;
+use super::node::{running_clocks, with_node};
+use super::time::UPTIME_AT_ZERO;
 use crate::random::{Draw, Purpose, Randomness};
 
 thread_local! {
@@ -22,10 +24,12 @@ pub fn random() -> u64 {
 }
 
 /// Makes the order of `HashMap` and `HashSet` follow the seed in the runs of a
-/// [`Service`](crate::runtime::Service). Invoke it once, at the top level of a test program.
+/// [`Service`](crate::runtime::Service), and makes `std::time` read the node's clocks. Invoke it once, at
+/// the top level of a test program.
 ///
-/// On Linux it defines the C function `getrandom` for the whole program, with unsafe code. Threads
-/// outside a run still get the system's random bytes. On other systems it does nothing.
+/// On Linux it defines the C function `getrandom` for the whole program, with unsafe code, and with 64-bit
+/// glibc also `clock_gettime`. Code outside a run still gets the system's random bytes and clocks. On other
+/// systems it does nothing.
 #[macro_export]
 macro_rules! seed_getrandom {
     () => {
@@ -46,8 +50,42 @@ macro_rules! seed_getrandom {
                 $crate::runtime::fill_random(bytes).map_or(-1, |()| length as isize)
             }
         };
+
+        #[cfg(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
+        const _: () = {
+            type ClockGettime = unsafe extern "C" fn(i32, *mut [u64; 2]) -> i32;
+
+            unsafe extern "C" {
+                fn dlsym(handle: isize, name: *const ::std::ffi::c_char) -> Option<ClockGettime>;
+            }
+
+            #[unsafe(no_mangle)]
+            unsafe extern "C" fn clock_gettime(clock: i32, time: *mut [u64; 2]) -> i32 {
+                const RTLD_NEXT: isize = -1;
+                static SYSTEM: ::std::sync::LazyLock<ClockGettime> = ::std::sync::LazyLock::new(|| {
+                    // SAFETY: the name ends with a zero byte, and the C library's function has this type.
+                    unsafe { dlsym(RTLD_NEXT, c"clock_gettime".as_ptr()) }
+                        .expect("glibc is linked dynamically")
+                });
+                // SAFETY: the caller passes a writable `timespec`, which has seconds and nanoseconds.
+                unsafe {
+                    let Some(now) = $crate::runtime::read_clock(clock) else { return SYSTEM(clock, time) };
+                    time.write([now.as_secs(), now.subsec_nanos().into()]);
+                }
+                0
+            }
+        };
     };
 }
+
+/// Reads the running node's clock that has this number on Linux, for `seed_getrandom!`.
+pub fn read_clock(clock: i32) -> Option<Duration> {
+    let now = running_clocks()?;
+    Some(if WALL_CLOCKS.contains(&clock) { now.wall } else { UPTIME_AT_ZERO + now.monotonic })
+}
+
+/// `CLOCK_REALTIME`, its coarse and alarm forms, and `CLOCK_TAI`.
+const WALL_CLOCKS: [i32; 4] = [0, 5, 8, 11];
 
 /// The safe part of `seed_getrandom!`.
 pub fn fill_random(bytes: &mut [u8]) -> io::Result<()> {

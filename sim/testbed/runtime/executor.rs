@@ -33,6 +33,7 @@ impl<S: Service> Process for Executor<S> {
 
     fn configure(settings: &mut Settings) {
         settings.links = Links::Ordered;
+        settings.has_sockets = true;
         settings.prepare_thread = Some(seed_thread);
         S::configure(settings);
         assert!(settings.links == Links::Ordered, "TCP needs ordered links; leave Settings::links as it is");
@@ -82,6 +83,7 @@ impl<S: Service> Process for Executor<S> {
             },
         }
         let polled = self.select_seed.scope(poll_until_idle);
+        with_node(|node| node.sockets.probe(now.monotonic));
         with_node(|node| flush(node, effects));
         if let Err(site) = polled {
             let what =
@@ -93,7 +95,7 @@ impl<S: Service> Process for Executor<S> {
     }
 
     fn deadline(&self) -> Option<Duration> {
-        self.node.borrow().timers.first_key_value().map(|((due, _), _)| *due)
+        self.node.borrow().deadline()
     }
 
     fn describe(segment: &Segment) -> String {
@@ -105,6 +107,14 @@ impl<S: Service> Process for Executor<S> {
             Body::Window { freed } => format!("ACK of {freed} bytes"),
             Body::Close => "FIN".to_owned(),
             Body::Reset => "RST".to_owned(),
+            Body::Probe => "PROBE".to_owned(),
+        }
+    }
+
+    fn payload(segment: &Segment) -> &[u8] {
+        match &segment.body {
+            Body::Data(data) => data,
+            _ => &[],
         }
     }
 

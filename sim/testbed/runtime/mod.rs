@@ -17,9 +17,9 @@ mod sockets;
 mod task;
 mod time;
 
-#[doc(hidden)]
-pub use entropy::fill_random;
 pub use entropy::random;
+#[doc(hidden)]
+pub use entropy::{fill_random, read_clock};
 pub use executor::Executor;
 pub use fs::{File, Fs};
 pub use net::{TcpListener, TcpStream};

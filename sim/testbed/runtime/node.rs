@@ -29,6 +29,8 @@ pub(super) struct Node {
     pub(super) syncs: BTreeMap<u64, SyncState>,
     /// The generator of the guest's own random numbers.
     pub(super) random: Draw,
+    /// Chooses the data that a failed sync loses.
+    pub(super) sync_losses: Draw,
     outputs: Vec<Output>,
     last_id: u64,
 }
@@ -62,6 +64,7 @@ impl Node {
             timers: BTreeMap::new(),
             syncs: BTreeMap::new(),
             random: draw(2),
+            sync_losses: draw(3),
             outputs: Vec::new(),
             last_id: 0,
         }
@@ -82,7 +85,12 @@ impl Node {
         }
     }
 
-    /// Completes a sync, unless its future was dropped.
+    /// Returns the monotonic time at which the node needs its next step.
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        let timer = self.timers.first_key_value().map(|((due, _), _)| *due);
+        timer.into_iter().chain(self.sockets.probe_at).min()
+    }
+
     pub(super) fn complete_sync(&mut self, token: u64, result: io::Result<()>) {
         if let Some(SyncState::InFlight(waker)) = self.syncs.get_mut(&token) {
             wake(waker);
@@ -118,6 +126,12 @@ pub(super) fn with_node<T>(action: impl FnOnce(&mut Node) -> T) -> T {
     let node = RUNNING.with_borrow(Clone::clone);
     let node = node.expect("no simulated node is running; use `runtime` only in the tasks of a `Service`");
     action(&mut node.borrow_mut())
+}
+
+/// Returns the clocks of the running node, if the guest's code is the caller.
+pub(super) fn running_clocks() -> Option<Now> {
+    let node = RUNNING.try_with(|running| running.try_borrow().ok()?.clone()).ok()??;
+    node.try_borrow().ok().map(|node| node.now)
 }
 
 /// Frees a handle's resource. A handle that has outlived its node has nothing to free.

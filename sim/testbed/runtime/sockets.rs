@@ -2,10 +2,14 @@
 //!
 //! All connections between two nodes share their ordered link, which already retransmits and orders.
 //! This layer adds ports, the handshake, flow control, half-closing and short reads.
+//!
+//! A power loss or a long cut can leave a connection half-open: one end has forgotten it. The other end
+//! learns of that only from the reset that answers its next segment.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind};
 use std::task::{Poll, Waker};
+use std::time::Duration;
 
 use super::scheduler::wake;
 use crate::random::Draw;
@@ -20,12 +24,18 @@ pub struct Segment {
 
 #[derive(Clone, Debug)]
 pub(super) enum Body {
-    Connect { port: u16 },
+    Connect {
+        port: u16,
+    },
     Accept,
     Data(Vec<u8>),
-    Window { freed: usize },
+    Window {
+        freed: usize,
+    },
     Close,
     Reset,
+    /// Stands for a repeated SYN, or a probe of a full window.
+    Probe,
 }
 
 /// A name that the client chooses. It includes the client's start, because the server may still hold
@@ -57,6 +67,8 @@ pub(super) struct Sockets {
     /// The segments of this step, each with its receiver.
     outgoing: Vec<(u64, Segment)>,
     read_lengths: Draw,
+    /// The monotonic time of the next probes, while a socket waits for its peer.
+    pub(super) probe_at: Option<Duration>,
 }
 
 #[derive(Default)]
@@ -97,6 +109,7 @@ impl Sockets {
             listeners: BTreeMap::new(),
             outgoing: Vec::new(),
             read_lengths,
+            probe_at: None,
         }
     }
 
@@ -225,8 +238,12 @@ impl Sockets {
         let socket = self.open.get_mut(&id).filter(|socket| !matches!(socket.outbound, Flow::Broken(_)));
         match (segment.body, socket) {
             (Body::Connect { port }, _) => self.admit(id, port),
-            (Body::Data(_), None) => self.send(id, Body::Reset),
-            (_, None) => {}
+            (Body::Data(_) | Body::Probe, None) => self.send(id, Body::Reset),
+            // A connection that this process has given up has had its reset.
+            (Body::Accept, None) if id.connection.start != self.last_connection.start => {
+                self.send(id, Body::Reset);
+            }
+            (_, None) | (Body::Probe, Some(_)) => {}
             (Body::Accept, Some(socket)) => {
                 socket.outbound = Flow::Open;
                 wake(&mut socket.writer);
@@ -248,6 +265,21 @@ impl Sockets {
                 socket.fail(ErrorKind::ConnectionRefused);
             }
             (Body::Reset, Some(socket)) => socket.fail(ErrorKind::ConnectionReset),
+        }
+    }
+
+    /// Probes the peers of the sockets that wait for a handshake or for room. TCP never lets those wait
+    /// for a peer that has forgotten them.
+    pub(super) fn probe(&mut self, now: Duration) {
+        let waiting = self.open.iter().filter(|(_, socket)| socket.waits_for_peer());
+        let waiting: Vec<SocketId> = waiting.map(|(id, _)| *id).collect();
+        if waiting.is_empty() {
+            self.probe_at = None;
+        } else if *self.probe_at.get_or_insert(now + PROBE_INTERVAL) <= now {
+            self.probe_at = Some(now + PROBE_INTERVAL);
+            for id in waiting {
+                self.send(id, Body::Probe);
+            }
         }
     }
 
@@ -287,6 +319,14 @@ impl Sockets {
 }
 
 impl Socket {
+    fn waits_for_peer(&self) -> bool {
+        match self.outbound {
+            Flow::Connecting => true,
+            Flow::Open => self.unacknowledged == WINDOW_BYTES,
+            Flow::Closed | Flow::Broken(_) => false,
+        }
+    }
+
     fn fail(&mut self, kind: ErrorKind) {
         self.outbound = Flow::Broken(kind);
         // A stream that has arrived completely stays readable.
@@ -302,4 +342,5 @@ impl Socket {
 pub(super) const WINDOW_BYTES: usize = 64 << 10;
 /// The most sockets of a node, including those that wait for `accept`.
 pub(super) const SOCKETS_MAX: usize = 1024;
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const SHORT_READ_PPM: u32 = 250_000;

@@ -166,4 +166,4 @@ impl From<Elapsed> for io::Error {
 /// A real timer fires late. On an exact one, a loop that sleeps until `now > deadline` never ends.
 const TIMER_SLACK: Duration = Duration::from_micros(1);
 /// The node's clock may start at zero, but programs subtract spans from the current instant.
-const UPTIME_AT_ZERO: Duration = Duration::from_hours(365 * 24);
+pub(super) const UPTIME_AT_ZERO: Duration = Duration::from_hours(365 * 24);

@@ -4,12 +4,14 @@
 //! stops, the file stays readable: only the last line can be incomplete, and readers ignore it.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, BufRead, BufReader, Seek, SeekFrom, Write};
+use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
+
+use crate::input::abridged;
 
 /// The contents of a results file.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -92,7 +94,7 @@ pub fn read_json<T: DeserializeOwned>(line: &[u8]) -> Result<T, LineError> {
         let what = error.to_string();
         // The parser saw only this line. The caller adds the line number in the file.
         let what = what.rsplit_once(" at line ").map_or(what.as_str(), |(what, _)| what);
-        (error.column().max(1), what.to_owned())
+        (error.column().max(1), abridged(what))
     })
 }
 
@@ -139,10 +141,14 @@ impl CompleteLines<'_> {
     ) -> Result<Option<T>, ResultsError> {
         let path = || self.path.to_owned();
         self.line.clear();
-        let length = self
-            .file
+        let length = (&mut self.file)
+            .take(LINE_BYTES_MAX as u64 + 1)
             .read_until(b'\n', &mut self.line)
             .map_err(|error| ResultsError::Io { path: path(), error })?;
+        if length > LINE_BYTES_MAX {
+            let what = format!("the line is longer than {} MiB, so it is no result", LINE_BYTES_MAX >> 20);
+            return Err(ResultsError::Line { path: path(), line: self.number + 1, column: 1, what });
+        }
         let Some(line) = self.line.strip_suffix(b"\n") else { return Ok(None) };
         self.number += 1;
         self.end += length as u64;
@@ -215,3 +221,5 @@ impl Results {
         cut.map(drop).map_err(|error| ResultsError::Io { path: self.path.clone(), error })
     }
 }
+
+const LINE_BYTES_MAX: usize = 16 << 20;

@@ -11,12 +11,12 @@ use serde_json::json;
 
 use super::exhaust::{ExhaustLimits, Exhausted};
 use super::guest::Store;
-use super::report::{Failure, Operation, Report};
+use super::report::{Failure, Operation, Position, Report};
 use super::scenario::{FILE_BYTES_MAX, Scenario, TORN_SECTORS};
 use super::testbed::Testbed;
 use super::{explain, page};
 use crate::commands::{
-    self, FailureText, Guest, RunArgs, RunOptions, Section, Session, Size, Swarm, Verdict,
+    self, FailureText, Guest, RunArgs, RunOptions, Section, Session, Size, Strikes, Swarm, Verdict,
 };
 use crate::exit::{ALL_HELD, GAVE_UP, NOT_DETERMINISTIC};
 use crate::files::event::Damage;
@@ -158,6 +158,24 @@ impl Guest for Testbed {
             extra,
             ..Verdict::default()
         }
+    }
+
+    fn strikes(scenario: &Scenario, report: &Report) -> Strikes {
+        let struck = report.operations.iter().filter(|operation| operation.damage().is_some());
+        let struck: Vec<Position> = struck.map(|operation| operation.position).collect();
+        let mut missed = Vec::new();
+        for (number, step) in (1..).zip(&scenario.steps) {
+            let position = Position::Step(number);
+            // An ignored invariant may have ended the run.
+            let has_run = report.operations.iter().any(|operation| operation.position == position);
+            if let Some(fault) = &step.fault
+                && has_run
+                && !struck.contains(&position)
+            {
+                missed.push(format!("{} at \"{}\" of step {number}", fault.kind.word(), fault.aim));
+            }
+        }
+        Strikes { count: struck.len(), missed }
     }
 
     fn trace(report: &Report) -> impl Iterator<Item = String> {

@@ -303,6 +303,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let (placement, mut owed) = (self.placement(), self.owed_by_placement());
         let Some(brokers) = &mut self.brokers else { return true };
         let is_late = healing_ns >= brokers.delay_ns + brokers.progress_ns + self.config.heal_ns / 4 * 3;
+        if is_late {
+            // An event gets a quarter of the healing time to arrive.
+            let last_due = WorldTime::from_nanos(self.now.as_nanos() - self.config.heal_ns / 4);
+            brokers.users.history.await_events_until(wall_ms(last_due));
+        }
         // Only schema 3 lets an operator set the time back.
         let cannot_wait =
             brokers.delay_ns == DELAY_NS_MAX && !can_activate && !brokers.users.history.has_newest_schema();

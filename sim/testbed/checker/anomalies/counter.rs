@@ -68,12 +68,10 @@ pub(super) fn check(object: &Object<'_>, findings: &mut Findings) -> Result<(), 
     if is_eventual {
         findings.caveats.insert("a counter has final reads, so its other reads may be stale");
     }
-    if !has_current_read {
-        findings.caveats.insert("a counter has no successful read that could show a lost add");
-    }
-    // A test whose final reads all failed has not compared what it set out to compare.
-    if has_current_read || !is_eventual {
+    if has_current_read {
         findings.operations += object.success_count();
+    } else {
+        findings.caveats.insert("a counter has no successful read that could show a lost add");
     }
     Ok(())
 }

@@ -79,7 +79,7 @@ impl Findings {
                 format!("anomalies found in {scope}: {}", counts.join(", "))
             }
             Conclusion::ComparedNothing => {
-                "compared nothing: the history has no operation that can be checked".to_owned()
+                "compared nothing: no response in the history shows the state".to_owned()
             }
             Conclusion::GaveUp => format!(
                 "gave up on {scope}: the appends that nobody read have too many orders; read every key at the end"

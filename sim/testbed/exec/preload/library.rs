@@ -90,24 +90,22 @@ macro_rules! original {
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn clock_gettime(clock: c_int, time: *mut Timespec) -> c_int {
-    spin(1);
-    unsafe { time.write(Time::from_ns(now(clock))) };
+    unsafe { time.write(Time::from_ns(read_clock(clock))) };
     0
 }
 
 #[unsafe(no_mangle)]
 extern "C" fn gettimeofday(time: Option<&mut Timeval>, _zone: Pointer) -> c_int {
-    spin(1);
+    let now_ns = read_clock(CLOCK_REALTIME);
     if let Some(time) = time {
-        *time = Time::from_ns(now(CLOCK_REALTIME));
+        *time = Time::from_ns(now_ns);
     }
     0
 }
 
 #[unsafe(no_mangle)]
 extern "C" fn time(copy: Option<&mut u64>) -> u64 {
-    spin(1);
-    let seconds = now(CLOCK_REALTIME) / SECOND;
+    let seconds = read_clock(CLOCK_REALTIME) / SECOND;
     if let Some(copy) = copy {
         *copy = seconds;
     }
@@ -333,8 +331,9 @@ fn idle(deadline_ns: Option<u64>) {
         close(fd);
     }
     let [monotonic_ns, wall_ns, backlog] = frame;
-    MONOTONIC_NS.store(monotonic_ns, Relaxed);
-    WALL_NS.store(wall_ns, Relaxed);
+    // Readings may have taken the program's clocks ahead of the simulator's.
+    let lead_ns = MONOTONIC_NS.fetch_max(monotonic_ns, Relaxed).saturating_sub(monotonic_ns);
+    WALL_NS.store(wall_ns + lead_ns, Relaxed);
     HAS_BACKLOG.store(backlog != 0, Relaxed);
     SPIN.store(0, Relaxed);
 }
@@ -386,6 +385,15 @@ fn target_of(fd: c_int) -> Text {
     let length = unsafe { readlink(path.bytes.as_ptr(), target.bytes.as_mut_ptr(), target.bytes.len() - 1) };
     target.length = length.max(0) as usize;
     target
+}
+
+/// Reads a clock for the program. That takes time, so no two readings are equal.
+fn read_clock(clock: c_int) -> u64 {
+    spin(1);
+    let now_ns = now(clock);
+    MONOTONIC_NS.fetch_add(READING_NS, Relaxed);
+    WALL_NS.fetch_add(READING_NS, Relaxed);
+    now_ns
 }
 
 fn now(clock: c_int) -> u64 {
@@ -462,6 +470,8 @@ fn panic(_: &core::panic::PanicInfo<'_>) -> ! {
 }
 
 const SECOND: u64 = 1_000_000_000;
+/// The time that a reading takes, which is the resolution of `gettimeofday`.
+const READING_NS: u64 = 1000;
 /// The number of clock readings after which time passes.
 const SPIN_MAX: u64 = 4096;
 const EMPTY_POLL_COST: u64 = SPIN_MAX / 8;

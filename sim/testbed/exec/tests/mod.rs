@@ -105,16 +105,16 @@ fn a_reply_must_repeat_its_transaction() {
 
 #[test]
 fn the_topology_is_a_grid() {
-    assert_eq!(json!(topology(1)), json!({ "n1": [] }));
-    assert_eq!(json!(topology(3)), json!({ "n1": ["n2", "n3"], "n2": ["n1"], "n3": ["n1"] }));
-    assert_eq!(topology(9)["n5"], ["n2", "n4", "n6", "n8"]);
+    assert_eq!(json!(topology(1)), json!({ "n0": [] }));
+    assert_eq!(json!(topology(3)), json!({ "n0": ["n1", "n2"], "n1": ["n0"], "n2": ["n0"] }));
+    assert_eq!(topology(9)["n4"], ["n1", "n3", "n5", "n7"]);
 }
 
 #[test]
 fn each_service_keeps_its_own_state() {
     let mut services = Services::default();
     let mut ask =
-        |dest, body| services.execute(&Message::new("n1", dest, &body)).unwrap().decode::<Json>().unwrap();
+        |dest, body| services.execute(1, &Message::new("n1", dest, &body)).unwrap().decode::<Json>().unwrap();
     let cas =
         |creates| json!({ "type": "cas", "key": 1, "from": 0, "to": 2, "create_if_not_exists": creates });
     assert_eq!(ask("lin-kv", cas(false))["code"], 20);
@@ -127,6 +127,28 @@ fn each_service_keeps_its_own_state() {
     assert_eq!(ask("lin-kv", json!({ "type": "read", "key": 1 }))["value"], 2);
     assert_eq!(ask("lin-tso", json!({ "type": "ts" }))["ts"], 1);
     assert_eq!(ask("lin-tso", json!({ "type": "ts" }))["ts"], 2);
+}
+
+#[test]
+fn only_the_weak_stores_give_stale_reads_and_seq_kv_never_goes_back() {
+    for (store, is_stale, goes_back) in
+        [("lin-kv", false, false), ("seq-kv", true, false), ("lww-kv", true, true)]
+    {
+        let mut services = Services::default();
+        let mut ask = |node, body| {
+            let reply = services.execute(node, &Message::new("n0", store, &body)).unwrap();
+            reply.decode::<Json>().unwrap()["value"].as_u64().unwrap_or(0)
+        };
+        let mut reads = Vec::new();
+        for value in 1..=50 {
+            ask(1, json!({ "type": "write", "key": "k", "value": value }));
+            reads.extend([2, 2].map(|node| (value, ask(node, json!({ "type": "read", "key": "k" })))));
+        }
+        assert_eq!(reads.iter().any(|(written, read)| read < written), is_stale, "{store}");
+        assert_eq!(!reads.is_sorted_by_key(|(_, read)| *read), goes_back, "{store}");
+        let settled = (0..30).map(|_| ask(2, json!({ "type": "read", "key": "k" }))).fold(0, |_, read| read);
+        assert_eq!(settled, 50, "{store}");
+    }
 }
 
 proptest! {

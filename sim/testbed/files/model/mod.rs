@@ -26,6 +26,9 @@ pub(crate) struct FileSystem {
     disk: Image,
     /// The changes that the disk lacks, oldest first.
     unsynced: Vec<Change>,
+    /// The number of each unsynced change among all changes, from 0.
+    serials: Vec<u64>,
+    pub(crate) change_count: u64,
     /// The number of handles of each open file.
     handles: BTreeMap<Inode, u64>,
     inode_count: u64,
@@ -92,8 +95,13 @@ impl FileSystem {
 
     /// Makes a file's data and length durable, but not its name.
     pub(crate) fn sync(&mut self, inode: Inode) -> io::Result<()> {
+        self.sync_before(inode, self.change_count)
+    }
+
+    /// Completes a sync that began when [`Self::change_count`] was `end`.
+    pub(crate) fn sync_before(&mut self, inode: Inode, end: u64) -> io::Result<()> {
         self.contents(inode)?;
-        for change in self.unsynced.extract_if(.., |change| change.file() == Some(inode)) {
+        for change in self.take_unsynced(|serial, change| serial < end && change.file() == Some(inode)) {
             self.disk.apply(&change);
         }
         Ok(())
@@ -101,16 +109,23 @@ impl FileSystem {
 
     /// Makes the names in a directory durable, but not the directory's own name.
     pub(crate) fn sync_dir(&mut self, path: &str) -> io::Result<()> {
+        self.sync_dir_before(path, self.change_count)
+    }
+
+    /// Completes a sync of a directory that began when [`Self::change_count`] was `end`.
+    pub(crate) fn sync_dir_before(&mut self, path: &str, end: u64) -> io::Result<()> {
         let path = normalized(path)?;
         self.require_directory(&path)?;
         let is_inside = |place| matches!(place, Place::Name(name) if parent_of(name) == path);
-        let changes = self.unsynced.iter();
-        let mut fates: Vec<Fate> = changes
-            .map(|change| if change.places().any(is_inside) { Fate::Kept } else { Fate::Lost })
-            .collect();
+        let mut fates = Vec::new();
+        for (change, serial) in self.unsynced.iter().zip(&self.serials) {
+            let is_covered = *serial < end && change.places().any(is_inside);
+            fates.push(if is_covered { Fate::Kept } else { Fate::Lost });
+        }
         keep_predecessors(&self.unsynced, &mut fates);
-        for (change, fate) in std::mem::take(&mut self.unsynced).into_iter().zip(fates) {
-            if fate == Fate::Kept { self.disk.apply(&change) } else { self.unsynced.push(change) }
+        let mut fates = fates.into_iter();
+        for change in self.take_unsynced(|_, _| fates.next() == Some(Fate::Kept)) {
+            self.disk.apply(&change);
         }
         Ok(())
     }
@@ -171,8 +186,11 @@ impl FileSystem {
     }
 
     /// Leaves a file's unsynced data readable, but never writes it. Linux does so when a sync fails.
-    pub(crate) fn mark_clean(&mut self, file: Inode) {
-        self.unsynced.retain(|change| !matches!(change, Change::Data { inode, .. } if *inode == file));
+    /// `is_dropped` chooses the changes by their serial numbers.
+    pub(crate) fn mark_clean(&mut self, file: Inode, mut is_dropped: impl FnMut(u64) -> bool) {
+        self.take_unsynced(|serial, change| {
+            matches!(change, Change::Data { inode, .. } if *inode == file) && is_dropped(serial)
+        });
     }
 
     /// Ends the process. Unsynced changes stay readable, and a later crash can still lose them.
@@ -184,7 +202,7 @@ impl FileSystem {
     /// change needs an earlier one.
     pub(crate) fn crash(&mut self, fates: &mut [Fate]) {
         keep_predecessors(&self.unsynced, fates);
-        for (change, fate) in self.unsynced.drain(..).zip(fates) {
+        for (change, fate) in self.take_unsynced(|_, _| true).into_iter().zip(fates) {
             match *fate {
                 Fate::Kept => self.disk.apply(&change),
                 Fate::Torn(choice) => self.disk.tear(&change, choice),
@@ -220,10 +238,28 @@ impl FileSystem {
         }
         self.cache.apply(&change);
         self.unsynced.push(change);
+        self.serials.push(self.change_count);
+        self.change_count += 1;
+    }
+
+    /// Removes the unsynced changes that `is_taken` chooses. It sees each once, oldest first.
+    fn take_unsynced(&mut self, mut is_taken: impl FnMut(u64, &Change) -> bool) -> Vec<Change> {
+        assert_eq!(self.unsynced.len(), self.serials.len(), "each change has a serial number");
+        let mut serials = std::mem::take(&mut self.serials).into_iter();
+        let taken = self.unsynced.extract_if(.., |change| {
+            let serial = serials.next().expect("the lengths are equal");
+            if is_taken(serial, change) {
+                return true;
+            }
+            self.serials.push(serial);
+            false
+        });
+        taken.collect()
     }
 
     /// Makes the oldest changes durable, which a cache may do at any time.
     fn write_back(&mut self, count: usize) {
+        self.serials.drain(..count);
         for change in self.unsynced.drain(..count) {
             self.disk.apply(&change);
         }
@@ -260,7 +296,7 @@ impl FileSystem {
         used.extend(self.unsynced.iter().filter_map(Change::named_file));
         self.cache.files.retain(|inode, _| used.contains(inode));
         self.disk.files.retain(|inode, _| used.contains(inode));
-        self.unsynced.retain(|change| change.file().is_none_or(|inode| used.contains(&inode)));
+        self.take_unsynced(|_, change| change.file().is_some_and(|inode| !used.contains(&inode)));
     }
 
     fn contents(&self, inode: Inode) -> io::Result<&Contents> {

@@ -40,7 +40,7 @@ class Page {
     this.lanes.layout();
     const event = this.run.facts.events[document.getElementById("event").value];
     if (event) tellEvent(event, (step) => this.showEventStep(step));
-    else tellStory(this.run, this.filter.group, (at) => this.goTo(at));
+    else tellStory(this.run, this.filter.group, (at) => this.showMoment(at));
     document.getElementById("group").value = this.filter.group;
     this.draw();
   }
@@ -106,8 +106,20 @@ class Page {
     this.filter.group = group ?? this.filter.group;
     this.filter.op = op ?? 0;
     this.refilter();
-    this.goTo(at);
+    this.showMoment(at);
     if (op) this.follow(op);
+  }
+
+  /** Goes to a time and selects the nearest step, so that the panel describes what the picture shows. */
+  showMoment(at) {
+    const { run, filter } = this;
+    this.goTo(at);
+    // A crash is a step of its own, which may be hidden.
+    const first = lowerBound(run.step_at, at);
+    const place = lowerBound(filter.all, first);
+    const distance = (step) => Math.abs(run.step_at[step] - at);
+    const near = [filter.all[place], filter.all[place - 1], first, first - 1].filter((step) => step >= 0 && step < run.steps);
+    this.select(near.sort((one, other) => distance(one) - distance(other))[0], false);
   }
 
   async select(step, isMoved = true) {
@@ -163,10 +175,16 @@ class Page {
     const event = document.getElementById("event");
     event.append(
       element("option", { value: "" }, "none"),
-      ...facts.events.map(({ name }, index) => element("option", { value: index }, name)),
+      ...facts.events.map(({ name, shortfall }, index) =>
+        element("option", { value: index }, shortfall ? `${name} (${shortfall})` : name),
+      ),
     );
     document.getElementById("event-label").hidden = !facts.events.length;
-    event.onchange = () => (event.value ? this.showEventStep(facts.events[event.value].steps[0]) : this.follow(0));
+    event.onchange = () => {
+      if (!event.value) return this.follow(0);
+      const { steps } = facts.events[event.value];
+      this.showEventStep(steps.find((step) => step.op !== null) ?? steps[0]);
+    };
     const op = document.getElementById("op");
     op.oninput = () => this.follow(Number(op.value));
     document.getElementById("to-failure").textContent = facts.failure ? "To the failure" : "To the end";
@@ -298,7 +316,11 @@ class Page {
       this.draw();
     };
     canvas.onpointerup = (event) => {
-      if (held && !held.moved) this.select(this.lanes.found(event.offsetX, event.offsetY).step);
+      if (held && !held.moved) {
+        const { step, fault } = this.lanes.found(event.offsetX, event.offsetY);
+        if (fault) this.showMoment(fault.at);
+        else this.select(step);
+      }
       held = null;
     };
     canvas.onpointerleave = () => {

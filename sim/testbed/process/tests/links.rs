@@ -86,7 +86,8 @@ fn a_fault_either_holds_a_message_back_or_resets_both_ends() {
         (r#"loss = { at = "100ms", from = 1, to = 2, percent = 90, for = "300ms" }"#, Some("0.2"), 0),
         (r#"delay = { at = "100ms", from = 1, to = 2, for = "300ms" }"#, Some("0.4"), 0),
         (r#"pause = { at = "100ms", nodes = [2], for = "300ms" }"#, Some("0.4"), 0),
-        (r#"crash = { at = "100ms", nodes = [2], for = "300ms" }"#, Some("0.4"), 1),
+        (r#"kill = { at = "100ms", nodes = [2], for = "300ms" }"#, Some("0.4"), 1),
+        (r#"crash = { at = "100ms", nodes = [2], for = "300ms" }"#, None, 1),
         (r#"partition = { at = "100ms", nodes = [2], for = "600ms" }"#, None, 2),
         (r#"reset = { at = "200.001ms", from = 2, to = 1 }"#, None, 2),
     ];
@@ -103,6 +104,16 @@ fn a_fault_either_holds_a_message_back_or_resets_both_ends() {
             "{fault}"
         );
         assert_eq!(lines(&report, "loses its connection to").len(), notices, "{fault}");
+    }
+}
+
+#[test]
+fn an_idle_node_gets_no_notice_of_a_power_loss_or_a_long_cut() {
+    // The first message comes from a probe, at 1 s.
+    for (kind, notice) in [("kill", "0.1"), ("crash", "1.0"), ("partition", "1.0")] {
+        let fault = format!("{kind} = {{ at = '100ms', nodes = [2], for = '300ms' }}");
+        let report = run::<Counter>(&format!("nodes = 2\nfaults = [{{ {fault} }}]"));
+        assert_eq!(&lines(&report, "loses its connection to")[0][..3], notice, "{kind}");
     }
 }
 

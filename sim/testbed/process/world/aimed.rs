@@ -27,6 +27,12 @@ impl<'a, P: Process> World<'a, P> {
         }
     }
 
+    /// Ends the wait of the aimed faults.
+    pub(super) fn disarm(&mut self) {
+        let idle = self.armed.drain(..).filter(|armed| armed.victims.is_empty());
+        self.unstruck.extend(idle.map(|armed| armed.fault.clone()));
+    }
+
     /// Strikes a node whose sync is about to complete.
     pub(super) fn strike_before_sync(&mut self, node: u64) {
         self.strike_if(node, |moment, _| *moment == Moment::BeforeSync);

@@ -143,7 +143,7 @@ impl Clients {
         Some(match finding? {
             Finding::GaveUp(what) => Failure::gave_up(end_ns, line_of(&what)),
             Finding::ComparedNothing => {
-                let what = "the history has no operation that the model can check".to_owned();
+                let what = "no reply shows the state, so no loss could be seen".to_owned();
                 Failure::new("compared nothing", NOTHING_COMPARED, end_ns, what)
             }
             Finding::Unfit(what) => Failure::new("configuration", WRONG_USAGE, end_ns, line_of(&what)),

@@ -69,7 +69,7 @@ impl<P: Process> World<'_, P> {
         let has_timed_out = was_cut && self.now.as_nanos() - fault.at_ns > self.scenario.timeout_ns;
         if self.settings.links == Links::Ordered && has_timed_out {
             for (from, to) in self.links.affected(fault) {
-                self.reset(from, to);
+                self.time_out(from, to);
             }
         }
         self.resume_streams();
@@ -78,7 +78,7 @@ impl<P: Process> World<'_, P> {
     /// Ends the background faults and starts the probes. The planned faults end by themselves.
     pub(super) fn heal(&mut self) {
         self.record(0, Event::Healed);
-        self.armed.clear();
+        self.disarm();
         self.links.heal();
         self.machines.iter_mut().for_each(|machine| machine.clock.set_right(self.now));
         self.schedule(self.now, Due::Probe(0));
@@ -106,7 +106,7 @@ impl<P: Process> World<'_, P> {
         extend(&mut machine.down_until, until);
         self.schedule(until, Due::Start(node));
         if was_running && self.settings.links == Links::Ordered {
-            self.disconnect(node);
+            self.disconnect(node, loses_power);
         }
     }
 }

@@ -51,6 +51,7 @@ struct World<'a, P: Process> {
     armed: Vec<Armed<'a>>,
     /// The faults that have taken place.
     struck: Vec<Fault>,
+    unstruck: Vec<Fault>,
     recorder: Recorder,
     clients: Clients,
     invariants: Vec<Invariant<P>>,
@@ -151,6 +152,8 @@ pub(super) fn run<P: Process>(settings: &Settings, scenario: &Scenario, detail: 
         let judged = settings.check.as_ref().and_then(|check| world.clients.judge(check, &mut world.steps));
         failure = match judged {
             Some(judged) if judged.exit == INVARIANT_BROKE => Some(judged),
+            // The invariants have checked the run.
+            Some(judged) if judged.exit == NOTHING_COMPARED && !world.invariants.is_empty() => failure,
             judged => failure.or(judged),
         };
     }
@@ -159,7 +162,7 @@ pub(super) fn run<P: Process>(settings: &Settings, scenario: &Scenario, detail: 
         let what = "no invariant is on, and no reply was checked against a model".to_owned();
         failure = Some(Failure::new("compared nothing", NOTHING_COMPARED, world.now.as_nanos(), what));
     }
-    Report::new(failure, answered, world.struck, world.steps)
+    Report { unstruck: world.unstruck, ..Report::new(failure, answered, world.struck, world.steps) }
 }
 
 impl<'a, P: Process> World<'a, P> {
@@ -201,6 +204,7 @@ impl<'a, P: Process> World<'a, P> {
             streams: BTreeMap::new(),
             armed: Vec::new(),
             struck: Vec::new(),
+            unstruck: Vec::new(),
             recorder: Recorder::new(&settings.options, &scenario.options),
             clients: Clients::default(),
             invariants: Vec::new(),

@@ -199,7 +199,9 @@ impl<P: Process> World<'_, P> {
         Ok(match effect {
             Effect::Send(to, message) => {
                 let text = line_of(&P::describe(&message)).into();
-                let sent = Sent { from: node, to, at_ns: at.as_nanos(), place, text };
+                let bytes = P::payload(&message);
+                let payload = (!bytes.is_empty()).then(|| bytes[..bytes.len().min(PAYLOAD_BYTES_MAX)].into());
+                let sent = Sent { from: node, to, at_ns: at.as_nanos(), place, text, payload };
                 if self.settings.links == Links::Ordered {
                     let is_lost = !self.send_in_order(&sent, message);
                     return Ok(Output::Send { sent, is_lost });
@@ -290,4 +292,6 @@ impl<P: Process> World<'_, P> {
     }
 }
 
+/// The part of a payload that the trace keeps, which is enough for the headers of HTTP.
+const PAYLOAD_BYTES_MAX: usize = 512;
 const TIMEOUTS_AT_ONCE_MAX: u32 = 10_000;

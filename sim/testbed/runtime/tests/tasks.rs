@@ -92,3 +92,18 @@ fn too_many_tasks_fail_the_run() {
 fn the_clock_of_no_node_cannot_be_read() {
     Instant::now();
 }
+
+#[test]
+fn the_c_library_reads_the_clocks_of_the_running_node() {
+    use crate::runtime::{read_clock, system_time};
+
+    assert_eq!(read_clock(0), None);
+    let report = script!("nodes = 1", |_| {
+        let start = read_clock(1).expect("a node runs");
+        super::sleep_ms(2000).await;
+        see((read_clock(1).expect("a node runs") - start).as_secs());
+        see(read_clock(0) == system_time().duration_since(std::time::UNIX_EPOCH).ok());
+        Ok(())
+    });
+    assert_eq!(seen(&report), ["2", "true"]);
+}

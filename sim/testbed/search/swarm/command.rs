@@ -76,11 +76,15 @@ pub trait Campaign: Sync {
 
     /// Returns the command that starts this program.
     fn program(&self) -> &str;
-    /// Returns the default of `--seed-timeout`. Without a timeout, a slow seed gets a warning.
-    fn seed_timeout(&self) -> Option<Duration>;
+    /// Returns the default of `--seed-timeout`.
+    fn seed_timeout(&self) -> Duration;
     /// Prepares the runs, and completes the `header` that the shared options give.
     fn begin(&mut self, header: Header, earlier: Option<&Self::Header>) -> Result<Self::Header, String>;
     fn run(&self, seed: u64) -> Result<Self::Record, String>;
+    /// Checks that the results from before `--resume` still hold, where the header cannot tell.
+    fn confirm(&self, _earlier: &[Self::Record]) -> Result<(), String> {
+        Ok(())
+    }
     /// Returns the record of a run that did not end within `timeout`.
     fn hung(&self, seed: u64, timeout: Duration) -> Self::Record;
 
@@ -106,14 +110,13 @@ impl SwarmOptions {
     pub fn run<C: Campaign>(&self, mut campaign: C, json: bool) -> Result<u8, String> {
         let Opened { header, results, marker, records } = self.open(&mut campaign)?;
         let done: BTreeSet<u64> = records.iter().map(RunRecord::seed).collect();
-        let timeout = self.seed_timeout.or(campaign.seed_timeout());
+        let timeout = self.seed_timeout.unwrap_or(campaign.seed_timeout());
         let schedule = Schedule {
             seeds: header.seeds()?,
             done: &done,
             time: self.time.map(Duration::from_nanos),
             jobs: jobs(self.jobs),
-            seed_timeout: timeout,
-            slow_after: timeout.is_none().then_some(SLOW_AFTER),
+            seed_timeout: Some(timeout),
         };
         let stop = interrupt::flag()?;
         let mut collector = Collector {
@@ -135,9 +138,7 @@ impl SwarmOptions {
         run_seeds(&schedule, &stop, &|seed| campaign.run(seed), &mut |event| match event {
             Event::Finished(Ok(record)) => collector.add(&record),
             Event::Finished(Err(error)) => collector.abort(error),
-            Event::Slow(seed) => collector.warn_of(seed),
             Event::Hung(seeds) => {
-                let timeout = timeout.expect("only a timeout makes a run count as hung");
                 for seed in seeds {
                     collector.add(&campaign.hung(seed, timeout));
                 }
@@ -170,6 +171,7 @@ impl SwarmOptions {
             let file = path.display();
             header
                 .check_resumes(&C::outline(earlier), self.time.is_some())
+                .and_then(|()| campaign.confirm(records))
                 .map_err(|error| format!("{file}: {error}"))?;
             let torn = if *torn { "; the last line was incomplete, so that seed runs again" } else { "" };
             eprintln!("{file}: {} already done{torn}", plural(records.len(), "seed"));
@@ -258,14 +260,6 @@ impl<C: Campaign> Collector<'_, C> {
         C::add(&mut self.summary, record)
     }
 
-    fn warn_of(&self, seed: u64) {
-        let program = self.campaign.program();
-        let span = show_span(SLOW_AFTER.as_secs() * SECOND);
-        self.progress.suspend(|| {
-            eprintln!("{program}: seed {seed} has run for {span} and may hang; --seed-timeout sets a limit");
-        });
-    }
-
     fn abort(&mut self, error: String) {
         self.error.get_or_insert(error);
         self.stop.store(true, Ordering::Relaxed);
@@ -306,5 +300,4 @@ fn parse_timeout(text: &str) -> Result<Duration, String> {
     }
 }
 
-const SLOW_AFTER: Duration = Duration::from_secs(120);
 const STOPPED_EARLY: &str = "stopped before the end";

@@ -1,10 +1,12 @@
 //! JUnit XML for CI systems: one test case for each run.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
 use super::record::{Failed, RunRecord};
+use crate::exit::CauseKey;
 use crate::units::plural;
 
 /// The test cases of a report. Runs beyond the limits are only counted.
@@ -13,6 +15,8 @@ pub struct Junit {
     cases: Vec<Case>,
     passed: u64,
     failed: u64,
+    /// The number of failing runs without a case, by cause.
+    unlisted: BTreeMap<CauseKey, u64>,
     wall: Duration,
 }
 
@@ -22,12 +26,14 @@ struct Case {
     name: String,
     wall: Duration,
     outcome: Outcome,
+    notes: Vec<String>,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 enum Outcome {
     Passed,
-    Failed { kind: String, message: String, text: String },
+    Failed { key: CauseKey, message: String, text: String },
+    Skipped(String),
     Incomplete(String),
 }
 
@@ -59,13 +65,34 @@ impl Junit {
         };
         *count += 1;
         if *count > limit {
+            if let Some(failed) = failed {
+                *self.unlisted.entry(failed.key).or_default() += 1;
+            }
             return;
         }
         let outcome = failed.map_or(Outcome::Passed, |Failed { key, cause, replay, verdict }| {
             let text = verdict.unwrap_or_else(|| format!("{cause}\nreplay: {replay}"));
-            Outcome::Failed { kind: key.kind, message: cause, text }
+            Outcome::Failed { key, message: cause, text }
         });
-        self.cases.push(Case { seed: record.seed(), name: record.title(), wall: record.wall(), outcome });
+        self.cases.push(Case {
+            seed: record.seed(),
+            name: record.title(),
+            wall: record.wall(),
+            outcome,
+            notes: record.notes(),
+        });
+    }
+
+    /// Turns the failures for which `reason` has a text into skipped cases.
+    pub fn excuse(&mut self, reason: impl Fn(&CauseKey) -> Option<String>) {
+        self.unlisted.retain(|key, _| reason(key).is_none());
+        for case in &mut self.cases {
+            if let Outcome::Failed { key, .. } = &case.outcome
+                && let Some(reason) = reason(key)
+            {
+                case.outcome = Outcome::Skipped(format!("known failure, {}: {reason}", key.title()));
+            }
+        }
     }
 
     /// Writes the report, and creates its directory. `incomplete` says why runs are missing, if any are.
@@ -78,17 +105,15 @@ impl Junit {
     fn all_cases(&self, incomplete: Option<&str>) -> Vec<Case> {
         let mut cases = self.cases.clone();
         cases.sort_by_key(|case| case.seed);
-        let mut add =
-            |name: String, outcome| cases.push(Case { seed: 0, name, wall: Duration::ZERO, outcome });
+        let mut add = |name: String, outcome| {
+            cases.push(Case { seed: 0, name, wall: Duration::ZERO, outcome, notes: Vec::new() })
+        };
         if self.passed > PASSED_MAX {
             add(plural(self.passed - PASSED_MAX, "more passing run"), Outcome::Passed);
         }
-        if self.failed > FAILED_MAX {
-            let message = plural(self.failed - FAILED_MAX, "more failing run");
-            add(
-                message.clone(),
-                Outcome::Failed { kind: "unlisted".to_owned(), message, text: String::new() },
-            );
+        for (key, count) in &self.unlisted {
+            let message = format!("{} with {}", plural(count, "more failing run"), key.title());
+            add(message.clone(), Outcome::Failed { key: key.clone(), message, text: String::new() });
         }
         if let Some(reason) = incomplete.or(self.cases.is_empty().then_some("nothing was run")) {
             add("all runs have a result".to_owned(), Outcome::Incomplete(reason.to_owned()));
@@ -109,11 +134,12 @@ impl Junit {
         let mut xml = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n".to_owned();
         xml += &format!("<testsuites {totals}>\n  <testsuite {totals}>\n");
         for case in &cases {
-            let body = match &case.outcome {
+            let mut body = match &case.outcome {
                 Outcome::Passed => String::new(),
-                Outcome::Failed { kind, message, text } => format!(
+                Outcome::Skipped(reason) => format!(r#"<skipped message="{}"/>"#, escaped(reason)),
+                Outcome::Failed { key, message, text } => format!(
                     r#"<failure type="{}" message="{}">{}</failure>"#,
-                    escaped(kind),
+                    escaped(&key.kind),
                     escaped(message),
                     escaped(text)
                 ),
@@ -121,6 +147,9 @@ impl Junit {
                     format!(r#"<error type="incomplete" message="{}"/>"#, escaped(reason))
                 }
             };
+            if !case.notes.is_empty() {
+                body += &format!("<system-out>{}</system-out>", escaped(&case.notes.join("\n")));
+            }
             xml += &format!(
                 "    <testcase classname=\"{suite}\" name=\"{}\" time=\"{:.3}\">{body}</testcase>\n",
                 escaped(&case.name),

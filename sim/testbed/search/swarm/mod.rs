@@ -12,6 +12,7 @@
 mod command;
 mod header;
 mod junit;
+mod known;
 mod merge;
 mod ranges;
 mod record;
@@ -22,6 +23,7 @@ mod workers;
 pub use command::{Campaign, SwarmOptions};
 pub use header::{Header, RESULTS, shard_text};
 pub use junit::Junit;
+pub use known::KnownFailure;
 pub use merge::{Coverage, Merge, merge};
 pub use ranges::Ranges;
 pub use record::{Failed, RunRecord};

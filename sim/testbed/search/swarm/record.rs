@@ -19,6 +19,11 @@ pub trait RunRecord: Serialize + Send {
     /// Returns the command that runs this seed twice. `options` are those of its swarm.
     fn replay_twice(&self, options: &str) -> String;
 
+    /// Returns the ways in which the run differed from what its scenario states.
+    fn notes(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     fn json_line(&self) -> String {
         serde_json::to_string(self).expect("plain data is always JSON")
     }

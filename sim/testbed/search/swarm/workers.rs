@@ -20,8 +20,6 @@ pub struct Schedule<'a> {
     pub jobs: usize,
     /// The real time after which a run counts as hung.
     pub seed_timeout: Option<Duration>,
-    /// The real time after which a run causes [`Event::Slow`].
-    pub slow_after: Option<Duration>,
 }
 
 impl Schedule<'_> {
@@ -34,8 +32,6 @@ impl Schedule<'_> {
 
 pub enum Event<R> {
     Finished(R),
-    /// The run of this seed has become slow. It continues.
-    Slow(u64),
     /// The runs of these seeds hang, and all others have ended. This is the last event. No thread can
     /// be stopped from outside, so [`run_seeds`] may never return.
     Hung(Vec<u64>),
@@ -95,15 +91,8 @@ pub fn run_seeds<R: Send>(
                     tell(Event::Finished(result));
                 }
             }
-            let mut slow_seeds = Vec::new();
             for run in locked(&running).iter_mut() {
-                if schedule.slow_after.is_some_and(|limit| (run.age..run.age + waited).contains(&limit)) {
-                    slow_seeds.push(run.seed);
-                }
                 run.age += waited;
-            }
-            for seed in slow_seeds {
-                tell(Event::Slow(seed));
             }
             let running = locked(&running);
             if !running.is_empty() && running.iter().all(is_overdue) {
@@ -122,41 +111,3 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// The longest time between two checks of the watchdog.
 const TICK: Duration = Duration::from_millis(100);
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-    use std::sync::Barrier;
-    use std::time::Duration;
-
-    use super::{Event, Schedule, Seeds, run_seeds};
-
-    #[test]
-    fn a_slow_seed_is_named_once_and_finishes() {
-        let schedule = Schedule {
-            seeds: Seeds::new(7, Some(1), None).expect("one seed"),
-            done: &BTreeSet::new(),
-            time: None,
-            jobs: 1,
-            seed_timeout: None,
-            slow_after: Some(Duration::from_millis(1)),
-        };
-        let warning = Barrier::new(2);
-        let mut events = Vec::new();
-        let run = |seed| {
-            warning.wait();
-            seed
-        };
-        run_seeds(&schedule, &false.into(), &run, &mut |event| match event {
-            Event::Slow(seed) => {
-                if events.is_empty() {
-                    warning.wait();
-                }
-                events.push(("slow", seed));
-            }
-            Event::Finished(seed) => events.push(("finished", seed)),
-            Event::Hung(seeds) => panic!("{seeds:?} count as hung"),
-        });
-        assert_eq!(events, [("slow", 7), ("finished", 7)]);
-    }
-}

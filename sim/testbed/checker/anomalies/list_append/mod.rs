@@ -32,7 +32,11 @@ pub(super) fn check(
     findings: &mut Findings,
 ) -> Result<(), CheckError> {
     let transactions = Transactions::parse(object)?;
-    findings.operations += object.success_count();
+    if transactions.keys.iter().any(|key| key.reads().next().is_some()) {
+        findings.operations += object.success_count();
+    } else {
+        findings.caveats.insert("the lists have no successful read that could show a lost append");
+    }
     let observations = reads::check(&transactions, level, findings);
     let dependencies = Dependencies::infer(&transactions, &observations, level);
     for cycle in cycles::find(&dependencies, level) {

@@ -181,7 +181,7 @@ fn micro_operations<'h>(object: &Object<'h>, index: usize) -> Result<Vec<MicroOp
             .ok_or_else(|| object.malformed(index, part, value, &format!("a list of {FORMS}")))?;
         items
             .iter()
-            .map(|item| parse_one(item).ok_or_else(|| object.malformed(index, part, item, FORMS)))
+            .map(|item| parse_one(part, item).ok_or_else(|| object.malformed(index, part, item, FORMS)))
             .collect()
     };
     let operation = &object.history.operations()[index];
@@ -197,11 +197,12 @@ fn micro_operations<'h>(object: &Object<'h>, index: usize) -> Result<Vec<MicroOp
     Ok(results)
 }
 
-fn parse_one(item: &Value) -> Option<MicroOperation<'_>> {
-    let [Value::Text(f), key, value] = item.as_list()? else { return None };
-    let action = match f.strip_prefix(':').unwrap_or(f) {
-        "append" => Action::Append(value),
-        "r" => Action::Read(value.as_list_or_empty()?),
+fn parse_one(part: Part, item: &Value) -> Option<MicroOperation<'_>> {
+    let [Value::Text(f), key, rest @ ..] = item.as_list()? else { return None };
+    let action = match (f.strip_prefix(':').unwrap_or(f), rest, part) {
+        ("append", [element], _) => Action::Append(element),
+        ("r", [list], _) => Action::Read(list.as_list_or_empty()?),
+        ("r", [], Part::Asked) => Action::Read(&[]),
         _ => return None,
     };
     Some(MicroOperation { key, action })

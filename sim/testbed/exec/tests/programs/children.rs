@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process_group, test_kill_process};
 use crate::user::User;
 
 /// The start of a stepped node in the shell, up to its first request.
-const PRELUDE: &str = r#"say() { echo "{\"src\":\"n1\",\"dest\":\"$1\",\"body\":{$2}}"; }
+const PRELUDE: &str = r#"say() { echo "{\"src\":\"n0\",\"dest\":\"$1\",\"body\":{$2}}"; }
 read line; say c0 '"type":"init_ok","in_reply_to":1,"stepped":true'; say sim '"type":"idle"'; read line"#;
 
 /// Starts a child, and a daemon in a session of its own. All three ignore signals and record their ids.
@@ -22,11 +22,11 @@ pub fn each_misbehaviour_has_its_verdict() {
     for (script, texts) in [
         (
             r"printf 'oh\033no %s\n' $$ >&2; exit 3",
-            ["exits, node 1: it ended with exit status: 3", r"n1 stderr: oh\"],
+            ["exits, node 1: it ended with exit status: 3", r"n0 stderr: oh\"],
         ),
         ("kill -KILL $$", ["exits, node 1", "SIGKILL"]),
         ("echo hello", ["protocol, node 1", "it printed `hello`"]),
-        ("say n2", ["protocol, node 1", "nobody has this address"]),
+        ("say n1", ["protocol, node 1", "nobody has this address"]),
         (r#"say c1 '"type":"echo_ok","in_reply_to":1'"#, ["protocol, node 1", "missing field `echo`"]),
         (
             r#"say sim '"type":"write","offset":67108864,"data":"AA=="'"#,

@@ -42,6 +42,8 @@ fn main() -> ExitCode {
         PYTHON.exists() => modes::each_workload_passes_a_correct_node_and_fails_a_wrong_one,
         PYTHON.exists() && is_linux => modes::a_preloaded_program_repeats_however_it_waits,
         PYTHON.exists() && is_linux => modes::a_program_with_threads_runs_only_in_real_time,
+        PYTHON.exists() && is_linux => modes::no_two_requests_read_the_same_time,
+        PYTHON.exists() => modes::a_swarm_does_not_resume_after_its_program_was_edited,
         true => modes::a_merge_takes_its_labels_from_the_results,
         true => modes::no_flag_is_ignored_silently,
         true => children::each_misbehaviour_has_its_verdict,

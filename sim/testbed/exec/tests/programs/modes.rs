@@ -64,6 +64,33 @@ pub fn each_workload_passes_a_correct_node_and_fails_a_wrong_one() {
     }
 }
 
+pub fn no_two_requests_read_the_same_time() {
+    let user = User::new();
+    let python = PYTHON.path();
+    user.write("node.py", include_str!("clock_ids.py"));
+    let request = |id| format!("{{ id = {id}, at = '100ms', node = 1, call = 'generate' }}");
+    user.write("run.toml", &format!("nodes = 1\nrequests = [{}, {}]", request(1), request(2)));
+    for mode in ["stepped", "preloaded"] {
+        user.expect(
+            &format!("-w unique-ids --mode {mode} replay run.toml"),
+            &[&python, "-S", "node.py"],
+            0,
+            &[],
+        );
+    }
+}
+
+pub fn a_swarm_does_not_resume_after_its_program_was_edited() {
+    let user = User::new();
+    let node = [&PYTHON.path(), "-S", "node.py"];
+    let swarm = "-w unique-ids --mode stepped --nodes 1 --faults none swarm --seeds 1 --out results --resume";
+    user.write("node.py", include_str!("clock_ids.py"));
+    user.expect(swarm, &node, 0, &[]);
+    user.expect(swarm, &node, 0, &["1 seed already done"]);
+    user.write("node.py", "raise SystemExit(1)");
+    user.expect(swarm, &node, 2, &["use another --out directory"]);
+}
+
 pub fn a_preloaded_program_repeats_however_it_waits() {
     let user = User::new();
     let python = PYTHON.path();
