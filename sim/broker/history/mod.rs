@@ -169,6 +169,11 @@ impl History {
         self.schedules.occurred_before_healing()
     }
 
+    /// Stops waiting for the events that are due after `due_ms`. They still must not arrive early.
+    pub(crate) fn await_events_until(&mut self, due_ms: i64) {
+        self.orders.awaited_until_ms = due_ms;
+    }
+
     /// Checks every obligation. The run may end once there is no violation among the findings.
     pub(crate) fn owed(&self, now: WorldTime, placement: &Placement) -> Findings {
         let mut findings = Findings::default();
@@ -177,7 +182,7 @@ impl History {
         self.splits.owed(&mut findings);
         self.orders.owed(&mut findings);
         self.schedules.owed(&mut findings);
-        self.topics.owed_by_consumers(&mut findings);
+        self.topics.owed_by_consumers(self.orders.due_after_the_run(), &mut findings);
         self.vault.owed(&mut findings);
         self.access.owed(placement.is_whole && self.has_fates(), &mut findings);
         if self.has_auditor && self.has_fates() {

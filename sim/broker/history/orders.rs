@@ -10,7 +10,6 @@ use chronon_core::types::GroupId;
 use super::super::names::{
     self, COPY_GROUP, FILTERED, HOOK_GROUP, MIRROR, NEVER_MS, ORDERS, RED, TICKS, WORKERS,
 };
-use super::History;
 use super::findings::Findings;
 use super::journeys::Journeys;
 use super::log_times::LogTimes;
@@ -30,7 +29,7 @@ pub(super) struct Orders {
     labels_by_key: SortedMap<String, String>,
     last_call: CallId,
     /// The run cannot wait for an event that is due after this time.
-    awaited_until_ms: i64,
+    pub(super) awaited_until_ms: i64,
 }
 
 #[derive(Clone)]
@@ -72,13 +71,6 @@ enum Outlook {
 /// The log's times, and the number of the topic's pause that is certainly in effect.
 type Moment<'a> = (&'a LogTimes, Option<u64>);
 
-impl History {
-    /// Stops waiting for the events that are due after `due_ms`. They still must not arrive early.
-    pub(crate) fn await_events_until(&mut self, due_ms: i64) {
-        self.orders.awaited_until_ms = due_ms;
-    }
-}
-
 impl Orders {
     pub(super) fn new(setup: &BrokerSetup) -> Self {
         let groups = names::served_groups(setup).filter(|(topic, _)| *topic != TICKS);
@@ -98,6 +90,16 @@ impl Orders {
         undecided.map(|sent| sent.event.name.clone()).collect()
     }
 
+    /// Returns the number of events that may still be scheduled when the run ends.
+    pub(super) fn due_after_the_run(&self) -> u64 {
+        self.sent.values().filter(|sent| self.is_due_after_the_run(sent)).count() as u64
+    }
+
+    fn is_due_after_the_run(&self, sent: &Sent) -> bool {
+        // Users cancel or reschedule the events that they park for good.
+        sent.due_ms > self.awaited_until_ms && sent.due_ms != NEVER_MS
+    }
+
     pub(super) fn owed(&self, findings: &mut Findings) {
         for (label, sent) in &self.sent {
             findings.check("UsersServed", !sent.is_pending, || {
@@ -108,7 +110,7 @@ impl Orders {
                     format!("expected a query to tell the final fate of event {label}, but none did")
                 });
             }
-            if sent.outlook == Outlook::Owed && sent.due_ms > self.awaited_until_ms {
+            if self.is_due_after_the_run(sent) {
                 findings.waive("AcceptedArrives: the event is due after the run");
                 continue;
             }

@@ -68,10 +68,11 @@ impl Topics {
         }
     }
 
-    pub(super) fn owed_by_consumers(&self, findings: &mut Findings) {
+    /// `undue` is the number of events that may still be scheduled.
+    pub(super) fn owed_by_consumers(&self, mut undue: u64, findings: &mut Findings) {
         let consumed =
             self.audit.iter().flatten().filter(|of| [ORDERS, MIRROR].contains(&of.topic.name.as_str()));
-        consumed.for_each(|topic| check_backlog(topic, findings));
+        consumed.for_each(|topic| check_backlog(topic, &mut undue, findings));
     }
 
     pub(super) fn asked(&mut self, request: &Request) {
@@ -164,10 +165,12 @@ fn check_configuration(state: &TopicState, findings: &mut Findings) {
     }
 }
 
-fn check_backlog(state: &TopicState, findings: &mut Findings) {
+fn check_backlog(state: &TopicState, undue: &mut u64, findings: &mut Findings) {
     for view in state.partitions.iter().filter_map(|partition| partition.view.as_ref()) {
+        let excused = view.scheduled.min(*undue);
+        *undue -= excused;
         for group in &view.groups {
-            let left = view.scheduled + group.lag + group.dead;
+            let left = view.scheduled - excused + group.lag + group.dead;
             findings.check("ConsumersProgress", left == 0, || {
                 format!(
                     "expected group {} of {} to settle all events, but {left} are left",

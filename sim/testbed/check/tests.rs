@@ -283,7 +283,9 @@ fn every_model_has_a_page_on_which_text_stays_text() {
         ("counter", ("add", "1"), ("read", "2")),
         ("unique-ids", ("generate", tag), ("generate", tag)),
     ] {
-        for (lines, expected) in [(calls(&[valid]), ALL_HELD), (calls(&[valid, invalid]), INVARIANT_BROKE)] {
+        let is_write = matches!(model, "cas-register" | "kv-append" | "queue" | "list-append" | "counter");
+        let alone = if is_write { NOTHING_COMPARED } else { ALL_HELD };
+        for (lines, expected) in [(calls(&[valid]), alone), (calls(&[valid, invalid]), INVARIANT_BROKE)] {
             let lines = lines.replace(r#""process":1"#, r#""process":"<img>""#);
             assert_eq!(
                 status(&format!("--model {model} --html {}", path.display()), &lines),

@@ -36,7 +36,7 @@ pub enum Conclusion {
     NoAnomaly,
     /// At least one anomaly was found.
     Anomalous,
-    /// The history has no operation that can be checked.
+    /// No response in the history shows the state.
     ComparedNothing,
     /// A search reached its limit, and no anomaly was found.
     GaveUp,

@@ -167,6 +167,10 @@ impl Scenario {
             Action::Repeat { .. } if settings.links == Links::Ordered => {
                 return Err("ordered links repeat no message; use `reset` instead of `repeat`".to_owned());
             }
+            // Only async guests have sockets, and they keep their data in files.
+            Action::Corrupt if settings.has_sockets => {
+                return Err("`corrupt` does not reach the files of an async guest; write `crash`".to_owned());
+            }
             Action::Loss { .. } => Action::Loss {
                 percent: within("percent", take(word, "percent", &mut keys.percent)?, 1..=100)?,
             },

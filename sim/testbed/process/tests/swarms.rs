@@ -108,7 +108,13 @@ fn a_swarm_for_a_time_merges_only_after_a_clean_end() {
     expect(folder, 0, "merge @a");
 
     let mut settings = Settings::of::<Register>();
-    settings.call = Arc::new(|_, _| panic!("the swarm stops here"));
+    // The stored seed runs again as it did. Any later one stops the swarm.
+    let call = settings.call.clone();
+    let resumer = std::thread::current().id();
+    settings.call = Arc::new(move |id, draw| {
+        assert_eq!(std::thread::current().id(), resumer, "the swarm stops here");
+        call(id, draw)
+    });
     let broken = Testbed::with_settings::<Register>(settings).expect("valid settings");
     let words = "swarm --without no-sync --for 1h --resume --out".split(' ').map(Into::into);
     assert_eq!(broken.main_with("register", words.chain([folder.join("a").into()])), ExitCode::from(2));
