@@ -1,12 +1,12 @@
-//! The testbed seeds `tokio::select!` and hash maps. These tests are in this workspace, because they
-//! need `--cfg tokio_unstable` and a program that replaces `getrandom`.
+//! The testbed seeds `tokio::select!`, hash maps and `std::time`. These tests are in this workspace, because
+//! they need `--cfg tokio_unstable` and a program that replaces `getrandom`.
 
 use std::collections::{BTreeSet, HashSet};
 use std::future::ready;
 use std::io;
 
 use chronon_testbed::process::{Call, Settings, Testbed, Value};
-use chronon_testbed::runtime::{Executor, Host, ServeError, Service};
+use chronon_testbed::runtime::{Executor, Host, ServeError, Service, system_time};
 
 chronon_testbed::seed_getrandom!();
 
@@ -15,7 +15,7 @@ struct Chooser;
 
 impl Service for Chooser {
     fn configure(settings: &mut Settings) {
-        settings.options = vec!["select", "hash", "tokio-spawn"];
+        settings.options = vec!["select", "hash", "clock", "tokio-spawn"];
     }
 
     async fn start(host: Host) -> io::Result<Self> {
@@ -25,6 +25,9 @@ impl Service for Chooser {
         }
         if host.has("hash") {
             choices = hash_order();
+        }
+        if host.has("clock") {
+            choices = vec![(std::time::SystemTime::now() == system_time()).into()];
         }
         if host.has("tokio-spawn") {
             tokio::spawn(ready(()));
@@ -73,4 +76,10 @@ fn hash_order_stays_random_outside_a_run() {
 #[test]
 fn a_task_on_tokios_own_runtime_fails_the_run() {
     assert!(failure("tokio-spawn", 1).contains("use `runtime::spawn`"));
+}
+
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[test]
+fn std_reads_the_clock_of_the_node() {
+    assert!(failure("clock", 1).ends_with("chose [1]"));
 }

@@ -71,7 +71,7 @@ impl Header {
         }
         if self != earlier {
             return Err(format!(
-                "these results are from another build (version {}, executable {}), which may run seeds \
+                "these results are from another build or program (version {}, executable {}), which may run seeds \
                  differently; use another --out directory",
                 earlier.version, earlier.program
             ));
