@@ -20,7 +20,7 @@ impl Limit {
     pub const TOML: Self = Self::toml(16 << 20);
 
     pub const fn toml(bytes_max: u64) -> Self {
-        Self { bytes_max, memory_per_byte: 256, memory_per_line: 0, remedy: "shorten it" }
+        Self { bytes_max, memory_per_byte: 1024, memory_per_line: 0, remedy: "shorten it" }
     }
 
     pub fn read_text(self, path: &Path) -> io::Result<String> {
