@@ -264,9 +264,11 @@ fn read_rows(
 /// Returns true if a retained event has a status: in the group that was named, or else over all
 /// groups.
 fn has_status(status: EventStatus, row: &KeptView, statuses: &Statuses) -> bool {
+    let actual = *statuses.deliveries.first().unwrap_or(&statuses.event);
     match status {
-        EventStatus::Ready => !row.ended,
-        _ => *statuses.deliveries.first().unwrap_or(&statuses.event) == status,
+        // A dead letter has not ended, because a redrive may follow.
+        EventStatus::Ready => !row.ended && !actual.is_final(),
+        _ => actual == status,
     }
 }
 

@@ -88,7 +88,7 @@ impl Judge<'_> {
                 self.add_dead(&mut expected, &call.topic, &call.group, LetterOrder::Position)
             }
             status => self.add_kept(&mut expected, &call.topic, &call.group, |_, row, shown| match status {
-                EventStatus::Ready => !row.ended,
+                EventStatus::Ready => !row.ended && !shown.is_final(),
                 _ => shown == status,
             }),
         }
