@@ -7,7 +7,7 @@ use chronon_broker::api::internal::{
 };
 use chronon_broker::format::unfold;
 use chronon_core::events::internal::EventData;
-use chronon_core::events::{EventsCommand, RecurringView};
+use chronon_core::events::{EventName, EventStatus, EventsCommand, FateReport, NamedEvents, RecurringView};
 
 use super::super::super::names::hook_topic;
 use super::super::effects::{distant_instants, has_parts, period_of, rule_of};
@@ -158,7 +158,61 @@ impl Judge<'_> {
             }
             None => distant_instants(&schedule.rule).is_some_and(|instants| instants == next_ms[..]),
         };
+        let is_next = is_next || (!schedule.is_paused && self.follows_changed_occurrences(schedule));
         self.expect(is_next, || format!("the next due times, not those of {schedule:?}"));
+        for due_ms in next_ms {
+            self.expect(!self.is_vacated(schedule, *due_ms), || {
+                format!("no time of an occurrence that is cancelled or moved, not {due_ms} in {schedule:?}")
+            });
+        }
+    }
+
+    /// Returns true if an occurrence has left its time, and each time shown is the rule's or that of an occurrence.
+    fn follows_changed_occurrences(&self, schedule: &Schedule) -> bool {
+        let jitter_ms = schedule.options.jitter_ms as i64;
+        let states = self.occurrence_states(schedule);
+        let has_change = states.iter().any(|(at_ms, due_ms)| match due_ms {
+            Some(due_ms) => !(*at_ms..=at_ms + jitter_ms).contains(due_ms),
+            None => at_ms + jitter_ms > *self.wall_ms.start(),
+        });
+        let is_possible = |shown_ms: &i64| {
+            let is_by_rule = period_of(&schedule.rule).is_none_or(|ms| shown_ms % ms <= jitter_ms);
+            is_by_rule || states.iter().any(|(_, due_ms)| *due_ms == Some(*shown_ms))
+        };
+        let next_ms = &schedule.next_ms;
+        has_change && next_ms.len() <= 3 && next_ms.is_sorted() && next_ms.iter().all(is_possible)
+    }
+
+    /// Returns true if the occurrence of this instant has been planned, and nothing has been due then, all the time.
+    fn is_vacated(&self, schedule: &Schedule, shown_ms: i64) -> bool {
+        let name = occurrence_name(&schedule.name, shown_ms);
+        let versions = self.stored_schedules(&schedule.topic, &schedule.name);
+        let [(place, view)] = versions.as_slice() else { return false };
+        let is_elsewhere =
+            |named: &NamedEvents| named.events.first().is_some_and(|report| due_of(report) != Some(shown_ms));
+        schedule.options.jitter_ms == 0
+            && view.planned.contains(&name)
+            && self.window.named(place, &name).iter().all(is_elsewhere)
+            && self.occurrence_states(schedule).iter().all(|(_, due_ms)| *due_ms != Some(shown_ms))
+    }
+
+    /// Returns each state of each planned occurrence during the call: its instant, and its due time if it is scheduled.
+    fn occurrence_states(&self, schedule: &Schedule) -> Vec<(i64, Option<i64>)> {
+        let mut states = Vec::new();
+        for (place, view) in self.stored_schedules(&schedule.topic, &schedule.name) {
+            let mut instants = Vec::from_iter(view.planned.iter().filter_map(instant_of));
+            // The plan before the last one may have occurrences left.
+            if let Some(ms) = period_of(&view.rule) {
+                let first_ms = (self.wall_ms.start() - schedule.options.jitter_ms as i64) / ms * ms;
+                instants.extend((first_ms..=view.until_ms).step_by(ms as usize).take(PLANNED_MAX));
+            }
+            for at_ms in instants {
+                let versions = self.window.named(&place, &occurrence_name(&schedule.name, at_ms));
+                let reports = versions.iter().filter_map(|named| named.events.first());
+                states.extend(reports.map(|report| (at_ms, due_of(report))));
+            }
+        }
+        states
     }
 
     /// Returns true if a schedule with options shows its next three due times, or all that are left.
@@ -201,3 +255,21 @@ impl Judge<'_> {
         self.expect_if_steady(topic, is_logged, || "the change in the log".to_owned());
     }
 }
+
+fn occurrence_name(schedule: &str, at_ms: i64) -> EventName {
+    let label = jiff::Timestamp::from_millisecond(at_ms).map_or(at_ms.to_string(), |at| at.to_string());
+    EventName { partition_key: String::new(), message_id: format!("{schedule}@{label}") }
+}
+
+fn instant_of(name: &EventName) -> Option<i64> {
+    let (_, label) = name.message_id.rsplit_once('@')?;
+    Some(label.parse::<jiff::Timestamp>().ok()?.as_millisecond())
+}
+
+fn due_of(report: &FateReport) -> Option<i64> {
+    let (due_ms, _) = report.view.open?;
+    (report.statuses.event == EventStatus::Scheduled).then_some(due_ms)
+}
+
+/// More than two plans hold.
+const PLANNED_MAX: usize = 64;

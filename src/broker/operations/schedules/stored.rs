@@ -2,12 +2,24 @@
 
 use std::sync::Arc;
 
+use chronon_core::builtin::BuiltinQuery;
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::internal::ScheduleRole;
+use chronon_core::events::{EventName, FateQuery, FateView};
 
 use crate::api::internal::{Partition, Refused, Schedule};
+use crate::operations::ids::is_scheduled;
+use crate::recurrence::occurrence_name;
 use crate::report::Skipped;
 use crate::task::{Context, Next, Step};
-use crate::topics::{self, Definition, ScheduleRecord};
+use crate::topics::{self, Definition, PLAN_INSTANTS, ScheduleRecord};
+
+struct Occurrence {
+    name: EventName,
+    /// `None` if that time has passed.
+    due_by_rule_ms: Option<i64>,
+    is_planned: bool,
+}
 
 /// Reads a schedule.
 pub(super) fn existing(cx: &mut Context<'_>, topic: &str, name: &str) -> Step<ScheduleRecord> {
@@ -28,14 +40,8 @@ pub(super) fn describe(
     ScheduleRecord { partition, view, .. }: &ScheduleRecord,
 ) -> Step<Schedule> {
     let definition = Definition::read(cx, partition.group, view)?;
-    let mut next_ms = Vec::new();
-    if !view.is_paused {
-        // This node's clock may be behind the declaration.
-        let after_ms = cx.wall_ms()?.max(definition.declared_ms);
-        // A rule that this node cannot evaluate is still listed, and the planner reports it.
-        let next = cx.once(|_| definition.series().due_after(after_ms, NEXT))?.unwrap_or_default();
-        next_ms.extend(next.into_iter().map(|(_, due_ms)| due_ms));
-    }
+    let next_ms =
+        if view.is_paused { Vec::new() } else { cx.scope(|cx| next_due_times(cx, partition, &definition))? };
     Ok(Schedule {
         topic: partition.topic.name.clone(),
         name: view.name.clone(),
@@ -44,6 +50,52 @@ pub(super) fn describe(
         is_paused: view.is_paused,
         next_ms,
     })
+}
+
+/// Returns the next times at which an occurrence falls due. A planned occurrence is an event, which a user may
+/// have cancelled or moved, so its partition decides, and the rule decides only about the others.
+fn next_due_times(cx: &mut Context<'_>, partition: &Partition, definition: &Definition) -> Step<Vec<i64>> {
+    // This node's clock may be behind the declaration.
+    let after_ms = cx.wall_ms()?.max(definition.declared_ms);
+    let occurrences = cx.once(|_| Arc::new(occurrences_after(definition, after_ms)))?;
+    let planned_count = occurrences.iter().take_while(|occurrence| occurrence.is_planned).count();
+    let (planned, unplanned) = occurrences.split_at(planned_count);
+    let views = cx.query_each(
+        planned,
+        |occurrence| {
+            let query = FateQuery::Named { topic: partition.state_name(), event: occurrence.name.clone() };
+            (partition.group, BuiltinQuery::fates(&query))
+        },
+        |view| view.fates().ok_or_else(|| Refused::unexpected(&view)),
+    )?;
+    let mut next_ms = Vec::from_iter(unplanned.iter().filter_map(|occurrence| occurrence.due_by_rule_ms));
+    for (occurrence, view) in planned.iter().zip(views.iter()) {
+        let report = if let FateView::Named(named) = view { named.events.first() } else { None };
+        next_ms.extend(match report {
+            Some(report) if is_scheduled(report) => report.view.open.map(|(due_ms, _)| due_ms),
+            Some(_) => None,
+            None => occurrence.due_by_rule_ms,
+        });
+    }
+    next_ms.retain(|due_ms| *due_ms > after_ms);
+    next_ms.order();
+    next_ms.truncate(NEXT);
+    Ok(next_ms)
+}
+
+/// Returns the occurrences that may be among the next, the planned ones first.
+fn occurrences_after(definition: &Definition, after_ms: i64) -> Vec<Occurrence> {
+    // A rule that this node cannot evaluate is still listed, and the planner reports it.
+    let by_rule = definition.series().due_after(after_ms, PLAN_INSTANTS + NEXT).unwrap_or_default();
+    let by_rule = Vec::from_iter(by_rule.into_iter().map(|(at_ms, due_ms)| Occurrence {
+        name: occurrence_name(&definition.view.name, at_ms),
+        due_by_rule_ms: Some(due_ms),
+        is_planned: due_ms <= definition.view.until_ms,
+    }));
+    let mut begun = definition.begun(after_ms);
+    begun.retain(|name| by_rule.iter().all(|occurrence| occurrence.name != *name));
+    let begun = begun.into_iter().map(|name| Occurrence { name, due_by_rule_ms: None, is_planned: true });
+    begun.chain(by_rule).collect()
 }
 
 /// Waits until the planner has dealt with the occurrences that are due at `now_ms`. Returns the schedule as
