@@ -159,7 +159,10 @@ impl Router {
 
     pub(super) fn attempt_command(&mut self, scheduler: &mut Scheduler, mut job: CommandJob) {
         if scheduler.now >= job.began + self.config.timeouts.request {
-            let why = std::mem::take(&mut job.why);
+            let why = format!(
+                "the change may have taken effect, but group {} has not confirmed it in time: {}",
+                job.group, job.why
+            );
             return self.end_command(scheduler, job, Err(Failure::Unavailable(why)));
         }
         let request = Request { group: job.group, command: job.session.attempt(&job.body) };
