@@ -5,8 +5,10 @@ import unittest
 from urllib.parse import urlencode
 
 import kafka_requests
+import launcher
+from api_client import Client
 from nodes import WAIT_SECONDS_MAX, Node
-from playwright.sync_api import Browser, expect
+from playwright.sync_api import Browser, Locator, expect
 
 PAGES = {
     "": "Overview",
@@ -39,9 +41,14 @@ class ConsoleTest(unittest.TestCase):
     # A new tab is slow, so the tests share one. Each node is another origin, with its own storage.
     tab = staticmethod(functools.cache(new_tab))
 
+    def start_node(self) -> launcher.Node:
+        """Returns the ready node that serves the console."""
+        return Node(self.addCleanup, *kafka_requests.FLAGS)
+
     def setUp(self):
-        self.node = Node(self.addCleanup, *kafka_requests.FLAGS)
-        self.api, self.origin = self.node.api, f"http://127.0.0.1:{self.node.port}"
+        self.node = self.start_node()
+        self.api = Client(self.node.ports["http"])
+        self.origin = f"http://127.0.0.1:{self.api.port}"
         self.complaints = []
         # Chromium logs each failed request. A test lists those that it provokes, by status or error.
         self.expected_failures = []
@@ -90,9 +97,29 @@ class ConsoleTest(unittest.TestCase):
     def link(self, name):
         return self.main.get_by_role("link", name=name, exact=True)
 
+    def listed(self) -> Locator:
+        return self.main.locator("tbody td[data-title=Event]")
+
+    def field(self, label: str) -> Locator:
+        return self.page.get_by_label(label, exact=True)
+
+    def filter(self, label: str, text: str) -> None:
+        self.field(label).fill(text)
+        self.field(label).press("Enter")
+
+    def dialog(self) -> Locator:
+        return self.page.get_by_role("dialog")
+
+    def toasts(self) -> Locator:
+        return self.page.get_by_role("status")
+
+    def log_in(self, token: str) -> None:
+        self.page.get_by_label("API token").fill(token)
+        self.page.keyboard.press("Enter")
+
     def confirm(self, verb, value=None):
         """Answers the open dialog, and waits until its change has succeeded."""
-        dialog = self.page.get_by_role("dialog")
+        dialog = self.dialog()
         if value:
             dialog.get_by_role("textbox").fill(value)
         self.button(verb, dialog).click()

@@ -1,6 +1,7 @@
 """The console behind a load balancer, and without the right to read metrics."""
 
 import itertools
+import re
 
 from harness import ConsoleTest, new_tab
 from nodes import Receiver
@@ -11,7 +12,7 @@ class Balancer(ConsoleTest):
     # A fake clock cannot be removed from a tab.
     tab = staticmethod(new_tab)
 
-    def test_the_rates_of_nodes_that_answer_in_turn_are_added(self) -> None:
+    def test_the_rates_of_the_nodes_that_answer_are_added_and_a_dead_node_counts_no_more(self) -> None:
         turns = itertools.cycle((1, 2, 3))
         seconds = 0
 
@@ -24,14 +25,19 @@ class Balancer(ConsoleTest):
         # A hidden tab does not poll, so the test takes every sample.
         self.page.add_init_script('Object.defineProperty(document, "hidden", { value: true })')
         self.open()
-        for seconds in (0, 2):
+        for seconds, order, expected in (
+            (0, (1, 2, 3), ["nodes 1, 2, 3", None]),
+            (2, (1, 1, 2, 2, 3), ["nodes 1, 2, 3", 6]),
+            (4, (1, 2), ["nodes 1, 2", 3]),
+        ):
+            turns = itertools.cycle(order)
             self.page.clock.set_fixed_time(1_000_000 + seconds)
             sample = self.page.evaluate("""async () => {
                 const { sample, sampledNodes, samples } = await import("./console/lib/samples.js");
                 await sample(new AbortController().signal);
                 return [sampledNodes(), samples().at(-1).succeeded];
             }""")
-        self.assertEqual(sample, ["nodes 1, 2, 3", 6])
+            self.assertEqual(sample, expected)
 
 
 class WithoutMetrics(ConsoleTest):
@@ -48,3 +54,17 @@ class WithoutMetrics(ConsoleTest):
         self.shows("Webhooks are failing", "metrics are denied")
         self.open("topic", topic="orders")
         expect(self.row("endpoint:shop")).to_contain_text("Failing")
+
+    def test_a_viewer_of_one_topic_gets_no_chart_of_the_whole_node(self) -> None:
+        self.api.put("/v1/topics/orders", {})
+        admin = self.api.using(self.api.send("POST", "/v1/auth/enable").json["token"])
+        viewer = {"identity": "viewer", "rights": [{"action": "read", "topics": "orders"}]}
+        self.page.route("**/metrics", lambda _: self.complaints.append("the viewer's tab read /metrics"))
+        self.expected_failures = ["401"]
+        self.open()
+        self.log_in(admin.send("POST", "/v1/tokens", viewer).json["token"])
+        expect(self.card("Rates").locator(".legend li")).to_have_text(
+            [re.compile("Published"), re.compile("Due")]
+        )
+        expect(self.main.locator(".charts h2")).to_have_text(["Rates", "Lag"])
+        self.shows("“read” on all topics")

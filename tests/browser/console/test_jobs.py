@@ -5,7 +5,7 @@ import re
 from api_client import escaped
 from harness import ConsoleTest
 from jobs.worker import Queue, advance, start_hour
-from playwright.sync_api import Locator, expect
+from playwright.sync_api import expect
 
 STACK = "Traceback (most recent call last):\n  File \"billing.py\", line 7, in charge\nKeyError: 'card'"
 
@@ -14,14 +14,6 @@ class Jobs(ConsoleTest):
     def setUp(self) -> None:
         super().setUp()
         self.queue = Queue(self.api, "orders").create(lease="1h")
-
-    def listed(self) -> Locator:
-        return self.main.locator("tbody td[data-title=Event]")
-
-    def filter(self, label: str, text: str) -> None:
-        field = self.page.get_by_label(label, exact=True)
-        field.fill(text)
-        field.press("Enter")
 
     def test_an_event_shows_its_failure_is_redriven_and_shows_its_result(self) -> None:
         queue = self.queue
@@ -102,7 +94,7 @@ class Jobs(ConsoleTest):
         expect(self.listed()).to_have_text(["c", "a", "b"])
         self.filter("Key", "b")
         expect(self.listed()).to_have_text(["b"])
-        self.shows("b has failed")
+        self.shows("1 of 3 dead letters matches", "b has failed")
         self.page.get_by_label("Select b", exact=True).check()
         self.button("Redrive").click()
         self.assertEqual(queue.next()["id"], "b")

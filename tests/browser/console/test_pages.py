@@ -182,6 +182,7 @@ class Pages(ConsoleTest):
         # The answers of a node whose two peers are down.
         cluster = self.api.get("/v1/cluster") | {"silent_nodes": ["2", "3"]}
         for group in cluster["groups"]:
+            group["view"] = str((2 << 40) + 3)
             group["members"] += [{"node": node, "votes": True, "lag": None} for node in "23"]
         problem = {"code": "unavailable", "detail": "this node is cut off", "retry": "elsewhere"}
         refusal = {"status": 503, "content_type": "application/problem+json", "body": json.dumps(problem)}
@@ -193,6 +194,7 @@ class Pages(ConsoleTest):
         self.link("See the cluster's state.").click()
         self.shows("The cluster is failing", "Node 3 does not report")
         expect(self.row("catalog")).to_contain_text("No quorum")
+        expect(self.row("catalog").locator("td[data-title=View]")).to_have_text("2.3")
 
 
 class Polling(ConsoleTest):

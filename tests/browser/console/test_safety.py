@@ -12,10 +12,6 @@ MARKUP = "<img src=x onerror=alert(1)>\"'&amp;/../?a=b#c%2F+ é"
 
 
 class Safety(ConsoleTest):
-    def log_in(self, token):
-        self.page.get_by_label("API token").fill(token)
-        self.page.keyboard.press("Enter")
-
     def test_every_file_is_served_with_a_strict_policy(self):
         files = [file for file in ASSETS.rglob("*") if file.is_file()]
         self.assertIn(ASSETS / "index.html", files)

@@ -5,7 +5,10 @@
 type Child = Node | string | number | false | null | undefined | Child[];
 
 /** Builds content from data that is already loaded. It is called again at least once a second. */
-type View = () => Child;
+type View = (connection?: Connection) => Child;
+
+/** The state of the page's data. It is `slow` while a poll takes long, and `stale` after one has failed. */
+type Connection = "live" | "partial" | "slow" | "stale";
 
 type Query = Record<string, string | number | null | undefined>;
 
@@ -19,10 +22,12 @@ interface Page {
   intervalMs?: number;
   /** True if the page is loaded even while the node cannot answer `/v1/me`. */
   worksWithoutQuorum?: boolean;
+  /** True if old data would mislead, so that a failed poll removes it. */
+  mustBeCurrent?: boolean;
 }
 
 declare namespace Api {
-  type Action = "publish" | "consume" | "read" | "manage";
+  type Action = "publish" | "consume" | "read" | "manage" | "monitor";
 
   interface Right {
     action: Action;
@@ -74,6 +79,7 @@ declare namespace Api {
 
   interface Topic {
     name: string;
+    partitions: number[];
     counters: Counters;
     groups: string[];
     settings: {
@@ -145,9 +151,14 @@ declare namespace Api {
     meta: Record<string, string> | null;
   }
 
-  interface Event extends Content {
+  /** The events of an id share a name. */
+  interface EventName {
     topic: string;
     id: string;
+    partition_key?: string;
+  }
+
+  interface Event extends EventName, Content {
     due: string | null;
     partition: number;
     offset: string;
@@ -185,15 +196,14 @@ declare namespace Api {
   interface Outcome {
     results: { group: string; encoding: "text" | "base64"; result?: string; result_base64?: string }[];
     may_lack_results: boolean;
-    deliveries: { attempts: Attempt[] }[];
+    deliveries: { group: string; worker?: string; attempts: Attempt[] }[];
   }
 
-  interface Fate {
-    topic: string;
-    id: string;
+  interface Fate extends EventName {
     state: string;
     reason: string;
     accepted: string;
+    cancelled?: string;
     due: string | null;
     partition: number;
     offset: string;
@@ -206,9 +216,7 @@ declare namespace Api {
     others: Fate[];
   }
 
-  interface Receipt {
-    topic: string;
-    id: string;
+  interface Receipt extends EventName {
     status: "accepted" | "duplicate" | "recurring";
   }
 
@@ -235,6 +243,7 @@ declare namespace Api {
     id: string;
     at: string;
     status: string;
+    triggered?: boolean;
   }
 
   interface Endpoint {
@@ -304,5 +313,23 @@ declare namespace Api {
     node: string;
     silent_nodes: string[];
     groups: ConsensusGroup[];
+    /** The console sets it if only the answering node has reported. */
+    isOwnReport?: boolean;
+  }
+
+  /** The answer of `/status`. */
+  interface NodeStatus {
+    node: number;
+    peers: { node: number; linked: boolean }[];
+    groups: {
+      group: number;
+      role: string;
+      protocol: string;
+      primary: number | null;
+      view: number;
+      commit: number | null;
+      halted: { what: string } | null;
+      members: { node: number; votes: boolean; lag: number | null }[];
+    }[];
   }
 }

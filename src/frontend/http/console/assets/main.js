@@ -1,9 +1,10 @@
 // The main loop: routes to a page, polls its data, and draws it.
 //
 // One poll runs at a time, and none while the tab is hidden. A temporary failure keeps the last
-// data on the screen, marked as stale.
+// data on the screen, marked as stale. Data that lacks partitions is marked as partial.
 
-import { Problem, get, takeCharactersRead } from "./lib/api.js";
+import { Problem, endsWithin, get, takeCharactersRead } from "./lib/api.js";
+import { isPartial, leftOut, setMissingPartitions } from "./lib/coverage.js";
 import { h, render } from "./lib/dom.js";
 import { applyTheme } from "./lib/preferences.js";
 import { pageName } from "./lib/router.js";
@@ -12,12 +13,14 @@ import { endSession, me, setMe, token } from "./lib/session.js";
 import { signals } from "./lib/signals.js";
 import { login } from "./pages/login.js";
 import { route } from "./routes.js";
-import { failure, staleNotice } from "./ui/failure.js";
+import { closeDialogs } from "./ui/actions.js";
+import { failure, partialNotice, staleNotice } from "./ui/failure.js";
 import { shell } from "./ui/shell.js";
 
 const INTERVAL_MS = 2_000;
 const RETRY_MS = 2_000;
 const SLOW_MS = 2_000;
+const IDENTITY_PATIENCE_MS = 500;
 /** Polls slow down to this many characters a millisecond, so that large payloads cost little. */
 const READ_RATE_MAX = 200;
 const READ_DELAY_MS_MAX = 60_000;
@@ -41,6 +44,7 @@ let waitingSince;
 let timer = 0;
 
 function navigate() {
+  closeDialogs();
   const isSamePage = pageName() === currentName;
   [current, currentName] = [route(), pageName()];
   [view, isOutdated, error] = [isSamePage ? view : undefined, true, undefined];
@@ -68,12 +72,15 @@ async function poll() {
     const loaded = await current.page.load(signal);
     if (signal.aborted) return;
     [view, isOutdated, loadedAt, error] = [loaded, false, Date.now(), undefined];
-    sampleInBackground(signal);
+    loginView = undefined;
+    setMissingPartitions(leftOut(signal));
+    if (me()) sampleInBackground(signal);
   } catch (caught) {
     if (signal.aborted) return;
     if (caught instanceof Problem && caught.code === "unauthenticated") return askForToken(caught);
     if (!(caught instanceof Problem)) reportError(caught);
-    if (isOutdated || !(caught instanceof Problem && caught.isTemporary)) view = undefined;
+    const isTemporary = caught instanceof Problem && caught.isTemporary;
+    if (isOutdated || !isTemporary || current.page.mustBeCurrent) view = undefined;
     error = caught;
   }
   waitingSince = undefined;
@@ -85,13 +92,17 @@ async function poll() {
 
 /** @param {AbortSignal} signal */
 async function identify(signal) {
-  try {
-    setMe(await get("v1/me", signal));
+  const request = get("v1/me", signal).then((answer) => {
+    setMe(answer);
     loginView = undefined;
+  });
+  if (!current.page.worksWithoutQuorum) return request;
+  // A node without a quorum cannot name its caller, but still reports the cluster's state.
+  if (!(await endsWithin(request, IDENTITY_PATIENCE_MS))) return;
+  try {
+    await request;
   } catch (caught) {
-    // A node without a quorum cannot name its caller, but still reports the cluster's state.
-    const isCutOff = caught instanceof Problem && caught.code === "unavailable";
-    if (!isCutOff || !current.page.worksWithoutQuorum || loginView) throw caught;
+    if (!(caught instanceof Problem && caught.code === "unavailable")) throw caught;
   }
 }
 
@@ -102,7 +113,7 @@ function askForToken(problem) {
   endSession();
   clearSamples();
   [current, view, error] = [route(), undefined, undefined];
-  document.querySelector("dialog")?.close();
+  closeDialogs();
   draw();
   document.querySelector("input")?.focus();
 }
@@ -115,9 +126,12 @@ function draw() {
     render(app, h("main.gate", {}, error ? failure(error) : loginView?.()));
     return;
   }
-  const content = view ? view() : error ? failure(error) : h("p.loading", {}, "Loading…");
-  render(app, shell(current.section, isStale ? "stale" : isSlow ? "slow" : "live", [
+  const lacksPartitions = view !== undefined && isPartial();
+  const connection = isStale ? "stale" : isSlow ? "slow" : lacksPartitions ? "partial" : "live";
+  const content = view ? view(connection) : error ? failure(error) : h("p.loading", {}, "Loading…");
+  render(app, shell(current.section, connection, [
     view && error instanceof Problem && staleNotice(error, loadedAt),
+    lacksPartitions && partialNotice(),
     h(isStale && view ? "div.page.stale" : "div.page", { "data-key": view ? currentName : "" }, content),
   ]));
 }

@@ -1,9 +1,15 @@
 // Calls the node's HTTP API. URLs are relative, so a proxy may serve the node under a path.
 
+import { noteLeftOut } from "./coverage.js";
+import { sentence } from "./format.js";
 import { queryString } from "./router.js";
 import { token } from "./session.js";
 
-const READ_TIMEOUT_MS = 8_000;
+/** Longer than the 8 s for which a node waits for a quorum, so that its own explanation arrives. */
+const READ_TIMEOUT_MS = 12_000;
+const ALLOW_PARTIAL = "chronon-allow-partial";
+/** The most rows that the node sends at once. */
+export const PAGE_ROWS_MAX = 1_000;
 /** The most requests that fill one page of a list. */
 const PAGE_REQUESTS_MAX = 8;
 
@@ -18,6 +24,8 @@ export class Problem extends Error {
     this.field = field;
     this.isTemporary = retry !== "never";
     this.retryAfterMs = retry_after_ms;
+    /** True if the request was a change that may have taken effect. */
+    this.isOutcomeUnknown = false;
   }
 }
 
@@ -32,13 +40,16 @@ export function path(parts, ...names) {
 }
 
 /**
+ * Takes a partial answer too, and notes under `signal` what it leaves out.
  * @param {string} route
  * @param {AbortSignal} signal
  * @param {Query} [query]
  * @returns {Promise<any>}
  */
 export async function get(route, signal, query = {}) {
-  return JSON.parse(await getText(route + queryString(query), signal));
+  const answer = JSON.parse(await getText(route + queryString(query), signal));
+  noteLeftOut(signal, answer.unavailable_partitions ?? []);
+  return answer;
 }
 
 /**
@@ -46,7 +57,26 @@ export async function get(route, signal, query = {}) {
  * @param {AbortSignal} signal
  */
 export function getText(url, signal) {
-  return call(url, { signal: AbortSignal.any([signal, AbortSignal.timeout(READ_TIMEOUT_MS)]) });
+  const headers = { [ALLOW_PARTIAL]: "true" };
+  return call(url, { headers, signal: AbortSignal.any([signal, AbortSignal.timeout(READ_TIMEOUT_MS)]) });
+}
+
+/**
+ * Reads all pages of a list.
+ * @param {string} route
+ * @param {string} field The field of the answer that has the rows.
+ * @param {AbortSignal} signal
+ * @returns {Promise<any[]>}
+ */
+export async function getAll(route, field, signal) {
+  const pages = [];
+  let page;
+  do {
+    const answer = await get(route, signal, { page, limit: PAGE_ROWS_MAX });
+    pages.push(answer[field]);
+    page = answer.next_page;
+  } while (page);
+  return pages.flat();
 }
 
 /**
@@ -73,11 +103,32 @@ export async function getPage(route, field, signal, query) {
  * Makes a change. It has no timeout, because a redrive or an advance stops when its client leaves.
  * @param {"POST" | "PATCH" | "DELETE"} method
  * @param {string} url
- * @param {object} [body]
+ * @param {Record<string, unknown>} [body]
+ * @param {{allowsPartial?: boolean}} [options] Whether the change may leave out partitions that are down.
  * @returns {Promise<any>}
  */
-export async function send(method, url, body) {
-  return JSON.parse((await call(url, { method, body: body && JSON.stringify(body) })) || "null");
+export async function send(method, url, body, { allowsPartial } = {}) {
+  const headers = new Headers(body ? { "content-type": "application/json" } : {});
+  if (allowsPartial !== undefined) headers.set(ALLOW_PARTIAL, String(allowsPartial));
+  try {
+    return JSON.parse((await call(url, { method, headers, body: body && JSON.stringify(body) })) || "null");
+  } catch (error) {
+    if (error instanceof Problem && !body?.dry_run) {
+      error.isOutcomeUnknown = error.code === "unavailable" || error.code === "unreachable";
+    }
+    throw error;
+  }
+}
+
+/**
+ * Returns true if a request ends, in any way, within this time. It goes on otherwise.
+ * @param {Promise<unknown>} request
+ * @param {number} ms
+ * @returns {Promise<boolean>}
+ */
+export function endsWithin(request, ms) {
+  const ended = Promise.allSettled([request]).then(() => true);
+  return Promise.race([ended, new Promise((resolve) => setTimeout(resolve, ms, false))]);
 }
 
 /** Returns the size of all answers since the last call. */
@@ -87,9 +138,13 @@ export function takeCharactersRead() {
   return count;
 }
 
-/** @param {unknown} error */
+/**
+ * Describes an error in whole sentences.
+ * @param {unknown} error
+ */
 export function messageOf(error) {
-  return error instanceof Error ? error.message : String(error);
+  const cause = sentence(error instanceof Error ? error.message : String(error));
+  return error instanceof Problem && error.isOutcomeUnknown ? `The outcome is unknown. ${cause}` : cause;
 }
 
 /**
@@ -97,7 +152,7 @@ export function messageOf(error) {
  * @param {RequestInit} options
  */
 async function call(url, options) {
-  const headers = new Headers(options.body ? { "content-type": "application/json" } : {});
+  const headers = new Headers(options.headers);
   const secret = token();
   if (secret) headers.set("authorization", `Bearer ${secret}`);
   // The node compares `Origin` with this if a proxy has replaced `Host`.
@@ -108,8 +163,7 @@ async function call(url, options) {
     text = await response.text();
   } catch (error) {
     const isLate = error instanceof DOMException && error.name === "TimeoutError";
-    const cause = isLate ? `The node has not answered within ${READ_TIMEOUT_MS / 1000} s.` : "The connection failed.";
-    const detail = options.method ? `${cause} The change may have taken effect.` : cause;
+    const detail = isLate ? `The node has not answered within ${READ_TIMEOUT_MS / 1000} s.` : "The connection failed.";
     throw new Problem({ code: "unreachable", detail, retry: "later" });
   }
   charactersRead += text.length;

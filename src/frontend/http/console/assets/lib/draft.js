@@ -9,6 +9,31 @@ import { isJson } from "./format.js";
  * @typedef {Record<Field, string>} Draft
  */
 
+/** @type {Field[]} */
+const TRIMMED_FIELDS = ["url", "topic", "id", "key", "ttl", "in", "at", "cron", "every", "zone"];
+
+/**
+ * Removes the blanks around the fields of one line. Nobody sees them, and they would make a new name.
+ * @param {Draft} draft
+ * @param {string[]} topics Those that exist, and so keep their blanks.
+ * @returns {Draft}
+ */
+export function trimmed(draft, topics) {
+  const tidy = { ...draft };
+  for (const field of TRIMMED_FIELDS) tidy[field] = draft[field].trim();
+  return topics.includes(draft.topic) ? { ...tidy, topic: draft.topic } : tidy;
+}
+
+/**
+ * Returns the topic that gets the event. That of a webhook is named after its origin.
+ * @param {Draft} draft
+ */
+export function topicOf({ kind, topic, url }) {
+  if (kind !== "webhook") return topic;
+  const { protocol, hostname, port } = new URL(url);
+  return `webhook.${protocol.slice(0, -1)}.${hostname}.${port || (protocol === "https:" ? 443 : 80)}`;
+}
+
 /**
  * Returns the request, or the first problem that the node could not explain as well.
  * @param {Draft} draft
@@ -35,9 +60,9 @@ export function requestOf(draft) {
   // The payload goes as a string even if it is JSON, so that large numbers stay exact.
   const map = pairs.size > 0 ? Object.fromEntries(pairs) : "";
   const content = isWebhook
-    ? { url: draft.url.trim(), body: draft.payload, headers: map }
+    ? { url: draft.url, body: draft.payload, headers: map }
     : { payload: draft.payload, key: draft.key, meta: map };
-  const timing = draft.timing === "now" ? {} : { [draft.timing]: draft[/** @type {Field} */ (draft.timing)].trim() };
+  const timing = draft.timing === "now" ? {} : { [draft.timing]: draft[/** @type {Field} */ (draft.timing)] };
   const fields = { ...content, id: draft.id, ...timing, zone: usesZone(draft) ? draft.zone : "", ttl: draft.ttl };
   return {
     route: isWebhook ? "v1/webhooks" : path`v1/topics/${draft.topic}/events`,

@@ -1,5 +1,6 @@
 // Formats numbers, times and commands as text.
 
+import { isPartial } from "./coverage.js";
 import { showsUtc } from "./preferences.js";
 import { me, now } from "./session.js";
 
@@ -7,6 +8,8 @@ const WHOLE = new Intl.NumberFormat("en");
 const COMPACT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
 /** @type {[string, number][]} */
 const UNITS = [["d", 86_400], ["h", 3_600], ["m", 60], ["s", 1]];
+/** The bits of a view's number that count within its epoch. */
+const VIEW_BITS = 40n;
 
 /** @param {number} value */
 export function count(value) {
@@ -24,6 +27,23 @@ export function compact(value) {
  */
 export function plural(value, noun) {
   return `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
+}
+
+/**
+ * Marks a formatted count as a lower bound while the page lacks partitions.
+ * @param {string} text
+ */
+export function bounded(text) {
+  return isPartial() ? `≥ ${text}` : text;
+}
+
+/**
+ * Formats the view of a consensus group as `chronon status` does: `7`, or `2.7` in epoch 2.
+ * @param {string} view
+ */
+export function viewNumber(view) {
+  const epoch = BigInt(view) >> VIEW_BITS;
+  return epoch === 0n ? view : `${epoch}.${BigInt(view) - (epoch << VIEW_BITS)}`;
 }
 
 /** @param {number} value */

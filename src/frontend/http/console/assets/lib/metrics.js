@@ -29,7 +29,7 @@ export function labelValues(metrics, name) {
 }
 
 /**
- * Returns the id of the node that has answered. Version 0.2.0 does not tell it.
+ * Returns the id of the node that has answered.
  * @param {Metrics} metrics
  */
 export function nodeOf(metrics) {

@@ -20,9 +20,21 @@ export function href(page, query = {}) {
   return `#/${page}${queryString(query)}`;
 }
 
-/** @param {{topic: string, id: string, meta?: Record<string, string> | null}} event */
-export function eventHref({ topic, id, meta }) {
-  return href("event", { topic, id, partition_key: meta?.partition_key });
+/**
+ * The position tells events of one id apart.
+ * @param {Api.EventName & Partial<Api.Event>} event
+ */
+export function eventHref(event) {
+  const { partition, offset } = event;
+  return href("event", { ...nameOf(event), position: offset && `${partition}:${offset}` });
+}
+
+/**
+ * @param {Api.EventName & Partial<Api.Event>} event
+ * @returns {{topic: string, id: string, partition_key?: string}}
+ */
+export function nameOf({ topic, id, partition_key, meta }) {
+  return { topic, id, partition_key: partition_key ?? meta?.partition_key };
 }
 
 export function pageName() {

@@ -1,10 +1,11 @@
 // The history behind the charts. The node keeps none, so this tab samples the counters itself.
 //
 // Behind a load balancer, any node may answer `/metrics`. A node's counters are compared only with its
-// own earlier ones, and the nodes' rates are then added.
+// own earlier ones, and the rates of the nodes that have answered this time are then added.
 
 import { get, messageOf } from "./api.js";
 import { buckets, getMetrics, nodeOf, quantile, total } from "./metrics.js";
+import { refusal } from "./rights.js";
 
 /**
  * Rates are per second, and lateness is in milliseconds. Null is a gap in the chart.
@@ -36,6 +37,11 @@ let failure;
 let startedAt = 0;
 /** @type {Map<string, {at: number, metrics: Metrics, rates?: Metrics}>} */
 const nodes = new Map();
+/**
+ * The nodes that have answered for the last sample.
+ * @type {string[]}
+ */
+let answering = [];
 let searchedAt = 0;
 /** Each refusal is a line in the audit trail, so the tab does not ask again. */
 let areMetricsDenied = false;
@@ -46,9 +52,14 @@ export function samples() {
 
 /** Names the nodes whose counters the last sample has. */
 export function sampledNodes() {
-  if (nodes.size === 0) return areMetricsDenied ? "no node: metrics are denied" : "no node";
-  const ids = [...nodes.keys()].sort((one, other) => Number(one) - Number(other));
+  if (answering.length === 0) return areMetricsDenied ? "no node: metrics are denied" : "no node";
+  const ids = answering.toSorted((one, other) => Number(one) - Number(other));
   return `${ids.length > 1 ? "nodes" : "node"} ${ids.join(", ")}`;
+}
+
+/** A node's counters cover all topics, so they are only for a caller who may read all. */
+export function nodeCountersRefusal() {
+  return refusal("read", "*");
 }
 
 /** Returns the last failure of a background sample, while its gap is in the charts. */
@@ -61,6 +72,7 @@ export function clearSamples() {
   [history, last, failure] = [[], undefined, undefined];
   sessionStorage.removeItem(HISTORY_KEY);
   nodes.clear();
+  answering = [];
   areMetricsDenied = false;
 }
 
@@ -74,9 +86,7 @@ export async function sample(signal) {
   const stats = await get("v1/stats", signal);
   const reading = { at: Date.now(), stats, metrics: await scrapeNodes(signal) };
   if (last && reading.at - last.at < INTERVAL_MS_MIN) return reading;
-  // Totals over different partitions give no rate.
-  const isComparable = String(last?.stats.unavailable_partitions) === String(stats.unavailable_partitions);
-  const previous = last && isComparable && reading.at - last.at < GAP_MS ? last : undefined;
+  const previous = last && isWhole(last) && isWhole(reading) && reading.at - last.at < GAP_MS ? last : undefined;
   history = [...history.filter(({ at }) => reading.at - at < HISTORY_MS), sampleOf(previous, reading)];
   sessionStorage.setItem(HISTORY_KEY, JSON.stringify(history));
   last = reading;
@@ -95,7 +105,16 @@ export function sampleInBackground(signal) {
 }
 
 /**
- * Reads `/metrics` until a node answers twice, and returns the last answer.
+ * Totals that lack partitions would look like a fall in traffic, so they leave a gap.
+ * @param {Reading} reading
+ */
+function isWhole({ stats }) {
+  return !stats.unavailable_partitions;
+}
+
+/**
+ * Reads `/metrics` until the nodes of the last sample have answered, and returns the last answer. A search for
+ * further nodes also goes on until one answers twice.
  * @param {AbortSignal} signal
  */
 async function scrapeNodes(signal) {
@@ -105,14 +124,17 @@ async function scrapeNodes(signal) {
   const answered = new Set();
   /** @type {Metrics} */
   let metrics = new Map();
-  while (!areMetricsDenied && answered.size < (searches ? SCRAPES_MAX : 1)) {
+  for (let scrapes = 0; scrapes < SCRAPES_MAX && !areMetricsDenied && !nodeCountersRefusal(); scrapes++) {
     metrics = await getMetrics(signal);
     areMetricsDenied = metrics.size === 0;
     const node = nodeOf(metrics);
-    if (node === undefined || answered.has(node)) break;
+    if (node === undefined) break;
+    const isRepeat = answered.has(node);
+    if (!isRepeat) noteCounters(node, metrics);
     answered.add(node);
-    noteCounters(node, metrics);
+    if ((isRepeat || !searches) && answering.every((known) => answered.has(known))) break;
   }
+  answering = [...answered];
   return metrics;
 }
 
@@ -133,12 +155,12 @@ function noteCounters(node, metrics) {
   }
 }
 
-/** Adds the latest rates of all nodes, by series. */
+/** Adds the rates of the nodes that answer, by series. The work of one that has died is in the others' by now. */
 function summedRates() {
   /** @type {Metrics} */
   const sums = new Map();
-  for (const { rates } of nodes.values()) {
-    for (const [series, rate] of rates ?? []) sums.set(series, (sums.get(series) ?? 0) + rate);
+  for (const node of answering) {
+    for (const [series, rate] of nodes.get(node)?.rates ?? []) sums.set(series, (sums.get(series) ?? 0) + rate);
   }
   return sums;
 }
@@ -167,8 +189,8 @@ function sampleOf(before, after) {
     delivered: hasRates ? total(rates, "deliveries_total") : null,
     succeeded: hasRates ? succeeded : null,
     failed: hasRates ? total(rates, "endpoint_posts_total") - succeeded : null,
-    lag: after.stats.counters.lag,
-    retrying: after.stats.counters.resting,
+    lag: isWhole(after) ? after.stats.counters.lag : null,
+    retrying: isWhole(after) ? after.stats.counters.resting : null,
     p50: quantile(lateness, 0.5),
     p99: quantile(lateness, 0.99),
   };

@@ -1,12 +1,13 @@
 // The nodes, the consensus groups and their placement.
 
 import { Problem, get } from "../lib/api.js";
+import { hasQuorum, loadCluster, nodesOf } from "../lib/cluster.js";
 import { h } from "../lib/dom.js";
-import { count, plural, sentence } from "../lib/format.js";
+import { count, plural, sentence, viewNumber } from "../lib/format.js";
 import { getMetrics } from "../lib/metrics.js";
 import { refusal } from "../lib/rights.js";
 import { badge, card, facts, heading, notice, refused } from "../ui/blocks.js";
-import { hasQuorum, healthNotice, nodesOf } from "../ui/health.js";
+import { healthNotice } from "../ui/health.js";
 import { placementCards } from "../ui/placement.js";
 import { pagedTable } from "../ui/table.js";
 
@@ -16,15 +17,16 @@ export function cluster() {
   return {
     title: "Cluster",
     worksWithoutQuorum: true,
+    mustBeCurrent: true,
     async load(signal) {
       const reason = refusal("read", "*");
       if (reason) return () => [title(), h("section.card", {}, refused(reason))];
       /** @type {[Api.Cluster, import("../lib/metrics.js").Metrics]} */
-      const [status, metrics] = await Promise.all([get("v1/cluster", signal), getMetrics(signal)]);
+      const [status, metrics] = await Promise.all([loadCluster(signal), getMetrics(signal)]);
       const nodes = await loadNodes(status, signal);
-      return () => [
+      return (connection) => [
         title(),
-        healthNotice(status, metrics),
+        healthNotice(status, metrics, connection),
         nodes(),
         card("Consensus groups", pagedTable(status.groups, ({ group }) => [String(group)], [
           { title: "Group", cell: ({ group }) => h("strong", {}, group) },
@@ -32,7 +34,7 @@ export function cluster() {
           { title: "Status", cell: (group) => groupBadge(status, group) },
           { title: "Protocol", cell: ({ protocol }) => (protocol === "raft" ? "Raft" : protocol.toUpperCase()) },
           { title: "Members", cell: (group) => h("div.actions", {}, members(status, group)) },
-          { title: "View", kind: "number", cell: ({ view }) => view },
+          { title: "View", kind: "number", cell: ({ view }) => viewNumber(view) },
           { title: "Commit", kind: "number", cell: ({ commit }) => commit ?? "–" },
         ])),
       ];

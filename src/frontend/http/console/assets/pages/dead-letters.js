@@ -1,16 +1,16 @@
 // The consumer groups that have dead letters, and the letters of one group with redrive and discard.
 
-import { get, getPage, path, send } from "../lib/api.js";
+import { get, getAll, getPage, path, send } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { count, failureReason, plural } from "../lib/format.js";
+import { bounded, count, failureReason, plural } from "../lib/format.js";
 import { refusal } from "../lib/rights.js";
 import { href, parameter } from "../lib/router.js";
 import { redraw } from "../lib/signals.js";
 import { ask, button, perform } from "../ui/actions.js";
-import { card, empty, heading, link, moment, name, topicLink } from "../ui/blocks.js";
+import { card, empty, heading, link, moment, name, none, topicLink } from "../ui/blocks.js";
 import { ID, PAYLOAD, TOPIC, deadAmount, excerpt, groupKey, groupLink } from "../ui/columns.js";
-import { letterOf, redrive } from "../ui/event-actions.js";
-import { filterForm, hasFilter, searchEvents } from "../ui/event-filter.js";
+import { letterOf, redrive, redriveAllButton, redriveMatchingButton } from "../ui/event-actions.js";
+import { filterForm, hasFilter, searchEvents, showsFilter } from "../ui/event-filter.js";
 import { PAGE_ROWS, cursorPager, filterInput, pagedTable, table } from "../ui/table.js";
 
 const EXPLANATION = "An event becomes a dead letter when a consumer gives up on it, or after its last attempt.";
@@ -26,14 +26,14 @@ export function deadLetters() {
 /** @type {Page["load"]} */
 async function loadGroups(signal) {
   /** @type {Api.Group[]} */
-  const groups = (await get("v1/groups", signal)).groups;
+  const groups = await getAll("v1/groups", "groups", signal);
   const rows = groups.filter(({ dead }) => dead > 0);
   const total = rows.reduce((sum, { dead }) => sum + dead, 0);
   const address = (/** @type {Api.Group} */ group) => href("dead-letters", { topic: group.topic, group: group.name });
   return () => [
     heading("Dead letters", "Events that a consumer group or an endpoint has given up on."),
-    card(plural(total, "dead letter"),
-      rows.length === 0 ? empty("check", "No dead letters", EXPLANATION) : pagedTable(rows, groupKey, [
+    card(bounded(plural(total, "dead letter")),
+      rows.length === 0 ? none(empty("check", "No dead letters", EXPLANATION)) : pagedTable(rows, groupKey, [
         { title: "Group", cell: (group) => link(address(group), group.name) },
         TOPIC,
         { title: "Dead letters", kind: "number", cell: deadAmount },
@@ -75,7 +75,7 @@ function lettersOf(topic, groupName) {
     });
     return [
       letters.length > 0 && h("small", {}, `${count(letters.length)} selected`),
-      button("Redrive", () => perform(() => redrive(topic, groupName, { letters })), { refusal: reason }),
+      button("Redrive", () => perform(() => redrive(topic, groupName, letters)), { refusal: reason }),
       button("Discard", discard, { refusal: reason }),
     ];
   };
@@ -83,15 +83,17 @@ function lettersOf(topic, groupName) {
   return async (signal) => {
     /** @type {Api.Group} */
     const group = await get(route, signal);
+    const isFiltered = hasFilter();
     const { rows, next, problem } = await loadLetters(group, page, signal);
     for (const letter of selected) if (!rows.some((row) => row.letter === letter)) selected.delete(letter);
+    const total = () => bounded(plural(group.dead, "dead letter"));
     return () => [
       heading("Dead letters", ["Of the group ", groupLink(topic, groupName), " in ", topicLink(topic)],
-        group.dead > 0 && redriveAllButton(group)),
-      card(plural(group.dead, "dead letter"), [
+        group.dead > 0 && (showsFilter() || isFiltered ? redriveMatchingButton(group) : redriveAllButton(group))),
+      card(isFiltered ? filteredTitle(group, rows.length, Boolean(page || next)) : total(), [
         (group.dead > 0 || hasFilter()) && filterForm(problem),
         rows.length === 0
-          ? !problem && nothing(page, next)
+          ? !problem && none(nothing(page, next))
           : table(rows, ({ letter }) => [letter], [
             {
               title: "Select", kind: "select", header: checkbox("Select all on this page", rows),
@@ -118,14 +120,14 @@ function nothing(page, next) {
   return h("p.blank", {}, next ? "None so far. The next page searches further letters." : "No dead letter matches.");
 }
 
-/** @param {Api.Group} group */
-function redriveAllButton({ topic, name: group, dead }) {
-  return button("Redrive all", () => ask({
-    title: "Redrive all dead letters?",
-    text: [name(group), ` gets its ${plural(dead, "dead letter")} again, and their attempts count from 1.`],
-    verb: "Redrive all",
-    change: () => redrive(topic, group, { all: true }),
-  }), { symbol: "retry", refusal: refusal("manage", topic, group) });
+/**
+ * @param {Api.Group} group
+ * @param {number} shown The letters on this page.
+ * @param {boolean} hasOtherPages
+ */
+function filteredTitle({ dead }, shown, hasOtherPages) {
+  const share = `${bounded(count(shown))} of ${bounded(plural(dead, "dead letter"))}`;
+  return `${share} ${shown === 1 ? "matches" : "match"}${hasOtherPages ? " on this page" : ""}`;
 }
 
 /**

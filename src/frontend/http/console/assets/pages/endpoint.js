@@ -3,9 +3,10 @@
 import { get, path } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { count, plural, span } from "../lib/format.js";
+import { loadGroup } from "../lib/groups.js";
 import { href, parameter, setParameters } from "../lib/router.js";
 import { card, facts, heading, name, notice, tiles, topicLink } from "../ui/blocks.js";
-import { pauseGroupButton } from "../ui/columns.js";
+import { pauseGroupButtons } from "../ui/columns.js";
 import { firstState, groupCounts, loadEventList } from "../ui/event-list.js";
 import { limitsCard } from "../ui/job-facts.js";
 import { breakerBadge, consumerBadge } from "../ui/states.js";
@@ -21,8 +22,7 @@ export function endpoint() {
     async load(signal) {
       /** @type {Api.Endpoint} */
       const found = await get(path`v1/topics/${topic}/endpoints/${endpointName}`, signal);
-      /** @type {Api.Group} */
-      const group = await get(path`v1/topics/${topic}/groups/${found.group}`, signal);
+      const group = await loadGroup(topic, found.group, signal);
       if (!parameter("state") && !signal.aborted) setParameters({ state: firstState(group) });
       const events = await loadEventList(topic, found.group, STATES, signal, { withAttempts: true });
       /** @type {Api.Limits} */
@@ -30,7 +30,7 @@ export function endpoint() {
       const deadLetters = href("dead-letters", { topic, group: found.group });
       return () => [
         heading([name(endpointName), consumerBadge(group, found)],
-          ["Endpoint from ", topicLink(topic), " to ", h("code", {}, name(targetOf(found)))], pauseGroupButton(group)),
+          ["Endpoint from ", topicLink(topic), " to ", h("code", {}, name(targetOf(found)))], pauseGroupButtons(group)),
         warning(found),
         tiles([
           { label: "Lag", value: group.lag, note: "Due and unsettled" },

@@ -1,16 +1,17 @@
 // All endpoints, with their breakers and backlogs.
 
-import { get } from "../lib/api.js";
+import { getAll } from "../lib/api.js";
 import { plural } from "../lib/format.js";
+import { loadGroups } from "../lib/groups.js";
 import { refusalEverywhere } from "../lib/rights.js";
 import { href } from "../lib/router.js";
-import { amount, card, empty, heading, link, name, refused, stacked } from "../ui/blocks.js";
-import { TOPIC, deadAmount, groupKey, pauseGroupButton } from "../ui/columns.js";
+import { amount, badge, card, empty, heading, link, name, refused, stacked } from "../ui/blocks.js";
+import { TOPIC, deadAmount, groupKey, pauseGroupButtons } from "../ui/columns.js";
 import { examples } from "../ui/examples.js";
 import { breakerBadge, consumerBadge } from "../ui/states.js";
 import { filterInput, pagedTable } from "../ui/table.js";
 
-/** @typedef {Api.Endpoint & {backlog?: Api.Group}} Row */
+/** @typedef {Api.Endpoint & {backlog?: import("../lib/groups.js").GroupRow}} Row */
 
 /** @type {import("../ui/table.js").Column<Row>[]} */
 const COLUMNS = [
@@ -19,12 +20,12 @@ const COLUMNS = [
     cell: (row) => stacked(link(href("endpoint", { topic: row.topic, name: row.name }), row.name), name(targetOf(row))),
   },
   TOPIC,
-  { title: "Status", cell: (row) => row.backlog && consumerBadge(row.backlog, row) },
+  { title: "Status", cell: (row) => (row.backlog ? consumerBadge(row.backlog, row) : badge("plain", "Unknown")) },
   { title: "Breaker", cell: breakerBadge },
   { title: "Lag", kind: "number", cell: ({ backlog }) => backlog && amount(backlog.lag) },
   { title: "Retrying", kind: "number", cell: ({ backlog }) => backlog && amount(backlog.resting, "warn") },
   { title: "Dead", kind: "number", cell: ({ backlog }) => backlog && deadAmount(backlog) },
-  { title: "Actions", kind: "buttons", cell: ({ backlog }) => backlog && pauseGroupButton(backlog) },
+  { title: "Actions", kind: "buttons", cell: ({ backlog }) => backlog && pauseGroupButtons(backlog) },
 ];
 
 /** @returns {Page} */
@@ -32,11 +33,10 @@ export function endpoints() {
   return {
     title: "Endpoints",
     async load(signal) {
-      /** @type {[{endpoints: Api.Endpoint[]}, {groups: Api.Group[]}]} */
-      const [list, { groups }] = await Promise.all([get("v1/endpoints", signal), get("v1/groups", signal)]);
+      const [list, groups] = await Promise.all([getAll("v1/endpoints", "endpoints", signal), loadGroups("", signal)]);
       const backlogs = new Map(groups.map((group) => [JSON.stringify(groupKey(group)), group]));
       /** @type {Row[]} */
-      const rows = list.endpoints.map((each) => ({
+      const rows = list.map((each) => ({
         ...each, backlog: backlogs.get(JSON.stringify([each.topic, each.group])),
       }));
       const reason = refusalEverywhere("manage");

@@ -1,11 +1,12 @@
 // One event, with its content, its history and its results.
 
-import { get, path, send } from "../lib/api.js";
+import { PAGE_ROWS_MAX, get, getPage, path, send } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { dateTime, sentence } from "../lib/format.js";
+import { count, dateTime, relative, sentence } from "../lib/format.js";
 import { zone } from "../lib/preferences.js";
 import { refusal } from "../lib/rights.js";
-import { href, parameter, queryString } from "../lib/router.js";
+import { href, hrefWith, parameter, queryString } from "../lib/router.js";
+import { isTime, resolveDueTime } from "../lib/times.js";
 import { ask, button } from "../ui/actions.js";
 import { card, facts, heading, link, moment, name, topicLink } from "../ui/blocks.js";
 import { DUE, groupLink, webhookUrl } from "../ui/columns.js";
@@ -16,21 +17,28 @@ import { payloadCard } from "../ui/payload.js";
 import { isUnfinished, stateBadge } from "../ui/states.js";
 import { table } from "../ui/table.js";
 
+/** @type {Api.Content} */
+const NO_CONTENT = { encoding: null, key: null, ttl: null, meta: null };
+
 /** @returns {Page} */
 export function event() {
-  const [topic, id, partition_key] = ["topic", "id", "partition_key"].map(parameter);
+  const [topic, id, partition_key, position] = ["topic", "id", "partition_key", "position"].map(parameter);
   const route = path`v1/topics/${topic}/events/${id}`;
   return {
     title: id,
     intervalMs: 1_000,
     async load(signal) {
       /** @type {Api.EventDetail} */
-      const detail = await get(route, signal, { partition_key, encoding: "text" });
+      const foremost = await get(route, signal, { partition_key, encoding: "text" });
+      const other = foremost.others.find((fate) => positionOf(fate) === position);
+      const detail = other ? await detailOfOther(foremost, other, signal) : foremost;
       /** @type {Api.Outcome | undefined} */
-      const outcome = detail.state === "scheduled"
+      const outcome = other || detail.state === "scheduled"
         ? undefined
         : await get(`${route}/outcome`, signal, { partition_key, encoding: "text" });
       const attempts = outcome?.deliveries.flatMap((delivery) => delivery.attempts) ?? [];
+      const fate = attempts.length > 0 ? { ...detail, attempts } : detail;
+      const workers = new Map(outcome?.deliveries.map(({ group, worker }) => [group, worker]));
       const url = webhookUrl(detail);
       return () => [
         heading([name(id), stateBadge(detail.state)],
@@ -40,38 +48,66 @@ export function event() {
             isUnfinished(detail.state) && cancelButton("Cancel event", { topic, id, partition_key }),
             redriveOfOnlyLetter(detail),
           ]),
-        stages(detail),
+        stages(fate),
         h("div.split", {},
-          h("div", {}, card("History", history({ ...detail, attempts })), deliveries(detail), others(detail.others)),
+          h("div", {}, card("History", history(fate, workers)), deliveries(detail), others(detail.others)),
           h("div", {}, outcome && results(detail, outcome), payloadCard(detail), details(detail))),
       ];
     },
   };
 }
 
+/** @param {{partition: number, offset: string}} found */
+function positionOf({ partition, offset }) {
+  return `${partition}:${offset}`;
+}
+
 /**
+ * The node sends the content of only the foremost event of an id. A list has that of another, at its due time.
+ * @param {Api.EventDetail} foremost
+ * @param {Api.Fate} fate
+ * @param {AbortSignal} signal
+ * @returns {Promise<Api.EventDetail>}
+ */
+async function detailOfOther(foremost, fate, signal) {
+  const { topic, state, due } = fate;
+  const siblings = [foremost, ...foremost.others].filter((each) => each !== fate);
+  if (!due || state === "cancelled") return { ...NO_CONTENT, ...fate, others: siblings };
+  const group = state === "dead" ? fate.deliveries.find((delivery) => delivery.state === state)?.group : undefined;
+  const period = { due_from: due, due_before: new Date(Date.parse(due) + 1).toISOString() };
+  const query = { state, group, ...period, limit: PAGE_ROWS_MAX, encoding: "text" };
+  const { rows } = await getPage(path`v1/topics/${topic}/events`, "events", signal, query);
+  const content = rows.find((row) => positionOf(row) === positionOf(fate)) ?? NO_CONTENT;
+  return { ...content, ...fate, others: siblings };
+}
+
+/**
+ * A move takes every scheduled event of the id.
  * @param {Api.EventDetail} detail
  * @param {string} url
  */
-function moves({ topic, id }, url) {
+function moves({ topic, id, others: siblings }, url) {
   const options = { refusal: refusal("publish", topic) };
-  const move = async (/** @type {object} */ timing) => {
+  const total = 1 + siblings.filter(({ state }) => state === "scheduled").length;
+  const scope = total > 1 && ` This moves all ${count(total)} scheduled events with this id.`;
+  const move = async (/** @type {Record<string, string>} */ timing) => {
     const { due } = await send("PATCH", url, timing);
-    return `The event is due at ${dateTime(due)}.`;
+    return `The event is due at ${dateTime(due)} ${zone()}, ${relative(due)}.`;
   };
   return [
     button("Run now", () => ask({
       title: "Run this event now?",
-      text: [name(id), " falls due at once, instead of at its time."],
+      text: [name(id), " falls due at once, instead of at its time.", scope],
       verb: "Run now",
       change: () => move({ in: "0s" }),
     }), options),
     button("Reschedule", () => ask({
       title: "Reschedule this event",
-      text: `Give a delay from now, or a time in ${zone()} such as 2030-01-05 09:00.`,
+      text: [`Give a delay from now, or a time such as 2030-01-05 09:00, in ${zone()} unless it names a zone.`, scope],
       input: { label: "Delay or time", value: "1h", presets: ["1m", "1h", "1d", "7d"] },
       verb: "Reschedule",
-      change: (value) => move({ [/[-:]/.test(value) ? "at" : "in"]: value, zone: zone() }),
+      change: async (text) =>
+        move(isTime(text) ? { at: await resolveDueTime(text, zone(), "Run now") } : { in: text, zone: zone() }),
     }), options),
   ];
 }
@@ -132,6 +168,6 @@ function others(fates) {
     { title: "State", cell: ({ state }) => stateBadge(state) },
     { title: "Accepted", kind: "tight", cell: ({ accepted }) => moment(accepted) },
     DUE,
-    { title: "Position", cell: ({ partition, offset }) => `${partition}:${offset}` },
+    { title: "Position", cell: (fate) => link(hrefWith({ position: positionOf(fate) }), positionOf(fate)) },
   ]));
 }

@@ -2,13 +2,14 @@
 
 import { get, path } from "../lib/api.js";
 import { h } from "../lib/dom.js";
+import { loadGroup } from "../lib/groups.js";
 import { refusal } from "../lib/rights.js";
 import { href, parameter, setParameters } from "../lib/router.js";
-import { amount, card, facts, heading, name, refused, tiles, topicLink } from "../ui/blocks.js";
-import { pauseGroupButton } from "../ui/columns.js";
+import { amount, card, facts, heading, name, none, refused, tiles, topicLink } from "../ui/blocks.js";
+import { pauseGroupButtons } from "../ui/columns.js";
 import { GROUP_STATES, firstState, groupCounts, loadEventList } from "../ui/event-list.js";
 import { attemptsText, limitsCard } from "../ui/job-facts.js";
-import { pauseBadge } from "../ui/states.js";
+import { consumerBadge } from "../ui/states.js";
 import { pagedTable } from "../ui/table.js";
 
 /** @returns {Page} */
@@ -18,8 +19,7 @@ export function group() {
   return {
     title: groupName,
     async load(signal) {
-      /** @type {Api.Group} */
-      const found = await get(route, signal);
+      const found = await loadGroup(topic, groupName, signal);
       if (!parameter("state") && !signal.aborted) setParameters({ state: firstState(found) });
       const reason = refusal("read", topic, groupName);
       const [events, limits, list] = await Promise.all([
@@ -29,8 +29,8 @@ export function group() {
       ]);
       const deadLetters = href("dead-letters", { topic, group: groupName });
       return () => [
-        heading([name(groupName), pauseBadge(found.paused)], ["Consumer group of ", topicLink(topic)],
-          pauseGroupButton(found)),
+        heading([name(groupName), consumerBadge(found)], ["Consumer group of ", topicLink(topic)],
+          pauseGroupButtons(found)),
         tiles([
           { label: "Lag", value: found.lag, note: "Due and unsettled" },
           { label: "In flight", value: found.open, note: "Held by consumers" },
@@ -49,7 +49,7 @@ export function group() {
 
 /** @param {Api.Worker[]} rows */
 function workers(rows) {
-  if (rows.length === 0) return h("p.blank", {}, "No worker has claimed lately. Subscriptions are not listed.");
+  if (rows.length === 0) return none(h("p.blank", {}, "No worker has claimed lately. Subscriptions are not listed."));
   return pagedTable(rows, (worker) => [worker.name], [
     { title: "Worker", cell: (worker) => name(worker.name) },
     { title: "In flight", kind: "number", cell: ({ open }) => amount(open) },

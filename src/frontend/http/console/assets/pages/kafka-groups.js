@@ -1,6 +1,6 @@
 // The consumer groups of Kafka clients.
 
-import { Problem, get, path } from "../lib/api.js";
+import { Problem, get, getAll, path } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { plural } from "../lib/format.js";
 import { href } from "../lib/router.js";
@@ -17,7 +17,7 @@ export function kafkaGroups() {
     intervalMs: 5_000,
     async load(signal) {
       /** @type {Api.KafkaGroup[]} */
-      const rows = (await get("v1/kafka-groups", signal)).groups;
+      const rows = await getAll("v1/kafka-groups", "groups", signal);
       const { matching, from, to } = currentPage(rows, key);
       const details = await Promise.all(matching.slice(from, to).map((group) => describe(group.name, signal)));
       const number = (/** @type {string} */ name, /** @type {(of: Api.KafkaGroupDetail) => number} */ pick) => {

@@ -1,12 +1,13 @@
 // The cluster's health, counters and live charts, and the next events.
 
-import { get, getPage } from "../lib/api.js";
+import { get, getAll, getPage } from "../lib/api.js";
+import { leftOut } from "../lib/coverage.js";
 import { h } from "../lib/dom.js";
-import { compact, count, plural, sentence, span } from "../lib/format.js";
+import { compact, count, plural, span } from "../lib/format.js";
 import { refusal, refusalEverywhere } from "../lib/rights.js";
 import { href } from "../lib/router.js";
-import { sample, sampledNodes, samples, samplingFailure } from "../lib/samples.js";
-import { card, empty, heading, link, notice, refused, tiles } from "../ui/blocks.js";
+import { nodeCountersRefusal, sample, sampledNodes, samples, samplingFailure } from "../lib/samples.js";
+import { card, empty, heading, link, none, notice, refused, tiles } from "../ui/blocks.js";
 import { DUE, ID, PAYLOAD, TOPIC, eventKey } from "../ui/columns.js";
 import { examples } from "../ui/examples.js";
 import { healthNotice } from "../ui/health.js";
@@ -21,18 +22,19 @@ export function overview() {
   return {
     title: "Overview",
     async load(signal) {
-      const [{ stats, metrics }, cluster, due, { endpoints }] = await Promise.all([
+      const [{ stats, metrics }, cluster, due, endpoints] = await Promise.all([
         sample(signal),
         refusal("read", "*") ? undefined : get("v1/cluster", signal),
         getPage("v1/due", "events", signal, { limit: NEXT_EVENTS, encoding: "text" }),
-        refusalEverywhere("manage") ? { endpoints: [] } : get("v1/endpoints", signal),
+        refusalEverywhere("manage") ? [] : getAll("v1/endpoints", "endpoints", signal),
       ]);
-      const isNew = stats.counters.published_total === 0 && !refusalEverywhere("publish");
+      const isEmpty = stats.counters.published_total === 0 && leftOut(signal).length === 0;
+      const isNew = isEmpty && !refusalEverywhere("publish");
       const isQuiet = stats.counters.published_total <= NEXT_EVENTS;
-      return () => [
+      return (connection) => [
         heading("Overview", `Events and deliveries in ${plural(stats.topics, "topic")}.`,
           !refusalEverywhere("publish") && h("a.button.primary", { href: href("publish") }, "Publish")),
-        cluster && healthNotice(cluster, metrics, link(href("cluster"), "Details")),
+        cluster && healthNotice(cluster, metrics, connection, link(href("cluster"), "Details")),
         breakerNotice(endpoints),
         isNew && h("section.card", {}, empty("publish", "Schedule your first webhook",
           "Run this command, then open the event to see it wait, arrive and succeed.", examples.webhook())),
@@ -67,6 +69,9 @@ function counters({ scheduled, lag, open, resting, dead, published_total }) {
 
 function charts() {
   const [history, failure] = [samples(), samplingFailure()];
+  const reason = nodeCountersRefusal();
+  /** @type {import("../ui/line-chart.js").Series} */
+  const delivered = { measure: "delivered", label: `Delivered by ${sampledNodes()}`, color: "color-3" };
   return [
     h("div.charts", {},
       lineChart({
@@ -74,7 +79,7 @@ function charts() {
         series: [
           { measure: "published", label: "Published", color: "color-0" },
           { measure: "due", label: "Due", color: "color-1" },
-          { measure: "delivered", label: `Delivered by ${sampledNodes()}`, color: "color-3" },
+          ...(reason ? [] : [delivered]),
         ],
       }),
       lineChart({
@@ -84,22 +89,23 @@ function charts() {
           { measure: "retrying", label: "Retrying", color: "color-2" },
         ],
       }),
-      lineChart({
+      !reason && lineChart({
         title: "Lateness", scope: `Due time to first delivery, on ${sampledNodes()}`, samples: history, format: span,
         series: [
           { measure: "p50", label: "Median", color: "color-0" },
           { measure: "p99", label: "99th percentile", color: "color-2" },
         ],
       }),
-      lineChart({
+      !reason && lineChart({
         title: "Webhooks", scope: `Requests a second, from ${sampledNodes()}`, samples: history, format: compact,
         series: [
           { measure: "succeeded", label: "Succeeded", color: "good" },
           { measure: "failed", label: "Failed", color: "bad" },
         ],
       })),
+    reason && h("small", {}, "Nodes count deliveries, lateness and webhooks over all topics. ", reason),
     failure && h("small", {}, `A sample is missing from ${span(Date.now() - failure.at)} ago. `,
-      sentence(failure.message)),
+      failure.message),
   ];
 }
 
@@ -108,6 +114,6 @@ function nextDue(events) {
   const reason = refusalEverywhere("read");
   const content = reason ? refused(reason)
     : events.length > 0 ? table(events, eventKey, [DUE, ID, TOPIC, PAYLOAD])
-    : h("p.blank", {}, "Nothing is scheduled.");
+    : none(h("p.blank", {}, "Nothing is scheduled."));
   return card("Next due", content, link(href("timeline"), "Timeline"));
 }

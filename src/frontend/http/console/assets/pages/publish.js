@@ -1,19 +1,22 @@
 // The form that publishes an event or schedules a webhook, beside the same request for curl.
 
-import { Problem, get, send } from "../lib/api.js";
+import { Problem, getAll, messageOf, path, send } from "../lib/api.js";
+import { leftOut } from "../lib/coverage.js";
 import { h } from "../lib/dom.js";
-import { fieldOf, randomId, repeats, requestOf, usesZone } from "../lib/draft.js";
-import { curl, sentence } from "../lib/format.js";
+import { fieldOf, randomId, repeats, requestOf, topicOf, trimmed, usesZone } from "../lib/draft.js";
+import { curl } from "../lib/format.js";
 import { zone } from "../lib/preferences.js";
 import { refusal, refusalEverywhere } from "../lib/rights.js";
 import { eventHref, go, href, parameter } from "../lib/router.js";
-import { redraw } from "../lib/signals.js";
+import { redraw, refresh } from "../lib/signals.js";
+import { resolveDueTime } from "../lib/times.js";
 import { toast } from "../ui/actions.js";
 import { card, command, heading, refused } from "../ui/blocks.js";
 
 /**
  * @typedef {import("../lib/draft.js").Field} Field
- * @typedef {{draft: import("../lib/draft.js").Draft, problem?: Problem, isBusy: boolean}} Form
+ * @typedef {import("../lib/draft.js").Draft} Draft
+ * @typedef {{draft: Draft, topics: string[], problem?: Problem, isBusy: boolean}} Form
  */
 
 /** @type {Record<string, [string, string]>} */
@@ -30,6 +33,7 @@ export function publish() {
   /** @type {Form} */
   const form = {
     isBusy: false,
+    topics: [],
     draft: {
       kind: topic ? "event" : "webhook", topic, url: "", id: "", key: "", ttl: "", payload: "", format: "json",
       pairs: "", timing: "in", in: "30s", at: "", cron: "0 9 * * *", every: "1h", zone: zone(),
@@ -39,9 +43,8 @@ export function publish() {
     title: "Publish",
     intervalMs: 10_000,
     async load(signal) {
-      /** @type {Api.Topic[]} */
-      const topics = (await get("v1/topics", signal)).topics;
-      const allowed = topics.map(({ name }) => name).filter((name) => !refusal("publish", name));
+      form.topics = await topicNames(signal);
+      const allowed = form.topics.filter((name) => !refusal("publish", name));
       const reason = refusalEverywhere("publish");
       return () => [
         heading("Publish", "Schedule a webhook, or publish an event to a topic."),
@@ -60,7 +63,8 @@ function fields(form, topics) {
   const isWebhook = draft.kind === "webhook";
   const timing = TIMINGS[draft.timing];
   const action = repeats(draft) ? "manage" : "publish";
-  const reason = isWebhook || !draft.topic ? refusalEverywhere(action) : refusal(action, draft.topic);
+  const { topic } = trimmed(draft, form.topics);
+  const reason = isWebhook || !topic ? refusalEverywhere(action) : refusal(action, topic);
   const onsubmit = (/** @type {Event} */ event) => {
     event.preventDefault();
     if (!reason && !form.isBusy) submit(form);
@@ -86,7 +90,7 @@ function fields(form, topics) {
       ? input(form, "pairs", "Headers", "Optional. One NAME: VALUE on each line.", { rows: 2 })
       : input(form, "pairs", "Meta", "Optional. One NAME=VALUE on each line.", { rows: 2 }),
     h("footer", {},
-      problem && h("p.error", { role: "alert", id: "problem" }, sentence(problem.message)),
+      problem && h("p.error", { role: "alert", id: "problem" }, problemText(problem, draft)),
       h("div.actions", {},
         h("button.primary", { "aria-disabled": Boolean(reason || form.isBusy) && "true" },
           isWebhook ? "Schedule webhook" : "Publish event"),
@@ -140,26 +144,41 @@ function setter(form, field) {
 }
 
 /** @param {Form} form */
-function preview({ draft }) {
+function preview(form) {
+  const draft = trimmed(form.draft, form.topics);
   const request = requestOf({ ...draft, topic: draft.topic || "TOPIC", url: draft.url || "URL" });
   return h("div", {}, card("The same with curl", request instanceof Problem
     ? h("p.blank", {}, request.message)
     : h("div.padded", {}, command(curl(request.route, request.body)))));
 }
 
+/**
+ * @param {Problem} problem
+ * @param {Draft} draft
+ */
+function problemText(problem, draft) {
+  if (!problem.isOutcomeUnknown) return messageOf(problem);
+  const advice = `Send it again unchanged: its ${repeats(draft) ? "name" : "id"} prevents a duplicate.`;
+  return `The ${repeats(draft) ? "schedule" : "event"} may or may not be stored. ${advice} Cause: ${problem.message}`;
+}
+
 /** @param {Form} form */
 async function submit(form) {
   // The id stays in the form, so that a retry after a lost answer cannot publish twice.
-  form.draft.id ||= randomId();
-  const request = requestOf(form.draft);
+  if (form.draft.id.trim() === "") form.draft.id = randomId();
+  const draft = trimmed(form.draft, form.topics);
+  const request = requestOf(draft);
   [form.problem, form.isBusy] = [undefined, true];
   redraw();
   try {
     if (request instanceof Problem) throw request;
+    if (draft.timing === "at") await resolveDueTime(draft.at, draft.zone, "Now");
+    if (repeats(draft)) await requireNewSchedule(topicOf(draft), draft.id);
     showReceipt(await send("POST", request.route, request.body), request.body.meta);
   } catch (error) {
     if (!(error instanceof Problem)) throw error;
     form.problem = error;
+    if (error.isTemporary) refresh();
   } finally {
     form.isBusy = false;
     redraw();
@@ -167,12 +186,41 @@ async function submit(form) {
 }
 
 /**
+ * The node would replace a schedule of this name, and drop all that the form has no field for.
+ * @param {string} topic
+ * @param {string} name
+ */
+async function requireNewSchedule(topic, name) {
+  const { signal } = new AbortController();
+  if (!(await topicNames(signal)).includes(topic)) return;
+  /** @type {Api.Schedule[]} */
+  const schedules = await getAll(path`v1/topics/${topic}/schedules`, "schedules", signal);
+  if (schedules.some((schedule) => schedule.name === name)) {
+    const detail = `The schedule ${name} exists already, and is unchanged. Choose another name.`;
+    throw new Problem({ code: "conflict", field: "id", detail });
+  }
+  if (leftOut(signal).length > 0) {
+    const detail = `Nothing was saved, because an unavailable partition of ${topic} may have a schedule of this name.`;
+    throw new Problem({ code: "unavailable", detail });
+  }
+}
+
+/**
+ * The names are whole in any outage, so what the counters beside them lack is not noted under `signal`.
+ * @param {AbortSignal} signal
+ * @returns {Promise<string[]>}
+ */
+async function topicNames(signal) {
+  return (await getAll("v1/topics", "topics", AbortSignal.any([signal]))).map(({ name }) => name);
+}
+
+/**
  * @param {Api.Receipt} receipt
  * @param {any} meta
  */
-function showReceipt({ topic, id, status }, meta) {
+function showReceipt({ topic, id, partition_key, status }, meta) {
   if (status === "duplicate") toast("warn", `The id ${id} is already known, so nothing was published.`);
   else toast("good", status === "recurring" ? `Saved the schedule ${id}.` : `Accepted ${id}.`);
   if (refusal("read", topic)) go(href("topic", { topic }));
-  else go(status === "recurring" ? href("schedules", { topic }) : eventHref({ topic, id, meta }));
+  else go(status === "recurring" ? href("schedules", { topic }) : eventHref({ topic, id, partition_key, meta }));
 }

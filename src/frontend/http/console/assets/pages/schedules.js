@@ -1,13 +1,15 @@
-// Recurring schedules, with their next times. The API lists them by topic, so pages count topics.
+// Recurring schedules, with their next times. The API lists them by topic, so a page may end at a topic.
 
-import { get, path, send } from "../lib/api.js";
+import { PAGE_ROWS_MAX, getAll, getPage, path, send } from "../lib/api.js";
+import { leftOut, noteLeftOut } from "../lib/coverage.js";
 import { h } from "../lib/dom.js";
-import { dateTime, plural } from "../lib/format.js";
+import { bounded, dateTime, plural } from "../lib/format.js";
 import { refusal, refusalEverywhere } from "../lib/rights.js";
 import { go, href, parameter } from "../lib/router.js";
-import { ask, button, perform } from "../ui/actions.js";
-import { badge, card, empty, heading, link, moment, name, refused, stacked, topicLink } from "../ui/blocks.js";
+import { ask, button } from "../ui/actions.js";
+import { badge, card, empty, heading, link, moment, name, none, refused, stacked, topicLink } from "../ui/blocks.js";
 import { examples } from "../ui/examples.js";
+import { pauseButtons } from "../ui/pause.js";
 import { pauseBadge } from "../ui/states.js";
 import { cursorPager, filterInput, pagedTable } from "../ui/table.js";
 
@@ -30,28 +32,53 @@ export function schedules() {
     title: "Schedules",
     intervalMs: 5_000,
     async load(signal) {
+      // The outage of a topic that is not listed does not make this page partial.
+      const listing = AbortSignal.any([signal]);
       /** @type {Api.Topic[]} */
-      const topics = (await get("v1/topics", signal)).topics;
-      const readable = topics.map((topic) => topic.name).filter((topic) => !refusal("read", topic)).sort();
-      const remaining = readable.filter((topic) => (chosen ? topic === chosen : topic >= page));
-      const shown = remaining.slice(0, PAGE_TOPICS);
-      /** @type {Api.Schedule[]} */
-      const rows = [];
-      for (const topic of shown) rows.push(...(await get(path`v1/topics/${topic}/schedules`, signal)).schedules);
+      const topics = (await getAll("v1/topics", "topics", listing)).filter((topic) => !refusal("read", topic.name));
+      topics.sort((one, other) => (one.name < other.name ? -1 : 1));
+      const readable = topics.map((topic) => topic.name);
+      const searched = topics.filter((topic) => !chosen || topic.name === chosen);
+      const { rows, next } = await loadSchedules(searched, leftOut(listing), page, signal);
       const reason = chosen ? refusal("read", chosen) : refusalEverywhere("read");
-      const next = remaining[PAGE_TOPICS] ?? null;
       return () => [
         heading("Schedules", "Events and webhooks that repeat, on a cron expression or at an interval."),
-        card(plural(rows.length, "schedule"), [
+        card(bounded(plural(rows.length, "schedule")) + (page || next ? " on this page" : ""), [
           reason ? refused(reason)
             : rows.length > 0 ? pagedTable(rows, (each) => [each.topic, each.name], COLUMNS)
-            : empty("schedules", page || next ? "No schedules in these topics" : "No schedules",
-              "Publish an event with a cron expression to repeat it.", examples.schedule(chosen || undefined)),
-          cursorPager(page, next, `Searched ${shown.length} of ${plural(readable.length, "topic")}`),
+            : none(empty("schedules", page || next ? "No schedules in these topics" : "No schedules",
+              "Publish an event with a cron expression to repeat it.", examples.schedule(chosen || undefined))),
+          cursorPager(page, next, next ? "More topics or schedules follow." : ""),
         ], [readable.length > 0 && topicChoice(readable, chosen), rows.length > 0 && filterInput()]),
       ];
     },
   };
+}
+
+/**
+ * @param {Api.Topic[]} topics By name.
+ * @param {number[]} down The partitions that are unavailable.
+ * @param {string} page The node's cursor within the first topic, a slash, and that topic's name.
+ * @param {AbortSignal} signal
+ * @returns {Promise<{rows: Api.Schedule[], next: string | null}>}
+ */
+async function loadSchedules(topics, down, page, signal) {
+  const [cursor, ...first] = page.split("/");
+  const remaining = topics.filter((topic) => topic.name >= first.join("/"));
+  const rows = [];
+  for (const [index, { name: topic, partitions }] of remaining.entries()) {
+    if (index === PAGE_TOPICS || rows.length === PAGE_ROWS_MAX) return { rows, next: `/${topic}` };
+    // The node would refuse the list, and that would hide the schedules of all other topics.
+    if (partitions.every((partition) => down.includes(partition))) {
+      noteLeftOut(signal, partitions);
+      continue;
+    }
+    const query = { page: index === 0 ? decodeURIComponent(cursor) : "", limit: PAGE_ROWS_MAX - rows.length };
+    const found = await getPage(path`v1/topics/${topic}/schedules`, "schedules", signal, query);
+    rows.push(...found.rows);
+    if (found.next) return { rows, next: `${encodeURIComponent(found.next)}/${topic}` };
+  }
+  return { rows, next: null };
 }
 
 /**
@@ -103,10 +130,7 @@ export function scheduleButtons({ topic, name: schedule, paused }, afterDeletion
         ? `Published an occurrence of ${schedule}.`
         : `${schedule} already has an occurrence at this instant.`),
     }), options),
-    button(paused ? "Resume" : "Pause", () => perform(async () => {
-      await send("POST", `${route}/${paused ? "resume" : "pause"}`);
-      return `${paused ? "Resumed" : "Paused"} ${schedule}.`;
-    }), options),
+    pauseButtons({ route, name: schedule, isPaused: paused, ...options }),
     button("Delete", () => ask({
       title: "Delete this schedule?",
       text: [name(schedule), " will not occur again."],

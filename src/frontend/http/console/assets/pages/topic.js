@@ -1,15 +1,17 @@
 // One topic: its counters, consumer groups, events and settings.
 
-import { get, path, send } from "../lib/api.js";
+import { get, path } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { bytes, count, plural } from "../lib/format.js";
+import { loadGroups } from "../lib/groups.js";
 import { refusal } from "../lib/rights.js";
 import { go, href, parameter } from "../lib/router.js";
-import { button, perform } from "../ui/actions.js";
-import { card, empty, facts, heading, name, tiles } from "../ui/blocks.js";
-import { GROUP_COLUMNS, TOPIC, groupKey, loadGroups } from "../ui/columns.js";
+import { button } from "../ui/actions.js";
+import { card, empty, facts, heading, name, none, tiles } from "../ui/blocks.js";
+import { GROUP_COLUMNS, TOPIC, groupKey } from "../ui/columns.js";
 import { GROUP_STATES, TOPIC_STATES, groupChoice, groupCounts, loadEventList } from "../ui/event-list.js";
 import { examples } from "../ui/examples.js";
+import { pauseButtons } from "../ui/pause.js";
 import { pauseBadge } from "../ui/states.js";
 import { pagedTable } from "../ui/table.js";
 
@@ -22,21 +24,18 @@ export function topic() {
     async load(signal) {
       const [{ counters, settings }, groups, events] = await Promise.all([
         /** @type {Promise<Api.Topic>} */ (get(route, signal)),
-        loadGroups(route, signal),
+        loadGroups(topicName, signal),
         loadEventList(topicName, group, group ? GROUP_STATES : TOPIC_STATES, signal),
       ]);
       const counts = group
         ? groupCounts(groups.find((each) => each.name === group))
         : { scheduled: counters.scheduled };
-      const pause = async () => {
-        await send("POST", `${route}/${settings.paused ? "resume" : "pause"}`);
-        return `${settings.paused ? "Resumed" : "Paused"} ${topicName}.`;
-      };
       return () => [
         heading([name(topicName), pauseBadge(settings.paused)], plural(settings.partitions, "partition"), [
           h("a.button", { href: href("schedules", { topic: topicName }) }, "Schedules"),
-          button(settings.paused ? "Resume topic" : "Pause topic", () => perform(pause),
-            { refusal: refusal("manage", topicName) }),
+          pauseButtons({
+            route, name: topicName, noun: "topic", isPaused: settings.paused, refusal: refusal("manage", topicName),
+          }),
           button("Publish", () => go(href("publish", { topic: topicName })),
             { kind: "primary", refusal: refusal("publish", topicName) }),
         ]),
@@ -49,8 +48,8 @@ export function topic() {
         ]),
         card("Consumer groups", groups.length > 0
           ? pagedTable(groups, groupKey, GROUP_COLUMNS.filter((column) => column !== TOPIC))
-          : empty("groups", "No consumer groups", "The first claim creates a group.", examples.claim(topicName))),
-        card("Events", events(counts), groupChoice(groups)),
+          : none(empty("groups", "No consumer groups", "The first claim creates a group.", examples.claim(topicName)))),
+        card("Events", events(counts, groups), groupChoice(groups)),
         card("Settings", h("div.wide-facts", {}, facts([
           ["Deduplication", settings.dedup_window],
           ["Largest payload", bytes(settings.max_payload_bytes)],

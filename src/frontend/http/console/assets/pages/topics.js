@@ -1,7 +1,7 @@
 // All topics, with their counters.
 
-import { get } from "../lib/api.js";
-import { bytes, plural } from "../lib/format.js";
+import { getAll } from "../lib/api.js";
+import { bounded, bytes, plural } from "../lib/format.js";
 import { href } from "../lib/router.js";
 import { me } from "../lib/session.js";
 import { amount, card, empty, heading, topicLink } from "../ui/blocks.js";
@@ -21,7 +21,7 @@ const COLUMNS = [
     title: "Dead", kind: "number",
     cell: ({ name, counters }) => amount(counters.dead, "bad", href("dead-letters", { filter: name })),
   },
-  { title: "Retained", kind: "number", cell: ({ counters }) => bytes(counters.retained_bytes) },
+  { title: "Retained", kind: "number", cell: ({ counters }) => bounded(bytes(counters.retained_bytes)) },
 ];
 
 /** @returns {Page} */
@@ -30,7 +30,7 @@ export function topics() {
     title: "Topics",
     async load(signal) {
       /** @type {Api.Topic[]} */
-      const rows = (await get("v1/topics", signal)).topics;
+      const rows = await getAll("v1/topics", "topics", signal);
       return () => [
         heading("Topics", "A topic holds events, and each of its consumer groups receives all of them."),
         rows.length > 0

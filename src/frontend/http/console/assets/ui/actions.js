@@ -2,7 +2,6 @@
 
 import { messageOf } from "../lib/api.js";
 import { h, render } from "../lib/dom.js";
-import { sentence } from "../lib/format.js";
 import { refresh } from "../lib/signals.js";
 import { icon } from "./icons.js";
 
@@ -42,22 +41,48 @@ export async function perform(change) {
   try {
     toast("good", await change());
   } catch (error) {
-    toast("bad", sentence(messageOf(error)));
+    toast("bad", messageOf(error));
   }
   refresh();
 }
 
 /**
- * Asks before a change. The dialog stays open if the change fails.
- * @param {object} question
- * @param {string} question.title
- * @param {Child} question.text
- * @param {string} question.verb The label of the button that confirms.
- * @param {boolean} [question.isDestructive]
- * @param {{label: string, value: string, presets: string[]}} [question.input]
- * @param {(value: string) => Promise<string>} question.change Returns the message of its success.
+ * @typedef {object} Question
+ * @property {string} title
+ * @property {Child} text
+ * @property {Child} [details] Content below the text.
+ * @property {string} verb The label of the button that confirms.
+ * @property {boolean} [isDestructive]
+ * @property {{label: string, value: string, presets: string[]}} [input]
+ * @property {(value: string) => Promise<string>} change Returns the message of its success.
  */
-export function ask({ title, text, verb, isDestructive, input, change }) {
+
+/**
+ * Finds out what a change would affect, and then asks, unless the user has left the page meanwhile.
+ * @param {(signal: AbortSignal) => Promise<Question | string>} examine Returns a message if there is nothing to do.
+ */
+export async function examineAndAsk(examine) {
+  const address = location.hash;
+  try {
+    const question = await examine(new AbortController().signal);
+    if (location.hash !== address) return;
+    if (typeof question === "string") toast("warn", question);
+    else ask(question);
+  } catch (error) {
+    toast("bad", messageOf(error));
+  }
+}
+
+/** A question is about the page behind it, so it must not outlast that. */
+export function closeDialogs() {
+  for (const dialog of document.querySelectorAll("dialog")) dialog.close();
+}
+
+/**
+ * Asks before a change. The dialog stays open if the change fails.
+ * @param {Question} question
+ */
+export function ask({ title, text, details, verb, isDestructive, input, change }) {
   const dialog = /** @type {HTMLDialogElement} */ (h("dialog", { "aria-label": title }));
   let [value, problem, isBusy] = [input?.value ?? "", "", false];
   const set = (/** @type {string} */ typed) => {
@@ -73,7 +98,7 @@ export function ask({ title, text, verb, isDestructive, input, change }) {
       toast("good", await change(value.trim()));
       dialog.close();
     } catch (error) {
-      problem = sentence(messageOf(error));
+      problem = messageOf(error);
       if (!dialog.open) toast("bad", problem);
     }
     isBusy = false;
@@ -83,6 +108,7 @@ export function ask({ title, text, verb, isDestructive, input, change }) {
   const draw = () => render(dialog, h("form", { onsubmit },
     h("h2", {}, title),
     h("p", {}, text),
+    details,
     input && [
       h("label.field", {}, h("span", {}, input.label),
         h("input", { value, required: true, spellcheck: "false", oninput: (event) => set(event.target.value) })),

@@ -1,7 +1,8 @@
 // The small parts from which pages are built.
 
+import { isPartial } from "../lib/coverage.js";
 import { h } from "../lib/dom.js";
-import { count, dateTime, relative } from "../lib/format.js";
+import { bounded, count, dateTime, relative } from "../lib/format.js";
 import { href } from "../lib/router.js";
 import { perform } from "./actions.js";
 import { icon } from "./icons.js";
@@ -29,11 +30,11 @@ export function card(title, content, aside) {
 }
 
 /**
- * Shows a user's text, which must not reorder the text around it.
+ * Shows a user's text, which must not reorder the text around it. Quotes reveal blanks at its ends.
  * @param {string} text
  */
 export function name(text) {
-  return h("bdi", {}, text);
+  return text === text.trim() ? h("bdi", {}, text) : h("q.exact", {}, h("bdi", {}, text));
 }
 
 /**
@@ -78,8 +79,8 @@ export function moment(time) {
  * @param {string} [address] The link of a count above zero.
  */
 export function amount(value, tone, address) {
-  if (value === 0) return h("span.faint", {}, "0");
-  return h(`${address ? "a" : "span"}${tone ? `.toned.${tone}` : ""}`, { href: address }, count(value));
+  if (value === 0) return h("span.faint", {}, bounded("0"));
+  return h(`${address ? "a" : "span"}${tone ? `.toned.${tone}` : ""}`, { href: address }, bounded(count(value)));
 }
 
 /** @param {{label: string, value: number, note: string, tone?: Tone, address?: string}[]} items */
@@ -87,7 +88,7 @@ export function tiles(items) {
   return h("div.tiles", {}, items.map(({ label, value, note, tone, address }) =>
     h(address ? "a.tile" : "div.tile", { href: address },
       h("span", {}, label),
-      h(tone && value > 0 ? `strong.toned.${tone}` : "strong", {}, count(value)),
+      h(tone && value > 0 ? `strong.toned.${tone}` : "strong", {}, bounded(count(value))),
       h("small", {}, note))));
 }
 
@@ -125,6 +126,15 @@ export function empty(symbol, title, text, example) {
     h("span.symbol", {}, icon(symbol)), h("h3", {}, title), h("p", {}, text), example && command(example));
 }
 
+/**
+ * Shows the statement that a list is empty, unless partitions that are down may have rows.
+ * @param {Child} statement
+ */
+export function none(statement) {
+  if (!isPartial()) return statement;
+  return empty("alert", "Unknown", "The partitions that answer have none, but those that are unavailable may.");
+}
+
 /** @param {string} reason */
 export function refused(reason) {
   return empty("lock", "Not allowed", reason);
@@ -147,9 +157,9 @@ export function copyButton(text) {
 /**
  * Shows links of which one is current.
  * @param {string} label
- * @param {{text: Child, address: string, isCurrent: boolean}[]} items
+ * @param {{text: Child, address: string, isCurrent: boolean, onclick?: (event: Event) => void}[]} items
  */
 export function tabs(label, items) {
-  return h("nav.tabs", { "aria-label": label }, items.map(({ text, address, isCurrent }) =>
-    h("a", { href: address, "aria-current": isCurrent && "true" }, text)));
+  return h("nav.tabs", { "aria-label": label }, items.map(({ text, address, isCurrent, onclick }) =>
+    h("a", { href: address, "aria-current": isCurrent && "true", onclick }, text)));
 }

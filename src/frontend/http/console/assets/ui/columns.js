@@ -1,19 +1,19 @@
 // The columns and controls that several pages have for events, consumer groups and endpoints.
 
-import { get, path, send } from "../lib/api.js";
+import { path } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { failureReason } from "../lib/format.js";
+import { ENDPOINT_PREFIX } from "../lib/groups.js";
 import { refusal } from "../lib/rights.js";
 import { eventHref, href } from "../lib/router.js";
-import { button, perform } from "./actions.js";
-import { amount, badge, link, moment, name, stacked, topicLink } from "./blocks.js";
+import { amount, link, moment, name, stacked, topicLink } from "./blocks.js";
+import { pauseButtons } from "./pause.js";
 import { consumerBadge } from "./states.js";
 
 /** @template Row @typedef {import("./table.js").Column<Row>} Column */
-/** @typedef {Api.Group & {endpoint?: Api.Endpoint}} GroupRow */
+/** @typedef {import("../lib/groups.js").GroupRow} GroupRow */
 
 const EXCERPT_LENGTH_MAX = 200;
-const ENDPOINT_PREFIX = "endpoint:";
 
 /** @param {Api.Event} event */
 export function eventKey({ topic, partition, offset }) {
@@ -85,45 +85,20 @@ export function deadAmount(group) {
 }
 
 /** @param {Api.Group} group */
-export function pauseGroupButton({ topic, name: group, paused }) {
-  const change = async () => {
-    await send("POST", path`v1/topics/${topic}/groups/${group}/${paused ? "resume" : "pause"}`);
-    return `${paused ? "Resumed" : "Paused"} ${group}.`;
-  };
-  return button(paused ? "Resume" : "Pause", () => perform(change), { refusal: refusal("manage", topic, group) });
-}
-
-/**
- * Reads consumer groups, each with its endpoint if it has one that the caller may see.
- * @param {string} route `v1`, or the route of one topic.
- * @param {AbortSignal} signal
- * @returns {Promise<GroupRow[]>}
- */
-export async function loadGroups(route, signal) {
-  /** @type {{groups: Api.Group[]}} */
-  const { groups } = await get(`${route}/groups`, signal);
-  if (!groups.some((group) => group.name.startsWith(ENDPOINT_PREFIX) && !refusal("manage", group.topic))) return groups;
-  /** @type {{endpoints: Api.Endpoint[]}} */
-  const { endpoints } = await get(`${route}/endpoints`, signal);
-  const byGroup = new Map(endpoints.map((endpoint) => [JSON.stringify([endpoint.topic, endpoint.group]), endpoint]));
-  return groups.map((group) => ({ ...group, endpoint: byGroup.get(JSON.stringify(groupKey(group))) }));
-}
-
-/** @param {GroupRow} group */
-function groupStatus(group) {
-  const isBreakerUnknown = group.name.startsWith(ENDPOINT_PREFIX) && !group.endpoint;
-  return isBreakerUnknown && !group.paused ? badge("plain", "Not paused") : consumerBadge(group, group.endpoint);
+export function pauseGroupButtons({ topic, name: group, paused }) {
+  const route = path`v1/topics/${topic}/groups/${group}`;
+  return pauseButtons({ route, name: group, isPaused: paused, refusal: refusal("manage", topic, group) });
 }
 
 /** @type {Column<GroupRow>[]} */
 export const GROUP_COLUMNS = [
   { title: "Group", cell: (group) => groupLink(group.topic, group.name) },
   TOPIC,
-  { title: "Status", cell: groupStatus },
+  { title: "Status", cell: (group) => consumerBadge(group, group.endpoint) },
   { title: "Members", kind: "number", cell: (group) => amount(group.members) },
   { title: "Lag", kind: "number", cell: (group) => amount(group.lag) },
   { title: "In flight", kind: "number", cell: (group) => amount(group.open) },
   { title: "Retrying", kind: "number", cell: (group) => amount(group.resting, "warn") },
   { title: "Dead", kind: "number", cell: deadAmount },
-  { title: "Actions", kind: "buttons", cell: pauseGroupButton },
+  { title: "Actions", kind: "buttons", cell: pauseGroupButtons },
 ];

@@ -2,13 +2,13 @@
 
 import { Problem, get, path } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { count, dateTime, failureReason } from "../lib/format.js";
+import { bounded, count, dateTime, failureReason } from "../lib/format.js";
 import { refusal } from "../lib/rights.js";
-import { go, hrefWith, parameter } from "../lib/router.js";
-import { empty, moment, name, refused, tabs } from "./blocks.js";
+import { nameOf, parameter } from "../lib/router.js";
+import { empty, moment, name, none, refused, tabs } from "./blocks.js";
 import { DUE, ID, LAST_FAILURE, PAYLOAD, eventKey, excerpt } from "./columns.js";
 import { CANCEL, REDRIVE, cancelMatchingButton } from "./event-actions.js";
-import { filterForm, hasFilter, searchEvents } from "./event-filter.js";
+import { applyFilter, filterForm, hasFilter, linkKeepingFilter, searchEvents, showsFilter } from "./event-filter.js";
 import { examples } from "./examples.js";
 import { describeState, isUnfinished, outcomeTone } from "./states.js";
 import { cursorPager, table } from "./table.js";
@@ -53,7 +53,7 @@ const NEXT_ATTEMPT = { title: "Next attempt", kind: "tight", cell: ({ delivery }
  * @param {string[]} states The first is the default.
  * @param {AbortSignal} signal
  * @param {{withAttempts?: boolean}} [options]
- * @returns {Promise<(counts?: StateCounts) => Child>}
+ * @returns {Promise<(counts: StateCounts, groups?: Api.Group[]) => Child>} `groups` are those of the topic.
  */
 export async function loadEventList(topic, group, states, signal, { withAttempts = false } = {}) {
   const reason = refusal("read", topic, group || undefined);
@@ -75,14 +75,24 @@ export async function loadEventList(topic, group, states, signal, { withAttempts
     : state === "scheduled" && !page && !isFiltered
       ? empty("timeline", "Nothing is scheduled", "An event waits here until it falls due.", examples.event(topic))
       : h("p.blank", {}, `No ${page ? "further " : ""}event ${isFiltered ? "matches" : "is"} in this state.`);
-  return (counts = {}) => [
-    tabs("State", states.map((each) => ({
-      text: [describeState(each)[1], !isFiltered && each in counts && h("small", {}, count(counts[each]))],
-      address: hrefWith({ state: each, page: null }),
-      isCurrent: each === state,
-    }))),
-    filterForm(problem, isFiltered && !problem && cancelMatchingButton(topic)),
-    rows.length > 0 ? table(rows, eventKey, columns) : !problem && nothing(),
+  const tally = (/** @type {number | undefined} */ number) =>
+    !isFiltered && number !== undefined && h("small", {}, bounded(count(number)));
+  return (counts, groups = []) => [
+    tabs("State", [
+      ...states.map((each) => ({
+        text: [describeState(each)[1], tally(counts[each])],
+        isCurrent: each === state,
+        ...linkKeepingFilter({ state: each }),
+      })),
+      // Only a consumer group has dead letters, so the tabs of the whole topic lead there.
+      ...groups.filter(({ dead }) => !group && dead > 0).map((each) => ({
+        text: ["Dead in ", name(each.name), tally(each.dead)],
+        isCurrent: false,
+        ...linkKeepingFilter({ group: each.name, state: "dead" }),
+      })),
+    ]),
+    filterForm(problem, showsFilter() && cancelMatchingButton(topic)),
+    rows.length > 0 ? table(rows, eventKey, columns) : !problem && none(nothing()),
     cursorPager(page, next),
   ];
 }
@@ -111,7 +121,7 @@ export function firstState({ resting, open, lag, dead }) {
  */
 export function groupChoice(groups) {
   const oninput = (/** @type {{target: HTMLSelectElement}} */ { target }) =>
-    go(hrefWith({ group: target.value, state: null, page: null }));
+    applyFilter({ group: target.value, state: null });
   return groups.length > 0 && h("select", { "aria-label": "Consumer group", oninput },
     h("option", { value: "" }, "The whole topic"),
     groups.map((group) => h("option", { value: group.name, selected: group.name === parameter("group") }, group.name)));
@@ -122,10 +132,12 @@ export function groupChoice(groups) {
  * @param {string} group
  * @param {AbortSignal} signal
  */
-async function attemptsOf({ topic, id, meta, partition, offset }, group, signal) {
+async function attemptsOf(event, group, signal) {
+  const { topic, id, partition_key } = nameOf(event);
+  const { partition, offset } = event;
   try {
     /** @type {Api.EventDetail} */
-    const detail = await get(path`v1/topics/${topic}/events/${id}`, signal, { partition_key: meta?.partition_key });
+    const detail = await get(path`v1/topics/${topic}/events/${id}`, signal, { partition_key });
     const fate = [detail, ...detail.others].find((each) => each.partition === partition && each.offset === offset);
     return fate?.attempts.filter((attempt) => attempt.group === group) ?? [];
   } catch (error) {

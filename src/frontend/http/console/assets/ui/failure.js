@@ -1,12 +1,15 @@
-// Explains why a page's data could not be loaded.
+// Explains why a page's data is missing, old or partial.
 
 import { Problem, messageOf } from "../lib/api.js";
+import { missingPartitions } from "../lib/coverage.js";
 import { h } from "../lib/dom.js";
-import { sentence, span } from "../lib/format.js";
+import { count, span } from "../lib/format.js";
 import { href } from "../lib/router.js";
 import { refresh } from "../lib/signals.js";
 import { button } from "./actions.js";
 import { empty, link, notice } from "./blocks.js";
+
+const NAMED_PARTITIONS_MAX = 8;
 
 const TITLES = new Map([
   ["unreachable", "The node is unreachable"],
@@ -25,7 +28,7 @@ const TITLES = new Map([
  */
 export function failure(error) {
   const { code, isTemporary } = error instanceof Problem ? error : { code: "", isTemporary: false };
-  const text = sentence(messageOf(error)) + (isTemporary ? " The console keeps trying." : "");
+  const text = messageOf(error) + (isTemporary ? " The console keeps trying." : "");
   const symbol = code === "denied" ? "lock" : code === "not_found" ? "search" : "alert";
   const title = TITLES.get(code) ?? "The page cannot be shown";
   return h("section.card", { role: "alert" }, empty(symbol, title, [text, clusterLink(code)]));
@@ -38,8 +41,19 @@ export function failure(error) {
  */
 export function staleNotice(problem, loadedAt) {
   const title = h("span", { role: "alert" }, `${TITLES.get(problem.code) ?? "The update failed"}.`);
-  const text = `${sentence(problem.message)} The data below is ${span(Date.now() - loadedAt)} old.`;
+  const text = `${messageOf(problem)} The data below is ${span(Date.now() - loadedAt)} old.`;
   return notice("bad", title, [text, clusterLink(problem.code)], button("Retry now", refresh));
+}
+
+/** Stands above a page whose data lacks partitions. */
+export function partialNotice() {
+  const partitions = missingPartitions();
+  const unnamed = partitions.length - NAMED_PARTITIONS_MAX;
+  const named = partitions.slice(0, NAMED_PARTITIONS_MAX).join(", ");
+  const names = unnamed > 0 ? `${named} and ${count(unnamed)} more` : named;
+  const cause = partitions.length === 1 ? `Partition ${names} is unavailable` : `Partitions ${names} are unavailable`;
+  return notice("bad", h("span", { role: "alert" }, "This page is partial."),
+    [`${cause}, so lists may lack rows and counts may be too low.`, clusterLink("unavailable")]);
 }
 
 /** @param {string} code */

@@ -1,5 +1,6 @@
 // Judges the cluster's health from its consensus groups and one node's metrics.
 
+import { hasQuorum, nodesOf } from "../lib/cluster.js";
 import { plural } from "../lib/format.js";
 import { labelValues, nodeOf, total } from "../lib/metrics.js";
 import { notice } from "./blocks.js";
@@ -13,28 +14,13 @@ const ALARMS = [
   ["peers_refused", "refuses a peer."],
 ];
 
-/** @param {Api.Cluster} cluster */
-export function nodesOf({ groups }) {
-  const nodes = new Set(groups.flatMap(({ members }) => members.map(({ node }) => node)));
-  return [...nodes].sort((one, other) => one.localeCompare(other, "en", { numeric: true }));
-}
-
-/**
- * Returns true if a majority of the voters report. Without one, a group's primary is only the last known.
- * @param {Api.Cluster} cluster
- * @param {Api.ConsensusGroup} group
- */
-export function hasQuorum({ silent_nodes }, { members }) {
-  const voters = members.filter(({ votes }) => votes);
-  return voters.filter(({ node }) => !silent_nodes.includes(node)).length * 2 > voters.length;
-}
-
 /**
  * @param {Api.Cluster} cluster
  * @param {import("../lib/metrics.js").Metrics} metrics
+ * @param {Connection | undefined} connection
  * @param {Child} [aside]
  */
-export function healthNotice(cluster, metrics, aside) {
+export function healthNotice(cluster, metrics, connection, aside) {
   const leaderless = cluster.groups.filter(({ primary }) => primary === null).length;
   const cutOff = cluster.groups.filter((group) => !hasQuorum(cluster, group)).length;
   // The cluster's state lacks a group whose replicas are all down.
@@ -42,7 +28,7 @@ export function healthNotice(cluster, metrics, aside) {
   const missing = labelValues(metrics, "group_has_leader").filter((group) => !reported.has(group)).length;
   const subject = nodeOf(metrics) ? `Node ${nodeOf(metrics)}` : "A node";
   const outages = [
-    ...(missing > 0 && cluster.silent_nodes.length > 0
+    ...(missing > 0 && cluster.silent_nodes.length > 0 && !cluster.isOwnReport
       ? [`No replica reports in ${plural(missing, "consensus group")}.`] : []),
     ...(cutOff > 0 ? [`This node reaches no majority in ${plural(cutOff, "consensus group")}.`] : []),
     ...(leaderless > 0 ? [`There is no primary in ${plural(leaderless, "consensus group")}.`] : []),
@@ -51,9 +37,11 @@ export function healthNotice(cluster, metrics, aside) {
   const warnings = [
     ...cluster.silent_nodes.map((node) => `Node ${node} does not report.`),
     ...ALARMS.filter(([metric]) => total(metrics, metric) > 0).map(([, text]) => `${subject} ${text}`),
+    ...(cluster.isOwnReport ? [`This is only what node ${cluster.node} sees, as the cluster does not answer.`] : []),
   ];
   if (outages.length > 0) return notice("bad", "The cluster is failing.", [...outages, ...warnings].join(" "), aside);
   if (warnings.length > 0) return notice("warn", "The cluster is degraded.", warnings.join(" "), aside);
+  if (connection !== "live") return notice("warn", "The cluster's health is unknown.", "An answer is missing.", aside);
   const size = `${plural(nodesOf(cluster).length, "node")} and ${plural(cluster.groups.length, "consensus group")}`;
   return notice("good", "The cluster is healthy.", `It has ${size}, each with a primary.`, aside);
 }

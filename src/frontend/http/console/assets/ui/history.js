@@ -15,11 +15,12 @@ import { describeState, outcomeTone } from "./states.js";
 /** @param {Api.Fate} fate */
 export function stages(fate) {
   const isWaiting = fate.state === "scheduled";
+  const cancelled = fate.cancelled ? relative(fate.cancelled) : "Before it had finished";
   /** @type {Step[]} */
   const steps = [
     { tone: "good", symbol: "check", title: "Accepted", time: fate.accepted, text: relative(fate.accepted) },
     fate.state === "cancelled"
-      ? { tone: "plain", symbol: "cross", title: "Cancelled", time: null, text: "Before it had finished" }
+      ? { tone: "plain", symbol: "cross", title: "Cancelled", time: null, text: cancelled }
       : {
         tone: isWaiting ? "info" : "good", symbol: isWaiting ? "clock" : "check", time: fate.due,
         title: isWaiting ? "Waiting" : "Due", text: fate.due && `${isWaiting ? "Due " : ""}${relative(fate.due)}`,
@@ -37,7 +38,10 @@ export function stages(fate) {
  */
 function deliveryStage({ state, deliveries, attempts, due }) {
   if (state === "scheduled" || state === "cancelled") {
-    const text = state === "scheduled" ? "Not started" : "Will not be attempted";
+    const made = attempts.filter(({ outcome }) => outcome !== "redriven").length;
+    const text = state === "scheduled" ? "Not started"
+      : made > 0 ? `Stopped after ${plural(made, "attempt")}`
+      : "No further attempt follows";
     return { tone: "plain", symbol: "publish", title: "Delivery", text, time: null, isAhead: true };
   }
   const success = attempts.findLast(({ outcome }) => outcome === "succeeded");
@@ -56,21 +60,32 @@ function deliveryStage({ state, deliveries, attempts, due }) {
   return { tone: tone === "info" && failures.length > 0 ? "warn" : tone, symbol, title, text, time: null };
 }
 
-/** @param {Api.Fate} fate */
-export function history(fate) {
+/**
+ * @param {Api.Fate} fate
+ * @param {Map<string, string | undefined>} workers Those that hold the event now, by consumer group.
+ */
+export function history(fate, workers) {
   const { topic, state, accepted, due } = fate;
   /** @type {Step[]} */
   const steps = [{ tone: "plain", symbol: "check", title: "Accepted", time: accepted, text: null }];
   const wait = due && Date.parse(due) > Date.parse(accepted) && span(Date.parse(due) - Date.parse(accepted));
   if (state === "scheduled") {
     steps.push({ tone: "info", symbol: "clock", title: "Falls due", time: due, text: null, isAhead: true });
-  } else if (state === "cancelled") {
-    steps.push({ tone: "plain", symbol: "cross", title: "Cancelled", time: null, text: null });
-  } else {
+  } else if (state !== "cancelled" || fate.attempts.length > 0) {
     steps.push({ tone: "info", symbol: "clock", title: "Fell due", time: due, text: wait && `It waited ${wait}.` });
   }
   const attempts = fate.attempts.toSorted((one, other) => Date.parse(one.at) - Date.parse(other.at));
   steps.push(...attempts.map((attempt) => attemptStep(topic, attempt)));
+  if (state === "cancelled") {
+    const text = !fate.cancelled && "The node has not kept the time of the cancel, or any attempts before it.";
+    steps.push({ tone: "plain", symbol: "cross", title: "Cancelled", time: fate.cancelled ?? null, text });
+  }
+  for (const { group, time } of fate.deliveries.filter((each) => each.state === "open")) {
+    const worker = workers.get(group);
+    const lease = time && ` · its lease ends ${relative(time)}`;
+    const text = [groupLink(topic, group), worker && [" · on ", name(worker)], lease];
+    steps.push({ tone: "info", symbol: "publish", title: "In flight", time: null, text });
+  }
   for (const delivery of fate.deliveries.filter((each) => each.state === "resting")) {
     const text = [groupLink(topic, delivery.group), delivery.time && `, ${relative(delivery.time)}`];
     steps.push({ tone: "warn", symbol: "retry", title: "Next attempt", time: delivery.time, text, isAhead: true });
@@ -89,6 +104,9 @@ export function history(fate) {
  * @returns {Step}
  */
 function attemptStep(topic, { group, number, at, outcome, status, reason, worker, duration_ms, stack }) {
+  if (outcome === "redriven") {
+    return { tone: "info", symbol: "retry", title: "Redriven", text: groupLink(topic, group), time: at };
+  }
   const tone = outcomeTone(outcome);
   return {
     tone,

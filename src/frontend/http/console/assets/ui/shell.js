@@ -18,12 +18,17 @@ const SECTIONS = [
   ["Delivery", [["groups", "Consumer groups"], ["endpoints", "Endpoints"], ["dead-letters", "Dead letters"]]],
 ];
 
-/** @type {Record<"live" | "slow" | "stale", [Tone, string]>} */
-const CONNECTION = { live: ["good", "Live"], slow: ["warn", "Waiting for the node"], stale: ["bad", "Not updating"] };
+/** @type {Record<Connection, [Tone, string]>} */
+const CONNECTION = {
+  live: ["good", "Live"],
+  partial: ["bad", "Partial data"],
+  slow: ["warn", "Waiting for the node"],
+  stale: ["bad", "Not updating"],
+};
 
 /**
  * @param {string} section The name of the current page in the navigation.
- * @param {keyof typeof CONNECTION} connection
+ * @param {Connection} connection
  * @param {Child} content
  */
 export function shell(section, connection, content) {
@@ -59,7 +64,7 @@ function navigation(section) {
 function searchBox() {
   const onsubmit = (/** @type {SubmitEvent & {target: HTMLFormElement}} */ event) => {
     event.preventDefault();
-    go(href("search", { id: String(new FormData(event.target).get("wanted")) }));
+    go(href("search", { id: String(new FormData(event.target).get("wanted")).trim() }));
     event.target.reset();
   };
   return h("form.search", { role: "search", onsubmit }, icon("search"), h("input", {

@@ -1,5 +1,6 @@
 // The labels and colours of states. docs/concepts/event-states.md defines the states of events.
 
+import { ENDPOINT_PREFIX } from "../lib/groups.js";
 import { badge } from "./blocks.js";
 
 /** @type {Record<string, [Tone, string] | undefined>} */
@@ -59,12 +60,16 @@ export function isFailing({ breaker }) {
 }
 
 /**
- * @param {Api.Group} group
+ * @param {import("../lib/groups.js").GroupRow} group
  * @param {Api.Endpoint} [endpoint] The endpoint that consumes as this group.
  */
-export function consumerBadge({ paused }, endpoint) {
+export function consumerBadge({ name, paused, isTopicPaused }, endpoint) {
   if (endpoint?.forbidden) return badge("bad", "Not allowed");
-  return !paused && endpoint && isFailing(endpoint) ? badge("bad", "Failing") : pauseBadge(paused);
+  if (paused) return pauseBadge(true);
+  if (isTopicPaused) return badge("warn", "Topic paused");
+  if (endpoint && isFailing(endpoint)) return badge("bad", "Failing");
+  const isBreakerUnknown = name.startsWith(ENDPOINT_PREFIX) && !endpoint;
+  return isBreakerUnknown ? badge("plain", "Not paused") : pauseBadge(false);
 }
 
 /** @param {Api.Endpoint} endpoint */

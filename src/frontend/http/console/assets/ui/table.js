@@ -58,7 +58,7 @@ export function pagedTable(rows, key, columns) {
  * @param {(row: Row) => string[]} key
  */
 export function currentPage(rows, key) {
-  const wanted = parameter("filter").toLowerCase();
+  const wanted = parameter("filter").trim().toLowerCase();
   const matching = rows.filter((row) => key(row).some((text) => text.toLowerCase().includes(wanted)));
   const lastFrom = Math.floor((matching.length - 1) / PAGE_ROWS) * PAGE_ROWS;
   const from = Math.max(0, Math.min(Math.floor(Number(parameter("from"))) || 0, lastFrom));
