@@ -69,5 +69,5 @@ pub use format::hide_headers_in;
 /// Unstable: the checks of a schedule's rule, for the command line's dry run.
 #[doc(hidden)]
 pub mod rules {
-    pub use crate::recurrence::{check, rule, zone_name};
+    pub use crate::recurrence::{check, rule, zone_name, zone_of_cron};
 }

@@ -22,7 +22,7 @@ use chronon_wire::protocol::LookUp;
 #[derive(Args, Debug)]
 #[command(after_help = "\
     chronon log entry --consensus-group 4 --op 17\n\
-    chronon log entry --consensus-group 4 --time \"2027-01-05 09:00\"")]
+    chronon log entry --consensus-group 4 --time \"2027-01-05 09:00Z\"")]
 pub(super) struct EntryArgs {
     /// The number of the consensus group.
     #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER", value_parser = parse_group)]
@@ -41,7 +41,7 @@ struct AtArgs {
     /// Select the entry by its op number (its position in the log).
     #[arg(long, value_name = "N")]
     op: Option<u64>,
-    /// Select the first entry at or after this consensus time, as in "2027-01-05 09:00"; a bare
+    /// Select the first entry at or after this consensus time, as in "2027-01-05 09:00Z"; a bare
     /// number is nanoseconds since 1970.
     #[arg(long, value_name = "TIME|NANOSECONDS", value_parser = moment)]
     time: Option<Moment>,

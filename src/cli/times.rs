@@ -14,7 +14,7 @@ use chronon_client::events::Due;
 #[derive(Args, Clone, Debug)]
 pub(super) struct ZoneArgs {
     /// The time zone for times without an offset, and for days and longer units, as in
-    /// Europe/Berlin [default: UTC].
+    /// Europe/Berlin. Such times need it.
     #[arg(long, value_name = "ZONE")]
     pub(super) zone: Option<String>,
 }
@@ -23,12 +23,7 @@ impl ZoneArgs {
     /// Looks the zone up, and warns if it is given although nothing depends on it.
     pub(super) fn find(&self, is_needed: bool) -> anyhow::Result<Option<TimeZone>> {
         let Some(name) = &self.zone else { return Ok(None) };
-        let zone = chronon_text::zone(name)?;
-        if ["EST", "MST", "HST"].iter().any(|fixed| name.trim().eq_ignore_ascii_case(fixed)) {
-            warn(format_args!(
-                "--zone {name} is a fixed offset without daylight saving time; a region, such as America/New_York, follows clock changes"
-            ));
-        }
+        let zone = chronon_text::given_zone(name)?;
         if !is_needed {
             warn(format_args!(
                 "--zone {name} has no effect here: it applies to times without an offset, to days and longer units in --in, and to --cron"
@@ -62,11 +57,28 @@ impl ZoneArgs {
         Ok(all)
     }
 
+    /// Like [`Self::millis`], for the times of a schedule. Without an offset or `--zone`, they are in its rule's zone.
+    pub(super) fn millis_in_schedule<const N: usize>(
+        &self,
+        times: [Option<&Time>; N],
+        rule_zone: Option<&str>,
+    ) -> anyhow::Result<[Option<i64>; N]> {
+        if self.zone.is_some() {
+            return self.millis(times);
+        }
+        let mut all = [None; N];
+        for (ms, time) in all.iter_mut().zip(times) {
+            let zone = rule_zone.filter(|_| time.is_some_and(Time::is_civil)).map(str::to_owned);
+            [*ms] = Self { zone }.millis([time])?;
+        }
+        Ok(all)
+    }
+
     /// Resolves `--in` or `--at`; with neither, the event is due at `now`.
     pub(super) fn due(&self, after: Option<Span>, at: Option<&Time>, now: SystemTime) -> anyhow::Result<Due> {
         let Some(after) = after else {
-            let [at] = self.instants([at])?;
-            return Ok(Due::At(at.unwrap_or(now)));
+            let zone = self.find(at.is_some_and(Time::is_civil))?;
+            return Ok(Due::At(at.map_or(Ok(now), |at| at.resolve_due(zone.as_ref()))?));
         };
         let zone = self.find(after.has_calendar_units())?;
         Ok(Due::In(after.length_from(now, &zone.unwrap_or(TimeZone::UTC))?))
@@ -76,7 +88,8 @@ impl ZoneArgs {
 /// The `--from` and `--to` of a backfill.
 #[derive(Args, Debug)]
 pub(super) struct WindowArgs {
-    /// The start of the period, as in 2026-12-24T18:00:00Z or 2026-12-24.
+    /// The start of the period, as in 2026-12-24T18:00:00Z. Without an offset or --zone, it is in the zone
+    /// of the schedule's cron expression.
     #[arg(long, value_name = "TIME")]
     from: Time,
     /// The end of the period.
@@ -87,9 +100,14 @@ pub(super) struct WindowArgs {
 }
 
 impl WindowArgs {
+    /// Returns true if the times are in the schedule's zone.
+    pub(super) fn lacks_zone(&self) -> bool {
+        self.zone.zone.is_none() && (self.from.is_civil() || self.to.is_civil())
+    }
+
     /// Returns the start and the end, in milliseconds since 1970.
-    pub(super) fn millis(&self) -> anyhow::Result<(i64, i64)> {
-        let [from, to] = self.zone.millis([Some(&self.from), Some(&self.to)])?;
+    pub(super) fn millis(&self, rule_zone: Option<&str>) -> anyhow::Result<(i64, i64)> {
+        let [from, to] = self.zone.millis_in_schedule([Some(&self.from), Some(&self.to)], rule_zone)?;
         from.zip(to).context("--from and --to are required")
     }
 }
@@ -150,11 +168,9 @@ pub(super) fn span_ms<T: Millis>(flag: &str, span: Duration) -> anyhow::Result<T
     T::try_from(ms).ok().with_context(|| format!("{flag} {shown} is too long: {} at most", T::LONGEST))
 }
 
-/// Like [`span_ms`], for a field in which 0 means "not set". An explicit zero gets a warning.
+/// Like [`span_ms`], for a field in which 0 means "not set". An explicit zero is refused.
 pub(super) fn span_ms_or_unset<T: Millis>(flag: &str, span: Option<Duration>) -> anyhow::Result<T> {
-    if span == Some(Duration::ZERO) {
-        warn(format_args!("{flag} 0s is the same as leaving {flag} out; the shortest span is 1ms"));
-    }
+    ensure!(span != Some(Duration::ZERO), "{flag} 0s is too short: use 1ms or more, or leave {flag} out");
     span_ms(flag, span.unwrap_or_default())
 }
 
@@ -182,6 +198,12 @@ mod tests {
         assert_eq!((ms("0s"), ms("1.5ms"), ms("49d")), (Ok(0), Ok(1), Ok(4_233_600_000)));
         assert_eq!(ms("999us"), Err("--lease 999us is too short: use 1ms or more".to_owned()));
         assert_eq!(ms("50d"), Err("--lease 50d is too long: 49 days at most".to_owned()));
+    }
+
+    #[test]
+    fn a_zero_never_means_not_set() {
+        assert_eq!(span_ms_or_unset::<i64>("--ttl", None).unwrap(), 0);
+        assert!(span_ms_or_unset::<i64>("--ttl", Some(Duration::ZERO)).is_err());
     }
 
     #[test]

@@ -16,6 +16,19 @@ pub fn escape_block(text: &str) -> Cow<'_, str> {
     escape(text, |c| is_control(c) && c != '\n' && c != '\t')
 }
 
+/// Quotes a word of a command that is printed for pasting into a POSIX shell. The result has no control
+/// character, so the escapes above leave it as it is.
+pub fn shell_word(text: &str) -> Cow<'_, str> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-+./:@,".contains(c);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        return Cow::Borrowed(text);
+    }
+    if !text.chars().any(is_control) {
+        return Cow::Owned(format!("'{}'", text.replace('\'', r"'\''")));
+    }
+    Cow::Owned(format!("$'{}'", text.as_bytes().escape_ascii()))
+}
+
 fn escape(text: &str, is_escaped: impl Fn(char) -> bool) -> Cow<'_, str> {
     if !text.chars().any(&is_escaped) {
         return Cow::Borrowed(text);

@@ -18,12 +18,12 @@ mod zone;
 
 use std::fmt;
 
-pub use escape::{escape_block, escape_line};
+pub use escape::{escape_block, escape_line, shell_word};
 pub use jiff::tz::TimeZone;
 pub use span::{Span, format_span, format_span_ms, parse_seconds, parse_span, parse_span_or_number};
-pub use time::{Time, format_time_ms, format_time_seconds};
+pub use time::{Time, format_time_ms, format_time_seconds, is_empty_date};
 pub use version::{has_overflow_checks, version_text};
-pub use zone::{ZoneTable, zone};
+pub use zone::{ZoneTable, check_zone_name, given_zone, zone};
 
 /// A refused time, span or zone. The message gives the value, the cause and the remedy.
 #[derive(Clone, Debug, Eq, PartialEq)]

@@ -5,7 +5,7 @@
 //! because `jiff::Timestamp` ends a day before `9999-12-31T23:59:59Z`, a usual way to say "never".
 
 use std::str::FromStr;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use jiff::SignedDuration;
 use jiff::civil::{self, DateTime};
@@ -13,7 +13,7 @@ use jiff::fmt::temporal::{Pieces, PiecesOffset, TimeZoneAnnotationKind};
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 
 use crate::printed::{UTC_NAMES, normalize};
-use crate::{Error, bounded, is_digits, zone};
+use crate::{Error, bounded, given_zone, is_digits};
 
 /// A date and a time of day, with the offset and the zone that were written beside them.
 #[derive(Clone, Debug)]
@@ -31,16 +31,16 @@ impl Time {
         self.offset.is_none() && self.zone.is_none()
     }
 
-    /// The instant that the time means in `zone`, or in UTC if there is no zone at all.
+    /// The instant that the time means in `zone`.
     ///
     /// # Errors
-    /// A clock change skips or repeats the time, or its offset and the zones disagree. `Z` names an
-    /// instant and no local offset (RFC 9557), so it agrees with every zone.
+    /// There is neither an offset nor a zone, a clock change skips or repeats the time, or its offset and
+    /// the zones disagree. `Z` names an instant and no local offset (RFC 9557), so it agrees with every zone.
     pub fn resolve(&self, zone: Option<&TimeZone>) -> Result<SystemTime, Error> {
         let mut zones = self.zone.iter().chain(zone);
         let offset = match self.offset {
             Some(offset) => offset.to_numeric_offset(),
-            None => zones.next().map_or(Ok(Offset::UTC), |zone| self.offset_in(zone))?,
+            None => self.offset_in(zones.next().ok_or_else(|| self.lacks_zone())?)?,
         };
         if !matches!(self.offset, Some(PiecesOffset::Zulu)) {
             zones.try_for_each(|zone| self.check_offset(offset, zone))?;
@@ -52,6 +52,29 @@ impl Time {
             SystemTime::UNIX_EPOCH.checked_add(since.unsigned_abs())
         };
         instant.ok_or_else(|| Error(format!("`{}` is outside the range of this system's clock", self.text)))
+    }
+
+    /// Like [`Time::resolve`], for the due time of an event.
+    ///
+    /// # Errors
+    /// Also for an [empty date](is_empty_date), which would make the event due at once.
+    pub fn resolve_due(&self, zone: Option<&TimeZone>) -> Result<SystemTime, Error> {
+        let at = self.resolve(zone)?;
+        if is_empty_date(at) {
+            return Err(Error(format!(
+                "`{}` looks like an empty date (1970-01-01 or earlier); give the real time, or a delay of 0s for now",
+                self.text
+            )));
+        }
+        Ok(at)
+    }
+
+    fn lacks_zone(&self) -> Error {
+        Error(format!(
+            "`{}` has no time zone; write {}Z for UTC, add an offset, or give a zone such as Europe/Berlin \
+             (--zone, or the field `zone`)",
+            self.text, self.civil
+        ))
     }
 
     fn offset_in(&self, zone: &TimeZone) -> Result<Offset, Error> {
@@ -90,7 +113,7 @@ impl FromStr for Time {
         let text = bounded(text)?;
         let refuse = |cause: &str| {
             Error(format!(
-                "`{text}` is not a time ({cause}); write it as 2027-01-05, 2027-01-05 09:00 or 2027-01-05T09:00:00+01:00"
+                "`{text}` is not a time ({cause}); write it as 2027-01-05 09:00Z or 2027-01-05T09:00:00+01:00"
             ))
         };
         if is_digits(text) {
@@ -100,7 +123,9 @@ impl FromStr for Time {
             return Err(refuse("it needs a date with a year of four digits"));
         }
         let plain = normalize(text);
-        let utc = UTC_NAMES.iter().find_map(|suffix| plain.strip_suffix(suffix));
+        // ISO 8601 has no `Z` after a date alone.
+        let utc_date = plain.strip_suffix('Z').filter(|date| date.len() == "2027-01-05".len());
+        let utc = UTC_NAMES.iter().find_map(|suffix| plain.strip_suffix(suffix)).or(utc_date);
         // `Etc/UTC` is a zone name, not a suffix.
         let utc = utc.filter(|rest| !rest.ends_with('/'));
         let iso = to_iso(utc.unwrap_or(&plain));
@@ -112,13 +137,18 @@ impl FromStr for Time {
         };
         let zone = match pieces.time_zone_annotation().map(|annotation| annotation.kind()) {
             None => None,
-            Some(TimeZoneAnnotationKind::Named(name)) => Some(zone(name.as_str())?),
+            Some(TimeZoneAnnotationKind::Named(name)) => Some(given_zone(name.as_str())?),
             Some(TimeZoneAnnotationKind::Offset(offset)) => Some(TimeZone::fixed(*offset)),
             Some(_) => return Err(refuse("its time zone is neither an IANA name nor an offset")),
         };
         let civil = pieces.date().to_datetime(pieces.time().unwrap_or(civil::Time::midnight()));
         Ok(Self { text: text.into(), civil, offset, zone })
     }
+}
+
+/// Returns true for a date that programs write for "none", such as Go's 0001-01-01, or the start of 1970 in any zone.
+pub fn is_empty_date(at: SystemTime) -> bool {
+    at < SystemTime::UNIX_EPOCH + Duration::from_hours(24)
 }
 
 /// Formats milliseconds since 1970 as `2027-01-05T09:00:00.000Z`; beyond the year 9999, as a

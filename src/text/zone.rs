@@ -37,6 +37,30 @@ pub fn zone(name: &str) -> Result<TimeZone, Error> {
     ZoneTable::current().get(name)
 }
 
+/// Like [`zone`], for a name that a user gives. Stored schedules may have any name of the table.
+///
+/// # Errors
+/// Also those of [`check_zone_name`].
+pub fn given_zone(name: &str) -> Result<TimeZone, Error> {
+    check_zone_name(name)?;
+    zone(name)
+}
+
+/// Refuses the names of the table that do not mean what people mean by them. It reads no file.
+///
+/// # Errors
+/// The name is `EST` or `MST`, which have no daylight saving time.
+pub fn check_zone_name(name: &str) -> Result<(), Error> {
+    let (region, fixed) = match name.trim().to_ascii_uppercase().as_str() {
+        "EST" => ("America/New_York", "America/Panama"),
+        "MST" => ("America/Denver", "America/Phoenix"),
+        _ => return Ok(()),
+    };
+    Err(Error(format!(
+        "the time zone {name:?} is ambiguous; use {region}, which has daylight saving time, or {fixed}, which has none"
+    )))
+}
+
 impl ZoneTable {
     /// Looks for the system's table in `$TZDIR`, or else in `/usr/share/zoneinfo`.
     pub fn current() -> Self {

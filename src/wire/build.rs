@@ -11,7 +11,7 @@ use std::{env, fs};
 
 use prost_build::{Config, Service, ServiceGenerator};
 use protox::prost::Message as _;
-use protox::prost_reflect::prost_types::{DescriptorProto, FileDescriptorSet};
+use protox::prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 
 /// Full names of messages and enums, such as `.cronos_db.Event`.
 type Names = BTreeSet<String>;
@@ -47,12 +47,17 @@ fn compile(protos: &[&str], descriptors: &Path) -> Result<FileDescriptorSet, Box
     Ok(files)
 }
 
+/// Without the fields of pages, a program would take the first page of a list for all of it.
+fn is_exported(field: &FieldDescriptorProto) -> bool {
+    field.number() < FIRST_UNEXPORTED || ["limit", "page", "next_page"].contains(&field.name())
+}
+
 /// Returns true if the message had any.
 fn remove_unexported_fields(message: &mut DescriptorProto) -> Result<bool, String> {
-    let count = message.field.iter().take_while(|field| field.number() < FIRST_UNEXPORTED).count();
+    let count = message.field.iter().take_while(|field| is_exported(field)).count();
     let removed = message.field.split_off(count);
     // Comments belong to their fields by position.
-    if removed.iter().any(|field| field.number() < FIRST_UNEXPORTED) {
+    if removed.iter().any(is_exported) {
         return Err(format!(
             "in message {}, declare the fields from {FIRST_UNEXPORTED} on last",
             message.name()

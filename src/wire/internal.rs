@@ -26,5 +26,5 @@ impl From<ext::backup_record::What> for ext::BackupRecord {
 
 /// The response header that lists the partitions that a reply leaves out, because they are down.
 pub const UNAVAILABLE_PARTITIONS: &str = "chronon-unavailable-partitions";
-/// The request header that declines such a reply with `false`. Some calls give one only for `true`.
+/// The request header that asks for such a reply with `true`. With `false`, even a call about one event needs all.
 pub const ALLOW_PARTIAL: &str = "chronon-allow-partial";

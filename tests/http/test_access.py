@@ -48,7 +48,7 @@ ROWS = {
     "pauseSchedule": ("not manage", None),
     "resumeSchedule": ("not manage", None),
     "triggerSchedule": ("not manage", None),
-    "backfillSchedule": ("not manage", {"from": "2020-01-01", "to": "2020-01-02"}),
+    "backfillSchedule": ("not manage", {"from": "2020-01-01Z", "to": "2020-01-02Z"}),
     "listTopics": (FILTERED, None),
     "getStats": (FILTERED, None),
     "getTopic": ("stranger", None),

@@ -137,7 +137,7 @@ class Events(SharedNodeTest):
     def test_a_replay_and_a_watch_end_by_themselves(self):
         self.publish("a", payload="1")
         until(lambda: self.api.get(f"{self.topic}/events?state=ready")["events"])
-        with self.api.stream(f"{self.topic}/replay?from=2020-01-01") as events:
+        with self.api.stream(f"{self.topic}/replay?from=2020-01-01Z") as events:
             self.assertEqual(
                 [(name, data.get("id")) for name, _, data in events], [(None, "a"), ("end", None)]
             )

@@ -143,11 +143,27 @@ class Conventions(SharedNodeTest):
         for wrong in [True, [1], {"a": 1}]:
             self.assertEqual(self.api.post(f"{self.topic}/events", {"id": wrong}, 400)["field"], "id")
 
-    def test_a_publish_without_a_body_warns_or_is_refused(self) -> None:
+    def test_a_publish_that_may_have_lost_its_time_is_refused(self) -> None:
         for body in [None, b"", b"\xef\xbb\xbf\r\n"]:
-            self.assertIn("no body", self.api.post(f"{self.topic}/events", body, 201)["warning"])
-            self.api.post(f"{self.topic}/events?require_body=true", body, 400)
-        self.assertNotIn("warning", self.api.post(f"{self.topic}/events?require_body=true", {}, 201))
+            self.assertIn("no body", self.api.post(f"{self.topic}/events", body, 400)["detail"])
+        for timing, cause in [
+            ({"at": None}, "is null"),
+            ({"in": None}, "is null"),
+            ({"at": "0001-01-01T00:00:00Z"}, "empty date"),
+            ({"at": "2099-01-05 09:00"}, "no time zone"),
+            ({"at": "2099-07-05 09:00", "zone": "EST"}, "America/New_York"),
+            ({"cron": "0 9 * * *", "zone": "mst"}, "America/Denver"),
+        ]:
+            self.assertIn(cause, self.api.post(f"{self.topic}/events", timing, 400)["detail"])
+        self.api.post(f"{self.topic}/events", {"at": None, "in": "1h"}, 201)
+        self.api.post(f"{self.topic}/events", {}, 201)
+
+    def test_the_times_of_a_schedule_are_in_the_zone_of_its_rule(self) -> None:
+        schedule = f"{self.topic}/schedules/noon"
+        stored = self.api.put(schedule, {"cron": "CRON_TZ=Asia/Tokyo 0 12 * * *", "start": "2099-01-01"})
+        self.assertEqual(stored["start"], "2098-12-31T15:00:00.000Z")
+        self.api.post(f"{schedule}/backfill", {"from": "2020-01-01 11:00", "to": "2020-01-01 13:00"})
+        self.api.get(f"{self.topic}/events/noon@2020-01-01T03:00:00Z")
 
     def test_trace_headers_become_meta_unless_that_would_do_harm(self) -> None:
         trace = {"traceparent": f"00-{'1' * 32}-{'2' * 16}-00", "tracestate": "a=1"}

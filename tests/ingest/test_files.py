@@ -1,9 +1,8 @@
 """`chronon publish --file`."""
 
-import select
+from datetime import UTC, datetime
 
 import nodes
-from api_client import escaped
 from support import counts, event, folder, run, start
 
 SHEET = (
@@ -30,7 +29,7 @@ class Files(nodes.SharedNodeTest):
             ["2099-12-25T08:00:00.000Z", 'Grüße; "Ada"\nand Bo', {"Team": "sales", "from": "x"}],
         )
         self.assertEqual(self.event("b")["payload"], "")
-        self.assertEqual(self.load(SHEET.encode("utf-8-sig"))[:2], (0, counts(duplicates=2)))
+        self.assertEqual(self.load(SHEET.encode("utf-8-sig"), "--zone", "UTC")[:2], (0, counts(duplicates=2)))
 
     def test_windows_1252_needs_its_flag(self):
         content = "id,payload\na,5 € für\n".encode("cp1252")
@@ -39,7 +38,7 @@ class Files(nodes.SharedNodeTest):
         self.assertEqual(self.event("a")["payload"], "5 € für")
 
     def test_bad_rows_are_named_and_a_second_run_adds_only_them(self):
-        content = "id,at,payload\na,2099-01-05,x\nb,01/02/2099,x\nc,\x1b[31m,x\n"
+        content = "id,at,payload\na,2099-01-05Z,x\nb,01/02/2099 0:00 UTC,x\nc,\x1b[31m,x\n"
         status, answer, log = self.load(content)
         self.assertEqual((status, answer), (1, counts(accepted=1, refused=2)))
         self.assertRegex(log, "line 3: .*ambiguous.*--date-order.*\n.*line 4: ")
@@ -58,10 +57,10 @@ class Files(nodes.SharedNodeTest):
         self.assertEqual(self.load(content)[:2], (0, counts(accepted=2100)))
         self.assertEqual(self.event(2099)["state"], "scheduled")
 
-    def test_rows_with_rules_declare_schedules_and_the_last_of_a_name_counts(self):
-        rows = [f"s{number};0 9 * * MON,THU;;x" for number in range(70)]
+    def test_rows_with_rules_declare_schedules(self):
+        rows = [f"s{number};0 9 * * MON,THU;;x" for number in range(69)]
         bad = ["b;61 * * * *;;x", "c;;;x", "d;@daily;1h;x", "e;;1mo;x"]
-        content = "\n".join(["ID;Cron;Every;Payload", *rows, "s69;;90m;y", *bad])
+        content = "\n".join(["ID;Cron;Every;Payload", *rows, "s69;;90m;y", "s69;;90m;y", *bad])
         status, answer, log = self.load(content, "--dry-run")
         self.assertEqual((status, answer["schedules"], answer["refused"]), (1, 71, 4), log)
         for _ in range(2):
@@ -89,52 +88,41 @@ class Files(nodes.SharedNodeTest):
         self.assertEqual(process.returncode, 0)
 
     def test_a_dry_run_publishes_nothing(self):
-        status, answer, log = self.load(SHEET, "--dry-run")
+        status, answer, log = self.load(SHEET, "--dry-run", "--zone", "UTC")
         self.assertIn("--dry-run contacts no server", log)
         self.assertEqual((status, answer["valid"], answer["preview"][1]["line"]), (0, 2, 7))
         self.api.get(self.topic, 404)
 
-    def test_past_rows_need_a_flag_once_the_topic_has_forgotten_ids(self):
-        self.node = nodes.Node(self.addCleanup)
-        api, content = self.node.api, "id,at,payload\nold,2020-01-05,x\nnew,2099-01-05,x\n"
-        self.assertEqual(self.load(content)[:2], (0, counts(accepted=2)))
-        self.assertEqual(self.load(content)[:2], (0, counts(duplicates=2)))
-        [delivery] = api.post(f"{self.topic}/groups/g/claim", {"wait": "15s"})["deliveries"]
-        api.post(f"/v1/deliveries/{escaped(delivery['delivery_id'])}/ack", None, 204)
-        api.post("/v1/dev/clock", {"advance": "8d"})
+    def test_rows_that_may_have_lost_their_time_need_a_flag(self):
+        content = "id,at,payload\na,2099-01-05Z,x\nb,,x\nc,0001-01-01Z,x\nd,1899-12-30Z,x\ne,2020-01-05Z,x\n"
+        self.assertEqual(self.load(content, "--dry-run")[1]["refused"], 4)
         status, answer, log = self.load(content)
-        self.assertEqual((status, answer), (1, counts(duplicates=1, refused=1)))
-        self.assertIn("line 2: `at` has passed", log)
-        self.assertEqual(self.load(content, "--past", "skip")[1], counts(duplicates=1) | {"skipped": 1})
-        self.assertEqual(self.load(content, "--past", "publish")[1], counts(accepted=1, duplicates=1))
+        self.assertEqual((status, answer), (1, counts(accepted=1, refused=4)))
+        self.assertRegex(log, "3: the time is empty.*\n.*4: .* empty date.*\n.*\n.*6: `at` has passed.*--past")
+        self.assertEqual(self.load(content, "--past", "skip")[:2], (0, counts(duplicates=1) | {"skipped": 4}))
+        self.assertEqual(self.load(content, "--past", "publish")[:2], (0, counts(accepted=4, duplicates=1)))
 
-    def test_a_file_counts_its_rows_that_are_due_at_once_before_it_publishes(self):
-        content = "id,at,payload\na,never,x\nb,,x\nc, ,x\nd,0001-01-01,x\ne,1899-12-30,x\nf,2020-01-05,x\n"
-        _, answer, log = self.load(content)
-        self.assertEqual(answer, counts(accepted=5, refused=1))
-        before_first_row = log.partition("error: ")[0]
-        for warning in (
-            "3: the time is empty, so 2",
-            "5: .* empty date .* so 2",
-            "7: `at` has passed, so 1",
-        ):
-            self.assertRegex(before_first_row, f"line {warning} such rows? will be due at once")
-        self.assertNotIn("warning", self.load(content, "--past", "publish")[2])
+    def test_a_row_for_now_is_published_and_a_stored_one_that_has_passed_is_a_duplicate(self):
+        self.api.post(f"{self.topic}/events", {"id": "old"}, 201)
+        content = f"id,at,payload\nold,2020-01-05Z,x\nnow,{datetime.now(UTC).isoformat()},x\n"
+        self.assertEqual(self.load(content)[:2], (0, counts(accepted=1, duplicates=1)))
 
-    def test_a_pipe_has_warned_by_the_time_that_its_row_is_stored(self):
-        process = start(self, "publish", self.name, "--server", self.node.grpc, "--file", "-")
-        process.stdin.write(b"id,at,payload\na,,x\nb,,x\n")
-        process.stdin.flush()
-        nodes.until(lambda: self.event("b"))
-        self.assertTrue(select.select([process.stderr], [], [], 0)[0])
-        self.assertEqual(process.stderr.read1().count(b"will be due at once"), 1)
+    def test_a_time_without_a_zone_is_refused(self):
+        status, answer, log = self.load("id,at,payload\na,2099-01-05 09:00,x\nb,25.12.2099,x\n")
+        self.assertEqual((status, answer, log.count("has no time zone")), (1, counts(refused=2), 2))
+
+    def test_only_an_equal_row_may_repeat_an_id(self):
+        content = "id,in,key,payload\na,1h,k,x\na,1h,k,x\na,1h,k,y\na,1h,other,x\n"
+        status, answer, log = self.load(content)
+        self.assertEqual((status, answer), (1, counts(accepted=1, duplicates=1, refused=2)))
+        self.assertRegex(log, "line 4: line 2 has the id `a` too.*\n.*line 5: line 2 has")
+        self.assertEqual(self.load("id,cron\ns,@daily\ns,@hourly\n", "--dry-run")[1]["refused"], 1)
 
     def test_past_covers_empty_times_but_not_a_delay_of_zero(self):
         content = '{"id":1,"at":null}\n{"id":2,"in":""}\n{"id":3,"in":"0"}\n{"id":4}\n'
         self.assertEqual(self.load(content, "--past", "refuse")[:2], (1, counts(accepted=1, refused=3)))
-        _, answer, log = self.load(content, "--past", "skip")
+        _, answer, _ = self.load(content, "--past", "skip")
         self.assertEqual(answer, counts(accepted=1, duplicates=1) | {"skipped": 2})
-        self.assertIn("2 such rows will be skipped", log)
 
     def test_times_are_read_as_go_and_javascript_print_them(self):
         times = [
@@ -148,12 +136,11 @@ class Files(nodes.SharedNodeTest):
 
     def test_a_time_is_never_read_from_only_some_of_its_columns_or_in_two_orders(self):
         self.assertIn("merge it into `at`", self.load("id,at,Time,payload\na,2099-01-05,09:00,x\n")[2])
-        content = "id,at,Time Zone\na,13/01/2099 09:00,Asia/Tokyo\nb,01/14/2099 09:00,UTC\nc,2020-01-05,\n"
+        content = "id,at,Time Zone\na,13/01/2099 09:00,Asia/Tokyo\nb,01/14/2099 09:00,UTC\nc,2099-01-05,UTC\n"
         _, answer, log = self.load(content)
         self.assertEqual(answer, counts(accepted=2, refused=1))
         self.assertEqual(self.event("a")["due"], "2099-01-13T00:00:00.000Z")
         self.assertIn("line 3: `at`: `01/14/2099 09:00` has day and month in another order", log)
-        self.assertIn("1 row had a past time or none", log)
 
     def test_a_row_that_ends_before_its_delay_is_refused(self):
         status, _, log = self.load("id,payload,in\na,hello\n")

@@ -48,11 +48,11 @@ class Redis(nodes.SharedNodeTest):
         return ["source", "redis", self.name, "--stream", "s", "--url", url or self.url, "--server", server]
 
     def event(self, entry):
-        return event(self.api, self.name, f"redis/2:s:{entry}-0")
+        return event(self.api, self.name, f"redis:s:{self.redis('GET chronon:identity:{s}')}:{entry}-0")
 
     def test_entries_become_events_and_only_a_bad_one_stays_pending(self):
-        self.redis("XADD s 1 at 2099-01-05 id 7 colour red payload", b"\xff\x00")
-        self.redis("XADD s 2 at home celsius 21")
+        self.redis("XADD s 1 at 2099-01-05Z id 7 colour red payload", b"\xff\x00")
+        self.redis("XADD s 2 zone home celsius 21")
         self.redis("XADD s 3 at never payload x")
         status, answer, log = run(*self.source(), "--drain", "--batch", "2")
         self.assertEqual((status, answer, self.pending()), (1, counts(accepted=2, refused=1), 1), log)
@@ -61,9 +61,9 @@ class Redis(nodes.SharedNodeTest):
             [self.event(1)[field] for field in ("due", "payload_base64", "meta")],
             ["2099-01-05T00:00:00.000Z", "/wA=", {"id": "7", "colour": "red"}],
         )
-        self.assertEqual(self.event(2)["payload"], {"at": "home", "celsius": "21"})
+        self.assertEqual(self.event(2)["payload"], {"zone": "home", "celsius": "21"})
         self.redis("XDEL s 3-0")
-        self.assertEqual((run(*self.source(), "--drain")[:2], self.pending()), ((0, counts()), 0))
+        self.assertEqual((run(*self.source(), "--drain")[:2], self.pending()), ((1, counts() | {"lost": 1}), 0))
 
     def test_a_failure_between_commit_and_acknowledgement_duplicates_nothing(self):
         self.redis("XADD s 1 payload x")
@@ -122,7 +122,7 @@ class Redis(nodes.SharedNodeTest):
 
     def drain(self, *flags, url=None):
         status, answer, log = run(*self.source(url=url), "--drain", *flags)
-        self.assertEqual(status, 0, log)
+        self.assertEqual(status, 1 if answer and "lost" in answer else 0, log)
         return answer
 
     def test_trimmed_entries_are_counted_once(self):
@@ -142,7 +142,7 @@ class Redis(nodes.SharedNodeTest):
         nodes.until(lambda: self.event(20))
         source.terminate()
         answer, log = source.communicate(timeout=nodes.WAIT_SECONDS_MAX)
-        self.assertEqual(json.loads(answer), counts(accepted=3) | {"lost": 17})
+        self.assertEqual((source.returncode, json.loads(answer)), (1, counts(accepted=3) | {"lost": 17}))
         self.assertIn(b"trimmed or deleted 17 entries", log)
 
     def test_a_huge_entry_that_was_passed_over_stops_nothing(self):
@@ -157,7 +157,9 @@ class Redis(nodes.SharedNodeTest):
         self.assertIn("XGROUP CREATE s chronon 0", run(*self.source(url=reader), "--drain")[2])
         self.redis("XGROUP CREATE s chronon 0 MKSTREAM")
         self.redis("XADD s 1 payload x")
-        self.assertEqual(self.drain(url=reader), counts(accepted=1))
+        self.assertIn("or give an --id-prefix", run(*self.source(url=reader), "--drain")[2])
+        self.assertEqual(self.drain("--id-prefix", "east:", url=reader), counts(accepted=1))
+        self.drain()
         self.redis("XADD s 2 payload x")
         self.redis("CONFIG SET maxmemory 1")
         self.assertEqual(self.drain(), counts(accepted=1))
@@ -191,17 +193,23 @@ class Redis(nodes.SharedNodeTest):
         for database in (2, 0, 3):
             self.redis(f"-n {database} XADD s 1 payload x")
             self.assertEqual(self.drain(url=f"{self.url[:-1]}{database}"), counts(accepted=1))
-        self.assertTrue(event(self.api, self.name, "redis:s:1-0"))
 
-    def test_entries_with_the_ids_of_an_older_version_are_not_doubled(self):
-        self.redis("XADD s 1 payload x")
-        self.redis("ACL SETUSER limited on >pw ~* +@all -xack")
-        limited = f"redis://limited:pw@127.0.0.1:{self.port}/2"
-        run(*self.source(url=limited), "--drain", "--id-prefix", "redis:s:")
-        self.redis("XADD s 2 payload x")
-        self.assertEqual(self.drain(), counts(accepted=1, duplicates=1))
-        self.assertTrue(self.event(2))
-        self.assertEqual(self.drain("--group", "again"), counts(duplicates=2))
+    def test_equal_entries_of_two_servers_are_two_events_and_those_of_two_groups_are_one(self):
+        for _ in range(2):
+            self.server.kill()
+            self.server.wait()
+            self.serve()
+            self.redis("XADD s 1 payload x")
+            self.assertEqual(self.drain(), counts(accepted=1))
+        self.assertEqual(self.drain("--group", "again"), counts(duplicates=1))
+
+    def test_an_entry_without_a_payload_keeps_its_time_and_one_that_has_lost_it_is_refused(self):
+        self.redis("XADD s 1 user 7 in 2h")
+        self.redis("XADD s 2 user 7 at 0001-01-01T00:00:00Z")
+        self.redis("XADD s 3 payload x at 2099-01-05T09:00")
+        self.assertEqual(run(*self.source(), "--drain")[:2], (1, counts(accepted=1, refused=2)))
+        stored = self.event(1)
+        self.assertEqual((stored["state"], stored["payload"]), ("scheduled", {"user": "7", "in": "2h"}))
 
     def test_a_reply_is_bounded(self):
         self.redis("XADD s 1 payload", bytes(33 << 20))

@@ -272,7 +272,7 @@ def groups_and_failures(client):
     letters = ext_rpc.DeadLetterServiceStub(client.channel)
     listed = letters.List(ext.ListDeadRequest(topic="work", consumer_group="other"), timeout=WAIT_S).letters
     assert [(letter.event.message_id, letter.why) for letter in listed] == [("w1", "poison")], listed
-    revive = ext.ReviveRequest(topic="work", consumer_group="other")
+    revive = ext.ReviveRequest(topic="work", consumer_group="other", all=True)
     assert letters.Redrive(revive, timeout=WAIT_S).count == 1
     again = b.take()
     assert again.event.message_id == "w1" and b.ack(again.delivery_id).success

@@ -44,12 +44,16 @@ def chosen(service):
         assert (steps[-1].matched, steps[-1].redriven) == (len(names), 0), steps
         return sorted(message_id for message_id, letter in before.items() if name(letter) in names)
 
-    assert len(matching()) == 8 and matching(why_contains="never said") == []
+    assert len(matching(all=True)) == 8 and matching(why_contains="never said") == []
     assert matching(filter={"region": "eu"}, why_contains="503") == ["d0", "d2"]
     assert matching(died_from_ts=before["d3"].died_ts, died_before_ts=before["d5"].died_ts) == ["d3", "d4"]
     assert matching(letters=[name(before["d6"])]) == ["d6"]
     refused_with(grpc.StatusCode.INVALID_ARGUMENT, lambda: matching(died_from_ts=2, died_before_ts=1))
-    refused_with(grpc.StatusCode.NOT_FOUND, lambda: matching(consumer_group="none"))
+    refused_with(grpc.StatusCode.NOT_FOUND, lambda: matching(consumer_group="none", all=True))
+    refused_with(grpc.StatusCode.INVALID_ARGUMENT, matching)
+    for call in service.Discard, service.Redrive:
+        for selection in {}, {"all": True, "letters": [name(before["d0"])]}:
+            refused_with(grpc.StatusCode.INVALID_ARGUMENT, lambda: call(ext.ReviveRequest(**OF, **selection), timeout=WAIT_S))
     # The partition of another topic names no letter of this one, though the two share a group.
     foreign = name(before["d0"])
     foreign.partition_id -= 1000

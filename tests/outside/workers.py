@@ -166,7 +166,7 @@ def pulled(client, effects):
         if not page:
             break
     assert {state for _, state in seen} == {"PROCESSING", "FAILED_TERMINAL"} and len(seen) == 3, seen
-    assert effects.Retry(ext.ReviveRequest(topic="jobs", consumer_group="w"), timeout=WAIT_S).count == 1
+    assert effects.Retry(ext.ReviveRequest(topic="jobs", consumer_group="w", all=True), timeout=WAIT_S).count == 1
     revived = claim(effects, "jobs", "w", "anne", wait_ms=5000 * slowdown())
     assert fail(revived[0], give_up=True).success
     dead = ext_rpc.DeadLetterServiceStub(client.channel).List(ext.ListDeadRequest(topic="jobs", consumer_group="w"), timeout=WAIT_S).letters
@@ -224,7 +224,7 @@ def what_is_refused(effects):
     assert "0 to 60000" in wrong(topic="jobs", consumer_group="w", worker="a", wait_ms=60_001)
     assert "and not 9999" in wrong(topic="jobs", consumer_group="w", worker="a", lease_ms=9999)
     nothing = lambda: effects.Abandon(ext.ReviveRequest(topic="jobs", consumer_group="w"), timeout=WAIT_S)
-    assert "letters is required" in refused_with(invalid, nothing)
+    assert "set `all` to true" in refused_with(invalid, nothing)
     both = lambda: effects.Fail(ext.FailRequest(delivery_id="x", give_up=True, retry_delay_ms=1), timeout=WAIT_S)
     assert "give_up" in refused_with(invalid, both)
     unknown = effects.Complete(ext.CompleteRequest(delivery_id="nonsense"), timeout=WAIT_S)

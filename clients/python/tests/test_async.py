@@ -1,4 +1,5 @@
 import asyncio
+import time
 import functools
 import inspect
 
@@ -91,6 +92,15 @@ async def test_a_loop_renews_its_lease_and_fails_at_an_exception(proxy, topic):
                         await asyncio.sleep(0.05)
                     raise OSError("full")
         assert (await client.events.get(topic, "a")).attempts[0].reason == "OSError: full"
+
+
+@in_event_loop
+async def test_a_handler_that_blocks_the_event_loop_keeps_its_lease(node, topic):
+    async with node.async_client() as client:
+        await client.publish(topic, id="a")
+        await client.consume(topic, "g", lease="2s", until_idle=True).run(lambda _: time.sleep(3))
+        outcome = await client.events.get(topic, "a")
+        assert (outcome.state, outcome.attempts) == ("processed", [])
 
 
 @in_event_loop

@@ -63,14 +63,6 @@ def test_only_the_new_cancel_takes_an_event_that_is_due(client, topic):
         client.events.cancel_unfinished(topic, "a")
 
 
-def test_a_cancel_drops_its_parameter_only_for_the_node_that_refuses_it(client, topic, proxy, proxied):
-    client.publish(topic, id="a")
-    proxy.reply(400, problem(400, "invalid", "never", field="only"))
-    proxy.reply(503, problem(503, "unavailable", "elsewhere"))
-    assert proxied.events.cancel_unfinished(topic, "a") == "waiting"
-    assert ["only=" in each.path for each in proxy.requests if each.method == "DELETE"] == [True, False, True]
-
-
 def test_a_filter_finds_and_cancels_events(client, topic):
     meta = {"kind": "mail", "to": "a=b&c"}
     client.publish(topic, id="a", delay="1d", flow="acme", meta=meta)

@@ -15,7 +15,8 @@ def outage(client, topic, proxy):
     client.publish(topic, id="a", delay="1h")
 
     def answer(request):
-        if request.headers["chronon-allow-partial"] == "false":
+        is_about_one_event = "/events/" in request.path
+        if request.headers["chronon-allow-partial"] != "true" and not is_about_one_event:
             return 503, {}, json.dumps(problem(503, "unavailable", "elsewhere")).encode()
         status, headers, content = proxy.forward(request)
         return status, headers, json.dumps(json.loads(content) | {"unavailable_partitions": DOWN}).encode()

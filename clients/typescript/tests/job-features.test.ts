@@ -42,16 +42,11 @@ test("each way to publish takes the options", async () => {
   assert.equal((await client.schedules.runs(topic, "s"))[0].status, "skipped");
 });
 
-test("only the new cancel takes an event that is due, even beside an older node", async (t) => {
+test("only the new cancel takes an event that is due", async () => {
   const topic = await newTopic(client);
-  const proxy = await faultyProxy(t, node.url);
   await client.publish(topic, "", { id: "a" });
   await assert.rejects(client.events.cancel(topic, "a"), { name: "NotScheduledError" });
-  proxy.reply(400, { ...problem(400, "invalid", "never"), field: "only" });
-  proxy.reply(503, problem(503, "unavailable", "elsewhere"));
-  assert.equal(await proxy.client.events.cancelUnfinished(topic, "a"), "waiting");
-  const asked = proxy.requests.slice(0, 3).map(({ path }) => path.includes("only="));
-  assert.deepEqual(asked, [true, false, true]);
+  assert.equal(await client.events.cancelUnfinished(topic, "a"), "waiting");
 });
 
 test("a filter finds and cancels events", async () => {

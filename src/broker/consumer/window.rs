@@ -100,6 +100,11 @@ impl Window {
         self.open.len() > 0
     }
 
+    /// Returns true if the stream has had its last delivery, and none is open.
+    pub(super) fn is_spent(&self) -> bool {
+        self.remaining == 0 && !self.has_open()
+    }
+
     pub(super) fn has_open_in(&self, partition: i32) -> bool {
         self.open_in(partition).next().is_some()
     }

@@ -25,6 +25,8 @@ pub(super) struct Fields {
     weekdays: String,
     years: String,
     follows_elapsed_time: bool,
+    /// The fault of a step that is longer than its field. Stored rules may have one.
+    long_step: Option<String>,
 }
 
 /// The values that one field accepts.
@@ -36,6 +38,8 @@ struct Field {
     cycle: Option<u16>,
     /// Full names, the first of which stands for `min`.
     names: &'static [&'static str],
+    /// The unit of a span that is as long as one value.
+    unit: Option<&'static str>,
 }
 
 impl Fields {
@@ -43,7 +47,16 @@ impl Fields {
     pub(super) fn read(words: [&str; 7], numbering: Numbering) -> Result<Self, String> {
         let [second, minute, hour, day, month, weekday, year] = words.map(str::to_ascii_uppercase);
         let times = [SECOND.list(&second)?, MINUTE.list(&minute)?, HOUR.list(&hour)?].join(" ");
+        let stepped = [
+            (SECOND, &second),
+            (MINUTE, &minute),
+            (HOUR, &hour),
+            (DAY, &day),
+            (MONTH, &month),
+            (WEEKDAY, &weekday),
+        ];
         Ok(Self {
+            long_step: stepped.iter().find_map(|(field, text)| field.long_step(text)),
             times,
             days: [days(&day, 28)?, days(&day, 29)?, days(&day, 30)?, days(&day, 31)?],
             months: MONTH.list(&month)?,
@@ -53,13 +66,18 @@ impl Fields {
         })
     }
 
+    /// Refuses a step such as `*/90` in minutes, which names only the first value.
+    pub(super) fn check_steps(&self) -> Result<(), String> {
+        self.long_step.clone().map_or(Ok(()), Err)
+    }
+
     /// The weekday field, with names in place of numbers.
     pub(super) fn weekdays(&self) -> &str {
         &self.weekdays
     }
 
     pub(super) fn calendar(&self) -> Result<Calendar, String> {
-        let Self { times, days, months, weekdays, years, follows_elapsed_time } = self;
+        let Self { times, days, months, weekdays, years, follows_elapsed_time, .. } = self;
         let expressions = days.each_ref().map(|days| format!("{times} {days} {months} {weekdays} {years}"));
         Calendar::by_month_length(&expressions, *follows_elapsed_time)
     }
@@ -167,6 +185,20 @@ impl Field {
         Ok(values.iter().map(u16::to_string).collect::<Vec<_>>().join(","))
     }
 
+    fn long_step(&self, text: &str) -> Option<String> {
+        let Self { name, cycle, unit, .. } = self;
+        let cycle = (*cycle)?;
+        let mut steps = text.split(',').filter_map(|item| number(item.split_once('/')?.1));
+        let step = steps.find(|step| *step > cycle)?;
+        let remedy = match unit {
+            Some(unit) => format!("use an interval, as in --every {step}{unit} or \"@every {step}{unit}\""),
+            None => "list the months, and the years if need be".to_owned(),
+        };
+        Some(format!(
+            "the {name} field starts again after {cycle} values, so it has no step of {step}; {remedy}"
+        ))
+    }
+
     fn items<'a>(&self, text: &'a str) -> Result<Vec<&'a str>, String> {
         let items: Vec<&str> = text.split(',').filter(|item| !item.is_empty()).collect();
         if items.is_empty() {
@@ -238,14 +270,15 @@ fn number(text: &str) -> Option<u16> {
     text.parse().ok().filter(|_| !text.starts_with('+'))
 }
 
-const SECOND: Field = Field { name: "second", min: 0, max: 59, cycle: Some(60), names: &[] };
-const MINUTE: Field = Field { name: "minute", ..SECOND };
-const HOUR: Field = Field { name: "hour", min: 0, max: 23, cycle: Some(24), names: &[] };
-const DAY: Field = Field { name: "day", min: 1, max: 31, cycle: Some(31), names: &[] };
-const MONTH: Field = Field { name: "month", min: 1, max: 12, cycle: Some(12), names: &MONTHS };
-const WEEKDAY: Field = Field { name: "weekday", min: 0, max: 7, cycle: Some(7), names: &WEEKDAYS };
+const SECOND: Field = Field { name: "second", min: 0, max: 59, cycle: Some(60), names: &[], unit: Some("s") };
+const MINUTE: Field = Field { name: "minute", unit: Some("m"), ..SECOND };
+const HOUR: Field = Field { name: "hour", min: 0, max: 23, cycle: Some(24), names: &[], unit: Some("h") };
+const DAY: Field = Field { name: "day", min: 1, max: 31, cycle: Some(31), names: &[], unit: Some("d") };
+const MONTH: Field = Field { name: "month", min: 1, max: 12, cycle: Some(12), names: &MONTHS, unit: None };
+const WEEKDAY: Field =
+    Field { name: "weekday", min: 0, max: 7, cycle: Some(7), names: &WEEKDAYS, unit: Some("d") };
 const WEEKDAY_FROM_ONE: Field = Field { min: 1, ..WEEKDAY };
-const YEAR: Field = Field { name: "year", min: 1, max: 5000, cycle: None, names: &[] };
+const YEAR: Field = Field { name: "year", min: 1, max: 5000, cycle: None, names: &[], unit: None };
 
 const WEEKDAYS: [&str; 7] = ["SUNDAY", "MONDAY", "TUESDAY", "WEDNESDAY", "THURSDAY", "FRIDAY", "SATURDAY"];
 const MONTHS: [&str; 12] = [

@@ -67,6 +67,16 @@ pub fn rule(cron: &str, zone: &str, every_ms: u64) -> Result<Rule, String> {
     }
 }
 
+/// Returns the zone in which the fields of an expression count, given the request's, which may be empty. It is
+/// also the zone of the schedule's other times. An interval has none.
+pub fn zone_of_cron(cron: &str, zone: &str) -> Option<String> {
+    match rule(cron, zone, 0) {
+        Ok(Rule::Cron { zone, .. }) => Some(zone),
+        // The declaration reports the error.
+        Ok(Rule::Every { .. }) | Err(_) => None,
+    }
+}
+
 /// Returns true if an expression has a `CRON_TZ=` or `TZ=` prefix.
 pub(crate) fn names_zone(cron: &str) -> bool {
     dialect::split_zone(cron).0.is_some()
@@ -78,8 +88,10 @@ pub(crate) fn names_zone(cron: &str) -> bool {
 /// The cause and the remedy, for the user.
 pub fn check(rule: &Rule, zone: &Zone, now_ms: i64) -> Result<(), String> {
     zone.as_ref()?;
-    let Rule::Cron { expression, .. } = rule else { return Ok(()) };
-    dialect::fields(expression).map_err(|why| unreadable(expression, &why))?;
+    let Rule::Cron { expression, zone: zone_name } = rule else { return Ok(()) };
+    chronon_text::check_zone_name(zone_name).map_err(|error| error.to_string())?;
+    let fields = dialect::fields(expression).map_err(|why| unreadable(expression, &why))?;
+    fields.check_steps().map_err(|why| format!("cron expression {expression:?} is misleading: {why}"))?;
     if instants(rule, zone, now_ms, 1)?.is_empty() {
         return Err(format!(
             "cron expression {expression:?} never fires: no future date and time matches all its fields; \

@@ -22,6 +22,9 @@ pub(crate) struct Terms {
     to_ms: Option<i64>,
     /// The occurrence whose jitter an edit has cut short.
     pub early_due: Option<EarlyDue>,
+    /// The instant from which an interval counts, unless counting from 1970 gives the same. Schedules that were
+    /// declared before schema 4 have none, whatever their start.
+    anchor_ms: Option<i64>,
 }
 
 /// A rule with its zone and terms.
@@ -37,6 +40,17 @@ pub(crate) struct Series<'a> {
 impl Terms {
     /// Validates the options of a schedule that is declared at `now_ms`, and fixes its period.
     pub(crate) fn resolve(
+        options: ScheduleOptions,
+        rule: &Rule,
+        zone: &Zone,
+        now_ms: i64,
+    ) -> Result<Self, Refused> {
+        Self::resolve_after(None, options, rule, zone, now_ms)
+    }
+
+    /// Like [`Self::resolve`], for a schedule that may have had the same rule with `earlier` terms.
+    pub(crate) fn resolve_after(
+        earlier: Option<Self>,
         options: ScheduleOptions,
         rule: &Rule,
         zone: &Zone,
@@ -74,8 +88,16 @@ impl Terms {
         }
         let after_ms = start_ms.map_or(now_ms, |at| now_ms.max(at - 1));
         let counted = count.map_or(0, usize_of);
-        let ahead =
-            instants(rule, zone, after_ms, GAPS_COMPARED.max(counted + 1)).map_err(Refused::invalid)?;
+        let anchor_ms = match (rule, earlier) {
+            // An edit of other options does not move the instants.
+            (_, Some(earlier)) if earlier.options.start_ms == start_ms => earlier.anchor_ms,
+            (Rule::Every { ms }, _) => {
+                start_ms.filter(|start_ms| !start_ms.unsigned_abs().is_multiple_of(*ms))
+            }
+            (Rule::Cron { .. }, _) => None,
+        };
+        let ahead = anchored_instants(rule, zone, anchor_ms, after_ms, GAPS_COMPARED.max(counted + 1))
+            .map_err(Refused::invalid)?;
         if ahead.first().is_none_or(|first| end_ms.is_some_and(|end| *first > end)) {
             let field = if end_ms.is_some() { Field::End } else { Field::Start };
             return refuse(
@@ -100,7 +122,18 @@ impl Terms {
         let counted_to =
             counted.checked_sub(1).and_then(|last| Some(ahead.get(last)?.midpoint(*ahead.get(counted)?)));
         let from_ms = if count.is_some() { Some(after_ms + 1) } else { start_ms };
-        Ok(Self { options, from_ms, to_ms: end_ms.into_iter().chain(counted_to).min(), early_due: None })
+        Ok(Self {
+            options,
+            from_ms,
+            to_ms: end_ms.into_iter().chain(counted_to).min(),
+            early_due: None,
+            anchor_ms,
+        })
+    }
+
+    /// Returns the terms under which the rule has all its instants, without a period or jitter.
+    pub(crate) fn unbounded(self) -> Self {
+        Self { anchor_ms: self.anchor_ms, ..Self::default() }
     }
 
     /// Returns the time after which the count began, if a declaration with `options` continues it.
@@ -132,6 +165,7 @@ impl Terms {
         }
         let stored = template.fields.as_ref().and_then(|fields| fields.schedule_terms);
         let ScheduleTerms { options, from_ms, to_ms } = stored.unwrap_or_default();
+        let anchor_ms = template.fields.as_ref().and_then(|fields| fields.schedule_anchor_ms);
         // A backup or a client of the native protocol may have written them.
         let earliest_ms = [options.start_ms, options.end_ms, from_ms, to_ms].into_iter().flatten().min();
         let longest_ms = options.jitter_ms.max(options.grace_ms.unwrap_or(0));
@@ -139,15 +173,16 @@ impl Terms {
             return Err("the schedule's options have a time before 1970 or a span above 365 days".to_owned());
         }
         let early_due = template.fields.as_ref().and_then(|fields| fields.schedule_early_due);
-        Ok(Self { options, from_ms, to_ms, early_due })
+        Ok(Self { options, from_ms, to_ms, early_due, anchor_ms })
     }
 
     /// Returns the template with these terms.
     pub(crate) fn stored_in(self, mut template: EventData) -> EventData {
-        let Self { options, from_ms, to_ms, early_due } = self;
+        let Self { options, from_ms, to_ms, early_due, anchor_ms } = self;
         if self != Self::default() {
             template.fields_mut().schedule_terms = Some(ScheduleTerms { options, from_ms, to_ms });
             template.fields_mut().schedule_early_due = early_due;
+            template.fields_mut().schedule_anchor_ms = anchor_ms;
         }
         template
     }
@@ -174,7 +209,7 @@ impl Series<'_> {
     /// Like [`instants`], within the schedule's period.
     pub(crate) fn instants(&self, after_ms: i64, count: usize) -> Result<Vec<i64>, String> {
         let after_ms = self.terms.from_ms.map_or(after_ms, |from| after_ms.max(from - 1));
-        let mut all = instants(self.rule, self.zone, after_ms, count)?;
+        let mut all = anchored_instants(self.rule, self.zone, self.terms.anchor_ms, after_ms, count)?;
         all.retain(|at| self.terms.to_ms.is_none_or(|to| *at <= to));
         Ok(all)
     }
@@ -207,7 +242,7 @@ impl Series<'_> {
         let options = self.terms.options;
         let count = options.count.map_or(0, usize_of);
         let after_ms = options.start_ms.map_or(now_ms, |start_ms| now_ms.max(start_ms - 1));
-        let ahead = instants(self.rule, self.zone, after_ms, count + 1)?;
+        let ahead = anchored_instants(self.rule, self.zone, self.terms.anchor_ms, after_ms, count + 1)?;
         let mut unspent = (0..ahead.len()).filter(|index| spent.binary_search(&ahead[*index]).is_err());
         let counted_to = match (count - spent.len()).checked_sub(1) {
             None => Some(after_ms),
@@ -216,10 +251,9 @@ impl Series<'_> {
             }
         };
         Ok(Terms {
-            options,
             from_ms: Some(after_ms + 1),
             to_ms: options.end_ms.into_iter().chain(counted_to).min(),
-            early_due: self.terms.early_due,
+            ..self.terms
         })
     }
 
@@ -263,10 +297,27 @@ impl Series<'_> {
     }
 }
 
+/// Like [`instants`], but an interval counts from `anchor_ms`.
+fn anchored_instants(
+    rule: &Rule,
+    zone: &Zone,
+    anchor_ms: Option<i64>,
+    after_ms: i64,
+    count: usize,
+) -> Result<Vec<i64>, String> {
+    let shift_ms = match (rule, anchor_ms) {
+        (Rule::Every { ms }, Some(anchor_ms)) => anchor_ms.rem_euclid(signed(*ms).max(1)),
+        (Rule::Every { .. }, None) | (Rule::Cron { .. }, _) => 0,
+    };
+    let unshifted = instants(rule, zone, after_ms.saturating_sub(shift_ms), count)?;
+    Ok(unshifted.into_iter().map_while(|at| at.checked_add(shift_ms)).collect())
+}
+
 /// Removes the terms and the owner from a template.
 pub(crate) fn without_terms(mut template: EventData) -> EventData {
     template.take_field(|fields| &mut fields.schedule_terms);
     template.take_field(|fields| &mut fields.schedule_early_due);
+    template.take_field(|fields| &mut fields.schedule_anchor_ms);
     template.take_field(|fields| &mut fields.schedule_owner);
     crate::format::remove_unreadable_terms(&mut template);
     template

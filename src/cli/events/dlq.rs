@@ -107,6 +107,7 @@ fn run(args: &DlqArgs) -> anyhow::Result<Answer> {
                             .iter()
                             .map(|letter| letter_name(letter))
                             .collect::<anyhow::Result<_>>()?,
+                        all: false,
                     };
                     events
                         .call(request, |channel, request| async move {

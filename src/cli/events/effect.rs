@@ -257,8 +257,14 @@ pub(crate) fn abandon(args: &AbandonArgs, server: &ServerArgs) -> anyhow::Result
 }
 
 fn revive(topic: &str, consumer_group: &str, letters: &[String]) -> anyhow::Result<ext::ReviveRequest> {
+    let all = letters.is_empty();
     let letters = letters.iter().map(|letter| letter_name(letter)).collect::<anyhow::Result<_>>()?;
-    Ok(ext::ReviveRequest { topic: topic.to_owned(), consumer_group: consumer_group.to_owned(), letters })
+    Ok(ext::ReviveRequest {
+        topic: topic.to_owned(),
+        consumer_group: consumer_group.to_owned(),
+        letters,
+        all,
+    })
 }
 
 fn settled(delivery: &str, how: &str, answer: ext::SettleResponse) -> anyhow::Result<Answer> {

@@ -127,7 +127,12 @@ pub(super) fn word_suffix(delivery: &ext::DeliveryFate) -> String {
 
 /// Returns the flags that select each of these partition keys.
 pub(super) fn key_flags(keys: &[String]) -> String {
-    keys.iter().map(|key| format!("--partition-key {key:?}")).collect::<Vec<_>>().join(", ")
+    let flag = |key: &String| {
+        // A separate word that starts with a dash would be read as a flag.
+        let separator = if key.starts_with('-') { '=' } else { ' ' };
+        format!("--partition-key{separator}{}", chronon_text::shell_word(key))
+    };
+    keys.iter().map(flag).collect::<Vec<_>>().join(", ")
 }
 
 fn described(event: &ext::DescribedEvent, details: &[ext::AttemptDetail]) -> Answer {

@@ -100,6 +100,9 @@ pub(super) struct ServerArgs {
     /// Take the options that are not given from this saved context; see `chronon context`.
     #[arg(long, global = true, env = "CHRONON_CONTEXT", value_name = "NAME", help_heading = CONNECTION)]
     context: Option<String>,
+    /// Leave out the partitions that are down, and name them in a warning [default: fail].
+    #[arg(long, global = true, help_heading = CONNECTION)]
+    allow_partial: bool,
     #[command(flatten)]
     timeout: Timeout,
 }
@@ -182,6 +185,7 @@ async fn connect(args: &ServerArgs) -> anyhow::Result<Events> {
     loop {
         let error = match connect_once(&profile, timeout).await {
             Err(error) if matches!(error.downcast_ref(), Some(EventsError::Unreachable { .. })) => error,
+            Ok(events) if args.allow_partial => return Ok(events.with_coverage(Coverage::Partial)),
             other => return other,
         };
         let wait = format_span(timeout);
@@ -206,9 +210,7 @@ async fn connect_once(profile: &Profile, timeout: Duration) -> anyhow::Result<Ev
     }
     options.token_source = profile.token_file.as_ref().map(TokenSource::file);
     options.token.clone_from(&profile.token);
-    let events = Events::connect_with(urls(profile), options, timeout).await?;
-    // A person reads the warning. A command that decides something from an answer asks for a whole one.
-    Ok(events.with_coverage(Coverage::Partial))
+    Ok(Events::connect_with(urls(profile), options, timeout).await?)
 }
 
 /// Collects up to `limit` rows of a paginated call. `ask` receives the number of rows still wanted

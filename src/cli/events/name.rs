@@ -28,9 +28,9 @@ impl NameArgs {
     /// is scheduled under a partition key too: the user may mean either.
     pub(super) async fn unambiguous(&self, events: &Events) -> anyhow::Result<ext::IdDescription> {
         // A partition that is down may have the id under another key.
-        let coverage = if self.partition_key.is_some() { Coverage::Partial } else { Coverage::Whole };
-        let description =
-            events.with_coverage(coverage).describe(&self.topic, self.event()).await?.unwrap_or_default();
+        let events =
+            if self.partition_key.is_some() { events.clone() } else { events.with_coverage(Coverage::Whole) };
+        let description = events.describe(&self.topic, self.event()).await?.unwrap_or_default();
         let keys = &description.other_partition_keys;
         anyhow::ensure!(
             self.partition_key.is_some() || keys.is_empty(),

@@ -23,7 +23,7 @@ use chronon_client::events::{Due, EventId, Events, NewEvent, draw_name, internal
 #[command(
     group = clap::ArgGroup::new("when").args(["after", "at", "cron", "every", "file"]).multiple(true),
     mut_arg("zone", |zone| zone.requires("when").help(
-        "The time zone of --at, --cron, and days or longer units in --in, as in Europe/Berlin [default: UTC]"
+        "The time zone of --at, --cron, and days or longer units in --in, as in Europe/Berlin [default: UTC, but a time without an offset needs it]"
     ))
 )]
 #[command(after_help = "\
@@ -43,7 +43,7 @@ pub(crate) struct PublishArgs {
     /// Deliver the event after this delay, as in 10s, "2h 30m" or 1mo.
     #[arg(long = "in", value_name = "SPAN", conflicts_with = "at")]
     after: Option<Span>,
-    /// Deliver the event at this time, as in 2026-12-24T18:00:00Z or "2026-12-24 18:00".
+    /// Deliver the event at this time, as in 2026-12-24T18:00:00Z, or "2026-12-24 18:00" with --zone.
     #[arg(long, value_name = "TIME")]
     at: Option<Time>,
     /// Repeat the event on a cron schedule (minute, hour, day, month, weekday); needs --id.
@@ -102,7 +102,7 @@ pub(crate) fn publish(args: &PublishArgs, output: Format) -> anyhow::Result<Answ
     };
     let payload = if payload == "-" { read_payload()? } else { payload.clone().into_bytes() };
     let message_id = args.id.clone().map_or_else(draw_name, Ok)?;
-    let options = args.options.resolve(is_recurring, &args.zone)?;
+    let options = args.options.resolve(is_recurring, args.cron.as_deref(), &args.zone)?;
     let is_empty = payload.is_empty();
     let event = NewEvent::new(&args.topic, payload).named(&message_id).key(&args.key);
     let event = internal::with_job(event, job);
@@ -227,7 +227,7 @@ fn ttl_from(due: Due, ttl: Span, now: SystemTime) -> anyhow::Result<Duration> {
 
 fn with_ttl(event: NewEvent, ttl: Option<Duration>) -> anyhow::Result<NewEvent> {
     let ms: i64 = span_ms_or_unset("--ttl", ttl)?;
-    Ok(event.ttl(Duration::from_millis(ms.unsigned_abs())))
+    Ok(if ttl.is_some() { event.ttl(Duration::from_millis(ms.unsigned_abs())) } else { event })
 }
 
 /// No node accepts a longer payload.

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use anyhow::Context as _;
+use chronon_broker::rules::zone_of_cron;
 use chronon_text::{Time, format_span_ms};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -87,7 +89,7 @@ pub(super) enum RecurringVerb {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Options of --cron and --every")]
 pub(super) struct OptionsArgs {
-    /// Do not fire before this time.
+    /// Do not fire before this time. --every counts from it.
     #[arg(long, value_name = "TIME")]
     start: Option<Time>,
     /// Do not fire after this time.
@@ -112,10 +114,12 @@ impl OptionsArgs {
     pub(super) fn resolve(
         &self,
         is_recurring: bool,
+        cron: Option<&str>,
         zone: &ZoneArgs,
     ) -> anyhow::Result<Option<ext::ScheduleOptions>> {
+        let rule_zone = cron.and_then(|cron| zone_of_cron(cron, ""));
         let [start_ts, end_ts] = if self.needs_zone() { zone } else { &ZoneArgs { zone: None } }
-            .millis([self.start.as_ref(), self.end.as_ref()])?;
+            .millis_in_schedule([self.start.as_ref(), self.end.as_ref()], rule_zone.as_deref())?;
         let millis = |flag, span: Option<Duration>| {
             span.map(|span| span_ms(flag, span).map(i64::unsigned_abs)).transpose()
         };
@@ -205,7 +209,8 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
             Ok(Answer { text, json: json!({ "partition": partition, "offset": offset }) })
         }
         RecurringVerb::Backfill { topic, name, window } => {
-            let (from_ts, to_ts) = window.millis()?;
+            let rule_zone = if window.lacks_zone() { zone_of(&events, topic, name).await? } else { None };
+            let (from_ts, to_ts) = window.millis(rule_zone.as_deref())?;
             let (topic, name) = (topic.clone(), name.clone());
             let request = ext::BackfillRequest { topic, name, from_ts, to_ts };
             let backfill = |channel, request| async move {
@@ -233,6 +238,13 @@ async fn list(events: &Events, topic: &str) -> anyhow::Result<Vec<ext::ScheduleD
         return Ok(details);
     }
     Ok(lists::schedules(events, topic).await?.into_iter().map(without_options).collect())
+}
+
+/// Returns the zone of a schedule's cron expression. An interval has none.
+async fn zone_of(events: &Events, topic: &str, name: &str) -> anyhow::Result<Option<String>> {
+    let schedule = lists::schedules(events, topic).await?.into_iter().find(|schedule| schedule.name == name);
+    let schedule = schedule.with_context(|| format!("topic {topic} has no recurring schedule {name}"))?;
+    Ok((!schedule.cron.is_empty()).then_some(schedule.zone))
 }
 
 /// Wraps the answer of a method that does not tell the options.

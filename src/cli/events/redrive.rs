@@ -93,7 +93,12 @@ async fn run(events: &Events, args: &RedriveArgs) -> anyhow::Result<Answer> {
 impl RedriveArgs {
     fn request(&self) -> anyhow::Result<ext::RedriveRequest> {
         let [died_from_ts, died_before_ts] = self.zone.millis([self.from.as_ref(), self.before.as_ref()])?;
+        // The node reads an empty text as no condition, so an unset variable would widen the selection.
+        anyhow::ensure!(self.why.as_deref() != Some(""), "--reason is empty; give a text, or leave it out");
+        let has_condition =
+            !self.filters.is_empty() || self.why.is_some() || self.from.is_some() || self.before.is_some();
         Ok(ext::RedriveRequest {
+            all: self.letters.is_empty() && !has_condition,
             topic: self.topic.clone(),
             consumer_group: self.group.clone(),
             letters: self.letters.iter().map(|letter| letter_name(letter)).collect::<anyhow::Result<_>>()?,

@@ -14,7 +14,6 @@ use super::layout::{self, SplitArgs, partition_count};
 use super::{ServerArgs, block_on, connect, lists};
 use crate::output::Answer;
 use crate::output::rows;
-use crate::output::warn;
 use crate::output::{counted, table};
 use crate::times::{fixed_span, span_ms, span_ms_or_unset};
 use chronon_client::events::{Events, EventsError};
@@ -169,8 +168,8 @@ enum TopicVerb {
     },
 }
 
-/// Warns about each flag of `topic create` that differs from the existing topic.
-fn warn_of_unapplied(wanted: &ext::CreateTopicRequest, topic: &ext::TopicInfo) {
+/// Fails if a flag of `topic create` differs from the existing topic.
+fn check_applied(wanted: &ext::CreateTopicRequest, topic: &ext::TopicInfo) -> anyhow::Result<()> {
     fn differs<T: Copy + Default + PartialEq>(wanted: T, actual: T) -> bool {
         wanted != T::default() && wanted != actual
     }
@@ -182,18 +181,16 @@ fn warn_of_unapplied(wanted: &ext::CreateTopicRequest, topic: &ext::TopicInfo) {
         ("--retain-age", differs(wanted.retain_age_ms, topic.retain_age_ms)),
         ("--retain-bytes", differs(wanted.retain_bytes, topic.retain_bytes)),
         ("--expire-unsettled", differs(wanted.expires_unsettled, topic.expires_unsettled)),
+        ("--log", wanted.log && Retention::decode(topic.kept_max) != Retention::Log),
     ];
-    for (flag, _) in flags.into_iter().filter(|(_, differs)| *differs) {
-        warn(format_args!(
-            "{flag} has no effect, because the topic exists already; use `chronon topic alter`"
-        ));
-    }
-    if wanted.log && Retention::decode(topic.kept_max) != Retention::Log {
-        let retained = Retention::Log.encode();
-        warn(format_args!(
-            "--log has no effect, because the topic exists already or the server is older; use `chronon topic alter` with `--retained {retained}`"
-        ));
-    }
+    let differing = Vec::from_iter(flags.into_iter().filter(|(_, differs)| *differs).map(|(flag, _)| flag));
+    anyhow::ensure!(
+        differing.is_empty(),
+        "topic {} exists with other settings ({}); change them with `chronon topic alter`",
+        topic.topic,
+        differing.join(", ")
+    );
+    Ok(())
 }
 
 pub(crate) fn topic(args: &TopicArgs) -> anyhow::Result<Answer> {
@@ -233,7 +230,7 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
                     log: *log,
                 };
                 let made = create(&events, request.clone(), *dedicated, *consensus).await?;
-                warn_of_unapplied(&request, &made);
+                check_applied(&request, &made)?;
                 Ok(Answer::line(format!("topic {} exists", made.topic), json!({ "topic": made.topic })))
             }
             TopicVerb::List => {

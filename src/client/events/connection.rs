@@ -3,7 +3,7 @@
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use rustls::ClientConfig;
@@ -32,6 +32,7 @@ struct Inner {
     current: Mutex<Current>,
     /// True once a node has shown that it knows the options of jobs.
     knows_jobs: AtomicBool,
+    allowing_partial: OnceLock<Gateways>,
 }
 
 #[derive(Debug, Default)]
@@ -67,13 +68,26 @@ impl Gateways {
         if gateways.is_empty() {
             return Err(EventsError::NoAddress);
         }
-        Ok(Self(Arc::new(Inner {
+        Ok(Self::of(gateways, login, patience))
+    }
+
+    fn of(gateways: Vec<Gateway>, login: Option<Arc<Login>>, patience: Duration) -> Self {
+        Self(Arc::new(Inner {
             gateways,
             login,
             patience,
             current: Mutex::default(),
             knows_jobs: AtomicBool::new(false),
-        })))
+            allowing_partial: OnceLock::new(),
+        }))
+    }
+
+    /// Returns the same gateways with a second connection, on which every request asks for a partial answer.
+    pub(super) fn allowing_partial(&self) -> &Self {
+        self.0.allowing_partial.get_or_init(|| {
+            let gateways = self.0.gateways.iter().map(Gateway::allowing_partial).collect();
+            Self::of(gateways, self.0.login.clone(), self.0.patience)
+        })
     }
 
     pub(super) fn patience(&self) -> Duration {

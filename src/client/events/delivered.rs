@@ -16,7 +16,7 @@ use chronon_wire::internal::cronos_db as internal;
 use chronon_wire::proto::cronos_db as pb;
 
 /// A delivered event. Unless it is settled within the ack timeout, it is delivered again, to any
-/// member. [`Subscribe::renew_for`](super::Subscribe::renew_for) gives a handler more time.
+/// member. It is renewed while the program holds it; see [`Subscribe::renew_for`](super::Subscribe::renew_for).
 #[derive(Debug)]
 pub struct Delivered {
     delivery: pb::Delivery,

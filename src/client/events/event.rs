@@ -117,10 +117,11 @@ impl NewEvent {
     }
 
     /// Sets the time to live, counted from the due time. After it, the event is no longer
-    /// delivered.
+    /// delivered. A publish with zero is refused.
     #[must_use]
     pub fn ttl(mut self, span: Duration) -> Self {
-        self.0.ttl_ms = millis(span);
+        // On the wire, 0 would mean for ever.
+        self.0.ttl_ms = if span.is_zero() { ZERO_TTL } else { millis(span) };
         self
     }
 
@@ -207,6 +208,10 @@ impl NewEvent {
     }
 
     pub(super) fn into_whole_message(mut self) -> Result<internal::Event, EventsError> {
+        if self.0.ttl_ms == ZERO_TTL {
+            let why = "the time to live is zero; give 1ms or more, or leave it out";
+            return Err(EventsError::Refused { why: why.to_owned() });
+        }
         if self.0.message_id.is_empty() {
             self.0.message_id = draw_name()?;
         }
@@ -240,6 +245,9 @@ pub(super) fn millis(span: Duration) -> i64 {
     i64::try_from(span.as_millis()).unwrap_or(i64::MAX).max(i64::from(!span.is_zero()))
 }
 
+/// Marks a builder whose time to live was set to zero, until it becomes a message.
+const ZERO_TTL: i64 = -1;
+
 #[cfg(test)]
 mod tests {
     use super::{Duration, NewEvent};
@@ -247,6 +255,12 @@ mod tests {
     #[test]
     fn a_time_to_live_below_a_millisecond_still_expires() {
         let ttl_ms = |span| NewEvent::new("t", "").ttl(span).0.ttl_ms;
-        assert_eq!([0, 500, 2500].map(Duration::from_micros).map(ttl_ms), [0, 1, 2]);
+        assert_eq!([500, 2500].map(Duration::from_micros).map(ttl_ms), [1, 2]);
+    }
+
+    #[test]
+    fn a_time_to_live_of_zero_is_refused() {
+        let error = NewEvent::new("t", "").ttl(Duration::ZERO).into_message().unwrap_err();
+        assert!(error.to_string().contains("time to live is zero"), "{error}");
     }
 }

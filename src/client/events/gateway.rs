@@ -29,17 +29,17 @@ use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
 use tower::{BoxError, ServiceExt as _, service_fn};
 
-use super::credentials::bearer::BearerWriter;
+use super::credentials::bearer::{AddedHeaders, BearerWriter};
 use super::credentials::login::Login;
 use super::error::EventsError;
 use chronon_wire::causes::in_words;
 
 /// One gateway.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Gateway {
     address: Uri,
     tls: Option<Arc<ClientConfig>>,
-    login: Option<Arc<Login>>,
+    headers: AddedHeaders,
     endpoint: Endpoint,
     refusal: Refusal,
 }
@@ -74,7 +74,14 @@ impl Gateway {
             .http2_keep_alive_interval(KEEP_ALIVE_EVERY)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true);
-        Ok(Self { address: uri, tls: tls.cloned(), login, endpoint, refusal: Refusal::default() })
+        let headers = AddedHeaders { login, allows_partial: false };
+        Ok(Self { address: uri, tls: tls.cloned(), headers, endpoint, refusal: Refusal::default() })
+    }
+
+    /// Returns the same gateway, with connections whose requests all ask for partial answers.
+    pub(super) fn allowing_partial(&self) -> Self {
+        let headers = AddedHeaders { allows_partial: true, ..self.headers.clone() };
+        Self { headers, ..self.clone() }
     }
 
     pub(super) fn address(&self) -> String {
@@ -83,9 +90,9 @@ impl Gateway {
 
     pub(super) async fn connect(&self) -> Result<Channel, String> {
         let (address, tls, refusal) = (self.address.clone(), self.tls.clone(), self.refusal.clone());
-        let login = self.login.clone();
+        let headers = self.headers.clone();
         let dialling =
-            service_fn(move |_| dial(address.clone(), tls.clone(), login.clone(), refusal.clone()));
+            service_fn(move |_| dial(address.clone(), tls.clone(), headers.clone(), refusal.clone()));
         let connected = self.endpoint.connect_with_connector(dialling).await;
         connected.map_err(|error| self.refusal().unwrap_or_else(|| in_words(&error)))
     }
@@ -119,7 +126,7 @@ type Line = TokioIo<MaybeHttpsStream<TokioIo<TcpStream>>>;
 async fn dial(
     address: Uri,
     tls: Option<Arc<ClientConfig>>,
-    login: Option<Arc<Login>>,
+    headers: AddedHeaders,
     refusal: Refusal,
 ) -> Result<TokioIo<Join<Listener, BearerWriter<WriteHalf<Line>>>>, BoxError> {
     let mut tcp = HttpConnector::new();
@@ -131,7 +138,7 @@ async fn dial(
     };
     let line = dialled.inspect_err(|error| refusal.set(permanent_failure(error.as_ref())))?;
     let (line, writer) = split(TokioIo::new(line));
-    let writer = BearerWriter::new(writer, login);
+    let writer = BearerWriter::new(writer, headers);
     Ok(TokioIo::new(join(Listener { line, refusal, has_received: false }, writer)))
 }
 

@@ -65,7 +65,7 @@ impl Events {
         let ask = |channel, request| async move {
             EventIdServiceClient::new(channel).replace(request_with(wish, request)).await
         };
-        let client = self.with_coverage(Coverage::Partial);
+        let client = Self { coverage: Some(Coverage::Partial), asks_for_parts: false, ..self.clone() };
         let answer =
             if rearm { client.call_once(request, ask).await? } else { client.call(request, ask).await? };
         Ok(Replaced {

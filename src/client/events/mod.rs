@@ -58,6 +58,8 @@ pub use transaction::TransactError;
 pub struct Events {
     gateways: Gateways,
     coverage: Option<Coverage>,
+    /// True if its calls ask the node for partial answers. Otherwise only those about one event get any.
+    asks_for_parts: bool,
 }
 
 /// The optional settings of [`Events::connect_with`].
@@ -120,7 +122,7 @@ impl Events {
         let login = Login::start(token, token_source, patience).await?;
         let gateways = Gateways::new(addresses, tls, login, patience)?;
         gateways.connect().await?;
-        Ok(Self { gateways, coverage: None })
+        Ok(Self { gateways, coverage: None, asks_for_parts: false })
     }
 
     /// Publishes an event, and waits until it is durably stored.
@@ -244,7 +246,7 @@ impl Events {
     pub async fn with_fresh_tokens<T>(&self, job: impl Future<Output = T>) -> T {
         tokio::select! {
             result = job => result,
-            never = self.gateways.show_new_tokens() => match never {},
+            never = self.gateways_of_calls().show_new_tokens() => match never {},
         }
     }
 
@@ -258,7 +260,9 @@ impl Events {
         Q: Clone,
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        self.gateways.call(question, |channel, question| self.covered(ask(channel, question))).await
+        self.gateways_of_calls()
+            .call(question, |channel, question| self.covered(ask(channel, question)))
+            .await
     }
 
     /// Like [`Events::call`], for a call that is not safe to repeat. It is sent at most once.
@@ -273,7 +277,9 @@ impl Events {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        self.gateways.call_once(question, |channel, question| self.covered(ask(channel, question))).await
+        self.gateways_of_calls()
+            .call_once(question, |channel, question| self.covered(ask(channel, question)))
+            .await
     }
 }
 

@@ -1,12 +1,13 @@
 //! Answers that leave out the partitions that are down.
 //!
-//! The closure of [`Events::call`] builds its own request, so the client cannot add `chronon-allow-partial: false`.
-//! It refuses a partial answer when it arrives, which is also all that the node does for that header.
+//! The closure of [`Events::call`] builds its own request, so the client cannot add a header to it. The calls that
+//! ask for partial answers therefore use a connection of their own, which adds `chronon-allow-partial: true`.
 
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
+use super::connection::Gateways;
 use super::{Events, EventsError};
 use chronon_wire::internal::{ALLOW_PARTIAL, UNAVAILABLE_PARTITIONS};
 
@@ -43,17 +44,25 @@ pub fn request_with<T>(coverage: Option<Coverage>, message: T) -> Request<T> {
 }
 
 impl Events {
-    /// Returns a client on the same connection whose calls all have this coverage. By default, a cancel, a move, a
-    /// replacement or a lookup of one event has [`Coverage::Partial`], and any other call has
-    /// [`Coverage::Whole`].
+    /// Returns a client whose calls all have this coverage. By default, a cancel, a move, a replacement or a
+    /// lookup of one event needs only the partition that has it, and any other call has [`Coverage::Whole`].
     #[must_use]
     pub fn with_coverage(&self, coverage: Coverage) -> Self {
-        Self { gateways: self.gateways.clone(), coverage: Some(coverage) }
+        Self {
+            gateways: self.gateways.clone(),
+            coverage: Some(coverage),
+            asks_for_parts: coverage == Coverage::Partial,
+        }
+    }
+
+    /// Returns the connection for [`Events::call`].
+    pub(super) fn gateways_of_calls(&self) -> &Gateways {
+        if self.asks_for_parts { self.gateways.allowing_partial() } else { &self.gateways }
     }
 
     /// Returns the client for a call about one event, which needs only the partition that has it.
     pub(super) fn for_one_event(&self) -> Self {
-        self.with_coverage(self.coverage.unwrap_or(Coverage::Partial))
+        Self { coverage: self.coverage.or(Some(Coverage::Partial)), ..self.clone() }
     }
 
     /// Applies the coverage to an answer. It is whole by default, because the result cannot say what it lacks.
@@ -95,7 +104,7 @@ impl Events {
                 Ok(response.map(|answer| Partial { answer, unavailable_partitions }))
             }
         };
-        self.gateways.call(question, ask_for_part).await
+        self.gateways.allowing_partial().call(question, ask_for_part).await
     }
 }
 

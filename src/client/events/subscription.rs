@@ -52,7 +52,7 @@ impl Subscribe {
             partition_id: -1,
             ..pb::SubscribeRequest::default()
         };
-        Self { request, topics: None, renew_for: Duration::ZERO }
+        Self { request, topics: None, renew_for: Duration::MAX }
     }
 
     /// Subscribes to several topics. Each entry is a name, or a prefix that ends in `*`, which also
@@ -126,9 +126,8 @@ impl Subscribe {
         self
     }
 
-    /// Renews each delivery that the program holds, until it is settled or dropped, for at most
-    /// `limit` after it arrived. The default, zero, renews nothing, so that a held delivery times
-    /// out.
+    /// Limits the time after its arrival for which a delivery is renewed. By default, each one that the
+    /// program holds is renewed until it is settled or dropped. Zero renews nothing.
     ///
     /// A renewal is sent at every third of the ack timeout by a Tokio task, so the handler must not
     /// block the runtime. A delivery that the program has not taken within the first third is

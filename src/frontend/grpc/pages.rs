@@ -14,9 +14,7 @@ pub(super) struct Pager<K>(Window<K>);
 impl<K: Ord + Serialize + DeserializeOwned> Pager<K> {
     pub(super) fn new(limit: u32, page: &str) -> Result<Self, Status> {
         let rows_max = if limit == 0 { usize::MAX } else { limit.min(ROWS_MAX) as usize };
-        // A client that knows no pages would take the first for the whole list.
-        let wants_all = limit == 0 && page.is_empty();
-        let window = Window::new(page, rows_max, if wants_all { usize::MAX } else { RESPONSE_BYTES_MAX });
+        let window = Window::new(page, rows_max, RESPONSE_BYTES_MAX);
         window.map(Self).map_err(|error| Status::invalid_argument(format!("invalid page: {error}")))
     }
 

@@ -3,6 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod budget;
 pub(crate) mod convert;
+pub(crate) mod dead_letters;
 pub(crate) mod delivery_ids;
 pub(crate) mod fates;
 pub mod host;

@@ -8,7 +8,7 @@ use chronon_server::broker::Caller;
 use chronon_wire::internal::{ALLOW_PARTIAL, UNAVAILABLE_PARTITIONS};
 use tokio::sync::Notify;
 
-/// Returns the caller for a request with these headers. It takes partial answers unless it declines them.
+/// Returns the caller for a request with these headers. Its lists and counters are whole unless it asks for a part.
 pub(crate) fn caller_of(headers: &HeaderMap, hangup: &Arc<Notify>) -> Result<Caller, String> {
     let caller = Caller::new(Arc::clone(hangup));
     match headers.get(ALLOW_PARTIAL).map(HeaderValue::as_bytes) {

@@ -73,8 +73,7 @@ impl Datagram {
             (Some(span), None) => {
                 Due::In(millis(span.parse::<Span>().ok()?.length_from(now, &TimeZone::UTC).ok()?)?)
             }
-            // Any time in the past means now.
-            (None, Some(time)) => Due::At(unix_ms(time.parse::<Time>().ok()?.resolve(None).ok()?).max(1)),
+            (None, Some(time)) => Due::At(unix_ms(time.parse::<Time>().ok()?.resolve_due(None).ok()?)),
             (None, None) => Due::In(0),
         };
         let expires = match fields.remove("ttl") {

@@ -62,6 +62,8 @@ pub struct Held {
 pub struct Pending<C> {
     open: OpenCall,
     end: oneshot::Receiver<End>,
+    /// True if the reply may leave out partitions.
+    takes_parts: bool,
     call: PhantomData<fn() -> C>,
 }
 
@@ -146,7 +148,9 @@ impl BrokerHandle {
         request: Request,
     ) -> Pending<C> {
         let (sink, end) = oneshot::channel();
-        Pending { open: self.send(credential, caller, request, Sink::Unary(sink)), end, call: PhantomData }
+        let takes_parts = caller.as_ref().is_some_and(|caller| caller.takes_parts_of(&request));
+        let open = self.send(credential, caller, request, Sink::Unary(sink));
+        Pending { open, end, takes_parts, call: PhantomData }
     }
 
     /// Like [`Self::begin`] for each publish in turn.
@@ -268,18 +272,38 @@ impl Caller {
         Self { held: Arc::default(), left_out: None, coverage: Coverage::Whole, hangup }
     }
 
-    /// Unstable: lets replies leave out the partitions that are down. The front end must pass [`Self::left_out`] on.
+    /// Unstable: lets a reply about one event leave out the partitions that are down. The front end must pass
+    /// [`Self::left_out`] on.
     #[doc(hidden)]
     #[must_use]
     pub fn taking_parts(self) -> Self {
         Self { left_out: Some(Arc::default()), coverage: Coverage::Safe, ..self }
     }
 
-    /// Unstable: like [`Self::taking_parts`], for a client that has asked for partial answers.
+    /// Unstable: like [`Self::taking_parts`] for every reply, for a client that has asked for partial answers.
     #[doc(hidden)]
     #[must_use]
     pub fn asking_for_parts(self) -> Self {
         Self { coverage: Coverage::Partial, ..self.taking_parts() }
+    }
+
+    fn takes_parts_of(&self, request: &Request) -> bool {
+        // The broker answers these in an outage only if the partitions that are up settle the matter. Any other
+        // reply could be mistaken for a whole one.
+        let is_about_one_event = matches!(
+            request,
+            Request::AwaitOutcome(_)
+                | Request::CancelEvents(_)
+                | Request::CancelUnfinished(_)
+                | Request::DescribeEvents(_)
+                | Request::GetScheduled(_)
+                | Request::InspectEvent(_)
+                | Request::ReplaceEvent(_)
+                | Request::RescheduleEvents(_)
+                | Request::ScheduleWebhook(_)
+                | Request::SendWebhook(_)
+        );
+        self.coverage == Coverage::Partial || (self.coverage == Coverage::Safe && is_about_one_event)
     }
 
     /// Unstable: returns the client's wish for an outage.
@@ -344,11 +368,12 @@ impl<C> Pending<C> {
         self.open.keep(held);
         if !left_out.is_empty() {
             let known = self.open.caller.as_ref().and_then(|caller| caller.left_out.as_ref());
-            known
-                .ok_or_else(|| Refused::partitions_down(&left_out))?
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .extend(left_out);
+            match known {
+                Some(known) if self.takes_parts => {
+                    known.lock().unwrap_or_else(PoisonError::into_inner).extend(left_out)
+                }
+                _ => return Err(Refused::partitions_down(&left_out)),
+            }
         }
         result
     }

@@ -31,3 +31,13 @@ proptest! {
         prop_assert_eq!(escape_block(&text).matches('\n').count(), text.matches('\n').count());
     }
 }
+
+#[test]
+fn a_shell_reads_a_quoted_word_back() {
+    assert_eq!(crate::shell_word("order-7"), "order-7");
+    for word in ["", "order 7 (paid)", "a;$(x)`y`", "it's \"so\" \\ ü!", "~", "*", "a\n'\u{1b}\u{202e}\\1"] {
+        let script = format!("printf '<%s>' {}", escape_line(&crate::shell_word(word)));
+        let printed = std::process::Command::new("bash").args(["-c", &script]).output().unwrap().stdout;
+        assert_eq!(String::from_utf8(printed).unwrap(), format!("<{word}>"));
+    }
+}

@@ -4,19 +4,19 @@ use std::time::{Duration, SystemTime};
 
 use proptest::prelude::*;
 
-use crate::{Error, Time, format_time_ms, format_time_seconds, zone};
+use crate::{Error, Time, format_time_ms, format_time_seconds, given_zone};
 
 fn read(text: &str, name: Option<&str>) -> Result<SystemTime, Error> {
-    text.parse::<Time>()?.resolve(name.map(zone).transpose()?.as_ref())
+    text.parse::<Time>()?.resolve(name.map(given_zone).transpose()?.as_ref())
 }
 
 #[test]
 fn times_are_read_as_people_write_them() {
     for text in [
-        "2027-01-05",
+        "2027-01-05Z",
         "2027-01-05 UTC",
-        " 2027-01-05 00:00\n",
-        "2027-01-05  0:00",
+        " 2027-01-05 00:00Z\n",
+        "2027-01-05  0:00Z",
         "2027-01-05t00:00:00z",
         "2027-01-05 00:00:00 Z",
         "2027-01-05T00:00:00UTC",
@@ -71,6 +71,10 @@ fn a_refusal_names_the_cause() {
         ("2027-01-05 09:00+09:00", Some("Europe/Berlin"), "Europe/Berlin is at +01"),
         ("2027-01-05 09:00+09:00[Europe/Berlin]", None, "Europe/Berlin is at +01"),
         ("2027-01-05 09:00[Asia/Tokyo]", Some("Europe/Berlin"), "Europe/Berlin is at +01"),
+        ("2027-01-05 09:00", None, "has no time zone; write 2027-01-05T09:00:00Z"),
+        ("2027-01-05", None, "has no time zone"),
+        ("2027-07-05 09:00", Some("est"), "use America/New_York"),
+        ("2027-07-05 09:00[MST]", None, "use America/Denver"),
         ("2027-01-05 09:00[Mars/Olympus]", None, "no such time zone"),
         ("2027-01-05", Some("Etc/Unknown"), "no such time zone"),
         ("2027-01-05 09:00 +0900 UTC", None, "both an offset and UTC"),
@@ -101,6 +105,15 @@ fn the_ends_of_the_range_are_read_and_printed() {
     assert_eq!(format_time_ms(i64::MAX), "9223372036854775807 ms");
 }
 
+#[test]
+fn an_empty_date_is_no_due_time() {
+    let due = |text: &str| text.parse::<Time>().unwrap().resolve_due(None);
+    for text in ["0001-01-01T00:00:00Z", "1899-12-30Z", "1970-01-01T00:00:00-08:00"] {
+        assert!(due(text).unwrap_err().to_string().contains("looks like an empty date"), "{text}");
+    }
+    assert_eq!(due("2001-01-01Z").map(format_time_seconds).as_deref(), Ok("2001-01-01T00:00:00Z"));
+}
+
 proptest! {
     #![proptest_config(super::seeded())]
 
@@ -127,8 +140,8 @@ proptest! {
 
     #[test]
     fn any_tail_is_refused_or_stays_near_its_date(tail in "([T ][0-9]{1,2}:[0-9]{2})?[-+0-9:. Zé/\\[\\]]{0,12}") {
-        let midnight = read("2027-01-05", None).unwrap();
-        match read(&format!("2027-01-05{tail}"), None) {
+        let midnight = read("2027-01-05Z", None).unwrap();
+        match read(&format!("2027-01-05{tail}"), Some("UTC")).or_else(|_| read(&format!("2027-01-05{tail}"), None)) {
             Ok(at) => {
                 let distance = at.duration_since(midnight).unwrap_or_else(|before| before.duration());
                 prop_assert!(distance < Duration::from_secs(50 * 3600));

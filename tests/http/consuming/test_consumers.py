@@ -93,7 +93,7 @@ class Consumers(SharedNodeTest):
     def test_several_topics_are_claimed_and_streamed_by_a_pattern(self):
         topics, pattern = {f"{self.name}-a", f"{self.name}-b"}, [f"{self.name}-*"]
         for topic in topics:
-            self.api.post(f"/v1/topics/{topic}/events", None, 201)
+            self.api.post(f"/v1/topics/{topic}/events", {}, 201)
         wanted = {"topics": pattern, "wait": "15s"}
         claimed = [self.api.post("/v1/groups/pull/claim", wanted)["deliveries"][0] for _ in topics]
         self.assertEqual({delivery["topic"] for delivery in claimed}, topics)

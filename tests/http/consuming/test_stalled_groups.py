@@ -19,6 +19,7 @@ PARTITIONS = 8
 REQUEST_TIMEOUT_SECONDS = 8
 NOT_ENOUGH_REPLICAS = 19
 ALLOW_PARTIAL = "chronon-allow-partial"
+PARTIAL = {ALLOW_PARTIAL: "true"}
 
 
 class StalledGroups(unittest.TestCase):
@@ -71,7 +72,7 @@ class StalledGroups(unittest.TestCase):
 
     def await_outage(self) -> None:
         """A call that begins before the node has noticed the failure gets 503."""
-        until(lambda: self.api.exchange("GET", TOPIC).status == 200)
+        until(lambda: self.api.exchange("GET", TOPIC, None, PARTIAL).status == 200)
 
     def server_flags(self) -> list[str]:
         return [f"--server=http://{self.node.address('grpc')}", "--timeout=2s"]
@@ -113,13 +114,15 @@ class StalledGroups(unittest.TestCase):
         with self.assertRaisesRegex(AssertionError, "^error: no answer within"):
             chronon("effect", "renew", self.stalled_delivery, server, timeout)
 
-    def test_reads_serve_the_other_partitions_and_name_those_that_are_down(self) -> None:
+    def test_reads_leave_out_the_partitions_that_are_down_only_on_request(self) -> None:
         self.api.post(f"{TOPIC}/events", {"id": "up", "key": self.keys[False], "in": "1h"}, 201)
         self.await_outage()
         lists = ["/v1/topics", "/v1/due", f"{TOPIC}/events", f"{TOPIC}/schedules"]
         for path in *lists, TOPIC, "/v1/stats", f"{TOPIC}/groups/g/dead-letters":
             with self.subTest(path):
-                self.assertEqual(len(self.api.get(path)["unavailable_partitions"]), sum(self.is_down))
+                self.assertIn("partitions do not answer", self.api.get(path, 503)["detail"])
+                part = self.api.call("GET", path, headers=PARTIAL)
+                self.assertEqual(len(part["unavailable_partitions"]), sum(self.is_down))
         self.assertEqual(self.api.get(f"{TOPIC}/events/up")["state"], "scheduled")
         self.api.delete(f"{TOPIC}/events/up")
 
@@ -148,10 +151,12 @@ class StalledGroups(unittest.TestCase):
         self.assertIn("give `true` or `false`", refusal["detail"])
         self.assertFalse(self.answers_over_grpc("ListConsumerGroups", {1: b"jobs"}, {ALLOW_PARTIAL: "no"}))
 
-    def test_a_command_shows_a_partial_answer_but_decides_nothing_from_it(self) -> None:
+    def test_a_command_shows_a_partial_answer_only_on_request(self) -> None:
         self.api.post(f"{TOPIC}/events", {"id": "typed", "key": self.keys[False], "in": "1h"}, 201)
         self.await_outage()
-        command = [nodes.BINARY, "topic", "describe", "jobs", *self.server_flags()]
+        with self.assertRaisesRegex(AssertionError, "partitions do not answer"):
+            chronon("schedule", "list", "jobs", *self.server_flags())
+        command = [nodes.BINARY, "topic", "describe", "jobs", "--allow-partial", *self.server_flags()]
         done = subprocess.run(command, env=nodes.ENVIRONMENT, capture_output=True, text=True, check=True)
         self.assertIn("leaves out partitions", done.stderr)
         cancel = ["schedule", "cancel", "jobs", "typed", *self.server_flags()]
@@ -161,7 +166,8 @@ class StalledGroups(unittest.TestCase):
 
     def test_a_rebalance_needs_every_partition(self) -> None:
         self.await_outage()
-        self.assertTrue(self.answers_over_grpc("ListConsumerGroups", {1: b"jobs"}))
+        self.assertTrue(self.answers_over_grpc("ListConsumerGroups", {1: b"jobs"}, PARTIAL))
+        self.assertFalse(self.answers_over_grpc("ListConsumerGroups", {1: b"jobs"}))
         self.assertFalse(self.answers_over_grpc("RebalanceConsumerGroup", {1: b"g", 2: b"member"}))
         self.assertFalse(self.answers_over_grpc("GetConsumerGroup", {1: b"g"}))
 

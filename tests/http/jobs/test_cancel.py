@@ -26,12 +26,11 @@ class ById(QueueTest):
         group = self.api.get(queue.group)
         self.assertEqual([group[count] for count in ("lag", "open", "resting", "dead")], [1, 1, 0, 0])
 
-    def test_a_released_client_library_is_still_told_that_it_is_too_late(self) -> None:
+    def test_only_the_query_decides_whether_a_due_event_is_cancelled(self) -> None:
         self.queue.create().fill({"id": "a"})
         event = f"{self.topic}/events/a"
-        for library in "chronon-python", "chronon-typescript":
-            self.api.call("DELETE", event, status=409, headers={"user-agent": library})
-        self.api.call("DELETE", f"{event}?only=unfinished", headers={"user-agent": "chronon-python"})
+        self.api.call("DELETE", f"{event}?only=scheduled", status=409)
+        self.api.call("DELETE", event, headers={"user-agent": "chronon-python"})
 
     def test_a_finished_event_is_not_cancelled(self) -> None:
         queue = self.queue.create()

@@ -56,7 +56,7 @@ class PartialOutage(unittest.TestCase):
 
     def test_calls_serve_the_partitions_that_are_up_and_name_the_others(self) -> None:
         self.victim.kill()
-        until(lambda: self.api.exchange("GET", TOPIC).status == 200)
+        until(lambda: self.api.exchange("GET", TOPIC, None, PARTIAL).status == 200)
         for check in self.check_replay, self.check_backup, self.check_seek, self.check_replace:
             with self.subTest(check.__name__):
                 check()
@@ -95,13 +95,13 @@ class PartialOutage(unittest.TestCase):
     def check_seek(self) -> None:
         group = f"{TOPIC}/groups/g"
         self.assertIn(self.names, self.api.post(f"{group}/seek", {"to": "latest"}, 503)["detail"])
-        self.assertEqual(self.api.get(group)["lag"], len(self.near))
+        self.assertEqual(self.api.call("GET", group, headers=PARTIAL)["lag"], len(self.near))
         sought = self.api.post(f"{group}/seek", {"to": "latest"}, 200, PARTIAL)
         self.assertEqual(sought["unavailable_partitions"], self.down)
-        self.assertEqual(self.api.get(group)["lag"], 0)
+        self.assertEqual(self.api.call("GET", group, headers=PARTIAL)["lag"], 0)
         done = self.command("consumers", "seek", "orders", "g", "--to=beginning", "--partial")
         self.assertIn(self.names, done.stdout)
-        self.assertEqual(self.api.get(group)["lag"], len(self.near))
+        self.assertEqual(self.api.call("GET", group, headers=PARTIAL)["lag"], len(self.near))
 
     def check_replace(self) -> None:
         event = {"key": self.near[0], "in": "2h"}

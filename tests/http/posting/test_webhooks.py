@@ -100,7 +100,7 @@ class Schedules(SharedNodeTest):
         self.assertEqual(self.api.post(f"{schedule}/pause")["next"], [])
         self.assertTrue(self.api.post(f"{schedule}/resume")["next"])
         self.assertTrue(self.api.post(f"{schedule}/trigger")["accepted"])
-        period = {"from": "2020-01-01", "to": "2020-01-03"}
+        period = {"from": "2020-01-01Z", "to": "2020-01-03Z"}
         self.assertEqual(self.api.post(f"{schedule}/backfill", period)["accepted"], 3)
         self.api.delete(schedule, 204)
         self.assertEqual(self.api.get(f"{self.topic}/schedules")["schedules"], [])
@@ -122,7 +122,7 @@ class Clock(unittest.TestCase):
 
     def test_an_edit_of_a_schedule_continues_its_count(self):
         api, schedule = Node(self.addCleanup).api, "/v1/topics/t/schedules/s"
-        wanted = {"every": "1d", "count": 3, "start": "2099-01-01"}
+        wanted = {"every": "1d", "count": 3, "start": "2099-01-01Z"}
         times = api.put(schedule, wanted)["next"]
         ahead = datetime.fromisoformat(times[0]) - datetime.fromisoformat(api.get("/v1/clock")["time"])
         api.post("/v1/dev/clock", {"advance": f"{int(ahead.total_seconds()) + 3600}s"})

@@ -134,7 +134,7 @@ pub(super) fn services(delivery: &str, peer: &str) -> Vec<(&'static str, Vec<Row
             ("Complete", Consume, message!(ext::CompleteRequest { delivery_id: delivery })),
             ("Fail", Consume, message!(ext::FailRequest { delivery_id: delivery })),
             ("List", ReadGroup, message!(ext::ListEffectsRequest { topic: "t", consumer_group: "g" })),
-            ("Retry", ManageGroup, message!(ext::ReviveRequest { topic: "t", consumer_group: "g" })),
+            ("Retry", ManageGroup, message!(ext::ReviveRequest { topic: "t", consumer_group: "g", all: true })),
             ("Abandon", ManageGroup, message!(ext::ReviveRequest { topic: "t", consumer_group: "g", letters: [letter()] })),
         ]),
         ("cronos_db.ext.v1.LifecycleService", vec![
@@ -198,8 +198,8 @@ pub(super) fn services(delivery: &str, peer: &str) -> Vec<(&'static str, Vec<Row
         ("cronos_db.ext.v1.DeadLetterService", vec![
             ("List", ReadGroup, message!(ext::ListDeadRequest { topic: "t", consumer_group: "g" })),
             ("Get", ReadGroup, message!(ext::GetDeadRequest { topic: "t", consumer_group: "g", letter: letter() })),
-            ("Redrive", ManageGroup, message!(ext::ReviveRequest { topic: "t", consumer_group: "g" })),
-            ("RedriveMatching", ManageGroup, message!(ext::RedriveRequest { topic: "t", consumer_group: "g" })),
+            ("Redrive", ManageGroup, message!(ext::ReviveRequest { topic: "t", consumer_group: "g", all: true })),
+            ("RedriveMatching", ManageGroup, message!(ext::RedriveRequest { topic: "t", consumer_group: "g", all: true })),
             ("Discard", ManageGroup, message!(ext::ReviveRequest { topic: "t", consumer_group: "g", letters: [letter()] })),
         ]),
         ("cronos_db.ext.v1.GroupService", vec![

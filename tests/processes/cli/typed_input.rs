@@ -26,7 +26,7 @@ fn every_command_that_takes_a_time_applies_offsets_and_zones() {
     node.text("publish|t|x|--id|ready");
     let delivery = node.last_json("effect|claim|t|g|--within|PT50S")[0]["delivery"].clone();
     node.text(&format!("effect|fail|{}|--give-up", delivery.as_str().unwrap()));
-    for (time, count) in [(past.clone(), 1), (civil.to_string(), 0)] {
+    for (time, count) in [(past.clone(), 1), (format!("{civil}Z"), 0)] {
         assert_eq!(node.last_json(&format!("replay|t|--from|{time}"))["events"], count);
         assert_eq!(node.last_json(&format!("replay|t|--to|{time}"))["events"], 1 - count);
         assert_eq!(node.last_json(&format!("dlq|redrive|t|g|--dry-run|--from|{time}"))["matched"], count);
@@ -38,18 +38,22 @@ fn every_command_that_takes_a_time_applies_offsets_and_zones() {
     let sought =
         |time: &str| node.last_json(&format!("consumers|seek|t|g|--to|{time}"))["partitions"][0].clone();
     assert_eq!(
-        (&sought(&past)["ready_seq"], &sought(&civil.to_string())["ready_seq"]),
+        (&sought(&past)["ready_seq"], &sought(&format!("{civil}Z"))["ready_seq"]),
         (&0.into(), &1.into())
     );
     assert_eq!(node.last_json(&format!("log|entry|--group|0|--time|{past}"))["op"], 1);
-    assert_eq!(node.last_json("replay|t|--to|1970-01-01")["events"], 0);
+    assert_eq!(node.last_json("replay|t|--to|1970-01-01Z")["events"], 0);
     assert_eq!(node.last_json("replay|t|--to|9999-12-31T23:59:59Z")["events"], 1);
-    assert_has(&node.error("replay|t|--from|1969-12-31"), "before 1970");
+    assert_has(&node.error("replay|t|--from|1969-12-31Z"), "before 1970");
 
     node.text("publish|t|x|--id|noon|--cron|0 12 * * *|--zone|Asia/Tokyo");
     let backfill = "schedule|backfill|t|noon|--from|2020-01-01 11:00|--to|2020-01-01 13:00";
-    assert_eq!(node.last_json(backfill)["published"], 0);
-    assert_eq!(node.last_json(&format!("{backfill}|--zone|Asia/Tokyo"))["published"], 1);
+    assert_eq!(node.last_json(backfill)["published"], 1);
+    assert_eq!(node.last_json(&format!("{backfill}|--zone|UTC"))["published"], 1);
+    let start = "publish|t|x|--id|tokyo|--cron|CRON_TZ=Asia/Tokyo 0 12 * * *|--start|2099-01-01 11:00";
+    assert_has(&node.text(start), "next at 2099-01-01T03:00");
+    let weekly = node.text("publish|t|x|--id|weekly|--every|1w|--start|2099-01-05T09:00Z");
+    assert_has(&weekly, "next at 2099-01-05T09:00:00.000Z, 2099-01-12T09:00");
 }
 
 #[test]
@@ -63,13 +67,17 @@ fn no_zone_or_span_changes_its_meaning_silently() {
         ("--every|0s", "--every 0s"),
         ("--zone|Europe/Berlin", "--at"),
         ("--at|2099-01-01T09:00+09:00|--zone|Europe/Berlin", "Europe/Berlin is at +01"),
+        ("--at|2099-01-01 09:00", "has no time zone"),
+        ("--at|2099-07-01 09:00|--zone|EST", "America/New_York"),
+        ("--at|0001-01-01T00:00:00Z", "looks like an empty date"),
+        ("--cron|*/90 * * * *", "--every 90m"),
+        ("--ttl|0", "--ttl 0s is too short"),
         ("--in|5M", "5m for minutes or 5mo for months"),
         ("--ttl|500us", "--ttl 500us is too short"),
     ] {
         assert_has(&node.error(&format!("publish|t|x|--id|refused|{flags}")), cause);
     }
     assert_has(&node.warning("publish|t|x|--in|PT5M|--zone|Europe/Berlin"), "has no effect");
-    assert_has(&node.warning("publish|t|x|--in|1h|--ttl|0"), "same as leaving --ttl out");
     assert_has(&node.warning("topic|alter|t|--retain-age|1y"), "taken as 365d 6h");
     assert_eq!(node.warning("publish|t|x|--in|1mo|--ttl|1y|--zone|Europe/Berlin"), "");
     assert_has(&node.text("consumers|create|t|g|--ack-timeout|PT90S"), "1m 30s");

@@ -135,10 +135,10 @@ async fn every_event_of_an_id_is_shown_moved_restored_and_cancelled() {
 fn a_missing_partition_key_is_named() {
     let node = Node::formatted("fates-partition-key").start_with_topic(0);
     node.text("publish t x --id k --meta partition_key=u --in 1h");
-    assert!(node.failure("event show t k").contains("--partition-key \"u\""));
+    assert!(node.failure("event show t k").contains("--partition-key u"));
     assert!(node.failure("publish t x --id k --in 1h --replace").contains("partition key \"u\""));
     node.text("publish t x --id k --in 1h");
-    assert!(node.failure("schedule cancel t k").contains("--partition-key \"u\""));
+    assert!(node.failure("schedule cancel t k").contains("--partition-key u"));
     assert_eq!(scheduled(&node), 2);
     node.text("schedule cancel t k --partition-key u");
     node.text("schedule cancel t k");

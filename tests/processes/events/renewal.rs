@@ -9,12 +9,12 @@ use serde_json::Value;
 use tokio::time::sleep;
 
 use crate::common::node::Node;
-use crate::common::wait::{WAIT_MAX, next, wait_until};
+use crate::common::wait::{next, wait_until};
 
 #[test]
 fn a_held_delivery_is_renewed_and_a_buffered_one_uses_no_attempt() {
     Node::start("renewal-held").with_events(&[b"a", b"b"], async |events| {
-        let wanted = Subscribe::new("t", "g").ack_timeout(ACK_TIMEOUT).renew_for(WAIT_MAX);
+        let wanted = Subscribe::new("t", "g").ack_timeout(ACK_TIMEOUT);
         let mut deliveries = events.subscribe(wanted).unwrap();
         let held = next(&mut deliveries).await;
         sleep(ACK_TIMEOUT * 4 / 3).await;
@@ -28,7 +28,7 @@ fn a_held_delivery_is_renewed_and_a_buffered_one_uses_no_attempt() {
 }
 
 #[test]
-fn a_delivery_times_out_by_default_past_the_renewal_limit_and_once_dropped() {
+fn a_delivery_times_out_without_renewal_past_the_renewal_limit_and_once_dropped() {
     Node::start("renewal-ends").with_events(&[b"a"], async |events| {
         let times_out = async |group: &str, limit: Option<Duration>, is_dropped: bool| {
             let wanted = Subscribe::new("t", group).ack_timeout(Duration::from_millis(300));
@@ -40,9 +40,9 @@ fn a_delivery_times_out_by_default_past_the_renewal_limit_and_once_dropped() {
             assert!(next(&mut deliveries).await.attempt() > attempt, "{group}");
         };
         tokio::join!(
-            times_out("default", None, false),
+            times_out("off", Some(Duration::ZERO), false),
             times_out("limited", Some(Duration::from_millis(400)), false),
-            times_out("dropped", Some(Duration::MAX), true),
+            times_out("dropped", None, true),
         );
     });
 }

@@ -1,6 +1,6 @@
 /** Sends requests to the nodes. */
 
-import { ChrononError, InvalidRequestError, PartialListError } from "../errors.js";
+import { ChrononError, PartialListError } from "../errors.js";
 import { about, type Check, foreignAnswer, having, rows } from "./answers.js";
 import { Attempts, type Cluster, type RetryRule } from "./attempts.js";
 import { decode, UNPARSED } from "./decode.js";
@@ -43,8 +43,6 @@ export interface Call extends RetryRule {
   isAggregate?: boolean;
   /** Inspects a successful answer. It may change `body` and throw, to have that sent next. */
   review?: (answer: unknown, wasMaybeApplied: boolean) => void;
-  /** A query parameter that older nodes refuse, and that asks for what they do anyway. */
-  newerParameter?: string;
 }
 
 /** The options with which another thread reaches the same nodes. */
@@ -168,7 +166,7 @@ export class Transport implements Cluster {
       headers.authorization = `Bearer ${token}`;
       this.#lastToken = token;
     }
-    if (call.isAggregate && !this.#allowsPartial) headers["chronon-allow-partial"] = "false";
+    if (call.isAggregate) headers["chronon-allow-partial"] = String(this.#allowsPartial);
     if (call.isPartial) headers["chronon-allow-partial"] = "true";
     if (call.isJob) headers.prefer = "respond-async";
     const query = Object.entries(call.query ?? {})
@@ -188,12 +186,7 @@ export class Transport implements Cluster {
   }
 
   async #attempt(url: string, call: Call): Promise<unknown> {
-    const { status, body } = await this.#exchange(url, call).catch((error: unknown) => {
-      const name = call.newerParameter;
-      if (name === undefined || !(error instanceof InvalidRequestError) || error.field !== name) throw error;
-      // Only this node is asked without the parameter. During an upgrade, another would do more.
-      return this.#exchange(url, { ...call, query: { ...call.query, [name]: undefined } });
-    });
+    const { status, body } = await this.#exchange(url, call);
     let answer = body;
     // A node without jobs ignores the preference, and answers when the work is done.
     if (call.isJob && status === 202) {

@@ -109,7 +109,6 @@ export class Events extends Resource {
     });
   }
 
-  /** An older node refuses `only`. Without it, every version cancels only a scheduled event for this library. */
   private async cancelOne(
     topic: string,
     id: string,
@@ -117,15 +116,13 @@ export class Events extends Resource {
     only: "scheduled" | "unfinished",
   ): Promise<Stage | undefined> {
     try {
-      const { was } = await this.transport.call<{ was?: Stage }>({
+      const { was } = await this.transport.call<{ was: Stage }>({
         method: "DELETE",
         path: route(topic, id),
         query: { ...encode(options), only },
-        newerParameter: "only",
         isOwn: about({ topic, id }),
       });
-      // Nodes before version 0.3.0 cancel only scheduled events.
-      return was ?? "scheduled";
+      return was;
     } catch (error) {
       if (!(error instanceof NotScheduledError && error.maybeApplied)) throw error;
       // Either an earlier attempt has cancelled the event, or it is too late.

@@ -78,6 +78,10 @@ struct Subscription {
     is_reported_slow: bool,
     /// False if it has asked for one partition.
     follows_splits: bool,
+    /// True if its call is a `SubscribeTopics`.
+    is_of_topics: bool,
+    /// True once a delivery has left the window by its time. The consumer may have renewed it at another node.
+    has_lost_track: bool,
 }
 
 /// A subscription that joins new topics, and outlasts the topics that it has joined.
@@ -321,6 +325,9 @@ impl Subscriptions {
                 let started = resolved.and_then(|(member, joins)| {
                     let joined = joins.iter().map(topic_number).collect();
                     self.start(shared, call, joins)?;
+                    if let Some(subscription) = self.open.get_mut(&call) {
+                        subscription.is_of_topics = true;
+                    }
                     if self.open.contains_key(&call) && topic_set::has_pattern(&request.topics) {
                         self.follow(shared, call, (request, member), joined);
                     }
@@ -372,6 +379,8 @@ impl Subscriptions {
             opened_at: Timestamp::from_nanos(nanos(shared.scheduler.wall).as_nanos()),
             refresh_at: Duration::ZERO,
             is_reported_slow: false,
+            is_of_topics: false,
+            has_lost_track: false,
             follows_splits: topics::means_all(&shared.config, request.partition_id),
         };
         self.open.insert(call, subscription);
@@ -506,7 +515,27 @@ impl Subscriptions {
         self.pump(shared, call);
     }
 
+    /// Ends a subscription that has had all the deliveries that it asked for.
+    fn finish(&mut self, shared: &mut Shared, call: CallId) {
+        let subscription = self.open.get(&call).expect("only an open subscription is spent");
+        let response =
+            if subscription.is_of_topics { Response::SubscribeTopics(()) } else { Response::Subscribe(()) };
+        // Leaving would take a delivery from a consumer that still works on it.
+        let leave = !subscription.has_lost_track;
+        self.close(shared, call, Some(Ok(response)), leave);
+    }
+
     fn end(&mut self, shared: &mut Shared, call: CallId, error: Option<Refused>, leave: bool) {
+        self.close(shared, call, error.map(Err), leave);
+    }
+
+    fn close(
+        &mut self,
+        shared: &mut Shared,
+        call: CallId,
+        result: Option<Result<Response, Refused>>,
+        leave: bool,
+    ) {
         self.following
             .remove(&call)
             .into_iter()
@@ -515,8 +544,8 @@ impl Subscriptions {
         if subscription.is_none() && self.opening.remove(&call).is_none() {
             return;
         }
-        match error {
-            Some(error) => shared.responses.respond(&mut shared.scheduler, call, Err(error)),
+        match result {
+            Some(result) => shared.responses.respond(&mut shared.scheduler, call, result),
             None => shared.responses.close(&mut shared.scheduler, call),
         }
         let Some(Subscription { feeds, blocked, timer, recount, lateness_read, .. }) = subscription else {

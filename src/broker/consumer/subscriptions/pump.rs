@@ -34,7 +34,9 @@ impl Subscriptions {
         let Some(mut subscription) = self.open.remove(&call) else { return };
         let now = shared.now();
         let lease = subscription.window.lease;
-        if subscription.window.expire(now) && now >= subscription.refresh_at {
+        let has_expired = subscription.window.expire(now);
+        subscription.has_lost_track |= has_expired;
+        if has_expired && now >= subscription.refresh_at {
             // An operator may have raised the ack timeout.
             subscription.refresh_at = now + lease;
             subscription.feeds.iter().for_each(|feed| self.feeds.refresh(shared, *feed));
@@ -84,7 +86,11 @@ impl Subscriptions {
             subscription.timer.into_iter().for_each(|(_, task)| self.tasks.cancel(shared, task));
             subscription.timer = Some((at, self.tasks.timer(shared, at, (call, Event::Timer))));
         }
+        let is_spent = subscription.window.is_spent();
         self.open.insert(call, subscription);
+        if is_spent {
+            self.finish(shared, call);
+        }
     }
 
     /// Releases the grants that have waited for half their lease, or all of them.

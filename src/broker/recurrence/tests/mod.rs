@@ -74,3 +74,41 @@ fn the_last_instants_end_at_the_given_time() {
     let last = series.last_instants(ms("2030-01-14T09:00:00Z"), 2).unwrap();
     assert_eq!(last, [ms("2030-01-07T09:00:00Z"), ms("2030-01-14T09:00:00Z")]);
 }
+
+#[test]
+fn an_interval_counts_from_its_start_unless_it_was_stored_without_an_anchor() {
+    let rule = Rule::Every { ms: 7 * 86_400_000 };
+    let zone = zone("UTC");
+    let now_ms = ms("2030-01-01T00:00:00Z");
+    let next = |terms| {
+        Series { topic: "t", name: "s", rule: &rule, zone: &zone, terms }.instants(now_ms, 2).unwrap()
+    };
+    let options =
+        ScheduleOptions { start_ms: Some(ms("2030-01-14T09:00:00Z")), ..ScheduleOptions::default() };
+    let mut template = Terms::resolve(options, &rule, &zone, now_ms).unwrap().stored_in(EventData::default());
+    let terms = Terms::of(&template).unwrap();
+    assert_eq!(next(terms), [ms("2030-01-14T09:00:00Z"), ms("2030-01-21T09:00:00Z")]);
+    assert_eq!(next(terms.unbounded())[0], ms("2030-01-07T09:00:00Z"));
+
+    template.fields_mut().schedule_anchor_ms = None;
+    let stored = Terms::of(&template).unwrap();
+    let edit = ScheduleOptions { jitter_ms: 1000, ..options };
+    for terms in [stored, Terms::resolve_after(Some(stored), edit, &rule, &zone, now_ms).unwrap()] {
+        assert_eq!(next(terms), [ms("2030-01-17T00:00:00Z"), ms("2030-01-24T00:00:00Z")]);
+    }
+}
+
+#[test]
+fn a_misleading_step_or_zone_is_refused_only_for_a_new_rule() {
+    for (expression, name, remedy, stored_next) in [
+        ("*/90 * * * *", "UTC", "--every 90m", "2030-07-01T01:00:00Z"),
+        ("0 0/36 * * *", "UTC", "--every 36h", "2030-07-02T00:00:00Z"),
+        ("0 9 * * *", "EST", "America/New_York", "2030-07-01T14:00:00Z"),
+    ] {
+        let rule = cron(expression, name);
+        let why = super::check(&rule, &zone(name), 0).unwrap_err();
+        assert!(why.contains(remedy), "{why}");
+        assert_eq!(labels(&rule, "2030-07-01T00:00:00Z", 1), stored_next);
+    }
+    assert_eq!(super::check(&cron("*/60 */24 * * *", "UTC"), &zone("UTC"), 0), Ok(()));
+}

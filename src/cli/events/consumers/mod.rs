@@ -15,9 +15,7 @@ use super::{ServerArgs, block_on, connect, lists};
 use crate::output::Answer;
 use crate::output::{counted, table};
 use crate::times::{ZoneArgs, fixed_span, refuse_unix_time, span_ms, span_ms_or_unset};
-use chronon_client::events::Coverage;
 use chronon_client::events::Events;
-use chronon_client::events::internal::request_with;
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::GroupMode;
 use chronon_wire::proto::ext;
@@ -235,10 +233,12 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
                 };
                 let (topic, consumer_group) = (topic.clone(), group.clone());
                 let request = ext::SeekGroupRequest { topic, consumer_group, to, partition_id: *partition };
-                let wish = partial.then_some(Coverage::Partial);
                 let seek = |channel, request| async move {
-                    GroupServiceClient::new(channel).seek_group(request_with(wish, request)).await
+                    GroupServiceClient::new(channel).seek_group(request).await
                 };
+                if !partial {
+                    return Ok(seek_answer(group, &events.call(request, seek).await?.partitions, &[]));
+                }
                 let sought = events.call_partial(request, seek).await?;
                 Ok(seek_answer(group, &sought.answer.partitions, &sought.unavailable_partitions))
             }

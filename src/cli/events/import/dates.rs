@@ -39,7 +39,7 @@ impl Dates {
         };
         if text.replace(',', ".").parse::<f64>().is_ok() {
             return Err(format!(
-                "`{text}` is a number, which may be a spreadsheet's count of days or a Unix time; write it as 2027-01-05 09:00"
+                "`{text}` is a number, which may be a spreadsheet's count of days or a Unix time; write it as 2027-01-05 09:00Z"
             ));
         }
         let Some((parts, rest)) = split_date(text) else { return Err(error.to_string()) };

@@ -5,17 +5,17 @@
 //!                               source --^
 //! ```
 //!
-//! An import holds one row and one batch at a time. Every event has an id from its input, so the
+//! An import holds one row and one batch at a time, and hashes of earlier rows. Every event has an id from its input, so the
 //! cluster stores it once however often the import runs. `docs/guides/import.md` is the manual.
 
 mod batch;
 mod csv;
 mod dates;
 mod encoding;
-mod immediate;
 mod json_lines;
 mod lines;
 mod past;
+mod repeats;
 mod row;
 mod rows;
 mod schedules;
@@ -25,7 +25,7 @@ mod summary;
 mod tests;
 
 use std::fs::File;
-use std::io::{Read, Seek as _};
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -35,17 +35,17 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::pairs::warn_of_overridden_meta;
 use super::{ServerArgs, block_on, connect};
-use crate::output::{Answer, Format, counted, note, print_and_exit, progress, warn};
+use crate::output::{Answer, Format, note, print_and_exit, progress, warn};
 use crate::times::ZoneArgs;
-use batch::Batch;
+use batch::{Batch, Stored};
 use chronon_client::events::Events;
 use chronon_wire::internal::cronos_db::JobOptions;
 use dates::DateOrder;
 use encoding::Encoding;
-use immediate::Warnings;
 use lines::Lines;
 use past::Past;
-use row::{Event, Immediate, Reading};
+use repeats::Repeats;
+use row::{Immediate, Reading, Row, quoted};
 use rows::Rows;
 use schedules::Declarations;
 pub(crate) use source::{SourceVerb, source};
@@ -65,8 +65,7 @@ pub(super) struct ImportArgs {
     /// The order of day and month in dates such as 01/02/2027 [default: refuse ambiguous dates].
     #[arg(long, value_name = "ORDER", requires = "file", conflicts_with_all = OF_ONE_EVENT, help_heading = HEADING)]
     date_order: Option<DateOrder>,
-    /// The rows whose time has passed or is empty, and so are due at once [default: warn and publish,
-    /// but refuse past rows if the topic may have forgotten ids].
+    /// The rows whose time has passed or is empty, and so are due at once [default: refuse].
     #[arg(long, value_name = "ACTION", requires = "file", conflicts_with_all = OF_ONE_EVENT, help_heading = HEADING)]
     past: Option<Past>,
     /// The encoding of the file [default: UTF-8, or UTF-16 if the file starts like it].
@@ -89,11 +88,11 @@ struct Import<'a> {
     reading: Reading<'a>,
     summary: Summary,
     bar: ProgressBar,
-    warnings: Warnings,
+    repeats: Repeats,
+    batch: Batch<'a, u64>,
+    declarations: Declarations,
     /// The value of `--past`.
     past: Option<Past>,
-    /// The treatment of past rows without that flag. The first such row decides.
-    default_past: Option<Past>,
 }
 
 /// Imports the file. If a row is refused, prints the summary and ends the process with status 1.
@@ -107,22 +106,21 @@ pub(super) fn import(args: &ImportArgs, target: &Target<'_>, output: Format) -> 
     let mut reading =
         Reading::new(target.topic, target.zone.find(true)?, args.date_order, target.meta, SystemTime::now());
     reading.job.clone_from(&target.job);
-    let mut warnings = Warnings::new(args.past);
-    if path != STDIN && path.is_file() && matches!(args.past, None | Some(Past::Skip)) {
-        let mut file = File::open(path).with_context(|| format!("cannot read {name}"))?;
-        let rows = Lines::new(Box::new(file.try_clone()?), args.encoding).and_then(Rows::new);
-        for warning in warnings.of_file(rows.with_context(|| name.clone())?, reading.clone()) {
-            warn(format_args!("{name}: {warning}"));
-        }
-        // On macOS, all openings of /dev/stdin share one position.
-        file.rewind().with_context(|| format!("cannot read {name}"))?;
-    }
     let (input, bar) = open(path).with_context(|| format!("cannot read {name}"))?;
     let lines = Lines::new(Box::new(bar.wrap_read(input)), args.encoding);
     let mut rows = lines.and_then(Rows::new).with_context(|| name.clone())?;
     bar.suspend(|| rows.notes().iter().for_each(|line| warn(format_args!("{name}: {line}"))));
     let summary = Summary::new(args.dry_run);
-    let mut import = Import { name, reading, summary, bar, warnings, past: args.past, default_past: None };
+    let mut import = Import {
+        name,
+        reading,
+        summary,
+        bar,
+        repeats: Repeats::default(),
+        batch: Batch::new(target.topic),
+        declarations: Declarations::default(),
+        past: args.past,
+    };
     import.summary.skipped = (args.past == Some(Past::Skip)).then_some(0);
     let result = block_on(async {
         let events = if args.dry_run { None } else { Some(connect(target.server).await?) };
@@ -140,9 +138,6 @@ pub(super) fn import(args: &ImportArgs, target: &Target<'_>, output: Format) -> 
     if summary.is_empty() {
         warn(format_args!("{name} has no rows"));
     }
-    if let Some(count) = summary.early_rows() {
-        warn(format_args!("{} had a past time or none, which means at once", counted(count, "row")));
-    }
     for flag in reading.unused_flags().filter(|_| summary.refused == 0) {
         warn(format_args!("{flag} had no effect: no row depends on it"));
     }
@@ -155,45 +150,25 @@ pub(super) fn import(args: &ImportArgs, target: &Target<'_>, output: Format) -> 
 impl Import<'_> {
     /// Reads all rows, and publishes them unless `events` is `None`.
     async fn run(&mut self, rows: &mut Rows, events: Option<&Events>) -> anyhow::Result<()> {
-        let mut batch = Batch::new(self.reading.topic);
-        let mut declarations = Declarations::default();
         loop {
             let next = rows.next();
             let is_last = !matches!(next, Ok(Some(_)));
             let mut failure = None;
             match next {
-                Ok(Some((line, row))) => match row.and_then(|row| self.reading.event(row)) {
-                    Ok(Event { message, rule: Some(rule), .. }) => {
-                        self.summary.read_schedule(line, &message, &rule);
-                        if let Some(events) = events {
-                            if declarations.must_precede(&message.message_id) {
-                                self.declare(&mut declarations, events).await?;
-                            }
-                            declarations.push(line, message, rule);
-                        }
-                    }
-                    Ok(event) => {
-                        if self.admit(line, &event, events).await? {
-                            self.summary.read(line, &event);
-                            if events.is_some() {
-                                batch.push(line, event);
-                            }
-                        }
-                    }
-                    Err(why) => self.refuse(line, &why),
-                },
+                Ok(Some((line, Ok(row)))) => self.take(line, row, events).await?,
+                Ok(Some((line, Err(why)))) => self.refuse(line, &why),
                 Ok(None) => {}
                 Err(error) => failure = Some(error.context(self.name.clone())),
             }
             // The next read of a pipe may block for long, so the rows before it must not wait.
-            if let Some(events) = events.filter(|_| is_last || batch.is_full() || rows.is_drained()) {
-                for (line, result) in batch.publish(events).await? {
+            if let Some(events) = events.filter(|_| is_last || self.batch.is_full() || rows.is_drained()) {
+                for (line, result) in self.batch.publish(events).await? {
                     match result {
                         Ok(published) => self.summary.published(published),
                         Err(why) => self.refuse(line, &why),
                     }
                 }
-                self.declare(&mut declarations, events).await?;
+                self.declare(events).await?;
             }
             if is_last {
                 return failure.map_or(Ok(()), Err);
@@ -201,8 +176,8 @@ impl Import<'_> {
         }
     }
 
-    async fn declare(&mut self, declarations: &mut Declarations, events: &Events) -> anyhow::Result<()> {
-        for (line, result) in declarations.send(events).await? {
+    async fn declare(&mut self, events: &Events) -> anyhow::Result<()> {
+        for (line, result) in self.declarations.send(events).await? {
             match result {
                 Ok(()) => self.summary.declared += 1,
                 Err(why) => self.refuse(line, &why),
@@ -211,30 +186,67 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Returns true if the event is to be published. Otherwise counts it as skipped or refused.
-    async fn admit(&mut self, line: u64, event: &Event, events: Option<&Events>) -> anyhow::Result<bool> {
-        let Some(cause) = event.immediate else { return Ok(true) };
-        if let (None, Immediate::Passed | Immediate::Placeholder, Some(events)) = (self.past, cause, events) {
-            if self.default_past.is_none() {
-                self.default_past =
-                    Some(past::choose(events, self.reading.topic, &event.message.message_id).await?);
+    /// Queues a row for the cluster, or counts it as skipped, refused or stored before.
+    async fn take(&mut self, line: u64, mut row: Row, events: Option<&Events>) -> anyhow::Result<()> {
+        let print = self.repeats.print(&mut row);
+        if let Some(earlier) = self.repeats.rival(print) {
+            let id = quoted(&row.id);
+            self.refuse(
+                line,
+                &format!("line {earlier} has the id {id} too, and differs; give each row its own id"),
+            );
+            return Ok(());
+        }
+        let mut event = match self.reading.event(row) {
+            Ok(event) => event,
+            Err(why) => {
+                self.refuse(line, &why);
+                return Ok(());
             }
-            if self.default_past == Some(Past::Refuse) {
-                self.refuse(line, past::REFUSED);
-                return Ok(false);
+        };
+        if let Some(cause) = event.immediate {
+            match (past::treatment(self.past, cause), events) {
+                (Past::Publish, _) => {}
+                (Past::Skip, _) => {
+                    *self.summary.skipped.get_or_insert(0) += 1;
+                    return Ok(());
+                }
+                // An import that runs again meets the rows that have fallen due since.
+                (Past::Refuse, Some(events))
+                    if self.past.is_none()
+                        && matches!(cause, Immediate::Passed(_))
+                        && past::is_stored(events, &event).await? =>
+                {
+                    self.repeats.record(line, print);
+                    self.summary.read(line, &event);
+                    self.summary.published(Stored::Before);
+                    return Ok(());
+                }
+                (Past::Refuse, _) => {
+                    self.refuse(
+                        line,
+                        &format!("{cause}; give the row a future time, or use --past publish or skip"),
+                    );
+                    return Ok(());
+                }
             }
         }
-        if let Some(warning) = self.warnings.of_row(cause, line) {
-            self.bar.suspend(|| warn(format_args!("{}: {warning}", self.name)));
-        }
-        match (self.past, cause) {
-            (None | Some(Past::Publish), _) | (Some(Past::Skip), Immediate::NoTime) => return Ok(true),
-            (Some(Past::Skip), _) => *self.summary.skipped.get_or_insert(0) += 1,
-            (Some(Past::Refuse), _) => {
-                self.refuse(line, &format!("{cause}; give the row a future time, or use --past publish"))
+        self.repeats.record(line, print);
+        if let Some(rule) = event.rule.take() {
+            self.summary.read_schedule(line, &event.message, &rule);
+            if let Some(events) = events {
+                if self.declarations.must_precede(&event.message.message_id) {
+                    self.declare(events).await?;
+                }
+                self.declarations.push(line, event.message, rule);
+            }
+        } else {
+            self.summary.read(line, &event);
+            if events.is_some() {
+                self.batch.push(line, event);
             }
         }
-        Ok(false)
+        Ok(())
     }
 
     fn refuse(&mut self, line: u64, why: &str) {

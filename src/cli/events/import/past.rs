@@ -1,11 +1,12 @@
-//! Rows whose time has passed. They are due at once, so one that the topic no longer knows as a
-//! duplicate would be delivered a second time.
+//! Rows that would be due at once without asking for it. A delivery cannot be taken back, so a row that may have
+//! lost its time is published only on request.
+
+use std::time::Duration;
 
 use clap::ValueEnum;
 
-use chronon_client::events::{Coverage, Events, EventsError};
-use chronon_wire::proto::ext::DescribeTopicRequest;
-use chronon_wire::proto::ext::topic_service_client::TopicServiceClient;
+use super::row::{Event, Immediate};
+use chronon_client::events::{EventId, Events, EventsError};
 
 /// The treatment of those rows.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
@@ -15,30 +16,30 @@ pub(super) enum Past {
     Refuse,
 }
 
-/// Chooses the treatment if the user has not. `id` is that of the first such row.
-pub(super) async fn choose(events: &Events, topic: &str, id: &str) -> Result<Past, EventsError> {
-    // A partition that is down may be the one that has forgotten ids.
-    let events = events.with_coverage(Coverage::Whole);
-    let ask =
-        |channel, request| async move { TopicServiceClient::new(channel).describe_topic(request).await };
-    let info = match events.call(DescribeTopicRequest { topic: topic.to_owned() }, ask).await {
-        Err(EventsError::NotFound { .. }) => return Ok(Past::Publish),
-        info => info?,
-    };
-    if info.partitions.iter().any(|of| of.next_offset > of.message_ids) {
-        return Ok(Past::Refuse);
+/// Returns the treatment of a row, given the value of `--past`.
+pub(super) fn treatment(flag: Option<Past>, cause: Immediate) -> Past {
+    match (flag, cause) {
+        // A row without any column for a time has lost none.
+        (None | Some(Past::Skip), Immediate::NoTime) => Past::Publish,
+        (None, Immediate::Passed(late)) if late <= GRACE => Past::Publish,
+        (None, Immediate::Passed(_) | Immediate::Placeholder | Immediate::EmptyTime) => Past::Refuse,
+        (Some(given), _) => given,
     }
-    // An idle topic keeps old ids until the next publish, and then does not count them as known.
-    let described = match events.describe(topic, id).await {
-        // The caller may have the right to publish, and not to read.
-        Err(EventsError::Refused { .. }) => None,
-        described => described?,
-    };
-    let fates = described.into_iter().flat_map(|of| of.events).filter_map(|event| event.fate);
-    let ends_ms = fates.map(|fate| fate.accepted_ts.saturating_add(info.dedup_window_ms)).max();
-    let is_old = ends_ms.zip(events.clock().await?).is_some_and(|(ends_ms, clock)| ends_ms <= clock.now_ts);
-    Ok(if is_old { Past::Refuse } else { Past::Publish })
 }
 
-pub(super) const REFUSED: &str = "`at` has passed, and the topic may have forgotten ids, so this row \
-    may have been delivered before; give --past skip or --past publish";
+/// Returns true if the topic knows the event's id, as after an earlier import of the same file.
+pub(super) async fn is_stored(events: &Events, Event { message, .. }: &Event) -> Result<bool, EventsError> {
+    let key = message.meta.get("partition_key").cloned().unwrap_or_default();
+    match events
+        .fate(&message.topic, EventId::from(message.message_id.as_str()).with_partition_key(key))
+        .await
+    {
+        Ok(fate) => Ok(fate.is_some()),
+        // The topic may be new, and the caller may have the right to publish but not to read.
+        Err(EventsError::NotFound { .. } | EventsError::Refused { .. }) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// A program that writes rows for "now" needs some time, and has a clock of its own.
+const GRACE: Duration = Duration::from_secs(60);

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use chronon_text::{Span, TimeZone};
+use chronon_text::{Span, TimeZone, is_empty_date};
 
 use super::dates::{DateOrder, Dates};
 use super::schedules::Rule;
@@ -33,7 +33,7 @@ pub(super) enum Column {
 }
 
 /// The values of a row. An empty one is not given.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Hash)]
 pub(super) struct Row {
     pub id: String,
     at: String,
@@ -68,9 +68,10 @@ pub(super) struct Event {
 }
 
 /// The reason why a row without a delay is due at once.
-#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Immediate {
-    Passed,
+    /// Its time passed this long ago.
+    Passed(Duration),
     /// The date is one that programs write for "none", such as Go's 0001-01-01.
     Placeholder,
     EmptyTime,
@@ -201,10 +202,8 @@ impl<'a> Reading<'a> {
             Due::At(at) => at.max(self.now),
             Due::In(delay) => self.now + delay,
         };
-        let ttl = match span("ttl", &row.ttl)? {
-            Some(ttl) => ttl.length_from(due_at, &TimeZone::UTC).map_err(|why| format!("`ttl`: {why}"))?,
-            None => Duration::ZERO,
-        };
+        let ttl = span("ttl", &row.ttl)?.map(|ttl| ttl.length_from(due_at, &TimeZone::UTC));
+        let ttl = ttl.transpose().map_err(|why| format!("`ttl`: {why}"))?;
         let mut meta: BTreeMap<String, String> = self.meta.iter().cloned().chain(row.meta).collect();
         if row.is_json && !meta.keys().any(|key| key.eq_ignore_ascii_case("content-type")) {
             meta.insert("content-type".to_owned(), "application/json".to_owned());
@@ -212,15 +211,16 @@ impl<'a> Reading<'a> {
         let meta = Vec::from_iter(meta);
         let draft = Draft { message_id: &row.id, ordering_key: &row.key, payload: &row.payload, meta: &meta };
         draft.check_offline().map_err(|error| error_text(&error))?;
-        let event = NewEvent::new(self.topic, row.payload).named(row.id).key(row.key).due(due).ttl(ttl);
+        let event = NewEvent::new(self.topic, row.payload).named(row.id).key(row.key).due(due);
+        let event = ttl.into_iter().fold(event, NewEvent::ttl);
         let mut message =
             internal::into_message(internal::with_job(event, job)).map_err(|why| why.to_string())?;
         message.meta.extend(meta);
         let immediate = match due {
             _ if rule.is_some() => None,
             Due::At(at) if at > self.now => None,
-            Due::At(at) if at < SystemTime::UNIX_EPOCH + PLACEHOLDERS_END => Some(Immediate::Placeholder),
-            Due::At(_) => Some(Immediate::Passed),
+            Due::At(at) if is_empty_date(at) => Some(Immediate::Placeholder),
+            Due::At(at) => Some(Immediate::Passed(self.now.duration_since(at).unwrap_or_default())),
             Due::In(_) if !row.after.is_empty() => None,
             Due::In(_) if row.has_time_column => Some(Immediate::EmptyTime),
             Due::In(_) => Some(Immediate::NoTime),
@@ -239,10 +239,12 @@ impl<'a> Reading<'a> {
             return Ok(self.job.clone());
         }
         let mut given = JobOptions::default();
-        // A text that is no number fails the check like any other bad value.
-        given.priority = (!row.priority.is_empty()).then(|| row.priority.parse().unwrap_or(u8::MAX));
+        given.priority = (!row.priority.is_empty()).then(|| priority(&row.priority));
         given.flow.clone_from(&row.flow);
-        given.check().map_err(|bad| format!("`{}` must be {}", bad.name, bad.allowed))?;
+        given.check().map_err(|bad| {
+            let value = if bad.name == "priority" { &row.priority } else { &row.flow };
+            format!("`{}` must be {}, but is {}", bad.name, bad.allowed, quoted(value))
+        })?;
         let mut job = self.job.clone().unwrap_or_default();
         job.priority = given.priority.map(u32::from).or(job.priority);
         if !given.flow.is_empty() {
@@ -274,7 +276,7 @@ impl<'a> Reading<'a> {
     }
 
     fn due(&mut self, row: &Row) -> Result<Due, String> {
-        let own = (!row.zone.is_empty()).then(|| chronon_text::zone(&row.zone));
+        let own = (!row.zone.is_empty()).then(|| chronon_text::given_zone(&row.zone));
         let own = own.transpose().map_err(|why| format!("`zone`: {why}"))?;
         match (span("in", &row.after)?, row.at.is_empty()) {
             (Some(_), false) => Err("give either `in` or `at`, and not both".to_owned()),
@@ -301,7 +303,7 @@ impl<'a> Reading<'a> {
 impl fmt::Display for Immediate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Passed => "`at` has passed",
+            Self::Passed(_) => "`at` has passed",
             Self::Placeholder => "`at` looks like an empty date (1970-01-01 or earlier)",
             Self::EmptyTime => "the time is empty",
             Self::NoTime => "there is no `at` or `in`",
@@ -311,6 +313,16 @@ impl fmt::Display for Immediate {
 
 fn span(name: &str, text: &str) -> Result<Option<Span>, String> {
     (!text.is_empty()).then(|| text.parse()).transpose().map_err(|why| format!("`{name}`: {why}"))
+}
+
+/// Reads a whole number, which a data frame saves as `1.0` in a column with gaps. Any other text gives a value that
+/// fails the check of the range.
+fn priority(text: &str) -> u8 {
+    let whole = match text.split_once(['.', ',']) {
+        Some((whole, "0" | "00")) => whole,
+        _ => text,
+    };
+    whole.parse().unwrap_or(u8::MAX)
 }
 
 fn check_id(id: &str) -> Result<(), String> {
@@ -345,6 +357,4 @@ pub(super) fn quoted(text: &str) -> String {
 }
 
 const TWO_PAYLOADS: &str = "give either `payload` or `payload_base64`, and not both";
-/// Covers the start of 1970 in every zone.
-const PLACEHOLDERS_END: Duration = Duration::from_secs(86_400);
 const QUOTED_BYTES_MAX: usize = 60;

@@ -89,7 +89,7 @@ fn period_ms(every: &str, zone: &str) -> Result<u64, String> {
         period.ok_or("`every` must be a fixed length above zero, as in 15m; use `cron` for months")?;
     let follows_zone = span.has_calendar_units()
         && !zone.is_empty()
-        && chronon_text::zone(zone).map_err(|why| format!("`zone`: {why}"))? != TimeZone::UTC;
+        && chronon_text::given_zone(zone).map_err(|why| format!("`zone`: {why}"))? != TimeZone::UTC;
     if follows_zone {
         return Err(
             "`every` is a fixed length and cannot follow the clock changes of a zone; use `cron`".to_owned()

@@ -22,7 +22,7 @@ pub(super) struct Summary {
     pub declared: u64,
     /// The rows that `--past skip` has left out. `None` without that option.
     pub skipped: Option<u64>,
-    /// The entries that Redis removed before they were read.
+    /// The entries that Redis removed before they were acknowledged.
     pub lost: u64,
     /// The valid rows whose time has come, or that have none.
     due_now: u64,
@@ -83,11 +83,6 @@ impl Summary {
             Stored::Now => self.accepted += 1,
             Stored::Before => self.duplicates += 1,
         }
-    }
-
-    /// Returns the number of rows that were due at once, if others were not.
-    pub(super) fn early_rows(&self) -> Option<u64> {
-        self.range.map(|_| self.due_now).filter(|count| *count > 0 && self.accepted > 0)
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -3,7 +3,7 @@
 use std::io::Cursor;
 use std::time::SystemTime;
 
-use chronon_text::format_time_ms;
+use chronon_text::{TimeZone, format_time_ms};
 use clap::CommandFactory as _;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -21,7 +21,8 @@ type Parsed = Vec<(u64, Result<pb::Event, String>)>;
 
 fn parse(file: impl Into<Vec<u8>>, order: Option<DateOrder>) -> anyhow::Result<Parsed> {
     let mut rows = Rows::new(Lines::new(Box::new(Cursor::new(file.into())), None)?)?;
-    let (mut reading, mut parsed) = (Reading::new("t", None, order, &[], SystemTime::UNIX_EPOCH), Vec::new());
+    let (mut reading, mut parsed) =
+        (Reading::new("t", Some(TimeZone::UTC), order, &[], SystemTime::UNIX_EPOCH), Vec::new());
     while let Some((line, row)) = rows.next()? {
         parsed.push((line, row.and_then(|row| reading.event(row)).map(|event| event.message)));
     }
@@ -46,15 +47,17 @@ fn error(file: &str) -> String {
 #[test]
 fn a_row_takes_a_priority_and_a_flow_but_a_plain_csv_column_keeps_its_meaning() {
     let job = |file: &str| parse(file, None).unwrap().remove(0).1.unwrap().job;
-    for file in
-        ["id,payload,job.priority,Job.Flow\na,x,1,acme", r#"{"id": "a", "priority": 1, "flow": "acme"}"#]
-    {
+    for file in [
+        "id,payload,job.priority,Job.Flow\na,x,1,acme",
+        "id;payload;job.priority;job.flow\na;x;1,0;acme",
+        r#"{"id": "a", "priority": 1.0, "flow": "acme"}"#,
+    ] {
         let job = job(file).unwrap();
         assert_eq!((job.priority, job.flow.as_str()), (Some(1), "acme"), "{file}");
     }
     assert_eq!(job("id,in,payload,priority,flow\na,1s,x,high,acme"), None);
     assert!(error("id,payload,job.priority\na,x,6").contains("`priority` must be 1, the most urgent, to 5"));
-    assert!(error("id,payload,job.priority\na,x,high").contains("`priority` must be"));
+    assert!(error("id,payload,job.priority\na,x,1.5").ends_with("but is `1.5`"));
 }
 
 #[test]
@@ -99,6 +102,8 @@ fn an_error_names_its_line_and_cause() {
         ("id,payload\n1.23E+17,b\n", "line 2: the id `1.23E+17` was rounded"),
         ("{\"id\":\"a\"}\n{\"id\":\"b\",\"when\":1}", "line 2: the field `when` is unknown"),
         ("{\"id\":\"a\",\"ID\":\"b\"}", "line 1: the field `ID` is given twice"),
+        ("id,payload,ttl\na,b,0s", "line 2: the time to live is zero"),
+        ("id,at,zone\na,2027-07-05 09:00,EST", "line 2: `zone`: the time zone \"EST\" is ambiguous"),
         ("{\"payload\":1}", "line 1: `id` is missing"),
         ("[{\"id\":\"a\"}]", "this is a JSON array"),
         ("# note\n{\"id\":\"a\"}", "line 2 is JSON, but"),

@@ -5,11 +5,12 @@ mod headers;
 use std::time::SystemTime;
 
 use anyhow::Context as _;
-use chronon_text::{Span, Time};
+use chronon_text::{Span, Time, shell_word};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 
+use super::fate::key_flags;
 use super::jobs::options::{JobArgs, Subject};
 use super::publish::{every_ms, read_payload};
 use super::recurring::{self, OptionsArgs};
@@ -72,7 +73,7 @@ pub(crate) struct WebhookArgs {
     /// Post after this delay, as in 10s, "2h 30m" or 1mo.
     #[arg(long = "in", value_name = "SPAN")]
     after: Option<Span>,
-    /// Post at this time, as in 2026-12-24T18:00:00Z or "2026-12-24 18:00".
+    /// Post at this time, as in 2026-12-24T18:00:00Z, or "2026-12-24 18:00" with --zone.
     #[arg(long, value_name = "TIME")]
     at: Option<Time>,
     /// Post on a cron schedule (minute, hour, day, month, weekday).
@@ -101,7 +102,7 @@ pub(crate) fn webhook(args: &WebhookArgs) -> anyhow::Result<Answer> {
     };
     let ttl_ms: i64 = span_ms_or_unset("--ttl", args.ttl.map(fixed_length))?;
     let is_recurring = args.cron.is_some() || args.every.is_some();
-    let options = args.options.resolve(is_recurring, &args.zone)?;
+    let options = args.options.resolve(is_recurring, args.cron.as_deref(), &args.zone)?;
     let job = args.job.resolve(match (is_recurring, args.replace) {
         (true, _) => Subject::Schedule,
         (false, true) => Subject::Replacement,
@@ -187,12 +188,13 @@ fn answer(
     });
     // In an origin's own topic, the id alone finds the caller's webhook.
     let key_flag = if topic == WEBHOOK_OVERFLOW_TOPIC {
-        format!(" --partition-key {partition_key}")
+        format!(" {}", key_flags(&[partition_key]))
     } else {
         String::new()
     };
-    Ok(Answer::line(
-        format!("{id} {state}; follow it with `chronon event show {topic} {id}{key_flag}`"),
-        json,
-    ))
+    // A word that starts with a dash would be read as a flag.
+    let names = format!("{} {}", shell_word(&topic), shell_word(&id));
+    let arguments =
+        if id.starts_with('-') { format!("{key_flag} -- {names}") } else { format!(" {names}{key_flag}") };
+    Ok(Answer::line(format!("{id} {state}; follow it with `chronon event show{arguments}`"), json))
 }

@@ -1,13 +1,13 @@
-//! Adds the `authorization` header to every request of an HTTP/2 connection.
+//! Adds the headers `authorization` and `chronon-allow-partial` to every request of an HTTP/2 connection.
 //!
-//! [`Events`](crate::events::Events) hands out tonic's `Channel`, which takes no interceptor. The header is
+//! [`Events`](crate::events::Events) hands out tonic's `Channel`, which takes no interceptor. They are
 //! therefore added below it: each header block that the client sends gets more frames.
 //!
 //! ```text
-//! HEADERS (END_HEADERS)  ->  HEADERS, CONTINUATION (END_HEADERS) with the header
+//! HEADERS (END_HEADERS)  ->  HEADERS, CONTINUATION (END_HEADERS) with the headers
 //! ```
 //!
-//! The field is a literal that is never indexed (RFC 7541, 6.2.3), so the compression state of both
+//! Each field is a literal that is never indexed (RFC 7541, 6.2.3), so the compression state of both
 //! sides is unchanged. Header frames are not flow-controlled, and a gRPC client sends no trailers.
 
 use std::io;
@@ -19,11 +19,19 @@ use tokio::io::AsyncWrite;
 
 use super::login::Login;
 use super::token::Token;
+use chronon_wire::internal::ALLOW_PARTIAL;
 
-/// The write half of a connection. Without a token, it passes all bytes on unchanged.
+/// The headers that a connection adds.
+#[derive(Clone, Debug)]
+pub(in crate::events) struct AddedHeaders {
+    pub login: Option<Arc<Login>>,
+    pub allows_partial: bool,
+}
+
+/// The write half of a connection. Without a header to add, it passes all bytes on unchanged.
 pub(in crate::events) struct BearerWriter<W> {
     inner: W,
-    login: Option<Arc<Login>>,
+    headers: AddedHeaders,
     rewriter: Rewriter,
     /// Rewritten bytes, of which `inner` has taken the first `written`.
     output: Vec<u8>,
@@ -39,9 +47,25 @@ struct Rewriter {
     ending: Option<[u8; 4]>,
 }
 
+impl AddedHeaders {
+    fn is_empty(&self) -> bool {
+        self.login.is_none() && !self.allows_partial
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let mut fields = self.login.as_ref().map(|login| field(&login.token())).unwrap_or_default();
+        if self.allows_partial {
+            fields.push(NEW_NAME);
+            put_string(ALLOW_PARTIAL, &mut fields);
+            put_string("true", &mut fields);
+        }
+        fields
+    }
+}
+
 impl<W: AsyncWrite + Unpin> BearerWriter<W> {
-    pub(in crate::events) fn new(inner: W, login: Option<Arc<Login>>) -> Self {
-        Self { inner, login, rewriter: Rewriter::new(), output: Vec::new(), written: 0 }
+    pub(in crate::events) fn new(inner: W, headers: AddedHeaders) -> Self {
+        Self { inner, headers, rewriter: Rewriter::new(), output: Vec::new(), written: 0 }
     }
 
     fn poll_drain(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -63,11 +87,11 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for BearerWriter<W> {
         if this.output.len() >= OUTPUT_BYTES {
             ready!(this.poll_drain(context))?;
         }
-        let Some(login) = &this.login else {
+        if this.headers.is_empty() {
             return Pin::new(&mut this.inner).poll_write(context, bytes);
-        };
+        }
         let taken = &bytes[..bytes.len().min(OUTPUT_BYTES)];
-        this.rewriter.rewrite(taken, &login.token(), &mut this.output);
+        this.rewriter.rewrite(taken, || this.headers.encode(), &mut this.output);
         Poll::Ready(Ok(taken.len()))
     }
 
@@ -76,7 +100,7 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for BearerWriter<W> {
         context: &mut Context<'_>,
         pieces: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        if self.login.is_none() {
+        if self.headers.is_empty() {
             return Pin::new(&mut self.inner).poll_write_vectored(context, pieces);
         }
         self.poll_write(context, pieces.iter().find(|piece| !piece.is_empty()).map_or(&[], |piece| piece))
@@ -103,7 +127,7 @@ impl Rewriter {
     }
 
     /// Rewrites the next bytes of the connection, which may end anywhere in a frame.
-    fn rewrite(&mut self, mut input: &[u8], token: &Token, output: &mut Vec<u8>) {
+    fn rewrite(&mut self, mut input: &[u8], fields: impl Fn() -> Vec<u8>, output: &mut Vec<u8>) {
         while !input.is_empty() {
             let wanted = if self.remaining > 0 { self.remaining } else { HEADER_BYTES - self.header.len() };
             let (part, rest) = input.split_at(wanted.min(input.len()));
@@ -116,7 +140,7 @@ impl Rewriter {
                 self.begin_frame(output);
             }
             if let Some(stream) = self.ending.take_if(|_| self.remaining == 0) {
-                end_header_block(stream, &field(token), output);
+                end_header_block(stream, &fields(), output);
             }
         }
     }
@@ -133,21 +157,24 @@ impl Rewriter {
     }
 }
 
-/// Encodes the header field.
+/// Encodes the field `authorization`.
 fn field(token: &Token) -> Vec<u8> {
-    let value = format!("Bearer {}", token.expose());
     let mut field = AUTHORIZATION.to_vec();
+    put_string(&format!("Bearer {}", token.expose()), &mut field);
+    field
+}
+
+fn put_string(text: &str, output: &mut Vec<u8>) {
     // The length is an integer with a prefix of 7 bits (RFC 7541, 5.1).
-    field.push(value.len().min(0x7f) as u8);
-    if let Some(mut rest) = value.len().checked_sub(0x7f) {
+    output.push(text.len().min(0x7f) as u8);
+    if let Some(mut rest) = text.len().checked_sub(0x7f) {
         while rest >= 0x80 {
-            field.push(rest as u8 | 0x80);
+            output.push(rest as u8 | 0x80);
             rest >>= 7;
         }
-        field.push(rest as u8);
+        output.push(rest as u8);
     }
-    field.extend_from_slice(value.as_bytes());
-    field
+    output.extend_from_slice(text.as_bytes());
 }
 
 fn end_header_block(stream: [u8; 4], field: &[u8], output: &mut Vec<u8>) {
@@ -170,6 +197,8 @@ const CONTINUATION: u8 = 9;
 const END_HEADERS: u8 = 4;
 /// A literal that is never indexed, with the name at index 23 of the static table.
 const AUTHORIZATION: [u8; 2] = [0x1f, 23 - 15];
+/// A literal that is never indexed, with a name of its own.
+const NEW_NAME: u8 = 0x10;
 /// The amount that is taken in one write, and that is buffered until the next flush.
 const OUTPUT_BYTES: usize = 256 << 10;
 
@@ -194,7 +223,7 @@ mod tests {
             let token = Token::new("x").unwrap();
             let mut rewriter = Rewriter::new();
             let mut output = Vec::new();
-            input.chunks(size).for_each(|part| rewriter.rewrite(part, &token, &mut output));
+            input.chunks(size).for_each(|part| rewriter.rewrite(part, || field(&token), &mut output));
             assert_eq!(output, expected, "writes of {size} bytes");
         }
     }

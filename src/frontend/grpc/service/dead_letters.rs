@@ -4,6 +4,7 @@ use tonic::{Request, Response, Status};
 
 use super::{Answers, Api, answers, respond};
 use crate::shared::convert::{self, millis, signed};
+use crate::shared::dead_letters::{check_all, has_selection};
 use crate::shared::timestamps::{check_millis, now_ms};
 use chronon_broker::api::internal::{
     GetDead, Item, Letter, LetterId, LetterOrder, ListDead, RedriveMatching, Refused, Resolution, ResolveDead,
@@ -65,7 +66,8 @@ impl Api {
         wanted: ReviveRequest,
         resolution: Resolution,
     ) -> Result<ReviveResponse, Refused> {
-        let ReviveRequest { topic, consumer_group: group, letters } = wanted;
+        let ReviveRequest { topic, consumer_group: group, letters, all } = wanted;
+        check_all(all, !letters.is_empty())?;
         let letters = letters.iter().map(id).collect::<Result<_, _>>()?;
         Ok(ReviveResponse { count: self.call(ResolveDead { topic, group, letters, resolution }).await? })
     }
@@ -75,7 +77,7 @@ fn redrive_call(wanted: RedriveRequest) -> Result<RedriveMatching, Refused> {
     for (field, at) in [("died_from_ts", wanted.died_from_ts), ("died_before_ts", wanted.died_before_ts)] {
         check_millis(field, at.unwrap_or_default(), now_ms())?;
     }
-    Ok(RedriveMatching {
+    let call = RedriveMatching {
         letters: wanted.letters.iter().map(id).collect::<Result<_, _>>()?,
         topic: wanted.topic,
         group: wanted.consumer_group,
@@ -85,7 +87,9 @@ fn redrive_call(wanted: RedriveRequest) -> Result<RedriveMatching, Refused> {
         filter: wanted.filter.into_iter().collect(),
         rate_per_s: wanted.rate_per_s,
         dry_run: wanted.dry_run,
-    })
+    };
+    check_all(wanted.all, has_selection(&call))?;
+    Ok(call)
 }
 
 fn message(Letter { event, seq, letter }: Letter) -> DeadLetter {

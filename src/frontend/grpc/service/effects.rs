@@ -115,11 +115,7 @@ impl EffectService for Api {
     }
 
     async fn abandon(&self, request: Request<ReviveRequest>) -> Result<Response<ReviveResponse>, Status> {
-        let request = request.into_inner();
-        if request.letters.is_empty() {
-            return Err(Status::invalid_argument("letters is required: list the dead letters to abandon"));
-        }
-        respond(self.resolve_dead(request, Resolution::Discard).await)
+        respond(self.resolve_dead(request.into_inner(), Resolution::Discard).await)
     }
 }
 

@@ -150,7 +150,10 @@ impl EventService for Api {
                 }
             }
         });
-        Ok(Response::new(stream::select(deliveries(items), errors).boxed()))
+        // The call ends with its deliveries, even if the client keeps its requests open.
+        let deliveries = deliveries(items).map(Some).chain(stream::iter([None]));
+        let answers = stream::select(deliveries, errors.map(Some));
+        Ok(Response::new(answers.scan((), |(), answer| std::future::ready(answer)).boxed()))
     }
 
     async fn ack(

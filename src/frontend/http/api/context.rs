@@ -38,7 +38,6 @@ struct Request {
     trace: TraceHeaders,
     has_body: bool,
     prefers_async: bool,
-    is_from_library: bool,
     _open: watch::Receiver<()>,
     _permit: Option<Permit>,
 }
@@ -73,9 +72,6 @@ impl Context {
             last_event_id,
             idempotency_key: idempotency_key(headers),
             trace: TraceHeaders::of(headers),
-            is_from_library: headers
-                .get("user-agent")
-                .is_some_and(|agent| LIBRARIES.iter().any(|name| agent == name)),
             has_body: !json::is_blank(body),
             prefers_async: prefers_async(headers),
             _open: open,
@@ -133,11 +129,6 @@ impl Context {
         self.path("group")
     }
 
-    /// Returns true if the Python or the TypeScript client has sent the request.
-    pub(super) fn is_from_library(&self) -> bool {
-        self.0.is_from_library
-    }
-
     pub(super) fn last_event_id(&self) -> Option<&HeaderValue> {
         self.0.last_event_id.as_ref()
     }
@@ -151,8 +142,12 @@ impl Context {
         &self.0.trace
     }
 
-    pub(super) fn has_body(&self) -> bool {
-        self.0.has_body
+    /// Refuses a request without a body, as `curl -d @-` sends it if the program before it fails.
+    pub(super) fn require_body(&self) -> Result<(), Problem> {
+        if self.0.has_body {
+            return Ok(());
+        }
+        Err(Problem::new(Code::Invalid, "the request has no body; send {} to publish an empty event now"))
     }
 
     /// Returns the cluster's time as this node knows it.
@@ -181,9 +176,16 @@ impl Context {
 
     /// Describes the request's topic for a handler that reads only its layout, which is whole in any outage.
     pub(super) async fn layout(&self) -> Result<Vec<TopicState>, Refused> {
-        let caller = self.0.caller.clone().taking_parts();
+        Ok(self.reachable_states().await?.0)
+    }
+
+    /// Describes the partitions of the request's topic that are up, and returns the ids of the others too.
+    pub(super) async fn reachable_states(&self) -> Result<(Vec<TopicState>, Vec<i32>), Refused> {
+        let caller = self.0.caller.clone().asking_for_parts();
         let call = DescribeTopics { topic: Some(self.topic()) };
-        self.0.gateway.broker.begin(self.credential(), Some(caller), call).reply().await
+        let states =
+            self.0.gateway.broker.begin(self.credential(), Some(caller.clone()), call).reply().await?;
+        Ok((states, caller.left_out()))
     }
 
     pub(super) fn stream(&self, call: impl Call) -> Items {
@@ -234,5 +236,3 @@ fn idempotency_key(headers: &HeaderMap) -> Option<String> {
 
 /// Leaves room in an id for the event's index in a batch.
 const VERBATIM_KEY_BYTES_MAX: usize = 120;
-
-const LIBRARIES: [&str; 2] = ["chronon-python", "chronon-typescript"];

@@ -90,9 +90,9 @@ fn not_null(schema: &Value) -> Value {
 
 const DESCRIPTION: &str = "The HTTP API of Chronon, a replicated, timestamp-triggered event database. Any node \
     takes any request. Percent-encode names and ids in paths; write the names `.` and `..` as `=.` and `=..`. \
-    A reply that leaves out partitions that are down has their ids in the further field `unavailable_partitions`. \
-    The request header `chronon-allow-partial: false` asks for a whole reply or 503. With `true`, a replay, a seek, \
-    a replacement and a backup leave out such partitions too. A tail names them in events of the type `outage`.";
+    A list or a counter is whole, or gets 503. With the request header `chronon-allow-partial: true`, it leaves out \
+    partitions that are down, and so do a replay, a seek, a replacement and a backup. A reply then has their ids in \
+    the further field `unavailable_partitions`. A tail names them in events of the type `outage`.";
 
 const ERRORS: [(&str, &str, &str); 10] = [
     ("400", "Invalid", "The request is malformed or invalid."),

@@ -100,7 +100,7 @@ fn a_schedule_keeps_to_its_start_count_and_jitter_also_in_a_restored_cluster() {
     assert_eq!((&listed["options"], listed["next"].as_array().unwrap().len()), (&declared["options"], 0));
 
     assert!(node.error("publish t x --id s --every 1h --jitter 1h").contains("must be less than"));
-    assert!(node.error("publish t x --id s --every 1h --end 2020-01-01").contains("never fires"));
+    assert!(node.error("publish t x --id s --every 1h --end 2020-01-01Z").contains("never fires"));
     assert!(node.error("publish t x --count 2").contains("need --cron or --every"));
 }
 

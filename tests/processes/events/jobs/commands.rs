@@ -54,7 +54,7 @@ fn events_are_found_and_cancelled_by_id_and_by_filter() {
         node.text("event cancel t --flow acme"),
         "2 of 3 unfinished events cancelled: 1 scheduled, 1 waiting\n"
     );
-    assert_eq!(node.json("event cancel t --due-before 2020-01-01")["matched"], 0);
+    assert_eq!(node.json("event cancel t --due-before 2020-01-01Z")["matched"], 0);
     assert_eq!(node.json("event cancel t --all")["scheduled"], 1);
     assert_eq!(node.json("event show t d")["status"], "cancelled");
 }

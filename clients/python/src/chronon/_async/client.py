@@ -1,6 +1,9 @@
 """The asyncio client. Its methods are the functions of `_operations`."""
 
 import ssl
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
 from typing import Self, Unpack
 
 import httpx
@@ -21,6 +24,7 @@ from .._operations import (
     topics,
     transactions,
 )
+from .._sync.transport import Transport as BlockingTransport
 from .consumer import AsyncConsumer
 from .tail import AsyncTail
 from .transport import Resource, Transport, method, paged
@@ -43,6 +47,7 @@ class AsyncChronon(Resource):
         cluster = Cluster(urls, token, timeout, retry_for, allow_partial)
         transport = Transport(cluster, lambda: httpx.AsyncClient(**cluster.http_options(tls, trust_env)))
         super().__init__(transport)
+        self._http_options = partial(cluster.http_options, tls, trust_env)
         self.events = AsyncEvents(transport)
         self.schedules = AsyncSchedules(transport)
         self.topics = AsyncTopics(transport)
@@ -60,11 +65,16 @@ class AsyncChronon(Resource):
         self, topics: str | list[str] | tuple[str, ...], group: str, **options: Unpack[ConsumeOptions]
     ) -> AsyncConsumer:
         """Returns a member of a consumer group. A topic that ends in `*` is a prefix."""
-        return AsyncConsumer(self._transport, Subscription(topics, group, options))
+        return AsyncConsumer(self._transport, Subscription(topics, group, options), self._connect_blocking)
 
     def tail(self, topic: str, *, start: Time = "latest", after: str | None = None) -> AsyncTail:
         """Follows events from "latest", "earliest" or a time, or `after` the cursor of another tail."""
         return AsyncTail(self._transport, Tailing(self._transport.cluster, topic, start, after))
+
+    @contextmanager
+    def _connect_blocking(self) -> Iterator[BlockingTransport]:
+        with httpx.Client(**self._http_options()) as http:
+            yield BlockingTransport(self._transport.cluster, lambda: http)
 
     async def aclose(self) -> None:
         """Closes the connections of this process."""

@@ -1,12 +1,11 @@
-"""Consumes events with asyncio. A task renews the leases."""
+"""Consumes events with asyncio. A thread renews the leases."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Self
 
-from .._core.cluster import log
 from .._core.decoding import decode
 from .._core.delivery import BaseDelivery, ack, fail, settle
 from .._core.failures import is_interrupt
@@ -14,6 +13,7 @@ from .._core.forks import PerProcess, current_process
 from .._core.leases import Leases
 from .._core.subscription import POLL_SECONDS, Claimed, Subscription, check_concurrency
 from .._core.values import Span
+from .._sync.renewer import Connect, Renewer
 from .handlers import Handlers, cause_of_cancellation, handled, watch_cancellation
 from .transport import Transport
 
@@ -55,18 +55,19 @@ class _Session:
     """The state of a consumer in one process. A forked child finds the consumer closed and empty."""
 
     leases: Leases = field(default_factory=Leases)
-    wake: asyncio.Event = field(default_factory=asyncio.Event)
     stack: AsyncExitStack = field(default_factory=AsyncExitStack)
-    is_active: bool = False
+    renewer: Renewer | None = None
+    """Set while the consumer is in use."""
     current: AsyncDelivery | None = None
     is_cancelled: Callable[[], bool] = lambda: False
 
 
 class AsyncConsumer:
-    """The asyncio form of `Consumer`. A handler that blocks the event loop also blocks renewals."""
+    """The asyncio form of `Consumer`."""
 
-    def __init__(self, transport: Transport, subscription: Subscription) -> None:
+    def __init__(self, transport: Transport, subscription: Subscription, connect: Connect) -> None:
         self._transport, self._subscription = transport, subscription
+        self._connect = connect
         self._sessions = PerProcess(_Session)
 
     async def run(self, handler: Handler, *, concurrency: int = 1) -> None:
@@ -105,7 +106,7 @@ class AsyncConsumer:
         return self
 
     async def __anext__(self) -> AsyncDelivery:
-        if not self._session.is_active:
+        if self._session.renewer is None:
             raise RuntimeError(
                 "iterate inside `async with client.consume(...) as deliveries:`, in the process that entered it"
             )
@@ -148,7 +149,8 @@ class AsyncConsumer:
             return Claimed([])
         for delivery in claimed.deliveries:
             self._session.leases.hold(delivery)
-        self._session.wake.set()
+        if self._session.renewer is not None:
+            self._session.renewer.wake()
         return claimed
 
     async def _finish_current(self, error: BaseException | None) -> None:
@@ -163,27 +165,15 @@ class AsyncConsumer:
 
     @asynccontextmanager
     async def _renewing(self) -> AsyncIterator[None]:
-        if self._session.is_active:
+        if self._session.renewer is not None:
             raise RuntimeError("this consumer is in use; call either run() or `async with`, once at a time")
-        self._session.is_active = True
         process = current_process()
-        task = asyncio.create_task(self._renew())
+        renewer = Renewer(self._connect, self._session.leases)
+        self._session.renewer = renewer
         try:
             yield
         finally:
             if current_process() == process:
-                self._session.is_active = False
-                self._session.wake.set()
-                await task
-
-    async def _renew(self) -> None:
-        while self._session.is_active:
-            # The timeout is the signal to renew.
-            with suppress(TimeoutError):
-                await asyncio.wait_for(self._session.wake.wait(), self._session.leases.next_renewal_in())
-            self._session.wake.clear()
-            try:
-                await self._transport.run(self._session.leases.renew())
-            except Exception:  # noqa: BLE001
-                # The token function may raise anything, and may work at the next renewal.
-                log.exception("cannot renew leases")
+                self._session.renewer = None
+                # The thread has connections of its own, so it can end without blocking the event loop.
+                renewer.stop()

@@ -11,13 +11,12 @@ import re
 import ssl
 import time
 from collections.abc import Callable, Generator
-from dataclasses import replace
 from functools import partial
 from typing import Any, TypeAlias, TypeVar
 
 import httpx
 
-from ..errors import AuthenticationError, ChrononError, InvalidRequestError, TlsError
+from ..errors import AuthenticationError, ChrononError, TlsError
 from . import problems
 from .answers import foreign_answer, having
 from .exact_json import dumps, loads
@@ -92,8 +91,8 @@ class Cluster:
             if not re.fullmatch(r"[!-~]+", token):
                 raise ValueError("the token has a blank, a line break or a character outside ASCII")
             headers["authorization"] = f"Bearer {token}"
-        if request.is_aggregate and not self._allow_partial:
-            headers["chronon-allow-partial"] = "false"
+        if request.is_aggregate:
+            headers["chronon-allow-partial"] = "true" if self._allow_partial else "false"
         if request.is_partial:
             headers["chronon-allow-partial"] = "true"
         if request.is_job:
@@ -130,14 +129,7 @@ class Cluster:
         return (yield from self._answer(url, request, outcome))
 
     def _answer(self, url: str, request: Request, outcome: Outcome) -> Steps[Any]:
-        try:
-            answer = _read(outcome, url)
-        except InvalidRequestError as error:
-            if error.field is None or error.field != request.newer_parameter:
-                raise
-            # Only this node is asked without the parameter. During an upgrade, another would do more.
-            older = replace(request, query=request.query | {error.field: None}, newer_parameter=None)
-            return (yield from self._attempt(url, older))
+        answer = _read(outcome, url)
         # A node without jobs ignores the preference, and answers when the work is done.
         if request.is_job and isinstance(outcome, httpx.Response) and outcome.status_code == 202:
             if not having("id")(answer):

@@ -39,8 +39,6 @@ class Request:
     """True for a read of a list, counters or a tail, which a program could mistake for a whole one."""
     is_partial: bool = False
     """True to ask for a call that leaves out the partitions that are down."""
-    newer_parameter: str | None = None
-    """A query parameter that older nodes refuse, and that asks for what they do anyway."""
     was_maybe_applied: bool = False
     """Set before each attempt: True if an earlier one may have taken effect."""
 

@@ -256,13 +256,11 @@ def _submit(
 
 
 def _cancel(topic: str, id: str, partition_key: str | None, only: str) -> Operation[Stage | None]:
-    """An older node refuses `only`. Without it, every version cancels only a scheduled event for this library."""
     try:
         answer = yield Request(
             "DELETE",
             path("topics", topic, "events", id),
             query={"partition_key": partition_key, "only": only},
-            newer_parameter="only",
             is_own=about(topic=topic, id=id),
         )
     except NotScheduledError as error:
@@ -277,8 +275,7 @@ def _cancel(topic: str, id: str, partition_key: str | None, only: str) -> Operat
             error.maybe_applied = False
             raise
         return None
-    # Nodes before version 0.3.0 cancel only scheduled events.
-    stage: Stage = answer.get("was") or "scheduled"
+    stage: Stage = answer["was"]
     return stage
 
 

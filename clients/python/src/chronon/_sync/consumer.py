@@ -6,11 +6,10 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from typing import Self
 
-from .._core.cluster import log
 from .._core.decoding import decode
 from .._core.delivery import BaseDelivery, ack, fail, settle
 from .._core.failures import ends_worker, is_interrupt
@@ -19,6 +18,7 @@ from .._core.leases import Leases, log_failure
 from .._core.settlements import Settlement
 from .._core.subscription import POLL_SECONDS, Claimed, Subscription, check_concurrency
 from .._core.values import Span
+from .renewer import Renewer
 from .settler import Settler
 from .transport import Transport
 
@@ -82,10 +82,10 @@ class _Session:
     """The state of a consumer in one process. A forked child finds the consumer closed and empty."""
 
     leases: Leases = field(default_factory=Leases)
-    wake: threading.Event = field(default_factory=threading.Event)
     claiming: threading.Lock = field(default_factory=threading.Lock)
     stack: ExitStack = field(default_factory=ExitStack)
-    is_active: bool = False
+    renewer: Renewer | None = None
+    """Set while the consumer is in use."""
     current: Delivery | None = None
 
 
@@ -129,7 +129,7 @@ class Consumer:
         return self
 
     def __next__(self) -> Delivery:
-        if not self._session.is_active:
+        if self._session.renewer is None:
             raise RuntimeError(
                 "iterate inside `with client.consume(...) as deliveries:`, in the process that entered it"
             )
@@ -162,7 +162,8 @@ class Consumer:
             return Claimed([])
         for delivery in claimed.deliveries:
             self._session.leases.hold(delivery)
-        self._session.wake.set()
+        if self._session.renewer is not None:
+            self._session.renewer.wake()
         return claimed
 
     def _run_in_turn(self, handler: Handler) -> None:
@@ -242,26 +243,15 @@ class Consumer:
 
     @contextmanager
     def _renewing(self) -> Iterator[None]:
-        if self._session.is_active:
+        if self._session.renewer is not None:
             raise RuntimeError("this consumer is in use; call either run() or `with`, once at a time")
-        self._session.is_active = True
         process = current_process()
-        thread = threading.Thread(target=self._renew, name="chronon-renewal", daemon=True)
-        thread.start()
+        renewer = Renewer(lambda: nullcontext(self._transport), self._session.leases)
+        self._session.renewer = renewer
         try:
             yield
         finally:
             if current_process() == process:
-                self._session.is_active = False
-                self._session.wake.set()
-                thread.join()
-
-    def _renew(self) -> None:
-        while self._session.is_active:
-            self._session.wake.wait(self._session.leases.next_renewal_in())
-            self._session.wake.clear()
-            try:
-                self._transport.run(self._session.leases.renew())
-            except Exception:  # noqa: BLE001
-                # The token function may raise anything, and may work at the next renewal.
-                log.exception("cannot renew leases")
+                self._session.renewer = None
+                renewer.stop()
+                renewer.join()

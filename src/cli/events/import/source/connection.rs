@@ -57,10 +57,6 @@ impl Server {
         Ok(Self { host: host.clone(), port: *port, login: info.redis_settings().clone(), tls })
     }
 
-    pub(super) fn database(&self) -> i64 {
-        self.login.db()
-    }
-
     pub(super) fn connect(&self) -> anyhow::Result<Connection> {
         let Self { host, port, login, tls } = self;
         let tcp = self

@@ -103,13 +103,17 @@ impl Entry {
 }
 
 /// An entry with a field `payload` is read like a row of a file, and its other fields become meta.
-/// Any other entry becomes a JSON object.
+/// Any other entry becomes a JSON object. If it has `at` or `in`, it is read like a row too.
 fn row(mut fields: Vec<Vec<u8>>) -> Result<Row, String> {
     if fields.len() > 2 * FIELDS_MAX {
         return Err(format!("it has more than {FIELDS_MAX} fields"));
     }
     let payload = fields.as_chunks().0.iter().position(|[name, _]| name == b"payload");
     let payload = payload.and_then(|index| fields.drain(2 * index..2 * index + 2).next_back());
+    let is_time = |name: &[u8]| {
+        matches!(str::from_utf8(name).ok().and_then(Column::named), Some(Column::At | Column::In))
+    };
+    let has_time = fields.as_chunks().0.iter().any(|[name, _]| is_time(name));
     let (mut row, mut object) = (Row::default(), serde_json::Map::new());
     for field in fields.as_chunks::<2>().0 {
         let (Ok(name), Ok(value)) = (str::from_utf8(&field[0]), str::from_utf8(&field[1])) else {
@@ -120,9 +124,11 @@ fn row(mut fields: Vec<Vec<u8>>) -> Result<Row, String> {
             return Err(format!("the field {} is given twice", quoted(name)));
         }
         match Column::named(name) {
-            _ if payload.is_none() => {}
+            _ if payload.is_none() && !has_time => {}
             None | Some(Column::Id | Column::Payload | Column::Base64) => {
-                row.meta.push((name.to_owned(), value.to_owned()))
+                if payload.is_some() {
+                    row.meta.push((name.to_owned(), value.to_owned()));
+                }
             }
             Some(column) => row.set(&column, value.to_owned())?,
         }

@@ -22,7 +22,7 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
 use super::batch::Batch;
-use super::row::Reading;
+use super::row::{Event, Immediate, Reading};
 use super::summary::Summary;
 use crate::events::{ServerArgs, block_on, connect};
 use crate::output::{Answer, Format, counted, note, print_and_exit, warn};
@@ -31,7 +31,7 @@ use crate::times::up_to_an_hour;
 use chronon_client::events::{Events, EventsError};
 use connection::{Server, Transient};
 use entry::{Entry, EntryId};
-use ids::Prefixes;
+use ids::Prefix;
 use stream::{Consumer, Stream};
 
 /// Publish the events of another system as they arrive.
@@ -71,8 +71,8 @@ pub(crate) struct RedisArgs {
     /// Take over entries that a consumer has left unacknowledged for this long.
     #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = up_to_an_hour(Duration::from_millis(1)))]
     claim_after: Duration,
-    /// The text before the entry's id in a message id [default: redis:KEY:, or redis/DB:KEY: outside
-    /// database 0].
+    /// The text before the entry's id in a message id [default: redis:KEY:IDENTITY:, with a random identity that
+    /// is stored beside the stream].
     #[arg(long, value_name = "TEXT")]
     id_prefix: Option<String>,
     /// The start of an entry's delay `in`: the time in its id, or the time of its import.
@@ -97,16 +97,16 @@ enum DelayStart {
 /// A running source.
 struct Source<'a> {
     args: &'a RedisArgs,
-    prefixes: Prefixes,
+    prefix: Prefix,
     events: Events,
     summary: Summary,
     is_stopping: Arc<AtomicBool>,
 }
 
-/// Runs until a signal comes. With `--drain`, a refused entry ends the process with status 1.
+/// Runs until a signal comes. The status is 1 if an entry was lost, and with `--drain` also if one was refused.
 pub(crate) fn source(SourceVerb::Redis(args): &SourceVerb, output: Format) -> anyhow::Result<Answer> {
     let server = Server::new(args.url.expose(), args.redis_ca.as_deref())?;
-    let prefixes = Prefixes::new(args.id_prefix.as_deref(), &args.stream, server.database())?;
+    let prefix = Prefix::new(args.id_prefix.as_deref())?;
     let is_stopping = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM] {
         // The order matters: the first signal must test the flag before it sets it.
@@ -116,10 +116,10 @@ pub(crate) fn source(SourceVerb::Redis(args): &SourceVerb, output: Format) -> an
     }
     let summary = block_on(async {
         let events = connect(&args.server).await?;
-        let mut source = Source { args, prefixes, events, summary: Summary::new(false), is_stopping };
+        let mut source = Source { args, prefix, events, summary: Summary::new(false), is_stopping };
         source.run(&server).await.map(|()| source.summary)
     })?;
-    if args.drain && summary.refused > 0 {
+    if summary.lost > 0 || (args.drain && summary.refused > 0) {
         print_and_exit(output, &summary.answer(), 1);
     }
     Ok(summary.answer())
@@ -134,7 +134,7 @@ impl Source<'_> {
         let mut pause = PAUSE_MIN;
         loop {
             let started = Instant::now();
-            let joined = connection.and_then(|open| Stream::join(server, open, consumer, &mut self.prefixes));
+            let joined = connection.and_then(|open| Stream::join(server, open, consumer, &mut self.prefix));
             let result = match joined {
                 Ok(stream) => self.consume(stream).await,
                 Err(error) => Err(error),
@@ -183,18 +183,25 @@ impl Source<'_> {
         let topic = &self.args.topic;
         let mut reading = Reading::new(topic, None, None, &[], SystemTime::now());
         let (mut batch, mut results, mut done) = (Batch::new(topic), Vec::new(), Vec::new());
+        let prefix = self.prefix.text(&self.args.stream);
         for entry in entries {
             let id = entry.id;
             let age = match self.args.delay_from {
                 DelayStart::Entry => id.age(reading.now),
                 DelayStart::Import => Duration::ZERO,
             };
-            match entry.into_row(self.prefixes.of(id), age).map(|row| row.and_then(|row| reading.event(row)))
-            {
+            match entry.into_row(&prefix, age).map(|row| row.and_then(|row| reading.event(row))) {
+                Some(Ok(Event {
+                    immediate: Some(cause @ (Immediate::EmptyTime | Immediate::Placeholder)),
+                    ..
+                })) => {
+                    results.push((id, Err(format!("{cause}; give a time, or leave the field out"))));
+                }
                 Some(Ok(event)) => batch.push(id, event),
                 Some(Err(why)) => results.push((id, Err(why))),
                 None => {
                     warn(format_args!("entry {id} was deleted from the stream while it was pending"));
+                    self.summary.lost += 1;
                     done.push(id);
                 }
             }

@@ -10,7 +10,7 @@ use redis::Value;
 
 use super::connection::{Connection, Server, Transient, checked};
 use super::entry::{Entry, EntryId, items, text};
-use super::ids::Prefixes;
+use super::ids::Prefix;
 use super::losses::Losses;
 use crate::output::warn;
 
@@ -48,10 +48,10 @@ impl<'a> Stream<'a> {
         server: &'a Server,
         mut connection: Connection,
         consumer: Consumer<'a>,
-        prefixes: &mut Prefixes,
+        prefix: &mut Prefix,
     ) -> anyhow::Result<Self> {
         let is_new = create_group(&mut connection, consumer)?;
-        prefixes.load(&mut connection, consumer.key)?;
+        prefix.load(&mut connection, consumer.key)?;
         let losses = Some(Losses::new(consumer.key, consumer.group));
         let mut stream = Self { server, connection, consumer, phase: Phase::Own(START.to_owned()), losses };
         if is_new {

@@ -19,7 +19,7 @@ impl LayoutService for Api {
         request: Request<ext::DescribeTopicRequest>,
     ) -> Result<Response<ext::TopicLayout>, Status> {
         // The layout comes from the catalog, so it is whole even if the reply lacks some partitions' states.
-        let caller = caller().map(Caller::taking_parts);
+        let caller = caller().map(Caller::asking_for_parts);
         let call = DescribeTopics { topic: Some(request.into_inner().topic) };
         let states = self.0.broker.begin(self.credential(), caller, call).reply().await;
         let state = states.map_err(|error| status(&error))?.swap_remove(0);

@@ -22,6 +22,9 @@ use chronon_wire::internal::ext::DeliveryFate;
 pub(crate) struct Event {
     topic: String,
     id: String,
+    /// The scope of its id, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    partition_key: Option<String>,
     /// The due time. A dead letter has none.
     due: Option<DateTime>,
     /// The time to live after the due time, as a span.
@@ -94,9 +97,6 @@ pub(crate) struct Receipt {
     /// The scope of a webhook's id, if it has one. Other callers name the event with it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub partition_key: Option<String>,
-    /// A sign that the request was not what its sender meant.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub warning: Option<&'static str>,
 }
 
 /// `accepted`: a new event. `duplicate`: the id is known. `recurring`: a schedule was set.
@@ -127,6 +127,7 @@ impl Event {
         };
         Self {
             options: ShownOptions::of(event.job()),
+            partition_key: Some(event.name.partition_key).filter(|key| !key.is_empty()),
             topic: partition.topic.name.clone(),
             id: event.name.message_id,
             due: (due_ms != 0).then_some(DateTime(due_ms)),
@@ -185,7 +186,6 @@ impl Receipt {
             replaced: 0,
             cancelled: receipt.was_cancelled,
             partition_key: None,
-            warning: None,
         })
     }
 
@@ -201,7 +201,6 @@ impl Receipt {
             replaced: 0,
             cancelled: false,
             partition_key: None,
-            warning: None,
         }
     }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use chronon_core::events::internal::EventData;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use utoipa::ToSchema;
 
 use super::content::{Content, Meta, Raw, present, text_or_number};
@@ -114,16 +114,24 @@ macro_rules! input {
             $(#[$doc])* $name {
                 $($fields)*
                 /// The delay until the event is due. Without any timing field, it is due at once.
-                #[serde(rename = "in")]
-                after: Option<Span>,
-                /// The due time. A time in the past means now.
-                at: Option<Time>,
+                #[serde(rename = "in", default, deserialize_with = "nullable")]
+                #[schema(value_type = Option<Span>)]
+                after: Option<Option<Span>>,
+                /// The due time. A time in the past means now. It may be null only beside another timing field.
+                #[serde(default, deserialize_with = "nullable")]
+                #[schema(value_type = Option<Time>)]
+                at: Option<Option<Time>>,
             } $($sets)*
         }
 
         impl $name {
             pub(crate) fn timing(&self) -> Timing<'_> {
-                Timing { after: self.after, at: self.at.as_ref(), zone: self.zone.as_deref() }
+                Timing {
+                    after: self.after.flatten(),
+                    at: self.at.as_ref().and_then(Option::as_ref),
+                    zone: self.zone.as_deref(),
+                    is_named: self.after.is_some() || self.at.is_some(),
+                }
             }
         }
     };
@@ -246,6 +254,11 @@ input! {
         /// A secret as `whsec_BASE64`, which signs this webhook in place of its endpoint's. No response shows it.
         pub secret: Option<String>,
     } job timing recurrence
+}
+
+/// Tells a field that is null from one that is left out.
+fn nullable<'de, D: Deserializer<'de>, T: Deserialize<'de>>(field: D) -> Result<Option<Option<T>>, D::Error> {
+    Option::deserialize(field).map(Some)
 }
 
 /// Refuses a replacement without a time, whose sender probably expects the old time to stay.

@@ -8,6 +8,7 @@ use utoipa::ToSchema;
 use super::times::{Calendar, Span, Time, Timing, is_zero, long, span_ms};
 use crate::http::api::problem::Problem;
 use chronon_broker::api::internal::{self as api, OptionChanges, ScheduleOptions, UpdateSchedule};
+use chronon_broker::rules::zone_of_cron;
 
 /// The fields of a request that make an event repeat.
 pub(crate) struct Recurrence<'a> {
@@ -85,9 +86,14 @@ impl Recurrence<'_> {
     }
 
     fn options(&self, calendar: &mut Calendar) -> Result<ScheduleOptions, Problem> {
+        let rule_zone = self.cron.and_then(|cron| zone_of_cron(cron, self.zone.unwrap_or_default()));
+        let mut ms = |field, time: Option<&Time>| match time {
+            Some(time) => calendar.ms_in_schedule(field, time, self.zone, rule_zone.as_deref()).map(Some),
+            None => Ok(None),
+        };
         Ok(ScheduleOptions {
-            start_ms: calendar.ms("start", self.start, self.zone)?,
-            end_ms: calendar.ms("end", self.end, self.zone)?,
+            start_ms: ms("start", self.start)?,
+            end_ms: ms("end", self.end)?,
             count: self.count,
             jitter_ms: if is_zero(self.jitter) { 0 } else { long("jitter", self.jitter)?.map_or(0, span_ms) },
             catch_up: match self.catch_up {

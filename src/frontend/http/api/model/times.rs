@@ -39,6 +39,8 @@ pub(crate) struct Timing<'a> {
     pub after: Option<Span>,
     pub at: Option<&'a Time>,
     pub zone: Option<&'a str>,
+    /// True if the request has `in` or `at`, even as null.
+    pub is_named: bool,
 }
 
 /// Parses a string, and says what it expects of any other value.
@@ -46,8 +48,8 @@ struct Parsed<T>(&'static str, std::marker::PhantomData<T>);
 
 string_schema!(
     Time,
-    "A time: RFC 3339, or a date with an optional time of day, which is in `zone` or else in UTC.",
-    examples(["2099-01-05T09:00:00Z", "2099-01-05 09:00"])
+    "A time: RFC 3339, or a date with an optional time of day, which then needs `zone`.",
+    examples(["2099-01-05T09:00:00Z", "2099-01-05 09:00 Europe/Berlin"])
 );
 string_schema!(Span, "A span of time with units, or an ISO 8601 duration.", examples(["1s", "2h 30m"]));
 string_schema!(
@@ -70,22 +72,28 @@ impl Calendar {
             }
             // An unknown name takes a place too, so that a batch of them cannot hold the thread.
             let zone = self.zones.entry(key.clone()).or_insert(TimeZone::unknown());
-            *zone = chronon_text::zone(name).map_err(|why| Problem::invalid("zone", why))?;
+            *zone = chronon_text::given_zone(name).map_err(|why| Problem::invalid("zone", why))?;
         }
         let zone = self.zones.get(&key).filter(|zone| !zone.is_unknown()).cloned();
         zone.map(Some).ok_or_else(|| Problem::invalid("zone", format_args!("no such time zone: {name:?}")))
     }
 
     /// Resolves `in` or `at`. Without either, the event is due at once.
-    pub(crate) fn due(&mut self, Timing { after, at, zone }: Timing<'_>) -> Result<Due, Problem> {
+    pub(crate) fn due(&mut self, Timing { after, at, zone, is_named }: Timing<'_>) -> Result<Due, Problem> {
         match (after, at, self.zone(zone)?) {
             (Some(_), Some(_), _) => Err(Problem::invalid("at", "give either `in` or `at`, and not both")),
             (Some(after), None, zone) => {
                 let delay = after.0.length_from(self.now, &zone.unwrap_or(TimeZone::UTC));
                 Ok(Due::In(whole_ms(delay.map_err(|why| Problem::invalid("in", why))?)))
             }
-            // Any time in the past means now.
-            (None, Some(at), zone) => Ok(Due::At(unix_ms(at.resolve("at", zone.as_ref())?).max(1))),
+            (None, Some(Time(at)), zone) => {
+                let at = at.resolve_due(zone.as_ref()).map_err(|why| Problem::invalid("at", why))?;
+                Ok(Due::At(unix_ms(at)))
+            }
+            // JavaScript writes an invalid date as null.
+            (None, None, _) if is_named => {
+                Err(Problem::invalid("at", "the time is null; give one, or leave `at` and `in` out for now"))
+            }
             (None, None, None) => Ok(Due::In(0)),
             (None, None, Some(_)) => Err(Problem::invalid("zone", "it needs a time or a delay to apply to")),
         }
@@ -118,9 +126,26 @@ impl Calendar {
             at => Ok(at.map(unix_ms)),
         }
     }
+
+    /// Like [`Self::ms`], for a time of a schedule. Without an offset or a `given` zone, it is in that of the rule.
+    pub(crate) fn ms_in_schedule(
+        &mut self,
+        field: &str,
+        time: &Time,
+        given: Option<&str>,
+        rule_zone: Option<&str>,
+    ) -> Result<i64, Problem> {
+        let zone = given.or(rule_zone.filter(|_| time.is_civil()));
+        Ok(self.ms(field, Some(time), zone)?.expect("a time is given"))
+    }
 }
 
 impl Time {
+    /// Returns true if its meaning depends on a zone.
+    pub(crate) fn is_civil(&self) -> bool {
+        self.0.is_civil()
+    }
+
     fn resolve(&self, field: &str, zone: Option<&TimeZone>) -> Result<SystemTime, Problem> {
         self.0.resolve(zone).map_err(|why| Problem::invalid(field, why))
     }

@@ -12,6 +12,7 @@ use crate::http::api::model::times::{Calendar, DateTime, Time};
 use crate::http::api::problem::Problem;
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
+use crate::shared::dead_letters::{check_all, has_selection};
 use chronon_broker::api::internal::{
     GetDead, Item, Letter, LetterId, LetterOrder, ListDead, RedriveMatching, Resolution, ResolveDead,
 };
@@ -156,11 +157,7 @@ async fn redrive(cx: Context, _: Nothing, input: RedriveInput) -> Result<Json<Re
         rate_per_s: input.rate.unwrap_or_default(),
         dry_run: input.dry_run == Some(true),
     };
-    let has_time = call.died_from_ms.or(call.died_before_ms).is_some();
-    check_all(
-        input.all,
-        has_time || !(call.letters.is_empty() && call.why_contains.is_empty() && call.filter.is_empty()),
-    )?;
+    check_all(input.all == Some(true), has_selection(&call))?;
     let (mut items, mut done) = (cx.stream(call), Redriven::default());
     while let Some(item) = items.next().await {
         let Item::Redriven(progress) = item? else { return Err(Problem::unexpected()) };
@@ -175,7 +172,7 @@ async fn redrive(cx: Context, _: Nothing, input: RedriveInput) -> Result<Json<Re
 
 async fn discard(cx: Context, _: Nothing, input: DiscardInput) -> Result<Json<Discarded>, Problem> {
     let letters = read_names(input.letters)?;
-    check_all(input.all, !letters.is_empty())?;
+    check_all(input.all == Some(true), !letters.is_empty())?;
     let call = ResolveDead { topic: cx.topic(), group: cx.group(), letters, resolution: Resolution::Discard };
     Ok(Json(Discarded { discarded: cx.call(call).await? }))
 }
@@ -190,17 +187,6 @@ impl DeadLetter {
             event: Event::of(event, encoding.unwrap_or_default()),
         }
     }
-}
-
-/// The broker reads an empty selection as all letters, which a request must ask for by name.
-fn check_all(all: Option<bool>, has_selection: bool) -> Result<(), Problem> {
-    if (all == Some(true)) == has_selection {
-        return Err(Problem::invalid(
-            "all",
-            "either select dead letters, as with `letters`, or set `all` to true",
-        ));
-    }
-    Ok(())
 }
 
 fn name(LetterId { partition_id, seq }: LetterId) -> String {

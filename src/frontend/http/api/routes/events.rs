@@ -138,8 +138,7 @@ struct CancelQuery {
     only: Option<CancelOnly>,
 }
 
-/// `scheduled` refuses to cancel an event that has fallen due. It is the default for the Python and TypeScript
-/// clients, and `unfinished` for all others.
+/// `scheduled` refuses to cancel an event that has fallen due. The default is `unfinished`.
 #[derive(Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 enum CancelOnly {
@@ -361,7 +360,8 @@ async fn reschedule(cx: Context, query: IdQuery, input: MoveInput) -> Result<Jso
     if input.after.is_none() && input.at.is_none() {
         return Err(Problem::invalid("at", r#"give `in` or `at`; {"in": "0s"} makes the event due now"#));
     }
-    let timing = Timing { after: input.after, at: input.at.as_ref(), zone: input.zone.as_deref() };
+    let timing =
+        Timing { after: input.after, at: input.at.as_ref(), zone: input.zone.as_deref(), is_named: true };
     let call = RescheduleEvents {
         topic: cx.topic(),
         event: query.name(&cx),
@@ -378,9 +378,7 @@ async fn reschedule(cx: Context, query: IdQuery, input: MoveInput) -> Result<Jso
 
 async fn cancel(cx: Context, query: CancelQuery, _: Nothing) -> Result<Json<ChangedEvent>, Problem> {
     let event = IdQuery { partition_key: query.partition_key }.name(&cx);
-    // Programs rely on the libraries' `cancel` to tell them that it is too late.
-    let default = if cx.is_from_library() { CancelOnly::Scheduled } else { CancelOnly::Unfinished };
-    let was = match query.only.unwrap_or(default) {
+    let was = match query.only.unwrap_or(CancelOnly::Unfinished) {
         CancelOnly::Scheduled => {
             cx.call(CancelEvents { topic: cx.topic(), event }).await?;
             CancelledState::Scheduled

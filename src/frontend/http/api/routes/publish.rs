@@ -13,7 +13,7 @@ use crate::http::api::model::inputs::{EventInput, PublishInput, ReplaceInput, ch
 use crate::http::api::model::job_options::length;
 use crate::http::api::model::recurrence::{Repetition, occurrence_expires};
 use crate::http::api::model::times::Calendar;
-use crate::http::api::problem::{Code, Problem};
+use crate::http::api::problem::Problem;
 use crate::http::api::reply::{Json, Stored};
 use crate::http::api::route::{Nothing, Route};
 use chronon_broker::api::internal::{EventBatch, Publish, PublishBatch, ReplaceEvent, SetSchedule, WhenFull};
@@ -35,13 +35,6 @@ pub(super) fn routes() -> Vec<Route> {
         ),
     ];
     routes.map(Route::with_payloads).into()
-}
-
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct PublishQuery {
-    /// True to refuse a request without a body, which otherwise publishes an empty event at once.
-    require_body: Option<bool>,
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -69,17 +62,8 @@ enum BatchResult {
     Refused { problem: Problem },
 }
 
-async fn publish(
-    cx: Context,
-    query: PublishQuery,
-    mut input: PublishInput,
-) -> Result<Stored<Receipt>, Problem> {
-    if query.require_body == Some(true) && !cx.has_body() {
-        return Err(Problem::new(
-            Code::Invalid,
-            "the request has no body; send {} to publish an empty event",
-        ));
-    }
+async fn publish(cx: Context, _: Nothing, mut input: PublishInput) -> Result<Stored<Receipt>, Problem> {
+    cx.require_body()?;
     let topic = cx.topic();
     let id = Ids::default().or_new(input.id.take().or_else(|| cx.idempotency_key()))?;
     let started = Instant::now();
@@ -99,8 +83,7 @@ async fn publish(
     let mut event = timed(event, input.timing(), input.ttl, &mut calendar)?;
     cx.trace().add_to(&mut event);
     let receipt = cx.call(Publish { topic: topic.clone(), event, when_full: WhenFull::Refuse }).await?;
-    let receipt = counted(&cx, started, Receipt::of(topic, id, receipt))?;
-    Ok(Receipt { warning: (!cx.has_body()).then_some(NO_BODY), ..receipt }.stored())
+    Ok(counted(&cx, started, Receipt::of(topic, id, receipt))?.stored())
 }
 
 async fn replace(cx: Context, _: Nothing, mut input: ReplaceInput) -> Result<Stored<Receipt>, Problem> {
@@ -180,6 +163,3 @@ pub(super) fn counted(
     cx.gateway().metrics.published(status, 1, started.elapsed());
     receipt
 }
-
-const NO_BODY: &str = "the request had no body, so the event is empty and due at once; send {} if you mean that, \
-    or add ?require_body=true to have such a request refused";

@@ -161,6 +161,7 @@ struct ScheduleList {
 struct BackfillInput {
     from: Time,
     to: Time,
+    /// The zone of times without an offset. The default is that of the schedule's cron expression.
     zone: Option<String>,
 }
 
@@ -269,9 +270,15 @@ async fn trigger(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Triggered>,
 }
 
 async fn backfill(cx: Context, _: Nothing, input: BackfillInput) -> Result<Json<Backfilled>, Problem> {
-    let (mut calendar, zone) = (Calendar::new(cx.now()), input.zone.as_deref());
-    let from_ms = calendar.ms("from", Some(&input.from), zone)?.unwrap_or_default();
-    let to_ms = calendar.ms("to", Some(&input.to), zone)?.unwrap_or_default();
+    let zone = input.zone.as_deref();
+    let mut rule_zone = None;
+    if zone.is_none() && (input.from.is_civil() || input.to.is_civil()) {
+        let (schedule, _) = cx.call(GetSchedule { topic: cx.topic(), name: cx.path("name") }).await?;
+        rule_zone = Schedule::of(schedule).zone;
+    }
+    let mut calendar = Calendar::new(cx.now());
+    let from_ms = calendar.ms_in_schedule("from", &input.from, zone, rule_zone.as_deref())?;
+    let to_ms = calendar.ms_in_schedule("to", &input.to, zone, rule_zone.as_deref())?;
     let call =
         Backfill { topic: cx.topic(), name: cx.path("name"), from_ms, to_ms, is_job: cx.prefers_async() };
     let done = if call.is_job { follow_backfill(&cx, call).await? } else { cx.call(call).await? };

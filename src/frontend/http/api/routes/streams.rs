@@ -20,7 +20,7 @@ use crate::http::api::model::times::{Calendar, Time, timestamp};
 use crate::http::api::problem::Problem;
 use crate::http::api::route::{Nothing, Route};
 use crate::http::api::sse::Events;
-use chronon_broker::api::internal::{DescribeTopics, Item, Replay, Tail, WatchEvent};
+use chronon_broker::api::internal::{Item, Replay, Tail, WatchEvent};
 use chronon_broker::drain::CallClass;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -185,8 +185,7 @@ impl Cursor {
     /// Returns the end of the request's topic. A partition that is down cannot tell its end, so it starts at this time.
     async fn latest(cx: &Context) -> Result<Self, Problem> {
         let since_epoch = cx.now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let topics = cx.call(DescribeTopics { topic: Some(cx.topic()) }).await?;
-        let left_out = cx.left_out();
+        let (topics, left_out) = cx.reachable_states().await?;
         let mut cursor = Self::default();
         for state in topics.iter().flat_map(|topic| &topic.partitions) {
             if left_out.contains(&state.partition.shown_id) {
