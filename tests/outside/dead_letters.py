@@ -68,7 +68,7 @@ def chosen(service):
 def paced(client, service, member):
     assert client.publish("late", topic="letters").success
     late, began = member.take(), time.monotonic()
-    steps = redrive(service, rate_per_s=10)
+    steps = redrive(service, all=True, rate_per_s=10)
     assert next(steps).matched == 7
     # What dies meanwhile stays dead, for the first time or again.
     assert member.ack(late.delivery_id, success=False).success
@@ -78,7 +78,7 @@ def paced(client, service, member):
     assert [step.redriven for step in steps] == [1, 2, 3, 4, 5, 6, 7] and len(dead(service)) == 8
     # It ends with its call.
     began = time.monotonic()
-    steps = redrive(service, rate_per_s=1)
+    steps = redrive(service, all=True, rate_per_s=1)
     first = member.take()
     steps.cancel()
     assert member.ack(first.delivery_id).success

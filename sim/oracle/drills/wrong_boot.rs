@@ -9,7 +9,7 @@ use chronon_core::node::internal::RepairRequest;
 
 use super::clocks::SETTLING_NS;
 use super::site::{Site, event};
-use crate::time::{MILLISECOND, SECOND};
+use crate::time::SECOND;
 
 pub(super) fn run(seed: u64) -> Result<(), String> {
     let site = &mut Site::start(seed, &[1, 3])?;
@@ -115,7 +115,7 @@ fn schedule(site: &mut Site, name: &str, start_ns: u64, catch_up: CatchUp) -> Se
         every_ms: 1000,
         event: EventData { ordering_key, ..event(name, 0) },
         options: ScheduleOptions {
-            start_ms: Some(start_ns.div_ceil(MILLISECOND) as i64),
+            start_ms: Some((start_ns.div_ceil(SECOND) * 1000) as i64),
             count: Some(OCCURRENCES),
             catch_up,
             ..ScheduleOptions::default()

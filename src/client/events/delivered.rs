@@ -216,8 +216,8 @@ impl Delivered {
         self.cancellation.is_known()
     }
 
-    /// Waits until [`Delivered::is_cancelled`] is true. With [`Subscribe::renew_for`](super::Subscribe::renew_for),
-    /// that is at the first renewal after a cancel, so a handler can select between this and its work.
+    /// Waits until [`Delivered::is_cancelled`] is true. That is
+    /// at the first renewal after a cancel, so a handler can select between this and its work.
     pub async fn cancelled(&self) {
         self.cancellation.wait().await;
     }

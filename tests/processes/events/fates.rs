@@ -163,7 +163,7 @@ fn a_flag_that_would_be_lost_or_misread_is_reported() {
     let warning = |line| String::from_utf8(node.run(line).stderr).unwrap();
     assert!(node.failure("consumers create t g --filter a=1 --filter a=2").contains("several values"));
     assert!(warning("publish t x --meta a=1 --meta a=2").contains("the last one counts"));
-    assert!(warning("topic create t --partitions 1 --pending 5").contains("--pending has no effect"));
+    assert!(node.failure("topic create t --partitions 1 --pending 5").contains("other settings (--pending)"));
     assert!(warning("replay t --from 1798300800").contains("looks like a Unix time"));
     assert!(node.json("publish t x --in 0s")["due"].as_i64().unwrap() > 1_700_000_000_000);
     node.text("effect endpoint set t e topic:u --timeout 3s");

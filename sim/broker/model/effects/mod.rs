@@ -27,7 +27,7 @@ use crate::oracle::decode::events::{JobFields, is_tagged, open};
 use crate::time::{MILLISECOND, WorldTime};
 pub(super) use groups::is_chosen;
 pub(super) use jobs::{is_marked, notice_key, saved_acks};
-pub(super) use schedules::{distant_instants, has_parts, instant_ms, period_of, rule_of};
+pub(super) use schedules::{distant_instants, has_parts, instant_ms, period_of, phase_of, rule_of};
 
 /// The check of one entry of an `events` group.
 pub(super) struct Effects<'a> {

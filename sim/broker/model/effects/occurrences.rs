@@ -10,7 +10,7 @@ use super::super::ledger::Declared;
 use super::super::logs::{Place, number_of};
 use super::super::window::Window;
 use super::Effects;
-use super::schedules::{instant_ms, period_of};
+use super::schedules::{instant_ms, period_of, phase_of};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
 impl Effects<'_> {
@@ -77,7 +77,7 @@ impl Effects<'_> {
         let from_ms = options.start_ms.unwrap_or(0).max(*planned_ms.start());
         // A plan ends at a due time, so the next one has an instant that its jitter delays beyond that.
         let to_ms = options.end_ms.unwrap_or(i64::MAX).min(planned_ms.end() - options.jitter_ms as i64);
-        let first_ms = (from_ms + period_ms - 1) / period_ms * period_ms;
+        let first_ms = from_ms + (phase_of(rule, options) - from_ms).rem_euclid(period_ms);
         let has_occurred = |at_ms: i64| {
             let label = jiff::Timestamp::from_millisecond(at_ms).expect("a run is within the calendar");
             let key = (number_of(place.id), format!("{name}@{label}"));

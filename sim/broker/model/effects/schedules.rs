@@ -155,6 +155,14 @@ pub(in super::super) fn period_of(rule: &Rule) -> Option<i64> {
     }
 }
 
+/// Returns the remainder of every instant by that period. An interval counts from its start.
+pub(in super::super) fn phase_of(rule: &Rule, options: &ScheduleOptions) -> i64 {
+    match rule {
+        Rule::Every { ms } => options.start_ms.unwrap_or(0) % *ms as i64,
+        Rule::Cron { .. } => 0,
+    }
+}
+
 /// Returns the first instants of any other rule.
 pub(in super::super) fn distant_instants(rule: &Rule) -> Option<[i64; 3]> {
     let (_, labels) = DISTANT_RULES.iter().find(|(text, _)| *rule == rule_of(text, "", 0))?;
@@ -260,7 +268,7 @@ fn is_in_time(version: &Declared, event: &NewEvent) -> bool {
     let counted = options.count.zip(version.counted_from_ms);
     let is_instant = match period_ms {
         Some(period_ms) => {
-            at_ms % period_ms == 0
+            at_ms % period_ms == phase_of(&version.rule, &options)
                 && counted.is_none_or(|(count, from_ms)| at_ms < from_ms + i64::from(count) * period_ms)
         }
         None => {

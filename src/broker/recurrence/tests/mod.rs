@@ -5,6 +5,7 @@ mod dialects;
 mod reference;
 
 use chronon_core::events::Rule;
+use chronon_core::events::internal::EventData;
 use jiff::Timestamp;
 
 use jiff::tz::TimeZoneDatabase;
