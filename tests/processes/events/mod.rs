@@ -7,6 +7,7 @@ mod commands;
 mod compaction;
 mod cron;
 mod dev;
+mod endings;
 mod fates;
 mod flow_control;
 mod jobs;
