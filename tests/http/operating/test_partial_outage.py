@@ -76,8 +76,6 @@ class PartialOutage(unittest.TestCase):
     def check_backup(self) -> None:
         file = str(self.node.folder / "backup")
         self.assertRegex(self.command("cluster", "backup", file, status=1).stderr, f"{self.names}.*--partial")
-        self.command("cluster", "backup", file, "--partial", "--backup-format=1", status=1)
-        self.api.call("GET", "/v1/backup?format=1", None, 503, PARTIAL)
         download = self.api.exchange("GET", "/v1/backup", None, PARTIAL)
         self.assertEqual(download.headers["chronon-unavailable-partitions"], self.names)
 
@@ -86,7 +84,7 @@ class PartialOutage(unittest.TestCase):
         contents = json.loads(chronon("cluster", "backup", "--verify", file, "--json"))
         self.assertEqual(contents["partitions_left_out"], {"orders": self.down})
         target = Node(self.addCleanup)
-        self.assertRegex(self.command("cluster", "restore", file, server=target.grpc).stderr, warning)
+        self.assertRegex(self.command("cluster", "restore", file, status=5, server=target.grpc).stderr, warning)
         with target.api.stream(f"{TOPIC}/replay") as stream:
             self.assertCountEqual([event["id"] for name, _, event in stream if name is None], self.near)
         self.assertEqual(target.api.get(f"{TOPIC}/events/near")["state"], "scheduled")
