@@ -25,7 +25,7 @@ FILTERED = "filtered"
 # Each operation, the identity that it refuses, and its query or body.
 ROWS = {
     "scheduleWebhook": ("not publish", {"url": "http://127.0.0.1:1/"}),
-    "publish": ("not publish", None),
+    "publish": ("not publish", {}),
     "publishBatch": ("not publish", {"events": [{}]}),
     "replaceEvent": ("not publish", {"in": "1s"}),
     "moveEvent": ("not publish", {"in": "1s"}),
@@ -221,7 +221,7 @@ class Access(unittest.TestCase):
             self.admin.post("/v1/tokens", {"identity": "slow", "expires_in": "1h"}, 201)["token"]
         )
         api.post("/v1/topics/q/events", {"payload": "x" * 10_000}, 201)
-        response = api.send("POST", "/v1/topics/q/events")
+        response = api.send("POST", "/v1/topics/q/events", {})
         self.assertEqual((response.status, response.json["retry"]), (429, "later"))
         self.assertEqual(int(response.headers["retry-after"]), -(-response.json["retry_after_ms"] // 1000))
         self.assertGreater(response.json["retry_after_ms"], 100_000)

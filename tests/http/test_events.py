@@ -89,7 +89,7 @@ class Events(SharedNodeTest):
         self.assertEqual([single["code"], result["problem"]["code"]], ["not_found"] * 2)
 
     def test_a_batch_has_a_result_for_each_event_and_lists_have_pages(self):
-        events = [{"id": f"e{day}", "at": f"2099-01-{day:02}"} for day in range(1, 26)]
+        events = [{"id": f"e{day}", "at": f"2099-01-{day:02}Z"} for day in range(1, 26)]
         refused = {"id": "bad", "in": "1s", "at": FAR}
         done = self.api.post(f"{self.topic}/batch", {"events": [refused, *events, events[0]]})
         self.assertEqual([done[count] for count in ("accepted", "duplicates", "refused")], [25, 1, 1])

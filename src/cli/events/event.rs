@@ -157,7 +157,7 @@ async fn outcome(
     let place = |event: Option<&ext::DescribedEvent>| {
         event?.fate.as_ref().map(|fate| (fate.partition_id, fate.offset))
     };
-    let outcome = events.call(request, ask).await?;
+    let outcome = chronon_client::events::internal::for_one_event(events).call(request, ask).await?;
     Ok(outcome.filter(|outcome| place(outcome.event.as_ref()) == place(description.events.first())))
 }
 

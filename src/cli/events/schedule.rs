@@ -13,7 +13,7 @@ use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, contents, pages, pu
 use crate::output::Answer;
 use crate::output::rows;
 use crate::times::ZoneArgs;
-use chronon_client::events::{Changed, Events};
+use chronon_client::events::{Changed, Events, internal};
 use chronon_wire::internal::cronos_db as pb;
 use chronon_wire::internal::ext;
 use chronon_wire::internal::ext::schedule_service_client::ScheduleServiceClient;
@@ -132,7 +132,7 @@ async fn show(events: &Events, name: &NameArgs) -> anyhow::Result<Answer> {
     let get = |channel, request| async move {
         ScheduleServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX).get(request).await
     };
-    let event = events.call(name.request(), get).await?;
+    let event = internal::for_one_event(events).call(name.request(), get).await?;
     let mut json = json!({
         "id": event.message_id, "due": event.schedule_ts, "partition": event.partition_id, "offset": event.offset,
         "meta": event.meta,

@@ -19,6 +19,11 @@ pub fn into_message(event: NewEvent) -> Result<Event, EventsError> {
     event.into_whole_message()
 }
 
+/// Returns the client for a call about one event, which needs only the partition that has it.
+pub fn for_one_event(client: &Events) -> Events {
+    client.for_one_event()
+}
+
 /// Returns the options of a delivery's event.
 pub fn job_of(delivered: &Delivered) -> Option<&JobOptions> {
     delivered.job()

@@ -159,6 +159,8 @@ class StalledGroups(unittest.TestCase):
         command = [nodes.BINARY, "topic", "describe", "jobs", "--allow-partial", *self.server_flags()]
         done = subprocess.run(command, env=nodes.ENVIRONMENT, capture_output=True, text=True, check=True)
         self.assertIn("leaves out partitions", done.stderr)
+        for show in "schedule", "event":
+            chronon(show, "show", "jobs", "typed", *self.server_flags())
         cancel = ["schedule", "cancel", "jobs", "typed", *self.server_flags()]
         with self.assertRaisesRegex(AssertionError, "partitions do not answer"):
             chronon(*cancel)

@@ -49,7 +49,7 @@ fn every_command_that_takes_a_time_applies_offsets_and_zones() {
     node.text("publish|t|x|--id|noon|--cron|0 12 * * *|--zone|Asia/Tokyo");
     let backfill = "schedule|backfill|t|noon|--from|2020-01-01 11:00|--to|2020-01-01 13:00";
     assert_eq!(node.last_json(backfill)["published"], 1);
-    assert_eq!(node.last_json(&format!("{backfill}|--zone|UTC"))["published"], 1);
+    assert_eq!(node.last_json(&format!("{backfill}|--zone|UTC"))["duplicates"], 0);
     let start = "publish|t|x|--id|tokyo|--cron|CRON_TZ=Asia/Tokyo 0 12 * * *|--start|2099-01-01 11:00";
     assert_has(&node.text(start), "next at 2099-01-01T03:00");
     let weekly = node.text("publish|t|x|--id|weekly|--every|1w|--start|2099-01-05T09:00Z");

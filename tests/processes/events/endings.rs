@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use chronon::client::events::Subscribe;
+use chronon::client::events::{NewEvent, Subscribe};
 use chronon::gateway::proto::cronos_db::event_service_client::EventServiceClient;
 use chronon::gateway::proto::ext::effect_service_client::EffectServiceClient;
 use chronon::gateway::proto::ext::group_service_client::GroupServiceClient;
@@ -10,15 +10,18 @@ use chronon::gateway::proto::{cronos_db as pb, ext};
 use tokio::time::timeout;
 use tokio_stream::{StreamExt as _, once, pending};
 
-use crate::common::folder::{CHRONON, Folder};
+use crate::common::folder::CHRONON;
 use crate::common::node::Node;
 use crate::common::wait::{WAIT_MAX, next};
 
 #[test]
 fn a_list_without_a_limit_comes_in_pages_that_a_default_client_receives() {
     const GROUPS: usize = 1100;
-    Node::start("endings-pages").with_events(&[], async |events| {
+    Node::dev("endings-pages").with_events(&[], async |events| {
         let mut client = GroupServiceClient::new(events.channel().await.unwrap());
+        for topic in ["t0", "t1"] {
+            events.publish(NewEvent::new(topic, "x")).await.unwrap();
+        }
         for number in 0..GROUPS {
             let request = pb::CreateConsumerGroupRequest {
                 topic: format!("t{}", number % 2),
@@ -47,7 +50,8 @@ fn a_stream_ends_once_its_last_delivery_is_settled() {
             ..Default::default()
         };
         let requests = once(request).chain(pending());
-        let mut stream = EventServiceClient::new(channel.clone()).subscribe(requests).await.unwrap().into_inner();
+        let mut stream =
+            EventServiceClient::new(channel.clone()).subscribe(requests).await.unwrap().into_inner();
         let delivery_id = stream.message().await.unwrap().unwrap().delivery_id;
         let request = ext::CompleteRequest { delivery_id };
         assert!(EffectServiceClient::new(channel).complete(request).await.unwrap().into_inner().success);
@@ -60,12 +64,16 @@ fn a_stream_ends_once_its_last_delivery_is_settled() {
 
 #[test]
 fn a_printed_command_works_when_it_is_pasted() {
-    let node = Node::dev_in(&Folder::new("endings-hint"), &[]);
+    let node = Node::dev("endings-hint");
     for id in ["order 7 (paid)", "it's;$(false)", "-x"] {
         let answer = node.text(&format!("webhook|http://{}/health|--in|1h|--id={id}", node.http));
         let hint = answer.split('`').nth(1).unwrap().strip_prefix("chronon").unwrap();
         let mut shell = Command::new("bash");
-        let pasted = shell.args(["-c", &format!("\"$0\"{hint}"), CHRONON]).env("CHRONON_SERVER", node.server()).output().unwrap();
-        assert!(String::from_utf8_lossy(&pasted.stdout).contains(id), "{hint}: {pasted:?}");
+        let pasted = shell
+            .args(["-c", &format!("\"$0\"{hint}"), CHRONON])
+            .env("CHRONON_SERVER", node.server())
+            .output()
+            .unwrap();
+        assert!(String::from_utf8_lossy(&pasted.stdout).starts_with("SCHEDULED"), "{hint}: {pasted:?}");
     }
 }

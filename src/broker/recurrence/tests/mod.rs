@@ -4,8 +4,8 @@ mod clock_changes;
 mod dialects;
 mod reference;
 
-use chronon_core::events::Rule;
 use chronon_core::events::internal::EventData;
+use chronon_core::events::{Due, EventName, Rule};
 use jiff::Timestamp;
 
 use jiff::tz::TimeZoneDatabase;
@@ -86,7 +86,17 @@ fn an_interval_counts_from_its_start_unless_it_was_stored_without_an_anchor() {
     };
     let options =
         ScheduleOptions { start_ms: Some(ms("2030-01-14T09:00:00Z")), ..ScheduleOptions::default() };
-    let mut template = Terms::resolve(options, &rule, &zone, now_ms).unwrap().stored_in(EventData::default());
+    let event = EventData {
+        name: EventName { partition_key: String::new(), message_id: "s".to_owned() },
+        ordering_key: String::new(),
+        due: Due::In(0),
+        expires: None,
+        payload: Vec::new().into(),
+        meta: Vec::new(),
+        allow_duplicate: false,
+        fields: None,
+    };
+    let mut template = Terms::resolve(options, &rule, &zone, now_ms).unwrap().stored_in(event);
     let terms = Terms::of(&template).unwrap();
     assert_eq!(next(terms), [ms("2030-01-14T09:00:00Z"), ms("2030-01-21T09:00:00Z")]);
     assert_eq!(next(terms.unbounded())[0], ms("2030-01-07T09:00:00Z"));

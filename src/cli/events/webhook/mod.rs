@@ -141,7 +141,7 @@ pub(crate) fn webhook(args: &WebhookArgs) -> anyhow::Result<Answer> {
     let is_later = args.after.is_some() || args.at.is_some();
     let due = is_later.then(|| args.zone.due(args.after, args.at.as_ref(), SystemTime::now())).transpose()?;
     block_on(async {
-        let events = connect(&args.server).await?;
+        let events = internal::for_one_event(&connect(&args.server).await?);
         if has_new_fields {
             internal::require_jobs(&events).await?;
         }
