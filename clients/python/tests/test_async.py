@@ -1,7 +1,7 @@
 import asyncio
-import time
 import functools
 import inspect
+import time
 
 import chronon
 import pytest

@@ -12,8 +12,8 @@ const ROW = { topic: "t", name: "t", id: "a" };
 
 async function outage(t: TestContext, allowPartial?: boolean) {
   const lists = { topics: [ROW], groups: [], schedules: [], events: [ROW] };
-  const { url } = await receiver(t, ({ headers, url }, response) =>
-    headers["chronon-allow-partial"] === "true" || url?.includes("/events/")
+  const { url } = await receiver(t, ({ headers, path }, response) =>
+    headers["chronon-allow-partial"] === "true" || path.includes("/events/")
       ? response.end(JSON.stringify({ ...ROW, ...lists, unavailable_partitions: DOWN }))
       : response.writeHead(503).end(JSON.stringify(problem(503, "unavailable", "elsewhere"))),
   );

@@ -17,7 +17,7 @@ use crate::output::counted;
 use crate::output::rows;
 use crate::output::{Answer, Format, print};
 use chronon_client::events::Events;
-use chronon_client::events::internal::explained;
+use chronon_client::events::internal::{explained, for_one_event};
 use chronon_wire::internal::ext;
 use chronon_wire::internal::ext::job_service_client::JobServiceClient;
 use chronon_wire::internal::ext::lifecycle_service_client::LifecycleServiceClient;
@@ -157,7 +157,7 @@ async fn outcome(
     let place = |event: Option<&ext::DescribedEvent>| {
         event?.fate.as_ref().map(|fate| (fate.partition_id, fate.offset))
     };
-    let outcome = chronon_client::events::internal::for_one_event(events).call(request, ask).await?;
+    let outcome = for_one_event(events).call(request, ask).await?;
     Ok(outcome.filter(|outcome| place(outcome.event.as_ref()) == place(description.events.first())))
 }
 

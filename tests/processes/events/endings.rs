@@ -17,14 +17,15 @@ use crate::common::wait::{WAIT_MAX, next};
 #[test]
 fn a_list_without_a_limit_comes_in_pages_that_a_default_client_receives() {
     const GROUPS: usize = 1100;
+    const TOPICS: usize = 5;
     Node::dev("endings-pages").with_events(&[], async |events| {
         let mut client = GroupServiceClient::new(events.channel().await.unwrap());
-        for topic in ["t0", "t1"] {
-            events.publish(NewEvent::new(topic, "x")).await.unwrap();
+        for topic in 0..TOPICS {
+            events.publish(NewEvent::new(format!("t{topic}"), "x")).await.unwrap();
         }
         for number in 0..GROUPS {
             let request = pb::CreateConsumerGroupRequest {
-                topic: format!("t{}", number % 2),
+                topic: format!("t{}", number % TOPICS),
                 group_id: format!("g{number}"),
                 filter: [("region".to_owned(), "x".repeat(3900))].into(),
                 ..Default::default()
