@@ -99,8 +99,8 @@ async def test_a_handler_that_blocks_the_event_loop_keeps_its_lease(node, topic)
     async with node.async_client() as client:
         await client.publish(topic, id="a")
         await client.consume(topic, "g", lease="2s", until_idle=True).run(lambda _: time.sleep(3))
-        outcome = await client.events.get(topic, "a")
-        assert (outcome.state, outcome.attempts) == ("processed", [])
+        event = await client.events.get(topic, "a")
+        assert [attempt.outcome for attempt in event.attempts] == ["succeeded"]
 
 
 @in_event_loop
