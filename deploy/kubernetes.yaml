@@ -12,6 +12,8 @@
 #
 #   for n in 1 2 3; do kubectl exec chronon-$((n - 1)) -c wait-for-format -- sh /etc/chronon/format.sh $n; done
 #
+# Then run `chronon auth enable` with the administrator's certificate. Until then, port 8080 answers only probes.
+#
 # A pod that waits again has lost its disk, and needs a new node id: see docs/operations/deploy.md#kubernetes.
 apiVersion: v1
 kind: ConfigMap

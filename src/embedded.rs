@@ -111,6 +111,7 @@ impl Embedded {
         let webhooks = Receivers::new(Allowed::parse(THIS_MACHINE).unwrap_or_default());
         let mut assembly = Assembly::new(identity.cluster, map, webhooks, ConnectionLimits::claim());
         assembly.broker.policy.creates_topics = true;
+        assembly.broker.buffers = config::buffers(&Settings::new()).map_err(io::Error::other)?;
         let (parts, broker) = assembly.finish(directory, listeners);
         let memory = config::memory(&Settings::new()).map_err(io::Error::other)?;
         // The disk backend must be created on the thread that uses it.

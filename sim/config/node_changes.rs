@@ -210,6 +210,12 @@ fn add_futile_steps(draw: &mut Draw, world: &RunConfig, steps: &mut Steps) {
         if draw.below(3) == 0 {
             futile.push(*planned);
         }
+        // A request to add the node, which a proxy has held back. A map refuses it only from schema 4 on.
+        if let (at, NodeStep::Remove(node)) = *planned
+            && world.placement().is_none()
+        {
+            futile.push((at, NodeStep::AddLearner(node)));
+        }
     }
     // The world loses a disk only before the first call, which must be its node's replacement.
     let earliest_ns = steps.first().map_or(0, |(at, _)| at.as_nanos());

@@ -150,9 +150,7 @@ impl NodesArgs {
 
 /// The TLS of the requests port, with the same flags and variables as that of gRPC.
 ///
-/// A flag demands TLS. Variables alone also allow plain TCP, because they may have been set
-/// only for gRPC. `Args` is implemented by hand for that, and because `effect` has these options
-/// already.
+/// `Args` is implemented by hand, because `effect` has these options already.
 #[derive(Clone, Debug)]
 pub(crate) struct Tls {
     connector: Connector,
@@ -186,19 +184,7 @@ impl Tls {
         };
         let token = token_file.map(|file| Token::read(file)).transpose()?.or(token);
         let token = token.as_ref().map_or("", |token| token.expose());
-        // A token that is set beside an authority is meant for TLS, unless this command names it.
-        let connector =
-            if ca.is_none() || is_flag_given(matches, "token") || is_flag_given(matches, "token_file") {
-                connector.with_plain_token(token)
-            } else {
-                connector.with_token(token)
-            };
-        let is_demanded =
-            saved.tls_ca.is_some() || Self::OPTIONS.iter().any(|(id, _)| is_flag_given(matches, id));
-        Ok(Self {
-            connector: if is_demanded { connector } else { connector.or_plain() },
-            authorities: ca.cloned(),
-        })
+        Ok(Self { connector: connector.with_plain_token(token), authorities: ca.cloned() })
     }
 }
 

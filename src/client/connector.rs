@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, Once, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use chronon_wire::tls::{self, TlsError};
@@ -28,8 +28,6 @@ use chronon_wire::tls::{self, TlsError};
 #[derive(Clone, Default)]
 pub struct Connector {
     tls: Option<Arc<Credentials>>,
-    /// Set if a node without TLS is accepted. It logs the warning about that.
-    fallback: Option<Arc<Once>>,
     token: Option<Arc<str>>,
     sends_token_in_plain: bool,
 }
@@ -64,13 +62,6 @@ impl Connector {
         Self { tls: Some(Arc::new(Credentials { authorities: None, own: None, current })), ..Self::default() }
     }
 
-    /// Also accepts nodes that answer in plain TCP, and logs a warning the first time. Anyone on the
-    /// network can then pose as such a node.
-    #[must_use]
-    pub fn or_plain(self) -> Self {
-        Self { fallback: Some(Arc::new(Once::new())), ..self }
-    }
-
     /// Presents an administrator's API token, for a cluster with access control. It is sent only over
     /// TLS.
     #[must_use]
@@ -90,10 +81,6 @@ impl Connector {
 
     pub(crate) fn token(&self) -> &str {
         self.token.as_deref().unwrap_or_default()
-    }
-
-    pub(crate) fn fallback(&self) -> Option<&Once> {
-        self.fallback.as_deref()
     }
 
     /// Returns the TLS configuration for a new connection.
@@ -116,7 +103,7 @@ impl Connector {
 impl fmt::Debug for Connector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let files = self.tls.as_ref().map(|tls| (&tls.authorities, &tls.own));
-        f.debug_struct("Connector").field("tls", &files).field("or_plain", &self.fallback.is_some()).finish()
+        f.debug_struct("Connector").field("tls", &files).finish()
     }
 }
 

@@ -80,25 +80,13 @@ impl Link {
         let Some(config) = connector.config() else { return Ok(link.presenting(connector)) };
         link.tls = Some(Box::new(ClientConnection::new(config, address.ip().into())?.into()));
         let has_shaken_hands = |link: &Self| link.tls.as_ref().is_none_or(|tls| !tls.is_handshaking());
-        match (link.exchange_until(timeout, has_shaken_hands), connector.fallback()) {
-            (Err(LinkError::Tls(error)), Some(warning)) if tls::is_plain_text(&error) => {
-                warning.call_once(|| {
-                    tracing::warn!("{address} does not use TLS, so it is reached in plain TCP")
-                });
-                Ok(Self::plain(address, timeout)?.presenting(connector))
-            }
-            (Err(error), _) => Err(error),
-            (Ok(()), _) => {
-                write_frame(CLIENTS, CREDENTIAL, connector.token().as_bytes(), &mut link.outgoing);
-                // The node buffers no requests of a client that it has not admitted.
-                link.exchange_until(timeout, |link| !link.incoming.is_empty())?;
-                match read_frame(&mut link.incoming.clone())? {
-                    Some(frame) if frame.kind == REFUSAL => {
-                        Err(LinkError::Refused(read_refusal(&frame.body)))
-                    }
-                    _ => Ok(link),
-                }
-            }
+        link.exchange_until(timeout, has_shaken_hands)?;
+        write_frame(CLIENTS, CREDENTIAL, connector.token().as_bytes(), &mut link.outgoing);
+        // The node buffers no requests of a client that it has not admitted.
+        link.exchange_until(timeout, |link| !link.incoming.is_empty())?;
+        match read_frame(&mut link.incoming.clone())? {
+            Some(frame) if frame.kind == REFUSAL => Err(LinkError::Refused(read_refusal(&frame.body))),
+            _ => Ok(link),
         }
     }
 

@@ -44,9 +44,9 @@ struct Reader {
 
 pub(crate) async fn serve(
     node: Rc<Node>,
-    Client { socket, address, activity, certificate }: Client,
+    Client { socket, address, activity, certificate, visitor }: Client,
 ) -> Close {
-    let session = match Session::new(node, address, certificate) {
+    let session = match Session::new(node, address, certificate, visitor) {
         Ok(session) => Rc::new(session),
         Err(close) => return close,
     };

@@ -22,7 +22,7 @@ impl ClockAnchor {
     pub(crate) fn load(data_dir: &Path) -> Self {
         let file = data_dir.join(FILE);
         let boot = boot_id();
-        let text = fs::read_to_string(&file).unwrap_or_else(|error| {
+        let text = crate::small_file::read(&file).unwrap_or_else(|error| {
             if error.kind() != io::ErrorKind::NotFound {
                 tracing::warn!(%error, "cannot read {}, so the wall clock is believed", file.display());
             }

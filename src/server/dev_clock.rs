@@ -25,7 +25,7 @@ impl DevClock {
         let file = self.file.get_or_init(|| data_dir.join(FILE));
         let failed =
             |why: &dyn std::fmt::Display| io::Error::other(format!("cannot read {}: {why}", file.display()));
-        let nanos = match fs::read_to_string(file) {
+        let nanos = match crate::small_file::read(file) {
             Ok(text) => text.trim().parse().map_err(|error| failed(&error))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
             Err(error) => return Err(failed(&error)),

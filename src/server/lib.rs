@@ -26,6 +26,8 @@ mod platform;
 pub mod poster;
 pub mod recorder;
 pub mod runtime;
+#[doc(hidden)]
+pub mod small_file;
 pub mod status_cell;
 mod status_log;
 pub mod stop;

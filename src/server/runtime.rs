@@ -439,6 +439,10 @@ impl<A: ChrApplication> Runtime<A> {
         self.disk.poll(&mut inbox.disk);
         self.peers.receive(&mut self.scratch, &mut inbox.messages, Instant::now());
         self.gate.refresh(self.peers.has_link_without_tokens());
+        if !self.gate.members().are_known() {
+            // The node may have finished its recovery since the last status.
+            self.follow_members(&self.report());
+        }
         self.clients.receive(&self.gate, &mut self.scratch, &mut inbox.questions);
         self.broker.receive(&mut inbox.questions);
         self.webhooks.ended(&mut inbox.attempts);
@@ -583,7 +587,6 @@ impl<A: ChrApplication> Runtime<A> {
                 .iter()
                 .cloned()
                 .chain(tls.into_iter().flat_map(NodeTls::warnings))
-                .chain(self.status.access_warning())
                 .chain(self.status.history_warning())
                 .chain(self.gate.warnings().filter(|_| tls.is_none_or(|tls| tls.mode() != TlsMode::Require)))
                 .collect(),
@@ -600,6 +603,10 @@ impl<A: ChrApplication> Runtime<A> {
                 carrier.set_membership(status.group, membership, status.view);
             }
         }
+    }
+
+    fn follow_members(&self, report: &StatusReport) {
+        self.gate.members().follow(report, self.roster.nodes.keys().copied());
     }
 
     fn publish_time(&mut self) {
@@ -622,6 +629,7 @@ impl<A: ChrApplication> Runtime<A> {
         }
         self.track.hold_archives(&mut self.node, self.status.are_archives_held());
         let report = self.report();
+        self.follow_members(&report);
         let groups = report.groups.iter().map(|group| GroupId::new(group.group));
         let protocols =
             groups.clone().filter_map(|group| Some((group, self.node.protocol(group)?))).collect();

@@ -35,7 +35,6 @@ pub struct StatusCell {
     spans: Arc<OnceLock<SpanQueue>>,
     queue: Arc<LocalQueue>,
     rights: Rights,
-    access_warning: Arc<OnceLock<String>>,
     history: Arc<OnceLock<(ObjectStore, HistorySettings)>>,
     history_warning: Arc<Mutex<Option<String>>>,
     recording: Option<Arc<Queues>>,
@@ -125,10 +124,19 @@ impl StatusCell {
         self.history_warning.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Sets the warning that the status shows while access control is off.
+    /// Unstable: returns true if access control is on, or was when the node last knew.
     #[doc(hidden)]
-    pub fn warn_without_access_control(&self, warning: String) {
-        self.access_warning.get_or_init(|| warning);
+    pub fn is_protected(&self) -> bool {
+        self.rights.is_protected()
+    }
+
+    /// Unstable: checks the holder of a node's certificate.
+    ///
+    /// # Errors
+    /// The reason, if that node is no member of the cluster.
+    #[doc(hidden)]
+    pub fn check_member(&self, node: NodeId) -> Result<(), String> {
+        self.rights.members.check(node)
     }
 
     /// Unstable: returns the warnings about the node's ports while access control is on. The report may be older
@@ -137,17 +145,13 @@ impl StatusCell {
     pub fn security_warnings(&self) -> Vec<String> {
         let (_, consensus) = self.get_with_consensus();
         let mut warnings = consensus.security().warnings.clone();
-        warnings.retain(|warning| Some(warning) != self.access_warning.get() && warning != OPEN_PEER_PORT);
+        warnings.retain(|warning| warning != OPEN_PEER_PORT);
         let history_warning = self.history_warning();
         warnings.retain(|warning| Some(warning) != history_warning.as_ref());
         if consensus.security().node_tls.as_deref() != Some(TlsMode::Require.name()) {
             warnings.push(OPEN_PEER_PORT.to_owned());
         }
         warnings
-    }
-
-    pub(crate) fn access_warning(&self) -> Option<String> {
-        self.access_warning.get().filter(|_| self.rights.is_unrestricted()).cloned()
     }
 
     pub(super) fn set_for_broker(&self, status: LocalStatus) {

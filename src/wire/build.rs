@@ -28,7 +28,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     for file in &mut exported.file {
         let package = file.package().to_owned();
         for message in &mut file.message_type {
-            if remove_unexported_fields(message)? {
+            // A program that pipes a backup into a restore would lose every record with those fields.
+            if message.name() != "BackupRecord" && remove_unexported_fields(message)? {
                 grown.insert(format!(".{package}.{}", message.name()));
             }
         }

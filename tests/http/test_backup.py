@@ -28,7 +28,7 @@ class Backup(unittest.TestCase):
             events = [{"id": f"e{n}", "in": "1h", "payload": "x" * 4000} for n in range(300)]
             source.api.post(f"/v1/topics/{topic}/batch", {"events": events})
         self.assertEqual(source.api.get("/v1/backup?topic=absent", 404)["code"], "not_found")
-        self.assertIn("formats 1 and 2", source.api.get("/v1/backup?format=3", 400)["detail"])
+        self.assertIn("only backup format 2", source.api.get("/v1/backup?format=1", 400)["detail"])
         response = source.api.exchange("GET", "/v1/backup?topic=a")
         self.assertEqual(
             (response.status, response.headers["content-type"]), (200, "application/octet-stream")
@@ -45,8 +45,7 @@ class Backup(unittest.TestCase):
             a, b = Path(folder, "a"), Path(folder, "b")
             a.write_bytes(file)
             self.assertIn("300 events", chronon("cluster", "restore", a, "--server", target.grpc))
-            chronon("cluster", "backup", b, "--topic", "b", "--backup-format", "1", "--server", source.grpc)
-            self.assertEqual(b.read_bytes()[:17], b"chronon backup 1\n")
+            chronon("cluster", "backup", b, "--topic", "b", "--server", source.grpc)
             restored = target.api.post("/v1/restore?paused=true", b.read_bytes())
         self.assertEqual((restored["topics"], restored["events"]), (1, 300))
         for topic in "ab":
@@ -79,7 +78,7 @@ class Backup(unittest.TestCase):
         first.api.put("/v1/topics/t", {"partitions": 1})
         first.api.post("/v1/topics/t/events", {"id": "a", "payload": "a"}, 201)
         seen = [claim(first)]
-        backup, released = download(first), download(first, "?format=1")
+        backup = download(first)
         # The old cluster goes on after its backup.
         for _ in range(20):
             first.api.post(f"/v1/deliveries/{seen[-1]['delivery_id']}/fail", {"retry_in": "0s"}, 204)
@@ -100,7 +99,7 @@ class Backup(unittest.TestCase):
         self.assertGreater(int(new["fencing_token"]), tokens[-1])
         self.assertNotEqual(new["delivery_key"], seen[0]["delivery_key"])
 
-        sibling.api.post("/v1/restore", released)
+        sibling.api.post("/v1/restore", backup)
         self.assertGreater(int(claim(sibling)["fencing_token"]), tokens[20])
 
     def test_a_restored_webhook_keeps_its_key_and_a_forward_is_not_doubled(self):

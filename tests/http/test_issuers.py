@@ -166,7 +166,7 @@ class Certificates(CommandTest):
         return [f"--{port}-certificate={self.folder}/{name}.pem", f"--{port}-key={self.folder}/{name}.key"]
 
     def test_the_uri_names_the_holder_and_the_common_name_still_works(self) -> None:
-        node = Node(self.addCleanup, *self.files("grpc"), f"--grpc-client-ca={self.folder}/ca.pem")
+        node = Node(self.addCleanup, *self.files("grpc"), f"--grpc-client-ca={self.folder}/ca.pem", "--http-api", "--insecure=http")
         admin = node.api.using(node.api.post("/v1/auth/enable", None, 201)["token"])
         for name in ["billing", "other"]:
             admin.put(f"/v1/identities/{name}", {"accepts_certificate": True}, 204)
@@ -175,7 +175,8 @@ class Certificates(CommandTest):
             ("/O=shop", "client/billing", 0, "you are billing"),
             ("/CN=other", "admin/billing", 0, "you are billing"),
             ("/CN=other", "client/unknown", 0, "you are other"),
-            ("/CN=other", "node/7", 0, "you are other"),
+            ("/CN=other", "node/1", 0, "you are other"),
+            ("/CN=other", "node/7", 1, "node 7 is no member"),
             ("/CN=admin", "client/unknown", 1, "names no identity"),
         ]:
             self.issue("c", subject, f"URI:chronon://{holder}")

@@ -202,11 +202,6 @@ class Backlogs(unittest.TestCase):
         until(lambda: missed(target.api) == 38 + 39 + 38)
         until(lambda: target.log.read_text().count("skipped missed occurrences") == 3)
 
-        # Format 1 lacks the position, and this schedule has no occurrence that would tell it.
-        target.api.put("/v1/topics/old/schedules/s", {"cron": daily_in_12_hours(), "catch_up": "latest"})
-        old = target.api.exchange("GET", "/v1/backup?topic=old&format=1").body
-        self.assertRegex(source.api.post("/v1/restore", old)["warning"], "^1 of the recurring schedules")
-
     def test_an_edit_keeps_an_occurrence_that_was_postponed(self):
         api = Node(self.addCleanup).api
         first = api.put("/v1/topics/t/schedules/s", {"cron": daily_in_12_hours()})["next"][0]

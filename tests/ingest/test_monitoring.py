@@ -59,6 +59,18 @@ class Outages(unittest.TestCase):
         until(lambda: maxima(apis[:1], "chronon_group_has_leader") == expected)
         until(lambda: status(apis[0], "/readyz") == 200)
 
+    def test_access_control_covers_the_metrics_and_has_a_right_for_them_alone(self) -> None:
+        api = nodes.Node(self.addCleanup).api
+        api.put("/v1/topics/payroll", {})
+        self.assertEqual(status(api, "/metrics"), 200)
+        admin = api.using(api.post("/v1/auth/enable", None, 201)["token"])
+        request = {"identity": "prometheus", "rights": [{"action": "monitor", "topics": "*"}]}
+        scraper = admin.using(admin.post("/v1/tokens", request, 201)["token"])
+        for path in ("/metrics", "/status"):
+            self.assertEqual([status(caller, path) for caller in (api, scraper)], [401, 200])
+        self.assertEqual(scraper.get("/v1/topics")["topics"], [])
+        self.assertEqual(status(scraper, "/v1/topics/payroll/events/any"), 403)
+
     def test_metrics_need_the_right_to_read_all_topics_even_without_a_quorum(self) -> None:
         pair, (api, _) = self.start_pair("--metrics-auth")
         until(lambda: status(api, "/metrics") == 403)

@@ -15,9 +15,11 @@ SERVE = "chronon serve --data-dir /var/lib/chronon"
 
 
 def serve(machine, command):
-    """Starts a node, and returns the join token that it has printed, if any."""
+    """Starts a node, and returns the join token that it has written, if any."""
     machine.start(["sh", "-c", f"exec {command}"])
-    return next(iter(re.findall(r"chronon-join_\S+", machine.await_log(" serving "))), None)
+    assert "chronon-join_" not in machine.await_log(" serving "), "the log has a secret"
+    file = machine.data_dir / "managed/join.token"
+    return file.read_text().strip() if file.exists() else None
 
 
 class Guide(unittest.TestCase):
@@ -40,12 +42,25 @@ class Guide(unittest.TestCase):
     def hand_out(self, token):
         for machine in self.machines.values():
             machine.env["TOKEN"] = token
+            machine.run('echo "$TOKEN" > ~/join.token')
 
     def assert_delivers(self, number):
         context = json.loads(self.first.run("chronon context list --json"))[0]["name"]
         flags = f"--context {context} --server {self.machines[number].address}:9000 --timeout 60s"
         received = self.first.run(f"chronon subscribe orders --group g{number} --count 1 {flags}")
         self.assertIn("a thousand screws", received)
+
+    def test_a_port_beyond_loopback_serves_other_machines_only_with_protection(self):
+        node, other = self.first, self.machines[2]
+        dev = f"{SERVE} --dev --grpc 0.0.0.0:9000"
+        self.assertIn("--insecure=grpc", node.attempt(dev).stderr)
+        tls = f"{node.root}/tls"
+        node.run(f"chronon tls init --dir {tls} --node 1=10.0.0.1")
+        serve(node, f"{dev} --grpc-certificate {tls}/node-1.pem --grpc-key {tls}/node-1.key")
+        ask = f"chronon topic list --server 10.0.0.1:9000 --tls-ca {tls}/ca.pem"
+        self.assertIn("only with access control", other.attempt(ask).stderr)
+        token = node.run(f"chronon auth enable --server 127.0.0.1:9000 --tls-ca {tls}/ca.pem | tail -1")
+        other.run(f"{ask} --token {token.strip()}")
 
     def test_three_commands_make_a_protected_cluster_and_a_fourth_adds_a_node(self):
         self.follow("Start")

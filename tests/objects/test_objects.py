@@ -261,6 +261,15 @@ class Backups(unittest.TestCase):
         verified = run("cluster", "backup", "--verify", backup, "--key-file", key, "--json")
         self.assertEqual(json.loads(verified.stdout)["events"], 9, verified.stderr)
 
+    def test_a_backup_does_not_replace_that_of_another_cluster(self):
+        self.node.api.post("/v1/topics/kept/events", {"in": "1h"}, 201)
+        backup = ["cluster", "backup", f"s3://{BUCKET}/kept/backup"]
+        for _ in range(2):
+            saved = run(*backup, "--server", self.node.grpc)
+            self.assertEqual(saved.returncode, 0, saved.stderr)
+        self.assertIn("--overwrite", run(*backup, "--server", Node(self.addCleanup).grpc).stderr)
+        self.assertIn("kept", run(*backup, "--verify").stdout.split("\n", 1)[1])
+
     def test_a_failure_names_its_cause_and_leaves_no_object(self):
         backup = ["cluster", "backup", f"s3://{BUCKET}/failed/backup", "--server", self.node.grpc]
         for arguments, environment, cause in [

@@ -27,6 +27,8 @@ pub(crate) struct NodeChanges {
     /// A shift that only the open call has asked for.
     caused: Option<Shift>,
     progress: Progress,
+    /// The nodes that have left the map, or a group.
+    departed: Vec<(Option<GroupId>, NodeId)>,
 }
 
 #[derive(Clone)]
@@ -73,6 +75,7 @@ impl NodeChanges {
             open: None,
             caused: None,
             progress: Progress::Unbegun,
+            departed: Vec::new(),
         }
     }
 
@@ -106,6 +109,17 @@ impl NodeChanges {
         let Some(memberships) = groups.get_mut(&group) else { return false };
         let shifts = shifts_of_group(&memberships[memberships.len() - 1], next);
         memberships.push(next.clone());
+        for shift in &shifts {
+            match *shift {
+                Shift::Admission(node) => {
+                    findings.check("NodeChangeHolds", !self.departed.contains(&(Some(group), node)), || {
+                        format!("expected node {node} to stay out of group {group}, which it has left")
+                    });
+                }
+                Shift::Dismissal(node) => self.departed.push((Some(group), node)),
+                Shift::Promotion(_) => {}
+            }
+        }
         self.shifted(&shifts, findings);
         true
     }
@@ -119,6 +133,8 @@ impl NodeChanges {
         }
         // Turning placement on enters the founders.
         let shifts = if last.is_enabled() { shifts_of_map(last, next) } else { Vec::new() };
+        let gone = last.nodes.keys().filter(|node| !next.nodes.contains_key(node));
+        self.departed.extend(gone.map(|node| (None, *node)));
         maps.push(Arc::clone(next));
         self.shifted(&shifts, findings);
     }
@@ -255,6 +271,11 @@ impl NodeChanges {
     }
 
     fn is_impossible(&self, change: &NodeChange) -> bool {
+        if let NodeChange::Join { node, .. } | NodeChange::Replace { by: node, .. } = change
+            && self.departed.iter().any(|(_, departed)| departed == node)
+        {
+            return true;
+        }
         match &self.states {
             _ if matches!(change, NodeChange::Replace { node, by, .. } if node == by) => true,
             States::Unwatched => false,

@@ -11,7 +11,7 @@ use chronon_broker::api::internal::{
     ListScheduled, PauseTopic, Publish, Refused, ReplaceEvent, Replay, Request, RescheduleEvents, Response,
     Restore, RestoreProgress, Settle, WhenFull,
 };
-use chronon_broker::format::backup::{FileReader, FileWriter, Format, decode, encode};
+use chronon_broker::format::backup::{FileReader, FileWriter, decode, encode};
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Disposition, Due, Expires, KeptFrom, Settlement};
 
@@ -289,7 +289,7 @@ impl Lane {
 
 fn write_file(items: &[Item]) -> Vec<u8> {
     let mut file = Vec::new();
-    let mut writer = FileWriter::start(Format::Second, &mut file);
+    let mut writer = FileWriter::start(&mut file);
     for item in items {
         if let Item::Record(record) = item {
             writer.record(&encode(record), &mut file);

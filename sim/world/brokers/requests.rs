@@ -5,7 +5,7 @@ use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::kernel::ChrApplication;
 use chronon_core::model::Feature;
 use chronon_core::node::{self, AdminOp, AdminRequest, Answer, QueryAnswer, Route};
-use chronon_core::types::{GroupId, NodeId, Op};
+use chronon_core::types::{GroupId, MembershipChange, NodeId, Op};
 use chronon_status::{PeerReport, StatusReport};
 
 use super::BrokerEvent;
@@ -123,6 +123,16 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 return self.answer_broker(to, asker, Ok(NodeReply::Answer(Answer::Declined { why })));
             }
             NodeRequest::Admin(order) => {
+                if matches!(order.deed, AdminOp::Change(MembershipChange::AddLearner { .. })) {
+                    // A paused node would make this check only later, so its request is lost instead.
+                    let machine = &self.machines[to];
+                    let Some(process) = machine.process.as_ref().filter(|_| !machine.is_paused()) else {
+                        return;
+                    };
+                    if let Some(answer) = process.node.refusal_of_return(&order) {
+                        return self.answer_broker(to, asker, Ok(NodeReply::Answer(answer)));
+                    }
+                }
                 if self.must_trust_founders(to, &order) {
                     self.brokers
                         .iter_mut()

@@ -151,7 +151,7 @@ pub(super) fn authorize(
         _ if identity.is_admin => true,
         Need::Identity => true,
         Need::Somewhere(action, group) => identity.may_somewhere(action, Some(group)),
-        Need::Worker => identity.rights.iter().any(|right| right.action != Action::Read),
+        Need::Worker => identity.rights.iter().any(|right| right.action.writes()),
         Need::Sight(target) => topic_of(shared, target)?.is_none_or(|topic| identity.sees_topic(&topic)),
         Need::Right(action, target, group) => match topic_of(shared, target)? {
             // Brokers act on the contents of such a topic.

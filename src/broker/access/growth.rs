@@ -152,7 +152,7 @@ impl Census<'_> {
     fn count(&mut self, topic: &str, size: Footprint) {
         let identity = self.caller.identity;
         let may_create = if self.shared.config.policy.creates_topics {
-            identity.rights.iter().any(|right| right.action != Action::Read && right.topics.matches(topic))
+            identity.rights.iter().any(|right| right.action.writes() && right.topics.matches(topic))
         } else {
             identity.may(Action::Manage, topic, None)
         };

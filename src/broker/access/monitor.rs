@@ -3,8 +3,10 @@
 //! Monitoring must go on while the catalog has no quorum, so the last copy of the access state decides,
 //! however old it is.
 
+use chronon_core::catalog::access::Action;
+
 use super::check::{authenticate, authorize, stale};
-use crate::api::internal::{Credential, OVERVIEW, Refused};
+use crate::api::internal::{Credential, Need, OVERVIEW, Refused, Target};
 use crate::shared::Shared;
 
 pub(crate) fn check_monitor(shared: &Shared, credential: &Credential) -> Result<(), Refused> {
@@ -14,8 +16,10 @@ pub(crate) fn check_monitor(shared: &Shared, credential: &Credential) -> Result<
     if !shared.access.state.is_enabled() {
         return Err(Refused::Denied(ACCESS_IS_OFF.to_owned()));
     }
-    authorize(shared, authenticate(shared, credential)?, OVERVIEW)
+    let caller = authenticate(shared, credential)?;
+    authorize(shared, caller, OVERVIEW).or_else(|_| authorize(shared, caller, MONITORING))
 }
 
+const MONITORING: Need<'static> = Need::Right(Action::Monitor, Target::All, None);
 const ACCESS_IS_OFF: &str = "this node's metrics and status need a token, but access control is off; run \
-    `chronon auth enable`, or start the node with --metrics-auth=false";
+    `chronon auth enable`, or start the node without `metrics_auth`";

@@ -12,6 +12,7 @@ use crate::api::internal::{BackupRecord, Refused, RestoreProgress};
 use crate::membership::JOIN_IDENTITY;
 use crate::operations::access::enable_by;
 use crate::task::{Catch, Context, Step, refused};
+use crate::units::millis;
 
 pub(super) fn read(cx: &mut Context<'_>) -> Step<Arc<Vec<SavedAccess>>> {
     cx.scope(|cx| Ok(Arc::new(refresh(cx)?.state.saved())))
@@ -47,10 +48,14 @@ pub(super) fn restore(
     let state = refresh(cx)?.state;
     for (part, error) in parts.iter().zip(errors.iter()) {
         if let Some(notice) = difference(part, error.as_deref(), &state) {
-            progress.notices.add(&notice);
+            if is_for_joining(part) {
+                progress.notices.inform(&notice);
+            } else {
+                progress.notices.add(&notice);
+            }
         }
         if state.is_enabled() && has_admitted(part, &state) {
-            progress.notices.add_first(ADMITTED);
+            progress.notices.inform(ADMITTED);
         }
         if let SavedAccess::Identity { name, identity, .. } = part
             && let Some(known) = state.identities().get(name)
@@ -73,15 +78,24 @@ pub(super) fn enable(cx: &mut Context<'_>, progress: &mut RestoreProgress) -> St
         Err(Refused::invalid("the cluster lacks schema 3".to_owned()))
     };
     match outcome {
-        Ok(_) => progress
-            .notices
-            .add_first("access control is now on, as in the backup; use the old cluster's tokens"),
-        Err(Refused::Invalid(fault)) => progress.notices.add_first(&format!(
-            "access control is off, so anybody can read the restored topics ({}); run `chronon auth enable`",
-            fault.why
-        )),
+        Ok(_) => {}
+        Err(Refused::Invalid(fault)) => {
+            let why = format!(
+                "access control is off, so anybody can read the restored topics ({}); run `chronon auth enable`, and \
+                 then the restore again",
+                fault.why
+            );
+            return Err(Refused::Unavailable(why).into());
+        }
         Err(error) => return Err(error.into()),
     }
+    let state = refresh(cx)?.state;
+    let now_ms = cx.wall_ms()?;
+    let has_administrator = state.tokens().values().any(|token| {
+        let is_admin = state.identities().get(&token.identity).is_some_and(|identity| identity.is_admin);
+        is_admin && token.expires.is_none_or(|at| millis(at) > now_ms)
+    });
+    progress.notices.inform(if has_administrator { ENABLED } else { LOCKED });
     Ok(())
 }
 
@@ -140,5 +154,8 @@ fn difference(part: &SavedAccess, error: Option<&str>, state: &AccessState) -> O
     }
 }
 
+const ENABLED: &str = "access control is now on, as in the backup; use the old cluster's tokens";
+const LOCKED: &str = "access control is now on, as in the backup, and no administrator has a valid token; \
+    `chronon auth recover` creates one";
 const ADMITTED: &str = "this cluster now accepts the old cluster's tokens or JWTs, which may include those of its \
     administrators; review them with `chronon token list` and `chronon auth status`";

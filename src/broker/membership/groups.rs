@@ -81,7 +81,7 @@ pub fn plan_after_loss(lost: NodeId, by: NodeId, address: &str, groups: &[&Group
     steps(groups, &|group| {
         let mut changes = members::to_join(group, by, address, true);
         // No force was needed in a group in which it is a learner.
-        if lost != by && !members::votes(group, lost) {
+        if !members::votes(group, lost) {
             changes.extend(members::to_leave(group, lost));
         }
         changes

@@ -60,19 +60,11 @@ fn serve(version: &str, plan: Plan) -> anyhow::Result<Answer> {
     let defaults =
         DEFAULTS.map(|(key, text)| (key, Given { text: text.to_owned(), source: Source::Default }));
     let mut settings: Settings = defaults.into_iter().chain(own).chain(plan.settings).collect();
-    let has_client_ca = settings.contains_key("grpc_client_ca");
-    for (key, given) in settings.iter_mut().filter(|(key, _)| ["grpc", "http"].contains(key)) {
+    for (_, given) in settings.iter_mut().filter(|(key, _)| ["grpc", "http"].contains(key)) {
         let address = listen_address(&given.text).with_context(|| {
             format!("{}: {:?} is not an address; give HOST:PORT or :PORT", given.source, given.text)
         })?;
         given.text = address.to_string();
-        if *key == "grpc" && !address.ip().is_loopback() && !has_client_ca {
-            tracing::warn!(
-                "anybody who reaches {address} can read and change all events; give -grpc-addr=127.0.0.1:{} or \
-                 -tls-client-auth to restrict that",
-                address.port()
-            );
-        }
     }
     let launch = Launch {
         settings,

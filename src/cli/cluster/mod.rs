@@ -50,7 +50,7 @@ pub(super) enum ClusterVerb {
     /// Show the cluster's health, and each group's members and their replication progress.
     #[command(after_help = "chronon cluster status --nodes 10.0.0.1:9100")]
     Status(StatusArgs),
-    /// Create a token for `chronon serve --join`, and print it on the last line.
+    /// Create a token for `chronon serve --join-file`, and print it on the last line.
     ///
     /// Its holder may do everything. `chronon token list` shows it under the identity `join`, and
     /// `chronon token revoke` ends it early.
@@ -122,6 +122,9 @@ pub(super) enum ClusterVerb {
         chronon cluster backup orders.backup --topic orders --server 10.0.0.1:9000")]
     Backup(BackupArgs),
     /// Restore a backup into a cluster that has none of its topics.
+    ///
+    /// If the backup had access control, this first turns it on, and prints an administrator's token. The exit
+    /// status is 5 if something was left out.
     #[command(after_help = "chronon cluster restore chronon.backup --paused")]
     Restore(RestoreArgs),
 }
@@ -219,7 +222,7 @@ pub(super) fn run(verb: &ClusterVerb, output: Format) -> anyhow::Result<Answer> 
         ClusterVerb::Clock(args) => clock::run(args),
         ClusterVerb::Transfer(args) => transfer(args),
         ClusterVerb::Backup(args) => events::backup(args),
-        ClusterVerb::Restore(args) => events::restore(args),
+        ClusterVerb::Restore(args) => events::restore(args, output),
     }
 }
 
@@ -319,6 +322,7 @@ fn replace(args: &ReplaceArgs) -> anyhow::Result<Answer> {
     let change = NodeChange::Replace { node, by, address: address.clone() };
     let map = placement_map(&args.wait, false)?;
     // A forced removal cannot be undone, so an invalid request must fail first.
+    anyhow::ensure!(node != by, PlanError::ReplacesItself);
     let planned = map.as_ref().map(|map| membership::plan_map(&change, None, map)).transpose()?;
     let mut done = if args.lost {
         force_removal(&args.wait.nodes, args.wait.catch_up, node)?

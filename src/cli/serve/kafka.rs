@@ -5,20 +5,21 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 
 use anyhow::Context as _;
 
+use super::protection::{Ports, guarded};
 use super::{Launch, bind, reachable};
 use chronon_frontend::shared::tls::ServerTls;
 use chronon_kafka::Options;
-use chronon_server::config::{ConfigError, KafkaSettings, ServeConfig};
+use chronon_server::config::ConfigError;
 use chronon_server::open_files::ConnectionLimits;
 
 /// Binds the port if the node has one, and takes its connections from those of gRPC in `room`.
 pub(super) fn open(
-    settings: &KafkaSettings,
     launch: &Launch,
-    config: &ServeConfig,
+    ports: &Ports<'_>,
     has_events: bool,
     room: &mut ConnectionLimits,
 ) -> anyhow::Result<Option<Options>> {
+    let Ports { config, kafka: settings, .. } = *ports;
     // A node with TLS must not get a plain port that nobody has asked for.
     let is_implied =
         launch.dev && has_events && config.grpc_tls.is_none() && !launch.settings.contains_key("kafka");
@@ -45,7 +46,8 @@ pub(super) fn open(
             return Ok(None);
         }
     };
-    let local = reachable(listener.local_addr().context("cannot serve Kafka")?);
+    let address = listener.local_addr().context("cannot serve Kafka")?;
+    let local = reachable(address);
     let advertised = settings.advertise.clone().unwrap_or_else(|| (local.ip().to_string(), local.port()));
     let connections_max = if is_implied && room.grpc < GRPC_FEW {
         SPARE_CONNECTIONS
@@ -56,7 +58,7 @@ pub(super) fn open(
     Ok(Some(Options {
         listener,
         advertised,
-        tls: tls_of(settings)?,
+        tls: tls_of(ports, address)?,
         cluster: config.cluster,
         connections_max,
     }))
@@ -64,9 +66,10 @@ pub(super) fn open(
 
 /// Binds the further listeners. They have the certificate of the `main` port, and equal shares of its connections.
 pub(super) fn open_further(
-    settings: &KafkaSettings,
+    ports: &Ports<'_>,
     main: Option<&mut Options>,
 ) -> anyhow::Result<BTreeMap<String, Options>> {
+    let settings = ports.kafka;
     let mut further = BTreeMap::new();
     let Some(main) = main else { return Ok(further) };
     main.connections_max = main.connections_max.div_ceil(settings.listeners.len() + 1);
@@ -74,7 +77,7 @@ pub(super) fn open_further(
         let options = Options {
             listener: bind("kafka_listeners", wanted.listen)?,
             advertised: wanted.advertise.clone(),
-            tls: tls_of(settings)?,
+            tls: tls_of(ports, wanted.listen)?,
             ..*main
         };
         further.insert(name.clone(), options);
@@ -82,8 +85,10 @@ pub(super) fn open_further(
     Ok(further)
 }
 
-fn tls_of(settings: &KafkaSettings) -> anyhow::Result<Option<ServerTls>> {
-    settings.tls.as_ref().map(ServerTls::read_for_kafka).transpose().context("cannot serve Kafka over TLS")
+fn tls_of(ports: &Ports<'_>, address: SocketAddr) -> anyhow::Result<Option<ServerTls>> {
+    let Some(files) = &ports.kafka.tls else { return Ok(None) };
+    let tls = ServerTls::read_for_kafka(files).context("cannot serve Kafka over TLS")?;
+    Ok(Some(tls.guarded_at(guarded(ports.insecure, "kafka", address))))
 }
 
 const DEV_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9092);

@@ -37,8 +37,8 @@ use chronon_server::any_runtime::{RaftParts, RuntimeParts, Started, start_builti
 use chronon_server::bootstrap::{lone_chronosdb_node, lone_node_with, require_protocol};
 use chronon_server::broker::ClusterMap;
 use chronon_server::config::{
-    Given, HttpApiSettings, KafkaSettings, RaftSettings, RecordSettings, ServeConfig, Settings, Source,
-    TlsFiles, TlsSettings, flag, keys, read_file, switch, variable,
+    Given, HttpApiSettings, Insecure, KafkaSettings, RaftSettings, RecordSettings, ServeConfig, Settings,
+    Source, TlsFiles, TlsSettings, flag, keys, read_file, switch, variable,
 };
 use chronon_server::disk::DataDirectory;
 use chronon_server::net::address_book::AddressBook;
@@ -51,7 +51,7 @@ use chronon_server::runtime::{Listeners, RuntimeError};
 use chronon_server::status_cell::StatusCell;
 use chronon_wire::tls;
 use managed::{ManagedArgs, Upkeep};
-use protection::Protection;
+use protection::{Ports, Protection};
 use temporary::Temporary;
 
 /// Run a node.
@@ -61,7 +61,7 @@ use temporary::Temporary;
 #[command(after_help = "\
     chronon serve --dev\n\
     chronon serve --init --data-dir /var/lib/chronon\n\
-    chronon serve --join TOKEN --data-dir /var/lib/chronon\n\
+    chronon serve --join-file join.token --data-dir /var/lib/chronon\n\
     chronon serve --config /etc/chronon/chronon.toml\n\
     chronon serve --data-dir /var/lib/chronon --cluster prod --node 1 \\\n\
     --peers 1=10.0.0.1:9200,2=10.0.0.2:9200,3=10.0.0.3:9200 \\\n\
@@ -95,7 +95,7 @@ pub(super) struct ServeArgs {
     )]
     chronosdb: Option<String>,
     /// The memory for events in requests, responses, caches and webhook posts, such as 512MiB
-    /// [default: 1GiB, or a quarter of a `memory` below 4GiB].
+    /// [default: a quarter of `memory`, from 128MiB to 1GiB].
     #[arg(long, env = "CHRONON_BUFFER_MEMORY", value_name = "SIZE")]
     buffer_memory: Option<String>,
     /// The memory beyond which events and message ids move to disk, such as 1GiB [default: half of the
@@ -140,6 +140,10 @@ pub(super) struct ServeArgs {
     /// has `events` groups [default: 127.0.0.1:9000].
     #[arg(long, env = "CHRONON_GRPC", value_name = "ADDRESS")]
     grpc: Option<String>,
+    /// Let ports be unprotected, as on a private network: true, or some of peers_listen, requests, raft_listen, grpc,
+    /// http, kafka and udp [default: false].
+    #[arg(long, env = "CHRONON_INSECURE", value_name = "BOOL|PORT,...", num_args = 0..=1, default_missing_value = "true")]
+    insecure: Option<String>,
     /// Serve gRPC over TLS with this certificate, followed by any intermediates (PEM).
     #[arg(long, env = "CHRONON_GRPC_CERTIFICATE", value_name = "FILE")]
     grpc_certificate: Option<String>,
@@ -181,8 +185,8 @@ pub(super) struct ServeArgs {
     /// and IP addresses.
     #[arg(long, env = "CHRONON_HTTP_HOSTS", value_name = "NAME,...")]
     http_hosts: Option<String>,
-    /// Serve /metrics and /status only to identities that may read all topics. Probes stay open
-    /// [default: false].
+    /// Serve /metrics and /status only to identities that may monitor, or read all topics. Probes stay open
+    /// [default: while access control is on].
     #[arg(long, env = "CHRONON_METRICS_AUTH", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     metrics_auth: Option<String>,
     /// The requests addresses of other nodes, as in 1=10.0.0.1:9100,2=10.0.0.2:9100. Needed only if
@@ -353,6 +357,7 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let tls_settings = TlsSettings::resolve(&launch.settings)?;
     let record = RecordSettings::resolve(&launch.settings)?;
     let http_api = HttpApiSettings::resolve(&launch.settings)?;
+    let insecure = Insecure::resolve(&launch.settings)?;
     // Declared first and so dropped last: the directory is removed after the node has closed it.
     let (mut temporary, mut shutdown) = (None, None);
     if launch.dev && !launch.settings.contains_key("data_dir") {
@@ -373,6 +378,7 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     }
     let tls =
         config.grpc_tls.as_ref().map(ServerTls::read).transpose().context("cannot serve gRPC over TLS")?;
+    let tls = tls.map(|tls| tls.guarded_at(protection::guarded(&insecure, "grpc", config.grpc)));
     let mut webhooks = Receivers::new(config.webhooks.clone());
     if let Some(path) = &config.webhook_ca {
         webhooks.authorities =
@@ -383,8 +389,16 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let groups = directory.identity()?.groups;
     let protocols = directory.protocols()?;
     raft::check_groups(&launch.settings, &protocols)?;
-    let mut protection = Protection::start(&tls_settings, &config, &raft, &groups)?;
-    protection.check_kafka(&kafka_settings, &config);
+    let ports = Ports {
+        config: &config,
+        tls: &tls_settings,
+        raft: &raft,
+        kafka: &kafka_settings,
+        udp,
+        has_open_api: http_api.is_always_on == Some(true),
+        insecure: &insecure,
+    };
+    let protection = Protection::start(&ports, &groups)?;
     // A release without Raft has no TLS either, so it can only be a peer over plain TCP.
     if protection.mode() != TlsMode::Require {
         raft::check_first_start(&directory, &protocols, &config.peers)?;
@@ -422,7 +436,7 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
         "key `http_api`: the HTTP API needs groups of the kinds `catalog` and `events`, and this cluster lacks them"
     );
     anyhow::ensure!(
-        !http_api.metrics_auth || grpc::is_wanted(&gateway),
+        http_api.metrics_auth != Some(true) || grpc::is_wanted(&gateway),
         "key `metrics_auth`: tokens need groups of the kinds `catalog` and `events`, and this cluster lacks them; \
          use `http_client_ca` instead"
     );
@@ -434,8 +448,8 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let grpc_address = grpc.as_ref().map(TcpListener::local_addr).transpose().context("cannot serve gRPC")?;
     let http_address = http_listener.local_addr().context("cannot serve HTTP")?;
     let mut room = ConnectionLimits::claim();
-    let mut kafka = kafka::open(&kafka_settings, &launch, &config, grpc.is_some(), &mut room)?;
-    let kafka_listeners = kafka::open_further(&kafka_settings, kafka.as_mut())?;
+    let mut kafka = kafka::open(&launch, &ports, grpc.is_some(), &mut room)?;
+    let kafka_listeners = kafka::open_further(&ports, kafka.as_mut())?;
     let kafka_address =
         kafka.as_ref().map(|port| port.listener.local_addr()).transpose().context("cannot serve Kafka")?;
     let mut assembly = Assembly::new(config.cluster, gateway, webhooks, room);
@@ -473,10 +487,6 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let (parts, broker) = assembly.finish(directory, listeners);
     let mut runtime = (served.start)(parts)?;
     runtime.set_memory(memory);
-    if let Some(warning) = &protection.access_warning {
-        tracing::warn!("{warning}");
-        status.warn_without_access_control(warning.clone());
-    }
     if let Some((upkeep, tls)) = launch.upkeep.take().zip(protection.node.as_ref()) {
         upkeep.start(tls)?;
     }
@@ -489,7 +499,11 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
         chronon_kafka::start_with_listeners(options, kafka_listeners, serving, &metrics)
             .context("cannot serve Kafka")?;
     }
-    let is_api_on = serving.is_some() && http_api.is_always_on.unwrap_or(launch.dev);
+    // `--dev` must not open a way round client certificates that nobody has asked for.
+    let is_api_implied = launch.dev
+        && (!protection::checks_clients(config.grpc_tls.as_ref())
+            || protection::checks_clients(tls_settings.http.as_ref()));
+    let is_api_on = serving.is_some() && http_api.is_always_on.unwrap_or(is_api_implied);
     let api = serving.as_ref().map(|serving| ApiOptions::new(serving, is_api_on, http_api.hosts));
     let api = api.map(|api| api.with_metrics_auth(http_api.metrics_auth));
     http::start_with_api(http_listener, protection.http, status, metrics, room.http, api)
@@ -508,15 +522,11 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
         node_tls,
         https,
         kafka = kafka_address.map(tracing::field::display),
+        memory_mib = memory >> 20,
+        buffer_memory_mib = (buffers.requests + buffers.publishes + buffers.cache + buffers.responses + buffers.posts) >> 20,
         "serving"
     );
     protection.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-    if is_api_on && !http_address.ip().to_canonical().is_loopback() {
-        tracing::warn!(
-            "while access control is off, anyone who reaches {http_address} has full use of the HTTP API; run \
-             `chronon auth enable`"
-        );
-    }
     if launch.dev {
         let banner = Banner {
             commands: served.banner,

@@ -26,13 +26,6 @@ pub(super) fn listen_on_udp(
     let udp = socket.local_addr().context("cannot serve UDP")?;
     chronon_frontend::udp::start(socket, serving, metrics.udp.clone()).context("cannot serve UDP")?;
     tracing::info!(%udp, "serving datagrams");
-    if !udp.ip().to_canonical().is_loopback() {
-        tracing::warn!(
-            "UDP on {udp} is not encrypted and checks no certificate: tokens and payloads can be read and \
-             replayed, and while access control is off, anyone who reaches the port can publish; keep it on a \
-             private network"
-        );
-    }
     Ok(())
 }
 

@@ -212,6 +212,8 @@ pub struct CatalogState {
     placement: Map,
     /// The highest id of a node that has left the map under schema 3.
     last_left: Option<NodeId>,
+    /// The ids that have left the map under schema 4, in the order of their departure.
+    departed: Vec<NodeId>,
     coordinator: Box<Coordinator>,
     schema: Schema,
 }
@@ -236,6 +238,8 @@ enum Row {
     PlacementAfter(Map, NodeId),
     /// `LastNumber`, after a rebuild.
     Rebuilt(u32, RebuildRow),
+    /// `PlacementAfter`, with [`CatalogState::departed`].
+    PlacementWithout(Map, NodeId, Vec<NodeId>),
 }
 
 /// The position of a snapshot row.
@@ -333,7 +337,10 @@ impl ChrApplication for Catalog {
             state.access.rows_after(access_after).map(|(key, row)| (Key::Access(key), Row::Access(row)));
         let placement = Some(&state.placement).into_iter().filter(|map| map.version > 0);
         let placement = placement.map(|map| match state.last_left {
-            Some(node) => (Key::Placement, Row::PlacementAfter(map.clone(), node)),
+            Some(node) if state.departed.is_empty() => {
+                (Key::Placement, Row::PlacementAfter(map.clone(), node))
+            }
+            Some(node) => (Key::Placement, Row::PlacementWithout(map.clone(), node, state.departed.clone())),
             None => (Key::Placement, Row::Placement(map.clone())),
         });
         write(&mut first.into_iter().chain(topics).chain(access).chain(placement).chain(coordinator))
@@ -384,6 +391,11 @@ impl ChrApplication for Catalog {
                     state.placement = map;
                     state.last_left = Some(node);
                 }
+                Row::PlacementWithout(map, node, departed) => {
+                    state.placement = map;
+                    state.last_left = Some(node);
+                    state.departed = departed;
+                }
                 Row::Coordinator(row) => state.coordinator.restore(row),
             }
         }
@@ -428,7 +440,7 @@ impl CatalogState {
         let answer = match command {
             Command::Topic(command) => codec::encode(&self.execute(command)?),
             Command::Change(change) => codec::encode(&self.change_topic(change, now)?),
-            Command::Access(command) => codec::encode(&self.access.execute(command, now)),
+            Command::Access(command) => codec::encode(&self.access.execute_under(self.schema, command, now)),
             Command::Layout(command) => codec::encode(&self.change_layout(command)),
             Command::Placement(command) => codec::encode(&self.place(command)),
             Command::Coordinator(command) => return Ok(codec::encode(&self.coordinate(command, now))),

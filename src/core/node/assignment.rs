@@ -49,8 +49,21 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                  `decommission` of the cluster's version"
                     .into()
             }
-            _ => return None,
+            (_, None) => return self.refusal_of_return(request),
+            (_, Some(_)) => return None,
         };
+        Some(Answer::Declined { why })
+    }
+
+    /// Unstable: the part of [`Self::refusal_of`] that keeps an operator from adding a node that has left.
+    #[doc(hidden)]
+    pub fn refusal_of_return(&self, request: &AdminRequest) -> Option<Answer> {
+        let AdminOp::Change(MembershipChange::AddLearner { node, .. }) = request.deed else { return None };
+        let replica = &self.group(request.group)?.replica;
+        if !replica.membership().has_left(node, &replica.init().voters) {
+            return None;
+        }
+        let why = format!("the cluster has used the id {node}; format the new node under a higher one");
         Some(Answer::Declined { why })
     }
 

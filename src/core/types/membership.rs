@@ -275,6 +275,14 @@ impl Membership {
         self.is_member(node) || self.former.contains(&node)
     }
 
+    /// Returns true if `node` has left a group that `founders` began, or may have. Only the last removals are
+    /// remembered, so after those, every free id below one of them counts.
+    pub(crate) fn has_left(&self, node: NodeId, founders: &[NodeId]) -> bool {
+        let may_be_forgotten =
+            self.former.len() == FORMER_MAX && self.former.iter().any(|former| node < *former);
+        !self.is_member(node) && (self.former.contains(&node) || founders.contains(&node) || may_be_forgotten)
+    }
+
     /// Returns true if this is a well-formed membership for the entry at `at`.
     pub fn is_sound(&self, at: Op) -> bool {
         let sorted = |nodes: &[NodeId]| nodes.is_sorted_by(|a, b| a < b);
@@ -393,6 +401,20 @@ mod tests {
             nodes(&[13, 14, 15, 16]),
             "only the most recently removed nodes are remembered"
         );
+    }
+
+    #[test]
+    fn an_id_that_has_left_stays_used_after_later_removals() {
+        let founders = nodes(&[1, 2, 3]);
+        let mut members = apply(&founding(&[1, 2, 3]), &remove(3)).expect("two are left");
+        assert!(members.has_left(NodeId::new(3), &founders));
+        for node in 4..10 {
+            assert!(!members.has_left(NodeId::new(node), &founders));
+            members = apply(&members, &add(node)).expect("room");
+            members = apply(&members, &remove(node)).expect("it is there");
+        }
+        let used: Vec<u64> = (1..12).filter(|node| members.has_left(NodeId::new(*node), &founders)).collect();
+        assert_eq!(used, [3, 4, 5, 6, 7, 8, 9]);
     }
 
     #[test]

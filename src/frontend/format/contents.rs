@@ -6,7 +6,7 @@ use std::io::Read;
 use serde::Serialize;
 
 use super::file::Decoder;
-use super::losses::loss_warning;
+use super::first::loss_warning;
 use super::records::read_into;
 use chronon_broker::api::internal::{
     BackupRecord, KafkaRecord, LeftOutPartitions, RestoreBatch, RestoreProgress, SavedNotice,

@@ -11,7 +11,7 @@ use chronon_wire::internal::ext::backup_record::What;
 use chronon_wire::internal::ext::{BackupEnd, BackupHeader, BackupRecord};
 use prost::Message as _;
 
-/// Turns messages into the bytes of a file.
+/// Turns messages into the bytes of a file of format 2.
 #[derive(Debug, Default)]
 pub struct Encoder {
     /// `None` before the first message and after the last.
@@ -39,25 +39,16 @@ impl Encoder {
     /// The file's format cannot hold the message.
     pub fn encode(&mut self, record: &BackupRecord) -> Result<Vec<u8>, Refused> {
         let mut bytes = Vec::new();
-        let mut file = match (self.file.take(), &record.what) {
-            (Some(file), _) => file,
-            (None, Some(What::Header(header))) => {
-                self.file = Some(FileWriter::start(Format::numbered(header.format)?, &mut bytes));
-                return Ok(bytes);
+        match (self.file.take(), &record.what) {
+            (None, Some(What::Header(header))) if header.format == Format::Second.number() => {
+                self.file = Some(FileWriter::start(&mut bytes));
             }
-            (None, _) => FileWriter::start(Format::First, &mut bytes),
-        };
-        match (file.format(), &record.what) {
-            (Format::First, Some(_)) => file.record(&record.encode_to_vec(), &mut bytes),
-            (Format::Second, Some(What::Encoded(encoded))) if !encoded.is_empty() => {
+            (Some(mut file), Some(What::Encoded(encoded))) if !encoded.is_empty() => {
                 file.record(encoded, &mut bytes);
+                self.file = Some(file);
             }
-            (Format::Second, Some(What::End(_))) => {}
+            (Some(file), Some(What::End(end))) => file.finish(end.records, &mut bytes),
             _ => return Err(Refused::invalid(UNKNOWN_MESSAGE.to_owned())),
-        }
-        match &record.what {
-            Some(What::End(end)) => file.finish(end.records, &mut bytes),
-            _ => self.file = Some(file),
         }
         Ok(bytes)
     }

@@ -4,6 +4,7 @@ use chronon_broker::api::internal::{
     self as api, LatestRecords, PauseTopic, RecordChoice, RecordOutline, RecordSelection,
 };
 use chronon_broker::format::backup;
+use chronon_core::catalog::access::SavedAccess;
 use chronon_wire::internal::ext::backup_record::What;
 use chronon_wire::internal::ext::{BackedUpEvent, BackupEnd, BackupRecord, PauseTopicRequest};
 
@@ -63,7 +64,19 @@ pub fn is_event(record: &BackupRecord) -> bool {
     matches!(outline(record), RecordOutline::Event { .. })
 }
 
-fn outline(record: &BackupRecord) -> RecordOutline<'_> {
+/// Returns the name of the topic that the message creates.
+pub fn topic_of(record: &BackupRecord) -> Option<&str> {
+    if let RecordOutline::Topic(topic) = outline(record) { Some(topic) } else { None }
+}
+
+/// Returns true if the message turns access control on.
+pub fn enables_access(record: &BackupRecord) -> bool {
+    let Some(What::Encoded(encoded)) = &record.what else { return false };
+    matches!(outline(record), RecordOutline::Access)
+        && backup::decode(encoded) == Ok(api::BackupRecord::Access(SavedAccess::Enabled))
+}
+
+pub(super) fn outline(record: &BackupRecord) -> RecordOutline<'_> {
     match &record.what {
         Some(What::Topic(topic)) => RecordOutline::Topic(&topic.topic),
         // A record without an outline is passed on, and the node refuses it with the reason.

@@ -1,26 +1,14 @@
-//! Encodes the final statuses of events in backup format 1.
+//! Reads the final statuses of events in backup format 1.
 //!
 //! It has no field for them. An ending without attempts carries the status word in `why`, and a
 //! message id carries a number above the `BackedUpEnd` values in `end`. Version 0.1.0 treats both as "settled".
 
-use bytes::Bytes;
 use chronon_core::events::{DeadLetter, Ending, EventStatus, NameHash, PastEnd, PastName};
 
-use crate::shared::convert::{at_ms, millis};
+use crate::shared::convert::at_ms;
 use crate::shared::fates::read_status;
 use chronon_broker::api::internal::Refused;
 use chronon_wire::internal::ext::{BackedUpEnd, BackedUpEnding, BackedUpName};
-
-pub(super) fn write_ending(Ending { group, dead }: Ending, status: EventStatus) -> BackedUpEnding {
-    let ending = BackedUpEnding { consumer_group: group, ..BackedUpEnding::default() };
-    match dead {
-        Some(DeadLetter { attempts, at, why }) => {
-            BackedUpEnding { attempts, died_ts: millis(at), why, ..ending }
-        }
-        None if status == EventStatus::Processed => ending,
-        None => BackedUpEnding { why: status.word().to_owned(), ..ending },
-    }
-}
 
 pub(super) fn read_ending(ending: BackedUpEnding) -> (Ending, EventStatus) {
     let BackedUpEnding { consumer_group: group, attempts, died_ts, why } = ending;
@@ -30,17 +18,6 @@ pub(super) fn read_ending(ending: BackedUpEnding) -> (Ending, EventStatus) {
     };
     let dead = (attempts > 0).then(|| DeadLetter { attempts, at: at_ms(died_ts), why });
     (Ending { group, dead }, status)
-}
-
-pub(super) fn write_name(past: &PastName, status: EventStatus) -> BackedUpName {
-    let end = match status {
-        EventStatus::Cancelled => PastEnd::Cancelled,
-        EventStatus::Expired => PastEnd::Expired,
-        _ => PastEnd::Settled,
-    };
-    let name = past_name(&PastName { end, ..*past });
-    let number = END_NUMBERS.iter().find(|(_, known)| *known == status);
-    BackedUpName { end: number.map_or(name.end, |(number, _)| *number), ..name }
 }
 
 pub(super) fn read_name(name: &BackedUpName) -> Result<(PastName, EventStatus), Refused> {
@@ -54,18 +31,6 @@ pub(super) fn read_name(name: &BackedUpName) -> Result<(PastName, EventStatus), 
     Ok((past, status))
 }
 
-/// Converts a retained message id for a backup.
-fn past_name(past: &PastName) -> BackedUpName {
-    let end = match past.end {
-        PastEnd::Settled => BackedUpEnd::Settled,
-        PastEnd::Cancelled => BackedUpEnd::TakenBack,
-        PastEnd::Expired => BackedUpEnd::LetGo,
-    };
-    let hash = Bytes::copy_from_slice(&past.name.to_bytes());
-    BackedUpName { hash, accepted_ts: millis(past.accepted_at), end: end.into() }
-}
-
-/// Reverses [`past_name`].
 fn read_past_name(told: &BackedUpName) -> Result<PastName, Refused> {
     let BackedUpName { hash, accepted_ts, .. } = told;
     let end = match told.end() {

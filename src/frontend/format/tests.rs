@@ -1,11 +1,10 @@
-//! Tests that both formats give back the broker's records, also through a file.
+//! Tests that the messages of a backup give back the broker's records, also through a file.
 
 use chronon_core::coordinator::CommittedOffset;
 use chronon_core::events::internal::{EventData, EventOrigin, ScheduleTerms};
 use chronon_core::events::{DeadLetter, Due, Ending, EventName, EventStatus, NameHash, PastEnd, PastName};
-use prost::Message as _;
 
-use super::{Contents, Decoder, Encoder, Latest, Restoring, losses, read_into, records};
+use super::{Contents, Decoder, Encoder, Latest, Restoring, loss_warning, read_into};
 use crate::shared::convert::at_ms;
 use chronon_broker::api::internal::{
     BackedUpEvent, BackupRecord, GroupLimits, Header, KafkaRecord, PauseTopic, Refused, RestoreBatch,
@@ -18,7 +17,6 @@ use chronon_core::catalog::access::SavedAccess;
 use chronon_core::types::Protocol;
 use chronon_wire::internal::ext::backup_record::What;
 use chronon_wire::internal::ext::{self, BackupEnd, BackupHeader};
-use chronon_wire::proto;
 
 fn event() -> EventData {
     let mut event = EventData {
@@ -58,8 +56,7 @@ fn backed_up(event: EventData) -> BackupRecord {
     })
 }
 
-/// Returns a record of each kind that format 1 disguises.
-fn disguised() -> Vec<BackupRecord> {
+fn assorted() -> Vec<BackupRecord> {
     let topic = || "t".to_owned();
     let id = |status| {
         let end = match status {
@@ -117,7 +114,7 @@ fn disguised() -> Vec<BackupRecord> {
     ]
 }
 
-/// Returns a topic with the records that only format 2 holds whole: job options, limits and a prepared ack.
+/// Returns a topic with job options, limits and a prepared ack.
 fn jobs() -> Vec<BackupRecord> {
     let mut urgent = event();
     urgent.edit_job(|job| job.priority = Some(1));
@@ -125,7 +122,7 @@ fn jobs() -> Vec<BackupRecord> {
     limits.concurrency = Some(2);
     let ack = SavedAck { group: "g".to_owned(), partition_id: 1000, offset: 7 };
     vec![
-        disguised().remove(0),
+        assorted().remove(0),
         backed_up(urgent),
         BackupRecord::GroupLimits(SetGroupLimits { topic: "t".to_owned(), group: "g".to_owned(), limits }),
         BackupRecord::Transaction(TransactionRecord::Ack { id: "a".to_owned(), ack }),
@@ -137,10 +134,6 @@ fn verify(messages: Vec<What>, end: BackupEnd) -> Contents {
     let messages = messages.into_iter().chain([What::End(end)]);
     let file: Vec<u8> = messages.flat_map(|what| encoder.encode(&what.into()).unwrap()).collect();
     Contents::read(&file[..]).unwrap()
-}
-
-fn write_first(all: &[BackupRecord]) -> Vec<What> {
-    all.iter().cloned().filter_map(records::write_first).collect()
 }
 
 fn write_second(all: &[BackupRecord]) -> Vec<What> {
@@ -155,21 +148,11 @@ fn read(messages: impl IntoIterator<Item = What>) -> Result<Vec<BackupRecord>, R
 }
 
 #[test]
-fn format_1_survives_the_structs_of_a_released_program() {
-    let relay = |what: What| {
-        let sent = ext::BackupRecord::from(what).encode_to_vec();
-        let relayed = proto::ext::BackupRecord::decode(&sent[..]).unwrap().encode_to_vec();
-        ext::BackupRecord::decode(&relayed[..]).unwrap().what.unwrap()
-    };
-    assert_eq!(read(write_first(&disguised()).into_iter().map(relay)).unwrap(), disguised());
-}
-
-#[test]
 fn format_2_has_every_record() {
     let mut restored = event();
     restored.fields_mut().origin = Some(EventOrigin { partition_id: 5000, offset: 1, accepted_at: at_ms(3) });
     let tokens = Some(TokenMark { highest: 8, at_ms: 9 });
-    let mut all = disguised();
+    let mut all = assorted();
     all.extend([
         backed_up(restored),
         BackupRecord::Topic {
@@ -204,30 +187,30 @@ fn format_2_keeps_job_options_limits_and_prepared_acks() {
 }
 
 #[test]
-fn a_file_of_format_1_tells_of_the_job_options_and_limits_that_it_lacks() {
-    let mut end = BackupEnd { records: 2, ..BackupEnd::default() };
-    jobs().iter().for_each(|record| losses::count(&mut end, record));
-    assert_eq!(read(write_first(&jobs())).unwrap()[1], backed_up(event()));
-    let warning = verify(write_first(&jobs()), end).warning.unwrap();
-    assert!(warning.contains("events and schedules: 1; groups and endpoints: 1"), "{warning}");
+fn the_end_of_format_1_tells_of_the_job_options_and_limits_that_it_lacks() {
+    let warning = loss_warning(&BackupEnd { records: 2, dropped_job_options: 1, dropped_limits: 3 }).unwrap();
+    assert!(warning.contains("events and schedules: 1; groups and endpoints: 3"), "{warning}");
 }
 
 #[test]
-fn a_file_of_either_format_gives_back_its_messages() {
-    let all = disguised();
-    for mut messages in [write_first(&all), write_second(&all)] {
-        messages.push(What::End(BackupEnd { records: all.len() as u64, ..BackupEnd::default() }));
-        let messages: Vec<_> = messages.into_iter().map(ext::BackupRecord::from).collect();
-        let mut encoder = Encoder::default();
-        let file: Vec<u8> = messages.iter().flat_map(|message| encoder.encode(message).unwrap()).collect();
-        let mut decoder = Decoder::open(&file[..]).unwrap();
-        assert_eq!(Vec::from_iter(std::iter::from_fn(|| decoder.next_message().unwrap())), messages);
-    }
+fn a_file_gives_back_its_messages() {
+    let all = assorted();
+    let mut messages = write_second(&all);
+    messages.push(What::End(BackupEnd { records: all.len() as u64, ..BackupEnd::default() }));
+    let messages: Vec<_> = messages.into_iter().map(ext::BackupRecord::from).collect();
+    let mut encoder = Encoder::default();
+    let file: Vec<u8> = messages.iter().flat_map(|message| encoder.encode(message).unwrap()).collect();
+    let mut decoder = Decoder::open(&file[..]).unwrap();
+    assert_eq!(Vec::from_iter(std::iter::from_fn(|| decoder.next_message().unwrap())), messages);
 }
 
 #[test]
 fn a_file_never_leaves_out_a_message() {
-    for what in [None, Some(What::Encoded(Vec::new().into())), write_first(&disguised()).pop()] {
+    for what in [
+        None,
+        Some(What::Encoded(Vec::new().into())),
+        Some(What::PausedTopic(ext::PauseTopicRequest::default())),
+    ] {
         let mut encoder = Encoder::default();
         encoder.encode(&What::Header(BackupHeader { format: 2 }).into()).unwrap();
         assert!(encoder.encode(&ext::BackupRecord { what }).is_err());
@@ -236,20 +219,12 @@ fn a_file_never_leaves_out_a_message() {
 
 #[test]
 fn a_paused_restore_of_format_2_pauses_each_topic() {
-    let topic = disguised().remove(0);
+    let topic = assorted().remove(0);
     let mut restoring = Restoring::new(Latest::default(), true);
     let messages = write_second(std::slice::from_ref(&topic)).into_iter();
     let kept = messages.flat_map(|what| restoring.records(what.into())).filter_map(|message| message.what);
     let pause = BackupRecord::PausedTopic(PauseTopic { topic: "t".to_owned(), pauses: true });
     assert_eq!(read(kept).unwrap(), [topic, pause]);
-}
-
-#[test]
-fn a_released_program_cannot_mistake_format_2_for_format_1() {
-    for what in write_second(&disguised()) {
-        let sent = ext::BackupRecord::from(what).encode_to_vec();
-        assert_eq!(proto::ext::BackupRecord::decode(&sent[..]).unwrap().what, None);
-    }
 }
 
 #[test]

@@ -74,7 +74,13 @@ pub fn start_with(
     let schema = Schema::new(&[proto::DESCRIPTORS, tonic_health::pb::FILE_DESCRIPTOR_SET]);
     let schema = Arc::new(schema.map_err(io::Error::other)?);
     let (keys, following_keys) = KeyFetcher::new(broker.clone(), Arc::clone(&poster));
-    let port = Arc::new(Port::grpc(broker.clone(), Arc::clone(&keys), room.grpc, config.limits.calls));
+    let port = Arc::new(Port::grpc(
+        broker.clone(),
+        status.clone(),
+        Arc::clone(&keys),
+        room.grpc,
+        config.limits.calls,
+    ));
     let gateway = Arc::new(Gateway {
         broker: broker.clone(),
         config,
@@ -109,11 +115,11 @@ pub fn start_with(
         let transport = Transport::new(routes, schema, gateway.requests.clone(), closing);
         match tls {
             Some(server_tls) => {
+                let guarded = server_tls.guarded;
                 let incoming = tls::incoming(listening, server_tls, gateway.metrics.clone());
                 let peer = |stream: &TlsStream<Accepted>| {
-                    let (accepted, session) = stream.get_ref();
-                    let certificate = session.peer_certificates().and_then(<[_]>::first);
-                    (accepted.activity(), Peer::new(certificate.map(AsRef::as_ref)))
+                    let (accepted, _) = stream.get_ref();
+                    (accepted.activity(), Peer::over_tls(stream, guarded))
                 };
                 transport.serve_peers(incoming, peer).await
             }

@@ -24,6 +24,7 @@ use tokio::time::timeout;
 use tokio_stream::StreamExt as _;
 use tower::ServiceExt as _;
 
+use crate::shared::access::Peer;
 use crate::shared::tls::{self, ServerTls};
 #[doc(hidden)]
 pub use api::ApiOptions;
@@ -98,11 +99,11 @@ async fn serve(
 ) -> io::Result<Infallible> {
     let mut listening = Listening::new(listener, "HTTP", max)?;
     if let Some((server_tls, metrics)) = tls {
+        let guarded = server_tls.guarded;
         let mut incoming = tls::incoming(listening, server_tls, metrics);
         while let Some(stream) = incoming.try_next().await? {
-            let (accepted, session) = stream.get_ref();
-            let certificate = session.peer_certificates().and_then(<[_]>::first);
-            let client = Client::over_tls(certificate.map(AsRef::as_ref));
+            let (accepted, _) = stream.get_ref();
+            let client = Client::over_tls(Peer::over_tls(&stream, guarded));
             tokio::spawn(serve_connection(accepted.activity(), client, stream, router.clone()));
         }
         return Err(io::Error::other("the task that accepts connections has ended"));

@@ -1,8 +1,8 @@
 //! The routes for health checks, status and metrics.
 //!
 //! They read the status that the node's thread last published and never wait for that thread or for
-//! the broker, so a stalled disk does not fail the liveness check. Only the check of a credential under
-//! `metrics_auth` asks the broker.
+//! the broker, so a stalled disk does not fail the liveness check. Only the check of a credential for
+//! the status or the metrics asks the broker.
 
 use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};

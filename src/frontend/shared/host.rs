@@ -8,9 +8,9 @@ use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-pub use crate::shared::access::CertificateNames;
 use crate::shared::access::Peer;
 pub use crate::shared::access::scram::{SCRAM_ITERATIONS, ScramHash, ScramKeys};
+pub use crate::shared::access::{CertificateNames, Visitor};
 use crate::shared::budget::Charge;
 pub use crate::shared::timestamps::now_ms;
 use crate::shared::tls::{self, ServerTls};
@@ -34,6 +34,7 @@ pub struct Client {
     pub address: SocketAddr,
     pub activity: Activity,
     pub certificate: CertificateNames,
+    pub visitor: Visitor,
 }
 
 /// A stream with or without TLS.
@@ -69,7 +70,7 @@ impl Host {
     /// # Errors
     /// The keys for JWTs cannot be read.
     pub async fn credential(&self, token: &str) -> Result<Credential, Refused> {
-        let peer = Peer::new(None);
+        let peer = Peer::plain();
         let is_checked = !self.broker().is_unrestricted();
         match peer.of_token(self.broker(), token, is_checked) {
             Credential::Unverified if is_checked => {
@@ -77,6 +78,14 @@ impl Host {
             }
             credential => Ok(credential),
         }
+    }
+
+    /// Checks that the client of a connection may make a call now.
+    ///
+    /// # Errors
+    /// It is a node that has left, or a stranger while access control is off.
+    pub fn check_visitor(&self, visitor: Visitor) -> Result<(), Refused> {
+        visitor.check(self.broker(), &self.0.status)
     }
 
     /// Accepts connections. An error concerns only one of them.
@@ -94,16 +103,19 @@ impl Host {
                     address,
                     activity,
                     certificate: CertificateNames::default(),
+                    visitor: Visitor::Ordinary,
                 })
             }));
         };
-        Box::pin(tls::incoming(listening, tls, self.0.metrics.clone()).map(|stream| {
+        let guarded = tls.guarded;
+        Box::pin(tls::incoming(listening, tls, self.0.metrics.clone()).map(move |stream| {
             let stream = stream?;
+            let visitor = Visitor::of(&stream, guarded);
             let (accepted, session) = stream.get_ref();
             let certificate = session.peer_certificates().and_then(<[_]>::first);
             let certificate = CertificateNames::of(certificate.map(AsRef::as_ref));
             let (address, activity) = (accepted.peer_address()?, accepted.activity());
-            Ok(Client { socket: Box::new(stream), address, activity, certificate })
+            Ok(Client { socket: Box::new(stream), address, activity, certificate, visitor })
         }))
     }
 }

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 use chronon_broker::api::internal::{Authorize, Call, Credential, Handshake, Refused};
 use chronon_broker::kafka::{ConnectionState, Reaction, ShareSession};
 use chronon_core::types::ClusterId;
-use chronon_frontend::host::CertificateNames;
 use chronon_frontend::host::Host;
+use chronon_frontend::host::{CertificateNames, Visitor};
 use chronon_server::broker::{Caller, Connection};
 use chronon_server::metrics::Metrics;
 use tokio::sync::{Notify, SetOnce};
@@ -53,6 +53,7 @@ pub(crate) struct Session {
     pub silence: Cell<Silence>,
     connection: Connection,
     certificate: CertificateNames,
+    visitor: Visitor,
     credential: RefCell<Credential>,
     is_admitted: Cell<bool>,
     /// The longest wait for a quota since the last answer.
@@ -64,6 +65,7 @@ impl Session {
         node: Rc<Node>,
         peer: SocketAddr,
         certificate: CertificateNames,
+        visitor: Visitor,
     ) -> Result<Self, Close> {
         let (hangup, mut id) = (Arc::new(Notify::new()), [0; 16]);
         getrandom::fill(&mut id).map_err(|error| Close::Internal(format!("no random bytes: {error}")))?;
@@ -80,6 +82,7 @@ impl Session {
             connection: node.host.broker().connection(),
             credential: RefCell::new(certificate.credential()),
             certificate,
+            visitor,
             is_admitted: Cell::new(false),
             state: RefCell::new(ConnectionState::new(u128::from_be_bytes(id))),
             throttled: Cell::default(),
@@ -135,8 +138,9 @@ impl Session {
 
     /// Has the broker check the credential and count the connection, once.
     pub(crate) async fn admit(&self) -> Result<(), Close> {
-        if self.is_admitted() || self.node.host.broker().is_unrestricted() {
-            return Ok(());
+        let broker = self.node.host.broker();
+        if self.is_admitted() || broker.is_unrestricted() {
+            return self.check_visitor();
         }
         let credential = self.credential.borrow().clone();
         let is_anonymous = credential == Credential::None;
@@ -152,9 +156,17 @@ impl Session {
         let call =
             Authorize { method: "Kafka".to_owned(), connection: self.connection.id(), shows_cluster: false };
         let credential = self.certificate.authorize(broker, credential, call).await?;
+        self.check_visitor()?;
         self.credential.replace(credential);
         self.is_admitted.set(!broker.is_unrestricted());
         Ok(())
+    }
+
+    fn check_visitor(&self) -> Result<(), Close> {
+        self.node
+            .host
+            .check_visitor(self.visitor)
+            .map_err(|refusal| Close::Unauthenticated(refusal.to_string()))
     }
 
     pub(crate) fn is_admitted(&self) -> bool {

@@ -42,7 +42,7 @@ impl Notes {
     /// Reads the notes of the test in `dir`.
     pub(super) fn read(dir: &Path) -> anyhow::Result<Self> {
         let path = file(dir);
-        let text = fs::read_to_string(&path).with_context(|| {
+        let text = chronon_server::small_file::read(&path).with_context(|| {
             format!(
                 "{} is not a crash test directory; create one with `chronon crash-test clean`",
                 dir.display()

@@ -10,8 +10,8 @@ pub struct HttpApiSettings {
     pub is_always_on: Option<bool>,
     /// Host names in lower case, under which it answers then.
     pub hosts: Vec<String>,
-    /// True if `/metrics` and `/status` need a credential.
-    pub metrics_auth: bool,
+    /// True if `/metrics` and `/status` need a credential. With `None`, they do while access control is on.
+    pub metrics_auth: Option<bool>,
 }
 
 impl HttpApiSettings {
@@ -23,7 +23,10 @@ impl HttpApiSettings {
         let is_always_on =
             settings.contains_key(API).then(|| get(settings, API, parse_switch)).transpose()?;
         let hosts = settings.contains_key(HOSTS).then(|| get(settings, HOSTS, parse_hosts)).transpose()?;
-        let metrics_auth = settings.contains_key(METRICS_AUTH) && get(settings, METRICS_AUTH, parse_switch)?;
+        let metrics_auth = settings
+            .contains_key(METRICS_AUTH)
+            .then(|| get(settings, METRICS_AUTH, parse_switch))
+            .transpose()?;
         Ok(Self { is_always_on, hosts: hosts.unwrap_or_default(), metrics_auth })
     }
 }

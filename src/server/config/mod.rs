@@ -6,6 +6,7 @@
 
 mod history;
 mod http_api;
+mod insecure;
 mod kafka;
 mod memory;
 mod raft;
@@ -16,12 +17,10 @@ mod webhooks;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use chronon_broker::config::Buffers;
 use chronon_core::engine::EngineConfig;
 use chronon_core::types::{ClusterId, Hash, Nanos, NodeId};
 use chronon_text::internal::toml_lookalike;
@@ -30,10 +29,13 @@ use toml::Spanned;
 use super::allowed::Allowed;
 use crate::disk::backend::{Backend, HAS_IO_URING};
 use crate::net::peer_resolver::Place;
+use crate::small_file;
 pub use history::history;
 pub use http_api::HttpApiSettings;
+#[doc(hidden)]
+pub use insecure::Insecure;
 pub use kafka::{KafkaListener, KafkaSettings};
-pub use memory::memory;
+pub use memory::{buffers, memory};
 pub use raft::RaftSettings;
 pub use record::RecordSettings;
 pub use tls::TlsSettings;
@@ -117,7 +119,7 @@ pub const KEYS: [(&str, &str); 17] = [
 ];
 
 /// Keys that the command line reads itself, because [`ServeConfig`] has no field for them.
-const OTHER_KEYS: [(&str, &str); 35] = [
+const OTHER_KEYS: [(&str, &str); 36] = [
     ("advertise", "host names or IP addresses without ports, such as 10.0.0.1 or node-1.example.com"),
     (
         "webhook_networks",
@@ -159,6 +161,7 @@ const OTHER_KEYS: [(&str, &str); 35] = [
     ("history_url", "a bucket with an optional prefix, such as s3://my-bucket/chronon"),
     ("history_local", "a size of up to 1024GiB, such as 512MiB or 20GiB"),
     ("history_grace", "a span of up to 30d, such as 30m or 6h"),
+    ("insecure", "true, false, or a list of peers_listen, requests, raft_listen, grpc, http, kafka and udp"),
 ];
 
 const AUTHORITY: &str = "the path of a CA certificate in PEM";
@@ -278,8 +281,7 @@ pub fn variable(key: &str) -> String {
 /// # Errors
 /// [`ConfigError`] naming file, line and column.
 pub fn read_file(path: &Path) -> Result<Settings, ConfigError> {
-    let text =
-        fs::read_to_string(path).map_err(|cause| ConfigError::File { path: path.to_owned(), cause })?;
+    let text = small_file::read(path).map_err(|cause| ConfigError::File { path: path.to_owned(), cause })?;
     let table: BTreeMap<Spanned<String>, Spanned<toml::Value>> = toml::from_str(&text).map_err(|error| {
         let offset = error.span().map_or(0, |span| span.start);
         let (offset, what) =
@@ -350,21 +352,6 @@ pub fn keys() -> impl Iterator<Item = (&'static str, &'static str)> {
 /// Reads a key that is on or off; a missing one is off.
 pub fn switch(settings: &Settings, key: &'static str) -> Result<bool, ConfigError> {
     if settings.contains_key(key) { get(settings, key, parse_switch) } else { Ok(false) }
-}
-
-/// Reads the key `buffer_memory`, or returns its default, which the key `memory` may lower.
-pub fn buffers(settings: &Settings) -> Result<Buffers, ConfigError> {
-    const KEY: &str = "buffer_memory";
-    let is_allowed = |bytes: &usize| (Buffers::BYTES_MIN..=1 << 40).contains(bytes);
-    let parse = |text: &str| parse_size(text).filter(is_allowed).map(Buffers::of);
-    if settings.contains_key(KEY) {
-        get(settings, KEY, parse)
-    } else if settings.contains_key("memory") {
-        let share = usize::try_from(memory(settings)? / 4).unwrap_or(usize::MAX);
-        Ok(Buffers::of(share.clamp(Buffers::BYTES_MIN, Buffers::BYTES_DEFAULT)))
-    } else {
-        Ok(Buffers::default())
-    }
 }
 
 /// Parses a whole number with an optional unit. As in Kubernetes, `M` and `MB` are decimal, and `Mi`

@@ -141,7 +141,7 @@ fn a_flag_overrides_the_file() {
 fn errors_name_the_source_key_value_and_allowed_values() {
     assert_eq!(
         error("node = 1\n  colour = 3"),
-        "c.toml:2:3: unknown key `colour`; allowed are data_dir, disk, cluster, node, requests, peers_listen, http, grpc, grpc_certificate, grpc_key, grpc_client_ca, peers, peers_requests, webhooks, webhook_ca, clock_tolerance_ms, flushes_in_flight, advertise, webhook_networks, webhook_public_networks, webhook_proxy, webhook_no_proxy, webhook_system_ca, chronosdb, buffer_memory, node_certificate, node_key, node_ca, node_tls, http_certificate, http_key, http_client_ca, http_api, http_hosts, metrics_auth, raft_listen, raft_advertise, raft_ca, raft_snapshot_threshold, kafka, kafka_advertise, kafka_certificate, kafka_key, kafka_client_ca, kafka_listeners, udp, record, record_limit, memory, history_url, history_local, history_grace"
+        "c.toml:2:3: unknown key `colour`; allowed are data_dir, disk, cluster, node, requests, peers_listen, http, grpc, grpc_certificate, grpc_key, grpc_client_ca, peers, peers_requests, webhooks, webhook_ca, clock_tolerance_ms, flushes_in_flight, advertise, webhook_networks, webhook_public_networks, webhook_proxy, webhook_no_proxy, webhook_system_ca, chronosdb, buffer_memory, node_certificate, node_key, node_ca, node_tls, http_certificate, http_key, http_client_ca, http_api, http_hosts, metrics_auth, raft_listen, raft_advertise, raft_ca, raft_snapshot_threshold, kafka, kafka_advertise, kafka_certificate, kafka_key, kafka_client_ca, kafka_listeners, udp, record, record_limit, memory, history_url, history_local, history_grace, insecure"
     );
     assert_eq!(
         error(&WHOLE.replace("node = 2", "node = 0")),

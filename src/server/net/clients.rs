@@ -201,10 +201,14 @@ impl Clients {
         }
     }
 
-    /// Returns true if access control is on, and the client has not shown an administrator's rights.
+    /// Returns true for a node outside the cluster, and under access control for a client without an administrator's rights.
     pub(crate) fn is_stranger(&self, route: Route, gate: &Gate) -> bool {
         let client = usize::try_from(route.0).ok().and_then(|token| self.clients.get(&Token(token)));
-        gate.asks() && client.is_some_and(|client| !matches!(client.standing, Standing::Admitted(_)))
+        let Some(client) = client else { return false };
+        match client.connection.layer().identity() {
+            Some(Identity::Node(node)) => gate.members().excludes(*node),
+            _ => gate.asks() && !matches!(client.standing, Standing::Admitted(_)),
+        }
     }
 
     /// Queues a status report.

@@ -11,8 +11,10 @@ use std::path::{Path, PathBuf};
 use chronon_core::types::NodeId;
 
 use super::connection::Connection;
+use super::members::Members;
 use super::node_tokens::NodeTokens;
 use super::rights::{Decided, Rights, Verdicts};
+use crate::small_file;
 
 #[derive(Debug)]
 pub(crate) struct Gate {
@@ -33,10 +35,13 @@ impl Gate {
         rights: Rights,
     ) -> io::Result<Self> {
         let file = data_dir.join(FILE);
-        let stored = match fs::read(&file) {
+        let stored = match small_file::read(&file) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            read => Some(String::from_utf8_lossy(&read?).into_owned()),
+            // A damaged token is replaced below.
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Some(String::new()),
+            read => Some(read?),
         };
+        rights.remember(stored.is_some());
         let gate = Self { file, node, tokens, rights, is_protected: stored.is_some(), has_old_peer: false };
         if !stored.is_some_and(|token| gate.tokens.note(node, token.trim())) {
             gate.tokens.note(node, &NodeTokens::draw().map_err(|error| io::Error::other(error.to_string()))?);
@@ -50,10 +55,15 @@ impl Gate {
     /// Follows the broker's knowledge of access control.
     pub(crate) fn refresh(&mut self, has_old_peer: bool) {
         self.has_old_peer = has_old_peer;
-        let is_on = !self.rights.is_unrestricted() && (self.is_protected || self.rights.is_enabled());
+        let is_on = self.rights.is_protected();
         if std::mem::replace(&mut self.is_protected, is_on) != is_on {
+            self.rights.remember(is_on);
             self.store();
         }
+    }
+
+    pub(crate) fn members(&self) -> &Members {
+        &self.rights.members
     }
 
     pub(super) fn asks(&self) -> bool {
@@ -62,7 +72,7 @@ impl Gate {
 
     /// Starts to judge the credential that a client has sent.
     pub(super) fn judge(&self, client: &Connection, credential: &[u8]) -> Box<dyn Verdicts> {
-        if self.tokens.admit(credential) {
+        if self.tokens.admit(credential, self.members()) {
             return Box::new(Decided(Some(Ok(()))));
         }
         self.rights.ask(client.address(), client.layer().identity(), credential)

@@ -12,6 +12,7 @@ pub(crate) mod link;
 pub mod listening;
 pub(crate) mod local;
 mod log_limit;
+pub(crate) mod members;
 mod node_tokens;
 pub mod peer_resolver;
 pub(super) mod peers;

@@ -9,6 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use chronon_core::types::{Hash, NodeId};
 
+use super::members::Members;
+
 /// Clones share the tokens.
 #[derive(Clone, Default)]
 pub(crate) struct NodeTokens(Arc<Mutex<BTreeMap<NodeId, String>>>);
@@ -44,9 +46,11 @@ impl NodeTokens {
             .unwrap_or_else(|| Vec::from_iter(self.known().values().take(PRESENTED_MAX).cloned()).join(" "))
     }
 
-    /// Returns true if the credential has a known token. It compares hashes, so that its timing reveals none.
-    pub(super) fn admit(&self, credential: &[u8]) -> bool {
-        let known: Vec<Hash> = self.known().values().map(|token| Hash::of(token.as_bytes())).collect();
+    /// Returns true if the credential has a member's token. It compares hashes, so that its timing reveals none.
+    pub(super) fn admit(&self, credential: &[u8], members: &Members) -> bool {
+        let tokens = self.known();
+        let of_members = tokens.iter().filter(|(node, _)| !members.excludes(**node));
+        let known: Vec<Hash> = of_members.map(|(_, token)| Hash::of(token.as_bytes())).collect();
         credential
             .split(|byte| *byte == b' ')
             .take(PRESENTED_MAX)

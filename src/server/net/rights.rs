@@ -2,11 +2,14 @@
 
 use std::fmt::Debug;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use chronon_broker::api::internal::{Administer, Credential};
 use chronon_core::types::Hash;
 use chronon_wire::tls::Identity;
+
+use super::members::Members;
 
 /// The broker, as the node's thread sees it.
 pub(crate) trait Judge: Debug + Send + Sync {
@@ -28,7 +31,12 @@ pub(crate) trait Verdicts: Debug + Send {
 
 /// The place where a node finds its broker. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Rights(Arc<OnceLock<Box<dyn Judge>>>);
+pub(crate) struct Rights {
+    judge: Arc<OnceLock<Box<dyn Judge>>>,
+    /// True if access control was on when the node last knew, even before a restart.
+    was_enabled: Arc<AtomicBool>,
+    pub members: Members,
+}
 
 /// A verdict that needs no broker.
 #[derive(Debug)]
@@ -37,15 +45,17 @@ pub(super) struct Decided(pub Option<Result<(), String>>);
 impl Rights {
     /// Registers a broker, unless the node has one.
     pub(crate) fn attach(&self, judge: impl Judge + 'static) {
-        self.0.get_or_init(|| Box::new(judge));
+        self.judge.get_or_init(|| Box::new(judge));
     }
 
-    pub(crate) fn is_unrestricted(&self) -> bool {
-        self.0.get().is_some_and(|judge| judge.is_unrestricted())
+    /// Returns true if access control is on, or was so before the broker's first read of the catalog.
+    pub(crate) fn is_protected(&self) -> bool {
+        let Some(judge) = self.judge.get() else { return self.was_enabled.load(Ordering::Relaxed) };
+        !judge.is_unrestricted() && (self.was_enabled.load(Ordering::Relaxed) || judge.is_enabled())
     }
 
-    pub(super) fn is_enabled(&self) -> bool {
-        self.0.get().is_some_and(|judge| judge.is_enabled())
+    pub(super) fn remember(&self, is_enabled: bool) {
+        self.was_enabled.store(is_enabled, Ordering::Relaxed);
     }
 
     /// Asks if a client may use the port. A `token` takes precedence over the certificate's `holder`.
@@ -56,7 +66,7 @@ impl Rights {
         token: &[u8],
     ) -> Box<dyn Verdicts> {
         let is_certified = matches!(holder, Some(Identity::Admin(_)));
-        let Some(judge) = self.0.get() else {
+        let Some(judge) = self.judge.get() else {
             let verdict = if is_certified { Ok(()) } else { Err(NO_CERTIFICATE.to_owned()) };
             return Box::new(Decided(Some(verdict)));
         };

@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 
 use chronon_core::types::NodeId;
 
+use crate::small_file;
+
 /// The nodes of the last map, each with its address or an empty text.
 #[derive(Debug)]
 pub(crate) struct Roster {
@@ -19,8 +21,8 @@ impl Roster {
     /// Reads the file of a data directory. It is only a cache, so a node starts without it.
     pub(crate) fn load(data_dir: &Path) -> Self {
         let file = data_dir.join(FILE);
-        let read =
-            fs::read(&file).and_then(|bytes| Ok(serde_json::from_slice::<BTreeMap<u64, String>>(&bytes)?));
+        let read = small_file::read(&file)
+            .and_then(|text| Ok(serde_json::from_str::<BTreeMap<u64, String>>(&text)?));
         let nodes = read.unwrap_or_else(|error| {
             if error.kind() != io::ErrorKind::NotFound {
                 tracing::warn!(%error, file = %file.display(), "cannot read the saved peer addresses; using the key `peers`");

@@ -1,13 +1,16 @@
 //! A client's right to use the requests port, after its handshake.
 //!
 //! A port that does not require TLS judges a client at its first request while access control is on, which may be long
-//! after it has connected. Anyone may ask for the status, as health checks do.
+//! after it has connected. Anyone may ask for the status, as health checks do. A node is judged at each request.
 
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use chronon_core::builtin::BuiltinQuery;
+use chronon_core::codec;
 use chronon_core::codec::frame::Frame;
-use chronon_wire::protocol::{CREDENTIAL, STATUS_QUESTION};
+use chronon_core::node::{About, Query};
+use chronon_wire::protocol::{CREDENTIAL, QUERIES, STATUS_QUESTION};
 use chronon_wire::tls::Identity;
 
 use super::connection::{Connection, ConnectionError};
@@ -50,6 +53,12 @@ impl Standing {
     ) -> Result<Option<Frame>, ConnectionError> {
         let frame = if self.is_pending() { self.take_judged() } else { connection.next_frame()? };
         let Some(frame) = frame else { return Ok(None) };
+        if let Some(&Identity::Node(node)) = connection.layer().identity()
+            && let Err(reason) = gate.members().check(node)
+            && !is_open_to_outsiders(&frame)
+        {
+            return Err(connection.turn_away(reason));
+        }
         let is_public = frame.kind == STATUS_QUESTION;
         match self {
             Self::Unjudged(credential) if frame.kind == CREDENTIAL => {
@@ -88,6 +97,21 @@ impl Standing {
         };
         *self = verdict.map_or_else(Self::Refused, |()| Self::Admitted(Some(verdicts)));
         Some(frame)
+    }
+}
+
+/// A node outside the cluster may read the status and the placement map, from which it learns that it has left.
+fn is_open_to_outsiders(frame: &Frame) -> bool {
+    let asks_for_map = |query: &Query| {
+        query.about == About::State
+            && codec::decode::<BuiltinQuery>(query.body.as_slice()).is_ok_and(|query| query.is_placement())
+    };
+    match frame.kind {
+        CREDENTIAL | STATUS_QUESTION => true,
+        QUERIES if frame.body.len() <= INPUT_BYTES_MAX => {
+            codec::decode::<Vec<Query>>(&frame.body).is_ok_and(|queries| queries.iter().all(asks_for_map))
+        }
+        _ => false,
     }
 }
 

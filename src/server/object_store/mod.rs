@@ -36,6 +36,8 @@ pub struct ObjectStore {
 pub struct Upload {
     key: String,
     id: String,
+    /// True if finishing it must not replace an object. Some stores ignore that.
+    pub only_if_new: bool,
 }
 
 /// The reason why a request has failed.
@@ -51,12 +53,24 @@ pub struct ObjectError {
 struct Extras {
     body: Bytes,
     range: Option<Range<u64>>,
+    /// True if the store must not replace an object.
+    only_if_new: bool,
 }
 
 impl ObjectError {
     /// Returns true if the same request may succeed later.
     pub fn is_transient(&self) -> bool {
         self.status.is_none_or(|status| status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS)
+    }
+
+    /// Returns true if there is no such object.
+    pub fn is_missing(&self) -> bool {
+        self.status == Some(StatusCode::NOT_FOUND)
+    }
+
+    /// Returns true if the right is lacking. A missing object gives this too, without the right to list the bucket.
+    pub fn is_forbidden(&self) -> bool {
+        self.status == Some(StatusCode::FORBIDDEN)
     }
 
     fn without_status(why: String) -> Self {
@@ -110,7 +124,9 @@ impl ObjectStore {
     /// [`ObjectError`], like all other requests.
     pub async fn put(&self, key: &str, body: Bytes) -> Result<(), ObjectError> {
         let Location { bucket, credentials, .. } = &*self.location;
-        self.send(bucket.put_object(Some(credentials), key), Extras { body, range: None }).await.map(drop)
+        self.send(bucket.put_object(Some(credentials), key), Extras { body, ..Extras::default() })
+            .await
+            .map(drop)
     }
 
     /// Reads a range of an object, which must not be empty.
@@ -120,7 +136,7 @@ impl ObjectStore {
     pub async fn get(&self, key: &str, range: Range<u64>) -> Result<Bytes, ObjectError> {
         let Location { bucket, credentials, .. } = &*self.location;
         let wanted = range.end - range.start;
-        let extras = Extras { body: Bytes::new(), range: Some(range) };
+        let extras = Extras { range: Some(range), ..Extras::default() };
         let (_, body) = self.send(bucket.get_object(Some(credentials), key), extras).await?;
         if body.len() as u64 != wanted {
             return Err(ObjectError::without_status(format!(
@@ -149,7 +165,7 @@ impl ObjectStore {
     pub async fn delete(&self, key: &str) -> Result<(), ObjectError> {
         let Location { bucket, credentials, .. } = &*self.location;
         match self.send(bucket.delete_object(Some(credentials), key), Extras::default()).await {
-            Err(error) if error.status != Some(StatusCode::NOT_FOUND) => Err(error),
+            Err(error) if !error.is_missing() => Err(error),
             _ => Ok(()),
         }
     }
@@ -164,7 +180,7 @@ impl ObjectStore {
             self.send(bucket.create_multipart_upload(Some(credentials), key), Extras::default()).await?;
         let answer = CreateMultipartUpload::parse_response(&String::from_utf8_lossy(&body))
             .map_err(|error| ObjectError::without_status(format!("its answer has no upload id: {error}")))?;
-        Ok(Upload { key: key.to_owned(), id: answer.upload_id().to_owned() })
+        Ok(Upload { key: key.to_owned(), id: answer.upload_id().to_owned(), only_if_new: false })
     }
 
     /// Stores a part, and returns its tag. Parts count from 1, and all but the last have at least 5 MiB.
@@ -174,7 +190,7 @@ impl ObjectStore {
     pub async fn put_part(&self, upload: &Upload, number: u16, body: Bytes) -> Result<String, ObjectError> {
         let Location { bucket, credentials, .. } = &*self.location;
         let action = bucket.upload_part(Some(credentials), &upload.key, number, &upload.id);
-        let (headers, _) = self.send(action, Extras { body, range: None }).await?;
+        let (headers, _) = self.send(action, Extras { body, ..Extras::default() }).await?;
         text_of(&headers, &header::ETAG).map(str::to_owned)
     }
 
@@ -190,7 +206,8 @@ impl ObjectStore {
         let body = list
             .map_err(|error| ObjectError::without_status(format!("its parts cannot be listed: {error}")))?
             .into();
-        let (_, answer) = self.send(action, Extras { body, range: None }).await?;
+        let (_, answer) =
+            self.send(action, Extras { body, range: None, only_if_new: upload.only_if_new }).await?;
         // This request sends its status before it has done its work.
         error_code(&answer)
             .map_or(Ok(()), |code| Err(ObjectError::without_status(format!("it answered {code}"))))
@@ -218,6 +235,9 @@ impl ObjectStore {
             // Amazon refuses an empty body without it.
             request = request.header(header::CONTENT_LENGTH, extras.body.len());
         }
+        if extras.only_if_new {
+            request = request.header(header::IF_NONE_MATCH, "*");
+        }
         let mut bytes_max = MESSAGE_BYTES_MAX;
         if let Some(Range { start, end }) = extras.range {
             request = request.header(header::RANGE, format!("bytes={start}-{}", end - 1));
@@ -232,6 +252,7 @@ impl ObjectStore {
         let code = error_code(&body).map(|code| format!(" ({code})")).unwrap_or_default();
         let remedy = match head.status {
             StatusCode::FORBIDDEN => "; check the AWS_* variables, their rights and this machine's clock",
+            StatusCode::PRECONDITION_FAILED => "; an object of this name exists",
             status if status.is_redirection() => "; check the variable AWS_REGION",
             _ => "",
         };

@@ -2,6 +2,7 @@
 
 import io
 import json
+import re
 
 import ed25519
 import kafka_requests
@@ -68,10 +69,10 @@ class Restore(test_issuers.CommandTest):
         restore = f"cluster restore file --server {self.target.grpc}"
         self.command(f"{restore} --without-access")
         self.assertEqual(api.get("/v1/tokens")["tokens"], [])
-        api.put("/v1/identities/bob", {"admin": True}, 204)
-        operator = api.using(api.post("/v1/tokens", {"identity": "bob"}, 201)["token"])
-        said = self.command(restore)
-        for warning in "access control is now on", "tokens of identity bob are left out", "join tokens":
+        api.put("/v1/identities/bob", {"rights": [{"action": "read", "topics": "*"}]}, 204)
+        said = self.command(restore, 5)
+        operator = api.using(re.findall(r"^chronon_\w+$", said, re.MULTILINE)[0])
+        for warning in "access control is on", "tokens of identity bob are left out", "join tokens":
             self.assertIn(warning, said)
         api.get("/v1/topics", 401)
         for name in "bob", "join":
@@ -86,6 +87,18 @@ class Restore(test_issuers.CommandTest):
         )
         self.assertIn(tokens["ada"]["id"], operator.post("/v1/restore", download(admin))["warning"])
         api.using(tokens["ada"]["token"]).get("/v1/topics", 401)
+
+    def test_restored_topics_are_protected_although_the_administrators_token_has_expired(self) -> None:
+        admin = protect(self.source)
+        [first] = admin.get("/v1/tokens")["tokens"]
+        brief = admin.using(admin.post("/v1/tokens", {"identity": "admin", "expires_in": "1d"}, 201)["token"])
+        brief.call("DELETE", f"/v1/tokens/{first['id']}", None, 200)
+        brief.post("/v1/topics/payroll/events", {"id": "ada", "in": "30d"}, 201)
+        self.target.api.post("/v1/dev/clock", {"advance": "2d"})
+        restored = self.target.api.post("/v1/restore", download(brief))
+        self.assertIn("chronon auth recover", restored["warning"])
+        self.assertFalse(restored["incomplete"])
+        self.target.api.get("/v1/topics/payroll/events/ada", 401)
 
     def test_a_prepared_transaction_returns_whole_or_is_named(self) -> None:
         source = self.source

@@ -183,7 +183,7 @@ fn a_client_certificate_authenticates_the_identity_of_its_common_name() {
     node.cluster.kill(0);
     node.cluster.add_serve_flags(0, flags);
     // The test reads the status from the requests port, which `--grpc-client-ca` would close.
-    node.cluster.add_serve_flags(0, ["--node-tls", "off"]);
+    node.cluster.add_serve_flags(0, ["--node-tls=off", "--insecure=requests"]);
     node.cluster.start(0).unwrap();
     node.cluster.wait_ready(WAIT_MAX).unwrap();
 

@@ -1,4 +1,4 @@
-//! A backup over gRPC, as a released program pipes it into a restore.
+//! A backup over gRPC, as a program pipes it into a restore.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,6 +9,8 @@ use chronon::gateway::proto::cronos_db::{Event, PublishRequest};
 use chronon::gateway::proto::ext::BackupRequest;
 use chronon::gateway::proto::ext::backup_record::What;
 use chronon::gateway::proto::ext::cluster_service_client::ClusterServiceClient;
+use chronon_broker::api::internal::BackupRecord;
+use chronon_broker::format::backup::decode;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::common::folder::{CHRONON, Folder};
@@ -55,11 +57,14 @@ fn a_piped_backup_restores_each_event_once_although_some_change_meanwhile() {
         let mut records = Vec::new();
         let mut ids = Vec::new();
         while let Some(record) = backup.message().await.unwrap() {
-            let event =
-                if let Some(What::Event(record)) = &record.what { record.event.clone() } else { None };
+            let decoded = if let Some(What::Encoded(bytes)) = &record.what {
+                Some(decode(bytes).unwrap())
+            } else {
+                None
+            };
             records.push(record);
-            let Some(event) = event else { continue };
-            ids.push(event.message_id);
+            let Some(BackupRecord::Event(backed_up)) = decoded else { continue };
+            ids.push(backed_up.event.name.message_id);
             if ids.len() == 2 {
                 // The first two events have their records, and the last two have none.
                 run(&source, &["publish", "t", "new", "--id", "e0", "--in", "500h", "--replace"]);

@@ -163,6 +163,8 @@ fn an_event_that_no_default_client_receives_is_refused_unless_a_backup_has_it() 
 
 #[test]
 fn private_meta_is_refused_unless_a_backup_has_it() {
+    use chronon_broker::api::internal::BackupRecord;
+    use chronon_broker::format::backup::decode;
     use ext::backup_record::What;
     with_nodes("limits-private", 1, async |channel, _| {
         let meta = [("\0chronon-headers".to_owned(), "x-token:secret".to_owned())].into();
@@ -194,14 +196,17 @@ fn private_meta_is_refused_unless_a_backup_has_it() {
         let mut backup = cluster.backup(request).await.unwrap().into_inner();
         let mut events = Vec::new();
         while let Some(record) = backup.message().await.unwrap() {
-            match record.what.unwrap() {
-                What::Event(backed_up) => events.extend(backed_up.event),
-                What::Recurring(schedule) => events.extend(schedule.event),
+            let Some(What::Encoded(bytes)) = record.what else { continue };
+            match decode(&bytes).unwrap() {
+                BackupRecord::Event(backed_up) => events.push(backed_up.event),
+                BackupRecord::Schedule(schedule) => events.push(schedule.event),
                 _ => {}
             }
         }
-        for id in ["a", "s"] {
-            assert_eq!(events.iter().find(|event| event.message_id == id).unwrap().meta, private.meta);
+        assert!(events.len() >= 2);
+        for event in events {
+            let headers = event.fields.unwrap().webhook_headers.unwrap();
+            assert_eq!(headers, [("x-token".to_owned(), "secret".to_owned())]);
         }
     });
 }

@@ -102,7 +102,6 @@ fn a_running_cluster_moves_to_tls_node_by_node() {
     let mut cluster = started(nodes(&folder, 3).with_own_groups());
     run(&folder, "tls init");
     let admin = connector(&folder, "tls/admin");
-    cluster.set_connector(admin.clone().or_plain());
     let topic = |cluster: &LocalCluster, index, line: &str| {
         run(&folder, &format!("{line} --server {}", cluster.grpc_address(index)))
     };
@@ -117,7 +116,7 @@ fn a_running_cluster_moves_to_tls_node_by_node() {
         topic(cluster, index, "topic describe orders");
         topic(cluster, index, "publish orders hello");
     };
-    under_load(&mut cluster, admin.clone().or_plain(), |cluster| {
+    under_load(&mut cluster, Connector::default(), |cluster| {
         // Node 2 first: it both dials a plain node and is dialled by one.
         for index in [1, 0, 2] {
             give(cluster, index, "node", &folder, &format!("tls/node-{}", index + 1));
@@ -126,6 +125,9 @@ fn a_running_cluster_moves_to_tls_node_by_node() {
         }
         wait_for_tls_links(cluster, &admin);
         run(&folder, &format!("health --nodes {}", cluster.addresses()[0]));
+    });
+    cluster.set_connector(admin.clone());
+    under_load(&mut cluster, admin.clone(), |cluster| {
         for index in 0..3 {
             cluster.remove_serve_flags(index, "--node-tls");
             restart(cluster, index);

@@ -72,7 +72,7 @@ fn handshakes_are_limited_in_number_and_time_and_displace_no_client() {
 }
 
 #[test]
-fn a_flag_demands_tls_and_a_variable_that_was_set_for_grpc_does_not() {
+fn a_flag_and_its_variable_both_demand_tls() {
     let folder = Folder::new("tls-variables");
     run(&folder, "tls init");
     let cluster = started(nodes(&folder, 1));
@@ -81,6 +81,27 @@ fn a_flag_demands_tls_and_a_variable_that_was_set_for_grpc_does_not() {
     assert_refused(&folder, &format!("{line} --tls-key tls/admin.key"), "must be given together");
     assert_refused(&folder, &format!("{line} --tls-ca /dev/zero"), "at most 16 MiB");
     let output = command(&folder, &line).env("CHRONON_TLS_CA", "tls/ca.pem").output().unwrap();
-    let warning = String::from_utf8(output.stderr).unwrap();
-    assert!(output.status.success() && warning.contains("reached in plain TCP"), "{warning}");
+    let refusal = String::from_utf8(output.stderr).unwrap();
+    assert!(!output.status.success() && refusal.contains("it does not use TLS"), "{refusal}");
+}
+
+#[test]
+fn a_node_that_has_left_has_no_rights_and_cannot_return() {
+    let folder = Folder::new("tls-departed");
+    let cluster = started(protect(nodes(&folder, 3).for_events(), &folder, &["node", "grpc"]));
+    let (requests, grpc) = (cluster.addresses()[0], cluster.grpc_address(0));
+    let as_third = AS_ADMIN.replace("admin", "node-3");
+    let commands = [
+        format!("log entry --consensus-group 0 --op 1 --nodes {requests} {as_third}"),
+        format!("topic list --server {grpc} {as_third}"),
+    ];
+    commands.iter().for_each(|line| drop(run(&folder, line)));
+
+    run(&folder, &format!("cluster remove 3 --nodes {requests} {AS_ADMIN}"));
+    wait_until("node 1 knows of the removal", || {
+        !command(&folder, &commands[0]).output().unwrap().status.success()
+    });
+    commands.iter().for_each(|line| assert_refused(&folder, line, "node 3 is no member of the cluster"));
+    let add = format!("cluster add 3 --address {} --nodes {requests} {AS_ADMIN}", cluster.raft_address(2));
+    assert_refused(&folder, &add, "the cluster has used the id 3");
 }

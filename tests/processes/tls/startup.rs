@@ -84,8 +84,8 @@ fn client_certificates_on_grpc_make_a_cluster_choose() {
     // A certificate from before `chronon tls` does not name its node.
     (0..2).for_each(|index| cluster.kill(index));
     give(&mut cluster, 0, "grpc", &folder, "tls/admin");
-    assert_does_not_start(&mut cluster, "set node_tls = \"off\"");
-    cluster.add_serve_flags(0, ["--node-tls=off"]);
+    assert_does_not_start(&mut cluster, "give --node-tls off --insecure=requests");
+    cluster.add_serve_flags(0, ["--node-tls=off", "--insecure=requests"]);
     cluster.start(0).unwrap();
     assert_logged(&cluster, 0, "offers a way round the client certificates");
     assert!(run(&folder, &status).contains("node 1: warning: the requests port offers a way round"));

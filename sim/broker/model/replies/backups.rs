@@ -236,10 +236,11 @@ impl Judge<'_> {
                     self.ledger.restored_notices.contains(&saved.notice.message_id),
                     format!("failure notices of topic {} ", saved.topic),
                 ),
-                BackupRecord::Access(SavedAccess::Enabled) => (
-                    window.catalogs().any(|catalog| catalog.access.is_enabled()),
-                    "access control is off".to_owned(),
-                ),
+                BackupRecord::Access(SavedAccess::Enabled) => {
+                    // No warning excuses topics that anybody can read.
+                    self.access_became(|access| access.is_enabled());
+                    continue;
+                }
                 BackupRecord::Access(SavedAccess::Issuer(..)) => (
                     window.catalogs().any(|catalog| catalog.access.jwt_issuer().is_some()),
                     "issuer".to_owned(),

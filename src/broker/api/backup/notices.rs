@@ -2,16 +2,28 @@
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 
+use super::RestoreProgress;
+
 #[derive(Clone, Debug, Default, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub(crate) struct Notices {
     texts: Vec<String>,
     /// The number of notices for which there was no room.
     further: u64,
+    /// True if one of them tells of something that the cluster lacks, or has otherwise than the backup.
+    has_loss: bool,
+}
+
+impl RestoreProgress {
+    /// Returns true if the restore has left something out or changed it. [`Self::warning`] says what.
+    pub fn is_incomplete(&self) -> bool {
+        self.notices.has_loss || self.schedules_from_now > 0 || self.has_old_schema
+    }
 }
 
 impl Notices {
     pub(crate) fn add(&mut self, text: &str) {
+        self.has_loss = true;
         let text = printable(text);
         if self.texts.contains(&text) {
             return;
@@ -25,6 +37,12 @@ impl Notices {
 
     /// Adds a notice that others must not crowd out.
     pub(crate) fn add_first(&mut self, text: &str) {
+        self.has_loss = true;
+        self.inform(text);
+    }
+
+    /// Like [`Self::add_first`], for a notice that tells of no loss.
+    pub(crate) fn inform(&mut self, text: &str) {
         let text = printable(text);
         if !self.texts.contains(&text) {
             self.texts.insert(0, text);

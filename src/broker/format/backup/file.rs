@@ -5,7 +5,7 @@
 //! "chronon backup 2\n"   (length u32, record) ...   0 u32   count u64   blake3 of everything before
 //! ```
 //!
-//! In format 1, the last record counts the others. A restore reads the file twice, and changes nothing before
+//! Format 1 is only read; its last record counts the others. A restore reads the file twice, and changes nothing before
 //! it has verified all of it.
 
 use std::io::{ErrorKind, Read};
@@ -22,10 +22,9 @@ pub enum Format {
     Second,
 }
 
-/// Frames encoded records as a file. Each step appends the file's next bytes to `out`.
+/// Frames encoded records as a file of format 2. Each step appends the file's next bytes to `out`.
 #[derive(Debug)]
 pub struct FileWriter {
-    format: Format,
     hasher: Hasher,
 }
 
@@ -50,6 +49,10 @@ pub enum FileError {
     Truncated,
     #[error("the file is corrupt: {0}; use another copy of the backup")]
     Corrupt(String),
+    #[error(
+        "the file goes on after the end of the backup, as if files were joined; give one backup at a time"
+    )]
+    Overlong,
 }
 
 impl Format {
@@ -59,6 +62,16 @@ impl Format {
                 "this version has the backup formats 1 and 2, and not {number}; use one of those, or a newer version"
             ))
         })
+    }
+
+    /// Checks the format that a caller has asked a backup to have.
+    pub fn check_written(number: u32) -> Result<(), Refused> {
+        if number == Self::Second.number() {
+            return Ok(());
+        }
+        Err(Refused::invalid(format!(
+            "this version writes only backup format 2, and not {number}; omit the format"
+        )))
     }
 
     pub fn number(self) -> u32 {
@@ -79,14 +92,10 @@ impl Format {
 }
 
 impl FileWriter {
-    pub fn start(format: Format, out: &mut Vec<u8>) -> Self {
-        let mut writer = Self { format, hasher: Hasher::default() };
-        writer.put(format.first_line(), out);
+    pub fn start(out: &mut Vec<u8>) -> Self {
+        let mut writer = Self { hasher: Hasher::default() };
+        writer.put(Format::Second.first_line(), out);
         writer
-    }
-
-    pub fn format(&self) -> Format {
-        self.format
     }
 
     /// # Panics
@@ -100,9 +109,7 @@ impl FileWriter {
     /// `record_count` comes from the node that took the backup, so that a record lost on the way shows.
     pub fn finish(mut self, record_count: u64, out: &mut Vec<u8>) {
         self.put(&0_u32.to_le_bytes(), out);
-        if self.format == Format::Second {
-            self.put(&record_count.to_le_bytes(), out);
-        }
+        self.put(&record_count.to_le_bytes(), out);
         out.extend_from_slice(self.hasher.finish().as_bytes());
     }
 
@@ -159,6 +166,11 @@ impl<R: Read> FileReader<R> {
         let checksum = self.hasher.finish();
         if self.array::<32>()? != *checksum.as_bytes() {
             return Err(FileError::Corrupt("its checksum does not match".to_owned()));
+        }
+        match self.array::<1>() {
+            Ok(_) => return Err(FileError::Overlong),
+            Err(FileError::Truncated) => {}
+            Err(error) => return Err(error),
         }
         let found = self.record_count;
         match claimed_count {

@@ -4,9 +4,11 @@
 
 mod file;
 mod records;
+mod source;
 #[cfg(test)]
 mod tests;
 mod values;
 
 pub use file::{FileError, FileReader, FileWriter, Format};
 pub use records::{RecordError, decode, encode, left_out, outline};
+pub use source::Source;

@@ -12,7 +12,7 @@ use chronon_core::types::{Hasher, Nanos, Prng, Timestamp};
 
 use super::file::RECORD_BYTES_MAX;
 use super::values::ELEMENTS_MAX;
-use super::{FileError, FileReader, FileWriter, Format, RecordError, decode, encode, outline};
+use super::{FileError, FileReader, FileWriter, RecordError, Source, decode, encode, outline};
 use crate::api::internal::{
     AlterTopic, BackedUpEvent, BackupRecord, CreateGroup, GroupRequest, Header, KafkaRecord,
     LeftOutPartitions, PauseGroup, PauseSchedule, PauseTopic, RecordOutline, SavedNotice, ScheduleOptions,
@@ -221,9 +221,9 @@ impl Draw {
     }
 }
 
-fn file_of(format: Format, records: &[Vec<u8>], claimed_count: usize) -> Vec<u8> {
+fn file_of(records: &[Vec<u8>], claimed_count: usize) -> Vec<u8> {
     let mut file = Vec::new();
-    let mut writer = FileWriter::start(format, &mut file);
+    let mut writer = FileWriter::start(&mut file);
     for record in records {
         writer.record(record, &mut file);
     }
@@ -277,7 +277,7 @@ fn the_bytes_of_format_2_stay_as_they_are() {
     assert_eq!(encode(&split), b"\x02\x02\x01\0\0\0t\x04\x04\0\0\0\x07\0\0\0\x06\x01\0\0\0\x01");
     let records: Vec<_> =
         (0..20).flat_map(|seed| Draw::new(seed).records()).map(|record| encode(&record)).collect();
-    let file = file_of(Format::Second, &records, records.len());
+    let file = file_of(&records, records.len());
     assert_eq!(u64::from_le_bytes(*file.last_chunk().unwrap()), 3_550_823_778_634_803_362, "the checksum");
 }
 
@@ -352,32 +352,46 @@ fn an_invalid_event_schedule_or_window_is_refused() {
 
 #[test]
 fn a_file_reads_back_unless_it_is_cut_or_changed() {
-    for format in [Format::First, Format::Second] {
-        let mut draw = Draw::new(3);
-        let records: Vec<_> = draw.records().iter().map(encode).collect();
-        let file = file_of(format, &records, records.len());
-        assert_eq!(read(&file[..]).unwrap(), records);
-        for index in 0..file.len() {
-            assert!(read(&file[..index]).is_err(), "cut at {index}");
-            let mut changed = file.clone();
-            changed[index] ^= 1 << draw.index(8);
-            assert!(read(&changed[..]).is_err(), "changed at {index}");
-        }
+    let mut draw = Draw::new(3);
+    let records: Vec<_> = draw.records().iter().map(encode).collect();
+    let file = file_of(&records, records.len());
+    assert_eq!(read(&file[..]).unwrap(), records);
+    for index in 0..file.len() {
+        assert!(read(&file[..index]).is_err(), "cut at {index}");
+        let mut changed = file.clone();
+        changed[index] ^= 1 << draw.index(8);
+        assert!(read(&changed[..]).is_err(), "changed at {index}");
     }
+    assert!(matches!(read(&file.repeat(2)[..]), Err(FileError::Overlong)));
 }
 
 #[test]
-fn format_1_is_framed_as_released() {
-    let mut expected = b"chronon backup 1\n\x02\0\0\0ab\0\0\0\0".to_vec();
+fn a_file_of_format_1_is_read() {
+    let mut file = b"chronon backup 1\n\x02\0\0\0ab\0\0\0\0".to_vec();
     let mut hasher = Hasher::default();
-    hasher.update(&expected);
-    expected.extend_from_slice(hasher.finish().as_bytes());
-    assert_eq!(file_of(Format::First, &[b"ab".to_vec()], 1), expected);
+    hasher.update(&file);
+    file.extend_from_slice(hasher.finish().as_bytes());
+    assert_eq!(read(&file[..]).unwrap(), [b"ab"]);
+}
+
+#[test]
+fn a_topic_carries_the_source_without_changing_its_meaning() {
+    let source = Source { cluster: "c1".to_owned(), has_all_topics: true, positions: vec![(3, 9), (4, 0)] };
+    let topic = Draw::new(1)
+        .records()
+        .into_iter()
+        .find(|record| matches!(record, BackupRecord::Topic { .. }))
+        .unwrap();
+    let mut encoded = encode(&topic);
+    assert_eq!(Source::of_topic(&encoded), Ok(None));
+    source.append_to(&mut encoded);
+    assert_eq!(Source::of_topic(&encoded), Ok(Some(source)));
+    assert_eq!(decode(&encoded), Ok(topic));
 }
 
 #[test]
 fn a_file_that_lacks_a_record_is_refused_despite_its_checksum() {
-    let error = read(&file_of(Format::Second, &[vec![1]], 2)[..]).unwrap_err().to_string();
+    let error = read(&file_of(&[vec![1]], 2)[..]).unwrap_err().to_string();
     assert!(error.contains("should have 2 records, but has 1"), "{error}");
 }
 

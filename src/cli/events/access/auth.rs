@@ -38,7 +38,8 @@ pub(crate) enum AuthVerb {
     /// Turn access control on for the whole cluster, and print an administrator's token.
     ///
     /// The token is the last line of the output, and is shown only once. Every node must be up, and
-    /// run a version that supports access control.
+    /// run a version that supports access control. Earlier administrators are deleted, because anybody
+    /// could have created them.
     #[command(after_help = "chronon auth enable")]
     Enable(ServerArgs),
     /// Turn access control off; identities and tokens stay.
@@ -85,7 +86,7 @@ pub(crate) struct JwtArgs {
 
 pub(crate) fn auth(verb: &AuthVerb) -> anyhow::Result<Answer> {
     match verb {
-        AuthVerb::Enable(server) => enable(server),
+        AuthVerb::Enable(server) => enable(server).map(|(answer, _)| answer),
         AuthVerb::Disable(server) => {
             let request = ext::DisableAccessRequest {};
             ask(server, request, |mut client, request| async move { client.disable(request).await })?;
@@ -97,7 +98,20 @@ pub(crate) fn auth(verb: &AuthVerb) -> anyhow::Result<Answer> {
     }
 }
 
-fn enable(server: &ServerArgs) -> anyhow::Result<Answer> {
+pub(in crate::events) fn is_enabled(server: &ServerArgs) -> anyhow::Result<bool> {
+    Ok(describe(server)?.enabled)
+}
+
+fn describe(server: &ServerArgs) -> anyhow::Result<ext::AccessDescription> {
+    ask(
+        server,
+        ext::DescribeAccessRequest {},
+        |mut client, request| async move { client.describe(request).await },
+    )
+}
+
+/// Returns the answer that shows the new token, and the options that present it.
+pub(in crate::events) fn enable(server: &ServerArgs) -> anyhow::Result<(Answer, ServerArgs)> {
     let token = Token::draw()?;
     let request = ext::EnableAccessRequest { secret: token.expose().to_owned() };
     // The new token authenticates a retry whose first attempt has taken effect.
@@ -111,19 +125,15 @@ fn enable(server: &ServerArgs) -> anyhow::Result<Answer> {
         })
     })?;
     // The token is shown only once, so nothing may fail the command now.
-    match ask(&server, ext::DescribeAccessRequest {}, |mut client, request| async move {
-        client.describe(request).await
-    }) {
+    match describe(&server) {
         Ok(described) => described.warnings.iter().for_each(|warning| warn(format_args!("{warning}"))),
         Err(error) => warn(format_args!("cannot ask for open ports ({error}); `chronon health` names them")),
     }
-    Ok(shown_once("access control is on; created", &created, &token))
+    Ok((shown_once("access control is on; created", &created, &token), server))
 }
 
 fn status(server: &ServerArgs) -> anyhow::Result<Answer> {
-    let request = ext::DescribeAccessRequest {};
-    let ext::AccessDescription { enabled, caller, jwt_issuer, jwt_keys_url, warnings: _ } =
-        ask(server, request, |mut client, request| async move { client.describe(request).await })?;
+    let ext::AccessDescription { enabled, caller, jwt_issuer, jwt_keys_url, warnings: _ } = describe(server)?;
     let jwt_issuer = Some(jwt_issuer).filter(|issuer| !issuer.is_empty());
     let jwt_keys_url = Some(jwt_keys_url).filter(|url| !url.is_empty());
     let lines = [

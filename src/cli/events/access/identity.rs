@@ -48,22 +48,25 @@ enum IdentityVerb {
 #[derive(Args, Debug)]
 pub(super) struct RightsArgs {
     /// Allow everything, including the administration of the cluster and its access control.
-    #[arg(long, conflicts_with_all = ["publish", "consume", "read", "manage"], help_heading = RIGHTS)]
+    #[arg(long, conflicts_with_all = ["publish", "consume", "read", "manage", "monitor"], help_heading = RIGHTS)]
     admin: bool,
     /// Allow publishing, cancelling and rescheduling events.
-    #[arg(long, value_name = "TOPICS", help_heading = RIGHTS)]
+    #[arg(long, value_name = "TOPICS", value_delimiter = ',', help_heading = RIGHTS)]
     publish: Vec<String>,
     /// Allow creating and joining consumer groups.
-    #[arg(long, value_name = "TOPICS", help_heading = RIGHTS)]
+    #[arg(long, value_name = "TOPICS", value_delimiter = ',', help_heading = RIGHTS)]
     consume: Vec<String>,
     /// Allow listing and replaying events and dead letters; '*' also shows the cluster's status.
-    #[arg(long, value_name = "TOPICS", help_heading = RIGHTS)]
+    #[arg(long, value_name = "TOPICS", value_delimiter = ',', help_heading = RIGHTS)]
     read: Vec<String>,
     /// Allow all of the above, and changing topics, consumer groups, schedules and endpoints.
-    #[arg(long, value_name = "TOPICS", help_heading = RIGHTS)]
+    #[arg(long, value_name = "TOPICS", value_delimiter = ',', help_heading = RIGHTS)]
     manage: Vec<String>,
+    /// Allow reading /metrics and /status, which name every topic.
+    #[arg(long, help_heading = RIGHTS)]
+    monitor: bool,
     /// Limit --consume, --read and --manage to these consumer groups.
-    #[arg(long, value_name = "GROUPS", help_heading = RIGHTS)]
+    #[arg(long, value_name = "GROUPS", value_delimiter = ',', help_heading = RIGHTS)]
     groups: Vec<String>,
     /// Also authenticate it by a client certificate with its name in the `chronon:` URI or the common name.
     #[arg(long, help_heading = RIGHTS)]
@@ -100,7 +103,10 @@ impl RightsArgs {
             "--groups limits --consume, --read and --manage; give one of them"
         );
         // The cluster would take an empty pattern for all consumer groups.
-        anyhow::ensure!(self.groups.iter().all(|groups| !groups.is_empty()), "--groups must not be empty");
+        anyhow::ensure!(
+            self.groups.iter().all(|groups| !groups.trim().is_empty()),
+            "--groups must not be empty"
+        );
         let all = ["*".to_owned()];
         let groups = if self.groups.is_empty() { &all[..] } else { &self.groups };
         let mut rights = Vec::new();
@@ -108,11 +114,18 @@ impl RightsArgs {
             for groups in if action == Action::Publish { &all } else { groups } {
                 let right = |topics: &String| ext::Right {
                     action: action.into(),
-                    topics: topics.clone(),
-                    consumer_groups: groups.clone(),
+                    topics: topics.trim().to_owned(),
+                    consumer_groups: groups.trim().to_owned(),
                 };
                 rights.extend(topics.iter().map(right));
             }
+        }
+        if self.monitor {
+            rights.push(ext::Right {
+                action: Action::Monitor.into(),
+                topics: "*".to_owned(),
+                consumer_groups: "*".to_owned(),
+            });
         }
         let quota = ext::Quota {
             requests_per_s: self.requests.unwrap_or_default(),
@@ -232,6 +245,6 @@ fn positive() -> clap::builder::RangedU64ValueParser {
     clap::value_parser!(u64).range(1..)
 }
 
-const RIGHTS: &str = "Rights (TOPICS and GROUPS are a name, or a prefix and *; repeat a flag for more)";
+const RIGHTS: &str = "Rights (TOPICS and GROUPS are names, or prefixes and *, separated by commas)";
 const QUOTAS: &str = "Quotas, on each node (default: no limit)";
 const ALLOTMENT: &str = "Quotas of the topics that it may create, in the whole cluster";

@@ -12,6 +12,7 @@ use super::{ServerArgs, block_on, connect};
 use chronon_wire::internal::ext::access_service_client::AccessServiceClient;
 
 pub(crate) use auth::{AuthVerb, auth};
+pub(super) use auth::{enable, is_enabled};
 pub(crate) use context::{ContextVerb, context};
 pub(crate) use identity::{IdentityArgs, identity};
 pub(crate) use token::{TokenArgs, token};

@@ -1,34 +1,35 @@
-//! `chronon cluster backup` and `restore`: write topics to a file, verify it, and read them back.
+//! `chronon cluster backup`: writes topics to a file, and verifies one.
 
 mod encryption;
+mod input;
 mod remote;
+mod restore;
 mod summary;
 
-use std::fs::File;
-use std::io::{BufRead as _, BufReader, BufWriter, Read, Write};
+use std::fs::{self, File};
+use std::io::{BufWriter, ErrorKind, Read, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use serde_json::json;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect};
 use crate::output::Answer;
 use crate::output::{counted, progress, warn};
 use chronon_broker::api::internal::LeftOutPartitions;
-use chronon_broker::format::backup;
+use chronon_broker::format::backup::{self, Format};
 use chronon_client::events::internal::request_with;
 use chronon_client::events::{Coverage, Events};
-use chronon_frontend::format::{
-    Contents, Decoder, Encoder, FileError, Latest, Restoring, is_event, loss_warning,
-};
+use chronon_frontend::format::{Contents, Encoder, Head, Latest};
 use chronon_wire::internal::ext::backup_record::What;
 use chronon_wire::internal::ext::cluster_service_client::ClusterServiceClient;
-use chronon_wire::internal::ext::{BackupRecord, BackupRequest, RestoreResponse};
-use encryption::{Decrypting, Encrypting, Key};
-use remote::Local;
+use chronon_wire::internal::ext::{BackupRecord, BackupRequest};
+use encryption::{Encrypting, Key};
+use input::decrypted;
+use remote::{Object, Presence};
+pub(crate) use restore::{RestoreArgs, restore};
 
 #[derive(Args, Debug)]
 pub(crate) struct BackupArgs {
@@ -36,7 +37,7 @@ pub(crate) struct BackupArgs {
     /// can read a file, because it holds the endpoints' secrets.
     file: PathBuf,
     /// Write nothing: check the existing file without a cluster, and show what it holds.
-    #[arg(long, conflicts_with_all = ["topics", "backup_format", "partial"])]
+    #[arg(long, conflicts_with_all = ["topics", "backup_format", "partial", "overwrite"])]
     verify: bool,
     /// Back up only this topic; may be repeated [default: all topics, and access control].
     #[arg(long = "topic", value_name = "TOPIC")]
@@ -44,31 +45,14 @@ pub(crate) struct BackupArgs {
     /// Leave out the partitions that are down, instead of failing. The file names them.
     #[arg(long)]
     partial: bool,
-    /// The backup format. Versions before 0.3.0 write and restore only format 1, which lacks
-    /// access control, prepared transactions, dedicated groups, delivery keys, job options, the limits of
-    /// consumer groups and the positions of schedules.
-    #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=2))]
-    backup_format: u32,
+    /// Replace whatever has this name [default: only an earlier backup of the same cluster and topics].
+    #[arg(long)]
+    overwrite: bool,
+    /// The backup format, which can only be 2.
+    #[arg(long, value_name = "N", hide = true)]
+    backup_format: Option<u32>,
     /// Encrypt the backup with the key in this file, which `openssl rand -hex 32` makes. With --verify,
     /// decrypt it.
-    #[arg(long, value_name = "FILE")]
-    key_file: Option<PathBuf>,
-    #[command(flatten)]
-    server: ServerArgs,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct RestoreArgs {
-    /// A file or an s3:// object written by `chronon cluster backup`. After an interruption, give the same one again.
-    file: PathBuf,
-    /// Pause the restored topics until `chronon topic resume`. Use this while the original cluster
-    /// may still deliver the same events.
-    #[arg(long)]
-    paused: bool,
-    /// Leave out identities, tokens and the issuer of JWTs, and do not turn access control on.
-    #[arg(long)]
-    without_access: bool,
-    /// The key of an encrypted backup.
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
     #[command(flatten)]
@@ -86,26 +70,78 @@ pub(crate) fn backup(args: &BackupArgs) -> anyhow::Result<Answer> {
     if args.verify {
         return verify(args);
     }
-    if args.partial && args.backup_format == 1 {
-        bail!("format 1 cannot say that a backup is partial; omit --partial or --backup-format");
-    }
+    args.backup_format.map_or(Ok(()), Format::check_written)?;
+    let key = args.key_file.as_deref().map(Key::read).transpose()?;
     let Written { records, events, left_out } = match remote::url_of(&args.file) {
-        Some(url) => remote::store(url, |path| write(path, args))?,
-        None => write_and_rename(args)?,
-    };
+        Some(url) => write_object(url, args, key.as_ref()),
+        None => write_file(args, key.as_ref()),
+    }
+    .with_context(|| format!("cannot write {}", args.file.display()))?;
     let text = format!("{} in {}", counted(events, "event"), args.file.display());
     let answer = Answer::line(text, json!({ "file": args.file, "events": events, "records": records }));
     Ok(summary::with_left_out(answer, &left_out))
 }
 
-fn write_and_rename(args: &BackupArgs) -> anyhow::Result<Written> {
-    let unfinished = args.file.with_added_extension("partial");
-    let written = write(&unfinished, args).inspect_err(|_| {
+fn write_object(url: &str, args: &BackupArgs, key: Option<&Key>) -> anyhow::Result<Written> {
+    let object = Object::open(url)?;
+    let presence = if args.overwrite { Presence::Absent } else { object.presence()? };
+    let old = match presence {
+        Presence::Present(length) if length > 0 => Some(read_old(object.reader(length), key)?),
+        Presence::Present(_) | Presence::Absent | Presence::Hidden => None,
+    };
+    object.store(presence == Presence::Hidden, |path| write_successor(path, old.as_ref(), args, key))
+}
+
+fn write_file(args: &BackupArgs, key: Option<&Key>) -> anyhow::Result<Written> {
+    let unfinished = args.file.with_added_extension("unfinished");
+    let lock = File::options().write(true).create(true).truncate(false).mode(0o600).open(&unfinished)?;
+    lock.try_lock().context("another backup is being written to this name")?;
+    let written = replace_file(&unfinished, args, key).inspect_err(|_| {
         // An unfinished file is useless.
-        let _may_not_be_there = std::fs::remove_file(&unfinished);
+        let _may_not_be_there = fs::remove_file(&unfinished);
     })?;
-    std::fs::rename(&unfinished, &args.file)
-        .with_context(|| format!("cannot rename {} to {}", unfinished.display(), args.file.display()))?;
+    let file = std::path::absolute(&args.file)?;
+    File::open(file.parent().unwrap_or(&file))?.sync_all()?;
+    Ok(written)
+}
+
+fn replace_file(unfinished: &Path, args: &BackupArgs, key: Option<&Key>) -> anyhow::Result<Written> {
+    let length = match fs::metadata(&args.file) {
+        Err(error) if error.kind() == ErrorKind::NotFound => 0,
+        metadata => {
+            let metadata = metadata?;
+            ensure!(metadata.is_file(), "it is a directory, a pipe or a device; give the name of a file");
+            metadata.len()
+        }
+    };
+    let old =
+        if length == 0 || args.overwrite { None } else { Some(read_old(File::open(&args.file)?, key)?) };
+    let written = write_successor(unfinished, old.as_ref(), args, key)?;
+    fs::rename(unfinished, &args.file)?;
+    Ok(written)
+}
+
+/// Reads the start of the backup that has the new one's name. It may be plain although the new one is not.
+fn read_old(input: impl Read, key: Option<&Key>) -> anyhow::Result<Head> {
+    let read = || anyhow::Ok(Head::read(input::plain_or_decrypted(input, key)?)?);
+    read().map_err(|error| {
+        anyhow::anyhow!("it exists, and cannot be compared with the new backup ({error:#}); {KEPT}")
+    })
+}
+
+/// Writes a backup to `path`, and fails if it must not take the place of `old`.
+fn write_successor(
+    path: &Path,
+    old: Option<&Head>,
+    args: &BackupArgs,
+    key: Option<&Key>,
+) -> anyhow::Result<Written> {
+    let written = write(path, args, key)?;
+    if let Some(old) = old
+        && let Some(reason) = old.reason_to_keep(&Head::read(decrypted(File::open(path)?, key)?)?)
+    {
+        bail!("it exists, and {reason}; {KEPT}");
+    }
     Ok(written)
 }
 
@@ -121,19 +157,17 @@ fn verify(args: &BackupArgs) -> anyhow::Result<Answer> {
     }
     let cannot = || format!("cannot verify {}", args.file.display());
     let key = args.key_file.as_deref().map(Key::read).transpose()?;
-    let local = Local::fetch(&args.file).with_context(cannot)?;
-    let file = open(&local.path, key.as_ref()).with_context(cannot)?;
-    let contents = Contents::read(file).with_context(cannot)?;
+    let read = || anyhow::Ok(Contents::read(decrypted(input::open(&args.file)?, key.as_ref())?)?);
+    let contents = read().with_context(cannot)?;
     if let Some(warning) = &contents.warning {
         warn(format_args!("{warning}"));
     }
     Ok(summary::answer(&args.file, key.is_some(), &contents))
 }
 
-fn write(path: &Path, args: &BackupArgs) -> anyhow::Result<Written> {
+fn write(path: &Path, args: &BackupArgs, key: Option<&Key>) -> anyhow::Result<Written> {
     let cannot = || format!("cannot write {}", path.display());
-    let key = args.key_file.as_deref().map(Key::read).transpose()?;
-    let mut file = BackupWriter::create(path, key.as_ref()).with_context(cannot)?;
+    let mut file = BackupWriter::create(path, key).with_context(cannot)?;
     let progress = progress("events written");
     run_job(&args.server, async |cluster| {
         let wish = args.partial.then_some(Coverage::Partial);
@@ -143,7 +177,7 @@ fn write(path: &Path, args: &BackupArgs) -> anyhow::Result<Written> {
                 .backup(request_with(wish, request))
                 .await
         };
-        let request = BackupRequest { topics: args.topics.clone(), format: args.backup_format };
+        let request = BackupRequest { topics: args.topics.clone(), format: Format::Second.number() };
         let to_error = |status: tonic::Status| anyhow::anyhow!("{}", status.message());
         // Only the start of the stream fails over: another node cannot continue a backup.
         let mut records = cluster.call(request, start).await?;
@@ -151,13 +185,9 @@ fn write(path: &Path, args: &BackupArgs) -> anyhow::Result<Written> {
         let mut events = Latest::default();
         let mut left_out = LeftOutPartitions::default();
         while let Some(record) = records.message().await.map_err(to_error)? {
-            if count == 0 && args.backup_format > 1 && !matches!(record.what, Some(What::Header(_))) {
-                eprintln!("warning: the node runs an earlier version, so the backup has format 1");
-            }
             file.record(&record).with_context(cannot)?;
             events.note(&record);
             count += 1;
-            warn_of_losses(&record);
             if let Some(What::Encoded(encoded)) = &record.what
                 && let Some(partitions) = backup::left_out(encoded)?
             {
@@ -177,66 +207,6 @@ fn write(path: &Path, args: &BackupArgs) -> anyhow::Result<Written> {
     })
 }
 
-pub(crate) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
-    let cannot = || format!("cannot restore {}", args.file.display());
-    let mut latest = Latest::default();
-    let key = args.key_file.as_deref().map(Key::read).transpose()?;
-    let local = Local::fetch(&args.file).with_context(cannot)?;
-    read(&local.path, key.as_ref(), |record| {
-        warn_of_losses(&record);
-        latest.note(&record);
-    })
-    .with_context(cannot)?;
-    let path = local.path.clone();
-    let mut restoring = Restoring::new(latest, args.paused);
-    if args.without_access {
-        restoring.leave_out_access();
-    }
-    let RestoreResponse { topics, events, expired, names } = run_job(&args.server, async |cluster| {
-        let channel = cluster.channel().await?;
-        let (sender, records) = mpsc::channel(RECORDS_AHEAD);
-        let reading = tokio::task::spawn_blocking(move || {
-            let progress = progress("events restored");
-            read(&path, key.as_ref(), |record| {
-                for record in restoring.records(record) {
-                    progress.inc(is_event(&record).into());
-                    // The send fails only if the call has ended, and then the call returns the error.
-                    let _is_taken = sender.blocking_send(record);
-                }
-            })
-        });
-        let answer = ClusterServiceClient::new(channel).restore(ReceiverStream::new(records)).await;
-        let answer = answer.map_err(|status| anyhow::anyhow!("{}", status.message()))?;
-        reading.await??;
-        if let Some(warning) = answer.metadata().get("warning") {
-            for line in warning.to_str()?.split("; also, ") {
-                warn(format_args!("{line}"));
-            }
-        }
-        Ok(answer.into_inner())
-    })
-    .with_context(cannot)?;
-    let late = if expired == 0 { String::new() } else { format!("; {expired} had expired") };
-    Ok(Answer {
-        text: format!(
-            "{}, {}{late}; {} of earlier events restored for deduplication",
-            counted(topics, "topic"),
-            counted(events, "event"),
-            counted(names, "message id")
-        ),
-        json: json!({ "topics": topics, "events": events, "expired": expired, "names": names }),
-    })
-}
-
-/// Warns if the record ends a backup whose format has dropped job options or limits.
-fn warn_of_losses(record: &BackupRecord) {
-    if let Some(What::End(end)) = &record.what
-        && let Some(warning) = loss_warning(end)
-    {
-        warn(format_args!("{warning}"));
-    }
-}
-
 fn run_job<T>(server: &ServerArgs, job: impl AsyncFnOnce(&Events) -> anyhow::Result<T>) -> anyhow::Result<T> {
     block_on(async {
         let cluster = connect(server).await?;
@@ -253,7 +223,6 @@ struct BackupWriter {
 
 impl BackupWriter {
     fn create(path: &Path, key: Option<&Key>) -> std::io::Result<Self> {
-        use std::os::unix::fs::OpenOptionsExt as _;
         let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
         let mut file = BufWriter::new(file);
         let encrypting = key.map(|key| Encrypting::start(key, &mut file)).transpose()?;
@@ -279,30 +248,4 @@ impl BackupWriter {
     }
 }
 
-/// Opens a backup file, and decrypts it if there is a key.
-fn open(path: &Path, key: Option<&Key>) -> anyhow::Result<Box<dyn Read>> {
-    let mut file = BufReader::new(File::open(path)?);
-    match (file.fill_buf()?.starts_with(encryption::MAGIC), key) {
-        (false, None) => Ok(Box::new(file)),
-        (false, Some(_)) => {
-            bail!("the file is not an encrypted backup; for a plain one, omit --key-file")
-        }
-        (true, None) => bail!("the backup is encrypted; give its key with --key-file"),
-        (true, Some(key)) => {
-            file.consume(encryption::MAGIC.len());
-            Ok(Box::new(Decrypting::start(key, file).context(FileError::Truncated)?))
-        }
-    }
-}
-
-/// Passes each record of a backup file to `take`, then verifies the checksum.
-fn read(path: &Path, key: Option<&Key>, mut take: impl FnMut(BackupRecord)) -> anyhow::Result<()> {
-    let mut decoder = Decoder::open(open(path, key)?)?;
-    while let Some(record) = decoder.next_message()? {
-        take(record);
-    }
-    Ok(())
-}
-
-/// The number of records that may be read ahead of the upload.
-const RECORDS_AHEAD: usize = 64;
+const KEPT: &str = "give another name, or --overwrite to replace it";

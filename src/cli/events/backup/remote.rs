@@ -1,77 +1,115 @@
-//! Backups in object storage. Each passes through a temporary file, because a restore reads its backup twice.
+//! Backups in object storage. A new one passes through a temporary file, because its size decides that of its parts.
 
-use std::fs::File;
-use std::io::{Read as _, Write as _};
-use std::path::{Path, PathBuf};
+use std::fs::{File, Permissions};
+use std::io::{self, Cursor, Read};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
 use chronon_server::object_store::{ObjectError, ObjectStore, Upload, is_url};
-use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use crate::output::{progress, warn};
 
-/// A backup that can be read at `path`, for as long as this exists.
-pub(super) struct Local {
-    pub path: PathBuf,
-    _directory: Option<TempDir>,
+/// The place of one backup in a bucket.
+#[derive(Clone)]
+pub(super) struct Object {
+    store: ObjectStore,
+    runtime: Rc<Runtime>,
 }
 
-impl Local {
-    /// Downloads the backup if `name` is the URL of an object.
-    pub(super) fn fetch(name: &Path) -> anyhow::Result<Self> {
-        let Some(url) = url_of(name) else { return Ok(Self { path: name.to_owned(), _directory: None }) };
-        let store = open(url)?;
-        let local = Self::temporary()?;
-        runtime()?.block_on(download(&store, &local.path))?;
-        Ok(local)
-    }
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(super) enum Presence {
+    Absent,
+    /// It has this many bytes.
+    Present(u64),
+    /// The credentials may not read it or, if it is missing, list its bucket.
+    Hidden,
+}
 
-    fn temporary() -> anyhow::Result<Self> {
-        use std::os::unix::fs::PermissionsExt as _;
-        let directory = tempfile::Builder::new()
-            .prefix("chronon-backup-")
-            .permissions(std::fs::Permissions::from_mode(0o700))
-            .tempdir()
-            .context("cannot create a temporary directory (variable TMPDIR)")?;
-        Ok(Self { path: directory.path().join("backup"), _directory: Some(directory) })
-    }
+/// Downloads an object part by part, as far as it is read.
+pub(super) struct Download {
+    object: Object,
+    length: u64,
+    /// The end of `part` in the object.
+    position: u64,
+    part: Cursor<Vec<u8>>,
 }
 
 pub(super) fn url_of(name: &Path) -> Option<&str> {
     name.to_str().filter(|text| is_url(text))
 }
 
-/// Stores the file that `write` makes. It checks the access first, and the object appears only when it is complete.
-pub(super) fn store<T>(url: &str, write: impl FnOnce(&Path) -> anyhow::Result<T>) -> anyhow::Result<T> {
-    let cannot = || format!("cannot write {url}");
-    let store = open(url).with_context(cannot)?;
-    let local = Local::temporary()?;
-    let runtime = runtime()?;
-    let upload = runtime.block_on(retried(|| store.begin_upload(store.path()))).with_context(cannot)?;
-    let written = write(&local.path).and_then(|written| {
-        runtime.block_on(upload_parts(&store, &upload, &local.path)).with_context(cannot)?;
-        Ok(written)
-    });
-    if written.is_err()
-        && let Err(error) = runtime.block_on(retried(|| store.abort_upload(&upload)))
-    {
-        warn(format_args!("the parts of an unfinished upload may remain in the bucket: {error}"));
+impl Object {
+    pub(super) fn open(url: &str) -> anyhow::Result<Self> {
+        let store = ObjectStore::open(url).map_err(|reason| anyhow!(reason))?;
+        if store.path().is_empty() || url.trim_end().ends_with('/') {
+            bail!("the URL must name an object, such as s3://BUCKET/chronon.backup");
+        }
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        Ok(Self { store, runtime: Rc::new(runtime) })
     }
-    written
+
+    pub(super) fn presence(&self) -> anyhow::Result<Presence> {
+        self.runtime.block_on(retried(|| async {
+            match self.store.length(self.store.path()).await {
+                Err(error) if error.is_missing() => Ok(Presence::Absent),
+                Err(error) if error.is_forbidden() => Ok(Presence::Hidden),
+                length => length.map(Presence::Present),
+            }
+        }))
+    }
+
+    pub(super) fn into_reader(self) -> anyhow::Result<Download> {
+        let length = self.runtime.block_on(retried(|| self.store.length(self.store.path())))?;
+        Ok(self.reader(length))
+    }
+
+    pub(super) fn reader(&self, length: u64) -> Download {
+        Download { object: self.clone(), length, position: 0, part: Cursor::default() }
+    }
+
+    /// Stores the file that `write` makes. It checks the access first, and the object appears only when it is complete.
+    pub(super) fn store<T>(
+        &self,
+        only_if_new: bool,
+        write: impl FnOnce(&Path) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let Self { store, runtime } = self;
+        let directory = tempfile::Builder::new()
+            .prefix("chronon-backup-")
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir()
+            .context("cannot create a temporary directory (variable TMPDIR)")?;
+        let path = directory.path().join("backup");
+        let mut upload = runtime.block_on(retried(|| store.begin_upload(store.path())))?;
+        upload.only_if_new = only_if_new;
+        let written = write(&path).and_then(|written| {
+            runtime.block_on(upload_parts(store, &upload, &path))?;
+            Ok(written)
+        });
+        if written.is_err()
+            && let Err(error) = runtime.block_on(retried(|| store.abort_upload(&upload)))
+        {
+            warn(format_args!("the parts of an unfinished upload may remain in the bucket: {error}"));
+        }
+        written
+    }
 }
 
-fn runtime() -> std::io::Result<Runtime> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()
-}
-
-fn open(url: &str) -> anyhow::Result<ObjectStore> {
-    let store = ObjectStore::open(url).map_err(|reason| anyhow!(reason))?;
-    if store.path().is_empty() || url.trim_end().ends_with('/') {
-        bail!("the URL must name an object, such as s3://BUCKET/chronon.backup");
+impl Read for Download {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        if self.part.position() == self.part.get_ref().len() as u64 && self.position < self.length {
+            let Object { store, runtime } = &self.object;
+            let range = self.position..self.length.min(self.position + PART_BYTES);
+            let part = runtime.block_on(retried(|| store.get(store.path(), range.clone())));
+            self.part = Cursor::new(part.map_err(io::Error::other)?.into());
+            self.position = range.end;
+        }
+        self.part.read(into)
     }
-    Ok(store)
 }
 
 async fn upload_parts(store: &ObjectStore, upload: &Upload, path: &Path) -> anyhow::Result<()> {
@@ -89,19 +127,6 @@ async fn upload_parts(store: &ObjectStore, upload: &Upload, path: &Path) -> anyh
     retried(|| store.finish_upload(upload, &tags)).await?;
     let stored = retried(|| store.length(store.path())).await?;
     anyhow::ensure!(stored == length, "object storage has kept {stored} of its {length} bytes");
-    Ok(())
-}
-
-async fn download(store: &ObjectStore, path: &Path) -> anyhow::Result<()> {
-    let length = retried(|| store.length(store.path())).await?;
-    let cannot = || format!("cannot write {} (variable TMPDIR)", path.display());
-    let mut file = File::create(path).with_context(cannot)?;
-    let progress = progress("MiB downloaded");
-    for start in (0..length.div_ceil(PART_BYTES)).map(|part| part * PART_BYTES) {
-        let part = retried(|| store.get(store.path(), start..length.min(start + PART_BYTES))).await?;
-        file.write_all(&part).with_context(cannot)?;
-        progress.inc(part.len() as u64 >> 20);
-    }
     Ok(())
 }
 

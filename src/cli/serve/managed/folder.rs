@@ -8,6 +8,7 @@ use chronon_client::events::Token;
 use chronon_core::engine::Identity;
 use chronon_core::types::Protocols;
 use chronon_server::disk::{self, DataDirectory, DirectoryError, MANAGED, sync_disk};
+use chronon_server::small_file;
 use chronon_wire::protocol::AuthorityFiles;
 
 use crate::secret::write_private;
@@ -120,11 +121,10 @@ impl fmt::Display for Folder {
     }
 }
 
-/// Reads an authority that [`crate::tls::Authority::load`] has accepted, which bounds its size.
 pub(super) fn read_authority(directory: &Path) -> anyhow::Result<AuthorityFiles> {
     let read = |name| {
         let path = directory.join(name);
-        fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
+        small_file::read(&path).with_context(|| format!("cannot read {}", path.display()))
     };
     Ok(AuthorityFiles { certificate: read(AUTHORITY)?, key: read(AUTHORITY_KEY)? })
 }
@@ -133,6 +133,8 @@ pub(super) const SETTINGS: &str = "chronon.toml";
 pub(super) const AUTHORITY: &str = "ca.pem";
 pub(super) const AUTHORITY_KEY: &str = "ca.key";
 pub(super) const ADMIN_TOKEN: &str = "admin.token";
+/// The first join token.
+pub(super) const JOIN_TOKEN: &str = "join.token";
 /// The node's certificate and its key. They share a file, so that no crash can part them.
 pub(super) const CERTIFICATE: &str = "node.pem";
 /// The path of the first start's --config.

@@ -1,5 +1,6 @@
-//! Gives the founder of a cluster a context and a join token.
+//! Gives the founder of a cluster a context and a join token. Any output but a terminal may be a log, and gets no secret.
 
+use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use chronon_core::catalog::access::ADMIN;
@@ -9,7 +10,7 @@ use chronon_wire::tls::Identity;
 use serde_json::json;
 
 use super::certificate::load_authority;
-use super::folder::{ADMIN_TOKEN, Folder, read_authority};
+use super::folder::{ADMIN_TOKEN, Folder, JOIN_TOKEN, read_authority};
 use super::settings::Machine;
 use crate::contexts::{Contexts, Profile};
 use crate::output::Answer;
@@ -26,6 +27,9 @@ pub(super) fn greet(
     let token_file = folder.path.join(ADMIN_TOKEN);
     let addresses = vec![machine.advertised(machine.requests)?];
     let join_token = JoinToken::issue(catalog, &authority_file, addresses, LIFETIME_DEFAULT)?.expose();
+    folder.write(JOIN_TOKEN, &format!("{join_token}\n"))?;
+    let join_file = folder.path.join(JOIN_TOKEN);
+    let shown_token = std::io::stdout().is_terminal().then_some(join_token);
     let name = format!("cluster-{:08x}", cluster.get() >> 96);
     // A service may have no home directory.
     let saved = save_context(folder, machine, &name);
@@ -36,24 +40,30 @@ pub(super) fn greet(
         Err(error) => format!("No context was saved: {error:#}. Create one with `chronon context set`."),
     };
     let console = format!("https://{}/", machine.advertised(machine.http)?);
-    let text = format!(
+    let mut text = format!(
         "Founded a cluster, with TLS and access control.\n{context_line}\n\n  \
          Authority:              {}\n  \
          Administrator's token:  {}\n  \
+         Join token:             {}\n  \
          Console:                {console}\n\n\
-         To add a node, run this on its machine within {}. Keep the token secret.\n\n  \
-         chronon serve --data-dir DIR --join {join_token}\n",
+         To add a node, copy the join token to its machine, and run this there within {}:\n\n  \
+         chronon serve --data-dir DIR --join-file {JOIN_TOKEN}\n",
         authority_file.display(),
         token_file.display(),
+        join_file.display(),
         format_span(LIFETIME_DEFAULT),
     );
+    if let Some(token) = &shown_token {
+        text += &format!("\nThe file holds this secret:\n\n  {token}\n");
+    }
     let json = json!({
         "cluster": format!("{:032x}", cluster.get()),
         "context": saved.is_ok().then_some(name),
         "tls_ca": authority_file.display().to_string(),
         "token_file": token_file.display().to_string(),
         "console": console,
-        "join_token": join_token,
+        "join_token_file": join_file.display().to_string(),
+        "join_token": shown_token,
     });
     Ok(Answer { text, json })
 }

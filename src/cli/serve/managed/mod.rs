@@ -20,6 +20,7 @@ use chronon_client::events::Token;
 use chronon_core::types::Protocol;
 use chronon_server::config::{ConfigError, Settings};
 use chronon_server::net::peer_resolver::Place;
+use chronon_server::small_file;
 use clap::{ArgGroup, Args};
 
 use crate::output::{Format, print};
@@ -35,10 +36,14 @@ pub(crate) use upkeep::Upkeep;
 #[command(group = ArgGroup::new("origin").conflicts_with("dev"))]
 pub(super) struct ManagedArgs {
     /// Found a cluster in an empty --data-dir, with TLS, access control and placement. Saves a context for the
-    /// administrator, and prints a join token.
+    /// administrator, and writes a join token to managed/join.token.
     #[arg(long, group = "origin")]
     init: bool,
-    /// Join such a cluster with an empty --data-dir. The node replaces any stopped one that had its address.
+    /// Join such a cluster with an empty --data-dir and the token in this file. The node replaces any stopped one that
+    /// had its address.
+    #[arg(long, group = "origin", env = "CHRONON_JOIN_FILE", value_name = "FILE")]
+    join_file: Option<PathBuf>,
+    /// Like --join-file, with the token itself. Other users of this machine can see a flag, but not the variable.
     #[arg(long, group = "origin", env = "CHRONON_JOIN", hide_env_values = true, value_name = "TOKEN")]
     join: Option<Secret>,
     /// Join through these requests addresses, for machines that all run one command. The first founds the cluster,
@@ -46,7 +51,7 @@ pub(super) struct ManagedArgs {
     #[arg(long, group = "origin", requires = "secrets", value_name = "ADDRESS,...", value_delimiter = ',')]
     seeds: Vec<Place>,
     /// For --seeds, a directory with the cluster's ca.pem, ca.key and admin.token.
-    #[arg(long, requires = "seeds", conflicts_with_all = ["init", "join"], value_name = "DIR")]
+    #[arg(long, requires = "seeds", conflicts_with_all = ["init", "join", "join_file"], value_name = "DIR")]
     secrets: Option<PathBuf>,
     /// The zone of such a node, as in eu-west-1a. A consensus group's replicas go to different zones.
     #[arg(long, value_name = "ZONE")]
@@ -55,7 +60,7 @@ pub(super) struct ManagedArgs {
 
 impl ManagedArgs {
     pub(super) fn sets_up(&self) -> bool {
-        self.init || self.join.is_some() || !self.seeds.is_empty()
+        self.init || self.join.is_some() || self.join_file.is_some() || !self.seeds.is_empty()
     }
 
     /// Sets the data directory up if the flags ask for that, and completes the settings of a self-managed node.
@@ -78,7 +83,7 @@ impl ManagedArgs {
         }
         let folder = folder.ok_or(ConfigError::Missing { key: "data_dir" })?;
         settings::check_unset(settings)?;
-        let token = self.join.as_ref().map(|text| JoinToken::parse(text.expose())).transpose()?;
+        let token = self.join_token(&folder)?;
         if let Some(token) = token.as_ref().filter(|_| folder.is_set_up()) {
             anyhow::ensure!(
                 token.authority == read_anchor(&folder.authority_file())?,
@@ -96,6 +101,19 @@ impl ManagedArgs {
         let machine = settings::complete(&folder, &identity, settings, config)?;
         Upkeep::prepare(folder, &identity, Machine { zone: self.zone(), ..machine }, self.seeds.clone())
             .map(Some)
+    }
+
+    fn join_token(&self, folder: &Folder) -> anyhow::Result<Option<JoinToken>> {
+        let text = match (&self.join, &self.join_file) {
+            (Some(token), _) => token.expose().to_owned(),
+            // The operator may delete the file once the node has joined.
+            (None, Some(file)) if folder.is_set_up() && !file.exists() => return Ok(None),
+            (None, Some(file)) => {
+                small_file::read(file).with_context(|| format!("cannot read {}", file.display()))?
+            }
+            (None, None) => return Ok(None),
+        };
+        JoinToken::parse(&text).map(Some)
     }
 
     fn set_up(

@@ -1,6 +1,5 @@
 //! Derives the settings of a self-managed node, and keeps the flags of its first start.
 
-use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 
@@ -12,6 +11,7 @@ use chronon_server::config::{
 };
 use chronon_server::disk::backend::Backend;
 use chronon_server::net::peer_resolver::Place;
+use chronon_server::small_file;
 use toml::Table;
 
 use super::folder::{AUTHORITY, CERTIFICATE, CONFIG_PATH, Folder, SETTINGS};
@@ -41,6 +41,7 @@ impl Machine {
         checked.retain(|key, _| !key.ends_with("_client_ca"));
         config::buffers(&checked)?;
         config::udp_address(&checked)?;
+        config::Insecure::resolve(&checked)?;
         HttpApiSettings::resolve(&checked)?;
         KafkaSettings::resolve(&checked)?;
         RecordSettings::resolve(&checked)?;
@@ -118,7 +119,7 @@ pub(super) fn complete(
     fill(settings, saved.clone());
     let pointer = folder.path.join(CONFIG_PATH);
     if config.is_none() && pointer.exists() {
-        let read = || anyhow::Ok(read_file(Path::new(fs::read_to_string(&pointer)?.trim_end()))?);
+        let read = || anyhow::Ok(read_file(Path::new(small_file::read(&pointer)?.trim_end()))?);
         fill(
             settings,
             read().with_context(|| format!("cannot read the file that {} names", pointer.display()))?,

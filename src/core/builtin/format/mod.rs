@@ -75,6 +75,13 @@ impl BuiltinQuery {
         Self::Value { key: Blob::from(query.key()) }
     }
 
+    /// Unstable: returns true if this is a query of [`Self::placement`].
+    #[doc(hidden)]
+    pub fn is_placement(&self) -> bool {
+        let Self::Value { key } = self else { return false };
+        matches!(codec::decode::<(_, MapQuery)>(key.as_slice()), Ok((tags::PLACEMENT_QUERY, _)))
+    }
+
     /// Wraps a query for topics in the same way, so that the answer includes their layouts.
     pub fn layouts(query: &CatalogQuery) -> Self {
         Self::Value { key: Blob::from(codec::encode(&(tags::LAYOUT_QUERY, query))) }

@@ -6,6 +6,8 @@ use super::error::{AccessError, IDENTITIES_MAX, TOKENS_MAX};
 use super::jwt::check_url;
 use super::{AccessState, Allotment, Identity, JwtIssuer, SavedAccess, Token, TokenId};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::kernel::Schema;
+use crate::model::Feature;
 use crate::types::{Blob, Hash, Nanos, TimeReset, Timestamp, u64_of};
 
 /// A command of the catalog's schema 2. Its log form is [`AccessCommand::body`].
@@ -16,7 +18,8 @@ use crate::types::{Blob, Hash, Nanos, TimeReset, Timestamp, u64_of};
 #[bincode(crate = "crate::codec::wire")]
 #[non_exhaustive]
 pub enum AccessCommand {
-    /// Turns checking on, and adds a token without expiry for the identity [`ADMIN`].
+    /// Turns checking on, and adds a token without expiry for the identity [`ADMIN`]. From schema 4 on, it
+    /// deletes all other administrators and their tokens.
     Enable {
         /// The hash of the token.
         hash: Hash,
@@ -104,6 +107,27 @@ impl AccessCommand {
     pub(in crate::catalog) fn is_urgent(&self) -> bool {
         matches!(self, Self::Recover { .. } | Self::DeleteIdentity { .. } | Self::RevokeToken(_))
     }
+
+    /// Returns true if the command gives an identity the right to monitor.
+    pub fn grants_monitoring(&self) -> bool {
+        match self {
+            Self::SetIdentity { identity, .. }
+            | Self::SetAllottedIdentity { identity, .. }
+            | Self::AddToken { identity: Some(identity), .. }
+            | Self::AddAllottedToken { identity, .. }
+            | Self::Restore(SavedAccess::Identity { identity, .. }) => identity.has_monitor_right(),
+            Self::Enable { .. }
+            | Self::Disable
+            | Self::Recover { .. }
+            | Self::DeleteIdentity { .. }
+            | Self::AddToken { identity: None, .. }
+            | Self::RevokeToken(_)
+            | Self::SetJwtIssuer(_)
+            | Self::SetScramKeys(..)
+            | Self::FollowJwtKeys { .. }
+            | Self::Restore(SavedAccess::Issuer(..) | SavedAccess::Enabled) => false,
+        }
+    }
 }
 
 impl AccessState {
@@ -112,8 +136,18 @@ impl AccessState {
     /// # Errors
     /// The command is invalid, or exceeds a limit.
     pub fn execute(&mut self, command: AccessCommand, now: Timestamp) -> AccessAnswer {
+        self.execute_under(Schema::introducing(Feature::NEWEST), command, now)
+    }
+
+    /// Like [`Self::execute`], by the rules of `schema`.
+    pub(in crate::catalog) fn execute_under(
+        &mut self,
+        schema: Schema,
+        command: AccessCommand,
+        now: Timestamp,
+    ) -> AccessAnswer {
         let mut next = self.clone();
-        let token = next.change(command, now)?;
+        let token = next.change(schema, command, now)?;
         next.settings.revision += 1;
         *self = next;
         Ok(token)
@@ -129,7 +163,7 @@ impl AccessState {
     }
 
     /// Applies a command. It may leave a part of its changes behind if it fails.
-    fn change(&mut self, command: AccessCommand, now: Timestamp) -> AccessAnswer {
+    fn change(&mut self, schema: Schema, command: AccessCommand, now: Timestamp) -> AccessAnswer {
         let token = |hash, identity, lifetime: Option<Nanos>| {
             let expires = lifetime.map(|lifetime| now.after(lifetime));
             Token { hash, identity, created: now, expires, scram: Blob::default() }
@@ -139,11 +173,14 @@ impl AccessState {
                 if self.is_enabled() && self.token(&hash).is_none() {
                     return Err(AccessError::AlreadyEnabled);
                 }
+                if !self.is_enabled() && schema.has(Feature::SafeDefaults) {
+                    self.dismiss_administrators(&hash);
+                }
                 self.settings.is_enabled = true;
                 let exists = self.identities.get(&String::from(ADMIN)).is_some_and(|known| known.is_admin);
                 return self.add_token(token(hash, ADMIN.into(), None), (!exists).then(Identity::admin));
             }
-            AccessCommand::Restore(part) => self.restore(part, now)?,
+            AccessCommand::Restore(part) => self.restore(schema, part, now)?,
             AccessCommand::Disable => self.settings.is_enabled = false,
             AccessCommand::Recover { hash } => {
                 let token = token(hash, ADMIN.into(), None);
@@ -161,11 +198,7 @@ impl AccessState {
                 self.set_identity(name.clone(), identity)?;
                 self.allot(name, allotment);
             }
-            AccessCommand::DeleteIdentity { name } => {
-                self.identities.remove(&name);
-                self.allotments.remove(&name);
-                self.revoke_where(|token| token.identity == name);
-            }
+            AccessCommand::DeleteIdentity { name } => self.delete_identity(&name),
             AccessCommand::AddToken { hash, name, identity, lifetime } => {
                 return self.add_token(token(hash, name, lifetime), identity);
             }
@@ -188,12 +221,12 @@ impl AccessState {
                 }));
             }
             AccessCommand::SetJwtIssuer(issuer) => {
-                issuer.iter().try_for_each(JwtIssuer::check)?;
+                issuer.iter().try_for_each(|issuer| issuer.check(schema))?;
                 self.settings.jwt = issuer;
                 self.jwt_keys_url = None;
             }
             AccessCommand::FollowJwtKeys { issuer, url, replaces } => {
-                issuer.check()?;
+                issuer.check(schema)?;
                 check_url(&url)?;
                 if replaces.is_none() || (replaces == self.settings.jwt && self.jwt_keys_url() == Some(&url))
                 {
@@ -205,6 +238,24 @@ impl AccessState {
         Ok(None)
     }
 
+    /// While checking was off, anybody could have made these. Only the token with the hash `kept` stays.
+    fn dismiss_administrators(&mut self, kept: &Hash) {
+        for (name, identity) in self.identities.clone().iter() {
+            if identity.is_admin && name != ADMIN {
+                self.delete_identity(name);
+            }
+        }
+        self.identities.remove(&String::from(ADMIN));
+        self.allot(ADMIN.into(), Allotment::default());
+        self.revoke_where(|token| token.identity == ADMIN && token.hash != *kept);
+    }
+
+    fn delete_identity(&mut self, name: &String) {
+        self.identities.remove(name);
+        self.allotments.remove(name);
+        self.revoke_where(|token| token.identity == *name);
+    }
+
     pub(super) fn allot(&mut self, name: String, allotment: Allotment) {
         if allotment == Allotment::default() {
             self.allotments.remove(&name);
@@ -213,8 +264,8 @@ impl AccessState {
         }
     }
 
-    /// Never changes or removes what exists, so a restore cannot lock the cluster's operator out.
-    fn restore(&mut self, part: SavedAccess, now: Timestamp) -> Result<(), AccessError> {
+    /// Never changes or removes what exists, so the cluster's operator keeps every credential.
+    fn restore(&mut self, schema: Schema, part: SavedAccess, now: Timestamp) -> Result<(), AccessError> {
         match part {
             SavedAccess::Identity { name, identity, allotment, tokens } => {
                 match self.identities.get(&name) {
@@ -234,20 +285,22 @@ impl AccessState {
                         let keys = AccessCommand::SetScramKeys(id, token.scram.clone());
                         self.tokens.insert(id, Token { identity: name.clone(), ..token });
                         // This checks the size of the keys.
-                        self.change(keys, now)?;
+                        self.change(schema, keys, now)?;
                     }
                 }
             }
             SavedAccess::Issuer(..) if self.settings.jwt.is_some() => {}
             SavedAccess::Issuer(issuer, url) => {
-                issuer.check()?;
+                issuer.check(schema)?;
                 url.as_deref().map_or(Ok(()), check_url)?;
                 self.settings.jwt = Some(issuer);
                 self.jwt_keys_url = url;
             }
             SavedAccess::Enabled => {
                 let is_admin = |name: &String| self.identities.get(name).is_some_and(|known| known.is_admin);
-                if !self.tokens.values().any(|token| is_admin(&token.identity) && !token.has_expired(now)) {
+                let is_valid = |token: &Token| is_admin(&token.identity) && !token.has_expired(now);
+                // `Recover` lets the operator in, so a locked cluster is better than an open one.
+                if !schema.has(Feature::SafeDefaults) && !self.tokens.values().any(is_valid) {
                     return Err(AccessError::Invalid("no administrator has a valid token".into()));
                 }
                 self.settings.is_enabled = true;

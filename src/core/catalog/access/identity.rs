@@ -49,6 +49,8 @@ pub enum Action {
     Read,
     /// Change topics, consumer groups, schedules and endpoints. It includes the other actions.
     Manage,
+    /// Read the nodes' metrics and status, and nothing of a topic. Its patterns must be `*`.
+    Monitor,
 }
 
 /// One name, or with a final `*`, all names that start with the text before it.
@@ -119,7 +121,12 @@ impl Identity {
 
     /// Returns true if the identity has any right on the topic.
     pub fn sees_topic(&self, topic: &str) -> bool {
-        self.is_admin || self.rights.iter().any(|right| right.topics.matches(topic))
+        let sees = |right: &Right| right.action != Action::Monitor && right.topics.matches(topic);
+        self.is_admin || self.rights.iter().any(sees)
+    }
+
+    pub(super) fn has_monitor_right(&self) -> bool {
+        self.rights.iter().any(|right| right.action == Action::Monitor)
     }
 
     /// Returns true if the identity has any right on the consumer group.
@@ -153,6 +160,11 @@ impl Identity {
             if *action == Action::Publish && !groups.is_all() {
                 return refuse("the right to publish cannot be limited to consumer groups".into());
             }
+            if *action == Action::Monitor && !(topics.is_all() && groups.is_all()) {
+                return refuse(
+                    "metrics name every topic, so the right to monitor needs the pattern `*`".into(),
+                );
+            }
         }
         Ok(())
     }
@@ -166,6 +178,15 @@ impl Action {
             Self::Consume => "consume",
             Self::Read => "read",
             Self::Manage => "manage",
+            Self::Monitor => "monitor",
+        }
+    }
+
+    /// Returns true if the action can change a topic.
+    pub fn writes(self) -> bool {
+        match self {
+            Self::Publish | Self::Consume | Self::Manage => true,
+            Self::Read | Self::Monitor => false,
         }
     }
 }

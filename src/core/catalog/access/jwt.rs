@@ -6,6 +6,8 @@ use alloc::vec::Vec;
 
 use super::AccessError;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::kernel::Schema;
+use crate::model::Feature;
 
 /// An issuer of JWTs.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -53,13 +55,14 @@ pub enum JwtAlgorithm {
 
 impl JwtIssuer {
     /// Validates the issuer. The error texts are replicated, and must never change.
-    pub(super) fn check(&self) -> Result<(), AccessError> {
+    pub(super) fn check(&self, schema: Schema) -> Result<(), AccessError> {
         let refuse = |why: String| Err(AccessError::Invalid(why));
         if [&self.issuer, &self.audience].iter().any(|text| !(1..=TEXT_BYTES_MAX).contains(&text.len())) {
             return refuse(format!("the issuer and the audience must have 1 to {TEXT_BYTES_MAX} bytes"));
         }
-        if !(1..=KEYS_MAX).contains(&self.keys.len()) {
-            return refuse(format!("a key set must have 1 to {KEYS_MAX} keys"));
+        let keys_max = if schema.has(Feature::SafeDefaults) { KEYS_MAX } else { KEYS_MAX_OF_SCHEMA_3 };
+        if !(1..=keys_max).contains(&self.keys.len()) {
+            return refuse(format!("a key set must have 1 to {keys_max} keys"));
         }
         for JwtKey { id, algorithm } in &self.keys {
             if id.len() > TEXT_BYTES_MAX {
@@ -86,4 +89,6 @@ pub(super) fn check_url(url: &str) -> Result<(), AccessError> {
 }
 
 const TEXT_BYTES_MAX: usize = 512;
-const KEYS_MAX: usize = 16;
+/// More than fit into the largest key set that a node reads.
+const KEYS_MAX: usize = 1024;
+const KEYS_MAX_OF_SCHEMA_3: usize = 16;

@@ -95,8 +95,9 @@ fn enabling_can_be_repeated_only_with_the_same_token() {
 fn neither_enabling_nor_recovery_promotes_an_existing_token() {
     let mut state = AccessState::default();
     run(&mut state, add(1, ADMIN, None)).expect("a reader with the administrator's name");
-    let refused = run(&mut state, AccessCommand::Enable { hash: hash(2) });
-    assert_eq!((refused, state.is_enabled()), (Err(AccessError::IdentityDiffers(ADMIN.into())), false));
+    let mut enabled = state.clone();
+    run(&mut enabled, AccessCommand::Enable { hash: hash(2) }).expect("the reader gives way");
+    assert_eq!(enabled.tokens().values().map(|token| token.hash).collect::<Vec<_>>(), [hash(2)]);
     run(&mut state, AccessCommand::Recover { hash: hash(3) }).expect("it cannot fail");
     assert_eq!(state.tokens().values().map(|token| token.hash).collect::<Vec<_>>(), [hash(3)]);
 }
@@ -234,4 +235,58 @@ fn a_rotation_replaces_only_the_keys_that_preceded_its_fetch() {
         copy.load(&state.page(&AccessQuery::default(), true));
         assert_eq!(copy, state);
     }
+}
+
+#[test]
+fn enabling_ends_the_administrators_that_anybody_could_have_made() {
+    let admin = |number, name: &str| AccessCommand::AddToken {
+        hash: hash(number),
+        name: name.into(),
+        identity: Some(Identity { accepts_certificate: true, ..Identity::admin() }),
+        lifetime: None,
+    };
+    let mut state = AccessState::default();
+    for command in [admin(1, "leftover"), admin(2, ADMIN), add(3, "shop", None)] {
+        run(&mut state, command).unwrap();
+    }
+    let mut replayed = state.clone();
+    replayed.execute_under(Schema(3), AccessCommand::Enable { hash: hash(4) }, Timestamp::default()).unwrap();
+    assert_eq!(replayed.tokens().len(), 4, "an old entry keeps its meaning");
+
+    for command in [
+        AccessCommand::Enable { hash: hash(4) },
+        AccessCommand::Disable,
+        AccessCommand::Enable { hash: hash(4) },
+    ] {
+        run(&mut state, command).unwrap();
+    }
+    assert_eq!([1, 2, 3, 4].map(|number| state.token(&hash(number)).is_some()), [false, false, true, true]);
+    assert_eq!(state.identities().len(), 2);
+    assert_eq!(state.identities().get(&ADMIN.to_string()), Some(&Identity::admin()));
+}
+
+#[test]
+fn a_restore_turns_checking_on_although_no_administrator_has_a_token() {
+    let mut state = AccessState::default();
+    run(&mut state, AccessCommand::Restore(super::SavedAccess::Enabled)).unwrap();
+    assert!(state.is_enabled());
+}
+
+#[test]
+fn a_key_set_may_be_large_from_schema_4_on() {
+    let key = JwtKey { id: String::new(), algorithm: JwtAlgorithm::EdDsa([1; 32]) };
+    let issuer = JwtIssuer { issuer: "i".into(), audience: "a".into(), keys: vec![key; 200] };
+    let command = AccessCommand::SetJwtIssuer(Some(issuer));
+    let mut state = AccessState::default();
+    let refusal = state.execute_under(Schema(3), command.clone(), Timestamp::default()).unwrap_err();
+    assert_eq!(refusal.to_string(), "a key set must have 1 to 16 keys");
+    run(&mut state, command).unwrap();
+}
+
+#[test]
+fn the_right_to_monitor_shows_no_topic() {
+    let monitor = with(Action::Monitor, "*", "*");
+    assert!(monitor.may_everywhere(Action::Monitor, None));
+    assert!(!monitor.sees_topic("orders") && !monitor.may_fetch("orders"));
+    assert!(with(Action::Monitor, "orders", "*").check("prometheus").is_err());
 }

@@ -24,6 +24,7 @@ impl Command {
         match self {
             Self::Topic(_) => None,
             Self::Change(_) => Some(Feature::TaggedForm),
+            Self::Access(command) if command.grants_monitoring() => Some(Feature::SafeDefaults),
             Self::Access(AccessCommand::FollowJwtKeys { .. }) => Some(Feature::JwtKeysUrl),
             Self::Access(
                 AccessCommand::SetAllottedIdentity { .. } | AccessCommand::AddAllottedToken { .. },

@@ -51,8 +51,8 @@ pub struct ApiOptions {
     is_always_on: bool,
     /// The host names that clients without a credential may use, beside `localhost` and addresses.
     hosts: Vec<String>,
-    /// True if `/metrics` and `/status` need a credential.
-    metrics_auth: bool,
+    /// True if `/metrics` and `/status` need a credential. With `None`, they do while access control is on.
+    metrics_auth: Option<bool>,
 }
 
 /// The API of one node.
@@ -74,24 +74,23 @@ pub(super) struct Client {
 impl ApiOptions {
     /// Returns the settings for the broker behind `serving`. `hosts` must be in lower case.
     pub fn new(serving: &Serving, is_always_on: bool, hosts: Vec<String>) -> Self {
-        Self { gateway: serving.gateway(), is_always_on, hosts, metrics_auth: false }
+        Self { gateway: serving.gateway(), is_always_on, hosts, metrics_auth: None }
     }
 
-    /// Makes `/metrics` and `/status` need the right to read all topics.
+    /// Decides whether `/metrics` and `/status` need a credential, whatever the state of access control.
     #[must_use]
-    pub fn with_metrics_auth(self, metrics_auth: bool) -> Self {
+    pub fn with_metrics_auth(self, metrics_auth: Option<bool>) -> Self {
         Self { metrics_auth, ..self }
     }
 }
 
 impl Client {
     pub(super) fn plain() -> Self {
-        Self { peer: Peer::new(None), has_tls: false, hangup: Arc::default() }
+        Self { peer: Peer::plain(), has_tls: false, hangup: Arc::default() }
     }
 
-    /// The handshake must have verified the DER `certificate`.
-    pub(super) fn over_tls(certificate: Option<&[u8]>) -> Self {
-        Self { peer: Peer::new(certificate), has_tls: true, hangup: Arc::default() }
+    pub(super) fn over_tls(peer: Peer) -> Self {
+        Self { peer, has_tls: true, hangup: Arc::default() }
     }
 }
 
@@ -101,6 +100,7 @@ impl Api {
         let options = options.map(|options| {
             let port = Port::http(
                 options.gateway.broker.clone(),
+                options.gateway.status.clone(),
                 Arc::clone(&options.gateway.keys),
                 connections_max,
             );
@@ -118,9 +118,11 @@ impl Api {
 
     /// Returns the refusal of a request for `/metrics` or `/status`, or `None` to serve it.
     pub(super) async fn monitor_refusal(&self, client: &Client, head: &Parts) -> Option<Response> {
-        let (_, port) = self.options.as_ref().filter(|(options, _)| options.metrics_auth)?;
+        let (options, port) =
+            self.options.as_ref().filter(|(options, _)| options.metrics_auth != Some(false))?;
+        let needs_credential = options.metrics_auth.unwrap_or_else(|| options.gateway.status.is_protected());
         let authorization = head.headers.get(header::AUTHORIZATION);
-        let admit = client.peer.admit_monitor(port, head.uri.path(), authorization);
+        let admit = client.peer.admit_monitor(port, head.uri.path(), needs_credential, authorization);
         match timeout(ANSWER_TIMEOUT, admit).await {
             Ok(Ok(())) => None,
             Ok(Err(refusal)) => Some(Problem::from(refusal).respond()),

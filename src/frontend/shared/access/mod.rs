@@ -8,22 +8,28 @@ mod monitor;
 mod rotation;
 pub(crate) mod scram;
 mod shares;
+mod visitor;
 
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
 use axum::http::HeaderValue;
 use chronon_core::catalog::access::JwtIssuer;
 use chronon_core::types::Hash;
+use tokio_rustls::server::TlsStream;
 
 pub use certificate::CertificateNames;
 use chronon_broker::api::internal::{Authorize, Credential, GetJwtIssuer, Refused};
 use chronon_server::broker::internal::{BrokerHandle, Connection};
+use chronon_server::net::listening::Accepted;
+use chronon_server::status_cell::StatusCell;
 use chronon_wire::limits::TOKEN_BYTES_MAX;
 use jwt::JwtError;
 pub use key_set::KeySet;
 pub(crate) use key_set::read_key_set;
 pub(crate) use rotation::KeyFetcher;
 pub(crate) use shares::{Holder, Resource, Shares, Slot, Stay};
+pub use visitor::Visitor;
 
 tokio::task_local! {
     /// The credential of the request that the current task is answering.
@@ -34,6 +40,7 @@ tokio::task_local! {
 #[derive(Debug)]
 pub(crate) struct Peer {
     certificate: CertificateNames,
+    visitor: Visitor,
     connection: OnceLock<Connection>,
     /// The hash and the claims of its last valid JWT.
     last_jwt: Mutex<Option<(Hash, Credential)>>,
@@ -45,6 +52,7 @@ pub(crate) struct Peer {
 #[derive(Debug)]
 pub(crate) struct Port {
     pub broker: BrokerHandle,
+    status: StatusCell,
     keys: Arc<KeyFetcher>,
     connections: Arc<Shares>,
     /// `None` if a connection has one request at a time.
@@ -59,18 +67,30 @@ pub(crate) struct Permit {
 }
 
 impl Port {
-    pub(crate) fn http(broker: BrokerHandle, keys: Arc<KeyFetcher>, connections_max: usize) -> Self {
-        Self { broker, keys, connections: Shares::new(Resource::HttpRequests, connections_max), calls: None }
+    pub(crate) fn http(
+        broker: BrokerHandle,
+        status: StatusCell,
+        keys: Arc<KeyFetcher>,
+        connections_max: usize,
+    ) -> Self {
+        Self {
+            broker,
+            status,
+            keys,
+            connections: Shares::new(Resource::HttpRequests, connections_max),
+            calls: None,
+        }
     }
 
     pub(crate) fn grpc(
         broker: BrokerHandle,
+        status: StatusCell,
         keys: Arc<KeyFetcher>,
         connections_max: usize,
         calls_max: usize,
     ) -> Self {
         let connections = Shares::new(Resource::GrpcConnections, connections_max);
-        Self { broker, keys, connections, calls: Some(Shares::new(Resource::GrpcCalls, calls_max)) }
+        Self { broker, status, keys, connections, calls: Some(Shares::new(Resource::GrpcCalls, calls_max)) }
     }
 }
 
@@ -81,10 +101,21 @@ impl Permit {
 }
 
 impl Peer {
-    /// Creates a peer. The TLS handshake must have verified its DER `certificate`.
-    pub(crate) fn new(certificate: Option<&[u8]>) -> Self {
+    /// Creates the peer of a TLS connection. See [`Visitor::of`] for `guarded`.
+    pub(crate) fn over_tls(stream: &TlsStream<Accepted>, guarded: Option<IpAddr>) -> Self {
+        let (_, session) = stream.get_ref();
+        let certificate = session.peer_certificates().and_then(<[_]>::first);
         Self {
-            certificate: CertificateNames::of(certificate),
+            certificate: CertificateNames::of(certificate.map(AsRef::as_ref)),
+            visitor: Visitor::of(stream, guarded),
+            ..Self::plain()
+        }
+    }
+
+    pub(crate) fn plain() -> Self {
+        Self {
+            certificate: CertificateNames::default(),
+            visitor: Visitor::Ordinary,
             connection: OnceLock::new(),
             last_jwt: Mutex::default(),
             slots: Mutex::default(),
@@ -102,6 +133,7 @@ impl Peer {
     ) -> Result<(Credential, Option<Permit>), Refused> {
         let broker = &port.broker;
         let is_checked = !broker.is_unrestricted();
+        self.visitor.check(broker, &port.status)?;
         let mut credential = self.credential_of(broker, authorization, is_checked);
         // The permit comes before any wait, or requests that wait for their check could fill the port.
         let presumed = Holder::of(&broker.access(), &credential);
@@ -120,6 +152,8 @@ impl Peer {
             shows_cluster: SHOWING_CLUSTER.contains(&path),
         };
         let credential = self.certificate.authorize(broker, credential, authorize).await?;
+        // A node that has just started may have learned only now that access control is off.
+        self.visitor.check(broker, &port.status)?;
         let holder = Holder::of(&broker.access(), &credential);
         if holder != presumed {
             drop(permit);

@@ -3,6 +3,7 @@
 mod accepting;
 mod reload;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -26,6 +27,8 @@ pub struct ServerTls {
     files: TlsFiles,
     contents: Contents,
     config: Arc<ServerConfig>,
+    /// The port's address, if it is closed to strangers while access control is off.
+    pub(crate) guarded: Option<IpAddr>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -65,6 +68,14 @@ impl ServerTls {
     /// [`TlsError`] naming the file.
     pub fn read_for_kafka(files: &TlsFiles) -> Result<Self, TlsError> {
         Self::of(Port::Kafka, files, Contents::read(files)?)
+    }
+
+    /// Unstable: while access control is off, the port at `address` then refuses the clients of other machines that
+    /// have no certificate.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn guarded_at(self, address: Option<IpAddr>) -> Self {
+        Self { guarded: address, ..self }
     }
 
     /// Reads the files again. Returns `None` if they are unchanged.
@@ -110,7 +121,7 @@ impl ServerTls {
             let certificate = files.certificate.display();
             tracing::warn!(%certificate, "Chronon's own clients will refuse this node: {NEEDS_CA_FALSE}");
         }
-        Ok(Self { port, files: files.clone(), contents, config: Arc::new(config) })
+        Ok(Self { port, files: files.clone(), contents, config: Arc::new(config), guarded: None })
     }
 
     /// Returns the earliest expiry time in the certificate chain.

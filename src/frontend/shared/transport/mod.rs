@@ -68,7 +68,7 @@ impl Transport {
         incoming: impl Stream<Item = io::Result<Io>> + Unpin,
         activity: fn(&Io) -> Activity,
     ) -> io::Result<()> {
-        self.serve_peers(incoming, move |io| (activity(io), Peer::new(None))).await
+        self.serve_peers(incoming, move |io| (activity(io), Peer::plain())).await
     }
 
     /// Like [`Self::serve`], for connections whose clients may have shown certificates.

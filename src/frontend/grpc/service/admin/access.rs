@@ -174,9 +174,10 @@ fn read_right(right: ext::Right) -> Result<Right, Status> {
         ext::right::Action::Consume => Action::Consume,
         ext::right::Action::Read => Action::Read,
         ext::right::Action::Manage => Action::Manage,
+        ext::right::Action::Monitor => Action::Monitor,
         ext::right::Action::Unspecified => {
             return Err(Status::invalid_argument(
-                "a right's action must be PUBLISH, CONSUME, READ or MANAGE",
+                "a right's action must be PUBLISH, CONSUME, READ, MANAGE or MONITOR",
             ));
         }
     };
@@ -205,6 +206,7 @@ fn write_right(Right { action, topics, groups }: Right) -> ext::Right {
         Action::Consume => ext::right::Action::Consume,
         Action::Read => ext::right::Action::Read,
         Action::Manage => ext::right::Action::Manage,
+        Action::Monitor => ext::right::Action::Monitor,
     };
     ext::Right { action: action.into(), topics: topics.0, consumer_groups: groups.0 }
 }

@@ -4,7 +4,7 @@
 use axum::http::HeaderMap;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
-use tonic::metadata::MetadataMap;
+use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Response, Status, Streaming};
 
 use crate::format::{Format, RecordStream, read_into};
@@ -19,11 +19,12 @@ impl Api {
         &self,
         request: BackupRequest,
     ) -> Result<Response<Answers<BackupRecord>>, Status> {
-        // A released program sends no format, and would drop the fields of the second.
-        let format = Format::numbered(request.format.max(1)).map_err(|error| status(&error))?;
+        if request.format != 0 {
+            Format::check_written(request.format).map_err(|error| status(&error))?;
+        }
         let coverage = Self::coverage();
         let call = Backup { topics: request.topics, coverage };
-        let mut records = RecordStream::start(call, format, |call| self.stream(call));
+        let mut records = RecordStream::start(call, &self.0.status, |call| self.stream(call));
         // The head of the response names the partitions that are left out, so it waits for the first record.
         let first = if coverage == Coverage::Partial { records.next().await } else { None };
         let first = first.transpose().map_err(|error| status(&error))?;
@@ -68,6 +69,9 @@ impl Api {
         let mut response = Response::new(RestoreResponse { topics, events, expired, names: ids });
         if let Some(warning) = progress.warning() {
             response.metadata_mut().insert("warning", warning.parse().expect("the text is ASCII"));
+        }
+        if progress.is_incomplete() {
+            response.metadata_mut().insert("chronon-incomplete", MetadataValue::from_static("true"));
         }
         Ok(response)
     }

@@ -121,6 +121,8 @@ enum Action {
     Consume,
     Read,
     Manage,
+    /// Read `/metrics` and `/status`. Its `topics` must be `*`.
+    Monitor,
 }
 
 /// The limits of an identity on each node. 0 means no limit.
@@ -317,6 +319,7 @@ impl Identity {
                 access::Action::Consume => Action::Consume,
                 access::Action::Read => Action::Read,
                 access::Action::Manage => Action::Manage,
+                access::Action::Monitor => Action::Monitor,
             };
             Right { action, topics: topics.0, groups: Some(groups.0) }
         };
@@ -348,6 +351,7 @@ impl IdentityInput {
                 Action::Consume => access::Action::Consume,
                 Action::Read => access::Action::Read,
                 Action::Manage => access::Action::Manage,
+                Action::Monitor => access::Action::Monitor,
             };
             access::Right {
                 action,

@@ -32,7 +32,7 @@ pub(super) fn routes() -> Vec<Route> {
 struct BackupQuery {
     /// The only topic to back up.
     topic: Option<String>,
-    /// The backup format, by default 2. Versions before 0.3.0 restore only format 1.
+    /// The backup format, which can only be 2.
     format: Option<u32>,
 }
 
@@ -53,6 +53,8 @@ struct Restored {
     expired: Count,
     /// The ids of earlier events, which are restored for deduplication.
     ids: Count,
+    /// True if the restore has left something out or changed it, which `warning` names.
+    incomplete: bool,
     /// Something that the restore has left for the operator to do.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
@@ -70,9 +72,9 @@ struct BackupStream {
 }
 
 async fn back_up(cx: Context, query: BackupQuery, _: Nothing) -> Result<Download, Problem> {
-    let format = query.format.map_or(Ok(Format::Second), Format::numbered)?;
+    query.format.map_or(Ok(()), Format::check_written)?;
     let call = Backup { topics: query.topic.into_iter().collect(), coverage: cx.coverage() };
-    let records = RecordStream::start(call, format, |call| cx.stream(call));
+    let records = RecordStream::start(call, &cx.gateway().status, |call| cx.stream(call));
     let mut rest = BackupStream { records, encoder: Encoder::default() };
     let first = rest.next().await.ok_or_else(Problem::unexpected)??;
     Ok(Download { first, rest })
@@ -98,7 +100,14 @@ async fn restore(cx: Context, query: RestoreQuery, file: Vec<u8>) -> Result<Json
     let progress = cx.call(batch.take(progress, true)).await?;
     let RestoreProgress { topics, events, expired, ids, .. } = progress;
     let [topics, events, expired, ids] = [topics.into(), events, expired, ids].map(Count);
-    Ok(Json(Restored { topics, events, expired, ids, warning: progress.warning() }))
+    Ok(Json(Restored {
+        topics,
+        events,
+        expired,
+        ids,
+        incomplete: progress.is_incomplete(),
+        warning: progress.warning(),
+    }))
 }
 
 /// Checks the whole file. Each record must keep to the limits of a gRPC restore before it is decoded.
