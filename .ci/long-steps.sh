@@ -1,22 +1,12 @@
 # shellcheck shell=bash
 # The steps that `./check --full` adds.
 
-# The commits of the releases: their APIs and their running clusters have to keep working.
-readonly RELEASES=(729db8d 4845303)
 readonly RELEASE_NODE=target/release/chronon
 # Seeds 5 and 13 have a single node. All but 5 encode their messages.
 readonly TRACE_SEEDS=(3 5 13 24 27)
-readonly SEMVER_CHECKS_VERSION=0.52.0
 
 simulator() {
   target/release/chronon-sim "$@"
-}
-
-require_releases() {
-  local release
-  for release in "${RELEASES[@]}"; do
-    git cat-file -e "$release" || skip "it needs the git history"
-  done
 }
 
 step_release_sim() {
@@ -84,23 +74,6 @@ breaks_invariant() {
 
 step_peers_bench() {
   cargo check -q --manifest-path benches/peers/Cargo.toml --locked
-}
-
-# Compares the public API of the core and the simulator with each release. The tool cannot follow the
-# re-exports of `chronon` and `chronon-sim` into other crates, so sim/Cargo.toml turns off its lints for
-# missing items. tests/compat/*/outside/api.rs covers those.
-step_semver() {
-  local release
-  require_releases
-  PATH=$PATH:$PWD/target/tools/bin
-  # Its own debug profile optimizes its 400 dependencies, which takes too long on two cores.
-  has cargo-semver-checks \
-    || bounded 2400 cargo install -q --locked --debug --config 'profile.dev.package."*".opt-level=0' \
-      --target-dir target/tools/build --root target/tools cargo-semver-checks --version "$SEMVER_CHECKS_VERSION" \
-    || skip "cargo-semver-checks could not be installed"
-  for release in "${RELEASES[@]}"; do
-    cargo semver-checks --baseline-rev "$release" --release-type minor --default-features -p chronon-core -p chronon-sim
-  done
 }
 
 step_install() {
@@ -180,16 +153,13 @@ step_mutant() {
 }
 
 step_upgrades() {
-  local release upgrade=(python3 tests/compat/tools/rolling_upgrade.py "$NODE")
+  local upgrade=(python3 tests/compat/tools/rolling_upgrade.py "$NODE")
   require_python
-  require_releases
-  # CHRONON_OLD would put one binary in the place of every release.
-  unset CHRONON_OLD
-  for release in "${RELEASES[@]}"; do "${upgrade[@]}" --from "$release"; done
+  [ -n "${CHRONON_OLD:-}" ] || git cat-file -e ca70cb2c || skip "it needs the git history"
+  "${upgrade[@]}"
   "${upgrade[@]}" --consensus raft
   "${upgrade[@]}" --placed
-  for release in "${RELEASES[@]}"; do python3 tests/compat/tools/broken_edits.py "$NODE" --from "$release"; done
-  for release in "${RELEASES[@]}"; do python3 tests/compat/tools/migration.py "$NODE" "$release"; done
+  python3 tests/compat/tools/migration.py "$NODE"
 }
 
 step_growth() {

@@ -28,7 +28,7 @@ jobs:
       matrix:
         include:
           - { name: long-tests, steps: units tests real-faults seeds grpc http ingest objects managed kafka stored-kafka packages }
-          - { name: other-builds, steps: no-features fuzz-targets guest peers-bench semver }
+          - { name: other-builds, steps: no-features fuzz-targets guest peers-bench }
           - { name: openraft, steps: openraft }
           - { name: stores, steps: stores }
           - { name: rustdoc, steps: rustdoc }

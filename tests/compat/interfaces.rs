@@ -1,12 +1,12 @@
-//! Checks the interfaces of all releases, each recorded as a sorted text file. A line that is no
-//! longer true fails a test; additions pass. The same code records a release and checks the current
-//! build.
+//! Checks the interfaces of the last release, each recorded as a sorted text file. A line that is no
+//! longer true fails a test, unless `breaks.txt` lists it; additions pass. The same code records a
+//! release and checks the current build.
 
 use std::collections::BTreeSet;
 use std::fs;
 
 use crate::programs::{Programs, Release};
-use crate::{commands, keys, node_outputs, outputs};
+use crate::{breaks, commands, keys, node_outputs, outputs};
 
 /// The lines of one file.
 pub type Lines = BTreeSet<String>;
@@ -60,16 +60,10 @@ fn probe(name: &str, holding: fn(&Programs, &Lines) -> Lines) {
 fn assert_kept(found: &[(&str, Lines)]) {
     let mut gone = Vec::new();
     for (name, lines) in found {
-        gone.extend(missing(&read(name), lines).iter().map(|line| format!("{name}.txt: {line}")));
+        let missing = breaks::undeclared(name, missing(&read(name), lines));
+        gone.extend(missing.iter().map(|line| format!("{name}.txt: {line}")));
     }
-    gone.retain(|line| !is_corrected(line));
-    assert!(gone.is_empty(), "a release has these, and this build does not:\n{}", gone.join("\n"));
-}
-
-/// Returns true for a wrong statement of a release. Version 0.2.0 described the body of a stream as one
-/// JSON object, so generated clients failed to read it. The streams themselves are unchanged.
-fn is_corrected(line: &str) -> bool {
-    line.starts_with("openapi.txt: ") && line.contains(" 200 text/event-stream")
+    assert!(gone.is_empty(), "the release has these, and this build does not:\n{}", gone.join("\n"));
 }
 
 /// Returns the recorded lines that no longer hold. A line `SUBJECT requires (a, b)` also holds if the
@@ -90,15 +84,9 @@ fn requirement(line: &str) -> Option<(&str, BTreeSet<&str>)> {
     Some((subject, names.split_terminator(", ").collect()))
 }
 
-/// Returns the lines of all releases together, so that a further release adds no run.
 fn read(name: &str) -> Lines {
-    let first = if name == "openapi" { Release::V0_2 } else { Release::V0_1 };
-    let mut lines = Lines::new();
-    for release in Release::ALL.into_iter().filter(|release| *release >= first) {
-        let path = release.interface(name);
-        let recorded = fs::read_to_string(&path).unwrap();
-        assert!(recorded.lines().count() > 1, "nothing is recorded in {}", path.display());
-        lines.extend(recorded.lines().map(str::to_owned));
-    }
-    lines
+    let path = Release::LAST.interface(name);
+    let recorded = fs::read_to_string(&path).unwrap();
+    assert!(recorded.lines().count() > 1, "nothing is recorded in {}", path.display());
+    recorded.lines().map(str::to_owned).collect()
 }

@@ -7,6 +7,7 @@
 //! * With [`programs::AS_SIMULATOR`] set it acts as `chronon-sim`, because Cargo does not build the
 //!   binaries of other packages for a test.
 
+mod breaks;
 mod commands;
 #[path = "../common/mod.rs"]
 mod common;
@@ -14,6 +15,7 @@ mod contents;
 mod encoding;
 mod interfaces;
 mod keys;
+mod mixes;
 mod node_outputs;
 mod openapi;
 mod outputs;
@@ -46,6 +48,9 @@ fn main() -> ExitCode {
     let mut trials = Vec::new();
     for (name, test) in encoding::TESTS {
         trials.push(named_trial(format!("encoding::{name}"), test));
+    }
+    for (name, test) in breaks::TESTS {
+        trials.push(named_trial(format!("breaks::{name}"), test));
     }
     for (name, test) in commands::TESTS {
         trials.push(named_trial(format!("commands::{name}"), test));

@@ -20,16 +20,20 @@ pub type ReleaseTest = (&'static str, fn(Release));
 pub enum Release {
     V0_1,
     V0_2,
+    V0_3,
 }
 
 impl Release {
-    pub const ALL: [Self; 2] = [Self::V0_1, Self::V0_2];
+    pub const ALL: [Self; 3] = [Self::V0_1, Self::V0_2, Self::V0_3];
+    /// The release whose programs keep working.
+    pub const LAST: Self = Self::V0_3;
 
     /// Returns the commit, which also names the release's folder.
     pub fn revision(self) -> &'static str {
         match self {
             Self::V0_1 => "729db8d",
             Self::V0_2 => "4845303",
+            Self::V0_3 => "ca70cb2c",
         }
     }
 
@@ -46,7 +50,7 @@ impl Release {
         into
     }
 
-    fn file(self, name: &str) -> PathBuf {
+    pub fn file(self, name: &str) -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compat").join(self.revision()).join(name)
     }
 }

@@ -1,9 +1,9 @@
-"""Upgrades three nodes of a release whose state exceeds the new build's `memory`, under load and with kills.
+"""Upgrades three nodes of the last release whose state exceeds their `memory`, under load and with kills.
 
-    migration.py NEW_BINARY REVISION
+    migration.py NEW_BINARY
 
-The state moves to runs once the last node is upgraded, and each node is killed while it does. The run fails
-for the reasons of rolling_upgrade.py, or if an event or an id of the backlog is lost, doubled or reordered.
+The release moves the state to runs, and each node is killed once the last is upgraded. The run fails for
+the reasons of rolling_upgrade.py, or if an event or an id of the backlog is lost, doubled or reordered.
 """
 
 import signal
@@ -17,8 +17,8 @@ import suite
 from children import scratch
 from load import under_load
 from nodes import WAIT_SECONDS_MAX, Cluster, Failure
-from released import build_release
-from rolling_upgrade import RELEASES, REPLICAS, upgrade
+from released import last_release
+from rolling_upgrade import REPLICAS, upgrade
 from waiting import until
 
 BACKLOG = "backlog"
@@ -26,8 +26,8 @@ BACKLOG = "backlog"
 EVENTS = 20_000
 
 
-def run(new: Path, revision: str) -> None:
-    old = build_release(revision)
+def run(new: Path) -> None:
+    old = last_release()
     scheduled = [f"scheduled-{number}" for number in range(EVENTS)]
     ready = [f"ready-{number}" for number in range(EVENTS)]
     with scratch() as folder, Cluster(old, folder, REPLICAS, {"CHRONON_MEMORY": "64MiB"}) as cluster:
@@ -37,22 +37,19 @@ def run(new: Path, revision: str) -> None:
         cluster.format("--voters=1,2,3")
         cluster.start_all()
         cluster.ask("topic", "create", BACKLOG, "--partitions=1")
-        require(
-            "accepted",
-            cluster.lines("publish", BACKLOG, f"--file={file}", client=new)[-1]["accepted"],
-            len(rows),
-        )
+        require("accepted", cluster.ask("publish", BACKLOG, f"--file={file}")["accepted"], len(rows))
+        await_runs(cluster, 1)
 
-        def kill_during_migration(cluster: Cluster, stage: int) -> None:
+        def kill_each(cluster: Cluster, stage: int) -> None:
             for node in cluster.nodes if stage == REPLICAS else []:
                 print(f"killing node {node} with {await_runs(cluster, node)} bytes in runs")
                 cluster.stop(node, signal.SIGKILL)
                 cluster.start(node, new)
                 cluster.nodes[node].wait_ready()
 
-        with under_load(cluster) as serve:
-            upgrade(cluster, new, list(cluster.nodes), [kill_during_migration], serve)
-        repeated = cluster.lines("publish", BACKLOG, f"--file={file}", client=new)[-1]
+        with under_load(cluster, f"--partitions={REPLICAS}") as serve:
+            upgrade(cluster, new, list(cluster.nodes), [kill_each], serve)
+        repeated = cluster.ask("publish", BACKLOG, f"--file={file}")
         require("duplicates", repeated["duplicates"], len(rows))
         listed = cluster.lines("schedule", "list", BACKLOG, client=new)[-1]
         require("scheduled", [event["id"] for event in listed], scheduled)
@@ -79,6 +76,6 @@ def require(what: str, found: object, expected: object) -> None:
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 3 or sys.argv[2] not in RELEASES:
+    if len(sys.argv) != 2:
         sys.exit(__doc__)
-    suite.single(run, Path(sys.argv[1]).resolve(strict=True), sys.argv[2])
+    suite.single(run, Path(sys.argv[1]).resolve(strict=True))

@@ -1,4 +1,4 @@
-"""Builds the binary of a release from the git history, as cheaply as possible and only once."""
+"""Finds the binary of the last release, or builds it from the git history, cheaply and only once."""
 
 import fcntl
 import os
@@ -10,6 +10,7 @@ from pathlib import Path
 from children import scratch
 from nodes import REPOSITORY, export
 
+LAST_RELEASE = "ca70cb2c"
 FOLDER = REPOSITORY / "target/released"
 # The two checksums build in seconds, and a node runs them over all that it stores.
 PROFILE = """
@@ -21,6 +22,11 @@ incremental = false
 package.blake3.opt-level = 2
 package.crc32c.opt-level = 2
 """
+
+
+def last_release() -> Path:
+    given = os.environ.get("CHRONON_OLD")
+    return Path(given).resolve(strict=True) if given else build_release(LAST_RELEASE)
 
 
 def build_release(revision: str) -> Path:

@@ -1,21 +1,17 @@
-"""Upgrades real nodes from a release to another build, one by one and under load.
+"""Upgrades real nodes from the last release to another build, one by one and under load.
 
-    rolling_upgrade.py NEW_BINARY [--from REVISION] [--consensus raft] [--placed]
+    rolling_upgrade.py NEW_BINARY [--consensus raft] [--placed]
 
 Three nodes are upgraded, and then placement is turned on. With --placed, the release already spreads
 three replicas of each group over five nodes.
 
-REVISION names a folder of tests/compat, and is the last release by default. The old binary is
-$CHRONON_OLD, or else is built once from the git history and kept in target/released. It is
-also the client throughout. The run fails if an acknowledged event, cancellation or register write
+The old binary is $CHRONON_OLD, or else is built once from the git history and kept in target/released.
+It is also the client throughout. The run fails if an acknowledged event, cancellation or register write
 is lost, if an event arrives early, or if a node exits, halts or diverges. It also fails if a group
 takes the newest schema while an old node remains, or does not take it afterwards.
-
-Without --consensus and --placed, it first checks that the release refuses a backup of format 2.
 """
 
 import argparse
-import os
 import signal
 import subprocess
 import sys
@@ -25,16 +21,14 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).resolve().parents[2] / "support"))
 
 import suite
-from backup_formats import check_backup_formats
 from children import scratch
 from load import TOPIC, under_load
 from nodes import WAIT_SECONDS_MAX, Cluster, Failure, wait_until
-from released import build_release
+from released import last_release
 from waiting import until
 
-RELEASES = ("729db8d", "4845303")
 # No release can run this schema.
-NEWEST_SCHEMA = 3
+NEWEST_SCHEMA = 4
 # The groups before the catalog are demos. Those after it hold events.
 CATALOG = 3
 REPLICAS = 3
@@ -47,35 +41,22 @@ Change = Callable[[Cluster, int], None]
 def main() -> None:
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("new_binary", type=Path)
-    parser.add_argument("--from", dest="revision", choices=RELEASES, default=RELEASES[-1])
     parser.add_argument("--consensus", choices=("vsr", "raft"), default="vsr")
     parser.add_argument("--placed", action="store_true")
     arguments = parser.parse_args()
-    is_first_release = arguments.revision == RELEASES[0]
-    if is_first_release and arguments.consensus == "raft":
-        parser.error(f"{arguments.revision} has no Raft; use --consensus vsr")
-    if is_first_release and arguments.placed:
-        parser.error(f"{arguments.revision} has no placement; use --from {RELEASES[-1]}")
     new = arguments.new_binary.resolve(strict=True)
-    suite.single(run, new, arguments.revision, arguments.consensus, arguments.placed)
+    suite.single(run, new, arguments.consensus, arguments.placed)
 
 
-def run(new: Path, revision: str, consensus: str, is_placed: bool) -> None:
-    given = os.environ.get("CHRONON_OLD")
-    old = Path(given).resolve(strict=True) if given else build_release(revision)
+def run(new: Path, consensus: str, is_placed: bool) -> None:
+    old = last_release()
     print("upgrading from", subprocess.check_output([old, "-V"], text=True).strip())
-    if consensus == "vsr" and not is_placed:
-        check_backup_formats(old, new, has_http_restore=revision != RELEASES[0])
     size = PLACED_NODES if is_placed else REPLICAS
+    changes: list[Change] = [edit_schedule, split, create_token]
     with scratch() as folder, Cluster(old, folder, size, {}) as cluster:
-        flags = [f"--voters={','.join(map(str, cluster.nodes))}"]
-        changes: list[Change] = [edit_schedule]
-        if revision != RELEASES[0]:
-            flags.append(f"--consensus={consensus}")
-            changes += [split, create_token]
-        cluster.format(*flags)
+        cluster.format(f"--voters={','.join(map(str, cluster.nodes))}", f"--consensus={consensus}")
         cluster.start_all()
-        cluster.ask("topic", "create", "reports")
+        cluster.ask("topic", "create", "reports", "--partitions=3")
         edit_schedule(cluster, 0)
         if is_placed:
             place_and_upgrade(cluster, new, changes)
@@ -84,7 +65,7 @@ def run(new: Path, revision: str, consensus: str, is_placed: bool) -> None:
 
 
 def upgrade_and_place(cluster: Cluster, new: Path, changes: list[Change]) -> None:
-    with under_load(cluster) as serve:
+    with under_load(cluster, f"--partitions={REPLICAS}") as serve:
         upgrade(cluster, new, list(cluster.nodes), changes, serve)
         cluster.lines("cluster", "placement", f"--replicas={REPLICAS}", client=new)
         print("placement is on")

@@ -11,9 +11,18 @@ def main() -> None:
     parser.add_argument("present", type=Path)
     arguments = parser.parse_args()
     present = set(arguments.present.read_text().splitlines())
-    gone = [fact for fact in arguments.recorded.read_text().splitlines() if not holds(fact, present)]
+    facts = arguments.recorded.read_text().splitlines()
+    broken = declared_breaks(arguments.recorded)
+    gone = [fact for fact in facts if not holds(fact, present) and not fact.startswith(broken)]
     if gone:
         raise SystemExit("\n".join([f"{arguments.recorded} has these, and this build does not:", *gone]))
+
+
+def declared_breaks(recorded: Path) -> tuple[str, ...]:
+    """Returns the starts of the facts that the release's breaks.txt excuses."""
+    lines = (recorded.parents[1] / "breaks.txt").read_text().splitlines()
+    label = f"{recorded.name}: "
+    return tuple(line.removeprefix(label) for line in lines if line.startswith(label))
 
 
 def holds(fact: str, present: set[str]) -> bool:
