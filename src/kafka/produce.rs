@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use chronon_broker::api::internal::Refused;
-use chronon_broker::kafka::{Lane, Outcome, QueuedBatch};
+use chronon_broker::kafka::{Lane, NeedsKeys, Outcome, QueuedBatch};
 use chronon_broker::records::{ProducedBatch, Records};
 use chronon_core::coordinator::TopicPartition;
 use kafka_protocol::messages::produce_response::{
@@ -207,13 +207,18 @@ async fn record_errors(
     if code(outcome) != Code::InvalidRecord.code() || lease.bytes() > VERIFIED_BYTES_MAX {
         return Ok(Vec::new());
     }
-    let needs_keys = outcome.as_ref().is_err_and(|failure| failure.is_about_keys);
-    let key_error = message(outcome).filter(|_| needs_keys);
+    let needs_keys = outcome.as_ref().err().map_or(NeedsKeys::None, |failure| failure.needs_keys);
+    let key_error = message(outcome);
     let listing = spawn_blocking(move || {
         // The answer already says why a batch cannot be read.
         let Ok(records) = Records::parse(&batch) else { return Vec::new() };
         let errors = (0..).zip(records.iter()).filter_map(|(index, (_, record))| {
-            let key_error = key_error.clone().filter(|_| record.key.is_none());
+            let needs_key = match needs_keys {
+                NeedsKeys::None => false,
+                NeedsKeys::WithIds => record.names_an_id(),
+                NeedsKeys::All => true,
+            };
+            let key_error = if needs_key && record.key.is_none() { key_error.clone() } else { None };
             let why = record.header_error().map(StrBytes::from_static_str).or(key_error)?;
             let error = BatchIndexAndErrorMessage::default().with_batch_index(index);
             Some(error.with_batch_index_error_message(Some(why)))

@@ -4,7 +4,7 @@ import time
 
 import confluent_kafka as ck
 import nodes
-from confluent_kafka.admin import NewTopic
+from confluent_kafka.admin import NewPartitions, NewTopic
 from kafka_case import WAIT, KafkaCase, kafka_node
 from ports import reserve_port
 
@@ -53,6 +53,42 @@ class Records(KafkaCase):
             with self.subTest(name), self.refused("INVALID_RECORD"):
                 self.send(self.producer(), key=key, headers={name: "moved"})
 
+    def test_a_change_finds_its_id_after_partitions_were_added(self):
+        self.create()
+        producer = self.producer(enable_idempotence=True)
+        for id in ["gone", "moved"]:
+            self.send(producer, id, key=b"k", headers={"chronon-id": id, "chronon-delay-ms": "900000"})
+        admin = self.admin()
+        admin.create_partitions([NewPartitions(self.name, 3)])[self.name].result(WAIT)
+        producer = self.producer(enable_idempotence=True)
+        for partition, headers in [
+            (1, {"chronon-cancel": "gone"}),
+            (2, {"chronon-cancel": "unknown"}),
+            (2, {"chronon-reschedule": "moved", "chronon-delay-ms": "0"}),
+        ]:
+            self.send(producer, key=b"k", partition=partition, headers=headers)
+        self.assertEqual(self.values(1), [b"moved"])
+        self.assertEqual(self.node.api.get(f"/v1/topics/{self.name}/events/gone")["status"], "cancelled")
+
+    def test_an_id_needs_a_key_once_the_topic_has_several_partitions(self):
+        self.create(2)
+        with self.refused("INVALID_RECORD"):
+            self.send(self.producer(), b"keyless", partition=0, headers={"chronon-id": "7"})
+        producer = self.producer(linger_ms=60_000)
+        producer.list_topics(self.name, WAIT)
+        producer.produce(self.name, b"plain", partition=0)
+        self.send(producer, b"keyed", key=b"k", partition=0, headers={"chronon-id": "7"})
+        self.assertEqual(self.values(2), [b"plain", b"keyed"])
+
+    def test_a_record_with_the_headers_of_a_consumed_one_is_no_duplicate(self):
+        self.create()
+        producer = self.producer()
+        self.send(producer, b"first", headers=[("Chronon-Id", "7"), ("chronon-event-id", "old"), ("a", "b")])
+        headers = self.take(1)[0].headers()
+        self.assertEqual(headers, [("a", b"b"), ("chronon-event-id", b"7")])
+        self.send(producer, b"retry", headers=headers)
+        self.assertEqual(self.values(2), [b"first", b"retry"])
+
     def test_native_meta_cannot_pass_for_a_header_that_cancels(self):
         self.create()
         meta = {"Chronon-Cancel": "victim", "chronon-reschedule": "victim", "plain": "kept"}
@@ -85,13 +121,11 @@ class Records(KafkaCase):
             producer.produce(self.name, b"v" * 100, headers={"name": "value"})
         self.assertEqual(producer.flush(WAIT), 0)
         self.assertEqual(self.bounds(), (0, 2000))
-        for backup_format in "21":
-            file = self.node.folder / f"compressed-{backup_format}.backup"
-            options = ["--topic", self.name, "--backup-format", backup_format]
-            nodes.chronon("cluster", "backup", file, *options, "--server", self.node.grpc)
-            self.use(kafka_node(self.addCleanup))
-            nodes.chronon("cluster", "restore", file, "--server", self.node.grpc)
-            self.assertEqual(self.bounds(), (0, 2000))
+        file = self.node.folder / "compressed.backup"
+        nodes.chronon("cluster", "backup", file, "--topic", self.name, "--server", self.node.grpc)
+        self.use(kafka_node(self.addCleanup))
+        nodes.chronon("cluster", "restore", file, "--server", self.node.grpc)
+        self.assertEqual(self.bounds(), (0, 2000))
 
     def test_each_listener_tells_its_own_address(self):
         port = reserve_port()

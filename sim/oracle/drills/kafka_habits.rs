@@ -11,7 +11,8 @@ use chronon_core::events::{AppendError, ProducerSequence, Start, TopicConfig};
 use chronon_core::types::Nanos;
 
 use super::kafka_records::{
-    change_by_headers, expect, expect_compressed, fall_silent, fill_compressed, new_producer, share_records,
+    change_after_growth, change_by_headers, expect, expect_compressed, fall_silent, fill_compressed,
+    new_producer, share_records,
 };
 use super::site::{GROUP, Site, creation, event, group_options};
 use crate::time::SECOND;
@@ -21,6 +22,7 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     outlive_a_topic(site)?;
     create_by_settings(site)?;
     change_by_headers(site)?;
+    change_after_growth(site)?;
     fill_compressed(site)?;
     fall_silent(site)?;
     fill_a_queue(site)?;

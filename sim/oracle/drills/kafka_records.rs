@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    ClaimRecords, CreateLog, Delivered, DescribeKafkaGroup, Fetch, FetchFrom, InitProducer, JoinKafkaGroup,
-    KafkaHeartbeat, Produce, SyncKafkaGroup,
+    ClaimRecords, CreateLog, Delivered, DescribeKafkaGroup, Fetch, FetchFrom, GrowLog, InitProducer,
+    JoinKafkaGroup, KafkaHeartbeat, LogError, Produce, SyncKafkaGroup,
 };
 use chronon_broker::kafka::{Code, ShareSession};
-use chronon_broker::records::{BatchWriter, Headers, ProducedBatch, Record, Records, split_batch};
+use chronon_broker::records::{
+    BatchError, BatchWriter, Headers, ProducedBatch, Record, Records, split_batch,
+};
 use chronon_core::coordinator::{Join, MemberRef};
 use chronon_core::events::ProducerSequence;
 use chronon_core::types::{Blob, Nanos};
@@ -39,6 +41,34 @@ pub(super) fn change_by_headers(site: &mut Site) -> Result<(), String> {
         vec!["plain", "moved", "kept"],
     )?;
     expect("a timestamp near the append", records[0].1.abs_diff(records[1].1) < 60_000, true)
+}
+
+/// A change finds its id after the topic has grown, and an id without a key cannot reach a second partition.
+pub(super) fn change_after_growth(site: &mut Site) -> Result<(), String> {
+    let topic = "grown";
+    create(site, topic, ("retention.ms", "-1"))?;
+    let id = new_producer(site)?;
+    let sender = ProducerSequence { id, epoch: 0, first: 0 };
+    let schedule = |name| (name, vec![("chronon-id", name), ("chronon-delay-ms", "900000")]);
+    let keyless = batch(sender, &["gone", "moved"].map(schedule));
+    produce(site, topic, vec![keyless.clone()])?;
+    let growth = site.call(&GrowLog { topic: topic.to_owned(), partitions: 2, validates_only: false })?;
+    // A retry finds the topic grown.
+    let has_grown = matches!(growth, Ok(()) | Err(LogError::BadPartitions(_)));
+    expect("the growth of the topic", has_grown, true)?;
+
+    let mut send = |batch| {
+        let call = Produce { partition: (topic.to_owned(), 1), transactional_id: None, batches: vec![batch] };
+        site.call(&call).map(|mut results| results.remove(0).err())
+    };
+    expect("the refusal of ids without keys", send(keyless)?, Some(BatchError::IdWithoutKey.into()))?;
+    let hasten = |name| ("", vec![("chronon-reschedule", name), ("chronon-delay-ms", "0")]);
+    let changes =
+        [("", vec![("chronon-cancel", "gone")]), hasten("gone"), hasten("unknown"), hasten("moved")];
+    expect("the refusal of changes", send(batch_with_key(sender, Some(b"key"), &changes))?, None)?;
+    site.run_for(2 * SECOND);
+    let values = Vec::from_iter(read(site, topic)?.into_iter().map(|(value, _)| value));
+    expect("the records after changes from another partition", values, vec!["moved".to_owned()])
 }
 
 /// A member accepts, releases and rejects a record each, and leaves with the fourth. The next one gets two of them.
@@ -167,13 +197,21 @@ fn create(site: &mut Site, topic: &str, (key, value): (&str, &str)) -> Result<()
 
 /// Takes the value and the headers of each record.
 fn batch(producer: ProducerSequence, records: &[(&str, Vec<(&str, &str)>)]) -> ProducedBatch {
+    batch_with_key(producer, None, records)
+}
+
+fn batch_with_key(
+    producer: ProducerSequence,
+    key: Option<&[u8]>,
+    records: &[(&str, Vec<(&str, &str)>)],
+) -> ProducedBatch {
     let mut writer = BatchWriter::of_producer(producer, false);
     for (offset, (value, headers)) in (0..).zip(records) {
         let pairs =
             Vec::from_iter(headers.iter().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))));
         let mut buffer = Vec::new();
         let headers = Headers::encode(&pairs, &mut buffer);
-        writer.push(offset, &Record { timestamp: 0, key: None, value: Some(value.as_bytes()), headers });
+        writer.push(offset, &Record { timestamp: 0, key, value: Some(value.as_bytes()), headers });
     }
     let mut bytes = Vec::new();
     writer.finish(&mut bytes);

@@ -159,9 +159,7 @@ pub(super) fn restore_savings(
 
 /// Returns the timestamp of an event's record, and false if the broker has made up its message id.
 pub(super) fn record_facts(event: &EventData) -> (i64, bool) {
-    let is_native = event.fields.as_ref().is_none_or(|fields| fields.kafka_record.is_none());
-    let is_named = is_native || !event.name.message_id.starts_with(records::UNNAMED_PREFIX);
-    records::with_record(event, 0, |record| (record.timestamp, is_named || record.has_id()))
+    (records::with_record(event, 0, |record| record.timestamp), !records::is_unnamed_record(event))
 }
 
 pub(super) fn restore(

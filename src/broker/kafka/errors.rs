@@ -18,8 +18,16 @@ use crate::records::BatchError;
 pub struct Failure {
     pub code: Code,
     pub message: Arc<str>,
-    /// True if a batch was refused for its records without a key.
-    pub is_about_keys: bool,
+    /// The records whose lack of a key has made their batch invalid.
+    pub needs_keys: NeedsKeys,
+}
+
+/// The records of a batch that must have a key.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum NeedsKeys {
+    None,
+    WithIds,
+    All,
 }
 
 /// A family of APIs whose clients treat the same codes alike.
@@ -49,7 +57,7 @@ impl Failure {
     pub fn new(code: Code, message: impl Display) -> Self {
         Self {
             code,
-            is_about_keys: false,
+            needs_keys: NeedsKeys::None,
             message: format!("{:.MESSAGE_CHARS_MAX$}", message.to_string()).into(),
         }
     }
@@ -83,7 +91,13 @@ impl Family {
             LogError::Batch(BatchError::TooLarge(_)) => Code::MessageTooLarge,
             LogError::Batch(BatchError::Invalid(_)) => Code::InvalidRecord,
             LogError::Batch(BatchError::NoKey) => {
-                return Failure { is_about_keys: true, ..Failure::new(Code::InvalidRecord, error) };
+                return Failure { needs_keys: NeedsKeys::All, ..Failure::new(Code::InvalidRecord, error) };
+            }
+            LogError::Batch(BatchError::IdWithoutKey) => {
+                return Failure {
+                    needs_keys: NeedsKeys::WithIds,
+                    ..Failure::new(Code::InvalidRecord, error)
+                };
             }
             LogError::Append(AppendError::OutOfOrder) => Code::OutOfOrderSequenceNumber,
             LogError::Append(AppendError::OldEpoch) => Code::InvalidProducerEpoch,

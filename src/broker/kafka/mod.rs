@@ -13,6 +13,6 @@ mod tests;
 
 pub use codes::Code;
 pub use connection::{ConnectionState, Reaction};
-pub use errors::{Failure, Family, TransactionApi, each};
+pub use errors::{Failure, Family, NeedsKeys, TransactionApi, each};
 pub use lane::{Flight, Lane, Outcome, QueuedBatch};
 pub use share::{Acknowledged, ShareSession};

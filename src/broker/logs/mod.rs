@@ -1,6 +1,7 @@
 //! Procedures that serve topics as Kafka's logs. `docs/internals/kafka.md` explains the design.
 
 pub(crate) mod admin;
+mod changes;
 mod directory;
 mod fetch;
 mod offsets;

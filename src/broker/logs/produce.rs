@@ -8,6 +8,7 @@ use chronon_core::events::{AppendError, LogAnswer, LogCommand, RecordBatch};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
+use super::changes::change_elsewhere;
 use crate::access::Viewer;
 use crate::api::internal::{LogError, LogSettings, Partition, Produce, Refused, Verdict};
 use crate::coordination::producers::open_in;
@@ -50,7 +51,10 @@ pub(crate) fn produce(
         let checks = call.batches.iter().enumerate().map(|(index, produced)| {
             let transaction = check(produced, &settings, open.clone())?;
             let stamped = append_time.map(|time| produced.stamped(time)).transpose()?;
-            let changes = produced.changes(partition.topic.topic.partitions > 1)?;
+            if partition.topic.topic.partitions > 1 {
+                produced.require_keys_for_ids()?;
+            }
+            let changes = produced.changes()?;
             produced.check_command_size(&changes)?;
             Ok(Checked { index, transaction, stamped, changes })
         });
@@ -64,6 +68,7 @@ pub(crate) fn produce(
         answers = append(cx, &partition, transaction, &batches)?;
         // Other batches of the call may be stored by now, so no failure from here on may say that none is.
         readmit_producers(cx, &partition, transaction, &batches, &mut answers)
+            .and_then(|()| finish_changes(cx, &partition, &batches, &answers))
             .catch()?
             .map_err(|error| Refused::Unavailable(error.to_string()))?;
     }
@@ -118,6 +123,18 @@ fn append(
         }
         other => Err(Refused::unexpected(&other).into()),
     }
+}
+
+/// Passes on the changes of the accepted batches. The answer to a retry names no misses, so it takes them all.
+fn finish_changes(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    batches: &[Outgoing<'_>],
+    answers: &[Appended],
+) -> Step<()> {
+    let accepted = batches.iter().zip(answers).filter(|(_, answer)| answer.is_ok());
+    let changes = Vec::from_iter(accepted.flat_map(|((_, changes), _)| *changes));
+    change_elsewhere(cx, partition, &changes)
 }
 
 /// Appends the batches again whose producers go on from a deleted topic of the same name.

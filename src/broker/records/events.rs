@@ -9,7 +9,8 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::internal::{EventData, OptionalFields};
 use chronon_core::events::{Due, EventName, KEY_BYTES_MAX, MarkedRecord};
 
-use super::produced::{DELAY_HEADER, DUE_HEADER, ID_HEADER, is_change_header, is_header};
+use super::UNNAMED_PREFIX;
+use super::produced::{DELAY_HEADER, DUE_HEADER, ID_HEADER, header_text, is_change_header, is_header};
 use super::record::{Headers, Record};
 use crate::units::usize_of;
 
@@ -45,7 +46,7 @@ pub(crate) fn with_record<T>(event: &EventData, due_ms: i64, read: impl FnOnce(&
         event.fields.as_ref().and_then(|fields| Record::from_parts(fields.kafka_record.as_ref()?))
     {
         let value = Some(payload).filter(|payload| record.value.is_some() || !payload.is_empty());
-        return read(&scheduled_view(Record { value, ..record }, due_ms, &mut buffer));
+        return read(&consumer_view(Record { value, ..record }, due_ms, &mut buffer));
     }
     // An application that copies the headers to its output would otherwise cancel or move a record there.
     let is_hidden = |name: &str| {
@@ -63,16 +64,38 @@ pub(crate) fn with_record<T>(event: &EventData, due_ms: i64, read: impl FnOnce(&
     read(&Record { timestamp: due_ms.max(0), key: key.map(String::as_bytes), value: Some(payload), headers })
 }
 
-/// Gives a scheduled record its due time as timestamp and header, so that a copy is not delayed again.
-pub(crate) fn scheduled_view<'a>(record: Record<'a>, due_ms: i64, buffer: &'a mut Vec<u8>) -> Record<'a> {
-    if !record.headers.iter().any(|(name, _)| is_timing(name)) {
+/// Returns a record as consumers get it. Applications copy its headers to new records, which must be neither
+/// delayed again nor dropped as duplicates. So a delay becomes the due time, and the id gets another name.
+pub(crate) fn consumer_view<'a>(record: Record<'a>, due_ms: i64, buffer: &'a mut Vec<u8>) -> Record<'a> {
+    if !record.headers.iter().any(|(name, _)| is_own(name)) {
         return record;
     }
     let text = due_ms.max(0).to_string();
-    let due = (DUE_HEADER.as_bytes(), Some(text.as_bytes()));
-    let headers: Vec<_> =
-        record.headers.iter().map(|header| if is_timing(header.0) { due } else { header }).collect();
-    Record { timestamp: due_ms.max(0), headers: Headers::encode(&headers, buffer), ..record }
+    let mut timestamp = record.timestamp;
+    let mut id = None;
+    let mut headers = Vec::new();
+    for (name, value) in record.headers.iter() {
+        if is_timing(name) {
+            timestamp = due_ms.max(0);
+            headers.push((DUE_HEADER.as_bytes(), Some(text.as_bytes())));
+        } else if is_header(name, ID_HEADER) {
+            id = Some(header_text(value));
+        } else {
+            headers.push((name, value));
+        }
+    }
+    if let Some(id) = id {
+        // The record may have a copy of another's id.
+        headers.retain(|(name, _)| !is_header(name, EVENT_ID_HEADER));
+        headers.push((EVENT_ID_HEADER.as_bytes(), Some(id.as_bytes())));
+    }
+    Record { timestamp, headers: Headers::encode(&headers, buffer), ..record }
+}
+
+/// Returns true if the event is a record that its producer has given no id.
+pub(crate) fn is_unnamed_record(event: &EventData) -> bool {
+    let record = event.fields.as_ref().and_then(|fields| Record::from_parts(fields.kafka_record.as_ref()?));
+    record.is_some_and(|record| !record.has_id()) && event.name.message_id.starts_with(UNNAMED_PREFIX)
 }
 
 /// Removes the record for a native consumer. If the event's fields cannot show the whole record,
@@ -129,8 +152,8 @@ fn is_own(name: &[u8]) -> bool {
 
 /// The meta key with the exact key, headers and nulls of a record, as JSON with base64 strings.
 pub const RECORD_DETAILS_KEY: &str = "chronon-record";
-/// The header with a native event's message id. Applications copy headers to their outputs, which
+/// The header in which consumers get a message id. Applications copy headers to their outputs, which
 /// [`ID_HEADER`] would turn into duplicates.
-const EVENT_ID_HEADER: &str = "chronon-event-id";
+pub const EVENT_ID_HEADER: &str = "chronon-event-id";
 /// Leaves room within `META_BYTES_MAX` for the pairs that the broker adds.
 const PLAIN_BYTES_MAX: usize = 60 << 10;

@@ -14,8 +14,8 @@ use chronon_core::codec::wire::EncodeDerive as Encode;
 
 pub(crate) use batch::copy_batch;
 pub use batch::{BatchWriter, Records, split_batch};
-pub use events::RECORD_DETAILS_KEY;
-pub(crate) use events::{event_of, reveal, scheduled_view, with_record};
+pub use events::{EVENT_ID_HEADER, RECORD_DETAILS_KEY};
+pub(crate) use events::{consumer_view, event_of, is_unnamed_record, reveal, with_record};
 pub use holes::{cover_hole, mark_hole};
 pub use produced::{DELAY_HEADER, DUE_HEADER, ID_HEADER, ProducedBatch};
 pub use record::{Headers, Record};
@@ -36,6 +36,11 @@ pub enum BatchError {
     Invalid(String),
     #[error("a compacted topic takes no record without a key")]
     NoKey,
+    #[error(
+        "the topic has several partitions, so a record with chronon-id, chronon-cancel or chronon-reschedule needs a key; \
+         use the same key for all records of an id, such as the id itself"
+    )]
+    IdWithoutKey,
 }
 
 /// The size of a batch as it is sent, and of all batches of one call.

@@ -7,8 +7,10 @@ use chronon_core::consensus::Limits;
 use chronon_core::events::internal::RecordChange;
 use chronon_core::events::{Due, EventName, MarkedRecord, RecordBatch, ordering_hash};
 
-use super::batch::{APPEND_TIME, CODEC, CONTROL, HEADER_BYTES, Header, Records, TRANSACTIONAL, split_batch};
-use super::record::Record;
+use super::batch::{
+    APPEND_TIME, BatchWriter, CODEC, CONTROL, HEADER_BYTES, Header, Records, TRANSACTIONAL, split_batch,
+};
+use super::record::{Headers, Record};
 use super::{BATCH_BYTES_MAX, BatchError};
 use crate::units::usize_of;
 use crate::validate;
@@ -92,6 +94,27 @@ impl ProducedBatch {
         Ok(Self { batch, is_transactional: header.attributes & TRANSACTIONAL != 0, has_null_key })
     }
 
+    /// Returns a batch that has only these changes.
+    pub(crate) fn carrying(changes: &[&RecordChange]) -> Self {
+        let mut writer = BatchWriter::new(0);
+        for (offset, change) in (0..).zip(changes) {
+            let mut buffer = Vec::new();
+            let id = change.event.message_id.clone();
+            let texts = match change.due {
+                None => vec![(CANCEL_HEADER, id)],
+                Some(Due::At(ms)) => vec![(RESCHEDULE_HEADER, id), (DUE_HEADER, ms.to_string())],
+                Some(Due::In(ms)) => vec![(RESCHEDULE_HEADER, id), (DELAY_HEADER, ms.to_string())],
+            };
+            let pairs =
+                Vec::from_iter(texts.iter().map(|(name, text)| (name.as_bytes(), Some(text.as_bytes()))));
+            let headers = Headers::encode(&pairs, &mut buffer);
+            writer.push(offset, &Record { timestamp: 0, key: None, value: None, headers });
+        }
+        let mut bytes = Vec::new();
+        writer.finish(&mut bytes);
+        Self::parse(&bytes.into()).expect("the changes come from valid batches")
+    }
+
     /// Returns an upper bound on the batch's size in a command.
     pub fn bytes(&self) -> usize {
         let marks = self.batch.marked.iter().map(|mark| {
@@ -106,19 +129,28 @@ impl ProducedBatch {
         self.batch.marked.len() == self.batch.records.len() && self.batch.marked.iter().all(is_change)
     }
 
-    /// Returns its records that change scheduled events. Where a topic has several partitions, only a key finds the right one.
-    pub(crate) fn changes(&self, needs_keys: bool) -> Result<Vec<RecordChange>, BatchError> {
+    /// Fails if a record names an id and has no key. A client sends such a record to any partition, where it would
+    /// miss its duplicate, or overtake the record that it changes.
+    pub(crate) fn require_keys_for_ids(&self) -> Result<(), BatchError> {
+        let names_ids = self.batch.marked.iter().any(|mark| mark.message_id.is_some() || is_change(mark));
+        if !self.has_null_key || !names_ids {
+            return Ok(());
+        }
+        let records = Records::parse(&self.batch.bytes.0)?;
+        if records.iter().any(|(_, record)| record.key.is_none() && record.names_an_id()) {
+            return Err(BatchError::IdWithoutKey);
+        }
+        Ok(())
+    }
+
+    /// Returns its records that change scheduled events.
+    pub(crate) fn changes(&self) -> Result<Vec<RecordChange>, BatchError> {
         let mut changes = Vec::new();
         if !self.batch.marked.iter().any(is_change) {
             return Ok(changes);
         }
         for (item, (_, record)) in (0..).zip(Records::parse(&self.batch.bytes.0)?.iter()) {
             let Ok(Purpose::Change { id, due }) = purpose_of(&record) else { continue };
-            if needs_keys && record.key.is_none() {
-                return Err(BatchError::Invalid(format!(
-                    "record {item}: the topic has several partitions, so give it the key of the record that it cancels or reschedules"
-                )));
-            }
             let event = EventName { partition_key: String::new(), message_id: id.to_owned() };
             changes.push(RecordChange { item, event, due });
         }
@@ -159,7 +191,12 @@ impl Record<'_> {
         purpose_of(self).err()
     }
 
-    pub(crate) fn has_id(&self) -> bool {
+    /// Returns true if it has an id, or cancels or moves the record of one.
+    pub fn names_an_id(&self) -> bool {
+        self.has_id() || self.headers.iter().any(|(name, _)| is_change_header(name))
+    }
+
+    pub(super) fn has_id(&self) -> bool {
         self.headers.iter().any(|(name, _)| is_header(name, ID_HEADER))
     }
 }
@@ -194,7 +231,7 @@ fn purpose_of<'a>(record: &Record<'a>) -> Result<Purpose<'a>, &'static str> {
             .iter()
             .position(|header| is_header(name, header))
         {
-            values[at] = Some(value.and_then(|value| str::from_utf8(value).ok()).unwrap_or_default().trim());
+            values[at] = Some(header_text(value));
         } else if is_misspelled(name) {
             return Err(
                 "a header's name is almost chronon-delay-ms, chronon-deliver-at, chronon-id, chronon-cancel or chronon-reschedule; correct it",
@@ -250,6 +287,11 @@ fn purpose_of<'a>(record: &Record<'a>) -> Result<Purpose<'a>, &'static str> {
         }
         _ => Err("give only one of chronon-id, chronon-cancel and chronon-reschedule"),
     }
+}
+
+/// Returns the value of a scheduling header. It is empty unless it is text.
+pub(super) fn header_text(value: Option<&[u8]>) -> &str {
+    value.and_then(|value| str::from_utf8(value).ok()).unwrap_or_default().trim()
 }
 
 /// Returns true for a name such as `chronon_delay` or `chronon-id: 7`, which must not be ignored.

@@ -205,11 +205,7 @@ impl CachedEntry {
     /// Returns the batch that starts at `stored` with its record count, if a consumer may get it unchanged.
     pub(crate) fn whole_batch(&self, stored: Stored) -> Option<(&Blob, u32)> {
         let CachedBatch { batch, .. } = self.batch(stored).filter(|cached| cached.first == stored.item)?;
-        batch
-            .marked
-            .iter()
-            .all(|mark| mark.due.is_none())
-            .then(|| (&batch.bytes, u32_of(batch.records.len())))
+        batch.marked.is_empty().then(|| (&batch.bytes, u32_of(batch.records.len())))
     }
 
     /// Passes `read` the record that Kafka clients see for the event at `stored`.
@@ -222,7 +218,7 @@ impl CachedEntry {
         let result = match self.batch(stored) {
             Some(cached) => cached
                 .record(stored)
-                .map(|record| read(&records::scheduled_view(record, due_ms, &mut Vec::new()))),
+                .map(|record| read(&records::consumer_view(record, due_ms, &mut Vec::new()))),
             None => self.event(stored).map(|(_, event)| records::with_record(&event, due_ms, read)),
         };
         result

@@ -113,7 +113,7 @@ impl Reports {
                     topic,
                     count,
                     first_id,
-                    "chronon-cancel or chronon-reschedule has had no effect: the record is no longer scheduled, would expire first, or is in another partition"
+                    "chronon-cancel or chronon-reschedule has had no effect in a partition: the record is no longer scheduled, would expire first, or is not there"
                 );
             }
             Report::KafkaLag(lags) => self.new_lags = Some(lags),

@@ -2,7 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use chronon_broker::records::{self, DELAY_HEADER, DUE_HEADER, ID_HEADER, Record, split_batch};
+use chronon_broker::records::{
+    self, DELAY_HEADER, DUE_HEADER, EVENT_ID_HEADER, ID_HEADER, Record, split_batch,
+};
 use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
 use chronon_core::coordinator::{ProducerEpoch, TopicPartition};
 use chronon_core::events::Due;
@@ -112,7 +114,12 @@ impl Sent {
             Some(Due::In(_)) => record.timestamp >= self.ready_ms_min(),
             None => record.timestamp == self.timestamp,
         };
-        let headers = self.headers(number, self.due.map(|_| Due::At(record.timestamp)));
+        let mut headers = self.headers(number, self.due.map(|_| Due::At(record.timestamp)));
+        // A consumer may copy the headers to a new record, which must not become a duplicate.
+        if let Some(at) = headers.iter().position(|(name, _)| *name == ID_HEADER) {
+            let (_, id) = headers.remove(at);
+            headers.push((EVENT_ID_HEADER, id));
+        }
         let headers =
             headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref().map(str::as_bytes)));
         has_time

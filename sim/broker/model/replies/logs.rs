@@ -6,7 +6,7 @@ use chronon_broker::api::internal::{
     GrowLog, KafkaGroupState, ListOffset, LogDirectory, LogError, Produce, Refused, SoughtOffset, Staged,
     Transact, TransactionEnd, TruncateLog, Verdict,
 };
-use chronon_broker::records::{Records, split_batch};
+use chronon_broker::records::{ID_HEADER, Record, Records, split_batch};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{
     CoordinatorAnswer, CoordinatorQuery, KafkaGroup, Phase, PreparedTransaction, TopicPartition,
@@ -137,6 +137,12 @@ impl Judge<'_> {
                 Err(_) => true,
             };
             self.expect(is_logged, || format!("a verdict from the log, not {result:?}"));
+            // Only a topic with several partitions has another position than 0.
+            if call.partition.1 > 0 && result.is_ok() {
+                let records = Records::parse(&sent.batch.bytes.0).expect("the batch is valid");
+                let is_routed = records.iter().all(|(_, record)| record.key.is_some() || !has_id(&record));
+                self.expect(is_routed, || "a refusal of a record with an id and no key".to_owned());
+            }
         }
     }
 
@@ -378,6 +384,10 @@ impl Judge<'_> {
     pub(super) fn place_at(&self, (topic, position): &TopicPartition) -> Option<Place> {
         self.window.lasting_places(topic).into_iter().nth(*position as usize)
     }
+}
+
+fn has_id(record: &Record<'_>) -> bool {
+    record.headers.iter().any(|(name, _)| name == ID_HEADER.as_bytes())
 }
 
 pub(super) fn has_bad_setting(settings: &[(String, Option<String>)]) -> bool {

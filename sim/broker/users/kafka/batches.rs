@@ -35,7 +35,7 @@ impl Sender {
         *next += sources.len() as i32;
         for (offset, &source) in (0..).zip(sources) {
             let drawn = draw_record(at, turn);
-            let id = drawn.id.filter(|_| source.is_none());
+            let id = if source.is_none() && drawn.key.is_some() { drawn.id } else { None };
             let records = &mut turn.history.kafka.records;
             let number = records.add(Sent { write, producer: Some(self.producer), source, id, ..drawn });
             let (sent, mut buffer) = (&records.sent[number], Vec::new());
@@ -67,7 +67,7 @@ fn draw_record(at: &TopicPartition, turn: &mut Turn<'_>) -> Sent {
             _ => None,
         },
         // All producers use the same id for two seconds.
-        id: (![TABLE, WINDOW].contains(&topic) && draw.below(6) == 0).then_some(turn.wall_ms as u64 / 2000),
+        id: (![TABLE, WINDOW].contains(&topic) && draw.below(3) == 0).then_some(turn.wall_ms as u64 / 2000),
         accepted_ms_min: logs.group_of(at).map_or(0, |group| turn.history.log_ms(group)),
         offset_min: logs.bounds(at).end,
         ..Sent::default()
