@@ -130,7 +130,7 @@ jobs:
       - name: Merge the shards, failing on new failures or unreached coverage marks
         run: |
           chmod +x downloaded/chronon-sim/chronon-sim
-          downloaded/chronon-sim/chronon-sim merge downloaded/results-* --known sim/known.toml --markdown "$GITHUB_STEP_SUMMARY"
+          downloaded/chronon-sim/chronon-sim merge downloaded/results-* --known sim/known.toml --all-marks --markdown "$GITHUB_STEP_SUMMARY"
       - name: Write an HTML report for the first seed of each new failure
         if: failure()
         run: |

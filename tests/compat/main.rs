@@ -21,6 +21,7 @@ mod openapi;
 mod outputs;
 mod programs;
 mod protobuf;
+mod runs;
 mod simulator_files;
 mod stored;
 

@@ -36,7 +36,8 @@ struct Replay {
 
 pub fn replay_all(release: Release) {
     let folder = release.unpack("mixes", "replay");
-    for (kind, schema, count) in [("events", 1, 12), ("events", 2, 16), ("events", 3, 28), ("catalog", 3, 2)] {
+    for (kind, schema, count) in [("events", 1, 12), ("events", 2, 16), ("events", 3, 28), ("catalog", 3, 2)]
+    {
         let files = Vec::from_iter(fs::read_dir(folder.path().join(format!("{kind}-{schema}"))).unwrap());
         assert_eq!(files.len(), count, "the logs of {kind} under schema {schema}");
         for file in files {
@@ -64,7 +65,9 @@ fn replay(path: &Path, application: &str, schema: Schema) {
                 assert!(replay.apply(&entry).is_empty(), "a run has replies at {place}");
             }
             ["slice", slice] => Builtin.restore(&mut restored, schema, &bytes(slice)).unwrap(),
-            ["digest", digest] => assert_eq!(replay.in_memory.digest().as_bytes()[..], bytes(digest), "{place}"),
+            ["digest", digest] => {
+                assert_eq!(replay.in_memory.digest().as_bytes()[..], bytes(digest), "{place}")
+            }
             _ => panic!("{place} is malformed"),
         }
         assert_eq!(replay.with_runs.digest(), replay.in_memory.digest(), "the replies with runs at {place}");

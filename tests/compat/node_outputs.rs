@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use chronon::cli::local_cluster::{CLUSTER, LocalCluster};
 use chronon::client;
+use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
 use crate::common::folder::Folder;
@@ -44,6 +45,7 @@ pub fn observe(programs: &Programs, expected_metrics: Option<&Lines>) -> [(&'sta
     tour.applications(&folder);
     tour.events();
     tour.deliveries();
+    tour.jobs();
     tour.schedules();
     tour.endpoints(http);
     tour.webhooks(http);
@@ -56,6 +58,7 @@ pub fn observe(programs: &Programs, expected_metrics: Option<&Lines>) -> [(&'sta
     tour.status(http);
     tour.ask("health", "");
     tour.ask("dev clock", "");
+    tour.ask("cluster clock", "");
     tour.removals();
     let services = protobuf::observe(cluster.grpc_address(0));
 
@@ -166,6 +169,27 @@ impl Tour<'_> {
         self.ask("effect abandon", &letter(3));
     }
 
+    fn jobs(&mut self) {
+        self.ask("topic create", "tasks --partitions=1");
+        self.ask("consumers create", "tasks workers --ack-timeout=1h");
+        let limits =
+            "--concurrency=4 --rate=100/s --flow-concurrency=2 --flow-rate=100/s --attempt-timeout=1h";
+        let failures = "--backoff-jitter=10 --max-lost-leases=3 --failure-topic=orders";
+        self.ask("consumers limits", &format!("tasks workers {limits} {failures}"));
+        let options =
+            "--priority=1 --flow=acme --max-attempts=2 --backoff=1s --max-backoff=2s --attempt-timeout=1h";
+        self.ask("publish", &format!("tasks text --id=job {options}"));
+        let claimed = self.ask("effect claim", "tasks workers --within=1m");
+        self.ask("consumers workers", "tasks workers");
+        self.ask("effect complete", &format!("{} --result=42", text(&claimed[0]["delivery"])));
+        self.ask("event wait", "tasks job");
+        self.ask("event show", "tasks job");
+        self.ask("publish", "tasks text --id=stopped");
+        self.ask("event cancel", "tasks stopped");
+        self.ask("publish", "tasks text --flow=acme --in=1h");
+        self.ask("event cancel --flow=acme", "tasks");
+    }
+
     fn schedules(&mut self) {
         self.ask("publish", "orders text --id=later --in=1h");
         self.ask("publish", "orders text --id=never --in=1h");
@@ -179,7 +203,10 @@ impl Tour<'_> {
         self.ask("schedule pause", "orders hourly");
         self.ask("schedule resume", "orders hourly");
         self.ask("schedule run", "orders hourly");
-        self.ask("schedule backfill", "orders hourly --from=2025-01-01T00:00:00Z --to=2025-01-01T02:00:00Z");
+        let now = Timestamp::now();
+        let from = now - SignedDuration::from_hours(2);
+        self.ask("schedule backfill", &format!("orders hourly --from={from:.0} --to={now:.0}"));
+        self.ask("schedule runs", "orders hourly");
         self.ask("schedule delete", "orders hourly");
     }
 
@@ -261,6 +288,7 @@ impl Tour<'_> {
     fn removals(&mut self) {
         self.ask("endpoint remove", "hooks own");
         self.ask("cluster backup", "backup --topic=orders");
+        self.ask("cluster backup --verify", "backup");
         self.ask("consumers delete", "orders billing --force");
         self.ask("topic delete", "orders --confirm=orders");
         self.ask("cluster restore", "backup");

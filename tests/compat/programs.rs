@@ -124,6 +124,11 @@ impl<'a> Client<'a> {
         command.current_dir(self.folder.path()).output().unwrap()
     }
 
+    /// On the machine that has written a directory, its nodes can tell that their clocks were set back then.
+    pub fn accept_clocks(&self) {
+        self.ask("cluster clock --accept");
+    }
+
     /// Returns every value that a successful command prints.
     pub fn lines(&self, arguments: &str) -> Vec<Value> {
         let output = self.output(arguments);

@@ -15,6 +15,8 @@ struct Stated {
     /// The plan of a saved run has all its faults but the staged ones, such as `kill` and `aimed`.
     faults_of_seed_3: usize,
     faults_of_seed_5: usize,
+    groups_of_seed_5: usize,
+    length_of_seed_5_ns: u64,
     swarm_seeds: [u64; 2],
     summary: Value,
     failure: Value,
@@ -28,6 +30,8 @@ impl Stated {
                 files: 186,
                 faults_of_seed_3: 92,
                 faults_of_seed_5: 51,
+                groups_of_seed_5: 8,
+                length_of_seed_5_ns: 72_635_941_779,
                 swarm_seeds: [1, 6],
                 summary: json!({
                     "runs": 6, "failed": 0, "crashes": 72, "view_changes": 229,
@@ -41,6 +45,8 @@ impl Stated {
                 files: 289,
                 faults_of_seed_3: 98,
                 faults_of_seed_5: 64,
+                groups_of_seed_5: 8,
+                length_of_seed_5_ns: 72_635_941_779,
                 swarm_seeds: [4, 5],
                 summary: json!({
                     "runs": 2, "failed": 0, "crashes": 26, "view_changes": 75,
@@ -48,6 +54,21 @@ impl Stated {
                     "attempts": { "took_effect": 112 }, "fates": { "accepted": 164, "dead": 76 },
                 }),
                 failure: json!({ "kind": "AcceptedArrives", "first_seeds": [3_640_000_015_u64] }),
+                failure_status: 10,
+            },
+            Release::V0_3 => Self {
+                files: 437,
+                faults_of_seed_3: 98,
+                faults_of_seed_5: 37,
+                groups_of_seed_5: 7,
+                length_of_seed_5_ns: 40_317_970_889,
+                swarm_seeds: [4, 5],
+                summary: json!({
+                    "runs": 2, "failed": 0, "crashes": 22, "view_changes": 38,
+                    "committed": { "min": 375.0, "max": 493.0 }, "faults": { "cut": 12, "power_loss": 5 },
+                    "fates": { "accepted": 1486, "dead": 159 },
+                }),
+                failure: json!({ "kind": "CronOnce", "first_seeds": [7_770_000_396_u64] }),
                 failure_status: 10,
             },
         }
@@ -68,7 +89,9 @@ fn read_scenarios(release: Release) {
         stated.files
     );
 
-    let duel = load(&folder.path().join("scenarios/04-duel-of-two-primaries.toml")).config;
+    let name =
+        if release >= Release::V0_3 { "consensus/dueling-primaries" } else { "04-duel-of-two-primaries" };
+    let duel = load(&folder.path().join(format!("scenarios/{name}.toml"))).config;
     assert_eq!((duel.seed, duel.nodes.len(), duel.faults_ns), (4, 3, 45_000_000_000));
     assert_eq!(duel.timeouts.abdicate.as_nanos(), 3_000_000_000);
     let times: Vec<u64> = duel.plan.iter().map(|fault| fault.at.as_nanos() / 1_000_000).collect();
@@ -78,9 +101,12 @@ fn read_scenarios(release: Release) {
     let saved = load(&folder.path().join("saved/5.toml")).config;
     assert_eq!(
         (saved.seed, saved.nodes.len(), saved.groups.len(), saved.plan.len()),
-        (5, 1, 8, stated.faults_of_seed_5)
+        (5, 1, stated.groups_of_seed_5, stated.faults_of_seed_5)
     );
-    assert_eq!((saved.faults_ns, saved.timeouts.heartbeat.as_nanos()), (72_635_941_779, 176_073_912));
+    assert_eq!(
+        (saved.faults_ns, saved.timeouts.heartbeat.as_nanos()),
+        (stated.length_of_seed_5_ns, 176_073_912)
+    );
     assert_eq!((saved.engine.segment_bytes, saved.groups[2].archive.unwrap().chunk_bytes), (327_680, 65_536));
     let saved = load(&folder.path().join("saved/3.toml")).config;
     assert_eq!(

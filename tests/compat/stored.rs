@@ -5,18 +5,23 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use chronon::cli::local_cluster::LocalCluster;
+use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
+use crate::common::folder::Folder;
 use crate::common::launch::{nodes_of, start_nodes, started};
 use crate::common::wait::wait_until;
 use crate::contents::{self, PARTS, Source};
-use crate::programs::{Client, Programs, Release, ReleaseTest, assert_has, text};
+use crate::programs::{Client, Programs, Release, ReleaseTest, assert_has, json_lines, text};
+use crate::{mixes, runs};
 
 /// A fixture of data directories.
 struct Directories {
     name: &'static str,
     nodes: u16,
     format: u32,
+    /// The release whose state it holds, if that is an earlier one.
+    filled_by: Option<Release>,
     check_groups: fn(&Client),
 }
 
@@ -24,33 +29,62 @@ const ONE_NODE: Directories = Directories {
     name: "one-node",
     nodes: 1,
     format: 14,
+    filled_by: None,
     check_groups: |client| check_voters(client, "vsr"),
 };
 const THREE_NODES: Directories = Directories { name: "three-nodes", nodes: 3, ..ONE_NODE };
-const RAFT: Directories =
-    Directories { name: "raft", nodes: 3, format: 15, check_groups: |client| check_voters(client, "raft") };
+const RAFT: Directories = Directories {
+    name: "raft",
+    nodes: 3,
+    format: 15,
+    check_groups: |client| check_voters(client, "raft"),
+    ..ONE_NODE
+};
 const PLACEMENT: Directories =
-    Directories { name: "placement", nodes: 3, format: 16, check_groups: use_placement };
+    Directories { name: "placement", nodes: 3, format: 16, check_groups: use_placement, ..ONE_NODE };
+/// The nodes 1 and 2 of [`RAFT`] were upgraded without the third, and killed during the edit of a schedule.
+const SCHEMA_2: Directories = Directories {
+    name: "schema-2",
+    filled_by: Some(Release::V0_2),
+    check_groups: use_edited_schedule,
+    ..RAFT
+};
 
 pub fn tests(release: Release) -> Vec<ReleaseTest> {
-    let shared: &[ReleaseTest] = &[
-        ("the_directory_of_a_killed_node_opens", |release| open_directories(release, &ONE_NODE)),
-        ("a_backup_is_restored", |release| restore_backup(release, "backup", "")),
-    ];
-    let further: &[ReleaseTest] = match release {
-        Release::V0_1 => {
-            &[("the_directories_of_three_nodes_open", |release| open_directories(release, &THREE_NODES))]
-        }
-        Release::V0_2 => &[
-            ("the_directories_of_raft_nodes_open", |release| open_directories(release, &RAFT)),
-            ("the_directories_with_placement_open", |release| open_directories(release, &PLACEMENT)),
-            ("an_encrypted_backup_is_restored", |release| {
-                restore_backup(release, "encrypted", "--key-file=key")
-            }),
+    match release {
+        Release::V0_1 => vec![
+            (KILLED_NODE, |release| open_directories(release, &ONE_NODE)),
+            ("the_directories_of_three_nodes_open", |release| open_directories(release, &THREE_NODES)),
+            (BACKUP, |release| restore_backup(release, "backup", "", Source::Backup1)),
         ],
-    };
-    [shared, further].concat()
+        Release::V0_2 => vec![
+            (KILLED_NODE, |release| open_directories(release, &ONE_NODE)),
+            ("the_directories_of_raft_nodes_open", |release| open_directories(release, &RAFT)),
+            (PLACED_NODES, |release| open_directories(release, &PLACEMENT)),
+            (BACKUP, |release| restore_backup(release, "backup", "", Source::Backup1)),
+            (ENCRYPTED, |release| restore_backup(release, "encrypted", "--key-file=key", Source::Backup1)),
+        ],
+        Release::V0_3 => vec![
+            (KILLED_NODE, |release| open_directories(release, &Directories { format: 17, ..ONE_NODE })),
+            (PLACED_NODES, |release| open_directories(release, &Directories { format: 17, ..PLACEMENT })),
+            ("a_cluster_that_is_stuck_at_schema_2_opens", |release| open_directories(release, &SCHEMA_2)),
+            ("an_unfinished_edit_loses_no_occurrence", finish_edit),
+            ("a_directory_with_runs_opens", runs::open),
+            (BACKUP, |release| restore_backup(release, "backup", "", Source::Backup2)),
+            (ENCRYPTED, |release| restore_backup(release, "encrypted", "--key-file=key", Source::Backup2)),
+            ("a_backup_of_format_1_is_restored", |release| {
+                restore_backup(release, "format-1", "", Source::Backup1)
+            }),
+            ("saved_contexts_are_read", read_contexts),
+            ("the_logs_of_the_mixes_get_the_same_replies", mixes::replay_all),
+        ],
+    }
 }
+
+const KILLED_NODE: &str = "the_directory_of_a_killed_node_opens";
+const PLACED_NODES: &str = "the_directories_with_placement_open";
+const BACKUP: &str = "a_backup_is_restored";
+const ENCRYPTED: &str = "an_encrypted_backup_is_restored";
 
 fn open_directories(release: Release, fixture: &Directories) {
     let programs = Programs::current();
@@ -64,19 +98,69 @@ fn open_directories(release: Release, fixture: &Directories) {
     start_nodes(&mut cluster);
     let mut client = Client::new(&programs, &folder, &cluster);
     if release >= Release::V0_2 {
-        let tokens: Value =
-            serde_json::from_slice(&fs::read(folder.path().join("tokens.json")).unwrap()).unwrap();
-        client = client.with_token(text(&tokens["admin"]["token"]));
-        contents::access::check(&client, &tokens);
+        client = as_administrator(&client, &folder);
+    }
+    if release >= Release::V0_3 {
+        client.accept_clocks();
+    }
+    if release >= Release::V0_2 {
+        contents::access::check(&client, &tokens(&folder));
     }
     for replica in replicas(&client) {
         assert!(replica["saved"].as_u64().unwrap() > 0, "no snapshot was loaded: {replica}");
     }
     (fixture.check_groups)(&client);
     contents::check_applications(&client);
-    check_topics_across_a_crash(&client, &mut cluster, release, Source::Directory);
+    check_topics_across_a_crash(
+        &client,
+        &mut cluster,
+        fixture.filled_by.unwrap_or(release),
+        Source::Directory,
+    );
     contents::check_applications(&client);
     contents::use_applications(&client);
+}
+
+fn tokens(folder: &Folder) -> Value {
+    serde_json::from_slice(&fs::read(folder.path().join("tokens.json")).unwrap()).unwrap()
+}
+
+fn as_administrator<'a>(client: &Client<'a>, folder: &Folder) -> Client<'a> {
+    client.with_token(text(&tokens(folder)["admin"]["token"]))
+}
+
+fn finish_edit(release: Release) {
+    let programs = Programs::current();
+    let folder = release.unpack(SCHEMA_2.name, "edit");
+    let mut cluster = nodes_of(&programs.chronon, folder.path(), SCHEMA_2.nodes);
+    start_nodes(&mut cluster);
+    let client = as_administrator(&Client::new(&programs, &folder, &cluster), &folder);
+    client.accept_clocks();
+    use_edited_schedule(&client);
+}
+
+/// The edit has committed, and dropped some occurrences that only its stored intent names. Deletes the topic.
+fn use_edited_schedule(client: &Client) {
+    let mut instants: Vec<Timestamp> = Vec::new();
+    wait_until("the schedule has fired 600 times", || {
+        let events = client.lines("replay ticks");
+        let labels = events.iter().filter_map(|event| event["id"].as_str()?.strip_prefix("tick@"));
+        instants = labels.map(|label| label.parse().unwrap()).collect();
+        instants.len() >= 600
+    });
+    instants.sort();
+    let stated = (0..600).map(|index| instants[0] + SignedDuration::from_millis(100 * index));
+    assert_eq!(instants, Vec::from_iter(stated));
+    client.ask("topic delete ticks --confirm=ticks");
+}
+
+fn read_contexts(release: Release) {
+    let folder = release.unpack("backup", "contexts");
+    fs::rename(folder.path().join("saved-contexts.toml"), folder.path().join("contexts.toml")).unwrap();
+    let listed = json_lines(&Programs::current().run("chronon -o json context list", &folder));
+    let shop =
+        json!({ "name": "shop", "server": ["127.0.0.1:1"], "nodes": ["127.0.0.1:2"], "has_token": true });
+    assert_has(&json!(listed), &json!([[shop]]));
 }
 
 /// Checks that every node votes in every group. Clusters of three began with a fourth voter.
@@ -105,16 +189,20 @@ fn use_placement(client: &Client) {
     client.ask("topic delete ledger --confirm=ledger");
 }
 
-fn restore_backup(release: Release, file: &str, flags: &str) {
+fn restore_backup(release: Release, file: &str, flags: &str, source: Source) {
     let programs = Programs::current();
     let folder = release.unpack("backup", file);
     let mut cluster = started(nodes_of(&programs.chronon, folder.path(), 1).with_own_groups());
-    let client = Client::new(&programs, &folder, &cluster);
+    let mut client = Client::new(&programs, &folder, &cluster);
     assert_eq!(
         client.ask(&format!("cluster restore {file} {flags}"))["topics"],
         contents::topics(release).len()
     );
-    check_topics_across_a_crash(&client, &mut cluster, release, Source::Backup);
+    if source == Source::Backup2 {
+        client = as_administrator(&client, &folder);
+        contents::access::check(&client, &tokens(&folder));
+    }
+    check_topics_across_a_crash(&client, &mut cluster, release, source);
 }
 
 /// Checks the topics before and after a crash, with writes of this build on top of the old data.

@@ -68,7 +68,7 @@ class Records(KafkaCase):
         ]:
             self.send(producer, key=b"k", partition=partition, headers=headers)
         self.assertEqual(self.values(1), [b"moved"])
-        self.assertEqual(self.node.api.get(f"/v1/topics/{self.name}/events/gone")["status"], "cancelled")
+        self.assertEqual(self.node.api.get(f"/v1/topics/{self.name}/events/gone")["state"], "cancelled")
 
     def test_an_id_needs_a_key_once_the_topic_has_several_partitions(self):
         self.create(2)

@@ -61,13 +61,17 @@ class Store:
             sizes |= self.sizes(key) if is_folder else {key: entry["FileSize"]}
         return sizes
 
-    def request(self, server, method, path):
+    def put(self, key, body):
+        status, answer = self.request("filer", "PUT", f"/buckets/{BUCKET}/{key}", body)
+        assert status == 201, (status, answer)
+
+    def request(self, server, method, path, body=None):
         assert self.process.poll() is None, (self.folder / "log").read_text()[-4000:]
         with closing(
             http.client.HTTPConnection(HOST, self.ports[f"{server}.port"], timeout=60)
         ) as connection:
             try:
-                connection.request(method, path, headers={"Accept": "application/json"})
+                connection.request(method, path, body, headers={"Accept": "application/json"})
                 response = connection.getresponse()
             except ConnectionError:
                 return None, b""

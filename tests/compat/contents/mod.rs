@@ -8,6 +8,7 @@
 
 pub mod access;
 mod since_0_2;
+mod since_0_3;
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
@@ -29,7 +30,9 @@ pub const PARTS: [&str; 2] = ["snapshot", "journal"];
 #[derive(Clone, Copy, Eq, PartialEq)]
 pub enum Source {
     Directory,
-    Backup,
+    /// Format 1 also lacks access control and the state of jobs.
+    Backup1,
+    Backup2,
 }
 
 pub fn check_applications(client: &Client) {
@@ -74,6 +77,10 @@ pub fn topics(release: Release) -> Vec<String> {
         kinds.extend(since_0_2::TOPIC_KINDS);
         topics.push(since_0_2::WEBHOOK_TOPIC.to_owned());
     }
+    if release >= Release::V0_3 {
+        kinds.extend(since_0_3::TOPIC_KINDS);
+        topics.extend(PARTS.map(since_0_3::tenant_topic));
+    }
     topics.extend(kinds.iter().flat_map(|kind| PARTS.map(|part| format!("{part}-{kind}"))));
     topics.sort();
     topics
@@ -90,6 +97,9 @@ pub fn check_topics(client: &Client, release: Release, source: Source) {
         if release >= Release::V0_2 {
             since_0_2::check_topics(client, part, source);
         }
+        if release >= Release::V0_3 {
+            since_0_3::check_topics(client, part, source);
+        }
     }
 }
 
@@ -101,6 +111,9 @@ pub fn use_topics(client: &Client, release: Release, part: &str, source: Source)
     use_endpoints(client, part);
     if release >= Release::V0_2 {
         since_0_2::use_topics(client, part);
+    }
+    if release >= Release::V0_3 {
+        since_0_3::use_topics(client, part, source);
     }
 }
 
@@ -242,10 +255,14 @@ fn use_endpoints(client: &Client, part: &str) {
     client.ask(&format!("topic resume {part}-hooks"));
     let (head, body) = next_post(&receiver);
     assert_eq!(body, "payload of unposted");
-    let signed = format!("{}.{}.{body}", header(&head, "webhook-id"), header(&head, "webhook-timestamp"));
+    check_signature(&head, &body);
+}
+
+fn check_signature(head: &str, body: &str) {
+    let signed = format!("{}.{}.{body}", header(head, "webhook-id"), header(head, "webhook-timestamp"));
     let key = hmac::Key::new(hmac::HMAC_SHA256, &BASE64_STANDARD.decode(SECRET).unwrap());
     let signature = BASE64_STANDARD.encode(hmac::sign(&key, signed.as_bytes()));
-    assert_eq!(header(&head, "webhook-signature"), format!("v1,{signature}"));
+    assert_eq!(header(head, "webhook-signature"), format!("v1,{signature}"));
 }
 
 /// Runs [`receive`] with a time limit.

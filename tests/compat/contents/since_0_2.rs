@@ -78,14 +78,18 @@ fn check_bounded_schedule(client: &Client, part: &str) {
     assert_has(&schedules(), &expected);
 }
 
-fn use_webhooks(client: &Client, part: &str) {
-    // The stored URLs fix the port, so concurrent tests take turns. Nothing is due before the commands below.
+/// The stored URLs fix the port, so concurrent tests take turns. Nothing is due before a test asks for it.
+pub fn listen_for_webhooks() -> TcpListener {
     let mut receiver = None;
     wait_until(&format!("{WEBHOOK_ORIGIN} is free"), || {
         receiver = TcpListener::bind(WEBHOOK_ORIGIN).ok();
         receiver.is_some()
     });
-    let receiver = receiver.unwrap();
+    receiver.unwrap()
+}
+
+fn use_webhooks(client: &Client, part: &str) {
+    let receiver = listen_for_webhooks();
     for (name, command) in [
         ("single", format!("schedule run-now {WEBHOOK_TOPIC} {part}-single")),
         ("daily", format!("schedule trigger {WEBHOOK_TOPIC} {part}-daily")),

@@ -4,7 +4,7 @@
 
 BIN_DIR holds `chronon` and `chronon-sim`, built from the commit REVISION. The fixtures go to
 tests/compat/REVISION/data. Needs git, GNU tar and cp, xz, faketime, the packages of
-tests/kafka/requirements.txt, and 3 GB of temporary space.
+tests/kafka/requirements.txt, SeaweedFS's `weed`, and 3 GB of temporary space.
 
 The nodes run with their clocks set back to January 2025. Every lease and back-off in the fixtures
 is therefore over, and every other deadline lies a century ahead, whichever day the tests run on.
@@ -14,30 +14,28 @@ tests/compat/contents/ states what is written here: change the two together.
 import argparse
 import json
 import secrets
-import shutil
 import signal
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "support"))
 
 import kafka_state
-from nodes import REPOSITORY, WRITTEN_AT, Cluster, clock_set_to, export, wait_until
+from fixtures import CENTURY, WEBHOOK_PORT, create_topic, new_cluster, pack, publish
+from nodes import REPOSITORY, Cluster, export, wait_until
+from stuck_fixture import write_stuck
+from tiered_fixtures import write_history, write_runs
 
-CENTURY = "36500d"
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 FILLER_BYTES = 4_000_000
 FILLER_EVENTS = 20
-# The URL of a scheduled webhook cannot be changed, so the tests listen on this port.
-WEBHOOK_PORT = 11_999
 # A seed that violates an invariant in the release. Each release needs its own.
-FAILING_SEED = 3_640_000_015
+FAILING_SEED = 7_770_000_396
 
 
 def main() -> None:
@@ -52,6 +50,9 @@ def main() -> None:
         "one-node": lambda: write_one_node(binaries / "chronon", out),
         "raft": lambda: write_raft(binaries / "chronon", out),
         "placement": lambda: write_placement(binaries / "chronon", out),
+        "runs": lambda: write_runs(binaries / "chronon", out),
+        "history": lambda: write_history(binaries / "chronon", out),
+        "schema-2": lambda: write_stuck(binaries / "chronon", out),
         "simulator": lambda: write_simulator_files(binaries / "chronon-sim", arguments.revision, out),
     }
     if unknown := set(arguments.fixtures).difference(writers):
@@ -64,7 +65,7 @@ def main() -> None:
 
 
 def write_one_node(program: Path, out: Path) -> None:
-    """Writes both kinds of backup, the Kafka APIs, and the directory of a node that was killed."""
+    """Writes each kind of backup, the Kafka APIs, a context, and the directory of a node that was killed."""
     with new_cluster(program, 1, "--voters=1") as cluster:
         folder = cluster.folder
         apis = sorted(kafka_state.api_versions(cluster))
@@ -73,7 +74,11 @@ def write_one_node(program: Path, out: Path) -> None:
         (folder / "key").write_text(secrets.token_hex(32))
         cluster.ask("cluster", "backup", f"{folder}/backup")
         cluster.ask("cluster", "backup", f"{folder}/encrypted", f"--key-file={folder}/key")
-        pack(folder, ["backup", "encrypted", "key"], out / "backup.tar.xz")
+        cluster.ask("cluster", "backup", f"{folder}/format-1", "--backup-format=1")
+        cluster.client_env["CHRONON_CONTEXTS"] = f"{folder}/saved-contexts.toml"
+        cluster.ask("context", "set", "shop", "--server=127.0.0.1:1", "--nodes=127.0.0.1:2")
+        files = ["backup", "encrypted", "format-1", "key", "saved-contexts.toml", "tokens.json"]
+        pack(folder, files, out / "backup.tar.xz")
         stop_and_pack(cluster, signal.SIGKILL, out / "one-node.tar.xz")
 
 
@@ -97,20 +102,6 @@ def write_placement(program: Path, out: Path) -> None:
         stop_and_pack(cluster, signal.SIGKILL, out / "placement.tar.xz")
 
 
-@contextmanager
-def new_cluster(program: Path, size: int, *format_flags: str) -> Iterator[Cluster]:
-    env = clock_set_to(WRITTEN_AT) | {"CHRONON_WEBHOOKS": f"http://127.0.0.1:{WEBHOOK_PORT}/"}
-    with (
-        tempfile.TemporaryDirectory() as folder,
-        Cluster(program, Path(folder), size, env, "kafka") as cluster,
-    ):
-        # Small chunks give an archive of many files. In the longer run of a cluster, they would be
-        # compacted again and again, and each compaction leads to a snapshot.
-        cluster.format(*format_flags, f"--archive={4096 if size == 1 else 262_144}:1000")
-        cluster.start_all()
-        yield cluster
-
-
 def stop_and_pack(cluster: Cluster, how: signal.Signals, archive: Path) -> None:
     cluster.wait_converged()
     for node in cluster.nodes:
@@ -126,7 +117,10 @@ def fill(cluster: Cluster) -> None:
     saved = saved_ops(cluster)
     write_state(cluster, "journal", first_account=3)
     tokens |= write_tokens(cluster, "journal")
-    if (latest := saved_ops(cluster)) != saved:
+    latest = saved_ops(cluster)
+    # A node takes snapshots whenever it is idle, which one of several may be meanwhile.
+    unchanged = sum(old == new for old, new in zip(saved, latest, strict=True))
+    if unchanged < len(saved) // len(cluster.nodes):
         raise SystemExit(f"late snapshots cover the journal's state: ops {saved} became {latest}; run again")
     tokens["admin"] = cluster.ask("auth", "enable")
     cluster.client_env["CHRONON_TOKEN"] = tokens["admin"]["token"]
@@ -172,6 +166,8 @@ def write_state(cluster: Cluster, part: str, first_account: int) -> None:
     write_webhooks(cluster, part)
     write_bounded_schedule(cluster, f"{part}-trials")
     write_split(cluster, f"{part}-split")
+    write_jobs(cluster, part)
+    write_tenant(cluster, part)
     kafka_state.write(cluster, part)
     create_topic(cluster, f"{part}-deleted")
     cluster.ask("topic", "delete", f"{part}-deleted", f"--confirm={part}-deleted")
@@ -318,6 +314,40 @@ def write_split(cluster: Cluster, topic: str) -> None:
         publish(cluster, topic, f"e{number}", f"--key=k{number % 4}")
 
 
+def write_jobs(cluster: Cluster, part: str) -> None:
+    """Leaves a job in each state, a failure notice, and a schedule that skips overlaps."""
+    topic = f"{part}-tasks"
+    create_topic(cluster, topic)
+    create_topic(cluster, f"{part}-notices")
+    cluster.ask("consumers", "create", topic, "workers", "--ack-timeout=1h")
+    limits = ["--concurrency=4", "--rate=1000/s", "--flow-concurrency=1", "--flow-rate=500/s"]
+    limits += ["--attempt-timeout=2h", "--backoff-jitter=10", "--max-lost-leases=3"]
+    cluster.ask("consumers", "limits", topic, "workers", *limits, f"--failure-topic={part}-notices")
+    for name, ending in {
+        "done": ["complete", "--result=42"],
+        "failed": ["fail", "broken", "--stack=line 7"],
+    }.items():
+        publish(cluster, topic, name, "--max-attempts=1")
+        [claimed] = cluster.ask("effect", "claim", topic, "workers", "--worker=ada", "--within=20s")
+        cluster.ask("effect", ending[0], claimed["delivery"], *ending[1:])
+    publish(cluster, topic, "stopped")
+    cluster.ask("event", "cancel", topic, "stopped")
+    publish(cluster, topic, "idle", "--priority=5", "--flow=zeta")
+    options = ["--max-attempts=2", "--backoff=3s", "--max-backoff=9s", "--backoff-jitter=20"]
+    publish(cluster, topic, "urgent", "--priority=1", "--flow=acme", "--attempt-timeout=3h", *options)
+    publish(cluster, topic, "behind", "--priority=1", "--flow=acme")
+    publish(cluster, topic, "alone", "--every=1d", "--start=2125-01-01T00:00:00Z", "--overlap=skip")
+    wait_until("the notice is published", lambda: len(cluster.lines("replay", f"{part}-notices")) > 1)
+
+
+def write_tenant(cluster: Cluster, part: str) -> None:
+    """Schedules a tenant's webhook with a method and a secret, and gives an endpoint a filter."""
+    url = f"http://127.0.0.1:{WEBHOOK_PORT}/{part}/tenant"
+    flags = [f"--tenant={part}", "--method=PUT", f"--secret={SECRET}", "--at=2125-01-01T00:00:00Z"]
+    cluster.ask("webhook", url, "payload of tenant", "--id=put", *flags)
+    cluster.ask("endpoint", "set", f"{part}-notices", "eu", f"topic:{part}-copies", "--filter=region=eu")
+
+
 def write_tokens(cluster: Cluster, part: str) -> dict[str, Any]:
     """Creates an identity, and returns a token of it in each state."""
     identity = f"{part}-shop"
@@ -329,14 +359,6 @@ def write_tokens(cluster: Cluster, part: str) -> dict[str, Any]:
     }
     cluster.ask("token", "revoke", tokens[f"{part}-revoked"]["id"])
     return tokens
-
-
-def create_topic(cluster: Cluster, topic: str, partitions: int = 1) -> None:
-    cluster.ask("topic", "create", topic, f"--partitions={partitions}", f"--dedup-window={CENTURY}")
-
-
-def publish(cluster: Cluster, topic: str, name: str, *flags: str) -> None:
-    cluster.ask("publish", topic, f"payload of {name}", f"--id={name}", *flags)
 
 
 def write_simulator_files(program: Path, revision: str, out: Path) -> None:
@@ -356,17 +378,6 @@ def write_simulator_files(program: Path, revision: str, out: Path) -> None:
         ):
             raise SystemExit(f"`chronon-sim {failing}` found no failure; change FAILING_SEED")
         pack(folder, ["saved", "scenarios", "seeds", "sim", "swarm"], out / "simulator.tar.xz")
-
-
-def pack(folder: Path, names: list[str], archive: Path) -> None:
-    """Stores runs of zeros as holes, so that unpacking writes next to nothing."""
-    sparse = folder / "sparse"
-    sparse.mkdir()
-    subprocess.run(["cp", "-r", "--sparse=always", *names, str(sparse)], cwd=folder, check=True)
-    flags = ["--sparse", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--mtime=@0"]
-    subprocess.run(["tar", "-cJf", str(archive), *flags, *names], cwd=sparse, check=True)
-    shutil.rmtree(sparse)
-    print(f"{archive.relative_to(REPOSITORY)}: {archive.stat().st_size} bytes")
 
 
 if __name__ == "__main__":

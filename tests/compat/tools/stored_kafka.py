@@ -21,11 +21,17 @@ sys.path.append(str(Path(__file__).resolve().parents[2] / "support"))
 import kafka_state
 import suite
 from children import scratch
-from nodes import REPOSITORY, WRITTEN_AT, Cluster, Failure, clock_set_to
+from nodes import REPOSITORY, WRITTEN_AT, Cluster, clock_set_to
+from released import LAST_RELEASE
 
+COMPAT = REPOSITORY / "tests/compat"
 PARTS = ("snapshot", "journal")
-FIXTURES = ["one-node", "backup"]
-FULL_FIXTURES = [*FIXTURES, "raft", "placement"]
+# The quick fixtures of the last release are opened on every change, and the others only with CHRONON_FULL=1.
+FIXTURES = {
+    "4845303": ["one-node", "backup", "raft", "placement"],
+    LAST_RELEASE: ["one-node", "backup", "placement"],
+}
+QUICK_FIXTURES = ["one-node", "backup"]
 
 
 def main() -> None:
@@ -35,25 +41,23 @@ def main() -> None:
 
 
 def check_releases(binary: Path) -> None:
-    releases = [file.parents[1] for file in sorted(REPOSITORY.glob("tests/compat/*/interfaces/kafka.txt"))]
-    if not releases:
-        raise Failure("no release in tests/compat has interfaces/kafka.txt")
-    for release in releases:
-        for fixture in FULL_FIXTURES:
-            suite.test(check_fixture, binary, release, fixture, name=f"stored_kafka.{release.name}.{fixture}")
+    for release, fixtures in FIXTURES.items():
+        for fixture in fixtures:
+            suite.test(check_fixture, binary, release, fixture, name=f"stored_kafka.{release}.{fixture}")
 
 
-def check_fixture(binary: Path, release: Path, fixture: str) -> None:
-    if fixture not in FIXTURES and os.environ.get("CHRONON_FULL") != "1":
+def check_fixture(binary: Path, release: str, fixture: str) -> None:
+    is_quick = release == LAST_RELEASE and fixture in QUICK_FIXTURES
+    if not is_quick and os.environ.get("CHRONON_FULL") != "1":
         raise unittest.SkipTest("it runs only with CHRONON_FULL=1")
     if not shutil.which("faketime"):
         raise unittest.SkipTest("faketime is not installed")
     with scratch() as folder:
-        subprocess.run(["tar", "-xmJf", release / f"data/{fixture}.tar.xz", "-C", folder], check=True)
-        check(binary, release, folder)
+        subprocess.run(["tar", "-xmJf", COMPAT / release / f"data/{fixture}.tar.xz", "-C", folder], check=True)
+        check(binary, folder)
 
 
-def check(binary: Path, release: Path, folder: Path) -> None:
+def check(binary: Path, folder: Path) -> None:
     directories = len(list(folder.glob("node-*")))
     clock = clock_set_to(WRITTEN_AT + timedelta(hours=1))
     with Cluster(binary, folder, max(directories, 1), clock, "kafka") as cluster:
@@ -63,11 +67,13 @@ def check(binary: Path, release: Path, folder: Path) -> None:
             cluster.format("--voters=1")
             cluster.start_all()
             cluster.ask("cluster", "restore", str(folder / "backup"))
+            if (folder / "tokens.json").exists():
+                disable_access_control(cluster)
         for part in PARTS:
             kafka_state.check_logs(cluster, part)
             if directories:
                 kafka_state.check_producers(cluster, part)
-        recorded = set((release / "interfaces/kafka.txt").read_text().splitlines())
+        recorded = set((COMPAT / LAST_RELEASE / "interfaces/kafka.txt").read_text().splitlines())
         kafka_state.expect("APIs that are gone", recorded - kafka_state.api_versions(cluster), set())
 
 
@@ -77,8 +83,13 @@ def open_directories(cluster: Cluster) -> None:
     cluster.start_all()
     for part in PARTS:
         kafka_state.check_scram(cluster, part, tokens[f"{part}-valid"])
-    cluster.ask("auth", "disable", f"--token={tokens['admin']['token']}")
+    disable_access_control(cluster)
     kafka_state.wait_announced(cluster)
+
+
+def disable_access_control(cluster: Cluster) -> None:
+    tokens = json.loads((cluster.folder / "tokens.json").read_text())
+    cluster.ask("auth", "disable", f"--token={tokens['admin']['token']}")
 
 
 if __name__ == "__main__":
