@@ -57,7 +57,7 @@ impl Stated {
                 failure_status: 10,
             },
             Release::V0_3 => Self {
-                files: 437,
+                files: 438,
                 faults_of_seed_3: 98,
                 faults_of_seed_5: 37,
                 groups_of_seed_5: 7,

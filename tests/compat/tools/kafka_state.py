@@ -70,7 +70,7 @@ def write_transactions(cluster: Cluster, part: str) -> None:
             producer.abort_transaction(WAIT_SECONDS_MAX)
 
 
-def check_logs(cluster: Cluster, part: str) -> None:
+def check_logs(cluster: Cluster, part: str, end: int) -> None:
     """Checks the settings, the records and the committed offset. A backup has these too."""
     log = f"{part}-log"
     table = f"{part}-table"
@@ -82,11 +82,11 @@ def check_logs(cluster: Cluster, part: str) -> None:
     with consumer(cluster, f"{part}-readers") as reader:
         [committed] = reader.committed([TopicPartition(log, 0)], WAIT_SECONDS_MAX)
         expect("the committed offset", (committed.offset, committed.metadata), (2, "a note"))
-        expect(f"the bounds of {log}", reader.get_watermark_offsets(committed, WAIT_SECONDS_MAX), (1, 5))
+        expect(f"the bounds of {log}", reader.get_watermark_offsets(committed, WAIT_SECONDS_MAX), (1, end))
     cluster.ask("schedule", "run-now", log, "later")
     records = read(cluster, log, 5)
     stated = [(1, b"\xfe", b"z" * 1000), (2, b"null", None), (3, None, b"once"), (4, None, b"committed")]
-    expect(log, contents(records), [*stated, (5, None, b"later")])
+    expect(log, contents(records), [*stated, (end, None, b"later")])
     expect(
         "the headers and the time", (records[0].headers(), records[0].timestamp()[1]), (HEADERS, TIMESTAMP_MS)
     )

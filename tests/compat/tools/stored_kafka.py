@@ -32,6 +32,8 @@ FIXTURES = {
     LAST_RELEASE: ["one-node", "backup", "placement"],
 }
 QUICK_FIXTURES = ["one-node", "backup"]
+# Since 0.3.0, the records of the aborted and the open transaction have offsets too.
+LOG_ENDS = {"4845303": 5, "ca70cb2c": 7}
 
 
 def main() -> None:
@@ -54,10 +56,10 @@ def check_fixture(binary: Path, release: str, fixture: str) -> None:
         raise unittest.SkipTest("faketime is not installed")
     with scratch() as folder:
         subprocess.run(["tar", "-xmJf", COMPAT / release / f"data/{fixture}.tar.xz", "-C", folder], check=True)
-        check(binary, folder)
+        check(binary, release, folder)
 
 
-def check(binary: Path, folder: Path) -> None:
+def check(binary: Path, release: str, folder: Path) -> None:
     directories = len(list(folder.glob("node-*")))
     clock = clock_set_to(WRITTEN_AT + timedelta(hours=1))
     with Cluster(binary, folder, max(directories, 1), clock, "kafka") as cluster:
@@ -70,7 +72,7 @@ def check(binary: Path, folder: Path) -> None:
             if (folder / "tokens.json").exists():
                 disable_access_control(cluster)
         for part in PARTS:
-            kafka_state.check_logs(cluster, part)
+            kafka_state.check_logs(cluster, part, LOG_ENDS[release])
             if directories:
                 kafka_state.check_producers(cluster, part)
         recorded = set((COMPAT / LAST_RELEASE / "interfaces/kafka.txt").read_text().splitlines())
