@@ -1,4 +1,4 @@
-# Creates a GitHub release for a tag such as v0.3.0, with the packages of packaging/build.py and a
+# Creates a GitHub release for a tag such as v0.4.0, with the packages of packaging/build.py and a
 # container image as its files. Nothing goes to a package or image registry.
 name: release
 
