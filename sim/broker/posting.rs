@@ -36,7 +36,6 @@ pub(crate) struct EndpointLimits {
 #[derive(Clone)]
 struct InFlight {
     url: String,
-    partition: String,
     /// A lower bound on its size.
     bytes: usize,
 }
@@ -91,9 +90,8 @@ impl Posting {
         limits: Option<EndpointLimits>,
         findings: &mut Findings,
     ) {
-        let partition = post.key.split(':').next().unwrap_or_default().to_owned();
         let bytes = post.body.len() + EVENT_BYTES_MIN;
-        self.in_flight.insert(id, InFlight { url: post.target.clone(), partition, bytes });
+        self.in_flight.insert(id, InFlight { url: post.target.clone(), bytes });
         let count = self.in_flight.len();
         findings.check("BuffersBounded", count <= self.posts_max, || {
             format!("expected at most {} posts in flight, but there are {count}", self.posts_max)
@@ -132,17 +130,15 @@ impl Posting {
         if !self.is_settled() {
             return;
         }
-        let InFlight { url, partition, .. } = &self.in_flight[&id];
+        let InFlight { url, .. } = &self.in_flight[&id];
         let posts: Vec<&InFlight> = self.in_flight.values().filter(|post| post.url == *url).collect();
         let bytes: usize = posts.iter().map(|post| post.bytes).sum();
         findings.check("BuffersBounded", posts.len() == 1 || bytes <= self.bytes_max, || {
             format!("expected at most {} bytes in the posts to {url}, but there are {bytes}", self.bytes_max)
         });
-        let count = posts.iter().filter(|post| post.partition == *partition).count() as u32;
+        let count = posts.len() as u32;
         findings.check("EndpointLimits", count <= concurrency, || {
-            format!(
-                "expected at most {concurrency} posts of a partition to {url} at once, but there are {count}"
-            )
+            format!("expected at most {concurrency} posts to {url} at once, but there are {count}")
         });
     }
 }

@@ -217,6 +217,12 @@ impl BrokerSetup {
         }
     }
 
+    /// Returns the partitions of a main topic that spreads over the `events` groups.
+    pub(crate) fn spread_partitions(&self) -> u32 {
+        // One of the groups is the catalog.
+        if self.partitions == 0 { self.groups.len() as u32 - 1 } else { self.partitions }
+    }
+
     /// Returns an upper bound on the partitions of a main topic in up to three `events` groups.
     pub(crate) fn partitions_max(&self) -> u32 {
         self.partitions.max(3) + 2 * self.splits

@@ -4,8 +4,8 @@ use chronon_core::collections::sorted::SortedMap;
 
 use crate::access::{ADMIN_RESERVE, Viewer};
 use crate::api::internal::EventFilter;
-use crate::api::internal::SetFilteredEndpoint;
 use crate::api::internal::{CallId, Refused, Request, Response, Span};
+use crate::operations::endpoints::Intake;
 use crate::operations::webhook_ids;
 use crate::operations::{cancel, group_limits, outcomes};
 use crate::report::Holdings;
@@ -215,13 +215,13 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         TriggerSchedule(request) => schedules::trigger(cx, viewer, request),
         Backfill(request) => schedules::backfill(cx, call, viewer, request),
 
-        SetEndpoint(request) => endpoints::in_turn(cx, &request.topic, &request.name, |cx| endpoints::set(cx, request, &[])),
+        SetEndpoint(request) => endpoints::in_turn(cx, &request.topic, &request.name, |cx| endpoints::set(cx, request, Intake::default())),
         RemoveEndpoint(request) => endpoints::in_turn(cx, &request.topic, &request.name, |cx| endpoints::remove(cx, request)),
         ListEndpoints(request) => endpoints::list(cx, viewer, request),
         ScheduleWebhook(request) => webhooks::schedule(cx, call, viewer, request),
         SendWebhook(request) => webhooks::send(cx, call, viewer, request),
-        SetFilteredEndpoint(SetFilteredEndpoint { endpoint, filter }) =>
-            endpoints::in_turn(cx, &endpoint.topic, &endpoint.name, |cx| endpoints::set(cx, endpoint, filter)),
+        SetFilteredEndpoint(request) => endpoints::in_turn(cx, &request.endpoint.topic, &request.endpoint.name,
+            |cx| endpoints::set(cx, &request.endpoint, Intake::of(request))),
         GetClock(_) => jobs::cluster_time(cx),
         AdvanceClock(request) => jobs::advance_clock(cx, request),
 

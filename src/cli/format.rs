@@ -52,8 +52,8 @@ pub(super) struct FormatArgs {
     #[arg(long, value_name = "PROTOCOL", default_value_t)]
     consensus: Protocol,
     /// A consensus group, its application and optionally its protocol, as in 4:events or
-    /// 3:catalog:raft. Repeat it for every group: it replaces the default list. By default a topic
-    /// has one partition in each `events` group.
+    /// 3:catalog:raft. Repeat it for every group: it replaces the default list. New topics take
+    /// the `events` groups in turn.
     #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER:KIND[:PROTOCOL]", default_values = texts(GROUPS), value_parser = parser(GROUPS))]
     groups: Vec<GroupArg>,
     /// Keep at most this many client sessions per group. Beyond that, or beyond 256 MiB of cached

@@ -153,14 +153,6 @@ impl Isolation {
         if self.is_busy_with_bad_events() {
             self.postpone_debts(now);
         }
-        if self.habits.trouble == Trouble::Loop {
-            findings.check("Isolated", self.ballast_count <= LAPS, || {
-                format!(
-                    "expected a loop of forwards to end after {LAPS} laps, but it goes on{}",
-                    self.whose()
-                )
-            });
-        }
         if let Some(recalled_at) = self.recalled_at {
             findings.check("RecallHolds", now <= recalled_at.after(SLACK_NS), || {
                 let late = span(now.since(recalled_at));
@@ -185,9 +177,6 @@ impl Isolation {
 
     /// Records that the tenant has got all that it wants of an event.
     pub(super) fn finished(&mut self, label: Label) {
-        if self.habits.trouble == Trouble::Loop && self.ballast_count < LAPS {
-            return;
-        }
         self.arrived.insert(label);
         self.owed.remove(&label);
     }
@@ -386,7 +375,6 @@ impl Isolation {
             (Trouble::ReceiverDown, _) => (OUTAGE_NS + 4 * SECOND + work_ns, 0),
             // The consumer begins late, and takes the events that have piled up one by one.
             (Trouble::BlockedKey(_), _) => (2 * SECOND, 0),
-            (Trouble::Loop, _) => (8 * SECOND, 0),
             (Trouble::Shuffled, _) => (work_ns, 0),
             _ => (0, 0),
         }
@@ -453,8 +441,6 @@ fn span(ns: u64) -> String {
 
 /// The time for a few commits, a heartbeat that tells a backup of them, and a controller's round.
 const SLACK_NS: u64 = 3 * SECOND / 2;
-/// An event is forwarded 16 times, and a lap has two topics.
-const LAPS: u64 = 8;
 /// The time that one delivery takes beside its handling.
 const TURN_NS: u64 = 100 * MILLISECOND;
 /// The shipped time for which a broker retries a request.

@@ -75,8 +75,6 @@ pub(super) enum Trouble {
     DeadPath,
     /// The receiver answers every post with 503 for a time.
     ReceiverDown,
-    /// Two topics forward one event to each other.
-    Loop,
     /// One partition has a backlog that takes long.
     Backlog,
     /// The consumer group's filter excludes the ballast.
@@ -294,7 +292,6 @@ impl Trouble {
             17 | 18 => Self::SlowConsumer { resubscribes: draw.coin() },
             19 => Self::ExpiringJwts,
             20 => Self::ReceiverDown,
-            21 => Self::Loop,
             23 => Self::Edited,
             _ => Self::Recalled(*draw.pick(&[
                 PauseGroup,
@@ -312,7 +309,7 @@ impl Trouble {
         match self {
             Self::None | Self::Edited | Self::FullTopic | Self::FullOfIds => (0, 0),
             Self::Greedy(_) | Self::Flood { .. } => (0, 500),
-            Self::BadEvents(Failure::RetryAfter) | Self::Loop => (1, 0),
+            Self::BadEvents(Failure::RetryAfter) => (1, 0),
             Self::BadEvents(Failure::NoAnswer) => (CONCURRENCY.into(), 0),
             Self::ExpiringJwts => (6, 0),
             Self::HangingReceivers { .. } => (60, 0),
@@ -381,7 +378,6 @@ impl Habits {
             | Trouble::BadEvents(Failure::RetryAfter) => steady_endpoint,
             _ if intake == Webhook => endpoint,
             Trouble::ReceiverDown => Outlet::Endpoint { breaker: *draw.pick(&[2, 5]) },
-            Trouble::Loop => Forward,
             Trouble::FullOfIds | Trouble::Edited => *draw.pick(&[Stream, claims]),
             _ if intake == schedule => *draw.pick(&[Stream, claims, endpoint]),
             Trouble::None | Trouble::Greedy(_) | Trouble::FullTopic => {
@@ -413,7 +409,7 @@ impl Habits {
         };
         let probes_after_ns = match trouble {
             Trouble::SlowConsumer { .. } | Trouble::Recalled(_) => NEVER_NS,
-            Trouble::HangingReceivers { .. } | Trouble::Shuffled | Trouble::Loop => NEVER_NS,
+            Trouble::HangingReceivers { .. } | Trouble::Shuffled => NEVER_NS,
             // Each success closes the circuit, so only a pause lets the breaker's backoff grow.
             Trouble::BadEvents(Failure::Status(500)) if outlet != steady_endpoint && outlet == endpoint => {
                 *draw.pick(&[0, 20 * SECOND, 20 * SECOND])

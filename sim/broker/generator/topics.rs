@@ -16,7 +16,7 @@ pub(super) fn create(scene: &mut Scene<'_>) -> Option<CreateTopic> {
     let limits = AlterTopic { payload_bytes_max: None, dedup_ids_max: None, ..alter(scene)? };
     Some(CreateTopic {
         topic: scene.topic(),
-        partitions: *scene.draw.pick(&[0, 0, 1, 2, 4]),
+        partitions: *scene.draw.pick(&[0, 2, 3, 2, 4]),
         config: limits.applied_to(&TopicConfig::default()).expect("the limits are valid"),
         dedicated: scene
             .one_in(10)

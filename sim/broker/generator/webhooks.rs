@@ -34,5 +34,9 @@ pub(super) fn send(scene: &mut Scene<'_>) -> Option<SendWebhook> {
 }
 
 pub(super) fn set_filtered_endpoint(scene: &mut Scene<'_>) -> Option<SetFilteredEndpoint> {
-    Some(SetFilteredEndpoint { endpoint: topics::set_endpoint(scene)?, filter: scene.filter(1) })
+    Some(SetFilteredEndpoint {
+        endpoint: topics::set_endpoint(scene)?,
+        filter: scene.filter(1),
+        starts_at_latest: scene.one_in(3),
+    })
 }

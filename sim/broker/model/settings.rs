@@ -55,7 +55,7 @@ impl Change<'_> {
         let config = TopicConfig { revision: 0, ..entry.topic.config.clone() };
         // A later command of the same entry may have changed the new topic.
         let is_batch = self.after.is_batch;
-        let has_count = |count: u32| count == 0 || count == entry.topic.partitions || is_batch;
+        let has_count = |count: u32| count.max(1) == entry.topic.partitions || is_batch;
         let is_caused = self.intents.any(|request| match request {
             Request::CreateTopic(call) if call.topic == entry.name => {
                 has_count(call.partitions)
@@ -357,9 +357,9 @@ const SETTINGS: [Setting; 8] = [
     (8, |endpoint| endpoint.concurrency.into(), |call| call.concurrency.map(u64::from)),
     (10 * SECOND, |endpoint| endpoint.timeout.as_nanos(), |call| call.timeout.map(Nanos::as_nanos)),
     (0, |endpoint| endpoint.is_ordered.into(), |call| call.is_ordered.map(u64::from)),
-    (20, |endpoint| endpoint.attempts_max.into(), |call| call.attempts_max.map(u64::from)),
+    (85, |endpoint| endpoint.attempts_max.into(), |call| call.attempts_max.map(u64::from)),
     (SECOND, |endpoint| endpoint.rest.as_nanos(), |call| call.backoff.map(Nanos::as_nanos)),
-    (600 * SECOND, |endpoint| endpoint.rest_max.as_nanos(), |call| call.backoff_max.map(Nanos::as_nanos)),
+    (3600 * SECOND, |endpoint| endpoint.rest_max.as_nanos(), |call| call.backoff_max.map(Nanos::as_nanos)),
     (0, |endpoint| endpoint.rate.into(), |call| call.rate_per_s.map(u64::from)),
     (5, |endpoint| endpoint.failures_max.into(), |call| call.breaker_failures.map(u64::from)),
 ];

@@ -44,7 +44,7 @@ impl Auditor {
             duties: VecDeque::new(),
             starts_at,
             topics: 0,
-            partitions: setup.partitions,
+            partitions: setup.spread_partitions(),
             machines: [0, 1],
             is_first_round: true,
         }
@@ -182,7 +182,7 @@ fn duties(name: &str, partitions: u32, draw: &mut Draw) -> VecDeque<Request> {
     };
     let describe = || DescribeEvents { topic: topic(), event: ready("first").name, in_full: false }.into();
     let mut duties = VecDeque::from([
-        create(name, partitions.max(*draw.pick(&[0, 1])), 1000),
+        create(name, *draw.pick(&[partitions, 1]), 1000),
         Publish { topic: topic(), event: ready("first"), when_full: WhenFull::Wait }.into(),
         CreateGroup { topic: topic(), group: group(), options }.into(),
         // This group has no consumer, so compaction keeps the events that the other has finished.

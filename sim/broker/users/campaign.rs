@@ -32,7 +32,7 @@ impl Campaign {
             ..SetEndpoint::default()
         };
         Self {
-            preparations: vec![endpoint.into(), create(CAMPAIGN, setup.partitions, 0)],
+            preparations: vec![endpoint.into(), create(CAMPAIGN, setup.spread_partitions(), 0)],
             rate: rate.unwrap_or_default(),
             batches: 0,
             calls_at: rate.map(|_| WorldTime::ZERO),

@@ -21,7 +21,7 @@ pub(super) struct Load {
 impl Load {
     pub(super) fn new(setup: &BrokerSetup) -> Self {
         let writers = setup.placement.as_ref().map_or(0, |placement| placement.writers);
-        Self { writers, partitions: setup.partitions, ..Self::default() }
+        Self { writers, partitions: setup.spread_partitions(), ..Self::default() }
     }
 
     pub(super) fn is_done(&self) -> bool {

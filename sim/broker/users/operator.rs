@@ -56,7 +56,7 @@ impl Operator {
         let interest = *draw.pick(&[Interest::Everything, Interest::Settings, Interest::Deletions]);
         // An interrupted deletion must free the name.
         if setup.operator_every_ns > 0 && interest != Interest::Settings && draw.coin() {
-            last_duties.push(create(SCRATCH, setup.partitions, 0));
+            last_duties.push(create(SCRATCH, setup.spread_partitions(), 0));
         }
         if setup.removes_one_of(nodes.len()) {
             last_duties.push(removal(*draw.pick(nodes)));
@@ -70,7 +70,7 @@ impl Operator {
             needs_activation: setup.customer || setup.partitions > 0 || !setup.kafka.is_empty(),
             needs_latest_build: setup.customer,
             every_ns: setup.operator_every_ns,
-            partitions: setup.partitions,
+            partitions: setup.spread_partitions(),
             interest,
             calls_at: Some(WorldTime::ZERO),
         }

@@ -25,7 +25,8 @@ pub(super) fn calls(setup: &BrokerSetup) -> Vec<Request> {
     ];
     let mut calls = Vec::new();
     for (topic, _) in topics.into_iter().filter(|(_, is_used)| *is_used) {
-        let partitions = setup.partitions.max(*draw.pick(&[0, 0, 1]));
+        let is_single = *draw.pick(&[false, false, true]) && setup.partitions == 0;
+        let partitions = if is_single { 1 } else { setup.spread_partitions() };
         calls.push(create(topic, partitions, *draw.pick(&[0, 10, 100_000])));
     }
     // The planner then plans little ahead. Two schedules would compete for the room.

@@ -195,7 +195,7 @@ const ENDPOINTS: &[Limit] = &[
     Limit::at_most("the target of an endpoint with a filter", 2048, |bytes| {
         let target = format!("{URL:a<width$}", width = bytes as usize);
         let endpoint = SetEndpoint { name: format!("target-{bytes}"), target, ..endpoint() };
-        SetFilteredEndpoint { endpoint, filter: vec![(text(1), text(1))] }.into()
+        SetFilteredEndpoint { endpoint, filter: vec![(text(1), text(1))], starts_at_latest: false }.into()
     }),
     Limit::between("a post's timeout", 100, 600_000, |ms| {
         SetEndpoint { timeout: Some(Nanos::from_millis(ms.into())), ..endpoint() }.into()

@@ -21,6 +21,7 @@ mod rebuild;
 mod site;
 mod webhook_outage;
 mod webhook_owners;
+mod whole_topic;
 mod wrong_boot;
 
 use self::cluster::Cluster;
@@ -63,6 +64,8 @@ fn short(seed: u64) -> Option<Outcome> {
     match seed % 20 {
         4 | 14 => Some(("CronOnce", older_schema::run(seed))),
         9 => Some(("CronOnce", broken_edits::run(seed))),
+        2 | 8 | 15 => Some(("DedupHolds", whole_topic::keep_ids(seed))),
+        5 | 18 => Some(("ReplyTrue", whole_topic::add_endpoints(seed))),
         11 => Some(("AdvanceWaits", dev_clock::run(seed))),
         16 => Some(("CronOnce", full_topic::run(seed))),
         _ => None,

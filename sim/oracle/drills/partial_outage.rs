@@ -73,7 +73,7 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     // Meanwhile, their first attempts to join the partitions that are down time out.
     drill.site.run_for(12 * SECOND);
     drill.expect_delivery(latecomer, LATECOMERS, "during")?;
-    drill.expect_delivery(loser, RIVALS, "during")?;
+    drill.expect_loser_refused(loser)?;
 
     let late_event = drill.keyed("after", Side::Down, 0);
     drill.set_cut_off(&lost, false);
@@ -81,7 +81,7 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     drill.publish_ready(late_event)?;
     drill.expect_tails(&tails)?;
     drill.expect_delivery(latecomer, LATECOMERS, "after")?;
-    drill.check_rivals(loser)?;
+    drill.check_rivals()?;
     drill.expect_replacements()
 }
 
@@ -130,8 +130,8 @@ impl Drill {
         self.expect_delivery(founder, RIVALS, &id)
     }
 
-    /// Checks that the consumer that has stated another mode is refused, and that one without options gets every event.
-    fn check_rivals(&mut self, loser: CallId) -> Result<(), String> {
+    /// Checks that the consumer that has stated another mode is refused, although no partition that is up has the group.
+    fn expect_loser_refused(&mut self, loser: CallId) -> Result<(), String> {
         self.site.run_until("a subscription in another mode to end", |site| {
             site.streams[&loser].ending.is_some()
         })?;
@@ -141,6 +141,11 @@ impl Drill {
                 "a subscription in another mode to be refused, but it ended with {ending:?}"
             ));
         }
+        Ok(())
+    }
+
+    /// Checks that a consumer without options gets every event.
+    fn check_rivals(&mut self) -> Result<(), String> {
         let successor = self.site.open(subscription(TOPIC, RIVALS));
         self.ready.clone().iter().try_for_each(|(_, id)| self.expect_delivery(successor, RIVALS, id))
     }

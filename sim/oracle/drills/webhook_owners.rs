@@ -15,10 +15,10 @@ use chronon_core::types::Hash;
 use super::site::{Site, creation};
 use crate::time::SECOND;
 
-/// The scope of an id: an identity with a host, or the tenant with any identity and host.
+/// The scope of an id: an identity or the tenant, with any host.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
 enum Scope {
-    Own { identity: &'static str, host: &'static str },
+    Own { identity: &'static str },
     Tenant,
 }
 
@@ -61,7 +61,7 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
             2..5 => drill.send(identity, Scope::Tenant, host, id)?,
             5..7 => drill.cancel(identity, host, id)?,
             7 => drill.read_as_administrator(id)?,
-            _ => drill.send(identity, Scope::Own { identity, host }, host, id)?,
+            _ => drill.send(identity, Scope::Own { identity }, host, id)?,
         }
     }
     drill.expect_posts()
@@ -119,8 +119,8 @@ impl Drill {
         };
         let topic = match scope {
             Scope::Tenant => TENANT_TOPIC.to_owned(),
-            Scope::Own { host: LATE_HOST, .. } if !self.has_room => SHARED_TOPIC.to_owned(),
-            Scope::Own { host, .. } => topic_of(host),
+            Scope::Own { .. } if host == LATE_HOST && !self.has_room => SHARED_TOPIC.to_owned(),
+            Scope::Own { .. } => topic_of(host),
         };
         let partition_key = if topic == SHARED_TOPIC { sent.partition_key } else { String::new() };
         let event = EventName { partition_key, message_id: id.to_owned() };
@@ -138,7 +138,7 @@ impl Drill {
     /// Cancels an id, whether or not this identity has used it. The posts show the effect.
     fn cancel(&mut self, identity: &'static str, host: &'static str, id: &'static str) -> Result<(), String> {
         let mut call = CancelEvents { topic: topic_of(host), event: unscoped(id) };
-        let known = self.webhooks.get_mut(&(Scope::Own { identity, host }, id));
+        let known = self.webhooks.get_mut(&(Scope::Own { identity }, id));
         let is_known = known.is_some();
         if let Some(webhook) = known {
             webhook.is_cancelled = true;
@@ -155,8 +155,9 @@ impl Drill {
     fn read_as_administrator(&mut self, id: &'static str) -> Result<(), String> {
         let call = GetScheduled { topic: topic_of(EARLY_HOST), event: unscoped(id) };
         let result = self.act_as(ADMINISTRATOR).decided(&call)?;
-        let known =
-            IDENTITIES.map(|identity| self.webhooks.get(&(Scope::Own { identity, host: EARLY_HOST }, id)));
+        let known = IDENTITIES.map(|identity| {
+            self.webhooks.get(&(Scope::Own { identity }, id)).filter(|webhook| webhook.topic == call.topic)
+        });
         let is_right = match (known, &result) {
             ([Some(_), Some(_)], result) => matches!(result, Err(Refused::Invalid(_))),
             ([Some(only), None] | [None, Some(only)], Ok(stored)) => {
@@ -209,7 +210,7 @@ impl Drill {
         self.site.run_for(SETTLING_NS);
         let mut expected = vec![(self.replace_as_administrator()?, false)];
         for ((scope, _), Webhook { url, topic, event, is_cancelled }) in std::mem::take(&mut self.webhooks) {
-            let identity = if let Scope::Own { identity, .. } = scope { identity } else { IDENTITIES[0] };
+            let identity = if let Scope::Own { identity } = scope { identity } else { IDENTITIES[0] };
             // A retry may find the event due, so only the posts tell whether the call has worked.
             let _unknown =
                 self.act_as(identity).decided(&RescheduleEvents { topic, event, due: Due::In(0) })?;

@@ -459,11 +459,15 @@ static DEFAULT_OPTIONS: GroupOptions = GroupOptions {
     mode: Mode::Shared,
     start: Start::Earliest,
     ack_timeout: Nanos::from_secs(30),
-    attempts_max: 0,
+    attempts_max: DEFAULT_ATTEMPTS,
     rest: Nanos::from_secs(1),
-    rest_max: Nanos::from_secs(60),
+    rest_max: DEFAULT_BACKOFF_MAX,
     filter: Vec::new(),
 };
+
+/// With a backoff that doubles from a second to an hour, these attempts take three days.
+pub(super) const DEFAULT_ATTEMPTS: u32 = 85;
+pub(super) const DEFAULT_BACKOFF_MAX: Nanos = Nanos::from_secs(3600);
 
 /// The longest time for which a worker that claims may be silent, whatever its group's ack timeout.
 pub const WORKER_LEASE_MAX: Nanos = Nanos::from_secs(3600);

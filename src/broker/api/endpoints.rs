@@ -9,6 +9,7 @@ use chronon_core::model::EndpointSecrets;
 use chronon_core::types::Nanos;
 use chronon_status::EndpointReport;
 
+use super::consumers::{DEFAULT_ATTEMPTS, DEFAULT_BACKOFF_MAX};
 use super::headers::Header;
 use super::webhooks::Hosts;
 
@@ -34,14 +35,16 @@ pub struct SetEndpoint {
     pub headers: Option<Vec<Header>>,
 }
 
-/// Like [`SetEndpoint`], for an endpoint that gets only some events. Its consumer group holds the filter, so that is
-/// fixed when the endpoint is created.
+/// Like [`SetEndpoint`], for an endpoint that gets only some events. Its consumer group holds the filter and the start,
+/// so they are fixed when the endpoint is created.
 #[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct SetFilteredEndpoint {
     pub endpoint: SetEndpoint,
     /// The pairs that an event's meta must have. Empty means not given.
     pub filter: Vec<(String, String)>,
+    /// True to skip the events that wait for the topic's first consumer group.
+    pub starts_at_latest: bool,
 }
 
 /// Removes an endpoint. Its consumer group stays.
@@ -146,9 +149,9 @@ static DEFAULT_ENDPOINT: Endpoint = Endpoint {
     concurrency: 8,
     timeout: Nanos::from_secs(10),
     is_ordered: false,
-    attempts_max: 20,
+    attempts_max: DEFAULT_ATTEMPTS,
     rest: Nanos::from_secs(1),
-    rest_max: Nanos::from_secs(600),
+    rest_max: DEFAULT_BACKOFF_MAX,
     secrets: Vec::new(),
     rate: 0,
     failures_max: 5,
@@ -161,6 +164,18 @@ mod tests {
     use base64::engine::general_purpose::STANDARD;
 
     use super::{SetEndpoint, signing_key};
+    use crate::api::internal::GroupRequest;
+
+    #[test]
+    fn the_retries_of_a_new_group_or_endpoint_end_after_three_days() {
+        let group = GroupRequest::default().resolve(None);
+        for options in [group, SetEndpoint::default().resolve(None).group_options()] {
+            let doubled = |backoff: &u64| Some((2 * backoff).min(options.rest_max.as_nanos()));
+            let backoffs = std::iter::successors(Some(options.rest.as_nanos()), doubled);
+            let total: u64 = (1..options.attempts_max).zip(backoffs).map(|(_, backoff)| backoff).sum();
+            assert_eq!(std::time::Duration::from_nanos(total).as_secs() / 3600, 73);
+        }
+    }
 
     #[test]
     fn a_secret_without_padding_is_stored_with_it() {

@@ -1,15 +1,16 @@
 //! Gives a consumer group the same options in all partitions of its topic.
 //!
 //! Each partition creates the group by itself, so a call that ends early leaves it in only some. A later call copies
-//! the options from one of those. Calls that find the group nowhere all create it in the same partition first, and
-//! the loser of that race copies too.
+//! the options from one of those. Calls that find the group nowhere let the catalog decide, because the partitions
+//! that have it may be down.
 
 use std::sync::Arc;
 
+use chronon_core::catalog::{ChangeAnswer, TopicChange};
 use chronon_core::events::{EventsCommand, EventsQuery, EventsView, GroupOptions};
 
 use crate::api::internal::{GroupRequest, KnownTopic, Partition, Refused};
-use crate::task::{Catch, Context, Step};
+use crate::task::{Catch, Context, Step, refused};
 use crate::topics;
 
 /// A partition that has a consumer group, and the group's options there.
@@ -23,7 +24,10 @@ pub(super) struct Holder {
 enum Search {
     Found(Holder),
     /// No partition that answered has the group. A new one begins in this partition.
-    Absent(Partition),
+    Absent {
+        founder: Partition,
+        has_all_answers: bool,
+    },
 }
 
 /// Returns the options with which a call creates a group in the partitions that lack it.
@@ -36,7 +40,7 @@ pub(crate) fn agreed_options(
     group: &str,
     wanted: &GroupRequest,
 ) -> Step<GroupOptions> {
-    Ok(resolve(wanted, agree(cx, topic, group, wanted)?.as_ref()))
+    Ok(resolve(wanted, agree(cx, topic, group, wanted, None)?.as_ref()))
 }
 
 pub(super) fn resolve(wanted: &GroupRequest, holder: Option<&Holder>) -> GroupOptions {
@@ -44,21 +48,31 @@ pub(super) fn resolve(wanted: &GroupRequest, holder: Option<&Holder>) -> GroupOp
 }
 
 /// Like [`agreed_options`], but returns the partition that decides. Returns `None` if the group could not be
-/// created; the caller's own command then gets the reason.
+/// created; the caller's own command then gets the reason. A consumer of `only` one partition creates it there.
 pub(super) fn agree(
     cx: &mut Context<'_>,
     topic: &Arc<KnownTopic>,
     group: &str,
     wanted: &GroupRequest,
+    only: Option<&Partition>,
 ) -> Step<Option<Holder>> {
     let holder = match search(cx, topic, group)? {
         Search::Found(holder) => Some(holder),
-        Search::Absent(partition) => {
-            let founder = Holder { partition, options: wanted.resolve(None) };
+        Search::Absent { founder, has_all_answers } => {
+            let options = propose(cx, topic, group, wanted.resolve(None), has_all_answers)?;
+            let founder = Holder { partition: only.cloned().unwrap_or(founder), options };
             match make(cx, &founder, group).catch()? {
                 Ok(()) => Some(founder),
-                Err(Refused::Invalid(_)) => find(cx, topic, group)?,
-                Err(_) => None,
+                Err(Refused::Invalid(_)) => {
+                    let winner = find(cx, topic, group)?;
+                    if winner.is_none() {
+                        // Options that no partition takes must not bind the next call.
+                        forget(cx, topic, group)?;
+                    }
+                    winner
+                }
+                Err(_) if is_same(&resolve(wanted, Some(&founder)), &founder.options) => Some(founder),
+                Err(error) => return Err(error.into()),
             }
         }
     };
@@ -75,13 +89,55 @@ pub(super) fn agree(
 pub(super) fn find(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Step<Option<Holder>> {
     Ok(match search(cx, topic, group)? {
         Search::Found(holder) => Some(holder),
-        Search::Absent(_) => None,
+        Search::Absent { .. } => None,
     })
 }
 
 /// Returns true if the options are equal, apart from the start.
 pub(super) fn is_same(wanted: &GroupOptions, existing: &GroupOptions) -> bool {
     GroupOptions { start: existing.start, ..wanted.clone() } == *existing
+}
+
+/// Lets a later group of this name have other options.
+pub(crate) fn forget(cx: &mut Context<'_>, topic: &KnownTopic, group: &str) -> Step<()> {
+    if topic.topic.partitions == 1 {
+        return Ok(());
+    }
+    let change = TopicChange::forget_group(topic.topic.number, group.to_owned());
+    match cx.execute_in_catalog::<ChangeAnswer>(|| change.body())? {
+        // Before schema 4, the catalog has nothing to forget.
+        Err(failure) if !topics::is_malformed(&failure) => Err(refused(&failure).into()),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the options with which a group begins that no answering partition has. The start is always the caller's.
+fn propose(
+    cx: &mut Context<'_>,
+    topic: &KnownTopic,
+    group: &str,
+    options: GroupOptions,
+    has_all_answers: bool,
+) -> Step<GroupOptions> {
+    if topic.topic.partitions == 1 {
+        return Ok(options);
+    }
+    if !has_all_answers {
+        topics::require_newest_schema(cx, cx.placement().catalog)?;
+    }
+    let change =
+        TopicChange::found_group(topic.name.clone(), topic.topic.number, group.to_owned(), options.clone());
+    match cx.execute_in_catalog(|| change.body())? {
+        Ok((_, ChangeAnswer::GroupFounded(first))) => Ok(GroupOptions { start: options.start, ..first }),
+        Ok((_, other)) => Err(Refused::unexpected(&other).into()),
+        // Before schema 4, racing calls meet in the founder.
+        Err(failure) if topics::is_malformed(&failure) => Ok(options),
+        Err(failure) => {
+            // The cache may hold an earlier topic of this name.
+            topics::current(cx, topic)?;
+            Err(refused(&failure).into())
+        }
+    }
 }
 
 fn make(cx: &mut Context<'_>, Holder { partition, options }: &Holder, group: &str) -> Step<()> {
@@ -110,8 +166,7 @@ fn search(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Step<Se
             }
         }
     }
-    // A group of the whole topic is soon in every partition, except in the child of a split. So a consumer
-    // waits for the silent partitions only if no other one can tell.
+    // The catalog knows of a group that only silent partitions have, unless it began before the topic's first split.
     if answered.is_empty() || !topic.layout.splits.is_empty() {
         let views = topics::views(cx, &silent, |_, topic| EventsQuery::Partition { topic })?;
         let found = silent.iter().zip(views.iter()).find_map(|(partition, view)| holder(partition, view));
@@ -122,5 +177,6 @@ fn search(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Step<Se
     }
     // A group at `latest` has to begin in the children: see `joining::whole_topic_joins`.
     let child = answered.iter().find(|partition| partition.parent_id().is_some());
-    Ok(Search::Absent((*child.unwrap_or(&answered[0])).clone()))
+    let founder = (*child.unwrap_or(&answered[0])).clone();
+    Ok(Search::Absent { founder, has_all_answers: answered.len() == partitions.len() })
 }

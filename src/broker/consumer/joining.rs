@@ -147,7 +147,7 @@ pub(super) fn whole_topic_joins(
     let has_children = !topic.layout.splits.is_empty();
     let needs_options = wanted.constrains() || has_children;
     let existing = if partitions.len() > 1 && (lookup == Lookup::First || needs_options) {
-        founding::agree(cx, topic, group, wanted)?
+        founding::agree(cx, topic, group, wanted, None)?
     } else if needs_options {
         founding::find(cx, topic, group)?
     } else {

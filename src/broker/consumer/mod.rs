@@ -26,7 +26,7 @@ mod window;
 pub(crate) use check::Check;
 pub(crate) use claims::{claim, claim_topics};
 pub(crate) use feeds::{FeedEvent, FeedId, Feeds, Grant};
-pub(crate) use founding::agreed_options;
+pub(crate) use founding::{agreed_options, forget as forget_options};
 pub(crate) use joining::Join;
 pub(crate) use records::claim_records;
 pub(crate) use settler::{Ended, Settler, settlement};

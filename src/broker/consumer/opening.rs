@@ -27,7 +27,8 @@ pub(super) fn resolve(cx: &mut Context<'_>, request: &Subscribe) -> Step<Vec<Joi
     if topics::means_all(cx.config(), request.partition_id) {
         return whole_topic_joins(cx, &topic, (group, &request.options), member, Lookup::First);
     }
-    let options = founding::resolve(&request.options, founding::find(cx, &topic, group)?.as_ref());
+    let holder = founding::agree(cx, &topic, group, &request.options, partitions.first())?;
+    let options = founding::resolve(&request.options, holder.as_ref());
     Ok(partitions
         .into_iter()
         .map(|partition| Join::new(partition, group.clone(), member, options.clone()))

@@ -7,22 +7,35 @@ use std::sync::Arc;
 
 use chronon_core::catalog::Endpoint;
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::events::GroupOptions;
+use chronon_core::events::{GroupOptions, Start};
 
 use super::groups;
-use crate::api::internal::{Field, GroupLimits, Hosts, KnownTopic, Refused};
+use crate::api::internal::{Field, GroupLimits, Hosts, KnownTopic, Refused, SetFilteredEndpoint};
 use crate::task::{Context, Step};
 use crate::topics;
 
-/// Checks the filter, and makes the group of a new endpoint. An empty `filter` keeps that of an
-/// existing endpoint, and `None` that of any existing group.
+/// The events that a call wants its endpoint to get.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Intake<'a> {
+    /// An empty one keeps that of an existing endpoint.
+    pub filter: &'a [(String, String)],
+    pub starts_at_latest: bool,
+}
+
+impl<'a> Intake<'a> {
+    pub(crate) fn of(request: &'a SetFilteredEndpoint) -> Self {
+        Self { filter: &request.filter, starts_at_latest: request.starts_at_latest }
+    }
+}
+
+/// Checks the filter, and makes the group of a new endpoint. Without an `intake`, any existing group fits.
 pub(super) fn prepare(
     cx: &mut Context<'_>,
     topic: &str,
     (endpoint, is_new): (&Endpoint, bool),
-    filter: Option<&[(String, String)]>,
+    intake: Option<Intake<'_>>,
 ) -> Step<()> {
-    let mut wanted = filter.unwrap_or_default().to_vec();
+    let mut wanted = intake.unwrap_or_default().filter.to_vec();
     if wanted.is_empty() && !is_new {
         return Ok(());
     }
@@ -30,7 +43,7 @@ pub(super) fn prepare(
     let known = topics::existing(cx, topic)?;
     let group = endpoint.group();
     let existing = stored_filter(cx, &known, &group)?;
-    if filter.is_some() && existing.as_ref().map_or(!is_new, |existing| *existing != wanted) {
+    if intake.is_some() && existing.as_ref().map_or(!is_new, |existing| *existing != wanted) {
         let why = format!(
             "consumer group {group} has another filter, which is fixed; choose another name, or remove the endpoint and delete the group"
         );
@@ -41,7 +54,11 @@ pub(super) fn prepare(
         let why = "the endpoint of scheduled webhooks must post all of them; leave the filter out";
         return Err(Refused::invalid_field(Field::Filter, why.to_owned()).into());
     }
-    let options = GroupOptions { filter: existing.unwrap_or(wanted), ..endpoint.group_options() };
+    let mut options = GroupOptions { filter: existing.unwrap_or(wanted), ..endpoint.group_options() };
+    // Events wait for a topic's first consumer group. Behind another group they are that group's backlog.
+    if intake.is_some_and(|intake| !intake.starts_at_latest) && !has_other_group(cx, &known, &group)? {
+        options.start = Start::Earliest;
+    }
     let serves_many = hosts.is_some_and(Hosts::are_many);
     let needs_jobs = serves_many || !options.filter.is_empty();
     if is_new {
@@ -73,7 +90,12 @@ pub(super) fn options(
     Ok(GroupOptions { filter, ..endpoint.group_options() })
 }
 
-fn stored_filter(
+fn has_other_group(cx: &mut Context<'_>, known: &Arc<KnownTopic>, group: &str) -> Step<bool> {
+    let views = topics::partition_views(cx, &cx.placement().partitions(known))?;
+    Ok(views.iter().flatten().flat_map(|view| &view.groups).any(|other| other.name != group))
+}
+
+pub(super) fn stored_filter(
     cx: &mut Context<'_>,
     known: &Arc<KnownTopic>,
     group: &str,

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use chronon_core::catalog::{CatalogCommand, Endpoint, ORIGIN_SCHEME, TOPIC_SCHEME};
 
-use super::endpoint_groups;
-use super::{access, groups};
+pub(crate) use super::endpoint_groups::Intake;
+use super::{access, endpoint_groups, forward_cycles, groups};
 use crate::access::Viewer;
 use crate::api::internal::Hosts;
 use crate::api::internal::{
@@ -46,12 +46,7 @@ pub(crate) fn in_turn<T>(
     Ok(result?)
 }
 
-/// An empty `filter` keeps that of an existing endpoint.
-pub(crate) fn set(
-    cx: &mut Context<'_>,
-    request: &SetEndpoint,
-    filter: &[(String, String)],
-) -> Step<Endpoint> {
+pub(crate) fn set(cx: &mut Context<'_>, request: &SetEndpoint, intake: Intake<'_>) -> Step<Endpoint> {
     let is_guarded =
         cx.once(|shared| shared.access.state.is_enabled() || shared.config.clock_ahead.is_some())?;
     if Hosts::of_target(&request.target) == Some(Hosts::Public) && !is_guarded {
@@ -62,13 +57,14 @@ pub(crate) fn set(
         // An invalid call must not create the topic.
         let target = resolve_target(request, None)?;
         let serves_many = Hosts::of_target(&target).is_some_and(Hosts::are_many);
+        forward_cycles::refuse_own_topic(&request.topic, &target)?;
         check(&SetEndpoint { target, ..request.clone() })?;
         // A tenant gets its secrets and its hosts before its first webhook.
         if serves_many && !topics::create_for_webhooks(cx, &request.topic)? {
             return Err(topics::too_many_tenants().into());
         }
     }
-    change(cx, request, Some(filter), &|before| resolve_target(request, before))
+    change(cx, request, Some(intake), &|before| resolve_target(request, before))
 }
 
 /// Like [`set`], for a target that is settled. A backup may hold one that [`set`] refuses.
@@ -88,11 +84,11 @@ fn check(request: &SetEndpoint) -> Result<(), Refused> {
 }
 
 /// Merges a call into the endpoint as the catalog has it. `target` derives the target from that endpoint.
-/// Without a `filter`, the endpoint takes any that its consumer group has.
+/// Without an `intake`, the endpoint takes its consumer group as it is, and any target.
 fn change(
     cx: &mut Context<'_>,
     request: &SetEndpoint,
-    filter: Option<&[(String, String)]>,
+    intake: Option<Intake<'_>>,
     target: &dyn Fn(Option<&Endpoint>) -> Result<String, Refused>,
 ) -> Step<Endpoint> {
     topics::get(cx, &request.topic)?;
@@ -101,6 +97,11 @@ fn change(
         let request = SetEndpoint { target: target(before)?, ..request.clone() };
         check(&request)?;
         let endpoint = request.resolve(before);
+        if let Some(intake) = intake
+            && before.is_none_or(|before| before.target != endpoint.target)
+        {
+            forward_cycles::refuse(cx, &request.topic, &endpoint, intake.filter)?;
+        }
         if before.is_none() {
             // A refused call must leave no group, which would keep every later event.
             endpoint.check_addition(&topic.endpoints).map_err(topics::catalog_refusal)?;
@@ -114,7 +115,7 @@ fn change(
             // An earlier release would post without the headers, or reveal those of an event.
             access::activate_for(cx, "use custom headers or scheduled webhooks")?;
         }
-        endpoint_groups::prepare(cx, &request.topic, (&endpoint, before.is_none()), filter)?;
+        endpoint_groups::prepare(cx, &request.topic, (&endpoint, before.is_none()), intake)?;
         let command = CatalogCommand::SetEndpoint { topic: request.topic, endpoint: endpoint.clone() };
         Ok((command, (endpoint, before.is_none())))
     })?;
@@ -136,6 +137,15 @@ fn change(
         return Err(conflict.into());
     }
     made?;
+    // Another call may have added the rest of a cycle meanwhile. At least one of the two sees that here.
+    if is_new
+        && let Some(intake) = intake
+        && let Err(cycle @ Refused::Invalid(_)) =
+            forward_cycles::refuse(cx, &request.topic, &endpoint, intake.filter).catch()?
+    {
+        remove(cx, &RemoveEndpoint { topic: request.topic.clone(), name: request.name.clone() })?;
+        return Err(cycle.into());
+    }
     Ok(endpoint)
 }
 

@@ -98,12 +98,17 @@ pub(crate) fn delete(
     }
     let views = views(cx, &known, group)?;
     let members = views.iter().filter_map(|(_, view)| Some(view.as_ref()?.members)).max();
-    let members = members.ok_or_else(|| unknown(topic, group))?;
+    let Some(members) = members else {
+        // An interrupted creation may have left only the catalog's record.
+        consumer::forget_options(cx, &known, group)?;
+        return Err(unknown(topic, group).into());
+    };
     if members > 0 && !force {
         // Check this before any partition deletes the group.
         let error = EventsError::HasMembers { group: group.clone(), members };
         return Err(Refused::invalid(error_text::of_events(&error)).into());
     }
+    consumer::forget_options(cx, &known, group)?;
     let delete = |topic| EventsCommand::DeleteGroup { topic, group: group.clone(), force: *force };
     let mut deleted = DeletedGroup::default();
     for result in topics::try_commands(cx, &having(&views, true), delete)? {

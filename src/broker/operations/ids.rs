@@ -4,6 +4,7 @@
 
 use std::cmp::Reverse;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronon_core::collections::sorted::{Order as _, SortedSet};
 use chronon_core::events::internal::EventData;
@@ -23,7 +24,7 @@ use crate::task::{Catch, Context, Next, Step};
 use crate::topics::Outage;
 use crate::topics::{self, Routed};
 use crate::trace_context::{TRACEPARENT, TRACESTATE};
-use crate::units::u64_of;
+use crate::units::{duration, millis, u64_of};
 
 /// The events of one id in all partitions of a topic.
 #[derive(Clone, Debug, Default)]
@@ -105,7 +106,7 @@ pub(crate) fn replace(
     let known = topics::get(cx, topic)?;
     known.check_holds_no_webhooks()?;
     let consent = Consent { call, coverage: *coverage, offer: REPLACE_OFFER };
-    let named = find_replaced(cx, consent, &known, event)?;
+    let named = find_replaced(cx, consent, &known, &[], event)?;
     if event.name.partition_key.is_empty()
         && named.partitions_with_scheduled().is_empty()
         && let Some(key) = other_keys(cx, &named)?.first()
@@ -116,18 +117,20 @@ pub(crate) fn replace(
         ))
         .into());
     }
-    replace_named(cx, &known, &named, event, *rearms)
+    Ok(replace_named(cx, &known, &named, event, *rearms)?.1)
 }
 
-/// Like [`replace`], but the same id under another partition key is another identity's webhook.
+/// Like [`replace`], but the same id under another partition key is another identity's webhook. The id may also be
+/// in the partitions of `other_origins`. Returns the topic that the receipt belongs to.
 pub(super) fn replace_webhook(
     cx: &mut Context<'_>,
     consent: Consent,
     known: &Arc<KnownTopic>,
+    other_origins: &[Partition],
     event: &EventData,
     rearms: bool,
-) -> Step<Replaced> {
-    let named = find_replaced(cx, consent, known, event)?;
+) -> Step<(String, Replaced)> {
+    let named = find_replaced(cx, consent, known, other_origins, event)?;
     replace_named(cx, known, &named, event, rearms)
 }
 
@@ -136,11 +139,12 @@ fn find_replaced(
     cx: &mut Context<'_>,
     consent: Consent,
     known: &Arc<KnownTopic>,
+    other_origins: &[Partition],
     event: &EventData,
 ) -> Step<Arc<Named>> {
     // The cached topic may lack the children of a split.
     let current = topics::existing(cx, &known.name)?;
-    let partitions = cx.placement().partitions(&current);
+    let partitions = [&cx.placement().partitions(&current), other_origins].concat();
     let outage = Outage::among(cx, &partitions)?;
     if consent.coverage == Coverage::Whole || !outage.spares(&cx.placement().partition_for(&current, event)) {
         outage.refuse()?;
@@ -153,23 +157,20 @@ fn find_replaced(
     Ok(named)
 }
 
-/// Returns a partition that has an event of this name. Without one, a partition that is down needs consent.
-pub(super) fn holder_of(
+/// Looks for an id that a call is about to store. Unless it finds the id, a partition that is down needs consent.
+pub(super) fn find_before_storing(
     cx: &mut Context<'_>,
     consent: Consent,
-    topic: &str,
+    partitions: &[Partition],
     event: &EventName,
-) -> Step<Option<Partition>> {
-    let current = topics::existing(cx, topic)?;
-    let partitions = cx.placement().partitions(&current);
-    let outage = Outage::among(cx, &partitions)?;
-    let named = find_among(cx, &outage.spared(&partitions), event)?;
-    let holder = named.events.first().map(|(holder, _)| holder.clone());
-    if holder.is_none() {
+) -> Step<Arc<Named>> {
+    let outage = Outage::among(cx, partitions)?;
+    let named = find_among(cx, &outage.spared(partitions), event)?;
+    if named.events.is_empty() {
         outage.require_consent(consent.coverage, consent.offer)?;
         outage.name_in_reply(cx, consent.call)?;
     }
-    Ok(holder)
+    Ok(named)
 }
 
 /// Returns true if a lookup has found the event that `event` is to replace. An event with the same content may
@@ -193,10 +194,19 @@ fn replace_named(
     named: &Named,
     event: &EventData,
     rearms: bool,
-) -> Step<Replaced> {
+) -> Step<(String, Replaced)> {
     let partition = cx.placement().partition_for(known, event);
     let name = &event.name;
     let with_scheduled = named.partitions_with_scheduled();
+    // The partition of the new event sees only whether the id has fired there.
+    if !rearms
+        && with_scheduled.is_empty()
+        && let Some((holder, receipt)) = named.duplicate(cx)?
+        && holder.id != partition.id
+        && !receipt.was_cancelled
+    {
+        return Ok((holder.topic.name.clone(), Replaced { receipt, count: 0 }));
+    }
     // A backup restores the event as it was logged, perhaps beside another event of its id.
     let mut event = event.clone();
     event.allow_duplicate = true;
@@ -217,10 +227,8 @@ fn replace_named(
         })?;
         count += cancelled.len();
     }
-    Ok(Replaced {
-        receipt: Receipt { partition_id: partition.shown_id, published, was_cancelled: false },
-        count,
-    })
+    let receipt = Receipt { partition_id: partition.shown_id, published, was_cancelled: false };
+    Ok((known.name.clone(), Replaced { receipt, count }))
 }
 
 pub(crate) fn get_scheduled(cx: &mut Context<'_>, call: CallId, request: &GetScheduled) -> Step<StoredEvent> {
@@ -405,7 +413,8 @@ impl Routed for Replacement<'_> {
     /// replacement pass a former owner.
     fn concerns(&self, _: &mut Context<'_>, former: &Partition, _: &[usize]) -> Step<Vec<bool>> {
         let child = |position: &u32| former.topic.layout.child_with(*position, self.event.split_key());
-        let scheduled = self.named.partitions_with_scheduled();
+        let mut scheduled = self.named.partitions_with_scheduled();
+        scheduled.retain(|partition| partition.topic.name == former.topic.name);
         let mut younger = std::iter::successors(child(&former.position()), child);
         Ok(vec![!younger.any(|position| scheduled.iter().any(|of| of.position() == position))])
     }
@@ -435,6 +444,28 @@ impl Routed for Replacement<'_> {
 }
 
 impl Named {
+    /// Returns the answer to a repetition of the id, and the partition that has it, unless its window is over.
+    pub(super) fn duplicate(&self, cx: &mut Context<'_>) -> Step<Option<(&Partition, Receipt)>> {
+        let scheduled = self.events.first().filter(|(_, report)| is_scheduled(report));
+        let newest =
+            || self.events.iter().max_by_key(|(_, report)| (report.view.accepted_at, report.view.offset));
+        let Some((holder, report)) = scheduled.or_else(newest) else { return Ok(None) };
+        // A partition forgets an id only at its next publish.
+        let window_start_ms =
+            millis(report.view.accepted_at).max(report.view.open.map_or(0, |(due_ms, _)| due_ms));
+        let age_ms = cx.once(|shared| shared.scheduler.wall_ms())?.saturating_sub(window_start_ms);
+        let window = duration(holder.topic.topic.config.dedup_window);
+        if report.statuses.event.is_final() && Duration::from_millis(age_ms.max(0).unsigned_abs()) >= window {
+            return Ok(None);
+        }
+        let receipt = Receipt {
+            partition_id: holder.shown_id,
+            published: Published::Duplicate { offset: report.view.offset },
+            was_cancelled: report.statuses.event == EventStatus::Cancelled,
+        };
+        Ok(Some((holder, receipt)))
+    }
+
     fn partitions_with_scheduled(&self) -> Vec<&Partition> {
         self.partitions_with(is_scheduled)
     }

@@ -106,7 +106,9 @@ fn configure_partitions(cx: &mut Context<'_>, topic: Arc<KnownTopic>) -> Step<Ar
     let partitions = cx.placement().planned_partitions(&topic);
     let outage = Outage::among(cx, &partitions)?;
     topics::open_all(cx, &outage.spared(&partitions))?;
-    outage.refuse()?;
+    outage.refuse().map_err(|refusal| {
+        Refused::Unavailable(format!("{refusal}; the change is stored, and they get it when they return"))
+    })?;
     Ok(topic)
 }
 

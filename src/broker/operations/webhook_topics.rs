@@ -46,7 +46,11 @@ pub(super) fn choose(
         return of_origin(cx, url);
     }
     let identity = viewer.tenant().map_or("", |(name, _)| name.as_str());
-    let shared_key = shared_key(url, identity);
+    if !request.webhook.id.is_empty()
+        && let Some(home) = stored_under_origin(cx, url, identity, id)?
+    {
+        return Ok(home);
+    }
     let Some(topic) = prepare(cx, &url.topic)? else {
         if !viewer.publishes(WEBHOOK_OVERFLOW_TOPIC) {
             return Err(too_many_origins(&format!(
@@ -55,31 +59,27 @@ pub(super) fn choose(
             .into());
         }
         let topic = prepare(cx, WEBHOOK_OVERFLOW_TOPIC)?.expect("the shared topic has no limit");
-        return Ok(Home { topic, partition_key: shared_key });
+        return Ok(Home { topic, partition_key: identity.to_owned() });
     };
     if request.webhook.id.is_empty() {
         return Ok(Home { topic, partition_key: String::new() });
-    }
-    // An earlier call with this id may have gone to the shared topic, before the origin got its own.
-    if let Some(older) = shared_topic_before(cx, &topic)? {
-        let name = EventName { partition_key: shared_key, message_id: id.to_owned() };
-        if !ids::find(cx, None, &older.name, &name)?.events.is_empty() {
-            return Ok(Home { topic: older, partition_key: name.partition_key });
-        }
     }
     let is_scoped = !identity.is_empty() && !continues_unscoped(cx, &topic, url, id)?;
     Ok(Home { topic, partition_key: if is_scoped { identity.to_owned() } else { String::new() } })
 }
 
-/// Returns the shared topic, if it is older than that of an origin.
-fn shared_topic_before(cx: &mut Context<'_>, own: &KnownTopic) -> Step<Option<Arc<KnownTopic>>> {
-    // A broker that has just started, or has missed the last changes, would otherwise accept an id a second time.
-    let shared_topic = if cx.once(|shared| shared.catalog.has_all_older_than(own))? {
-        cx.once(|shared| shared.catalog.get(WEBHOOK_OVERFLOW_TOPIC).cloned())?
-    } else {
-        topics::find(cx, WEBHOOK_OVERFLOW_TOPIC)?
-    };
-    Ok(shared_topic.filter(|older| older.topic.number < own.topic.number))
+/// Finds a webhook that version 0.3.0 has stored in the shared topic, where its id also belongs to its origin.
+fn stored_under_origin(
+    cx: &mut Context<'_>,
+    url: &WebhookUrl,
+    identity: &str,
+    id: &str,
+) -> Step<Option<Home>> {
+    let Some(topic) = topics::find(cx, WEBHOOK_OVERFLOW_TOPIC)? else { return Ok(None) };
+    let hash = Hash::of_pieces(&[url.origin.as_bytes(), b" ", identity.as_bytes()]);
+    let name = EventName { partition_key: format!("{:032x}", id_of(&hash)), message_id: id.to_owned() };
+    let is_stored = !ids::find(cx, None, &topic.name, &name)?.events.is_empty();
+    Ok(is_stored.then_some(Home { topic, partition_key: name.partition_key }))
 }
 
 /// Returns true if an administrator has allowed a tenant to post to any public host.
@@ -117,12 +117,6 @@ fn continues_unscoped(
         .meta
         .iter()
         .any(|(key, value)| key == WEBHOOK_URL_KEY && *value == url.text))
-}
-
-/// Returns the scope of an id in the shared topic. It is a hash, because an origin alone may fill a partition key.
-fn shared_key(url: &WebhookUrl, identity: &str) -> String {
-    let hash = Hash::of_pieces(&[url.origin.as_bytes(), b" ", identity.as_bytes()]);
-    format!("{:032x}", id_of(&hash))
 }
 
 /// Returns a topic of webhooks, and creates it or its endpoint if necessary. Returns `None` if there is no room for it.

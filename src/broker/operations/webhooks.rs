@@ -14,16 +14,16 @@ use super::webhook_topics::{self, Home};
 use super::{endpoints, ids, schedules};
 use crate::access::Viewer;
 use crate::api::internal::{
-    CallId, Field, Header, Hosts, IfKnown, KnownTopic, POST_TIMEOUT_MAX, Receipt, Refused, Replaced,
-    ScheduleWebhook, ScheduledWebhook, SendWebhook, SentWebhook, SetSchedule, WEBHOOK_METHODS,
+    CallId, Field, Header, Hosts, IfKnown, KnownTopic, POST_TIMEOUT_MAX, Partition, Receipt, Refused,
+    Replaced, ScheduleWebhook, ScheduledWebhook, SendWebhook, SentWebhook, SetSchedule, WEBHOOK_METHODS,
     WEBHOOK_URL_KEY, WebhookOutcome, WebhookTerms, WebhookTiming, WebhookUrl,
 };
-use crate::task::{Context, Step};
+use crate::task::{Catch, Context, Step};
 use crate::topics;
 use crate::trace_context::{self, TRACEPARENT, TRACESTATE};
 use crate::units::usize_of;
 
-/// Serves the call of version 0.2.0, whose ids belong to the origin.
+/// Serves the call of version 0.2.0, whose ids belong to no identity.
 pub(crate) fn schedule(
     cx: &mut Context<'_>,
     call: CallId,
@@ -88,20 +88,36 @@ fn store(
             job.flow.clone_from(&url.origin);
         }
     });
+    // The id of a webhook without a tenant may be in the topic of any origin.
+    let mut other_origins = Vec::new();
+    if !request.id.is_empty() && call.tenant.is_empty() {
+        other_origins = topics::list(cx)?.to_vec();
+        other_origins.retain(|other| other.name.starts_with("webhook.http") || other.name == "webhook.other");
+        other_origins.retain(|other| other.name != topic.name && viewer.publishes(&other.name));
+    }
+    let mut topic_name = topic.name.clone();
     let outcome = match request.timing.clone() {
         WebhookTiming::Once(due) => {
             let event = EventData { due, ..event };
             let consent = Consent { call: call_id, coverage: call.coverage, offer: PARTIAL_OFFER };
-            WebhookOutcome::Once(match request.if_known {
-                IfKnown::Replace { rearms } => ids::replace_webhook(cx, consent, &topic, &event, rearms)?,
+            let elsewhere =
+                Vec::from_iter(other_origins.iter().flat_map(|other| cx.placement().partitions(other)));
+            let replaced;
+            (topic_name, replaced) = match request.if_known {
+                IfKnown::Replace { rearms } => {
+                    ids::replace_webhook(cx, consent, &topic, &elsewhere, &event, rearms)?
+                }
                 IfKnown::Duplicate => {
                     // No partition has an id that this call has made up.
                     let lookup = (!request.id.is_empty()).then_some(consent);
-                    Replaced { receipt: publish(cx, lookup, &topic, event)?, count: 0 }
+                    let (holder, receipt) = publish(cx, lookup, &topic, &elsewhere, event)?;
+                    (holder, Replaced { receipt, count: 0 })
                 }
-            })
+            };
+            WebhookOutcome::Once(replaced)
         }
         WebhookTiming::Recurring { cron, zone, every_ms, options } => {
+            refuse_second_schedule(cx, viewer, &other_origins, &id)?;
             let topic = topic.name.clone();
             let name = id.clone();
             WebhookOutcome::Recurring(schedules::set_in_any_topic(
@@ -111,24 +127,67 @@ fn store(
             )?)
         }
     };
-    Ok(SentWebhook { scheduled: ScheduledWebhook { topic: topic.name.clone(), id, outcome }, partition_key })
+    Ok(SentWebhook { scheduled: ScheduledWebhook { topic: topic_name, id, outcome }, partition_key })
 }
 
+/// Returns the topic that has the id afterwards, and its receipt.
 fn publish(
     cx: &mut Context<'_>,
     lookup: Option<Consent>,
     topic: &Arc<KnownTopic>,
+    other_origins: &[Partition],
     event: EventData,
-) -> Step<Receipt> {
-    // The flow chooses the partition, but an id is unique in its topic whatever the URL.
-    if let Some(consent) = lookup.filter(|_| !event.flow().is_empty() && topic.topic.partitions > 1)
-        && let Some(holder) = ids::holder_of(cx, consent, &topic.name, &event.name)?
-        && let Some(receipt) = topics::publish_to_holder(cx, &holder, &event)?
+) -> Step<(String, Receipt)> {
+    // The host and the flow choose the partition, but an id is unique whatever they are.
+    let is_routed_by_flow = !event.flow().is_empty() && topic.topic.partitions > 1;
+    if let Some(consent) = lookup
+        && (is_routed_by_flow || !other_origins.is_empty())
     {
-        return Ok(receipt);
+        // The cached topic may lack the children of a split.
+        let current = if is_routed_by_flow { topics::existing(cx, &topic.name)? } else { Arc::clone(topic) };
+        let partitions = [&cx.placement().partitions(&current), other_origins].concat();
+        let named = ids::find_before_storing(cx, consent, &partitions, &event.name)?;
+        if let Some((holder, receipt)) = named.duplicate(cx)?
+            && holder.topic.name != topic.name
+        {
+            return Ok((holder.topic.name.clone(), receipt));
+        }
+        if is_routed_by_flow
+            && let Some((holder, _)) = named.events.iter().find(|(holder, _)| holder.topic.name == topic.name)
+            && let Some(receipt) = topics::publish_to_holder(cx, holder, &event)?
+        {
+            return Ok((topic.name.clone(), receipt));
+        }
     }
     let partition = cx.placement().partition_for(topic, &event);
-    Ok(topics::publish_all(cx, &partition, vec![event])?.swap_remove(0))
+    Ok((topic.name.clone(), topics::publish_all(cx, &partition, vec![event])?.swap_remove(0)))
+}
+
+/// A schedule cannot move to another topic, so a recurring webhook with a new host would run beside the old one.
+fn refuse_second_schedule(
+    cx: &mut Context<'_>,
+    viewer: &Viewer,
+    other_origins: &[Arc<KnownTopic>],
+    id: &str,
+) -> Step<()> {
+    cx.each(other_origins, |cx, other| {
+        if !viewer.manages(&other.name) {
+            return Ok(());
+        }
+        match topics::locate_schedule(cx, &other.name, id).catch()? {
+            Ok(None) | Err(Refused::NotFound(_)) => Ok(()),
+            Ok(Some(_)) => {
+                let why = format!(
+                    "a recurring webhook with this id posts to another host; delete that schedule of topic {} first, \
+                     or choose another id",
+                    other.name
+                );
+                Err(Refused::invalid_field(Field::WebhookId, why).into())
+            }
+            Err(error) => Err(error.into()),
+        }
+    })?;
+    Ok(())
 }
 
 fn check_options(SendWebhook { webhook, tenant, terms, job, .. }: &SendWebhook) -> Result<(), Refused> {

@@ -21,8 +21,6 @@ pub(crate) struct Catalog {
     by_number: SortedMap<u32, Arc<KnownTopic>>,
     /// The op of the last complete listing.
     listed_at: Op,
-    /// The highest topic number in that listing.
-    listed_number: Option<u32>,
     /// The split partitions that have forgotten all ids of moved keys, by topic number and position, with
     /// the topic's partition count for which that holds.
     drained: SortedMap<(u32, u32), u32>,
@@ -63,11 +61,6 @@ impl Catalog {
     /// Returns a number that grows when a listing has brought changes.
     pub(crate) fn version(&self) -> u64 {
         self.listed_at.get()
-    }
-
-    /// Returns true if the cache has every topic that was created before this one.
-    pub(crate) fn has_all_older_than(&self, known: &KnownTopic) -> bool {
-        self.listed_number >= Some(known.topic.number)
     }
 
     /// Returns the cached state of a topic if it has been split since `known` was read.
@@ -116,7 +109,6 @@ impl Catalog {
         self.by_number = topics.map(|known| (known.topic.number, Arc::clone(known))).collect();
         self.drained.retain(|(number, _), _| self.by_number.contains_key(number));
         self.listed_at = op;
-        self.listed_number = listed.iter().map(|known| known.topic.number).max();
     }
 }
 
@@ -154,9 +146,11 @@ impl Placement {
         (0..topic.topic.partitions).map(|position| self.nth(topic, position)).collect()
     }
 
-    /// Returns the partitions of a topic that is created without a number: one for each event group.
+    /// Returns the partitions of a topic that is created without a number. In a single one, order, priorities and ids
+    /// hold for the whole topic.
     pub(crate) fn default_partitions(&self) -> u32 {
-        u32_of(self.groups.len()).min(PARTITIONS_MAX)
+        // ChronosDB's clients expect each topic in all partitions that `-partition-count` has asked for.
+        if self.numbers_from_zero { u32_of(self.groups.len()).min(PARTITIONS_MAX) } else { 1 }
     }
 
     /// Like [`Self::partitions`], with the children of pending splits.
@@ -273,6 +267,14 @@ mod tests {
             assert_eq!(placement.partition_in(&wide, group, &name), Some(partition));
             assert!(position < 3 || placement.partition_in(&narrow, group, &name).is_none());
         }
+    }
+
+    #[test]
+    fn new_topics_have_one_partition_and_take_the_groups_in_turn() {
+        let placement = placement();
+        assert_eq!(placement.default_partitions(), 1);
+        let groups = [1, 2, 3, 4].map(|number| placement.nth(&topic("a", number), 0).group.get());
+        assert_eq!(groups, [5, 6, 4, 5]);
     }
 
     #[test]

@@ -102,7 +102,7 @@ pub(crate) fn named_or_all(cx: &mut Context<'_>, name: Option<&str>) -> Step<Lis
     }
 }
 
-/// Creates a topic, or returns the existing one. With 0 `partitions`, it gets one per event group.
+/// Creates a topic, or returns the existing one. With 0 `partitions`, it gets the default.
 /// Brokers of an earlier release would merge the partitions that share a group, so for more the caller
 /// must have activated the catalog's schema 2.
 pub(crate) fn create(

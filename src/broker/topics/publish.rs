@@ -3,13 +3,13 @@
 use std::cell::LazyCell;
 use std::sync::Arc;
 
-use chronon_core::collections::sorted::SortedSet;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::internal::{
     Encoding, Envelope, EventData, OptionalFields, PackedEvents, ScheduleGuard,
 };
 use chronon_core::events::{
-    BATCH_MAX, EventsAnswer, EventsCommand, FateQuery, FateView, MovedEvent, NAME_BYTES_MAX, NameHash,
-    Published, PublishedEvents, RestoredEvent, SplitKey,
+    BATCH_MAX, EventName, EventsAnswer, EventsCommand, FateQuery, FateView, MovedEvent, NAME_BYTES_MAX,
+    NameHash, Published, PublishedEvents, RestoredEvent, SplitKey,
 };
 use chronon_core::model::{Form, PublishOutcome};
 use chronon_core::node::Freshness;
@@ -18,7 +18,7 @@ use chronon_core::types::Blob;
 use super::activation::{ask_form, form_for, require_jobs};
 use super::partition::{addressed_to, execute};
 use super::routing::{Routed, may_know, partly_stored, route};
-use super::schema::fates;
+use super::schema::{fates, fates_of_all};
 use crate::api::internal::{Partition, Receipt, Refused, packed_bytes};
 use crate::format;
 use crate::shared::Shared;
@@ -36,6 +36,8 @@ pub(crate) struct PublishCommand {
     has_fields: bool,
     /// True if an event has a field that only the tagged form can hold.
     has_jobs: bool,
+    /// The index and the name of each event whose flow has chosen its partition among several.
+    routed_by_flow: Vec<(usize, NameHash)>,
     /// The events of sampled traces, by their index.
     traced: Vec<(usize, Traced)>,
 }
@@ -94,7 +96,19 @@ impl PublishCommand {
         let encoding = addressed_to(partition, form.into());
         // Every node takes a command of the size of a batch, so the hashes make none too long.
         let body = events.publish_body(encoding, partition.name(), indexes, shared.config.limits.batch_bytes);
-        Self { body, form, count: indexes.len(), has_fields, has_jobs, traced }
+        let mut routed_by_flow = Vec::new();
+        if has_jobs && partition.topic.topic.partitions > 1 {
+            for (item, index) in indexes.iter().enumerate() {
+                let event = events.get(*index);
+                let is_keyed = !event.ordering_key.is_empty() || !event.partition_key.is_empty();
+                if !is_keyed && !event.flow().is_empty() && !event.allow_duplicate {
+                    let name =
+                        EventName { partition_key: String::new(), message_id: event.message_id.to_owned() };
+                    routed_by_flow.push((item, NameHash::of(&name)));
+                }
+            }
+        }
+        Self { body, form, count: indexes.len(), has_fields, has_jobs, routed_by_flow, traced }
     }
 
     /// Returns a command with some of the events.
@@ -157,9 +171,17 @@ pub(crate) fn publish(
     partition: &Partition,
     commands: &[PublishCommand],
 ) -> Step<Vec<Receipt>> {
+    in_order(cx, commands, |cx, command| route_across_flows(cx, partition, command))
+}
+
+fn in_order(
+    cx: &mut Context<'_>,
+    commands: &[PublishCommand],
+    send: impl Fn(&mut Context<'_>, &PublishCommand) -> Step<Vec<Receipt>>,
+) -> Step<Vec<Receipt>> {
     let mut receipts = Vec::new();
     for command in commands {
-        match route(cx, partition, command).catch()? {
+        match send(cx, command).catch()? {
             Ok(published) if receipts.is_empty() => receipts = published,
             Ok(published) => receipts.extend(published),
             Err(error) if receipts.is_empty() => return Err(error.into()),
@@ -167,6 +189,45 @@ pub(crate) fn publish(
         }
     }
     Ok(receipts)
+}
+
+/// An id names one event whatever its flow. So an event goes to the partition that has its id, if any has.
+fn route_across_flows(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    command: &PublishCommand,
+) -> Step<Vec<Receipt>> {
+    if command.routed_by_flow.is_empty() {
+        return route(cx, partition, command);
+    }
+    let mut others = cx.placement().partitions(&partition.topic);
+    others.retain(|other| other.id != partition.id);
+    let names =
+        || command.routed_by_flow.iter().map(|(_, name)| MovedEvent { name: *name, grant: None }).collect();
+    let views =
+        fates_of_all(cx, &others, |topic| FateQuery::MayKnow { topic, source: None, events: names() })?;
+    let mut receipts = SortedMap::new();
+    for (holder, view) in others.iter().zip(views.iter()) {
+        let FateView::MayKnow { events, .. } = view else { continue };
+        let known = command.routed_by_flow.iter().zip(events).filter(|(_, is_known)| **is_known);
+        let subset =
+            Vec::from_iter(known.map(|((item, _), _)| *item).filter(|item| !receipts.contains_key(item)));
+        if !subset.is_empty() {
+            let results = cx.scope(|cx| command.send(cx, holder, Some(&subset)))?;
+            receipts
+                .extend(subset.into_iter().zip(results).filter_map(|(item, result)| Some((item, result?))));
+        }
+    }
+    if receipts.is_empty() {
+        return route(cx, partition, command);
+    }
+    let rest = Vec::from_iter((0..command.count).filter(|item| !receipts.contains_key(item)));
+    if !rest.is_empty() {
+        let part = cx.once(|shared| command.part(shared, partition, &rest))?;
+        let routed = route(cx, partition, &part).catch()?.map_err(|error| partly_stored(&error))?;
+        receipts.extend(rest.into_iter().zip(routed));
+    }
+    Ok(receipts.into_values().collect())
 }
 
 /// Like [`publish`], for events that a task has made. They need not commit together, so no command exceeds a batch.
@@ -178,7 +239,7 @@ pub(crate) fn publish_all(
     let bytes_max = cx.config().limits.batch_bytes.min(events_bytes_max());
     let commands =
         cx.once(|shared| Arc::new(PublishCommand::within(shared, partition, &events, bytes_max)))?;
-    publish(cx, partition, &commands)
+    in_order(cx, &commands, |cx, command| route(cx, partition, command))
 }
 
 /// Sends an event to a partition that has its id, wherever its key belongs. Returns `None` if that partition has

@@ -38,10 +38,10 @@ pub(crate) struct ClaimArgs {
     /// [default: 30s].
     #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
     lease: Option<Duration>,
-    /// For a new consumer group: dead-letter an event after this many attempts [default:
-    /// unlimited].
-    #[arg(long = "max-attempts", aliases = ["attempts", "max-deliver"], value_name = "N", default_value_t = 0, hide_default_value = true)]
-    attempts: u32,
+    /// For a new consumer group: dead-letter an event after this many attempts; 0 is unlimited
+    /// [default: 85, which take three days].
+    #[arg(long = "max-attempts", aliases = ["attempts", "max-deliver"], value_name = "N")]
+    attempts: Option<u32>,
 }
 
 /// The arguments of `effect renew`.
@@ -112,7 +112,8 @@ pub(crate) fn claim(args: &ClaimArgs, server: &ServerArgs) -> anyhow::Result<Ans
         count: args.count,
         wait_ms: span_ms("--within", within)?,
         lease_ms: span_ms_or_unset("--lease", args.lease)?,
-        max_deliver: args.attempts,
+        max_deliver: args.attempts.unwrap_or_default(),
+        no_attempt_limit: args.attempts == Some(0),
         ..ext::ClaimRequest::default()
     };
     // The server may hold the request for `--within`, so the timeout must cover that too.

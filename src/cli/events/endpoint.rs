@@ -63,7 +63,7 @@ enum EndpointVerb {
         /// `origin:listed` ends that.
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         target: Option<String>,
-        /// Post at most this many events of a partition at once [default: 8].
+        /// Post at most this many events at once, over all partitions [default: 8].
         #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
         concurrency: u32,
         /// Treat a post as failed if the target does not answer within this time [default: 10s].
@@ -72,9 +72,9 @@ enum EndpointVerb {
         /// Post events with the same ordering key one at a time, in order.
         #[arg(long)]
         ordered: bool,
-        /// Dead-letter an event after this many attempts [default: 20].
-        #[arg(long = "max-attempts", aliases = ["attempts", "max-deliver"], value_name = "N", default_value_t = 0, hide_default_value = true)]
-        attempts: u32,
+        /// Dead-letter an event after this many attempts; 0 is unlimited [default: 85, which take three days].
+        #[arg(long = "max-attempts", aliases = ["attempts", "max-deliver"], value_name = "N")]
+        attempts: Option<u32>,
         /// The delay before the first retry; it doubles after each further failure [default: 1s].
         #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
         backoff: Option<Duration>,
@@ -106,6 +106,9 @@ enum EndpointVerb {
         /// Post only the events whose metadata has this pair; may be repeated. It is fixed once the endpoint exists.
         #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
         filter: Vec<(String, String)>,
+        /// For a topic's first endpoint: skip the events that wait, and start with those that become ready from now on.
+        #[arg(long)]
+        latest: bool,
     },
     /// Remove an endpoint; unposted events stay in its consumer group, `endpoint:NAME`.
     #[command(after_help = "chronon endpoint remove orders shop")]
@@ -169,6 +172,7 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                 headers,
                 no_headers,
                 filter,
+                latest,
             } => {
                 let headers =
                     (*no_headers || !headers.is_empty()).then(|| read_headers(headers)).transpose()?;
@@ -179,7 +183,7 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                     concurrency: *concurrency,
                     timeout_ms: span_ms_or_unset("--post-timeout", post_timeout.or(timeout_flag))?,
                     ordered: ordered.then_some(true),
-                    attempts_max: *attempts,
+                    attempts_max: attempts.unwrap_or_default(),
                     backoff_ms: span_ms_or_unset("--backoff", *backoff)?,
                     backoff_max_ms: 0,
                     rate_per_s: *rate,
@@ -192,6 +196,8 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                     endpoint: Some(request),
                     headers: headers.map(|headers| ext::HttpHeaders { headers }),
                     filter: pairs::filter(filter)?,
+                    latest: *latest,
+                    no_attempt_limit: *attempts == Some(0),
                 };
                 let events = events.await?;
                 let set = set(&events, definition).await.map_err(with_secret_hint)?;

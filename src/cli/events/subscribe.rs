@@ -52,10 +52,10 @@ pub(crate) struct SubscribeArgs {
     /// For a new consumer group: start with the events that become ready from now on.
     #[arg(long)]
     latest: bool,
-    /// For a new consumer group: dead-letter an event after this many attempts [default:
-    /// unlimited].
-    #[arg(long = "max-attempts", aliases = ["attempts", "max-deliver"], value_name = "N", default_value_t = 0, hide_default_value = true)]
-    max_deliver: u32,
+    /// For a new consumer group: dead-letter an event after this many attempts; 0 is unlimited
+    /// [default: 85, which take three days].
+    #[arg(long = "max-attempts", aliases = ["attempts", "max-deliver"], value_name = "N")]
+    max_deliver: Option<u32>,
     /// Deliver only events with this metadata to the group; may be repeated, and all must match.
     #[arg(long = "filter", value_name = "KEY=VALUE", value_parser = pair)]
     filters: Vec<(String, String)>,
@@ -89,7 +89,8 @@ pub(crate) fn subscribe(args: &SubscribeArgs, output: Format) -> anyhow::Result<
         let wanted = wanted.credits(args.credits).worker(args.worker.as_deref().unwrap_or_default());
         let wanted = if args.ordered { wanted.ordered(true) } else { wanted };
         let wanted = if args.latest { wanted.latest() } else { wanted };
-        let wanted = if args.max_deliver > 0 { wanted.max_deliver(args.max_deliver) } else { wanted };
+        let wanted =
+            if let Some(attempts) = args.max_deliver { wanted.max_deliver(attempts) } else { wanted };
         let filter: Vec<_> = pairs::filter(&args.filters)?;
         let wanted = filter.iter().fold(wanted, |wanted, (key, value)| wanted.filter(key, value));
         let wanted = wanted.at_most(args.count.unwrap_or_default()).renew_for(PRINT_TIME_MAX);

@@ -43,8 +43,7 @@ enum TopicVerb {
     Create {
         /// The topic.
         topic: String,
-        /// The number of partitions, up to 1000; only `topic split` raises it later [default: one for each
-        /// `events` group with which the cluster was formatted].
+        /// The number of partitions, up to 1000; only `topic split` raises it later [default: 1].
         #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true, value_parser = partition_count)]
         partitions: u32,
         /// Give each partition a new consensus group. This needs `chronon cluster placement`.

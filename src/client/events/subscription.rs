@@ -111,11 +111,12 @@ impl Subscribe {
         self
     }
 
-    /// Sets the number of attempts before a delivery is dead-lettered. An existing group must
-    /// match.
+    /// Sets the number of attempts before a delivery is dead-lettered, or 0 for no limit. An existing group
+    /// must match.
     #[must_use]
     pub fn max_deliver(mut self, attempts: u32) -> Self {
         self.request.max_deliver = attempts;
+        self.request.no_attempt_limit = attempts == 0;
         self
     }
 

@@ -4,10 +4,12 @@ use alloc::borrow::ToOwned as _;
 use alloc::boxed::Box;
 use alloc::string::String;
 
+use super::groups::GroupKey;
 use super::layout::{LayoutCommand, LayoutError, RestoreMark, TopicEntry};
 use super::{CatalogCommand, CatalogError, CatalogState, Endpoint, Topic};
 use crate::codec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::events::GroupOptions;
 use crate::types::{Hash, Protocol, Timestamp};
 
 /// Unstable: a change of one topic. Its answer is a [`ChangeAnswer`].
@@ -29,6 +31,8 @@ pub(super) enum Edit {
     ResumeRestore(String, RestoreMark),
     EndRestore(RestoreMark),
     EndRebuild,
+    FoundGroup(String, GroupKey, GroupOptions),
+    ForgetGroup(GroupKey),
 }
 
 /// Unstable: the result of a [`TopicChange`].
@@ -46,6 +50,10 @@ pub enum ChangeAnswer {
     RestoreEnded,
     /// The fencing tokens of all topics have jumped.
     RebuildEnded,
+    /// The consumer group begins with these options.
+    GroupFounded(GroupOptions),
+    /// The catalog has no options of the consumer group any more.
+    GroupForgotten,
 }
 
 impl From<CatalogCommand> for TopicChange {
@@ -95,6 +103,16 @@ impl TopicChange {
         Self::of(Edit::EndRebuild)
     }
 
+    /// Proposes the options of a new consumer group of the topic with this name and number. The first proposal wins.
+    pub fn found_group(topic: String, number: u32, group: String, options: GroupOptions) -> Self {
+        Self::of(Edit::FoundGroup(topic, (number, group), options))
+    }
+
+    /// Lets a later consumer group of this name have other options.
+    pub fn forget_group(number: u32, group: String) -> Self {
+        Self::of(Edit::ForgetGroup((number, group)))
+    }
+
     /// Makes the change conditional on the topic being as it was read. A broker changes one setting by
     /// replacing the whole configuration or endpoint, so two brokers would otherwise undo each other's change.
     pub fn unless_changed(self, read: &Topic) -> Self {
@@ -109,7 +127,9 @@ impl TopicChange {
             | Edit::Layout(_)
             | Edit::ResumeRestore(..)
             | Edit::EndRestore(_)
-            | Edit::EndRebuild => None,
+            | Edit::EndRebuild
+            | Edit::FoundGroup(..)
+            | Edit::ForgetGroup(_) => None,
         }
     }
 
@@ -117,7 +137,7 @@ impl TopicChange {
         Self { edit, expected: None, token_base: None, restore: None }
     }
 
-    /// Returns the topic's name, which is empty for a change of several topics.
+    /// Returns the topic's name, or the empty one if the change names none.
     fn name(&self) -> &str {
         match &self.edit {
             Edit::Topic(
@@ -136,8 +156,9 @@ impl TopicChange {
                 | LayoutCommand::CreateWithSettings { name, .. }
                 | LayoutCommand::Configure { name, .. },
             )
-            | Edit::ResumeRestore(name, _) => name,
-            Edit::EndRestore(_) | Edit::EndRebuild => "",
+            | Edit::ResumeRestore(name, _)
+            | Edit::FoundGroup(name, ..) => name,
+            Edit::EndRestore(_) | Edit::EndRebuild | Edit::ForgetGroup(_) => "",
         }
     }
 }
@@ -196,6 +217,13 @@ impl CatalogState {
             Edit::EndRebuild => {
                 self.end_rebuild(now);
                 return Ok(ChangeAnswer::RebuildEnded);
+            }
+            Edit::FoundGroup(topic, key, options) => {
+                return self.found_group(topic, key, options).map(ChangeAnswer::GroupFounded);
+            }
+            Edit::ForgetGroup(key) => {
+                self.groups.remove(&key);
+                return Ok(ChangeAnswer::GroupForgotten);
             }
         };
         if let Some(mark) = restore {

@@ -14,6 +14,7 @@ mod change;
 mod coordination;
 mod endpoint;
 mod format;
+mod groups;
 mod layout;
 mod model;
 mod node_ids;
@@ -33,7 +34,7 @@ use crate::codec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
 use crate::coordinator::{self, Coordinator};
-use crate::events::{NAME_BYTES_MAX, TopicConfig, check_name};
+use crate::events::{GroupOptions, NAME_BYTES_MAX, TopicConfig, check_name};
 use crate::kernel::{
     ApplyContext, ChrApplication, Chunk, Cursor, Event, NoRows, QueryContext, Schema, read_rows, write_rows,
 };
@@ -47,6 +48,7 @@ use endpoint::ENDPOINTS_MAX;
 pub use endpoint::{
     ENDPOINT_GROUP_PREFIX, Endpoint, HEADERS_BYTES_MAX, HEADERS_MAX, ORIGIN_SCHEME, TOPIC_SCHEME,
 };
+use groups::GroupKey;
 pub use layout::{Layout, LayoutCommand, LayoutError, Split};
 #[doc(hidden)]
 pub use layout::{RestoreMark, TopicEntry};
@@ -204,6 +206,7 @@ pub struct CatalogState {
     token_bases: PersistentMap<u32, u64>,
     /// The [`TopicEntry::restore`] of each topic that has one, by topic number.
     restores: PersistentMap<u32, RestoreMark>,
+    groups: PersistentMap<GroupKey, GroupOptions>,
     /// The id of the most recently created topic.
     last_number: u32,
     /// The last time at which a rebuild has made `last_number` jump.
@@ -240,6 +243,7 @@ enum Row {
     Rebuilt(u32, RebuildRow),
     /// `PlacementAfter`, with [`CatalogState::departed`].
     PlacementWithout(Map, NodeId, Vec<NodeId>),
+    Group(GroupKey, GroupOptions),
 }
 
 /// The position of a snapshot row.
@@ -250,6 +254,7 @@ enum Key {
     Access(access::Key),
     Placement,
     Coordinator(coordinator::Key),
+    Group(GroupKey),
 }
 
 impl ChrApplication for Catalog {
@@ -305,15 +310,25 @@ impl ChrApplication for Catalog {
         let last = if let Some(Key::Coordinator(key)) = &after { Some(key) } else { None };
         // Through `dyn`, the nested iterators are instantiated once.
         let mut write = |rows: &mut dyn Iterator<Item = (Key, Row)>| write_rows(rows, out);
+        let groups_from =
+            if let Some(Key::Group(key)) = &after { Bound::Excluded(key) } else { Bound::Unbounded };
+        let mut groups = state
+            .groups
+            .range(groups_from)
+            .map(|(key, options)| (Key::Group(key.clone()), Row::Group(key.clone(), options.clone())));
+        if matches!(after, Some(Key::Group(_))) {
+            return write(&mut groups);
+        }
         let mut coordinator = state
             .coordinator
             .rows_after(last)
-            .map(|(key, row)| (Key::Coordinator(key), Row::Coordinator(row)));
+            .map(|(key, row)| (Key::Coordinator(key), Row::Coordinator(row)))
+            .chain(groups);
         let (topics_from, access_after) = match &after {
             None => (Some(Bound::Unbounded), None),
             Some(Key::Topic(name)) => (Some(Bound::Excluded(name)), None),
             Some(Key::Access(key)) => (None, Some(key)),
-            Some(Key::Placement | Key::Coordinator(_)) => return write(&mut coordinator),
+            Some(Key::Placement | Key::Coordinator(_) | Key::Group(_)) => return write(&mut coordinator),
         };
         let head = match state.rebuild_row() {
             Some(row) => Row::Rebuilt(state.last_number, row),
@@ -385,6 +400,7 @@ impl ChrApplication for Catalog {
                     }
                     state.topics.insert(name, topic);
                 }
+                Row::Group(key, options) => _ = state.groups.insert(key, options),
                 Row::Access(row) => state.access.insert(row),
                 Row::Placement(map) => state.placement = map,
                 Row::PlacementAfter(map, node) => {
@@ -479,6 +495,7 @@ impl CatalogState {
                     return Err(CatalogError::UnknownTopic(name));
                 }
                 self.remove_layout(number);
+                self.forget_groups(number);
                 if self.schema.has(Feature::KafkaSettings) {
                     self.coordinator.note_deleted_topic(&name);
                 }

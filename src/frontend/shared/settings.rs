@@ -53,6 +53,7 @@ pub(crate) fn read_group(wanted: CreateConsumerGroupRequest) -> CreateGroup {
         mode: wanted.mode(),
         start_offset: wanted.start_offset,
         attempts_max: wanted.max_deliver,
+        has_no_attempt_limit: wanted.no_attempt_limit,
         ack_timeout_ms: wanted.ack_timeout_ms,
         rest_ms: wanted.backoff_ms,
         rest_max_ms: wanted.backoff_max_ms,

@@ -73,7 +73,7 @@ fn an_event_is_scheduled_at_one_node_and_consumed_at_another_after_a_third_was_k
     let watched = run(&cluster, 2, &["event", "watch", "orders", "a"]).unwrap();
     assert_eq!((&watched[0]["state"], &watched[1]["steps"]), (&"PROCESSED".into(), &1.into()));
     let lag = run(&cluster, 2, &["topic", "lag", "orders", "g"]).unwrap();
-    assert_eq!((&lag[0]["lag"], lag[0]["partitions"].as_array().unwrap().len()), (&0.into(), 3));
+    assert_eq!((&lag[0]["lag"], lag[0]["partitions"].as_array().unwrap().len()), (&0.into(), 1));
     let late = run(&cluster, 2, &["schedule", "cancel", "orders", "a"]).unwrap_err();
     assert!(late.contains("not scheduled any more: it is ready"), "{late}");
 

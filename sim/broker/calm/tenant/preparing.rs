@@ -89,10 +89,6 @@ impl Tenant {
                 let identity = self.identity(&self.side_topic("greed*"), quota_of(resource));
                 calls.push(SetIdentity { allotment: allotment_of(resource, partitions), ..identity }.into());
             }
-            Trouble::Loop => {
-                let back = self.endpoint(format!("topic:{}", self.topic));
-                calls.push(SetEndpoint { topic: self.read_topic(), ..back }.into());
-            }
             Trouble::ExpiringJwts => calls.push(self.identity(&self.topic, Quota::default()).into()),
             _ => {}
         }

@@ -32,11 +32,7 @@ impl Tenant {
         let is_spread = !matches!(trouble, Trouble::Backlog | Trouble::BlockedKey(_));
         let is_owed = matches!(
             trouble,
-            Trouble::SlowConsumer { .. }
-                | Trouble::Shuffled
-                | Trouble::ExpiringJwts
-                | Trouble::ReceiverDown
-                | Trouble::Loop
+            Trouble::SlowConsumer { .. } | Trouble::Shuffled | Trouble::ExpiringJwts | Trouble::ReceiverDown
         );
         let mut events = Vec::new();
         for index in 0..count {

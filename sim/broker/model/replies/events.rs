@@ -66,11 +66,29 @@ impl Judge<'_> {
     }
 
     pub(super) fn replace_event(&mut self, call: &ReplaceEvent, replaced: &Replaced) {
-        self.logged_verdict(call.event.payload.as_slice(), &replaced.receipt);
+        // Another partition than the event's own needs no command to show that the id has fired.
+        if call.rearms || !self.has_fired(&call.event.name, &replaced.receipt) {
+            self.logged_verdict(call.event.payload.as_slice(), &replaced.receipt);
+        }
         if matches!(replaced.receipt.published, Published::Accepted { .. }) {
             return self.none_stays_scheduled(&call.topic, &call.event.name);
         }
-        // A retry whose first attempt has stored the event must cancel the older ones.
+        self.retry_cancels_older_events(call, replaced);
+    }
+
+    /// Returns true if the receipt is a duplicate of an event of this name that was due and not cancelled.
+    pub(super) fn has_fired(&self, name: &EventName, receipt: &Receipt) -> bool {
+        let Published::Duplicate { offset } = receipt.published else { return false };
+        let Some(place) = self.window.logs.place(receipt.partition_id) else { return false };
+        let mut reports = self.window.named(&place, name).into_iter().flat_map(|named| named.events);
+        reports.any(|report| {
+            report.view.offset == offset
+                && !matches!(report.statuses.event, EventStatus::Scheduled | EventStatus::Cancelled)
+        })
+    }
+
+    /// A retry whose first attempt has stored the event must cancel the older ones.
+    fn retry_cancels_older_events(&mut self, call: &ReplaceEvent, replaced: &Replaced) {
         let Published::Duplicate { offset } = replaced.receipt.published else { return };
         let lasting = self.window.lasting_events(&call.topic, &call.event.name, |_| true);
         let stored = lasting.iter().find(|(place, report)| {

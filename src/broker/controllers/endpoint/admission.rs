@@ -9,13 +9,11 @@ use std::time::Duration;
 
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::Disposition;
-use chronon_core::model::Form;
 
 use super::delivery::{Attempt, Ticket, Unsent};
 use super::paths::PathId;
 use super::queue::{FRESH_FIRST, Kind, Waiting};
-use super::shares::Survey;
-use super::{Endpoints, Event, Key, Lane, Load, Served};
+use super::{Endpoints, Event, Key, Lane, Load, Served, serves};
 use crate::api::internal::event_bytes;
 use crate::consumer::{Grant, settlement};
 use crate::shared::{Shared, UPCOMING_MAX};
@@ -46,14 +44,18 @@ impl Endpoints {
             self.slow_wait_until = Duration::ZERO;
             served.throttle.resume();
             served.breaker.close();
-            served.lanes.values_mut().for_each(|lane| lane.suspects_wait_until = Duration::ZERO);
+            served.suspects_wait_until = Duration::ZERO;
         }
-        served.throttle.set_rate(served.endpoint.rate, served.shares.fraction(now));
         served.lanes.values_mut().for_each(|lane| self.take_grants(lane));
         let mut deadlines = Vec::from_iter(served.throttle.suspended_until(now));
+        for partition in served.partitions() {
+            let lane = &served.lanes[&partition];
+            if !lane.unsent.is_empty() && served.shuns(shared, lane) {
+                self.abandon_check(shared, &mut served, partition);
+            }
+        }
         if served.may_send(shared) {
             self.start_all(shared, &mut served, &mut deadlines);
-            self.begin_survey(shared, &mut served);
             deadlines.extend(self.look_behind_retries(shared, &mut served));
         }
         for lane in served.lanes.values() {
@@ -89,24 +91,6 @@ impl Endpoints {
         let mut starved = self.starved.iter().filter_map(|key| self.served.get(key));
         if served.is_slow && starved.any(|other| !other.is_slow && other.load.count == 0) {
             self.slow_wait_until = self.slow_wait_until.max(now + elapsed.min(SLOW_WAIT_MAX));
-        }
-    }
-
-    /// Reads the demand in all partitions, if deliveries wait for the rate and that is due.
-    fn begin_survey(&mut self, shared: &mut Shared, served: &mut Served) {
-        let Some(lane) = served.lanes.values().find(|lane| lane.queue.waiting_since().is_some()) else {
-            return;
-        };
-        // A node of version 0.2.0 takes its base share whatever the others do. Schema 3 shows that none is left.
-        let may_borrow = served.endpoint.rate > 0
-            && served.throttle.is_exhausted(shared.now())
-            && shared.form(lane.join.partition.group) == Form::Tagged;
-        if may_borrow && served.shares.begin_survey(shared.now()) {
-            let partitions = shared.placement.partitions(&served.topic);
-            let endpoint = Arc::clone(&served.endpoint);
-            let key = served.key.clone();
-            let end = move |survey| Event::Surveyed(key.clone(), survey);
-            self.tasks.spawn(shared, move |cx| Survey::read(cx, &partitions, &endpoint), end);
         }
     }
 
@@ -165,8 +149,11 @@ impl Endpoints {
     fn start_next(&mut self, shared: &mut Shared, served: &mut Served, partition: i32, kind: Kind) -> Start {
         let now = shared.now();
         let lane = &served.lanes[&partition];
-        if lane.queue.count(kind) == 0 || !served.has_slot(shared, lane, kind) {
+        if lane.queue.count(kind) == 0 || !served.has_slot(shared, kind) {
             return Start::Idle;
+        }
+        if served.shuns(shared, lane) {
+            return Start::NotBefore(now + shared.config.timeouts.reconcile);
         }
         let next_probe = served.next_probe(lane, kind);
         // The untried event may still have to be read, and the receiver must not get both.
@@ -176,7 +163,7 @@ impl Endpoints {
         let mut ready_at =
             served.throttle.ready_at(kind).max(lane.waits_until).max(next_probe.unwrap_or_default());
         if kind != Kind::Fresh {
-            ready_at = ready_at.max(lane.suspects_wait_until);
+            ready_at = ready_at.max(served.suspects_wait_until);
         }
         if served.is_slow {
             ready_at = ready_at.max(self.slow_wait_until);
@@ -287,15 +274,21 @@ impl Endpoints {
 }
 
 impl Served {
-    fn has_slot(&self, shared: &Shared, lane: &Lane, kind: Kind) -> bool {
+    fn has_slot(&self, shared: &Shared, kind: Kind) -> bool {
         let slots = usize_of(self.endpoint.concurrency);
         // After a view change, the new primary has these deliveries too.
-        if lane.in_flight >= slots || !shared.status.leads(lane.join.partition.group) {
+        if self.load.count >= slots || !serves(shared, &self.topic) {
             return false;
         }
         let suspects_max = Load::node_max(shared).part(1, 2 * ENDPOINT_SHARES);
         kind == Kind::Fresh
-            || (lane.suspects_in_flight < slots.div_ceil(2) && self.suspect_load.admits(0, suspects_max))
+            || (self.suspect_load.count < slots.div_ceil(2) && self.suspect_load.admits(0, suspects_max))
+    }
+
+    /// Returns true for the lane of a stalled partition. Its attempts would wait for their checks, in slots that the
+    /// other lanes can use.
+    fn shuns(&self, shared: &Shared, lane: &Lane) -> bool {
+        self.lanes.len() > 1 && shared.router.stalls.is_stalled(shared.now(), lane.join.partition.group)
     }
 
     /// Returns the time of the next probe, if the breaker holds back this kind of delivery in a lane.

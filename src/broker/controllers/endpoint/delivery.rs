@@ -101,10 +101,8 @@ impl Endpoints {
     pub(super) fn occupy(&mut self, served: &mut Served, attempt: &Attempt) {
         self.load.add(attempt.bytes);
         served.load.add(attempt.bytes);
-        let lane = served.lane(attempt.join.partition.id);
-        lane.in_flight += 1;
         if attempt.kind != Kind::Fresh {
-            lane.suspects_in_flight += 1;
+            served.lane(attempt.join.partition.id).suspects_in_flight += 1;
             served.suspect_load.add(attempt.bytes);
         }
     }
@@ -119,7 +117,6 @@ impl Endpoints {
             served.suspect_load.remove(attempt.bytes);
         }
         if let Some(lane) = served.lanes.get_mut(&attempt.join.partition.id) {
-            lane.in_flight = lane.in_flight.saturating_sub(1);
             lane.suspects_in_flight = lane.suspects_in_flight.saturating_sub(usize::from(is_suspect));
         }
     }
@@ -320,12 +317,8 @@ impl Served {
             Some(_) | None => {}
         }
         // A single slot cannot be halved, so failing suspects get half of its time.
-        if self.endpoint.concurrency == 1
-            && attempt.kind != Kind::Fresh
-            && !is_accepted
-            && let Some(lane) = self.lanes.get_mut(&partition)
-        {
-            lane.suspects_wait_until = now + (now - attempt.started_at);
+        if self.endpoint.concurrency == 1 && attempt.kind != Kind::Fresh && !is_accepted {
+            self.suspects_wait_until = now + (now - attempt.started_at);
         }
     }
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use chronon_core::events::internal::EventData;
 use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use serde_json::value::RawValue;
 
 use crate::trace_context;
 
@@ -72,10 +73,17 @@ pub(super) fn webhook_id(place: &str, endpoint: &str) -> String {
     }
 }
 
-/// Returns the meta value `content-type` if a header can hold it. Its meta header has it anyway.
+/// Returns the meta value `content-type` if a header can hold it, and else the type that the payload shows.
 pub(super) fn content_type(event: &EventData) -> &str {
     let named = event.meta.iter().filter(|(key, _)| key.eq_ignore_ascii_case("content-type"));
-    named.filter_map(|(_, text)| verbatim(text)).next().unwrap_or(BYTES)
+    named.filter_map(|(_, text)| verbatim(text)).next().unwrap_or_else(|| type_of(event.payload.as_slice()))
+}
+
+/// A number or a word may be JSON by chance, so only an object or an array counts.
+fn type_of(payload: &[u8]) -> &'static str {
+    let is_json = matches!(payload.trim_ascii_start().first(), Some(b'{' | b'['))
+        && serde_json::from_slice::<&RawValue>(payload).is_ok();
+    if is_json { "application/json" } else { BYTES }
 }
 
 /// Returns a header for each key, and one that restores the capitals, which header names lose.
@@ -229,6 +237,16 @@ mod tests {
             let got = received("t", &event);
             assert_eq!((content_type(&event), got.get("traceparent")), (BYTES, None));
             assert_eq!(decoded(&got["chronon-meta-content-type"]), bad);
+        }
+    }
+
+    #[test]
+    fn a_payload_without_a_type_is_json_only_if_it_is_a_whole_object_or_array() {
+        for json in [r#" {"user": 7} "#, "[]"] {
+            assert_eq!(super::type_of(json.as_bytes()), "application/json");
+        }
+        for other in [&b""[..], b"7", b"true", b"{user}", b"{} {}", b"[\"\xff\"]"] {
+            assert_eq!(super::type_of(other), BYTES);
         }
     }
 

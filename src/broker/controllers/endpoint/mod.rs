@@ -1,7 +1,8 @@
 //! The endpoint controller, which delivers a topic's events to webhooks and to other topics.
 //!
-//! An endpoint is a consumer group, with the usual retries and dead letters. Its only member in a
-//! partition, a *lane*, is run by that partition's primary. A new primary resumes as the same member,
+//! An endpoint is a consumer group, with the usual retries and dead letters. It has one member in each
+//! partition, a *lane*. The primary of the topic's first partition runs all lanes, so that one node counts
+//! the concurrency and the rate for the whole topic. A new primary resumes as the same member,
 //! with the same open deliveries. It therefore waits for no lease, and events that were never posted
 //! use no attempt. Requests that were in flight are posted again with the same idempotency key.
 //!
@@ -16,7 +17,6 @@ mod headers;
 mod paths;
 mod queue;
 mod recheck;
-mod shares;
 mod throttle;
 mod untried;
 mod webhook;
@@ -38,17 +38,15 @@ use crate::scheduler::{Outcome, Owner, Waiter, id_of};
 use crate::shared::Shared;
 use crate::task::{TaskId, Tasks};
 use crate::topics;
-use crate::units::usize_of;
 use breaker::Breaker;
 use delivery::{InFlight, Ticket, Unsent};
 use forwarder::Forwarder;
 use paths::Paths;
 use queue::Queue;
-use shares::{Shares, Survey};
 use throttle::Throttle;
 use untried::Lookout;
 
-/// The endpoints of the partitions that this node leads.
+/// The endpoints that this node serves.
 #[derive(Clone)]
 pub(crate) struct Endpoints {
     tasks: Tasks<Event>,
@@ -81,12 +79,12 @@ struct Served {
     breaker: Breaker,
     lookout: Lookout,
     throttle: Throttle,
-    shares: Shares,
     paths: Paths,
     lanes: SortedMap<i32, Lane>,
     load: Load,
     /// The part of `load` that is not fresh.
     suspect_load: Load,
+    suspects_wait_until: Duration,
     /// Orders the endpoints by their last starts.
     turn: u64,
     /// True if its last attempt took long.
@@ -107,13 +105,11 @@ struct Lane {
     /// The start of the last check, if that found the consumer group running.
     confirmed_at: Option<Duration>,
     read: Option<TaskId>,
-    in_flight: usize,
     suspects_in_flight: usize,
     /// Orders the lanes by their last starts.
     turn: u64,
     /// The end of the pause after a failed check.
     waits_until: Duration,
-    suspects_wait_until: Duration,
     /// The position below which the group has no open deliveries.
     watermark: GrantId,
     /// The time at which the leases of the waiting grants were last extended.
@@ -137,7 +133,6 @@ enum Event {
     Altered(Key, i32),
     Read(Key, i32, GrantId, Result<Option<Stored>, Refused>),
     Checked(Key, i32, Result<Check, Refused>),
-    Surveyed(Key, Result<Arc<Survey>, Refused>),
     LookedBehind(Key, Result<bool, Refused>),
     Unsendable(PostId, String),
     Paused(Key, Result<String, Refused>),
@@ -235,14 +230,6 @@ impl Endpoints {
                 Some(Event::Checked(key, partition, result)) => {
                     self.on_checked(shared, &key, partition, result)
                 }
-                Some(Event::Surveyed(key, survey)) => {
-                    let survey = survey.expect("a survey leaves out the partitions that fail");
-                    if let Some(served) = self.served.get_mut(&key) {
-                        let pause = served.shares.end_survey(survey, &served.endpoint);
-                        served.throttle.postpone(shared.now(), pause);
-                    }
-                    self.pump(shared, &key);
-                }
                 Some(Event::LookedBehind(key, found)) => self.on_looked_behind(shared, &key, found),
                 Some(Event::Unsendable(id, why)) => self.on_not_sent(shared, id, Disposition::Term { why }),
                 Some(Event::Paused(key, result)) => self.on_paused(shared, &key, result),
@@ -261,34 +248,31 @@ impl Endpoints {
         [own, self.feeds.holdings(), self.settler.holdings(), self.forwarder.holdings()].concat()
     }
 
-    /// Opens a lane for each endpoint in each partition that this node leads, and closes all others.
+    /// Opens the lanes of the endpoints that this node serves, and closes all others.
     fn reconcile(&mut self, shared: &mut Shared) {
         let with_endpoints =
             shared.catalog.topics().filter(|known| self.is_enabled && !known.topic.endpoints.is_empty());
         let mut wanted = SortedMap::new();
-        for topic in with_endpoints {
-            let mut led = shared.placement.partitions(topic);
-            led.retain(|partition| shared.status.leads(partition.group));
-            for endpoint in topic.topic.endpoints.iter().filter(|_| !led.is_empty()) {
+        for topic in with_endpoints.filter(|topic| serves(shared, topic)) {
+            let partitions = shared.placement.partitions(topic);
+            for endpoint in &topic.topic.endpoints {
                 let key = (topic.topic.number, Arc::from(endpoint.name.as_str()));
-                wanted.insert(key, (endpoint.clone(), led.clone()));
+                wanted.insert(key, (endpoint.clone(), partitions.clone()));
             }
         }
         for (key, mut served) in std::mem::take(&mut self.served) {
-            let led = wanted.get(&key).map_or(&[][..], |(_, led)| led);
-            for id in served.partitions() {
-                if led.iter().all(|partition| partition.id != id) {
-                    // The member stays for the next primary, unless the endpoint was removed.
-                    let leaves = self.is_enabled && shared.status.leads(served.lane(id).join.partition.group);
-                    self.close_lane(shared, &mut served, id, leaves);
-                }
-            }
-            if !led.is_empty() {
+            if wanted.contains_key(&key) {
                 self.served.insert(key, served);
+                continue;
+            }
+            // The members stay for the next primary, unless the endpoint was removed.
+            let leaves = self.is_enabled && serves(shared, &served.topic);
+            for id in served.partitions() {
+                self.close_lane(shared, &mut served, id, leaves);
             }
         }
-        for (key, (endpoint, led)) in wanted {
-            self.serve(shared, &key, endpoint, led);
+        for (key, (endpoint, partitions)) in wanted {
+            self.serve(shared, &key, endpoint, partitions);
             self.pump(shared, &key);
         }
         let now = shared.now();
@@ -314,14 +298,13 @@ impl Endpoints {
         self.feeds.close(shared, lane.feed, leaves);
     }
 
-    fn serve(&mut self, shared: &mut Shared, key: &Key, endpoint: Endpoint, led: Vec<Partition>) {
+    fn serve(&mut self, shared: &mut Shared, key: &Key, endpoint: Endpoint, partitions: Vec<Partition>) {
         let served = self.served.entry(key.clone()).or_insert_with(|| Served {
-            topic: Arc::clone(&led[0].topic),
+            topic: Arc::clone(&partitions[0].topic),
             key: key.clone(),
             breaker: breaker_of(&endpoint),
             lookout: Lookout::DueAt(Duration::ZERO),
             throttle: Throttle::default(),
-            shares: Shares::default(),
             paths: Paths::default(),
             endpoint: Arc::new(endpoint.clone()),
             lanes: SortedMap::new(),
@@ -329,10 +312,11 @@ impl Endpoints {
             is_slow: false,
             is_pausing: false,
             suspect_load: Load::default(),
+            suspects_wait_until: Duration::ZERO,
             turn: 0,
             timer: None,
         });
-        served.topic = Arc::clone(&led[0].topic);
+        served.topic = Arc::clone(&partitions[0].topic);
         if *served.endpoint != endpoint {
             // A changed endpoint gets a closed circuit.
             served.breaker = breaker_of(&endpoint);
@@ -340,11 +324,9 @@ impl Endpoints {
             served.endpoint = Arc::new(endpoint.clone());
         }
         let now = shared.now();
-        let led_ids = led.iter().map(|partition| partition.id).collect();
-        served.shares.set_partitions(led_ids, usize_of(served.topic.topic.partitions));
-        served.throttle.set_rate(endpoint.rate, served.shares.fraction(now));
+        served.throttle.set_rate(endpoint.rate);
         let credits = served.throttle.credits(endpoint.concurrency);
-        for partition in led {
+        for partition in partitions {
             let lane = served.lanes.entry(partition.id).or_insert_with(|| {
                 let member = member_of(&partition, &endpoint);
                 let join = Join::new(partition.clone(), endpoint.group(), member, endpoint.group_options());
@@ -417,11 +399,9 @@ impl Lane {
             check: None,
             confirmed_at: None,
             read: None,
-            in_flight: 0,
             suspects_in_flight: 0,
             turn: 0,
             waits_until: Duration::ZERO,
-            suspects_wait_until: Duration::ZERO,
             watermark: GrantId::default(),
             extended_at: None,
             is_altering: false,
@@ -464,6 +444,11 @@ impl Load {
         self.count = self.count.saturating_sub(1);
         self.bytes = self.bytes.saturating_sub(bytes);
     }
+}
+
+/// Returns true if this node serves the endpoints of a topic.
+fn serves(shared: &Shared, topic: &Arc<KnownTopic>) -> bool {
+    shared.status.leads(shared.placement.nth(topic, 0).group)
 }
 
 fn breaker_of(endpoint: &Endpoint) -> Breaker {

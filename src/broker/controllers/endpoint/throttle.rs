@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::queue::Kind;
 
-/// The throttle of one endpoint on one node.
+/// The throttle of one endpoint.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Throttle {
     /// The interval between posts; zero means no rate limit.
@@ -20,12 +20,9 @@ pub(super) struct Throttle {
 }
 
 impl Throttle {
-    /// Sets the cluster-wide `rate` per second, of which this node gets the fraction `own / all`.
-    /// Zero means no limit.
-    pub(super) fn set_rate(&mut self, rate: u32, (own, all): (usize, usize)) {
-        let (own, all) = (u128::try_from(own).unwrap_or(1), u128::try_from(all).unwrap_or(1));
-        let nanos = (NANOS_PER_S * all).checked_div(u128::from(rate) * own).unwrap_or_default();
-        self.interval = Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX));
+    /// Sets the posts a second. Zero means no limit.
+    pub(super) fn set_rate(&mut self, rate: u32) {
+        self.interval = Duration::from_secs(1).checked_div(rate).unwrap_or_default();
     }
 
     /// Returns the earliest time at which an attempt of this kind may start.
@@ -37,18 +34,6 @@ impl Throttle {
     pub(super) fn start(&mut self, now: Duration) {
         assert!(now >= self.ready_at(Kind::Fresh), "an attempt must wait for the throttle");
         self.next_start = self.next_start.max(now) + self.interval;
-    }
-
-    /// Returns true if the starts so far have used up the rate.
-    pub(super) fn is_exhausted(&self, now: Duration) -> bool {
-        now < self.next_start
-    }
-
-    /// Delays the next start, for posts that other nodes have made.
-    pub(super) fn postpone(&mut self, now: Duration, pause: Duration) {
-        if !pause.is_zero() {
-            self.next_start = self.next_start.max(now) + pause;
-        }
     }
 
     /// Counts a send, or returns false if none is allowed now.
@@ -100,7 +85,6 @@ const SEND_BURST: Duration = Duration::from_millis(100);
 const HELD: Duration = Duration::from_secs(5);
 const RETRY_DELAY_RESTS_MAX: u32 = 4;
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(600);
-const NANOS_PER_S: u128 = 1_000_000_000;
 
 #[cfg(test)]
 mod tests {
@@ -137,7 +121,7 @@ mod tests {
     #[test]
     fn the_rate_holds_over_any_second_within_ten_percent() {
         let mut throttle = Throttle::default();
-        throttle.set_rate(50, (1, 1));
+        throttle.set_rate(50);
         let posted: Vec<u64> = (0..3000).filter(|at| post(&mut throttle, ms(*at))).collect();
         for from in 0..2000 {
             let count = posted.iter().filter(|at| (from..from + 1000).contains(*at)).count();
@@ -149,18 +133,8 @@ mod tests {
     #[test]
     fn delayed_attempts_are_not_sent_in_a_burst() {
         let mut throttle = Throttle::default();
-        throttle.set_rate(50, (1, 1));
+        throttle.set_rate(50);
         (0..50).for_each(|number| throttle.start(ms(number * 20)));
         assert_eq!((0..50).filter(|_| throttle.try_send(ms(1000))).count(), 6);
-    }
-
-    #[test]
-    fn a_node_gets_the_share_of_the_rate_for_its_partitions() {
-        let mut throttle = Throttle::default();
-        throttle.set_rate(30, (1, 3));
-        let posted = (0..10_000).filter(|at| post(&mut throttle, ms(*at))).count();
-        assert!((100..=102).contains(&posted), "{posted} in ten seconds");
-        throttle.set_rate(0, (1, 3));
-        assert!((0..1000).all(|_| post(&mut throttle, ms(20_000))));
     }
 }

@@ -16,10 +16,11 @@ use crate::output::Answer;
 use crate::output::{counted, table};
 use crate::times::{ZoneArgs, fixed_span, refuse_unix_time, span_ms, span_ms_or_unset};
 use chronon_client::events::Events;
-use chronon_wire::proto::cronos_db as pb;
+use chronon_client::events::internal::request_with;
+use chronon_wire::internal::cronos_db as pb;
+use chronon_wire::internal::ext::group_service_client::GroupServiceClient;
 use chronon_wire::proto::cronos_db::GroupMode;
 use chronon_wire::proto::ext;
-use chronon_wire::proto::ext::group_service_client::GroupServiceClient;
 use chronon_wire::proto::ext::seek_group_request::To;
 
 /// Create, inspect, pause, rewind and delete consumer groups.
@@ -55,9 +56,9 @@ enum ConsumersVerb {
         /// Start with the events that become ready from now on, not with the oldest retained event.
         #[arg(long)]
         latest: bool,
-        /// Dead-letter an event after this many attempts; 0 is unlimited [default: unlimited].
-        #[arg(long = "max-attempts", aliases = ["attempts", "max-deliver"], value_name = "N", default_value_t = 0, hide_default_value = true)]
-        max_deliver: u32,
+        /// Dead-letter an event after this many attempts; 0 is unlimited [default: 85, which take three days].
+        #[arg(long = "max-attempts", aliases = ["attempts", "max-deliver"], value_name = "N")]
+        max_deliver: Option<u32>,
         /// Treat a delivery as failed if it is not acknowledged within this time [default: 30s].
         #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
         ack_timeout: Option<Duration>,
@@ -199,7 +200,8 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
                     group_id: of.group.clone(),
                     mode: mode.into(),
                     start_offset: if *latest { -1 } else { 0 },
-                    max_deliver: *max_deliver,
+                    max_deliver: max_deliver.unwrap_or_default(),
+                    no_attempt_limit: *max_deliver == Some(0),
                     ack_timeout_ms: span_ms_or_unset("--ack-timeout", *ack_timeout)?,
                     filter: pairs::filter(filters)?,
                     ..pb::CreateConsumerGroupRequest::default()

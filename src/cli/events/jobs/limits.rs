@@ -16,10 +16,10 @@ use chronon_wire::proto::ext::{GroupLimits, Rate};
 /// Changes to the limits of a consumer group.
 #[derive(Args, Debug)]
 pub(in crate::events) struct LimitArgs {
-    /// Allow this many open deliveries. The partitions divide it, and each takes at least one.
+    /// Allow this many open deliveries, over all partitions.
     #[arg(long, value_name = "N")]
     concurrency: Option<u32>,
-    /// Deliver at most at this rate, as in 10/m or 5/30s. The partitions divide it.
+    /// Deliver at most at this rate, as in 10/m or 5/30s, over all partitions.
     #[arg(long, value_name = "RATE", value_parser = read_rate)]
     rate: Option<Rate>,
     /// Allow this many open deliveries for each flow in a partition.

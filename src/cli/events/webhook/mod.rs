@@ -29,7 +29,7 @@ pub(super) use headers::{HeaderArg, read_headers};
 /// Post to a URL now, after a delay, at a time, or on a cron schedule.
 ///
 /// The answer names the topic and id that `event show` and `schedule` take. A failed post is
-/// retried, and dead-lettered after 20 attempts.
+/// retried, and dead-lettered after three days.
 #[derive(Args, Debug)]
 #[command(
     group = clap::ArgGroup::new("when").args(["after", "at", "cron", "every"]),

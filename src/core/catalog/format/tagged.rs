@@ -91,7 +91,9 @@ fn carriers_of_edit(edit: &mut Edit) -> Carriers<'_> {
         | Edit::Layout(LayoutCommand::BeginSplit { .. } | LayoutCommand::EndSplit { .. })
         | Edit::ResumeRestore(..)
         | Edit::EndRestore(_)
-        | Edit::EndRebuild => Carriers::default(),
+        | Edit::EndRebuild
+        | Edit::FoundGroup(..)
+        | Edit::ForgetGroup(_) => Carriers::default(),
     }
 }
 

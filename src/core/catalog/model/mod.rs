@@ -23,6 +23,9 @@ impl Command {
     pub(super) fn feature(&self) -> Option<Feature> {
         match self {
             Self::Topic(_) => None,
+            Self::Change(TopicChange { edit: Edit::FoundGroup(..) | Edit::ForgetGroup(_), .. }) => {
+                Some(Feature::SafeDefaults)
+            }
             Self::Change(_) => Some(Feature::TaggedForm),
             Self::Access(command) if command.grants_monitoring() => Some(Feature::SafeDefaults),
             Self::Access(AccessCommand::FollowJwtKeys { .. }) => Some(Feature::JwtKeysUrl),
@@ -55,8 +58,11 @@ impl Command {
             Self::Layout(command) | Self::Change(TopicChange { edit: Edit::Layout(command), .. }) => {
                 matches!(command, LayoutCommand::Configure { .. })
             }
-            Self::Change(TopicChange { edit: Edit::ResumeRestore(..) | Edit::EndRestore(_), .. }) => false,
-            Self::Change(TopicChange { edit: Edit::EndRebuild, .. })
+            Self::Change(TopicChange {
+                edit: Edit::ResumeRestore(..) | Edit::EndRestore(_) | Edit::FoundGroup(..),
+                ..
+            }) => false,
+            Self::Change(TopicChange { edit: Edit::EndRebuild | Edit::ForgetGroup(_), .. })
             | Self::Coordinator(_)
             | Self::Placement(_) => true,
         }

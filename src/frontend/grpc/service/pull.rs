@@ -57,6 +57,7 @@ pub(super) fn claim_call(claim: ClaimRequest) -> Claim {
         mode: claim.mode(),
         start_offset: claim.start_offset,
         attempts_max: claim.max_deliver,
+        has_no_attempt_limit: claim.no_attempt_limit,
         ack_timeout_ms: claim.lease_ms,
         rest_ms: claim.backoff_ms,
         rest_max_ms: claim.backoff_max_ms,

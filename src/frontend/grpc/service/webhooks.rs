@@ -53,12 +53,20 @@ impl WebhookService for Api {
         &self,
         request: Request<ext::EndpointDefinition>,
     ) -> Result<Response<ext::EndpointDetail>, Status> {
-        let ext::EndpointDefinition { endpoint, headers, filter } = request.into_inner();
+        let ext::EndpointDefinition { endpoint, headers, filter, latest, no_attempt_limit } =
+            request.into_inner();
         let call = settings::read_endpoint(endpoint.unwrap_or_default()).map_err(|error| status(&error))?;
-        let call = SetEndpoint { headers: headers.map(|all| read_headers(all.headers)), ..call };
+        let attempts_max = if no_attempt_limit { Some(0) } else { call.attempts_max };
+        let call =
+            SetEndpoint { headers: headers.map(|all| read_headers(all.headers)), attempts_max, ..call };
         let topic = call.topic.clone();
-        let endpoint =
-            self.ask(SetFilteredEndpoint { endpoint: call, filter: filter.into_iter().collect() }).await?;
+        let endpoint = self
+            .ask(SetFilteredEndpoint {
+                endpoint: call,
+                filter: filter.into_iter().collect(),
+                starts_at_latest: latest,
+            })
+            .await?;
         Ok(Response::new(detail(self.endpoint_message(topic, &endpoint), &endpoint)))
     }
 

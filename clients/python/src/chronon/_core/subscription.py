@@ -41,7 +41,7 @@ class ConsumeOptions(TypedDict, total=False):
     lease: Span
     """The time after which an attempt fails, if its consumer has died. The default is 30 s."""
     max_attempts: int
-    """The attempts before an event becomes a dead letter. The default is no limit."""
+    """The attempts before an event becomes a dead letter. The default is 85, and 0 means no limit."""
     backoff: Span
     max_backoff: Span
     ordered: bool

@@ -18,7 +18,7 @@ pub(crate) struct GroupOptions {
     /// The start of a new group: `earliest` (the default), `latest`, or a time.
     #[schema(example = "earliest")]
     from: Option<String>,
-    /// The attempts before an event becomes a dead letter. The default, 0, means no limit.
+    /// The attempts before an event becomes a dead letter. The default is 85, which take three days, and 0 means no limit.
     max_attempts: Option<u32>,
     /// The time for settling a delivery. The default is 30s.
     lease: Option<Span>,

@@ -65,13 +65,13 @@ struct EndpointInput {
     headers: Option<BTreeMap<String, String>>,
     /// Signing secrets as `whsec_BASE64`, the newest first.
     secrets: Option<Vec<String>>,
-    /// The most concurrent requests for each partition. The default is 8.
+    /// The most concurrent requests, over all partitions. The default is 8.
     concurrency: Option<u32>,
     /// The time for one request. The default is 10s.
     timeout: Option<Span>,
     /// True to post the events of one `key` one at a time, in order.
     ordered: Option<bool>,
-    /// The attempts before an event becomes a dead letter. The default is 20, and 0 means no limit.
+    /// The attempts before an event becomes a dead letter. The default is 85, which take three days, and 0 means no limit.
     max_attempts: Option<u32>,
     backoff: Option<Span>,
     max_backoff: Option<Span>,
@@ -82,6 +82,10 @@ struct EndpointInput {
     /// The endpoint gets only the events whose meta has all of these pairs. It is fixed when the endpoint is created,
     /// and the endpoint's consumer group shows it.
     filter: Option<BTreeMap<String, String>>,
+    /// True to begin with the events that become ready from now on. By default, a topic's first endpoint also gets
+    /// those that wait for its first consumer group.
+    #[serde(default)]
+    latest: bool,
 }
 
 /// A URL or a topic to which the events of a topic are pushed.
@@ -182,7 +186,8 @@ async fn set(cx: Context, _: Nothing, input: EndpointInput) -> Result<Json<Endpo
             .map(|all| all.into_iter().map(|(name, value)| Header { name, value }).collect()),
     };
     let filter = input.filter.into_iter().flatten().collect();
-    let endpoint = cx.call(SetFilteredEndpoint { endpoint: call, filter }).await?;
+    let endpoint =
+        cx.call(SetFilteredEndpoint { endpoint: call, filter, starts_at_latest: input.latest }).await?;
     Ok(Json(Endpoint::of(&cx, cx.topic(), endpoint, None)))
 }
 

@@ -44,8 +44,7 @@ pub(super) fn routes() -> Vec<Route> {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct TopicInput {
-    /// The number of partitions, up to 1,000. Only a split raises it later. The default is one for each
-    /// events group with which the cluster was formatted.
+    /// The number of partitions, up to 1,000. Only a split raises it later. The default is 1.
     #[schema(minimum = 1)]
     partitions: Option<u32>,
     /// True to give each partition of a new topic a consensus group of its own. It needs placement.
