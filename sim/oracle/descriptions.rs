@@ -583,7 +583,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     (
         "SingletonHolds",
-        "an event is skipped exactly if the last one with its singleton key is unfinished when it falls due",
+        "a consumer group skips an event exactly if it has not finished an earlier one with the same singleton key",
     ),
     (
         "NoticeQueued",

@@ -2,10 +2,11 @@
 //! second schema, and creates more dead letters than a group retains.
 
 use bytes::Bytes;
+use chronon_core::builtin::Builtin;
 use chronon_core::codec;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::kernel::{
-    ApplyContext, Event, Retry, Schema, SideEffect, SideEffectOutcome, WORKER_PREFIX,
+    ApplyContext, ChrApplication as _, Event, Retry, Schema, SideEffect, SideEffectOutcome, WORKER_PREFIX,
 };
 use chronon_core::types::{Blob, Nanos, Timestamp};
 
@@ -18,8 +19,8 @@ use crate::time::{MILLISECOND, SECOND};
 pub(super) const KIND: &str = "fragile";
 /// The queue from which workers claim its side effects.
 pub(super) const QUEUE: &str = "glazier";
-/// The latest schema that it supports.
-pub(super) const SCHEMA: Schema = Schema(3);
+/// The latest schema that it supports. A node reports one for all its applications.
+pub(super) const SCHEMA: Schema = Builtin::SCHEMA;
 
 /// The state of the `fragile` test application: a weighted count of events.
 #[derive(Clone, Debug, Default, Encode, Decode)]
