@@ -71,7 +71,7 @@ impl Limit {
 
 /// Returns true if a scenario file has its seed in the form that `--save` and `shrink` write.
 pub fn is_saved_scenario(text: &str) -> bool {
-    text.lines().any(|line| line.starts_with("seed = \""))
+    text.trim_start_matches('\u{feff}').lines().any(|line| line.starts_with("seed = \""))
 }
 
 /// Leaves out the middle of each line of a message that is too long to read.

@@ -6,8 +6,8 @@ const GROWING: &str = include_str!("../failures/crash-while-growing.toml");
 const REPAIR: &str = include_str!("../failures/interrupted-repair.toml");
 
 #[test]
-fn default_seeds_find_the_crash_while_growing_and_shrink_it_to_the_saved_file() {
-    let testbed = Testbed::new::<Redb>().unwrap();
+fn seeds_find_the_crash_while_growing_and_shrink_it_to_the_saved_file() {
+    let testbed = Testbed::new::<Redb>().unwrap().with_option("lossy-sync", false).unwrap();
     let mut scenarios = (1..=1500).map(|seed| testbed.draw(seed));
     let failing = scenarios.find(|scenario| testbed.run(scenario).failure.is_some()).expect("a seed fails");
     let small = testbed.shrink(&failing, &|| false).unwrap();

@@ -5,7 +5,9 @@ use crate::Sqlite;
 const SYNC_OFF: &str = include_str!("../failures/sync-off.toml");
 
 fn testbed(is_sync_off: bool) -> Testbed {
-    Testbed::new::<Sqlite>().unwrap().with_option("sync-off", is_sync_off).unwrap()
+    // These tests are a control, on a disk that keeps the data of a failed sync.
+    let testbed = Testbed::new::<Sqlite>().unwrap().with_option("lossy-sync", false).unwrap();
+    testbed.with_option("sync-off", is_sync_off).unwrap()
 }
 
 #[test]

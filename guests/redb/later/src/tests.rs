@@ -19,6 +19,6 @@ fn the_runs_that_fail_on_4_1_0_pass_wherever_a_fault_strikes() {
 }
 
 #[test]
-fn default_seeds_pass() {
-    Testbed::new::<Redb>().unwrap().swarm(1..=500).assert_holds();
+fn seeds_pass_if_a_failed_sync_loses_nothing() {
+    Testbed::new::<Redb>().unwrap().with_option("lossy-sync", false).unwrap().swarm(1..=500).assert_holds();
 }

@@ -1,6 +1,8 @@
 //! Draws a scenario from a seed. Each seed has its own mix of sizes and faults.
 
-use super::{Action, Profile, Scenario, Step, TRANSACTION_BYTES_MAX, Transaction, VALUE_BYTES_MIN};
+use super::{
+    Action, LOSSY_SYNC, Profile, Scenario, Step, TRANSACTION_BYTES_MAX, Transaction, VALUE_BYTES_MIN,
+};
 use crate::files::call::CallKind;
 use crate::files::fault::{Aim, Class, Fault, FaultKind, Loss};
 use crate::files::model::LOSS_PERCENTS;
@@ -24,6 +26,11 @@ impl Scenario {
             }
         }
         let steps = Mix::new(profile, randomness.draw(Purpose::Plan, 0, &[])).steps();
+        // Linux loses the data of a failed sync, and other systems may keep it.
+        let has_errors = steps.iter().flat_map(|step| &step.fault).any(|fault| !fault.kind.ends_process());
+        if has_errors && randomness.draw(Purpose::DiskCrash, 1, &[]).coin() {
+            options.push(LOSSY_SYNC.to_owned());
+        }
         Self { seed, options, ignored: Vec::new(), steps }
     }
 }

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use super::{Planted, testbed};
 use crate::commands::Guest;
-use crate::store::{ExhaustLimits, Scenario, Testbed, main_with};
+use crate::store::{ExhaustLimits, Scenario, Store, Testbed, main_with};
 
 const TWO_COMMITS: &str =
     r#"steps = [{ do = "commit", put = { a = 8 } }, { do = "commit", put = { a = 8, b = 8 } }]"#;
@@ -47,6 +47,15 @@ fn seeds_find_and_shrink_each_planted_bug() {
         assert_eq!(kind_of(&testbed, &small), Some(kind), "{text}");
         assert!(small.steps.len() <= 4, "{text}");
     }
+}
+
+#[test]
+fn default_seeds_find_a_store_that_repeats_a_failed_sync() {
+    let mut testbed = Testbed::new::<Planted>().unwrap();
+    for name in Planted::OPTIONS {
+        testbed = testbed.with_option(name, *name == "retry-sync").unwrap();
+    }
+    assert!((1..1000).any(|seed| kind_of(&testbed, &testbed.draw(seed)).is_some()));
 }
 
 #[test]
