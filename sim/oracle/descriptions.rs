@@ -598,7 +598,10 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "a partition keeps the result, worker, duration and stack trace of each settlement that took effect",
     ),
     ("AcksRestored", "a restored transaction acknowledges the restored events that it had acknowledged"),
-    ("LimitsDivided", "a split gives every partition its share of each consumer group's limits"),
+    (
+        "LimitsDivided",
+        "the partitions of a topic together never hold more than a consumer group's limits, and a split tells each of them",
+    ),
     ("SnapshotRestores", "a snapshot of a group of events restores exactly the state that it was taken from"),
 ];
 

@@ -46,6 +46,7 @@ pub mod membership;
 mod notices;
 mod operations;
 mod placement;
+mod portions;
 mod publisher;
 pub mod recording;
 pub mod records;

@@ -67,18 +67,19 @@ class Splits(SharedNodeTest):
             self.assertEqual(set().union(*pool.map(self.claim_latest, ["g"] * 8)), set())
         self.assertEqual(self.claim_latest("g"), set())
 
-    def test_a_duplicate_replacement_cancels_under_another_key_only_if_it_is_a_retry(self):
-        self.split(move_keys=True)
+    def test_a_replacement_never_moves_a_scheduled_event_to_another_partition(self):
+        self.topic = f"{self.topic}-wide"
+        self.api.put(self.topic, {"partitions": 2})
         keys = {self.publish(f"probe{n}", key=f"k{n}", in_="1h")["partition"]: f"k{n}" for n in range(16)}
         old_key, new_key = keys.values()
-        self.publish("a", key=old_key, in_="1h")
-        # This is what an interrupted replacement has stored.
-        self.publish("a", key=new_key, in_="0s", payload="new")
-        for payload, old_state in ("another", "scheduled"), ("new", "cancelled"):
-            receipt = self.api.put(f"{self.topic}/events/a", {"key": new_key, "in": "0s", "payload": payload})
-            self.assertEqual(receipt["status"], "duplicate")
-            event = self.api.get(f"{self.topic}/events/a")
-            self.assertCountEqual([of["state"] for of in [event, *event["others"]]], ["ready", old_state])
+        event = f"{self.topic}/events/a"
+        self.publish("a", key=old_key, in_="1h", payload="old")
+        moved = {"key": new_key, "in": "1h", "payload": "new"}
+        self.assertIn("cancel the id first", self.api.put(event, moved, 400)["detail"])
+        self.assertEqual(self.api.get(event)["payload"], "old")
+        self.assertEqual(self.api.put(event, {"in": "1h"}, 201)["replaced"], 1)
+        self.api.delete(event)
+        self.assertEqual(self.api.put(event, moved, 201)["replaced"], 0)
 
     def test_keys_move_only_on_request_and_schedules_without_keys_never(self):
         def keyed(prefix):

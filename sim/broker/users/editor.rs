@@ -113,14 +113,8 @@ impl Editor {
             }
             (request @ Request::Publish(_), Err(_)) => (300 * MILLISECOND, request),
             (request, Err(Refused::Unavailable(_) | Refused::Overloaded(_))) => (300 * MILLISECOND, request),
-            // A cluster with an old build cannot replace events.
+            // A cluster with an old build cannot replace events, and none does so across partitions.
             (Request::ReplaceEvent(call), Err(_)) => {
-                (0, CancelEvents { topic: call.topic, event: call.event.name }.into())
-            }
-            // An interrupted call may have left the old event in another partition.
-            (Request::ReplaceEvent(call), Ok(Response::ReplaceEvent(replaced)))
-                if matches!(replaced.receipt.published, Published::Duplicate { .. }) =>
-            {
                 (0, CancelEvents { topic: call.topic, event: call.event.name }.into())
             }
             (Request::PauseSchedule(call), Ok(_)) if call.pauses => {

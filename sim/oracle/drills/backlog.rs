@@ -126,7 +126,7 @@ fn site_with_backlog(seed: u64, partitions: u32) -> Result<Site, String> {
 }
 
 /// Returns the deliveries, which stay open.
-fn claim(site: &mut Site) -> Result<Vec<Delivered>, String> {
+pub(super) fn claim(site: &mut Site) -> Result<Vec<Delivered>, String> {
     let claim = Claim {
         topic: TOPIC.to_owned(),
         group: GROUP.to_owned(),
@@ -138,7 +138,11 @@ fn claim(site: &mut Site) -> Result<Vec<Delivered>, String> {
     Ok(site.call(&claim)?.deliveries)
 }
 
-fn settle(site: &mut Site, deliveries: &[Delivered], disposition: &Disposition) -> Result<(), String> {
+pub(super) fn settle(
+    site: &mut Site,
+    deliveries: &[Delivered],
+    disposition: &Disposition,
+) -> Result<(), String> {
     for Delivered { membership, delivery, .. } in deliveries {
         let settlement = Settlement {
             seq: delivery.grant.seq,
@@ -168,7 +172,7 @@ fn dry_run(key: &str) -> CancelMatching {
     CancelMatching { topic: TOPIC.to_owned(), filter, all: false, dry_run: true }
 }
 
-const TOPIC: &str = "jobs";
+pub(super) const TOPIC: &str = "jobs";
 const FAILURE_TOPIC: &str = "failures";
 const KEYS: [&str; 2] = ["acme", "globex"];
 const JOBS_PER_KEY: u64 = 4;

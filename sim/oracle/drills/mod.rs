@@ -64,6 +64,7 @@ fn short(seed: u64) -> Option<Outcome> {
     match seed % 20 {
         4 | 14 => Some(("CronOnce", older_schema::run(seed))),
         9 => Some(("CronOnce", broken_edits::run(seed))),
+        0 | 6 | 13 => Some(("GroupLimitsHold", whole_topic::keep_limits(seed))),
         2 | 8 | 15 => Some(("DedupHolds", whole_topic::keep_ids(seed))),
         5 | 18 => Some(("ReplyTrue", whole_topic::add_endpoints(seed))),
         11 => Some(("AdvanceWaits", dev_clock::run(seed))),

@@ -98,7 +98,7 @@ impl Drill {
         for (id, side) in [("near", Side::Up), ("far", Side::Down), ("torn", Side::Down)] {
             self.site.publish(TOPIC, self.keyed(id, side, LATER_MS))?;
         }
-        // A replacement under another key has stored this event, and has not cancelled the old one.
+        // The id has a second event under another key.
         self.site.publish(
             TOPIC,
             EventData { allow_duplicate: true, ..self.replacement("torn", Coverage::Safe).event },

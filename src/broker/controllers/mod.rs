@@ -9,6 +9,7 @@ mod compaction;
 mod coordinator;
 mod endpoint;
 mod kafka_offsets;
+mod limits;
 mod notices;
 mod placement;
 mod recurring;
@@ -85,6 +86,7 @@ impl Controllers {
                 cleaner::run,
                 repair::run,
                 notices::run,
+                limits::run,
             ];
             self.of_groups.entry(group).or_insert_with(|| {
                 all.map(|run| self.tasks.spawn(shared, move |cx| run(cx, group), |ended| ended)).into()

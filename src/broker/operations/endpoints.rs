@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use chronon_core::catalog::{CatalogCommand, Endpoint, ORIGIN_SCHEME, TOPIC_SCHEME};
+use chronon_text::shell_word;
 
 pub(crate) use super::endpoint_groups::Intake;
 use super::{access, endpoint_groups, forward_cycles, groups};
@@ -201,12 +202,15 @@ fn resolve_target(request: &SetEndpoint, before: Option<&Endpoint>) -> Result<St
             }
             format!(
                 "endpoint {name} posts each scheduled webhook to its own URL, so its target must stay {required}; \
-                 leave the target out, as in `chronon endpoint set {topic} {name} --secret SECRET`"
+                 leave the target out, as in `chronon endpoint set {} {} --secret SECRET`",
+                shell_word(topic),
+                shell_word(name)
             )
         }
         (Some(required), _) if *target == required || serves_many(target) => format!(
             "endpoint {name} would post each scheduled webhook a second time; change the existing endpoint with \
-             `chronon endpoint set {topic} {WEBHOOK_ENDPOINT}`"
+             `chronon endpoint set {} {WEBHOOK_ENDPOINT}`",
+            shell_word(topic)
         ),
         _ if !target.is_empty() => return Ok(target.clone()),
         (_, Some(before)) => return Ok(before.target.clone()),

@@ -8,6 +8,7 @@ use chronon_core::events::internal::{JobQuery, JobView};
 
 use super::groups;
 use crate::api::internal::{CallId, DescribeGroupJobs, Field, GroupJobs, Refused, SetGroupLimits};
+use crate::portions::{Survey, Turn};
 use crate::task::{Context, Next, Step};
 use crate::topics::{self, Outage};
 
@@ -25,12 +26,18 @@ pub(crate) fn store(cx: &mut Context<'_>, request: &SetGroupLimits) -> Step<()> 
     let SetGroupLimits { topic, group, limits } = request;
     let known = topics::existing(cx, topic)?;
     // A split changes every partition's share, so the call starts again if one has happened meanwhile.
-    cx.repeat(known, |cx, known| {
+    let known = cx.repeat(known, |cx, known| {
         let partitions = groups::everywhere(cx, known, group)?;
         topics::divide_limits(cx, &partitions, (group, limits), false)?;
         let before = std::mem::replace(known, topics::settled(cx, known)?);
         Ok(Next::again_if(known.topic.partitions > before.topic.partitions))
     })?;
+    let partitions = cx.placement().partitions(&known);
+    if partitions.len() > 1 {
+        // No partition has a portion of a new limit yet. The controller would hand them out too, but later.
+        let mut turn = Turn::default();
+        Survey::read(cx, &partitions, group, turn)?.balance(cx, &mut turn)?;
+    }
     Ok(())
 }
 

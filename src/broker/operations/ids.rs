@@ -3,16 +3,17 @@
 //! An event's ordering key chooses its partition, so the events of an id may be in any of them.
 
 use std::cmp::Reverse;
+use std::iter::successors;
 use std::sync::Arc;
-use std::time::Duration;
 
 use chronon_core::collections::sorted::{Order as _, SortedSet};
-use chronon_core::events::internal::EventData;
+use chronon_core::events::internal::{EventData, JobQuery, JobView};
 use chronon_core::events::{
     BATCH_MAX, Due, EventName, EventState, EventStatus, EventsAnswer, EventsCommand, EventsError, Expires,
     ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, Published, SplitKey, Stored,
 };
 use chronon_core::model::PublishOutcome;
+use chronon_core::types::Timestamp;
 
 use super::page::Found;
 use crate::api::internal::{
@@ -24,7 +25,7 @@ use crate::task::{Catch, Context, Next, Step};
 use crate::topics::Outage;
 use crate::topics::{self, Routed};
 use crate::trace_context::{TRACEPARENT, TRACESTATE};
-use crate::units::{duration, millis, u64_of};
+use crate::units::u64_of;
 
 /// The events of one id in all partitions of a topic.
 #[derive(Clone, Debug, Default)]
@@ -174,7 +175,7 @@ pub(super) fn find_before_storing(
 }
 
 /// Returns true if a lookup has found the event that `event` is to replace. An event with the same content may
-/// instead come from an earlier attempt, which has failed to cancel the real predecessor in a partition that is down.
+/// instead come from an earlier attempt that has missed the real predecessor in a partition that is down.
 fn has_predecessor(cx: &mut Context<'_>, named: &Named, event: &EventData) -> Step<bool> {
     let scheduled = named.events.iter().filter(|(_, report)| is_scheduled(report));
     let places = Vec::from_iter(
@@ -195,38 +196,49 @@ fn replace_named(
     event: &EventData,
     rearms: bool,
 ) -> Step<(String, Replaced)> {
-    let partition = cx.placement().partition_for(known, event);
-    let name = &event.name;
-    let with_scheduled = named.partitions_with_scheduled();
-    // The partition of the new event sees only whether the id has fired there.
-    if !rearms
-        && with_scheduled.is_empty()
-        && let Some((holder, receipt)) = named.duplicate(cx)?
-        && holder.id != partition.id
-        && !receipt.was_cancelled
-    {
-        return Ok((holder.topic.name.clone(), Replaced { receipt, count: 0 }));
-    }
+    let mut partition = cx.placement().partition_for(known, event);
     // A backup restores the event as it was logged, perhaps beside another event of its id.
-    let mut event = event.clone();
-    event.allow_duplicate = true;
-    let replacement = Replacement { event, rearms, named };
-    let (partition, published, mut count) = topics::route(cx, &partition, &replacement)?.swap_remove(0);
-    let has_replaced = match published {
-        Published::Accepted { .. } => true,
-        // An earlier attempt may have stored the new event, and failed before it cancelled the old ones.
-        Published::Duplicate { offset } => replacement.was_stored_at(cx, &partition, offset)?,
-        Published::Refused(_) => false,
-    };
-    for other in with_scheduled.iter().filter(|other| has_replaced && other.id != partition.id) {
-        let cancelled = cancel_in(cx, other, name).catch()?.map_err(|error| {
-            Refused::Unavailable(format!(
-                "the new event is stored, but the event that it replaces may still be scheduled; retry \
-                 with the same content: {error}"
-            ))
-        })?;
-        count += cancelled.len();
+    let replacement =
+        Replacement { event: EventData { allow_duplicate: true, ..event.clone() }, rearms, named };
+    let mut judged = None;
+    // Only one partition can cancel the old event and store the new one atomically.
+    match named.partitions_with_scheduled()[..] {
+        // The partition of the new event sees only whether the id has fired there.
+        [] if !rearms => {
+            if let Some((holder, receipt)) = named.duplicate(cx, &event.name)?
+                && holder.id != partition.id
+                && !receipt.was_cancelled
+            {
+                return Ok((holder.topic.name.clone(), Replaced { receipt, count: 0 }));
+            }
+        }
+        [] => {}
+        [holder] if holder.topic.name == known.name => {
+            // The holder's topic is not from the cache, so it has all splits.
+            partition = cx.placement().partition_for(&holder.topic, event);
+            let mut owners = successors(Some(partition.position()), |at| holder.topic.layout.parent(*at));
+            if !owners.any(|position| position == holder.position()) {
+                // No order and no limit ties an event without a key or a flow to its partition.
+                if [event.ordering_key.as_str(), event.name.partition_key.as_str(), event.flow()] != [""; 3] {
+                    return Err(Refused::invalid(OTHER_PARTITION.to_owned()).into());
+                }
+                judged = replacement.send(cx, holder, None)?.swap_remove(0);
+            }
+        }
+        [holder] => {
+            let why = format!(
+                "the id is scheduled for another host, and cannot move there atomically; cancel it in topic {} \
+                 first, and then replace it",
+                holder.topic.name
+            );
+            return Err(Refused::invalid(why).into());
+        }
+        [..] => return Err(Refused::invalid(OTHER_PARTITION.to_owned()).into()),
     }
+    let (partition, published, count) = match judged {
+        Some(judged) => judged,
+        None => topics::route(cx, &partition, &replacement)?.swap_remove(0),
+    };
     let receipt = Receipt { partition_id: partition.shown_id, published, was_cancelled: false };
     Ok((known.name.clone(), Replaced { receipt, count }))
 }
@@ -374,26 +386,6 @@ fn reschedule_one(
     }
 }
 
-impl Replacement<'_> {
-    /// Returns true if the event at this offset is this replacement, and is newer than the scheduled events
-    /// of other partitions. A cancel on the word of any other event would lose those.
-    fn was_stored_at(&self, cx: &mut Context<'_>, partition: &Partition, offset: u64) -> Step<bool> {
-        let elsewhere = self.named.events.iter().filter(|(holder, _)| holder.id != partition.id);
-        let scheduled = elsewhere.filter(|(_, report)| is_scheduled(report));
-        let Some(last_scheduled_at) = scheduled.map(|(_, report)| report.view.accepted_at).max() else {
-            return Ok(false);
-        };
-        // The earlier attempt may have committed after the first lookup.
-        let named = find_among(cx, std::slice::from_ref(partition), &self.event.name)?;
-        let newer = named
-            .events
-            .iter()
-            .find(|(_, report)| report.view.offset == offset && report.view.accepted_at >= last_scheduled_at);
-        let Some((_, stored)) = newer.and_then(|(_, report)| report.view.open) else { return Ok(false) };
-        Ok(content(cx.event(partition.group, stored)?) == content(self.event.clone()))
-    }
-}
-
 /// Removes what may differ between two attempts of one call.
 fn content(mut event: EventData) -> EventData {
     event.meta.retain(|(key, _)| key != TRACEPARENT && key != TRACESTATE);
@@ -413,9 +405,8 @@ impl Routed for Replacement<'_> {
     /// replacement pass a former owner.
     fn concerns(&self, _: &mut Context<'_>, former: &Partition, _: &[usize]) -> Step<Vec<bool>> {
         let child = |position: &u32| former.topic.layout.child_with(*position, self.event.split_key());
-        let mut scheduled = self.named.partitions_with_scheduled();
-        scheduled.retain(|partition| partition.topic.name == former.topic.name);
-        let mut younger = std::iter::successors(child(&former.position()), child);
+        let scheduled = self.named.partitions_with_scheduled();
+        let mut younger = successors(child(&former.position()), child);
         Ok(vec![!younger.any(|position| scheduled.iter().any(|of| of.position() == position))])
     }
 
@@ -445,18 +436,23 @@ impl Routed for Replacement<'_> {
 
 impl Named {
     /// Returns the answer to a repetition of the id, and the partition that has it, unless its window is over.
-    pub(super) fn duplicate(&self, cx: &mut Context<'_>) -> Step<Option<(&Partition, Receipt)>> {
+    pub(super) fn duplicate(
+        &self,
+        cx: &mut Context<'_>,
+        event: &EventName,
+    ) -> Step<Option<(&Partition, Receipt)>> {
         let scheduled = self.events.first().filter(|(_, report)| is_scheduled(report));
         let newest =
             || self.events.iter().max_by_key(|(_, report)| (report.view.accepted_at, report.view.offset));
         let Some((holder, report)) = scheduled.or_else(newest) else { return Ok(None) };
-        // A partition forgets an id only at its next publish.
-        let window_start_ms =
-            millis(report.view.accepted_at).max(report.view.open.map_or(0, |(due_ms, _)| due_ms));
-        let age_ms = cx.once(|shared| shared.scheduler.wall_ms())?.saturating_sub(window_start_ms);
-        let window = duration(holder.topic.topic.config.dedup_window);
-        if report.statuses.event.is_final() && Duration::from_millis(age_ms.max(0).unsigned_abs()) >= window {
-            return Ok(None);
+        // A partition forgets an id only at its next publish. No window begins before the acceptance.
+        let wall_ms = cx.once(|shared| shared.scheduler.wall_ms())?;
+        let at = Timestamp::from_nanos(wall_ms.unsigned_abs().saturating_mul(1_000_000));
+        if at.since(report.view.accepted_at) >= holder.topic.topic.config.dedup_window {
+            let query = JobQuery::InWindow { topic: holder.state_name(), event: event.clone(), at };
+            if topics::job_view(cx, holder, query)? != Some(JobView::InWindow(true)) {
+                return Ok(None);
+            }
         }
         let receipt = Receipt {
             partition_id: holder.shown_id,
@@ -507,5 +503,7 @@ impl Named {
 
 /// The events of one description. With 256 deliveries each, it stays below 4 MiB.
 pub(super) const DESCRIBED_MAX: usize = 16;
+const OTHER_PARTITION: &str = "the id is scheduled under another key or flow in another partition, so the replacement \
+    would not be atomic; give the same key and flow, or cancel the id first and then replace it";
 const REPLACE_OFFER: &str = "one of them may have the id under another key, so this attempt has stored nothing; if the \
     id always has the same key, pass --partial, or send the header `chronon-allow-partial: true`";

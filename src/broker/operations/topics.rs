@@ -107,7 +107,9 @@ fn configure_partitions(cx: &mut Context<'_>, topic: Arc<KnownTopic>) -> Step<Ar
     let outage = Outage::among(cx, &partitions)?;
     topics::open_all(cx, &outage.spared(&partitions))?;
     outage.refuse().map_err(|refusal| {
-        Refused::Unavailable(format!("{refusal}; the change is stored, and they get it when they return"))
+        Refused::Unavailable(format!(
+            "the change is stored, and the partitions that are down get it when they return; {refusal}"
+        ))
     })?;
     Ok(topic)
 }

@@ -6,6 +6,7 @@ use chronon_core::events::EventName;
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::Hash;
+use chronon_text::shell_word;
 
 use super::{access, endpoints, ids};
 use crate::access::Viewer;
@@ -135,7 +136,8 @@ fn prepare(cx: &mut Context<'_>, name: &str) -> Step<Option<Arc<KnownTopic>>> {
         Some(known) if is_served(&known) => return Ok(Some(known)),
         Some(known) if known.topic.endpoints.iter().any(|endpoint| endpoint.name == WEBHOOK_ENDPOINT) => {
             return Err(Refused::invalid(format!(
-                "topic {name} has an endpoint {WEBHOOK_ENDPOINT} with another target; reset it with `chronon endpoint set {name} {WEBHOOK_ENDPOINT}`"
+                "topic {name} has an endpoint {WEBHOOK_ENDPOINT} with another target; reset it with `chronon endpoint set {} {WEBHOOK_ENDPOINT}`",
+ shell_word(name)
             ))
             .into());
         }

@@ -91,8 +91,7 @@ fn store(
     // The id of a webhook without a tenant may be in the topic of any origin.
     let mut other_origins = Vec::new();
     if !request.id.is_empty() && call.tenant.is_empty() {
-        other_origins = topics::list(cx)?.to_vec();
-        other_origins.retain(|other| other.name.starts_with("webhook.http") || other.name == "webhook.other");
+        other_origins = cx.scope(topics::list_origins)?;
         other_origins.retain(|other| other.name != topic.name && viewer.publishes(&other.name));
     }
     let mut topic_name = topic.name.clone();
@@ -147,7 +146,7 @@ fn publish(
         let current = if is_routed_by_flow { topics::existing(cx, &topic.name)? } else { Arc::clone(topic) };
         let partitions = [&cx.placement().partitions(&current), other_origins].concat();
         let named = ids::find_before_storing(cx, consent, &partitions, &event.name)?;
-        if let Some((holder, receipt)) = named.duplicate(cx)?
+        if let Some((holder, receipt)) = named.duplicate(cx, &event.name)?
             && holder.topic.name != topic.name
         {
             return Ok((holder.topic.name.clone(), receipt));

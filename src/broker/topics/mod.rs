@@ -70,4 +70,4 @@ pub(crate) use selection::{
 };
 pub(crate) use split::{across_splits, finish_split, settled, take_split_steps};
 pub(crate) use update::update;
-pub(crate) use webhooks::{create_for_webhooks, too_many_origins, too_many_tenants};
+pub(crate) use webhooks::{create_for_webhooks, list_origins, too_many_origins, too_many_tenants};

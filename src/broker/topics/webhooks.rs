@@ -17,6 +17,14 @@ pub(crate) fn create_for_webhooks(cx: &mut Context<'_>, name: &str) -> Step<bool
     Ok(has_room)
 }
 
+/// Lists the topics of all webhooks without a tenant, with a linearizable read.
+pub(crate) fn list_origins(cx: &mut Context<'_>) -> Step<Vec<Arc<KnownTopic>>> {
+    // The prefix covers both schemes, and passes over the tenants.
+    let mut all = catalog::list_with_prefix(cx, &format!("{WEBHOOK_TOPIC_PREFIX}http"))?.to_vec();
+    all.extend(catalog::find(cx, WEBHOOK_OVERFLOW_TOPIC)?);
+    Ok(all)
+}
+
 fn has_room_for(cx: &mut Context<'_>, name: &str) -> Step<bool> {
     if name == WEBHOOK_OVERFLOW_TOPIC {
         return Ok(true);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use chronon_text::format_span;
+use chronon_text::{format_span, shell_word};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, Args, Subcommand};
 use serde_json::{Value, json};
@@ -336,7 +336,7 @@ fn warn_of_pause(endpoint: &ext::Endpoint) {
 }
 
 fn resume_command(ext::Endpoint { topic, name, .. }: &ext::Endpoint) -> String {
-    format!("chronon endpoint resume {topic} {name}")
+    format!("chronon endpoint resume {} {}", shell_word(topic), shell_word(name))
 }
 
 fn secret() -> anyhow::Result<Answer> {

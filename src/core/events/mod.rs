@@ -122,8 +122,8 @@ pub mod internal {
         JobCommand, JobQuery, JobView, Notice, NoticePage, NoticeSubject, StagedAckRow, WrittenNotice,
     };
     pub use super::api::jobs::{
-        AttemptReport, BadOption, GroupLimits, JobOptions, PRIORITY_LOWEST, RESULT_BYTES_MAX, Rate, Share,
-        TRACE_BYTES_MAX, WORKER_BYTES_MAX,
+        AttemptReport, BadOption, Direction, GroupLimits, Holding, JobOptions, Moved, PRIORITY_LOWEST,
+        Portion, PortionChange, RESULT_BYTES_MAX, Rate, Share, TRACE_BYTES_MAX, WORKER_BYTES_MAX,
     };
     pub use super::api::log_command::{HoldChange, RecordChange, Saving};
     pub use super::api::log_view::{Hold, ProducerView, StablePage};

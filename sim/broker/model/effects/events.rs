@@ -129,12 +129,6 @@ impl Effects<'_> {
         self.intents.any(|request| match request {
             Request::CancelEvents(call) => call.topic == place.topic && call.event == *event,
             Request::CancelUnfinished(call) => call.topic == place.topic && call.event == *event,
-            Request::ReplaceEvent(call) if call.topic == place.topic && call.event.name == *event => {
-                self.ledger.events.contains_key(call.event.payload.as_slice())
-            }
-            Request::ScheduleWebhook(call) => {
-                call.id == event.message_id && call.if_known != IfKnown::Duplicate
-            }
             _ => false,
         })
     }

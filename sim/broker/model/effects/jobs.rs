@@ -5,8 +5,8 @@ use chronon_broker::api::internal::{
 };
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::events::internal::{
-    CancelledEvent, CancelledStage, EventPlace, JobAnswer, JobCommand, Notice, NoticeSubject, Share,
-    WrittenNotice,
+    CancelledEvent, CancelledStage, EventPlace, JobAnswer, JobCommand, JobQuery, JobView, Moved, Notice,
+    NoticeSubject, Share, WrittenNotice,
 };
 use chronon_core::events::{Delivery, MemberId, NewEvent, Settled, Settlement};
 use chronon_core::types::Nanos;
@@ -16,6 +16,7 @@ use super::super::super::names::MIX_TENANT_TOPIC;
 use super::super::jobs::admits;
 use super::super::ledger::{Cancellation, Limit};
 use super::super::logs::{Content, Place, number_of};
+use super::super::window::Window;
 use super::Effects;
 
 impl Effects<'_> {
@@ -33,6 +34,10 @@ impl Effects<'_> {
             }
             (JobCommand::Limit { group, limits, share, is_copy }, _) => {
                 self.limited(place, (group, limits), *share, *is_copy)
+            }
+            (JobCommand::Move { group, .. }, JobAnswer::Moved(moved)) => {
+                self.check_portions(place, group, moved);
+                true
             }
             (JobCommand::NoticePause { group, .. }, _) => group.starts_with(ENDPOINT_GROUP_PREFIX),
             (JobCommand::Noticed(numbers), _) => {
@@ -210,6 +215,36 @@ impl Effects<'_> {
         let is_count =
             versions.iter().any(|entry| share.count <= entry.layout.planned_count(entry.topic.partitions));
         is_caused && share.position == place.position() && share.position < share.count && is_count
+    }
+
+    /// Checks that a partition gets more of a limit only if the whole topic then stays within it.
+    fn check_portions(&mut self, place: &Place, group: &str, moved: &Moved) {
+        let Moved::Done { before, after, .. } = moved else { return };
+        let logs = self.window.logs;
+        let entry =
+            logs.catalog().topic(&place.topic).filter(|entry| entry.topic.number == number_of(place.id));
+        let holding = |other: Place| {
+            let query = JobQuery::Holding { topic: other.name.clone(), group: group.to_owned() };
+            match Window::present(logs).job_views(&other, query).pop()?? {
+                JobView::Holding(holding) => Some(holding),
+                _ => None,
+            }
+        };
+        let holdings =
+            Vec::from_iter(entry.into_iter().flat_map(|entry| logs.open_places(entry)).filter_map(holding));
+        // A call that changes the limits reaches the partitions one after the other.
+        if holdings.iter().any(|other| (other.concurrency, other.rate) != (after.concurrency, after.rate)) {
+            return;
+        }
+        let slots: u64 = holdings.iter().map(|other| other.open.max(other.portion.slots.into())).sum();
+        let units: u32 = holdings.iter().map(|other| other.portion.rate_units).sum();
+        let holds = (after.portion.slots <= before.slots
+            || after.concurrency.is_none_or(|most| slots <= u64::from(most)))
+            && (after.portion.rate_units <= before.rate_units
+                || after.rate.is_none_or(|rate| units <= rate.units()));
+        self.findings.check("LimitsDivided", holds, || {
+            format!("expected the partitions of group {group} to stay within its limits, but they have {holdings:?}")
+        });
     }
 
     /// Checks that a partition drops a notice only once it is published, or if it is about another notice.

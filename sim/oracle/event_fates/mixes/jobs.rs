@@ -2,8 +2,8 @@
 
 use chronon_core::builtin::BuiltinState;
 use chronon_core::events::internal::{
-    AttemptReport, EventPlace, GroupLimits, JobCommand, JobOptions, JobQuery, JobView, Rate, Share,
-    WrittenNotice,
+    AttemptReport, Direction, EventPlace, GroupLimits, JobCommand, JobOptions, JobQuery, JobView,
+    PortionChange, Rate, Share, WrittenNotice,
 };
 use chronon_core::events::{
     Disposition, Due, EventsCommand, EventsQuery, EventsView, ExtendedCommand, FateQuery, FateView, KeptFrom,
@@ -97,6 +97,22 @@ impl Users {
         let count = self.pick(&[1, 1, 1, 2, 3]);
         let share = Share { position: self.draw.below(count.into()) as u32, count };
         let command = JobCommand::Limit { group: self.group(), limits, share, is_copy: self.one_in(6) };
+        self.job_order(command)
+    }
+
+    /// The rounds follow the clock, so that most raises find theirs.
+    pub(super) fn move_portion(&mut self) -> Option<Order> {
+        let direction = match self.draw.below(3) {
+            0 => Direction::Lower { count: self.pick(&[2, 3, 3]) },
+            _ => Direction::Raise { paced_for: Nanos::from_millis(self.pick(&[0, 0, 50, 400])) },
+        };
+        let change = PortionChange {
+            round: (self.at_ns / 2_000_000_000 + 1) * 100,
+            slots: self.pick(&[0, 1, 2, 7]),
+            rate_units: self.pick(&[0, 1, 1, 5]),
+            direction,
+        };
+        let command = JobCommand::Move { group: self.group(), change };
         self.job_order(command)
     }
 

@@ -316,6 +316,7 @@ const ACTIONS: &[(usize, Action)] = &[
 /// The commands of the mixes with jobs.
 const JOB_ACTIONS: &[(usize, Action)] = &[
     (5, Users::limit),
+    (6, Users::move_portion),
     (2, Users::cancel_unfinished),
     (3, Users::debounce),
     (1, Users::notice),

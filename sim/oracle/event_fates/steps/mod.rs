@@ -182,7 +182,7 @@ impl Topic {
                 let first_seq = previous.map_or(0, |before| before.view.first_seq);
                 self.bounds.get_or_insert(Bounds::new(first_seq));
                 if let Some(job) = act.job() {
-                    self.job_command(job, (&step.topics[name], acts.len() == 1), step.now);
+                    self.job_command(job, (&step.topics[name], acts.len() == 1), step);
                 }
                 for effect in act.effects() {
                     match effect {

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::answer::Delivery;
 use crate::events::api::command::{MemberId, Stored};
-use crate::events::api::jobs::{GroupLimits, Share};
+use crate::events::api::jobs::{GroupLimits, Holding, Moved, PortionChange, Share};
 use crate::events::api::log_command::LogId;
 use crate::events::name::EventName;
 use crate::types::{Blob, Nanos, Timestamp};
@@ -52,6 +52,13 @@ pub enum JobCommand {
     },
     /// Queues at most 4,096 notices from a backup, except those that already wait.
     RestoreNotices(Vec<WrittenNotice>),
+    /// Changes the partition's portion of a consumer group's limits. It needs schema 4.
+    Move {
+        /// The consumer group.
+        group: String,
+        /// The change.
+        change: PortionChange,
+    },
 }
 
 /// The answer to a [`JobCommand`].
@@ -65,6 +72,8 @@ pub enum JobAnswer {
     Reserved(Vec<Delivery>),
     /// The command has no result.
     Done,
+    /// The result of a move.
+    Moved(Moved),
 }
 
 /// The place of an unfinished event in its partition.
@@ -158,6 +167,27 @@ pub enum JobQuery {
         /// The consumer group.
         group: String,
     },
+    /// Reads the partition's portion of a consumer group's limits. It needs schema 4.
+    Holding {
+        /// The topic.
+        topic: String,
+        /// The consumer group.
+        group: String,
+    },
+    /// Lists the consumer groups whose limits several partitions divide.
+    Divided {
+        /// The `next` of the previous page, or 0.
+        after: u32,
+    },
+    /// Asks whether the newest event of a name is within the deduplication window.
+    InWindow {
+        /// The topic.
+        topic: String,
+        /// The name.
+        event: EventName,
+        /// The time to judge by.
+        at: Timestamp,
+    },
 }
 
 /// The answer to a [`JobQuery`] of the same name.
@@ -179,6 +209,17 @@ pub enum JobView {
     StagedAcks(Vec<StagedAckRow>),
     /// True if both hold.
     Untried(bool),
+    /// The portion and its use.
+    Holding(Holding),
+    /// One page.
+    Divided {
+        /// The names of each partition and of its consumer group.
+        groups: Vec<(String, String)>,
+        /// `None` after the last page.
+        next: Option<u32>,
+    },
+    /// True if it is.
+    InWindow(bool),
 }
 
 /// The limits and the workers of a consumer group in one partition.

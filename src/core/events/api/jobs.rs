@@ -35,9 +35,9 @@ pub struct JobOptions {
 #[bincode(crate = "crate::codec::wire")]
 #[non_exhaustive]
 pub struct GroupLimits {
-    /// The open deliveries of the group. The partitions divide it, and each takes at least one.
+    /// The open deliveries of the group, over all partitions.
     pub concurrency: Option<u32>,
-    /// The deliveries of the group. The partitions divide it.
+    /// The deliveries of the group, over all partitions.
     pub rate: Option<Rate>,
     /// The open deliveries of each flow in a partition.
     pub flow_concurrency: Option<u32>,
@@ -73,6 +73,85 @@ pub struct Share {
     pub count: u32,
 }
 
+/// The part of a consumer group's concurrency and rate that one partition holds. Brokers move it with [`PortionChange`].
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct Portion {
+    /// The last round of moves. Only that round may raise the portion.
+    pub round: u64,
+    /// The deliveries that the partition may have open.
+    pub slots: u32,
+    /// The slots, and those that it has lost while deliveries still used them.
+    pub owned_slots: u32,
+    /// Its part of the [`Rate::units`].
+    pub rate_units: u32,
+}
+
+/// A step in a round of moves. A round lowers the portions first, and then hands out what that has freed.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct PortionChange {
+    /// The round.
+    pub round: u64,
+    /// The new [`Portion::slots`].
+    pub slots: u32,
+    /// The new [`Portion::rate_units`].
+    pub rate_units: u32,
+    /// The only direction in which the numbers change.
+    pub direction: Direction,
+}
+
+/// The direction of a [`PortionChange`].
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub enum Direction {
+    /// It begins a round that is higher than the partition's, and thereby ends all earlier ones.
+    Lower {
+        /// The partitions that the round knows of. A partition that knows of more refuses it.
+        count: u32,
+    },
+    /// It belongs to the partition's current round.
+    Raise {
+        /// The time for which earlier grants of other partitions have used up the rate.
+        paced_for: Nanos,
+    },
+}
+
+/// A partition's portion of a consumer group's limits, and its use of that portion.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct Holding {
+    /// The concurrency of the whole group.
+    pub concurrency: Option<u32>,
+    /// The rate of the whole group.
+    pub rate: Option<Rate>,
+    /// The portion.
+    pub portion: Portion,
+    /// The deliveries that use a slot.
+    pub open: u64,
+    /// The events that wait for a grant. A paused group has none.
+    pub waiting: u64,
+}
+
+/// The result of a [`PortionChange`].
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub enum Moved {
+    /// The change has taken effect.
+    Done {
+        /// The portion before it.
+        before: Portion,
+        /// The state after it.
+        after: Holding,
+        /// The time for which the partition's grants have used up its rate.
+        paced_for: Nanos,
+    },
+    /// A later round has begun, the limits have changed, or the topic has been split.
+    Outdated,
+    /// The group has no limits in this partition.
+    Unlimited,
+}
+
 /// A consumer's account of an attempt, which goes with its settlement.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
@@ -92,6 +171,19 @@ pub struct BadOption {
     pub name: &'static str,
     /// Its range, in words that follow "must be".
     pub allowed: &'static str,
+}
+
+impl Rate {
+    /// Returns the time that one delivery costs.
+    pub fn interval(self) -> Nanos {
+        Nanos::from_nanos(self.period.as_nanos().div_ceil(u64::from(self.count)))
+    }
+
+    /// Returns the number of parts into which partitions divide the rate. Each holder may grant at once, so there are no
+    /// more parts than a burst has deliveries.
+    pub fn units(self) -> u32 {
+        u32::try_from(BURST.as_nanos() / self.interval().as_nanos().max(1)).unwrap_or(u32::MAX).max(1)
+    }
 }
 
 impl JobOptions {
@@ -184,6 +276,8 @@ pub const RESULT_BYTES_MAX: usize = 64 << 10;
 pub const TRACE_BYTES_MAX: usize = 8 << 10;
 /// The size to which a worker's name is cut.
 pub const WORKER_BYTES_MAX: usize = 128;
+/// A rate grants the deliveries of this much time at once, so that it needs at most ten log entries a second.
+pub(in crate::events) const BURST: Nanos = Nanos::from_millis(100);
 const KEY_BYTES_MAX: usize = 255;
 const KEY_RANGE: &str = "at most 255 bytes long";
 const COUNT_MAX: u32 = 1_000_000;

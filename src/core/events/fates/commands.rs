@@ -204,6 +204,7 @@ impl ExtendedCommand {
                     command: JobCommand::CancelNamed(_)
                         | JobCommand::CancelAt(_)
                         | JobCommand::Limit { .. }
+                        | JobCommand::Move { .. }
                         | JobCommand::Noticed(_),
                     ..
                 }

@@ -12,7 +12,7 @@ use crate::events::api::job_calls::{
     EventPlace, GroupJobs, JobAnswer, JobCommand, JobQuery, JobView, Notice, NoticePage, NoticeSubject,
     StagedAckRow, WrittenNotice,
 };
-use crate::events::api::jobs::{AttemptReport, BadOption, RESULT_BYTES_MAX};
+use crate::events::api::jobs::{AttemptReport, BadOption, Holding, RESULT_BYTES_MAX};
 use crate::events::api::log_command::LogId;
 use crate::events::event::FieldTable;
 use crate::events::group::Moment;
@@ -20,6 +20,7 @@ use crate::events::name::NameHash;
 use crate::events::partition::Partition;
 use crate::events::topic::{MESSAGE_ID_BYTES_MAX, WHY_BYTES_MAX};
 use crate::events::{BATCH_MAX, EventsState, check_name, check_range};
+use crate::model::Feature;
 use crate::types::{u64_of, usize_of};
 
 impl EventsState {
@@ -29,6 +30,10 @@ impl EventsState {
         command: JobCommand,
         moment: Moment,
     ) -> Result<JobAnswer, EventsError> {
+        let has_portions = self.schema.has(Feature::SafeDefaults);
+        if matches!(command, JobCommand::Move { .. }) && !has_portions {
+            return Err(EventsError::Malformed);
+        }
         let (partition, agenda) = self.partition(topic)?;
         match command {
             JobCommand::CancelNamed(event) => {
@@ -45,9 +50,21 @@ impl EventsState {
                 let number = partition.group_named(&group)?;
                 let place = partition.place(number);
                 let group = partition.groups.get_mut(&number).expect("the group was just found");
+                if has_portions {
+                    group.prepare_portion(&limits, share, is_copy);
+                }
                 group.set_limits(place, limits, share, is_copy, moment, agenda);
                 partition.grant(Some(number), moment, agenda);
                 Ok(JobAnswer::Done)
+            }
+            JobCommand::Move { group, change } => {
+                let number = partition.group_named(&group)?;
+                let place = partition.place(number);
+                let end = partition.stable_end();
+                let group = partition.groups.get_mut(&number).expect("the group was just found");
+                let moved = group.move_portion(place, change, end, moment, agenda);
+                partition.grant(Some(number), moment, agenda);
+                Ok(JobAnswer::Moved(moved))
             }
             JobCommand::NoticePause { group, mut why } => {
                 let number = partition.group_named(&group)?;
@@ -159,6 +176,20 @@ impl EventsState {
                 let (_, group) = partition.present().find(|(_, known)| known.head.name == *group)?;
                 JobView::Untried(group.limits_untried(partition.stable_end()))
             }
+            JobQuery::Holding { .. } if !self.schema.has(Feature::SafeDefaults) => return None,
+            JobQuery::Holding { topic, group } => {
+                let partition = self.partition_of(topic)?;
+                let (_, group) = partition.present().find(|(_, known)| known.head.name == *group)?;
+                let holding = group.holding(partition.stable_end())?;
+                let waiting = if partition.config.is_paused { 0 } else { holding.waiting };
+                JobView::Holding(Holding { waiting, ..holding })
+            }
+            JobQuery::Divided { after } => self.divided_groups(*after),
+            JobQuery::InWindow { topic, event, at } => {
+                let partition = self.partition_of(topic)?;
+                let newest = partition.ids.newest(NameHash::of(event));
+                JobView::InWindow(newest.is_some_and(|named| !partition.is_beyond_window(named, *at)))
+            }
             JobQuery::Outcome { topic, offset } => {
                 JobView::Outcome(self.partition_of(topic)?.outcome(*offset))
             }
@@ -180,6 +211,18 @@ impl EventsState {
                 JobView::StagedAcks(self.staged_acks(*transaction, *after))
             }
         })
+    }
+
+    fn divided_groups(&self, after: u32) -> JobView {
+        let mut groups = Vec::new();
+        for (number, partition) in self.partitions.range(Bound::Excluded(&after)) {
+            let divided = partition.present().filter(|(_, group)| group.is_divided());
+            groups.extend(divided.map(|(_, group)| (partition.name.clone(), group.head.name.clone())));
+            if groups.len() >= DIVIDED_ROWS_MAX {
+                return JobView::Divided { groups, next: Some(*number) };
+            }
+        }
+        JobView::Divided { groups, next: None }
     }
 
     fn cancel_places(
@@ -248,6 +291,7 @@ fn check_report(report: &AttemptReport, settlement: &Settlement) -> Result<(), E
     check_range("the bytes of a result", u64_of(result.as_slice().len()), 0, u64_of(RESULT_BYTES_MAX))
 }
 
+const DIVIDED_ROWS_MAX: usize = 1000;
 const STAGED_ROWS_MAX: usize = 4096;
 /// It exceeds the longest texts of a notice, with every character escaped.
 const NOTICE_BYTES_MAX: u64 = 16 << 10;

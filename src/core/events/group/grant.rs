@@ -59,7 +59,7 @@ impl Group {
         let tracks_jobs = self.tracks_jobs();
         let rooms = self.members.values().map(Member::room).filter(|room| *room > 0);
         let (with_room, mut room) = rooms.fold((0, 0), |(members, all), room| (members + 1, all + room));
-        room = room.min(self.free_places());
+        room = room.min(self.room_in_limits());
         let share = self.buffered(end).min(room).div_ceil(u64::max(with_room, 1));
         let mut run: Option<(MemberId, u64)> = None;
         let mut steps = 0;
@@ -209,7 +209,7 @@ impl Group {
     /// Returns true if an event below `end` waits to be granted, and the group's limits allow that.
     #[inline(always)]
     pub(in crate::events) fn has_buffered(&self, end: u64) -> bool {
-        self.buffered(end) > 0 && self.free_places() > 0
+        self.buffered(end) > 0 && self.room_in_limits() > 0
     }
 
     /// Returns true if the event's flow is at a limit, and puts the event into its lane. A repeat goes last there,
@@ -230,7 +230,7 @@ impl Group {
         is_at_limit
     }
 
-    fn buffered(&self, end: u64) -> u64 {
+    pub(super) fn buffered(&self, end: u64) -> u64 {
         let in_lanes = if self.jobs.flows.has_turn() { self.jobs.flows.len() } else { 0 };
         u64_of(self.count_retries() + in_lanes) + self.count_new(end)
     }

@@ -17,7 +17,7 @@ use crate::collections::PersistentMap;
 use crate::events::agenda::Agenda;
 use crate::events::api::command::MemberId;
 use crate::events::api::job_calls::AttemptDetail;
-use crate::events::api::jobs::WORKER_BYTES_MAX;
+use crate::events::api::jobs::{Portion, WORKER_BYTES_MAX};
 use crate::events::job_state::{Job, Terms};
 use crate::model::ENDPOINT_GROUP_PREFIX;
 use crate::types::{Hash, Nanos, Timestamp, u64_of};
@@ -26,6 +26,8 @@ use crate::types::{Hash, Nanos, Timestamp, u64_of};
 pub(super) struct Jobs {
     /// `None` until limits are set for the first time.
     pub allowance: Option<Box<Allowance>>,
+    /// `None` in a topic's only partition, and before schema 4. The share of the allowance then holds.
+    pub portion: Option<Portion>,
     pub flows: Flows,
     /// By sequence number.
     pub running: PersistentMap<u64, Running>,

@@ -73,6 +73,7 @@ impl Group {
     pub(in crate::events) fn retire(&mut self, why: Retirement, place: GroupKey, agenda: &mut Agenda) {
         self.forget_members(place, agenda);
         self.jobs.allowance = None;
+        self.jobs.portion = None;
         self.head.retiring = Some(why);
     }
 

@@ -11,7 +11,7 @@ use core::ops::Bound;
 use super::{Group, GroupKey};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
-use crate::events::api::jobs::{GroupLimits, Rate, Share};
+use crate::events::api::jobs::{BURST, GroupLimits, Rate, Share};
 use crate::events::group::Moment;
 use crate::types::{Nanos, Op, Timestamp, u64_of};
 
@@ -20,7 +20,7 @@ use crate::types::{Nanos, Op, Timestamp, u64_of};
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) struct Allowance {
     pub limits: GroupLimits,
-    share: Share,
+    pub share: Share,
 }
 
 /// The recent grants under one rate.
@@ -44,23 +44,20 @@ pub(in crate::events) struct OutdatedPaces {
     changed: Op,
 }
 
+impl Pace {
+    pub(super) fn until(until: Timestamp, moment: Moment) -> Self {
+        Self { until, is_spent: until.since(moment.now) >= BURST, granted: moment.op }
+    }
+}
+
 /// The flow that a rate applies to, or `None` for the whole group.
 pub(super) type Scope = Option<u64>;
 
 impl Allowance {
-    fn concurrency(&self) -> Option<u64> {
+    /// Returns the slots of a partition without a portion.
+    pub(super) fn fixed_slots(&self, total: u32) -> u32 {
         let Share { position, count } = self.share;
-        let total = self.limits.concurrency?;
-        Some(u64::from(total / count + u32::from(position < total % count)).max(1))
-    }
-
-    fn interval(&self, scope: Scope) -> Option<Nanos> {
-        let (rate, parts) = match scope {
-            None => (self.limits.rate, self.share.count),
-            Some(_) => (self.limits.flow_rate, 1),
-        };
-        let Rate { count, period } = rate?;
-        Some(Nanos::from_nanos(period.as_nanos().div_ceil(u64::from(count)).saturating_mul(u64::from(parts))))
+        (total / count + u32::from(position < total % count)).max(1)
     }
 }
 
@@ -139,10 +136,23 @@ impl Group {
     #[inline]
     pub(super) fn room_in_limits(&self) -> u64 {
         let Some(allowance) = &self.jobs.allowance else { return u64::MAX };
-        if self.jobs.pace.is_some_and(|pace| pace.is_spent) {
+        if self.jobs.pace.is_some_and(|pace| pace.is_spent) || self.lacks_rate() {
             return 0;
         }
-        allowance.concurrency().map_or(u64::MAX, |most| most.saturating_sub(u64_of(self.open.len())))
+        let Some(total) = allowance.limits.concurrency else { return u64::MAX };
+        let slots = self.jobs.portion.map_or_else(|| allowance.fixed_slots(total), |portion| portion.slots);
+        u64::from(slots).saturating_sub(self.open_count())
+    }
+
+    /// Returns the deliveries that count against the concurrency. A cancelled one does until its worker is told.
+    #[inline]
+    pub(super) fn open_count(&self) -> u64 {
+        u64_of(self.open.len() + self.jobs.stopping.len())
+    }
+
+    fn lacks_rate(&self) -> bool {
+        self.jobs.portion.is_some_and(|portion| portion.rate_units == 0)
+            && self.limits().is_some_and(|limits| limits.rate.is_some())
     }
 
     #[inline]
@@ -182,8 +192,7 @@ impl Group {
             let Some(interval) = self.interval(scope) else { continue };
             let start = self.pace(scope).map_or(moment.now, |pace| pace.until.max(moment.now));
             let until = Moment { now: start, ..moment }.after(interval);
-            let pace = Pace { until, is_spent: until.since(moment.now) >= BURST, granted: moment.op };
-            self.put_pace(place, scope, pace, agenda);
+            self.put_pace(place, scope, Pace::until(until, moment), agenda);
         }
     }
 
@@ -205,6 +214,7 @@ impl Group {
     /// Passes the paces on to the group that a seek creates, so that no seek exceeds a rate. Their alarms stay as they are.
     pub(super) fn move_paces(&mut self, place: GroupKey, successor: &mut Self) {
         let paced_as = self.jobs.paced_as.take().unwrap_or(place.group);
+        successor.jobs.portion = self.jobs.portion.take();
         successor.jobs.pace = self.jobs.pace.take();
         successor.jobs.flow_paces = core::mem::take(&mut self.jobs.flow_paces);
         successor.jobs.outdated_paces = self.jobs.outdated_paces.take();
@@ -233,12 +243,21 @@ impl Group {
         self.end_pace(scope).inspect(|pace| agenda.clear(pace.until, self.pace_alarm(place, scope))).is_some()
     }
 
-    fn pace(&self, scope: Scope) -> Option<Pace> {
+    pub(super) fn pace(&self, scope: Scope) -> Option<Pace> {
         scope.map_or(self.jobs.pace, |flow| self.jobs.flow_paces.get(&flow).copied())
     }
 
     fn interval(&self, scope: Scope) -> Option<Nanos> {
-        self.jobs.allowance.as_ref()?.interval(scope)
+        let Allowance { limits, share } = self.jobs.allowance.as_deref()?;
+        if scope.is_some() {
+            return limits.flow_rate.map(Rate::interval);
+        }
+        let rate = limits.rate?;
+        let (own, all) = match self.jobs.portion {
+            Some(portion) => (portion.rate_units.clamp(1, rate.units()), rate.units()),
+            None => (1, share.count),
+        };
+        Some(Nanos::from_nanos(rate.interval().as_nanos().saturating_mul(all.into()).div_ceil(own.into())))
     }
 
     fn pace_alarm(&self, GroupKey { topic, group }: GroupKey, flow: Scope) -> Alarm {
@@ -246,7 +265,5 @@ impl Group {
     }
 }
 
-/// A rate grants the deliveries of this much time at once, so that it needs at most ten log entries a second.
-const BURST: Nanos = Nanos::from_millis(100);
 /// The paces that a group visits at a time after a change of its `flow_rate`.
 const PACES_AT_ONCE: usize = 4096;

@@ -23,6 +23,7 @@ mod lifecycle;
 mod limits;
 mod members;
 mod outcomes;
+mod portions;
 mod repeats;
 mod saved;
 mod saved_jobs;

@@ -13,7 +13,7 @@ use super::{Group, GroupKey};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Agenda;
 use crate::events::api::command::MemberId;
-use crate::events::api::jobs::PRIORITY_LOWEST;
+use crate::events::api::jobs::{PRIORITY_LOWEST, Portion};
 use crate::events::job_state::{Lane, Rows, rows_after};
 use crate::types::TimeReset;
 
@@ -42,6 +42,8 @@ pub(in crate::events) enum JobsRow {
     LostLeases(u64, u32),
     Turn(u64, Lane),
     Stopping(u64, Stopping),
+    /// `Head`, with a portion.
+    DividedHead(JobsHead, Portion),
 }
 
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
@@ -58,7 +60,9 @@ pub(in crate::events) struct JobsHead {
 impl JobsRow {
     pub(super) fn reset_time(&mut self, reset: TimeReset) {
         match self {
-            Self::Head(head) => head.pace.iter_mut().for_each(|pace| reset.shift(&mut pace.until)),
+            Self::Head(head) | Self::DividedHead(head, _) => {
+                head.pace.iter_mut().for_each(|pace| reset.shift(&mut pace.until))
+            }
             Self::Pace(_, pace) => reset.shift(&mut pace.until),
             Self::Running(_, running) => {
                 running.started.iter_mut().for_each(|started| reset.shift(started));
@@ -71,7 +75,7 @@ impl JobsRow {
 
     pub(super) fn key(&self) -> JobsKey {
         match self {
-            Self::Head(_) => (Section::Head, 0),
+            Self::Head(_) | Self::DividedHead(..) => (Section::Head, 0),
             Self::Place(seq, _) => (Section::Place, *seq),
             Self::Running(seq, _) => (Section::Running, *seq),
             Self::Pace(flow, _) => (Section::Pace, *flow),
@@ -106,7 +110,10 @@ impl Group {
             sections.push(rows_after(turns, Section::Turn(level), after, row));
         }
         sections.push(rows_after(&jobs.stopping, Section::Stopping, after, JobsRow::Stopping));
-        let head = head.filter(|head| *head != JobsHead::default()).map(JobsRow::Head);
+        let head = head.filter(|head| *head != JobsHead::default()).map(|head| match jobs.portion {
+            Some(portion) => JobsRow::DividedHead(head, portion),
+            None => JobsRow::Head(head),
+        });
         head.into_iter().chain(sections.into_iter().flatten().map(|(_, row)| row))
     }
 
@@ -119,6 +126,10 @@ impl Group {
                 self.jobs.flows.streaks = streaks;
                 self.jobs.workers = workers;
                 pace.into_iter().for_each(|pace| self.put_pace(place, None, pace, agenda));
+            }
+            JobsRow::DividedHead(head, portion) => {
+                self.jobs.portion = Some(portion);
+                self.restore_jobs(place, JobsRow::Head(head), agenda);
             }
             JobsRow::Place(seq, waiting) => self.jobs.flows.insert(seq, waiting),
             JobsRow::Running(seq, running) => self.jobs.insert_running(seq, running),

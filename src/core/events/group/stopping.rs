@@ -7,7 +7,7 @@ use super::{Group, GroupKey};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::MemberId;
-use crate::types::{Timestamp, u64_of};
+use crate::types::Timestamp;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
@@ -75,12 +75,6 @@ impl Group {
         let Some((&seq, _)) = self.jobs.stopping.first() else { return false };
         self.free_place(place, seq, agenda);
         true
-    }
-
-    /// Returns the number of further deliveries that the limits of the whole group allow now.
-    #[inline]
-    pub(super) fn free_places(&self) -> u64 {
-        self.room_in_limits().saturating_sub(u64_of(self.jobs.stopping.len()))
     }
 
     fn free_place(&mut self, place: GroupKey, seq: u64, agenda: &mut Agenda) {

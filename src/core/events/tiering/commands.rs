@@ -207,6 +207,7 @@ impl<'a> Declaration<'a> {
             ExtendedCommand::Job {
                 command:
                     JobCommand::Limit { .. }
+                    | JobCommand::Move { .. }
                     | JobCommand::NoticePause { .. }
                     | JobCommand::Noticed(_)
                     | JobCommand::RestoreNotices(_)

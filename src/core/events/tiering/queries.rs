@@ -117,6 +117,9 @@ impl EventsState {
                 }
             }
             FateQuery::Logs { reads, bytes_max } => self.declare_reads(reads, *bytes_max, needs),
+            FateQuery::Jobs(JobQuery::InWindow { topic, event, .. }) => {
+                self.declare_event(topic, event, needs)
+            }
             FateQuery::Jobs(JobQuery::Outcome { topic, offset }) => {
                 self.cold_partition(topic)
                     .into_iter()
@@ -135,6 +138,8 @@ impl EventsState {
                 | JobQuery::Group { .. }
                 | JobQuery::Revoked { .. }
                 | JobQuery::Untried { .. }
+                | JobQuery::Holding { .. }
+                | JobQuery::Divided { .. }
                 | JobQuery::StagedAcks { .. },
             )
             | FateQuery::IsTracking

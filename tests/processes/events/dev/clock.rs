@@ -56,7 +56,8 @@ fn a_month_of_schedules_and_events_arrives_in_order_before_the_advance_returns()
 #[test]
 fn retries_leases_and_lifetimes_follow_the_advanced_clock() {
     let (node, receiver) = (Node::dev("dev-timeouts"), Receiver::start());
-    let topic = node.json(&format!("webhook {}/500 --id failing", receiver.url))["topic"].clone();
+    let topic =
+        node.json(&format!("webhook {}/500 --id failing --max-attempts 20", receiver.url))["topic"].clone();
     node.text("publish jobs x --id held");
     node.text("effect claim jobs crew --within 30s --lease 10m");
     node.text("publish jobs x --id brief --in 1h --ttl 1h");
@@ -67,7 +68,7 @@ fn retries_leases_and_lifetimes_follow_the_advanced_clock() {
     assert_eq!((&delivery["status"], receiver.arrived().len(), history.len()), (&"dead".into(), 20, 10));
     assert_eq!((&history[9]["attempt"], &history[9]["http_status"]), (&20.into(), &500.into()));
     let backoff = history[9]["ended"].as_i64().unwrap() - history[8]["ended"].as_i64().unwrap();
-    assert!((600_000..660_000).contains(&backoff), "{backoff}");
+    assert!((3_600_000..3_660_000).contains(&backoff), "{backoff}");
     assert_eq!(node.json("event show jobs brief")["status"], "expired");
     assert_eq!(node.json("effect claim jobs crew")[0]["attempt"], 2);
 }

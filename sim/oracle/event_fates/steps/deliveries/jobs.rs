@@ -1,22 +1,35 @@
 //! Passes the commands about jobs, and the deliveries after each entry, to a consumer group's model of jobs.
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::internal::JobCommand;
+use chronon_core::events::internal::{JobAnswer, JobCommand, Moved};
 use chronon_core::events::{DeliveryState, EventsCommand, EventsQuery, EventsView, GrantId, GroupView};
+use chronon_core::model::Feature;
 use chronon_core::types::Nanos;
 
 use super::super::jobs::{Lease, Seen};
-use super::super::picture::Change;
+use super::super::picture::{Change, Step};
 use super::{Group, Member, Stage};
 use crate::oracle::event_fates::Compared;
 use crate::oracle::event_fates::broken::Broken;
 
 impl Group {
     /// Applies a command about jobs. `is_alone` is true if its entry has no other act in the topic.
-    pub(in super::super) fn job_command(&mut self, command: &JobCommand, is_alone: bool, now: u64) {
+    pub(in super::super) fn job_command(
+        &mut self,
+        (command, answer): (&JobCommand, &JobAnswer),
+        is_alone: bool,
+        step: &Step<'_>,
+    ) {
+        let now = step.now;
         match command {
             JobCommand::Limit { limits, share, is_copy, .. } => {
+                if step.schema.has(Feature::SafeDefaults) {
+                    self.jobs.give_up_portion(limits, *share, *is_copy);
+                }
                 self.jobs.limit(limits, *share, *is_copy, is_alone)
+            }
+            JobCommand::Move { change, .. } if matches!(answer, JobAnswer::Moved(Moved::Done { .. })) => {
+                self.jobs.move_portion(*change, is_alone, now)
             }
             JobCommand::NoticePause { .. } if !self.is_paused => self.jobs.note_death(None, true),
             JobCommand::Reserve { member, offsets, .. } => {

@@ -2,7 +2,9 @@
 
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::{GroupLimits, JobOptions, JobQuery, JobView, Rate, Share};
+use chronon_core::events::internal::{
+    Direction, GroupLimits, JobOptions, JobQuery, JobView, PortionChange, Rate, Share,
+};
 use chronon_core::events::{DeliveryState, GroupOptions, Mode};
 use chronon_core::model::Feature;
 use chronon_core::types::{Nanos, Op};
@@ -23,6 +25,8 @@ pub(in super::super) struct GroupJobs {
     /// `None` until limits are set for the first time.
     limits: Option<GroupLimits>,
     share: Share,
+    /// The slots and the units of the rate that the partition has in place of its fixed share.
+    portion: Option<(u32, u32)>,
     /// True once its flows have had limits. An event that keeps failing may then wait in its lane.
     pub has_limited_flows: bool,
     /// True once an event has had a flow or a priority.
@@ -134,7 +138,7 @@ impl GroupJobs {
         let before = before.unwrap_or_default();
         self.share = Share { count: share.count.max(self.share.count).max(1), ..share };
         let interval = |rate: Rate| rate.period.as_nanos().div_ceil(rate.count.into());
-        self.rate.interval = limits.rate.map(|rate| interval(rate) * u64::from(self.share.count));
+        self.rate.interval = limits.rate.map(|rate| self.own_interval(rate));
         self.flow_rates.interval = limits.flow_rate.map(interval);
         if before.rate != limits.rate {
             self.rate.restart();
@@ -145,6 +149,58 @@ impl GroupJobs {
         self.has_limited_flows |= limits.flow_concurrency.is_some() || limits.flow_rate.is_some();
         self.entry.has_two_limits |= !is_alone;
         self.limits = Some(limits);
+    }
+
+    /// On several partitions, a new concurrency or rate allows nothing until a broker has moved some of it here.
+    pub(in super::super) fn give_up_portion(&mut self, limits: &GroupLimits, share: Share, is_copy: bool) {
+        if share.count.max(self.share.count) == 1 {
+            return;
+        }
+        let (slots, units) = self.portion_or_share();
+        let before = self.limits.as_ref().filter(|_| !is_copy).unwrap_or(limits);
+        let slots = if before.concurrency == limits.concurrency { slots } else { 0 };
+        let units = if before.rate == limits.rate { units } else { 0 };
+        self.portion = Some((slots, units));
+    }
+
+    pub(in super::super) fn move_portion(&mut self, change: PortionChange, is_alone: bool, now: u64) {
+        let (slots, units) = self.portion_or_share();
+        self.portion = Some(match change.direction {
+            Direction::Lower { count } => {
+                self.share.count = count;
+                (slots.min(change.slots), units.min(change.rate_units))
+            }
+            Direction::Raise { paced_for } => {
+                if change.rate_units > units && paced_for.as_nanos() > 0 {
+                    self.rate.hold_all(now + paced_for.as_nanos());
+                }
+                (slots.max(change.slots), units.max(change.rate_units))
+            }
+        });
+        self.rate.interval =
+            self.limits.as_ref().and_then(|limits| limits.rate).map(|rate| self.own_interval(rate));
+        self.entry.has_two_limits |= !is_alone;
+    }
+
+    fn portion_or_share(&self) -> (u32, u32) {
+        let rate = self.limits.as_ref().and_then(|limits| limits.rate);
+        let units = rate.map_or(0, |rate| rate.units().div_ceil(self.share.count));
+        self.portion.unwrap_or((self.concurrency().unwrap_or(0) as u32, units))
+    }
+
+    /// Returns the time that one grant of this partition costs.
+    fn own_interval(&self, rate: Rate) -> u64 {
+        let interval = rate.period.as_nanos().div_ceil(rate.count.into());
+        match self.portion {
+            Some((_, units)) => {
+                (interval * u64::from(rate.units())).div_ceil(units.clamp(1, rate.units()).into())
+            }
+            None => interval * u64::from(self.share.count),
+        }
+    }
+
+    fn lacks_rate(&self) -> bool {
+        self.rate.interval.is_some() && self.portion.is_some_and(|(_, units)| units == 0)
     }
 
     pub(in super::super) fn reserve(&mut self, count: usize, now: u64) {
@@ -288,6 +344,7 @@ impl GroupJobs {
     /// Returns true if a limit of the whole group may hold its events.
     pub(in super::super) fn may_hold_all(&self) -> bool {
         self.rate.may_hold("")
+            || self.lacks_rate()
             || self.concurrency().is_some_and(|most| self.open_by_flow.values().sum::<usize>() >= most)
     }
 
@@ -459,7 +516,7 @@ impl GroupJobs {
                 "concurrency"
             } else if self.flow_concurrency().is_some_and(|most| flow_count > most) {
                 "concurrency of its flow"
-            } else if !self.rate.charge("", change.step.now) {
+            } else if self.lacks_rate() || !self.rate.charge("", change.step.now) {
                 "rate"
             } else if !self.flow_rates.charge(&lane.flow, change.step.now) {
                 "rate of its flow"
@@ -537,6 +594,9 @@ impl GroupJobs {
     /// Returns this partition's part of the group's concurrency.
     fn concurrency(&self) -> Option<usize> {
         let total = self.limits.as_ref()?.concurrency?;
+        if let Some((slots, _)) = self.portion {
+            return Some(slots as usize);
+        }
         let Share { position, count } = self.share;
         Some((0..total).filter(|slot| slot % count == position).count().max(1))
     }

@@ -20,7 +20,7 @@ use chronon_core::events::DeliveryState;
 use chronon_core::events::internal::{CancelledEvent, CancelledStage, EventPlace, JobAnswer, JobCommand};
 
 use super::Topic;
-use super::picture::{Change, Picture};
+use super::picture::{Change, Picture, Step};
 use crate::oracle::event_fates::Compared;
 use crate::oracle::event_fates::broken::Broken;
 use crate::oracle::event_fates::consumers::is_in_progress;
@@ -35,7 +35,7 @@ impl Topic {
         &mut self,
         (command, answer): &(JobCommand, JobAnswer),
         (history, is_alone): (&topic::Topic, bool),
-        now: u64,
+        step: &Step<'_>,
     ) {
         match (command, answer) {
             (_, JobAnswer::Cancelled(events)) => {
@@ -49,6 +49,7 @@ impl Topic {
             (JobCommand::RestoreNotices(notices), _) => self.notices.restore(notices),
             (
                 JobCommand::Limit { group, .. }
+                | JobCommand::Move { group, .. }
                 | JobCommand::NoticePause { group, .. }
                 | JobCommand::Reserve { group, .. },
                 _,
@@ -56,7 +57,7 @@ impl Topic {
                 .groups
                 .get_mut(group)
                 .into_iter()
-                .for_each(|group| group.job_command(command, is_alone, now)),
+                .for_each(|group| group.job_command((command, answer), is_alone, step)),
             _ => unreachable!("the model knows {command:?}"),
         }
     }

@@ -42,6 +42,11 @@ impl Paces {
         self.all_held_until = latest.max(now + BURST_NS + interval) + count * interval;
     }
 
+    /// Records that the grants of another partition may hold all flows until then.
+    pub(super) fn hold_all(&mut self, until: u64) {
+        self.all_held_until = self.all_held_until.max(until);
+    }
+
     /// Forgets the grants so far, as a new rate does.
     pub(super) fn restart(&mut self) {
         *self = Self { interval: self.interval, ..Self::default() };
