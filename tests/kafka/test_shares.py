@@ -3,6 +3,7 @@
 import confluent_kafka as ck
 import nodes
 from cluster import bootstrap, cluster
+from confluent_kafka.admin import NewTopic
 from kafka_case import WAIT, KafkaCase
 from nodes import until
 
@@ -36,6 +37,39 @@ class Shares(KafkaCase):
         until(work)
         self.assertCountEqual(seen, [(b"good", 1), (b"again", 1), (b"again", 2), (b"bad", 1), (b"later", 1)])
         self.assertIn("has rejected it", str(self.node.api.get(f"/v1/topics/{self.name}/groups/{self.name}/dead-letters")))
+
+    def test_a_record_that_is_always_released_is_a_dead_letter_after_five_deliveries(self):
+        self.create()
+        self.send(self.producer(), b"bad")
+        member = self.member(share_acknowledgement_mode="explicit")
+        group = f"/v1/topics/{self.name}/groups/{self.name}"
+        counts = []
+
+        def release():
+            for record in member.poll(0.1):
+                counts.append(record.delivery_count())
+                self.node.api.patch(group, {"backoff": "1ms"}, 204)
+                member.acknowledge(record, ck.AcknowledgeType.RELEASE)
+            member.commit_sync(WAIT)
+            return len(counts) > 5 or (counts and self.node.api.get(f"{group}/dead-letters")["dead_letters"])
+
+        until(release)
+        self.assertEqual(counts, [1, 2, 3, 4, 5])
+
+    def test_a_group_without_members_does_not_hold_back_retention(self):
+        admin = self.admin()
+        topic = NewTopic(self.name, 1, config={"retention.bytes": "10000"})
+        admin.create_topics([topic])[self.name].result(WAIT)
+        producer = self.producer()
+        self.send(producer, b"first")
+        member = self.member()
+        until(lambda: member.poll(0.1))
+        member.close()
+        for _ in range(100):
+            producer.produce(self.name, bytes(1000))
+        self.assertEqual(producer.flush(WAIT), 0)
+        reader = self.consumer()
+        until(lambda: reader.get_watermark_offsets(ck.TopicPartition(self.name, 0), WAIT)[0] > 90)
 
     def test_two_members_share_the_partitions_of_three_nodes_and_outlive_one(self):
         started = self.enterContext(cluster(nodes.BINARY, 3))

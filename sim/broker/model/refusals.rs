@@ -8,7 +8,8 @@ use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint, PARTITIONS_MAX, TOP
 use chronon_core::coordinator::{Phase, TopicPartition, TransactionKey};
 use chronon_core::events::internal::{CatchUp, ScheduleOptions};
 use chronon_core::events::{
-    EventName, EventStatus, EventsCommand, EventsQuery, EventsView, FateReport, GrantId, GroupOptions, Start,
+    EventName, EventStatus, EventsCommand, EventsQuery, EventsView, FateReport, GrantId, GroupOptions, Mode,
+    Start,
 };
 
 use super::super::names::{BAD_PAGE, BAD_RULES, MIX_HOOK_TOPICS, MIX_TOPICS, hook_topic};
@@ -393,7 +394,9 @@ pub(super) fn lacks_member(window: Window<'_>, membership: &Membership) -> bool 
 
 /// Returns true if a group has every option that a request gives.
 pub(super) fn has_options(options: &GroupOptions, request: &GroupRequest) -> bool {
-    request.mode.is_none_or(|mode| mode == options.mode)
+    request
+        .mode
+        .is_none_or(|mode| mode == options.mode || (mode, options.mode) == (Mode::Shared, Mode::Kafka))
         && request.attempts_max.is_none_or(|attempts| attempts == options.attempts_max)
         && request.ack_timeout.is_none_or(|timeout| timeout == options.ack_timeout)
         && request.backoff.is_none_or(|backoff| backoff == options.rest)

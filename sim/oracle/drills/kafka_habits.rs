@@ -12,7 +12,7 @@ use chronon_core::types::Nanos;
 
 use super::kafka_records::{
     change_after_growth, change_by_headers, expect, expect_compressed, fall_silent, fill_compressed,
-    new_producer, share_records,
+    new_producer, outgrow_a_share_group, share_records,
 };
 use super::site::{GROUP, Site, creation, event, group_options};
 use crate::time::SECOND;
@@ -28,6 +28,7 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     fill_a_queue(site)?;
     let records = site.back_up()?;
     share_records(site)?;
+    outgrow_a_share_group(site)?;
     follow_the_slowest_group(site)?;
 
     let restored = &mut Site::start(seed, &[1, 3])?;

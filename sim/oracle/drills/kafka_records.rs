@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chronon_broker::api::internal::{
     ClaimRecords, CreateLog, Delivered, DescribeKafkaGroup, Fetch, FetchFrom, GrowLog, InitProducer,
-    JoinKafkaGroup, KafkaHeartbeat, LogError, Produce, SyncKafkaGroup,
+    JoinKafkaGroup, KafkaHeartbeat, ListOffset, LogError, Produce, SoughtOffset, SyncKafkaGroup,
 };
 use chronon_broker::kafka::{Code, ShareSession};
 use chronon_broker::records::{
@@ -119,6 +119,26 @@ pub(super) fn share_records(site: &mut Site) -> Result<(), String> {
         .into_iter()
         .map(|delivered| (delivered.delivery.grant.seq, delivered.delivery.attempt));
     expect("the offsets and attempts of the next member", again.collect(), vec![(1, 2), (3, 1)])
+}
+
+/// A share group that has left does not keep a log above its limit.
+pub(super) fn outgrow_a_share_group(site: &mut Site) -> Result<(), String> {
+    let topic = "outgrown";
+    create(site, topic, ("retention.bytes", "300"))?;
+    site.call(&ClaimRecords {
+        topics: vec![topic.to_owned()],
+        partitions: Vec::from_iter((0..16).map(|number| (number, 0))),
+        group: "departed".to_owned(),
+        worker: "once".to_owned(),
+        count: 1,
+        wait: Duration::ZERO,
+    })?;
+    let sender = ProducerSequence { id: new_producer(site)?, epoch: 0, first: 0 };
+    produce(site, topic, vec![batch(sender, &vec![("ten bytes.", Vec::new()); 100])])?;
+    site.run_for(SECOND);
+    let call = ListOffset { partition: (topic.to_owned(), 0), sought: SoughtOffset::Start };
+    let start = site.call(&call)?.map(|(offset, _)| offset);
+    expect("a start beyond the records that exceed the limit", start >= Some(70), true)
 }
 
 /// Fills a log whose records exceed its limit only without their compression.

@@ -350,10 +350,17 @@ impl Topic {
         Ok(())
     }
 
+    pub(super) fn has_had_share_group(&self) -> bool {
+        self.groups.values().any(|group| group.was_share_group)
+    }
+
     /// Checks that retention deletes no unsettled event, unless the topic sets `expires_unsettled`.
     fn check_settled_before_deletion(&self, seq: u64, known: &Known) -> Result<(), Broken> {
+        let has_share_group = self.has_had_share_group();
+        let protects = |group: &Consumers| group.is_the_first() && !group.was_share_group;
         let is_for = |(name, state): &(&String, &DeliveryState)| {
-            **state != DeliveryState::Skipped && self.groups.get(*name).is_some_and(Consumers::is_the_first)
+            let is_done = has_share_group && **state == DeliveryState::Processed;
+            **state != DeliveryState::Skipped && !is_done && self.groups.get(*name).is_some_and(protects)
         };
         match known.seen.iter().find(is_for) {
             Some((group, state)) if !self.config.expires_unsettled && seq >= self.unprotected_below => {

@@ -430,8 +430,13 @@ impl GroupRequest {
         let base = existing.unwrap_or(&DEFAULT_OPTIONS);
         let mut filter = if self.filter.is_empty() { &base.filter } else { &self.filter }.clone();
         filter.order();
+        let mode = match (self.mode, base.mode) {
+            // Native clients see a share group as a shared one.
+            (Some(Mode::Shared), Mode::Kafka) => Mode::Kafka,
+            (wanted, existing) => wanted.unwrap_or(existing),
+        };
         GroupOptions {
-            mode: self.mode.unwrap_or(base.mode),
+            mode,
             start: self.start.unwrap_or(Start::Earliest),
             ack_timeout: self.ack_timeout.unwrap_or(base.ack_timeout),
             attempts_max: self.attempts_max.unwrap_or(base.attempts_max),

@@ -140,7 +140,7 @@ fn propose(
     }
 }
 
-fn make(cx: &mut Context<'_>, Holder { partition, options }: &Holder, group: &str) -> Step<()> {
+pub(super) fn make(cx: &mut Context<'_>, Holder { partition, options }: &Holder, group: &str) -> Step<()> {
     let topic = partition.state_name();
     let command = EventsCommand::MakeGroup { topic, group: group.to_owned(), options: options.clone() };
     topics::command(cx, partition, &command).map(drop)

@@ -1,11 +1,18 @@
 //! Claims for the members of Kafka's share groups, which get their deliveries as records.
 
+use std::sync::Arc;
+
+use chronon_core::events::Mode;
+
 use super::claims::{Extent, check, claim_until};
+use super::founding::{self, Holder};
 use super::joining::{Lookup, member_id};
 use super::topic_set;
-use crate::api::internal::{CallId, Claim, ClaimRecords, ClaimedRecords, Delivered, GroupRequest};
+use crate::api::internal::{
+    CallId, Claim, ClaimRecords, ClaimedRecords, Delivered, GroupRequest, KnownTopic,
+};
 use crate::records::{BatchWriter, with_record};
-use crate::task::{Context, Step};
+use crate::task::{Catch, Context, Step};
 use crate::topics;
 
 pub(crate) fn claim_records(
@@ -27,6 +34,7 @@ pub(crate) fn claim_records(
     let joins = cx.scope(|cx| {
         let found = cx.each(&request.topics, |cx, name| topics::find(cx, name))?;
         let found = Vec::from_iter(found.iter().flatten().cloned());
+        cx.each(&found, |cx, topic| create_if_missing(cx, topic, &claim.group))?;
         let member = member_id(cx, &claim.worker)?;
         let mut joins =
             topic_set::joins(cx, &found, (&claim.group, &claim.options), member, Lookup::WhenMissing)?;
@@ -44,6 +52,28 @@ pub(crate) fn claim_records(
     Ok(ClaimedRecords { claimed, batches })
 }
 
+/// Makes a new group as Kafka would. An existing one keeps its options, whoever has made it.
+fn create_if_missing(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Step<()> {
+    if founding::find(cx, topic, group)?.is_some() {
+        return Ok(());
+    }
+    let first = cx.placement().nth(topic, 0);
+    topics::require_newest_schema(cx, first.group)?;
+    let wanted = GroupRequest {
+        mode: Some(Mode::Kafka),
+        attempts_max: Some(DELIVERIES_MAX),
+        ..GroupRequest::default()
+    };
+    let agreed = founding::agree(cx, topic, group, &wanted, None).catch()?;
+    // Another call may have won with other options.
+    if founding::find(cx, topic, group)?.is_some() {
+        return Ok(());
+    }
+    // The claim must not go on, because it would make a native group. This command gets the reason.
+    let holder = agreed?.unwrap_or_else(|| Holder { partition: first, options: wanted.resolve(None) });
+    founding::make(cx, &holder, group)
+}
+
 fn batch_of(Delivered { delivery, event, .. }: &Delivered) -> Vec<u8> {
     let mut writer = BatchWriter::new(delivery.grant.seq);
     with_record(event, delivery.due_ms, |record| writer.push(delivery.grant.seq, record));
@@ -51,3 +81,6 @@ fn batch_of(Delivered { delivery, event, .. }: &Delivered) -> Vec<u8> {
     writer.finish(&mut batch);
     batch
 }
+
+/// The default of Kafka's `group.share.delivery.count.limit`.
+const DELIVERIES_MAX: u32 = 5;

@@ -64,7 +64,7 @@ pub(crate) fn read_group(wanted: CreateConsumerGroupRequest) -> CreateGroup {
 
 pub(crate) fn group_mode(mode: Mode) -> GroupMode {
     match mode {
-        Mode::Shared => GroupMode::Shared,
+        Mode::Shared | Mode::Kafka => GroupMode::Shared,
         Mode::Ordered => GroupMode::Ordered,
     }
 }

@@ -28,6 +28,8 @@ pub(super) use keys::check_keys;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Consumers {
     pub is_ordered: bool,
+    /// True if a Kafka client has made this group, or an earlier one of its name.
+    pub was_share_group: bool,
     attempts_max: Option<u32>,
     members: SortedMap<MemberId, Member>,
     /// The latest grant of each event that a member received, with the member and the attempt
@@ -133,6 +135,7 @@ impl Consumers {
     /// Records that the group exists with these options.
     pub(super) fn exists(&mut self, options: &GroupOptions) {
         self.is_ordered = options.mode == Mode::Ordered;
+        self.was_share_group |= options.mode == Mode::Kafka;
         (self.attempts_max, self.is_deleted) = (Some(self.attempts_of(options)), false);
         self.attempts.configured(options);
     }

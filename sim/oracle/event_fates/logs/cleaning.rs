@@ -73,6 +73,11 @@ impl Target<'_> {
         let has_ended = |grace: &Grace| self.times.now - grace.since.as_nanos() >= retention.as_nanos();
         let old_below = self.log.cleaning.grace.filter(has_ended).map_or(0, |grace| grace.below);
         let old = tombstones.iter().filter(|seq| **seq < old_below);
+        if self.topic.has_had_share_group() {
+            // The records expire for a share group that has not settled them.
+            let end = superseded.iter().chain(old.clone()).max().map_or(0, |seq| seq + 1);
+            self.topic.deleted_below = self.topic.deleted_below.max(end);
+        }
         self.effects.push(Effect::Compacted {
             obsolete: superseded.iter().chain(old).copied().collect(),
             named: [superseded, tombstones].concat(),

@@ -1,6 +1,7 @@
 //! Checks the start of a topic's log, and the events that key compaction removes.
 
-use chronon_core::events::{DeliveryState, EventsCommand};
+use chronon_core::events::{DeliveryState, EventsCommand, GroupView, Mode};
+use chronon_core::model::Retention;
 
 use super::acts::{Act, Effect};
 use super::picture::{Change, Picture};
@@ -77,13 +78,17 @@ fn check_compaction(
     after: &Picture,
 ) -> Result<(), Broken> {
     use DeliveryState as D;
+    let is_log = before.view.config.retention() == Retention::Log;
+    let protects = |group: &GroupView| !is_log || group.options.mode != Mode::Kafka;
     for (index, row) in before.rows.iter().enumerate().filter(|(_, row)| obsolete.contains(&row.seq)) {
         let states: Vec<&D> = before.states.iter().filter_map(|states| states.get(index)).collect();
-        let is_needed = states
-            .iter()
-            .any(|state| !matches!(state, D::Processed | D::Skipped | D::Expired | D::Discarded));
+        let is_open = |state: &D| !matches!(state, D::Processed | D::Skipped | D::Expired | D::Discarded);
+        let mut groups = before.view.groups.iter().zip(&states);
+        let is_needed = groups.any(|(group, state)| protects(group) && is_open(state));
+        // A native group that has not settled an earlier event may also keep this one for a share group.
+        let may_stay = states.iter().any(|state| is_open(state)) && before.view.groups.iter().any(protects);
         let stays = after.row(row.seq).is_some();
-        if stays != is_needed {
+        if stays != is_needed && !(stays && may_stay) {
             let what = format!(
                 "expected key compaction to keep event {} exactly if a consumer group needs it (its deliveries are {states:?}), but it is retained: {stays}",
                 row.seq

@@ -2,9 +2,9 @@
 
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
-    DeliveryState, EventName, EventsAnswer, EventsCommand, EventsQuery, EventsView, Expires, KEY_BYTES_MAX,
-    KeptView, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, NewEvent, PastName, Published, Refusal, TopicConfig,
-    ordering_hash,
+    DeliveryState, EventName, EventsAnswer, EventsCommand, EventsQuery, EventsView, Expires, GroupView,
+    KEY_BYTES_MAX, KeptView, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, Mode, NewEvent, PastName, Published,
+    Refusal, TopicConfig, ordering_hash,
 };
 use chronon_core::model::{Feature, PublishOutcome, Rejection, Retention};
 use chronon_core::types::Nanos;
@@ -280,8 +280,12 @@ fn is_held(row: &KeptView, change: &Change<'_>) -> bool {
 
 /// Returns true if retention may remove the first event even if it is not settled.
 fn is_first_unprotected(change: &Change<'_>) -> bool {
-    let mut groups = change.after.states.iter();
-    change.config.expires_unsettled || groups.all(|states| states.first() == Some(&DeliveryState::Skipped))
+    let is_log = change.config.retention() == Retention::Log;
+    let mut groups = change.after.view.groups.iter().zip(&change.after.states);
+    let lets_go = |(group, states): (&GroupView, &Vec<DeliveryState>)| {
+        states.first() == Some(&DeliveryState::Skipped) || is_log && group.options.mode == Mode::Kafka
+    };
+    change.config.expires_unsettled || groups.all(lets_go)
 }
 
 /// Checks the table of message ids after an entry with one `Publish`.

@@ -534,6 +534,9 @@ pub enum Mode {
     /// At most one open delivery for each ordering key. A failed delivery blocks its key until it
     /// is acknowledged or dead-lettered.
     Ordered,
+    /// A work queue that a member of a Kafka share group has made. As in Kafka, it does not hold back the
+    /// retention or the compaction of a log.
+    Kafka,
 }
 
 /// The starting position of a consumer group.

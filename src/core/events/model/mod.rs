@@ -5,7 +5,7 @@ mod answer;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use crate::events::api::command::{EventsCommand, NewEvent};
+use crate::events::api::command::{EventsCommand, Mode, NewEvent};
 use crate::events::api::log_command::LogCommand;
 use crate::events::fates::ExtendedCommand;
 use crate::events::in_place::PublishInPlace;
@@ -63,6 +63,11 @@ impl Command<'_> {
     /// Returns the feature without which the command is malformed, as it is for an earlier build.
     pub(super) fn feature(&self) -> Option<Feature> {
         match self {
+            Self::Base(
+                EventsCommand::MakeGroup { options, .. }
+                | EventsCommand::Attach { options, .. }
+                | EventsCommand::Claim { options, .. },
+            ) if options.mode == Mode::Kafka => Some(Feature::SafeDefaults),
             Self::Publish(_) | Self::Base(_) => None,
             Self::Extended(ExtendedCommand::Declare(_)) => Some(Feature::ScheduleContinuity),
             Self::Extended(ExtendedCommand::NoteStale { .. }) => Some(Feature::StaleSettlements),

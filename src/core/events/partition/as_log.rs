@@ -117,10 +117,16 @@ impl Partition {
         let grace = self.log.head.cleaning.grace.filter(|grace| moment.now.since(grace.since) >= retention);
         let old = tombstones.iter().filter(|seq| grace.is_some_and(|grace| **seq < grace.below));
         for &seq in superseded.iter().chain(old) {
+            if self.is_left_to_share_groups(seq) && self.backlog.get(seq).is_some_and(|ready| !ready.ended) {
+                self.expire_for_all(seq, true, moment.now, agenda);
+            }
             if self.backlog.end_settled_by(seq, self.groups_that_hold(seq)) {
                 self.note_end(seq, moment.now);
             }
             self.evict_ended(seq, agenda);
+        }
+        if self.has_share_group() {
+            self.defer_grants(moment, agenda);
         }
         superseded.iter().chain(tombstones).copied().filter(|seq| self.backlog.get(*seq).is_some()).min()
     }

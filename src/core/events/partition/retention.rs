@@ -2,14 +2,15 @@
 //! bytes, and on an operator's command.
 //!
 //! An event that a group has not settled is retained, unless the topic has `expires_unsettled`; it
-//! then expires for that group. An event that belongs to no group has no such protection. The count also spares
-//! the events that a Kafka group has yet to read.
+//! then expires for that group. An event that belongs to no group has no such protection, nor has a record of
+//! a log that only share groups wait for. The count also spares the events that a Kafka group has yet to read.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::events::BATCH_MAX;
 use crate::events::agenda::{Agenda, Alarm};
+use crate::events::api::command::Mode;
 use crate::events::backlog::Ready;
 use crate::events::bounds::Bounds;
 use crate::events::group::{Ended, Group, GroupKey, Moment};
@@ -48,7 +49,7 @@ impl Partition {
     }
 
     /// Lets the next entry use the credits and keys of the deliveries that retention has ended. This one has made its grants.
-    fn defer_grants(&mut self, moment: Moment, agenda: &mut Agenda) {
+    pub(super) fn defer_grants(&mut self, moment: Moment, agenda: &mut Agenda) {
         let end = self.stable_end();
         for (number, group) in &mut self.groups {
             let is_active = !self.config.is_paused && !group.head.is_paused && !group.retiring();
@@ -92,7 +93,23 @@ impl Partition {
 
     /// Returns true if no consumer group protects an event that has not ended.
     pub(in crate::events) fn may_expire(&self, seq: u64) -> bool {
-        self.config.expires_unsettled || self.groups_for(seq) == 0
+        self.config.expires_unsettled || self.groups_for(seq) == 0 || self.is_left_to_share_groups(seq)
+    }
+
+    /// Returns true if this is a log with a group that does not hold back its retention.
+    pub(in crate::events) fn has_share_group(&self) -> bool {
+        self.config.retention() == Retention::Log && self.groups.values().any(is_share_group)
+    }
+
+    /// Returns true if a share group has the record, and all other groups have settled it.
+    pub(super) fn is_left_to_share_groups(&self, seq: u64) -> bool {
+        if !self.has_share_group() {
+            return false;
+        }
+        let groups = || self.groups.values().filter(|group| group.is_for(seq));
+        // Dead letters may be on disk, so any of them counts as this record's.
+        let has_settled = |group: &Group| seq < group.first_unfinished() && group.counts().dead == 0;
+        groups().any(is_share_group) && groups().all(|group| is_share_group(group) || has_settled(group))
     }
 
     /// Removes up to `most` events that exceed the bounds, and stops at one on disk. Returns their number and bytes.
@@ -133,8 +150,8 @@ impl Partition {
         {
             neighbours.last().into_iter().for_each(|(seq, _)| self.note_evicted(*seq));
         }
-        if !gone.is_empty() && self.config.expires_unsettled && self.schema.has(Feature::GrantsAfterRetention)
-        {
+        let may_end_deliveries = self.config.expires_unsettled || self.has_share_group();
+        if !gone.is_empty() && may_end_deliveries && self.schema.has(Feature::GrantsAfterRetention) {
             self.defer_grants(moment, agenda);
         }
         (u64_of(gone.len()), gone.iter().map(|(_, ready)| u64::from(ready.record.bytes)).sum())
@@ -231,6 +248,10 @@ fn groups_that_hold(groups: &BTreeMap<u32, Group>, seq: u64, ready: &Ready) -> u
     let present = groups.values().filter(|group| !group.retiring());
     let held = present.filter(|group| group.dead_letter(seq).is_some()).count();
     ready.settled_by.saturating_add(u32::try_from(held).unwrap_or(u32::MAX))
+}
+
+fn is_share_group(group: &Group) -> bool {
+    group.head.options.mode == Mode::Kafka
 }
 
 fn groups_for(groups: &BTreeMap<u32, Group>, seq: u64) -> u32 {

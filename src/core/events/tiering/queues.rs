@@ -46,7 +46,7 @@ impl Partition {
 
     /// Returns true if the entry may free keys, wake flows or shorten queues in ways that it does not name.
     fn is_irregular(&self, effect: &BacklogUse, group: &Group, now: Timestamp) -> bool {
-        let first = self.backlog.first().filter(|_| self.config.expires_unsettled);
+        let first = self.backlog.first().filter(|_| self.config.expires_unsettled || self.has_share_group());
         let bounds = self.retention_bounds(now);
         effect.is_irregular()
             || first.is_some_and(|(seq, ready)| self.backlog.exceeds(&bounds, seq, &ready))

@@ -42,7 +42,7 @@ impl Group {
                     || matches!(stage, Stage::Waiting { .. }) && self.jobs.may_hold(*other, change))
                     && key(other) == key(seq)
             };
-            self.options.mode == Mode::Shared || !self.stages.iter().any(busy)
+            self.options.mode != Mode::Ordered || !self.stages.iter().any(busy)
         };
         let mut waiting = self.stages.iter().filter(|(seq, stage)| {
             matches!(stage, Stage::Waiting { .. })

@@ -9,7 +9,7 @@ use chronon_core::events::{
     DeliveryState, Disposition, EventsAnswer, EventsCommand, EventsError, GrantId, GroupChange, GroupOptions,
     GroupView, MemberId, Mode, Settled, Settlement, Start,
 };
-use chronon_core::model::Feature;
+use chronon_core::model::{Feature, Retention};
 use chronon_core::types::{Nanos, Op};
 
 use super::acts::{Act, Effect, Said};
@@ -429,7 +429,7 @@ impl Group {
         }
         if fresh_from.is_some()
             && !self.is_placed
-            && self.options.mode == Mode::Shared
+            && self.options.mode != Mode::Ordered
             && !self.jobs.has_limited_flows
         {
             compared.turns += self.turns.check(&view.name, &grants)? as u64;
@@ -453,6 +453,12 @@ impl Group {
         Ok(())
     }
 
+    /// Returns true if retention may remove the events that the group has not settled.
+    fn is_unprotected(&self, change: &Change<'_>) -> bool {
+        let is_log = change.config.retention() == Retention::Log;
+        change.config.expires_unsettled || is_log && self.options.mode == Mode::Kafka
+    }
+
     /// Checks that a command about jobs, such as a cancel, counts no event as expired.
     fn check_expiries(&self, name: &str, change: &Change<'_>) -> Result<(), Broken> {
         let is_about_jobs =
@@ -461,7 +467,7 @@ impl Group {
         let has_earlier = change.before.is_none_or(|before| {
             !before.is_whole || before.states.iter().flatten().any(|state| *state == DeliveryState::Expired)
         });
-        let may_expire = change.step.wakes || change.config.expires_unsettled || has_earlier;
+        let may_expire = change.step.wakes || self.is_unprotected(change) || has_earlier;
         if self.has_expired && is_about_jobs && !may_expire {
             let what = format!(
                 "expected no event to expire in op {}, but the count of consumer group {name} has become {}",
@@ -569,13 +575,14 @@ impl Group {
         let is_dead = |stage: &Stage| matches!(stage, Stage::Dead { .. });
         let config = change.config;
         let unfinished = gone.iter().find(|(_, stage)| !is_dead(stage));
-        if let Some((seq, stage)) = unfinished.filter(|_| !config.expires_unsettled && !change.step.wakes) {
+        if let Some((seq, stage)) = unfinished.filter(|_| !self.is_unprotected(change) && !change.step.wakes)
+        {
             let what = format!(
                 "expected event {seq} to be retained for consumer group {name}, but it was removed while {stage:?}"
             );
             return Err(Broken::new("RetentionHolds", what));
         }
-        let removed = gone.iter().filter(|(_, stage)| is_dead(stage) && !config.expires_unsettled);
+        let removed = gone.iter().filter(|(_, stage)| is_dead(stage) && !self.is_unprotected(change));
         let Some(seq) = dropped.max(removed.map(|(seq, _)| *seq).max()) else { return Ok(()) };
         let mut kept = self.stages.iter().filter(|(_, stage)| is_dead(stage));
         let is_alone = change.acts.len() <= 1;

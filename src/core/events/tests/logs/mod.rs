@@ -14,7 +14,7 @@ use crate::events::{
     TopicConfig, snapshot,
 };
 use crate::kernel::Cursor;
-use crate::model::NUMBERS_SKIPPED;
+use crate::model::{NUMBERS_SKIPPED, Retention};
 use crate::types::{Blob, Nanos};
 
 fn log() -> LogId {
@@ -175,6 +175,56 @@ fn compaction_keeps_the_start_and_gives_tombstones_their_grace() {
     assert_eq!(fixture.run(compact()), LogAnswer::Compacted(Some(2)));
     fixture.pass(1000);
     assert_eq!((fixture.run(compact()), fixture.bounds()), (LogAnswer::Compacted(None), (0, 1, 3)));
+}
+
+fn log_of_five_bytes() -> Fixture {
+    let config = TopicConfig { retain_bytes: Some(5), ..TopicConfig::default() };
+    let mut fixture = Fixture::keeping(Retention::Log.encode(), config);
+    fixture.upgrade();
+    fixture
+}
+
+#[test]
+fn a_share_group_does_not_hold_back_retention_and_goes_on_behind_it() {
+    let mut fixture = log_of_five_bytes();
+    fixture.append(None, batch(1, None)).unwrap();
+    fixture.attach("share", 1, 1, options(Mode::Kafka));
+    fixture.append(None, batch(19, None)).unwrap();
+    fixture.pass(1);
+    assert_eq!(fixture.bounds(), (15, 5, 20));
+    assert_eq!(fixture.open("share", 1), [(15, 1)]);
+}
+
+#[test]
+fn a_native_group_beside_a_share_group_keeps_only_what_it_has_not_settled() {
+    let mut fixture = log_of_five_bytes();
+    fixture.attach("share", 1, 0, options(Mode::Kafka));
+    fixture.attach("native", 2, 1, options(Mode::Shared));
+    fixture.append(None, batch(20, None)).unwrap();
+    assert_eq!(fixture.bounds(), (0, 20, 20));
+    fixture.settle("native", 2, vec![settlement(0, 1, Disposition::Ack)]).unwrap();
+    assert_eq!(fixture.bounds(), (1, 19, 20));
+}
+
+#[test]
+fn a_share_group_does_not_hold_back_compaction() {
+    let mut fixture = log_of_five_bytes();
+    fixture.attach("share", 1, 1, options(Mode::Kafka));
+    fixture.append(None, batch(2, None)).unwrap();
+    let retention = Nanos::from_secs(1);
+    let compact = LogCommand::Compact { log: log(), superseded: vec![0], tombstones: Vec::new(), retention };
+    assert_eq!(fixture.run(compact), LogAnswer::Compacted(None));
+    fixture.pass(1);
+    assert_eq!(fixture.open("share", 1), [(1, 1)]);
+}
+
+#[test]
+fn a_queue_keeps_its_events_for_a_share_group() {
+    let mut fixture = Fixture::keeping(0, TopicConfig { retain_bytes: Some(5), ..TopicConfig::default() });
+    fixture.upgrade();
+    fixture.attach("share", 1, 0, options(Mode::Kafka));
+    fixture.append(None, batch(20, None)).unwrap();
+    assert_eq!(fixture.bounds(), (0, 20, 20));
 }
 
 #[test]
