@@ -52,6 +52,20 @@ class Backup(unittest.TestCase):
             self.assertEqual(target.api.get(f"/v1/topics/{topic}/events/e299")["payload"], "x" * 4000)
             self.assertEqual(target.api.get(f"/v1/topics/{topic}")["settings"]["paused"], topic == "b")
 
+    def test_results_return_with_their_events(self):
+        source, target = Node(self.addCleanup), Node(self.addCleanup)
+        results = {f"e{n}": str(n) * 20_000 for n in range(70)}
+        source.api.post("/v1/topics/t/batch", {"events": [{"id": id} for id in results]})
+        for _ in results:
+            delivery = source.api.post("/v1/topics/t/groups/g/claim", {"wait": "15s"})["deliveries"][0]
+            acknowledgement = {"result": results[delivery["id"]]}
+            source.api.post(f"/v1/deliveries/{delivery['delivery_id']}/ack", acknowledgement, 204)
+        target.api.post("/v1/restore", download(source))
+        for id in results:
+            saved, restored = (node.api.get(f"/v1/topics/t/events/{id}/outcome") for node in (source, target))
+            self.assertEqual(len(saved["results"]), 1)
+            self.assertEqual(restored["results"], saved["results"])
+
     def test_a_topic_restores_although_its_limits_were_lowered_below_its_contents(self):
         source, target = Node(self.addCleanup), Node(self.addCleanup)
         source.api.put("/v1/topics/t", {"partitions": 1})

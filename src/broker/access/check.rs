@@ -30,6 +30,10 @@ pub(super) fn check<'a>(
     credential: &'a Credential,
     request: &Request,
 ) -> Result<Option<Principal<'a>>, Refused> {
+    // It began while all was allowed. Its progress comes from the front end, never from the client.
+    if matches!(request, Request::Restore(restore) if restore.progress.enables_access) {
+        return Ok(None);
+    }
     let access = &shared.access;
     let mut is_usable = access.is_usable(shared.now(), shared.config.timeouts.access_age_max);
     if let Request::Administer(call) = request {

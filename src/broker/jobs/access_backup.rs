@@ -29,14 +29,21 @@ pub(super) fn restore(
         _ => None,
     });
     let parts: Vec<&SavedAccess> = parts.collect();
-    progress.enables_access |= parts.contains(&&SavedAccess::Enabled);
+    restore_parts(cx, progress, &parts)?;
+    if parts.contains(&&SavedAccess::Enabled) {
+        enable(cx, progress)?;
+    }
+    Ok(parts.len())
+}
+
+fn restore_parts(cx: &mut Context<'_>, progress: &mut RestoreProgress, parts: &[&SavedAccess]) -> Step<()> {
     if !await_catalog(cx, progress)? {
         progress
             .notices
             .add("identities, tokens and the issuer of JWTs are left out, because they need schema 3");
-        return Ok(parts.len());
+        return Ok(());
     }
-    let errors = cx.each(&parts, |cx, &part| {
+    let errors = cx.each(parts, |cx, &part| {
         if *part == SavedAccess::Enabled || is_for_joining(part) {
             return Ok(None);
         }
@@ -64,12 +71,12 @@ pub(super) fn restore(
             progress.namesakes.insert(name.clone(), ());
         }
     }
-    Ok(parts.len())
+    Ok(())
 }
 
-/// Turns checking on if the backup had it. This comes last, because the caller may have no credential.
-pub(super) fn enable(cx: &mut Context<'_>, progress: &mut RestoreProgress) -> Step<()> {
-    if !progress.enables_access || refresh(cx)?.state.is_enabled() {
+/// Turns checking on, as in the backup.
+fn enable(cx: &mut Context<'_>, progress: &mut RestoreProgress) -> Step<()> {
+    if refresh(cx)?.state.is_enabled() {
         return Ok(());
     }
     let outcome = if await_catalog(cx, progress)? {
@@ -78,10 +85,10 @@ pub(super) fn enable(cx: &mut Context<'_>, progress: &mut RestoreProgress) -> St
         Err(Refused::invalid("the cluster lacks schema 3".to_owned()))
     };
     match outcome {
-        Ok(_) => {}
+        Ok(_) => progress.enables_access = true,
         Err(Refused::Invalid(fault)) => {
             let why = format!(
-                "access control is off, so anybody can read the restored topics ({}); run `chronon auth enable`, and \
+                "cannot turn access control on, so anybody could read the restored topics ({}); run `chronon auth enable`, and \
                  then the restore again",
                 fault.why
             );

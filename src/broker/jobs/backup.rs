@@ -32,6 +32,7 @@ use chronon_core::types::{Entry, Op};
 use super::cut::{self, States, Topics};
 use super::edit_backup::between_edits;
 use super::emit::{RECORD_BYTES, emit, item, write};
+use super::result_backup::{self, ResultReader, Results};
 use super::{access_backup, kafka_backup, notice_backup, transaction_backup};
 use crate::api::internal::{
     AlterTopic, BackedUpEvent, Backup, BackupRecord, CallId, Coverage, CreateGroup, GroupRequest,
@@ -75,8 +76,16 @@ struct Tally {
     recorded: PersistentMap<(NameHash, u64), ()>,
 }
 
-/// A ready event's sequence number, the time at which it became ready, and the groups that have finished with it.
-type Ready = (u64, i64, Vec<(Ending, EventStatus)>);
+/// The state of an event that is ready.
+#[derive(Clone, Default)]
+struct Ready {
+    seq: u64,
+    /// The time at which it became ready.
+    since_ms: i64,
+    /// The consumer groups that have finished with it.
+    endings: Vec<(Ending, EventStatus)>,
+    results: Results,
+}
 
 pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> Step<()> {
     let (states, all) = cut::choose(cx, call, request)?;
@@ -94,6 +103,8 @@ pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> S
         write(cx, call, BackupRecord::LeftOut(left_out))
     })?;
     cx.each(&all, |cx, known| write_topic(cx, call, id, states, known))?;
+    // A restore protects its topics before it fills them, but only once none has turned out to exist.
+    cx.each(&access, |cx, part| write(cx, call, BackupRecord::Access(part.clone())))?;
     cx.each(&all, |cx, known| {
         let partitions = states.partitions(cx.placement(), known);
         let groups = write_groups(cx, call, states, &partitions)?;
@@ -124,8 +135,6 @@ pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> S
         write(cx, call, record)?;
     }
     cx.each(&committed, |cx, record| write(cx, call, BackupRecord::Kafka(record.clone())))?;
-    // A restore must know the rights of the owners of transactions.
-    cx.each(&access, |cx, part| write(cx, call, BackupRecord::Access(part.clone())))?;
     cx.scope(|cx| transaction_backup::write_all(cx, call, states, &all, is_whole))?;
     // Restored forwards and notices start at once. Their targets must have their events, offsets and ids by then.
     cx.each(&all, |cx, known| {
@@ -415,6 +424,7 @@ impl Reading<'_> {
     /// Writes the ready events from a position of the ready sequence, and returns the next position. With a
     /// tally, it writes only those that are missing.
     fn write_ready(&self, cx: &mut Context<'_>, from: u64, tally: Option<&Tally>) -> Step<u64> {
+        let reader = ResultReader::open(cx, self.states, self.partition)?;
         cx.repeat(from, |cx, next| {
             let query =
                 FateQuery::Rows(EventsQuery::Endings { topic: self.partition.state_name(), from: *next });
@@ -423,11 +433,13 @@ impl Reading<'_> {
                 return Ok(Next::Done);
             };
             let arrivals = cx.each(self.forwards, |cx, forward| self.arrivals(cx, forward, rows))?;
-            cx.repeat(0, |cx, index| {
+            cx.repeat((0, reader.clone()), |cx, (index, reader)| {
                 let Some(((row, endings), statuses)) = rows.get(*index).zip(statuses.get(*index)) else {
                     return Ok(Next::Done);
                 };
                 cx.prefetch(self.partition.group, rows[*index..].iter().map(|(row, _)| row.stored))?;
+                let offsets = rows[*index..].iter().map(|(row, _)| row.offset);
+                let results = reader.read(cx, self.states, self.partition, *index, offsets)?;
                 *index += 1;
                 if let Some(tally) = tally
                     && self.missing(cx, tally, row.offset, row.stored)?.is_none()
@@ -445,11 +457,8 @@ impl Reading<'_> {
                         ));
                     }
                 }
-                self.write_event(
-                    cx,
-                    (row.offset, row.due_ms, row.stored),
-                    Some((row.seq, millis(row.at), endings)),
-                )?;
+                let ready = Ready { seq: row.seq, since_ms: millis(row.at), endings, results };
+                self.write_event(cx, (row.offset, row.due_ms, row.stored), Some(ready))?;
                 Ok(Next::Again)
             })?;
             *next = rows.last().map_or(*next, |(row, _)| row.seq + 1);
@@ -615,8 +624,9 @@ impl Reading<'_> {
             let (accepted_at, mut event) = cx.next_event(self.partition.group, stored, [])?;
             let origin = self.partition.origin_of(offset, accepted_at, &event);
             event.fields_mut().origin = Some(origin);
-            let kafka_offset = ready.as_ref().filter(|_| self.is_numbered).map(|(seq, ..)| *seq);
-            let (_, start_ms, endings) = ready.clone().unwrap_or((0, due_ms, Vec::new()));
+            let kafka_offset = ready.as_ref().filter(|_| self.is_numbered).map(|ready| ready.seq);
+            let Ready { since_ms: start_ms, endings, results, .. } =
+                ready.clone().unwrap_or(Ready { since_ms: due_ms, ..Ready::default() });
             let (expires_ms, ttl_ms) = match event.expires {
                 Some(Expires::At(at)) => (Some(at), None),
                 Some(Expires::After(ttl_ms)) => {
@@ -626,7 +636,8 @@ impl Reading<'_> {
             };
             let (topic, partition_id) = (self.partition.topic.name.clone(), self.partition.id);
             let planned_by = self.planned.get(&event.name).cloned().unwrap_or_default();
-            let bytes = event_bytes(&event) + RECORD_BYTES * (endings.len() + 1);
+            let bytes =
+                event_bytes(&event) + RECORD_BYTES * (endings.len() + 1) + result_backup::bytes_of(&results);
             let record = BackedUpEvent {
                 topic,
                 partition_id,
@@ -638,6 +649,7 @@ impl Reading<'_> {
                 event,
                 planned_by,
                 endings,
+                results,
             };
             Ok((item(BackupRecord::Event(record)), bytes))
         })

@@ -17,6 +17,7 @@ mod restored_acks;
 mod restored_limits;
 mod restored_schedules;
 mod restored_schema;
+mod result_backup;
 mod resume;
 mod transaction_backup;
 

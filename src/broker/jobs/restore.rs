@@ -15,6 +15,7 @@ use chronon_core::types::Protocol;
 
 use super::restored_limits::{Demand, with_room};
 use super::restored_schema::with_newest_schema;
+use super::result_backup::{self, Results};
 use super::{access_backup, kafka_backup, notice_backup, restored_schedules, resume, transaction_backup};
 use crate::api::internal::{
     BackedUpEvent, BackupRecord, CreateGroup, KnownTopic, Partition, Refused, Restore, RestoreProgress,
@@ -49,6 +50,7 @@ struct Prepared {
     endings: Vec<Ending>,
     /// The status of each of its endings.
     statuses: Vec<EventStatus>,
+    results: Results,
 }
 
 pub(crate) fn restore(
@@ -119,7 +121,6 @@ pub(crate) fn restore(
     })?;
     if *is_last {
         restored_schedules::start_all(cx, &mut progress)?;
-        access_backup::enable(cx, &mut progress)?;
         transaction_backup::prepare_all(cx, &mut progress)?;
     }
     Ok(progress)
@@ -239,7 +240,10 @@ fn batch<'a>(
         let endings = next.endings.iter().map(|(ending, _)| {
             ending.group.len() + ending.dead.as_ref().map_or(0, |dead| dead.why.len()) + ENDING_BYTES
         });
-        bytes += event_bytes(&next.event) + endings.sum::<usize>() + EVENT_BYTES;
+        bytes += event_bytes(&next.event)
+            + endings.sum::<usize>()
+            + result_backup::bytes_of(&next.results)
+            + EVENT_BYTES;
         if next.topic != first.topic || (bytes > bytes_max && !events.is_empty()) {
             break;
         }
@@ -257,6 +261,7 @@ fn restore_events(
     let known = resume::own_topic(cx, progress, topic)?;
     let now_ms = cx.wall_ms()?;
     let missing = resume::missing_events(cx, progress, &known, events)?;
+    result_backup::complete(cx, progress, events)?;
     let by_partition = cx.scope(|cx| {
         let mut by_partition: SortedMap<i32, (Partition, Vec<Prepared>)> = SortedMap::new();
         for record in missing.iter().filter(|record| !restored_schedules::is_planned_again(record, now_ms)) {
@@ -357,6 +362,7 @@ fn prepare(record: &BackedUpEvent, now_ms: i64) -> Prepared {
         event,
         endings,
         statuses,
+        results: record.results.clone(),
     }
 }
 
@@ -372,6 +378,7 @@ fn accept(
         send(cx, partition, prepared, revision)
     })?;
     let mut again = Vec::new();
+    let mut job_results = Vec::new();
     for (one, result) in prepared.iter().zip(results) {
         if let Published::Duplicate { offset } = result
             && !progress.origins.contains_key(&(partition.id, offset))
@@ -382,6 +389,9 @@ fn accept(
             Published::Accepted { offset, .. } => {
                 progress.origins.insert((partition.id, offset), one.origin);
                 progress.events += 1;
+                job_results.extend(
+                    one.results.iter().map(|(group, result)| (offset, group.clone(), result.clone())),
+                );
             }
             Published::Duplicate { offset }
                 if progress
@@ -403,6 +413,7 @@ fn accept(
             Published::Refused(why) => return Err(Refused::invalid(error_text::of_refusal(&why)).into()),
         }
     }
+    result_backup::restore(cx, partition, &job_results)?;
     Ok(again)
 }
 

@@ -101,14 +101,19 @@ pub(super) fn missing_events<'a>(
     scan_once(cx, progress, known)?;
     let mut missing = Vec::new();
     for &record in events {
-        if let Some(place) = key_of(&record.event).and_then(|key| progress.present.get(&key)) {
-            progress.origins.insert(*place, (record.partition_id, record.offset));
+        if let Some(place) = place_of(progress, record) {
+            progress.origins.insert(place, (record.partition_id, record.offset));
             progress.events += 1;
         } else {
             missing.push(record);
         }
     }
     Ok(missing)
+}
+
+/// Returns the partition and the offset that an earlier attempt has given an event.
+pub(super) fn place_of(progress: &RestoreProgress, record: &BackedUpEvent) -> Option<(i32, u64)> {
+    progress.present.get(&key_of(&record.event)?).copied()
 }
 
 /// Fails if an earlier attempt may have restored an event that its partition lacks now.

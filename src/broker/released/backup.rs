@@ -166,6 +166,7 @@ impl From<BackedUpEvent> for internal::BackedUpEvent {
             event,
             planned_by: record.planned_by,
             endings: record.endings,
+            results: Vec::new(),
         }
     }
 }

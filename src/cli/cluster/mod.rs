@@ -221,7 +221,7 @@ pub(super) fn run(verb: &ClusterVerb, output: Format) -> anyhow::Result<Answer> 
         ClusterVerb::Rebuild(args) => rebuild::run(args),
         ClusterVerb::Clock(args) => clock::run(args),
         ClusterVerb::Transfer(args) => transfer(args),
-        ClusterVerb::Backup(args) => events::backup(args),
+        ClusterVerb::Backup(args) => events::backup(args, output),
         ClusterVerb::Restore(args) => events::restore(args, output),
     }
 }

@@ -18,8 +18,8 @@ pub struct Head {
     /// The partitions that a partial backup lacks.
     left_out: BTreeSet<i32>,
     has_events: bool,
-    /// True if there is no event, and a record of access control.
-    has_only_access: bool,
+    /// False also if access control follows the events, as it did before version 0.4.0.
+    has_access: bool,
 }
 
 impl Head {
@@ -44,7 +44,7 @@ impl Head {
                     head.topics.insert(topic.to_owned());
                 }
                 RecordOutline::Event { .. } => head.has_events = true,
-                RecordOutline::Access => head.has_only_access = true,
+                RecordOutline::Access => head.has_access = true,
                 _ => {}
             }
         }
@@ -63,7 +63,7 @@ impl Head {
             if missing.is_none() && self.has_events && !new.has_events {
                 return Some("it has events, and the new backup has none".to_owned());
             }
-            if self.has_only_access && !new.has_only_access && !new.has_events {
+            if self.has_access && !new.has_access && !new.has_events {
                 return Some("it has access control, which the new backup lacks".to_owned());
             }
             return missing.map(lacks);

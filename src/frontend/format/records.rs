@@ -74,6 +74,7 @@ fn read_event(record: ext::BackedUpEvent) -> Result<BackedUpEvent, Refused> {
         event: convert::read_event(event, allow_duplicate, Origin::Backup)?,
         planned_by,
         endings: endings.into_iter().map(read_ending).collect(),
+        results: Vec::new(),
     };
     unfold(&mut record.event);
     Ok(record)

@@ -10,37 +10,59 @@ use chronon_wire::internal::ext::{BackedUpEvent, BackupEnd, BackupRecord, PauseT
 
 /// The first pass over a file.
 #[derive(Debug, Default)]
-pub struct Latest(LatestRecords);
+pub struct Latest {
+    records: LatestRecords,
+    /// The records of access control that follow an event, as they did before version 0.4.0.
+    late_access: Vec<BackupRecord>,
+}
 
-/// The second pass over a file.
+/// The second pass over a file. It moves access control before the events, so that those are never unprotected.
 #[derive(Debug)]
-pub struct Restoring(RecordSelection);
+pub struct Restoring {
+    selection: RecordSelection,
+    /// `None` from the first event on.
+    late_access: Option<Vec<BackupRecord>>,
+}
 
 impl Latest {
     pub fn note(&mut self, record: &BackupRecord) {
-        self.0.note(outline(record));
+        let outline = outline(record);
+        if matches!(outline, RecordOutline::Access) && self.count() > 0 {
+            self.late_access.push(record.clone());
+        }
+        self.records.note(outline);
     }
 
     /// Returns the number of distinct events.
     pub fn count(&self) -> u64 {
-        self.0.event_count()
+        self.records.event_count()
     }
 }
 
 impl Restoring {
     /// `latest` must have noted every record of the file.
     pub fn new(latest: Latest, pauses_topics: bool) -> Self {
-        Self(latest.0.select(pauses_topics))
+        Self { selection: latest.records.select(pauses_topics), late_access: Some(latest.late_access) }
     }
 
     /// Leaves out the records of access control.
     pub fn leave_out_access(&mut self) {
-        self.0.leave_out_access();
+        self.selection.leave_out_access();
+        self.late_access = Some(Vec::new());
     }
 
     /// Returns the records to restore in place of the file's next one.
     pub fn records(&mut self, record: BackupRecord) -> Vec<BackupRecord> {
-        match self.0.choose(outline(&record)) {
+        let mut records =
+            if is_event(&record) { self.late_access.take().unwrap_or_default() } else { Vec::new() };
+        records.extend(self.select(record));
+        records
+    }
+
+    fn select(&mut self, record: BackupRecord) -> Vec<BackupRecord> {
+        let is_moved = self.late_access.is_none() && matches!(outline(&record), RecordOutline::Access);
+        match self.selection.choose(outline(&record)) {
+            RecordChoice::Keep if is_moved => Vec::new(),
             RecordChoice::Keep => vec![record],
             RecordChoice::KeepAndPause(topic) => {
                 let pause = if matches!(record.what, Some(What::Encoded(_))) {

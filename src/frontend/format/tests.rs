@@ -53,6 +53,7 @@ fn backed_up(event: EventData) -> BackupRecord {
         event,
         planned_by: String::new(),
         endings,
+        results: vec![("g".to_owned(), b"done".to_vec().into())],
     })
 }
 
@@ -225,6 +226,21 @@ fn a_paused_restore_of_format_2_pauses_each_topic() {
     let kept = messages.flat_map(|what| restoring.records(what.into())).filter_map(|message| message.what);
     let pause = BackupRecord::PausedTopic(PauseTopic { topic: "t".to_owned(), pauses: true });
     assert_eq!(read(kept).unwrap(), [topic, pause]);
+}
+
+#[test]
+fn access_control_is_restored_before_the_first_event_wherever_the_file_has_it() {
+    let topic = assorted().remove(0);
+    let access = BackupRecord::Access(SavedAccess::Enabled);
+    let expected = [topic.clone(), access.clone(), backed_up(event())];
+    for file in [expected.clone(), [topic, backed_up(event()), access]] {
+        let messages: Vec<_> = write_second(&file).into_iter().map(ext::BackupRecord::from).collect();
+        let mut latest = Latest::default();
+        messages.iter().for_each(|message| latest.note(message));
+        let mut restoring = Restoring::new(latest, false);
+        let kept = messages.into_iter().flat_map(|message| restoring.records(message));
+        assert_eq!(read(kept.filter_map(|message| message.what)).unwrap(), expected);
+    }
 }
 
 #[test]

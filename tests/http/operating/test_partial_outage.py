@@ -80,11 +80,13 @@ class PartialOutage(unittest.TestCase):
         self.assertEqual(download.headers["chronon-unavailable-partitions"], self.names)
 
         warning = f"the backup is partial.*{self.names} of topic orders"
-        self.assertRegex(self.command("cluster", "backup", file, "--partial").stdout, warning)
+        self.assertRegex(self.command("cluster", "backup", file, "--partial", status=5).stdout, warning)
         contents = json.loads(chronon("cluster", "backup", "--verify", file, "--json"))
         self.assertEqual(contents["partitions_left_out"], {"orders": self.down})
         target = Node(self.addCleanup)
-        self.assertRegex(self.command("cluster", "restore", file, status=5, server=target.grpc).stderr, warning)
+        self.assertRegex(
+            self.command("cluster", "restore", file, status=5, server=target.grpc).stderr, warning
+        )
         with target.api.stream(f"{TOPIC}/replay") as stream:
             self.assertCountEqual([event["id"] for name, _, event in stream if name is None], self.near)
         self.assertEqual(target.api.get(f"{TOPIC}/events/near")["state"], "scheduled")

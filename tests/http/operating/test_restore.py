@@ -100,6 +100,17 @@ class Restore(test_issuers.CommandTest):
         self.assertFalse(restored["incomplete"])
         self.target.api.get("/v1/topics/payroll/events/ada", 401)
 
+    def test_a_restore_is_protected_before_its_end_and_goes_on_without_a_token(self) -> None:
+        admin = protect(self.source)
+        admin.post("/v1/topics/payroll/events", {"id": "ada", "in": "1h"}, 201)
+        self.interrupt(download(admin))
+        self.target.api.get("/v1/topics/payroll/events/ada", 401)
+        self.target.api.using(admin.token).get("/v1/topics/payroll/events/ada")
+
+        # These need several calls of the broker.
+        admin.post("/v1/topics/payroll/batch", {"events": [{"in": "1h", "payload": "x" * 500_000}] * 6})
+        self.assertEqual(Node(self.addCleanup).api.post("/v1/restore", download(admin))["events"], 7)
+
     def test_a_prepared_transaction_returns_whole_or_is_named(self) -> None:
         source = self.source
         source.api.post("/v1/topics/a/events", {"id": "input"}, 201)

@@ -9,7 +9,7 @@ use chronon_core::events::internal::{
     NoticeSubject, Share, WrittenNotice,
 };
 use chronon_core::events::{Delivery, MemberId, NewEvent, Settled, Settlement};
-use chronon_core::types::Nanos;
+use chronon_core::types::{Blob, Nanos};
 use serde_json::{Value, json};
 
 use super::super::super::names::MIX_TENANT_TOPIC;
@@ -46,6 +46,9 @@ impl Effects<'_> {
             }
             (JobCommand::Reserve { group, member, .. }, JobAnswer::Reserved(deliveries)) => {
                 deliveries.iter().all(|delivery| self.reserved(place, (group, *member), delivery))
+            }
+            (JobCommand::RestoreResults(rows), _) => {
+                rows.iter().all(|(_, group, result)| self.is_restored_result(place, group, result))
             }
             (JobCommand::RestoreNotices(notices), _) => {
                 self.ledger.restored_notices.extend(notices.iter().map(|notice| notice.message_id.clone()));
@@ -265,6 +268,15 @@ impl Effects<'_> {
                 place.id
             )
         });
+    }
+
+    fn is_restored_result(&self, place: &Place, group: &str, result: &Blob) -> bool {
+        let has_it = |record: &BackupRecord| {
+            matches!(record, BackupRecord::Event(saved)
+                if saved.topic == place.topic && saved.results.iter().any(|(giver, given)| giver == group && given == result))
+        };
+        self.intents
+            .any(|request| matches!(request, Request::Restore(call) if call.records.iter().any(has_it)))
     }
 
     fn is_in_a_restore(&self, place: &Place, notice: &WrittenNotice) -> bool {

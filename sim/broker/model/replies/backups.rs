@@ -7,8 +7,10 @@ use chronon_broker::format::backup::{decode, encode, outline};
 use chronon_core::catalog::access::{Identity, SavedAccess, Token};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, Phase, TransactionKey};
-use chronon_core::events::Expires;
 use chronon_core::events::internal::{JobQuery, JobView, NoticeSubject};
+use chronon_core::events::{Expires, FateQuery, FateView};
+use chronon_core::kernel::Schema;
+use chronon_core::model::Feature;
 
 use super::super::effects::{is_marked, notice_key, saved_acks};
 use super::super::logs::{Place, number_of};
@@ -33,6 +35,7 @@ impl Judge<'_> {
         }
         self.saved_transactions(call);
         self.saved_notices();
+        self.saved_results();
         self.saved_settings();
         if !call.topics.is_empty() {
             return self.expect(parts.is_empty(), || "no access state beside selected topics".to_owned());
@@ -70,6 +73,27 @@ impl Judge<'_> {
                 outline(&bytes)
             )
         });
+    }
+
+    /// Checks that each event has the results that its partition had at some time during the call.
+    fn saved_results(&mut self) {
+        let window = self.window;
+        for record in self.call.backup_records() {
+            let BackupRecord::Event(saved) = record else { continue };
+            let Some(place) = window.steady_place(saved.partition_id) else { continue };
+            let is_newest = |view: &FateView| matches!(view, FateView::Schema(number) if Schema(*number).has(Feature::SafeDefaults));
+            if saved.results.is_empty() && !window.fates(&place, &FateQuery::Schema).iter().all(is_newest) {
+                continue;
+            }
+            let query = JobQuery::Outcome { topic: place.name.clone(), offset: saved.offset };
+            let is_true = window.job_views(&place, query).into_iter().any(|view| match view {
+                Some(JobView::Outcome(outcome)) => outcome.results == saved.results,
+                _ => saved.results.is_empty(),
+            });
+            self.findings.check("OutcomeKept", is_true, || {
+                format!("expected a backup to have the results of its events, but it has {saved:?}")
+            });
+        }
     }
 
     /// Checks that a backup has the notices that have waited throughout the call, and only such as have waited in it.

@@ -125,6 +125,11 @@ impl Model {
                 let timed: Vec<_> = timed.collect();
                 topic.groups.entry(group.clone()).or_default().reserved(*member, &timed, times, compared)?;
             }
+            (JobCommand::RestoreResults(rows), _) => {
+                for (offset, group, result) in rows {
+                    topic.jobs.results.entry(*offset).or_default().push((group.clone(), result.clone()));
+                }
+            }
             _ => {}
         }
         Ok(())

@@ -98,7 +98,10 @@ impl Act {
             ),
             Self::Job(job) => matches!(
                 job.0,
-                JobCommand::Noticed(_) | JobCommand::NoticePause { .. } | JobCommand::RestoreNotices(_)
+                JobCommand::Noticed(_)
+                    | JobCommand::NoticePause { .. }
+                    | JobCommand::RestoreNotices(_)
+                    | JobCommand::RestoreResults(_)
             ),
             Self::Log(effects) => !effects.iter().any(|effect| {
                 matches!(

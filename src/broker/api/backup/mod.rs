@@ -15,7 +15,7 @@ use chronon_core::collections::PersistentMap;
 use chronon_core::coordinator::{CommittedOffset, KafkaSettings, TopicPartition};
 use chronon_core::events::internal::{EventData, Saving, WrittenNotice};
 use chronon_core::events::{Ending, EventStatus, PastName};
-use chronon_core::types::{Protocol, Timestamp};
+use chronon_core::types::{Blob, Protocol, Timestamp};
 
 use super::consumers::{CreateGroup, PauseGroup};
 use super::endpoints::SetEndpoint;
@@ -173,6 +173,8 @@ pub struct BackedUpEvent {
     pub planned_by: String,
     /// The consumer groups that have finished with it.
     pub endings: Vec<(Ending, EventStatus)>,
+    /// The results of its jobs, oldest first, each with its consumer group.
+    pub results: Vec<(String, Blob)>,
 }
 
 /// Restores the next records of a backup. The broker keeps no state between the calls of a restore:
@@ -228,7 +230,7 @@ pub struct RestoreProgress {
     pub(crate) prepared: PersistentMap<String, (Option<String>, Vec<StagedWork>)>,
     /// The size of the work in `staged` and `prepared`.
     pub(crate) staged_bytes: u64,
-    /// True if the restore ends by turning access control on.
+    /// True once the restore has turned access control on. Its further calls then need no credential.
     pub(crate) enables_access: bool,
     pub(crate) notices: Notices,
 }

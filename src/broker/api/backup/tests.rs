@@ -25,6 +25,7 @@ fn event(id: &str, partition_id: i32, offset: u64) -> BackupRecord {
         },
         planned_by: String::new(),
         endings: Vec::new(),
+        results: Vec::new(),
     })
 }
 

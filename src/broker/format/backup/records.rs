@@ -1,6 +1,6 @@
 //! The records of backup format 2: a kind of one byte, and then tagged fields.
 //!
-//! A kind or a tag never changes its meaning. All tags so far are even, so a reader that lacks one refuses
+//! A kind or a tag never changes its meaning. A reader that lacks an even tag refuses
 //! the record. A new field gets an odd tag if an older reader may skip it, and must have an absent value.
 
 use chronon_core::codec::fields::Fields;
@@ -309,6 +309,7 @@ tagged!(BackedUpEvent {
     16: event,
     18: planned_by,
     20: endings,
+    21: results,
 });
 tagged!(EventData {
     2: name,

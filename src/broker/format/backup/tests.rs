@@ -116,6 +116,7 @@ impl Draw {
                 });
                 (Ending { group: draw.text(), dead }, draw.pick(EventStatus::ALL))
             }),
+            results: Vec::new(),
         }
     }
 
@@ -259,6 +260,13 @@ fn the_partitions_that_a_backup_lacks_round_trip() {
     assert_eq!(super::left_out(&encode(&record)), Ok(Some(partitions)));
     assert_eq!(decode(&encode(&record)), Ok(record));
     assert!(Draw::new(1).records().iter().all(|other| super::left_out(&encode(other)) == Ok(None)));
+}
+
+#[test]
+fn the_results_of_an_event_read_back_even_if_one_is_empty() {
+    let results = vec![("a".to_owned(), b"done".to_vec().into()), ("b".to_owned(), Vec::new().into())];
+    let record = BackupRecord::Event(BackedUpEvent { results, ..Draw::new(1).backed_up() });
+    assert_eq!(decode(&encode(&record)), Ok(record));
 }
 
 #[test]

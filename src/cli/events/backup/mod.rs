@@ -6,6 +6,7 @@ mod remote;
 mod restore;
 mod summary;
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufWriter, ErrorKind, Read, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -16,13 +17,12 @@ use clap::Args;
 use serde_json::json;
 
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect};
-use crate::output::Answer;
-use crate::output::{counted, progress, warn};
-use chronon_broker::api::internal::LeftOutPartitions;
+use crate::output::{self, Answer, counted, print_and_exit, progress, warn};
+use chronon_broker::api::internal::{self as api, LeftOutPartitions, TransactionRecord};
 use chronon_broker::format::backup::{self, Format};
 use chronon_client::events::internal::request_with;
 use chronon_client::events::{Coverage, Events};
-use chronon_frontend::format::{Contents, Encoder, Head, Latest};
+use chronon_frontend::format::{Contents, Encoder, Head, Latest, is_event};
 use chronon_wire::internal::ext::backup_record::What;
 use chronon_wire::internal::ext::cluster_service_client::ClusterServiceClient;
 use chronon_wire::internal::ext::{BackupRecord, BackupRequest};
@@ -42,7 +42,7 @@ pub(crate) struct BackupArgs {
     /// Back up only this topic; may be repeated [default: all topics, and access control].
     #[arg(long = "topic", value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Leave out the partitions that are down, instead of failing. The file names them.
+    /// Leave out the partitions that are down, instead of failing. The file names them, and the exit status is 5.
     #[arg(long)]
     partial: bool,
     /// Replace whatever has this name [default: only an earlier backup of the same cluster and topics].
@@ -64,22 +64,29 @@ struct Written {
     records: u64,
     events: u64,
     left_out: LeftOutPartitions,
+    /// The reason for each prepared transaction that the backup only names.
+    transactions_left_out: BTreeMap<String, String>,
 }
 
-pub(crate) fn backup(args: &BackupArgs) -> anyhow::Result<Answer> {
+/// Ends the process with [`INCOMPLETE`] if the backup has left something out.
+pub(crate) fn backup(args: &BackupArgs, output: output::Format) -> anyhow::Result<Answer> {
     if args.verify {
         return verify(args);
     }
     args.backup_format.map_or(Ok(()), Format::check_written)?;
     let key = args.key_file.as_deref().map(Key::read).transpose()?;
-    let Written { records, events, left_out } = match remote::url_of(&args.file) {
+    let Written { records, events, left_out, transactions_left_out } = match remote::url_of(&args.file) {
         Some(url) => write_object(url, args, key.as_ref()),
         None => write_file(args, key.as_ref()),
     }
     .with_context(|| format!("cannot write {}", args.file.display()))?;
     let text = format!("{} in {}", counted(events, "event"), args.file.display());
     let answer = Answer::line(text, json!({ "file": args.file, "events": events, "records": records }));
-    Ok(summary::with_left_out(answer, &left_out))
+    let answer = summary::with_left_out(answer, &left_out, &transactions_left_out);
+    if !left_out.topics.is_empty() || !transactions_left_out.is_empty() {
+        print_and_exit(output, &answer, INCOMPLETE);
+    }
+    Ok(answer)
 }
 
 fn write_object(url: &str, args: &BackupArgs, key: Option<&Key>) -> anyhow::Result<Written> {
@@ -184,18 +191,31 @@ fn write(path: &Path, args: &BackupArgs, key: Option<&Key>) -> anyhow::Result<Wr
         let mut count = 0;
         let mut events = Latest::default();
         let mut left_out = LeftOutPartitions::default();
+        let mut transactions_left_out = BTreeMap::new();
         while let Some(record) = records.message().await.map_err(to_error)? {
             file.record(&record).with_context(cannot)?;
             events.note(&record);
             count += 1;
             if let Some(What::Encoded(encoded)) = &record.what
-                && let Some(partitions) = backup::left_out(encoded)?
+                && !is_event(&record)
             {
-                left_out = partitions;
+                match backup::decode(encoded) {
+                    Ok(api::BackupRecord::LeftOut(partitions)) => left_out = partitions,
+                    Ok(api::BackupRecord::Transaction(TransactionRecord::LeftOut { id, reason })) => {
+                        transactions_left_out.insert(id, reason);
+                    }
+                    // The record of a newer node goes into the file as it is.
+                    Ok(_) | Err(_) => {}
+                }
             }
             if let Some(What::End(_)) = record.what {
                 file.end().with_context(cannot)?;
-                return Ok(Written { records: count, events: events.count(), left_out });
+                return Ok(Written {
+                    records: count,
+                    events: events.count(),
+                    left_out,
+                    transactions_left_out,
+                });
             }
             progress.set_position(events.count());
         }
@@ -248,4 +268,6 @@ impl BackupWriter {
     }
 }
 
+/// The exit status of a backup or a restore that has left something out.
+const INCOMPLETE: i32 = 5;
 const KEPT: &str = "give another name, or --overwrite to replace it";

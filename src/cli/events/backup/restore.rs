@@ -19,7 +19,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::encryption::Key;
 use super::input::{self, Copying, decrypted};
-use super::run_job;
+use super::{INCOMPLETE, run_job};
 use crate::events::{ServerArgs, access, lists};
 use crate::output::{Answer, Format, counted, print, print_and_exit, progress, warn};
 
@@ -181,5 +181,3 @@ fn read(input: impl Read, key: Option<&Key>, mut take: impl FnMut(BackupRecord))
 
 /// The number of records that may be read ahead of the upload.
 const RECORDS_AHEAD: usize = 64;
-/// The exit status of a restore that has left something out.
-const INCOMPLETE: i32 = 5;

@@ -1,5 +1,6 @@
 //! Shows the contents of a verified backup.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use chronon_broker::api::internal::LeftOutPartitions;
@@ -41,13 +42,6 @@ pub(super) fn answer(path: &Path, is_encrypted: bool, contents: &Contents) -> An
     if *prepared_acks > 0 {
         text += &format!(", with {}", counted(prepared_acks, "acknowledgement"));
     }
-    for (id, reason) in transactions_left_out {
-        text += &format!(
-            "\nthe prepared transaction {} is left out, because {}",
-            escape_line(id),
-            escape_line(reason)
-        );
-    }
     let mut lines = Vec::new();
     let mut rows = Vec::new();
     for (name, topic) in topics {
@@ -78,13 +72,21 @@ pub(super) fn answer(path: &Path, is_encrypted: bool, contents: &Contents) -> An
         "access": access,
         "prepared_transactions": prepared_transactions,
         "prepared_acks": prepared_acks,
-        "transactions_left_out": transactions_left_out,
     });
-    with_left_out(Answer { text, json }, &contents.partitions_left_out)
+    with_left_out(Answer { text, json }, &contents.partitions_left_out, transactions_left_out)
 }
 
-/// Adds the partitions that a backup lacks to a command's answer.
-pub(super) fn with_left_out(mut answer: Answer, left_out: &LeftOutPartitions) -> Answer {
+/// Adds the partitions and the prepared transactions that a backup lacks to a command's answer.
+pub(super) fn with_left_out(
+    mut answer: Answer,
+    left_out: &LeftOutPartitions,
+    transactions: &BTreeMap<String, String>,
+) -> Answer {
+    for (id, reason) in transactions {
+        let line = format!("the prepared transaction {id} is left out, because {reason}");
+        answer.text += &format!("\n{}", escape_line(&line));
+    }
+    answer.json["transactions_left_out"] = json!(transactions);
     if let Some(warning) = left_out.warning() {
         answer.text += &format!("\n{}", escape_line(&warning));
     }

@@ -59,6 +59,8 @@ pub enum JobCommand {
         /// The change.
         change: PortionChange,
     },
+    /// Adds at most 4,096 results from a backup, each with its event's offset and its consumer group. It needs schema 4.
+    RestoreResults(Vec<(u64, String, Blob)>),
 }
 
 /// The answer to a [`JobCommand`].
@@ -188,6 +190,13 @@ pub enum JobQuery {
         /// The time to judge by.
         at: Timestamp,
     },
+    /// Reads the results of several events. Only builds that support schema 4 know it.
+    Results {
+        /// The topic.
+        topic: String,
+        /// The events' offsets.
+        offsets: Vec<u64>,
+    },
 }
 
 /// The answer to a [`JobQuery`] of the same name.
@@ -220,6 +229,8 @@ pub enum JobView {
     },
     /// True if it is.
     InWindow(bool),
+    /// The results of the first events, as in [`EventOutcome::results`]. Empty if the partition has never had one.
+    Results(Vec<Vec<(String, Blob)>>),
 }
 
 /// The limits and the workers of a consumer group in one partition.

@@ -21,7 +21,7 @@ use crate::events::partition::Partition;
 use crate::events::topic::{MESSAGE_ID_BYTES_MAX, WHY_BYTES_MAX};
 use crate::events::{BATCH_MAX, EventsState, check_name, check_range};
 use crate::model::Feature;
-use crate::types::{u64_of, usize_of};
+use crate::types::{Blob, u64_of, usize_of};
 
 impl EventsState {
     pub(super) fn execute_job(
@@ -32,6 +32,9 @@ impl EventsState {
     ) -> Result<JobAnswer, EventsError> {
         let has_portions = self.schema.has(Feature::SafeDefaults);
         if matches!(command, JobCommand::Move { .. }) && !has_portions {
+            return Err(EventsError::Malformed);
+        }
+        if matches!(command, JobCommand::RestoreResults(_)) && !self.schema.has(Feature::SafeDefaults) {
             return Err(EventsError::Malformed);
         }
         let (partition, agenda) = self.partition(topic)?;
@@ -82,6 +85,15 @@ impl EventsState {
             JobCommand::Reserve { group, member, offsets } => {
                 check_range("events", u64_of(offsets.len()), 0, BATCH_MAX)?;
                 partition.reserve((&group, member), &offsets, moment, agenda).map(JobAnswer::Reserved)
+            }
+            JobCommand::RestoreResults(rows) => {
+                check_range("results", u64_of(rows.len()), 0, BATCH_MAX)?;
+                for (_, group, result) in &rows {
+                    check_name("a consumer group's name", group)?;
+                    check_result(result)?;
+                }
+                partition.restore_results(rows);
+                Ok(JobAnswer::Done)
             }
             JobCommand::RestoreNotices(notices) => {
                 check_range("notices", u64_of(notices.len()), 0, BATCH_MAX)?;
@@ -193,6 +205,9 @@ impl EventsState {
             JobQuery::Outcome { topic, offset } => {
                 JobView::Outcome(self.partition_of(topic)?.outcome(*offset))
             }
+            JobQuery::Results { topic, offsets } => {
+                JobView::Results(self.partition_of(topic)?.results(offsets))
+            }
             JobQuery::Revoked { topic, seqs } => {
                 let jobs = &self.partition_of(topic)?.jobs;
                 JobView::Revoked(seqs.iter().copied().filter(|seq| jobs.is_revoked(*seq)).collect())
@@ -288,6 +303,10 @@ fn check_report(report: &AttemptReport, settlement: &Settlement) -> Result<(), E
     if settlement.disposition != Disposition::Ack {
         return Err(EventsError::Malformed);
     }
+    check_result(result)
+}
+
+fn check_result(result: &Blob) -> Result<(), EventsError> {
     check_range("the bytes of a result", u64_of(result.as_slice().len()), 0, u64_of(RESULT_BYTES_MAX))
 }
 

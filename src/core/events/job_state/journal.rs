@@ -132,6 +132,11 @@ impl Journal {
         parts.chunk_by(|_, next| next.index > 0).rev().take(count).map(decode).collect()
     }
 
+    /// Returns true if it has never had a note.
+    pub(in crate::events) fn is_unused(&self) -> bool {
+        self.head.end == 0
+    }
+
     pub(in crate::events) fn may_have_lost(&self, offset: u64) -> bool {
         self.head.lost_to >= Some(offset)
     }

@@ -16,7 +16,7 @@ use crate::events::in_place::EventInPlace;
 use crate::events::job_state::{Job, JobResult, Stay, Subject};
 use crate::events::name::NameHash;
 use crate::model::Feature;
-use crate::types::{Nanos, Timestamp};
+use crate::types::{Blob, Nanos, Timestamp};
 
 impl Partition {
     /// Keeps the options of an event that has just got its offset.
@@ -141,9 +141,40 @@ impl Partition {
             }
         }
         attempts.reverse();
-        let results = self.jobs.results.newest::<JobResult>(offset, RESULTS_SHOWN_MAX);
-        let results = results.into_iter().rev().map(|kept| (kept.group, kept.result)).collect();
+        let results = self.results_of(offset);
         EventOutcome { attempts, results, may_lack_results: self.jobs.results.may_have_lost(offset) }
+    }
+
+    /// Returns the results of the first of these events, within the size of an answer.
+    pub(in crate::events) fn results(&self, offsets: &[u64]) -> Vec<Vec<(String, Blob)>> {
+        let mut lists = Vec::new();
+        if self.jobs.results.is_unused() {
+            return lists;
+        }
+        let mut bytes = 0;
+        for offset in offsets {
+            let results = self.results_of(*offset);
+            bytes += results.iter().map(|(_, result)| result.as_slice().len()).sum::<usize>();
+            lists.push(results);
+            if bytes >= RESULTS_PAGE_BYTES {
+                break;
+            }
+        }
+        lists
+    }
+
+    fn results_of(&self, offset: u64) -> Vec<(String, Blob)> {
+        let newest = self.jobs.results.newest::<JobResult>(offset, RESULTS_SHOWN_MAX);
+        newest.into_iter().rev().map(|kept| (kept.group, kept.result)).collect()
+    }
+
+    /// Keeps the results of events that a restore has just brought.
+    pub(in crate::events) fn restore_results(&mut self, rows: Vec<(u64, String, Blob)>) {
+        // The events may be on disk, so each result stays as long as the newest of them.
+        let newest = self.backlog.next_seq().saturating_sub(1);
+        for (offset, group, result) in rows {
+            self.jobs.results.push(self.subject(newest, offset), &JobResult { group, result });
+        }
     }
 
     /// Grants the events with these offsets to a member. Returns the deliveries of those that it then holds.
@@ -183,6 +214,8 @@ impl Partition {
 /// With the longest traces and results, an outcome has less than 2 MiB.
 const NOTES_SHOWN_MAX: usize = 64;
 const RESULTS_SHOWN_MAX: usize = 16;
+/// The event that reaches this size is the last of an answer.
+const RESULTS_PAGE_BYTES: usize = 512 << 10;
 /// The retained events in which a reservation looks for its own. They were open, so they are near the floor.
 pub(in crate::events) const SCANNED_MAX: usize = 2_000_000;
 /// The transaction takes the deliveries over well within this time.

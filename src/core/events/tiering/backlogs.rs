@@ -340,7 +340,10 @@ impl BacklogUse {
                 self.has_other_endings = true;
                 self.searched.extend(offsets.iter().max().map(|offset| (group.clone(), *offset)));
             }
-            JobCommand::NoticePause { .. } | JobCommand::Noticed(_) | JobCommand::RestoreNotices(_) => {}
+            JobCommand::NoticePause { .. }
+            | JobCommand::Noticed(_)
+            | JobCommand::RestoreNotices(_)
+            | JobCommand::RestoreResults(_) => {}
         }
     }
 

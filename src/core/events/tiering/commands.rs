@@ -211,6 +211,7 @@ impl<'a> Declaration<'a> {
                     | JobCommand::NoticePause { .. }
                     | JobCommand::Noticed(_)
                     | JobCommand::RestoreNotices(_)
+                    | JobCommand::RestoreResults(_)
                     | JobCommand::Reserve { .. },
                 ..
             }

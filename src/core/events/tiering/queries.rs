@@ -125,6 +125,10 @@ impl EventsState {
                     .into_iter()
                     .for_each(|partition| partition.declare_notes(*offset, needs));
             }
+            FateQuery::Jobs(JobQuery::Results { topic, offsets }) => {
+                let Some(partition) = self.cold_partition(topic) else { return };
+                offsets.iter().for_each(|offset| partition.declare_notes(*offset, needs));
+            }
             FateQuery::Jobs(JobQuery::Notices { after }) => {
                 let Some(partition) = self.partition_with_notices(*after) else { return };
                 declare_failed(partition, &partition.jobs.notices.oldest(), needs);

@@ -46,6 +46,7 @@ impl Topic {
                 }
             }
             (JobCommand::Noticed(numbers), _) => self.notices.remove(numbers),
+            (JobCommand::RestoreResults(_), _) => {}
             (JobCommand::RestoreNotices(notices), _) => self.notices.restore(notices),
             (
                 JobCommand::Limit { group, .. }
