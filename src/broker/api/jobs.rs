@@ -5,7 +5,7 @@ use std::time::Duration;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::EventName;
 pub use chronon_core::events::internal::{
-    AttemptDetail, AttemptReport, EventOutcome, GroupJobs, GroupLimits, JobOptions, Rate,
+    AttemptDetail, AttemptReport, Cancellation, EventOutcome, GroupJobs, GroupLimits, JobOptions, Rate,
 };
 use chronon_core::events::internal::{BadOption, CancelledEvent, CancelledStage, EventData};
 
@@ -115,6 +115,8 @@ pub struct Outcome {
     /// True if the awaited consumer groups have finished with the event.
     pub is_finished: bool,
     pub details: EventOutcome,
+    /// The record of its cancel, which has the attempts that `fate` no longer has.
+    pub cancellation: Option<Cancellation>,
 }
 
 impl Cancelled {

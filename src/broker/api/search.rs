@@ -2,6 +2,7 @@
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::EventName;
+use chronon_core::events::internal::EventTrail;
 use chronon_core::types::Timestamp;
 
 use super::events::{Fate, StoredEvent};
@@ -22,16 +23,27 @@ pub struct InspectEvent {
 pub struct Inspected {
     /// At least one, in the order of [`Described`](super::Described).
     pub fates: Vec<Fate>,
-    /// The first event, while it is scheduled or retained.
+    /// The first event, while it is scheduled or retained, or else cancelled and still in the log.
     pub event: Option<StoredEvent>,
+    /// One for each fate.
+    pub trails: Vec<EventTrail>,
 }
 
-/// Lists the first fate of an id in each topic that the caller may read, by topic.
+/// Lists the first fate of an id in each topic that the caller may read, by topic. Without a partition key, it
+/// also lists the scheduled events that have the id under one.
 #[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct FindEvents {
     pub event: EventName,
     pub page: String,
+}
+
+/// A row of a [`FindEvents`].
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct FoundEvent {
+    pub partition_key: String,
+    pub fate: Fate,
 }
 
 /// Like [`ListScheduled`](super::ListScheduled), over all topics that the caller may read.

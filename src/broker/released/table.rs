@@ -155,7 +155,6 @@ calls! {
     Replay -> ();
     SyncPartition -> ();
     InspectEvent -> Inspected = Inspected::from;
-    FindEvents -> Page<Fate>;
     ListDue -> Page<StoredEvent> = page;
     Tail -> ();
 

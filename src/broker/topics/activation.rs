@@ -121,7 +121,7 @@ pub(crate) fn require_newest_schema(cx: &mut Context<'_>, group: GroupId) -> Ste
     Err(Refused::Unavailable(why).into())
 }
 
-fn has_newest_schema(cx: &mut Context<'_>, group: GroupId) -> Step<bool> {
+pub(super) fn has_newest_schema(cx: &mut Context<'_>, group: GroupId) -> Step<bool> {
     if cx.once(|shared| shared.upgraded_groups.contains(&group))? {
         return Ok(true);
     }

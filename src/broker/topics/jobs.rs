@@ -7,7 +7,7 @@ use chronon_core::events::{ExtendedAnswer, ExtendedCommand, FateQuery, FateView}
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 
-use super::activation::{ask_form, require_jobs};
+use super::activation::{ask_form, has_newest_schema, require_jobs};
 use super::partition::execute;
 use super::schema::{fates, fates_of_all};
 use crate::api::internal::{Partition, Refused};
@@ -35,6 +35,20 @@ pub(crate) fn job_view(
     query: JobQuery,
 ) -> Step<Option<JobView>> {
     if ask_form(cx, partition.group, Freshness::Linearizable)? == Form::Folded {
+        return Ok(None);
+    }
+    Ok(job_view_in(&*fates(cx, partition, &FateQuery::Jobs(query))?).cloned())
+}
+
+/// Like [`job_view`], for a query about the history that only schema 4 records.
+pub(crate) fn history_view(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    query: JobQuery,
+) -> Step<Option<JobView>> {
+    if ask_form(cx, partition.group, Freshness::Linearizable)? == Form::Folded
+        || !has_newest_schema(cx, partition.group)?
+    {
         return Ok(None);
     }
     Ok(job_view_in(&*fates(cx, partition, &FateQuery::Jobs(query))?).cloned())

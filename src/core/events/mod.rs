@@ -86,6 +86,7 @@ pub use api::log_command::{
     RECORDS_MAX, RecordBatch, STAGED_MAX, StagedAck, StagedPart,
 };
 pub use api::log_view::{Cleaning, LogPage, LogRead, LogRun};
+pub use api::trail::{AttemptOutcome, DeliveryAttempt};
 pub use api::view::{
     DeadView, DeliveryState, EventState, EventView, EventsQuery, EventsView, GroupView, Held, HeldPlace,
     KeptFrom, KeptView, PartitionView, RecurringView, ScheduledView,
@@ -97,7 +98,7 @@ pub use fates::{
 };
 pub use format::PublishedEvents;
 use group::Moment;
-pub use group::{ATTEMPT_REASON_BYTES_MAX, ATTEMPTS_KEPT, AttemptOutcome, DeliveryAttempt};
+pub use group::{ATTEMPT_REASON_BYTES_MAX, ATTEMPTS_KEPT};
 use history::History;
 use log_state::Participants;
 use model::Command;
@@ -131,6 +132,7 @@ pub mod internal {
         CatchUp, Declaration, EarlyDue, PlanCursor, Room, ScheduleGuard, ScheduleOptions, SchedulePage,
         ScheduleRole, ScheduleTerms, Transfer, UnplannedPage,
     };
+    pub use super::api::trail::{Cancellation, EventTrail, Redrive};
     pub use super::event::{
         EventData, EventOrigin, EventRef, FieldRow, FieldTable, OptionalFields, RecordParts, WebhookTerms,
     };

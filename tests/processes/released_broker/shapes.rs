@@ -193,7 +193,6 @@ structs! {
     Backfilled { published: u32, duplicates: u32 }
     InspectEvent { topic: String, event: EventName }
     Inspected { fates: Vec<Fate>, event: Option<StoredEvent> }
-    FindEvents { event: EventName, page: String }
     ListDue { limit: u32, page: String }
     Tail { topic: String, since: Timestamp, next_seqs: Vec<(i32, u64)> }
     Partition { topic: Arc<KnownTopic>, id: i32, shown_id: i32, group: GroupId, is_first_in_group: bool }
@@ -296,7 +295,6 @@ calls! {
     Replay -> (),
     SyncPartition -> (),
     InspectEvent -> Inspected,
-    FindEvents -> Page<Fate>,
     ListDue -> Page<StoredEvent>,
     Tail -> (),
     CreateGroup -> (),

@@ -1,9 +1,10 @@
 //! The replies to calls that publish, change or describe the events of one id.
 
 use chronon_broker::api::internal::{
-    BackedUpEvent, BackupRecord, CancelEvents, DescribeEvents, Described, Fate, FindEvents, GetScheduled,
-    InspectEvent, Inspected, Obstacle, Page, PublishBatch, Receipt, Refused, ReplaceEvent, Replaced, Request,
-    RescheduleEvents, Rescheduled, Restore, RestoreProgress, StoredEvent, TransactionRecord,
+    BackedUpEvent, BackupRecord, CancelEvents, DescribeEvents, Described, Fate, FindEvents, FoundEvent,
+    GetScheduled, InspectEvent, Inspected, Obstacle, Page, PublishBatch, Receipt, Refused, ReplaceEvent,
+    Replaced, Request, RescheduleEvents, Rescheduled, Restore, RestoreProgress, StoredEvent,
+    TransactionRecord,
 };
 use chronon_core::catalog::access::Action;
 use chronon_core::events::internal::EventData;
@@ -156,11 +157,18 @@ impl Judge<'_> {
     pub(super) fn inspect_event(&mut self, call: &InspectEvent, inspected: &Inspected) {
         self.fates(&call.topic, &call.event, &inspected.fates);
         let first = &inspected.fates[0];
-        self.expect(inspected.event.is_some() == first.report.view.open.is_some(), || {
+        let cancellation = inspected.trails[0].cancellation.as_ref();
+        self.expect(cancellation.is_none() || first.report.statuses.event == EventStatus::Cancelled, || {
+            format!("a cancel only of a cancelled event, not {inspected:?}")
+        });
+        // The log may have dropped a cancelled event.
+        let is_optional = cancellation.is_some();
+        self.expect(is_optional || inspected.event.is_some() == first.report.view.open.is_some(), || {
             format!("the content of a retained event, not {inspected:?}")
         });
+        let cancelled_at = cancellation.map(|cancel| (cancel.due_ms, cancel.stored));
         if let Some(event) = &inspected.event
-            && let Some((due_ms, stored)) = first.report.view.open
+            && let Some((due_ms, stored)) = first.report.view.open.or(cancelled_at)
         {
             self.expect((event.offset, event.due_ms) == (first.report.view.offset, due_ms), || {
                 format!("the first event, not {event:?}")
@@ -169,15 +177,21 @@ impl Judge<'_> {
         }
     }
 
-    pub(super) fn find_events(&mut self, call: &FindEvents, page: &Page<Fate>) {
+    pub(super) fn find_events(&mut self, call: &FindEvents, page: &Page<FoundEvent>) {
         for topic in self.window.logs.catalog().topics.keys() {
-            let fate = page.rows.iter().find(|fate| fate.partition.topic.name == *topic);
+            let rows = Vec::from_iter(page.rows.iter().filter(|row| row.fate.partition.topic.name == *topic));
             let is_asked = *topic > call.page;
-            if let Some(fate) = fate {
+            for FoundEvent { partition_key, fate } in &rows {
                 let is_allowed = is_asked && self.some_viewer(|viewer| viewer.may(Action::Read, topic, None));
                 self.expect(is_allowed, || format!("no event of topic {topic}"));
-                self.fates(topic, &call.event, std::slice::from_ref(fate));
-            } else if is_asked
+                let is_wanted =
+                    call.event.partition_key.is_empty() || call.event.partition_key == *partition_key;
+                self.expect(is_wanted, || format!("no event under the partition key {partition_key}"));
+                let name = EventName { partition_key: partition_key.clone(), ..call.event.clone() };
+                self.fates(topic, &name, std::slice::from_ref(fate));
+            }
+            if rows.iter().all(|row| row.partition_key != call.event.partition_key)
+                && is_asked
                 && page.next.is_empty()
                 && self.all_viewers(|viewer| viewer.may(Action::Read, topic, None))
             {

@@ -121,7 +121,10 @@ impl Judge<'_> {
         {
             let event = EventName { partition_key: String::new(), message_id: id.clone() };
             let at_ms = instant_ms(&event);
+            // Triggered runs take places among the last ones too.
+            let is_displaced = instants.len() == RUNS_MAX && instants.last() > Some(&at_ms);
             let is_owed = recent_ms.contains(&at_ms)
+                && !is_displaced
                 && version.options == ScheduleOptions::default()
                 && at_ms % period_ms == 0
                 && !self.window.lasting_events(&call.topic, &event, |_| true).is_empty();

@@ -74,7 +74,7 @@ define::calls! { |call|
     Replay -> (): Other, LogReader, Counted, Plain, [topic(Read, &call.topic)];
     SyncPartition -> (): Other, LogReader, Counted, Plain, [partition(Read, call.partition_id)];
     InspectEvent -> Inspected: Other, Unary, Counted, Redacted, [topic(Read, &call.topic)];
-    FindEvents -> Page<Fate>: Other, Unary, Counted, Plain, [Identity];
+    FindEvents -> Page<FoundEvent>: Other, Unary, Counted, Plain, [Identity];
     ListDue -> Page<StoredEvent>: Other, Unary, Counted, Redacted, [Identity];
     Tail -> (): Other, Watcher, Counted, Plain, [topic(Read, &call.topic)];
 

@@ -9,6 +9,7 @@ use crate::events::api::answer::Delivery;
 use crate::events::api::command::{MemberId, Stored};
 use crate::events::api::jobs::{GroupLimits, Holding, Moved, PortionChange, Share};
 use crate::events::api::log_command::LogId;
+use crate::events::api::trail::EventTrail;
 use crate::events::name::EventName;
 use crate::types::{Blob, Nanos, Timestamp};
 
@@ -197,6 +198,22 @@ pub enum JobQuery {
         /// The events' offsets.
         offsets: Vec<u64>,
     },
+    /// Reads the cancel, the redrives and the workers of an event. It needs schema 4.
+    Trail {
+        /// The topic.
+        topic: String,
+        /// The event's offset.
+        offset: u64,
+        /// Its sequence number, while it is retained.
+        seq: Option<u64>,
+    },
+    /// Lists the latest runs of a schedule, apart from those of its present plan. It needs schema 4.
+    Runs {
+        /// The topic.
+        topic: String,
+        /// The schedule's name.
+        schedule: String,
+    },
 }
 
 /// The answer to a [`JobQuery`] of the same name.
@@ -231,6 +248,10 @@ pub enum JobView {
     InWindow(bool),
     /// The results of the first events, as in [`EventOutcome::results`]. Empty if the partition has never had one.
     Results(Vec<Vec<(String, Blob)>>),
+    /// As much as the partition remembers.
+    Trail(EventTrail),
+    /// Their message ids, newest first.
+    Runs(Vec<String>),
 }
 
 /// The limits and the workers of a consumer group in one partition.

@@ -217,7 +217,7 @@ impl EventsState {
                 check_range("letters", u64_of(letters.len()), 1, BATCH_MAX)?;
                 let (partition, agenda) = self.partition(&topic)?;
                 let number = partition.group_named(&group)?;
-                let count = partition.redrive(number, letters);
+                let count = partition.redrive(number, &letters, moment.now);
                 partition.grant(Some(number), moment, agenda);
                 Ok(EventsAnswer::Revived(count))
             }

@@ -208,6 +208,10 @@ impl EventsState {
             JobQuery::Results { topic, offsets } => {
                 JobView::Results(self.partition_of(topic)?.results(offsets))
             }
+            JobQuery::Trail { topic, offset, seq } => {
+                JobView::Trail(self.partition_of(topic)?.trail(*offset, *seq))
+            }
+            JobQuery::Runs { topic, schedule } => JobView::Runs(self.partition_of(topic)?.runs(schedule)?),
             JobQuery::Revoked { topic, seqs } => {
                 let jobs = &self.partition_of(topic)?.jobs;
                 JobView::Revoked(seqs.iter().copied().filter(|seq| jobs.is_revoked(*seq)).collect())

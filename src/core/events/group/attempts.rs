@@ -11,37 +11,8 @@ use alloc::vec::Vec;
 use super::Group;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::NumberRun;
+use crate::events::api::trail::{AttemptOutcome, DeliveryAttempt};
 use crate::types::Timestamp;
-
-/// An attempt to deliver an event to a consumer group, once it has ended.
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
-pub struct DeliveryAttempt {
-    /// Its number, from 1. A redrive or a seek starts the count again.
-    pub number: u32,
-    /// The time at which its outcome was recorded.
-    pub at: Timestamp,
-    /// Its outcome.
-    pub outcome: AttemptOutcome,
-    /// The HTTP status with which a webhook's receiver answered.
-    pub status: Option<u16>,
-    /// The reason for a failure, cut to [`ATTEMPT_REASON_BYTES_MAX`].
-    pub reason: String,
-}
-
-/// The outcome of a [`DeliveryAttempt`].
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
-pub enum AttemptOutcome {
-    /// The consumer acknowledged the event.
-    Succeeded,
-    /// The consumer reported a failure, left, or did not answer in time.
-    Failed,
-    /// A receiver answered, and the attempt does not count. Its number is used again.
-    Released,
-}
 
 /// The history of a delivery whose only attempt succeeded.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
@@ -50,17 +21,6 @@ pub(in crate::events) struct Success {
     number: u32,
     at: Timestamp,
     status: Option<u16>,
-}
-
-impl AttemptOutcome {
-    /// Returns the word that users see.
-    pub fn word(self) -> &'static str {
-        match self {
-            Self::Succeeded => "succeeded",
-            Self::Failed => "failed",
-            Self::Released => "released",
-        }
-    }
 }
 
 impl Group {

@@ -38,7 +38,7 @@ use alloc::vec::Vec;
 use core::ops::{Bound, Range};
 
 use attempts::Success;
-pub use attempts::{ATTEMPT_REASON_BYTES_MAX, ATTEMPTS_KEPT, AttemptOutcome, DeliveryAttempt};
+pub use attempts::{ATTEMPT_REASON_BYTES_MAX, ATTEMPTS_KEPT};
 pub(in crate::events) use cold::{DeliveryRow, Endings};
 pub(in crate::events) use grant::STEPS_MAX;
 pub(in crate::events) use jobs::JobNews;
@@ -54,6 +54,7 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{IntervalSet, PersistentMap, RunMap};
 use crate::events::api::command::{DeadLetter, GrantId, GroupOptions, MemberId};
 use crate::events::api::error::EventsError;
+use crate::events::api::trail::DeliveryAttempt;
 use crate::events::gaps::Gaps;
 use crate::events::status::EventStatus;
 use crate::types::{Nanos, Op, Timestamp, u64_of};

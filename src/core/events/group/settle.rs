@@ -6,10 +6,11 @@ use alloc::format;
 use alloc::string::{String, ToString};
 
 use super::repeats::REPEAT_ATTEMPTS;
-use super::{AttemptOutcome, Backoff, DeadLetter, Group, GroupKey, Moment, Open, Unsettled};
+use super::{Backoff, DeadLetter, Group, GroupKey, Moment, Open, Unsettled};
 use crate::collections::NumberRun;
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::{Disposition, MemberId, Mode, Settlement};
+use crate::events::api::trail::AttemptOutcome;
 use crate::events::job_state::Terms;
 use crate::events::topic::WHY_BYTES_MAX;
 use crate::kernel::Schema;

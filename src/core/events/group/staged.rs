@@ -3,10 +3,11 @@
 //! The transaction takes the delivery over from its member. The delivery then has no deadline, and
 //! neither the member's settlements nor its departure affect it.
 
-use super::{AttemptOutcome, Ended, Group, GroupKey, Moment, Open};
+use super::{Ended, Group, GroupKey, Moment, Open};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::{Disposition, GrantId, MemberId, Settlement};
 use crate::events::api::log_command::StagedAck;
+use crate::events::api::trail::AttemptOutcome;
 use crate::types::Timestamp;
 
 impl Group {

@@ -8,6 +8,7 @@ mod job;
 mod journal;
 mod notices;
 mod saved;
+mod trails;
 
 pub(in crate::events) use job::{Job, Lane, Terms};
 pub(in crate::events) use journal::{JobResult, Journal, Stay, Subject};
@@ -20,6 +21,7 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
 use crate::events::api::command::GrantId;
 use notices::Notices;
+use trails::Trails;
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct JobState {
@@ -39,6 +41,7 @@ pub(in crate::events) struct JobState {
     /// Of [`JobResult`]s.
     pub results: Journal,
     pub notices: Notices,
+    pub trails: Trails,
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
@@ -137,6 +140,7 @@ impl JobState {
             || self.attempts.forget_any()
             || self.results.forget_any()
             || self.notices.forget_any()
+            || self.trails.forget_any()
     }
 }
 

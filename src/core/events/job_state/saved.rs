@@ -1,6 +1,7 @@
 //! The snapshot rows of a partition's job state. A partition that uses none of it has none.
 
 use alloc::boxed::Box;
+use alloc::string::String;
 use alloc::vec;
 use core::ops::Bound;
 
@@ -11,6 +12,7 @@ use super::{JobHead, JobState};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
 use crate::events::api::job_calls::Notice;
+use crate::events::api::trail::{Cancellation, Redrive};
 use crate::types::TimeReset;
 
 /// The key of a row: its section, and its key there. Rows are written in this order.
@@ -32,6 +34,10 @@ pub(in crate::events) enum Section {
     EarlierSingletons,
     AttemptPageSeq,
     ResultPageSeq,
+    AttemptedCancel,
+    UnattemptedCancel,
+    Redrive,
+    Runs,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -50,6 +56,10 @@ pub(in crate::events) enum JobRow {
     EarlierSingletons(u64, vec::Vec<u64>),
     AttemptPageSeq(u64, u64),
     ResultPageSeq(u64, u64),
+    AttemptedCancel(u64, Cancellation),
+    UnattemptedCancel(u64, Cancellation),
+    Redrive(u64, Redrive),
+    Runs(u64, String),
 }
 
 /// Consecutive rows with their keys.
@@ -80,6 +90,15 @@ impl JobState {
             ),
             rows_after(&self.attempts.page_seqs, Section::AttemptPageSeq, after, JobRow::AttemptPageSeq),
             rows_after(&self.results.page_seqs, Section::ResultPageSeq, after, JobRow::ResultPageSeq),
+            rows_after(&self.trails.attempted, Section::AttemptedCancel, after, JobRow::AttemptedCancel),
+            rows_after(
+                &self.trails.unattempted,
+                Section::UnattemptedCancel,
+                after,
+                JobRow::UnattemptedCancel,
+            ),
+            rows_after(&self.trails.redrives, Section::Redrive, after, JobRow::Redrive),
+            rows_after(&self.trails.runs, Section::Runs, after, JobRow::Runs),
         ];
         Box::new(
             has_head.then_some(((Section::Head, 0), head)).into_iter().chain(sections.into_iter().flatten()),
@@ -105,12 +124,16 @@ impl JobState {
             JobRow::EarlierSingletons(key, seqs) => _ = self.earlier_singletons.insert(key, seqs),
             JobRow::AttemptPageSeq(first, seq_max) => _ = self.attempts.page_seqs.insert(first, seq_max),
             JobRow::ResultPageSeq(first, seq_max) => _ = self.results.page_seqs.insert(first, seq_max),
+            JobRow::AttemptedCancel(number, cancel) => _ = self.trails.attempted.insert(number, cancel),
+            JobRow::UnattemptedCancel(number, cancel) => _ = self.trails.unattempted.insert(number, cancel),
+            JobRow::Redrive(number, redrive) => _ = self.trails.redrives.insert(number, redrive),
+            JobRow::Runs(schedule, labels) => _ = self.trails.runs.insert(schedule, labels),
         }
     }
 }
 
 impl JobRow {
-    /// The times of attempts and notices are only shown, and stay as they were recorded.
+    /// The times of attempts, notices, cancels and redrives are only shown, and stay as they were recorded.
     pub(in crate::events) fn reset_time(&mut self, reset: TimeReset) {
         if let Self::Pending(_, job) = self
             && let Some(mut since) = job.terms().debounced_since

@@ -1,6 +1,7 @@
 //! Cancels events in any unfinished state.
 //!
-//! A cancelled event leaves the partition at once, with its deliveries and dead letters. Only its id stays.
+//! A cancelled event leaves the partition at once, with its deliveries and dead letters. Its id stays, and for a
+//! while a record of the cancel.
 
 use alloc::vec::Vec;
 
@@ -53,6 +54,7 @@ impl Partition {
 
     fn cancel_ready(&mut self, seq: u64, now: Timestamp, agenda: &mut Agenda) -> Option<CancelledEvent> {
         let ready = self.backlog.get(seq).filter(|_| self.is_unfinished(seq))?;
+        self.note_cancel(&ready.record, Some(seq), now);
         Some(CancelledEvent {
             offset: ready.record.offset,
             stage: self.remove_ready(seq, &ready, now, agenda),

@@ -21,6 +21,7 @@ pub(super) mod splitting;
 mod stability;
 mod staging;
 pub(super) mod table;
+mod trails;
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -166,7 +167,14 @@ impl Partition {
         moment: Moment,
         agenda: &mut Agenda,
     ) -> PublishOutcome {
-        self.publish_with(IdRoom::Unchecked, event, stored, moment, agenda)
+        let outcome = self.publish_with(IdRoom::Unchecked, event, stored, moment, agenda);
+        // A trigger and a backfill publish their occurrences like any other event.
+        if self.recurring.len() > 0
+            && matches!(outcome, PublishOutcome::Accepted { due_ms, .. } if at_ms(due_ms) <= moment.now)
+        {
+            self.note_run(event.0.message_id);
+        }
+        outcome
     }
 
     fn publish_with(
@@ -310,6 +318,7 @@ impl Partition {
         agenda: &mut Agenda,
     ) -> Result<u64, EventsError> {
         let record = self.take_scheduled(slot, agenda)?;
+        self.note_cancel(&record, None, now);
         self.references.remove(record.stored.op);
         self.set_fate(&record, Fate::Cancelled, now);
         self.jobs.take_pending(record.offset);
@@ -521,9 +530,18 @@ impl Partition {
     }
 
     /// Redrives the given dead letters, except expired ones. Returns their number.
-    pub(in crate::events) fn redrive(&mut self, number: u32, mut letters: Vec<u64>) -> u32 {
-        letters.retain(|seq| self.backlog.get_in_memory(*seq).is_some_and(|ready| !ready.expired));
-        self.groups.get_mut(&number).map_or(0, |group| group.redrive(&letters))
+    pub(in crate::events) fn redrive(&mut self, number: u32, letters: &[u64], now: Timestamp) -> u32 {
+        let mut count = 0;
+        for &seq in letters {
+            let ready = self.backlog.get_in_memory(seq).filter(|ready| !ready.expired);
+            if let Some(offset) = ready.map(|ready| ready.record.offset)
+                && self.groups.get_mut(&number).is_some_and(|group| group.redrive(&[seq]) > 0)
+            {
+                self.note_redrive(number, offset, now);
+                count += 1;
+            }
+        }
+        count
     }
 
     /// Makes a scheduled event ready.

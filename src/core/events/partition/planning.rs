@@ -185,6 +185,7 @@ impl Partition {
             agenda.set(at, Alarm::Plan { topic: self.number, schedule: number });
         }
         agenda.want_no_plan(self.number, number);
+        self.note_planned_runs(number);
         if let Some(known) = self.recurring.get_mut(number) {
             // Occurrences of the previous plan that are still scheduled may also have to be
             // cancelled.
@@ -243,6 +244,7 @@ impl Partition {
     ) -> Result<EventsAnswer, EventsError> {
         let number = self.schedule_named(name)?;
         let withdrawn = self.withdraw(number, now, agenda);
+        self.jobs.trails.forget_runs(number);
         if let Some(known) = self.recurring.remove(number) {
             self.references.remove(known.made.op);
         }
@@ -296,9 +298,20 @@ impl Partition {
         Ok(())
     }
 
+    /// Remembers the occurrences that have run, before the plan that lists them is replaced.
+    fn note_planned_runs(&mut self, number: u32) {
+        let planned = self.recurring.get(number).into_iter().flat_map(|known| &known.planned);
+        let past = planned.filter(|name| !self.ids.is_scheduled(name));
+        let message_ids: Vec<String> = past.map(|name| name.message_id.clone()).collect();
+        for message_id in message_ids {
+            self.note_run(&message_id);
+        }
+    }
+
     /// Cancels the occurrences that are not due yet, and any request for a plan. Returns their
     /// offsets.
     fn withdraw(&mut self, number: u32, now: Timestamp, agenda: &mut Agenda) -> Vec<u64> {
+        self.note_planned_runs(number);
         let Some(known) = self.recurring.get_mut(number) else { return Vec::new() };
         if let Some(at) = known.wants_at.take() {
             agenda.clear(at, Alarm::Plan { topic: self.number, schedule: number });

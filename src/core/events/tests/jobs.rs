@@ -8,13 +8,13 @@ use alloc::vec::Vec;
 
 use super::{Fixture, LEASE, event, nack, name, options, settlement};
 use crate::events::internal::{
-    AttemptReport, CancelledStage, Encoding, FamilyAnswer, FieldTable, GroupLimits, JobAnswer, JobCommand,
-    JobOptions, JobQuery, JobView, OptionalFields, Rate, Share,
+    AttemptReport, CancelledStage, Encoding, EventPlace, FamilyAnswer, FieldTable, GroupLimits, JobAnswer,
+    JobCommand, JobOptions, JobQuery, JobView, OptionalFields, Rate, Share,
 };
 use crate::events::{
     Disposition, Due, EventState, EventStatus, EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand,
-    FateQuery, FateView, GroupOptions, MemberId, Mode, Published, Settled, Settlement, Start, TopicConfig,
-    snapshot,
+    FateQuery, FateView, GroupOptions, MemberId, Mode, Published, Rule, Settled, Settlement, Start,
+    TopicConfig, snapshot,
 };
 use crate::model::Form;
 use crate::types::{Blob, Nanos, TimeReset, Timestamp};
@@ -565,4 +565,60 @@ fn an_idle_group_skips_runs_for_itself_alone() {
     assert_eq!(fixture.status_of("run-2"), EventStatus::Processed);
     let waiting = fixture.attach("idle", 2, 10, options(Mode::Shared));
     assert_eq!(Vec::from_iter(waiting.iter().map(|delivery| delivery.grant.seq)), [0]);
+}
+
+#[test]
+fn an_event_keeps_its_redrives_and_attempts_beyond_its_cancel_and_names_its_worker() {
+    let mut fixture = with_flows("a");
+    let trail = |fixture: &Fixture, seq| {
+        let query = JobQuery::Trail { topic: "t".to_string(), offset: 0, seq };
+        let JobView::Trail(trail) = fixture.job_view(query) else { panic!("another answer") };
+        trail
+    };
+    fixture.claim_seqs(1);
+    assert_eq!(trail(&fixture, Some(0)).workers, [("g".to_string(), "w".to_string())]);
+    fixture.end_attempt(0, 1, Disposition::Term { why: "no card".to_string() });
+    assert_eq!(trail(&fixture, Some(0)).workers, []);
+    let letters = vec![0, 0];
+    let redrive = EventsCommand::Redrive { topic: "t".to_string(), group: "g".to_string(), letters };
+    assert_eq!(fixture.ask(redrive), Ok(EventsAnswer::Revived(1)));
+    fixture.job_command(JobCommand::CancelAt(vec![EventPlace::Ready(0)]));
+    for number in 0..=1000 {
+        let id = format!("waiting {number}");
+        fixture.publish(&id, "", Due::In(5000));
+        fixture.job_command(JobCommand::CancelNamed(name(&id)));
+    }
+    assert!(fixture.equals_its_rows());
+
+    let kept = trail(&fixture, None);
+    assert_eq!(kept.redrives.len(), 1);
+    let (group, attempts) = kept.cancellation.expect("a mass cancel spares it").attempts.remove(0);
+    assert_eq!(group, "g");
+    assert_eq!(attempts[0].reason, "no card");
+}
+
+#[test]
+fn a_schedule_remembers_its_last_runs_until_it_is_deleted() {
+    let mut fixture = Fixture::for_jobs(options(Mode::Shared));
+    let declare = || EventsCommand::Recur {
+        topic: "t".to_string(),
+        schedule: "s".to_string(),
+        rule: Rule::Every { ms: 1000 },
+        event: event("", "", Due::In(0)),
+    };
+    let id = |second: u32| format!("s@2027-01-05T09:00:{second:02}Z");
+    let runs = || JobQuery::Runs { topic: "t".to_string(), schedule: "s".to_string() };
+    fixture.ask(declare()).unwrap();
+    for second in (10..30).chain([1]) {
+        fixture.publish(&id(second), "", Due::In(0));
+    }
+    fixture.publish("s@no time", "", Due::In(0));
+    fixture.publish(&id(59), "", Due::In(5000));
+    fixture.ask(declare()).unwrap();
+    assert_eq!(fixture.job_view(runs()), JobView::Runs((14..30).rev().map(id).collect()));
+    fixture.assert_survives_a_snapshot();
+
+    fixture.ask(EventsCommand::Forget { topic: "t".to_string(), schedule: "s".to_string() }).unwrap();
+    fixture.ask(declare()).unwrap();
+    assert_eq!(fixture.job_view(runs()), JobView::Runs(Vec::new()));
 }

@@ -141,6 +141,8 @@ impl EventsState {
                 JobQuery::Limits(_)
                 | JobQuery::Group { .. }
                 | JobQuery::Revoked { .. }
+                | JobQuery::Trail { .. }
+                | JobQuery::Runs { .. }
                 | JobQuery::Untried { .. }
                 | JobQuery::Holding { .. }
                 | JobQuery::Divided { .. }

@@ -159,7 +159,7 @@ fn write_cancelled(Cancelled { scheduled, waiting, running, .. }: Cancelled) -> 
     ext::CancelledEvents { scheduled, waiting, running }
 }
 
-fn write_outcome(Outcome { fate, is_finished, details }: Outcome) -> ext::EventOutcome {
+fn write_outcome(Outcome { fate, is_finished, details, .. }: Outcome) -> ext::EventOutcome {
     let results = details.results.into_iter();
     ext::EventOutcome {
         event: Some(described(&fate)),

@@ -1,6 +1,7 @@
 //! The history of an event: its state, its deliveries and their attempts.
 
-use chronon_core::events::{DeliveryAttempt, EventState, FateReport};
+use chronon_core::events::internal::EventTrail;
+use chronon_core::events::{ATTEMPT_REASON_BYTES_MAX, DeliveryAttempt, EventState, FateReport};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -19,7 +20,10 @@ pub(crate) struct EventFate {
     /// An explanation of the state, for people.
     reason: String,
     accepted: DateTime,
-    /// The due time, while the event is scheduled or retained.
+    /// The time of its cancel. Only `getEvent` has it, for the latest cancels of a partition.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cancelled: Option<DateTime>,
+    /// The due time, while the event is scheduled or retained, or has `cancelled`.
     due: Option<DateTime>,
     partition: i32,
     offset: Uint64,
@@ -28,6 +32,29 @@ pub(crate) struct EventFate {
     deliveries: Vec<DeliveryStatus>,
     /// The last attempts of each delivery that have ended, oldest first.
     attempts: Vec<Attempt>,
+    /// Its redrives, oldest first. Only `getEvent` has them, for the latest redrives of a partition.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    redrives: Vec<EventRedrive>,
+    /// The workers that hold it now. Only `getEvent` has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    workers: Vec<EventWorker>,
+    /// The scope of its id, if it has one. Only `findEvents` has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    partition_key: Option<String>,
+}
+
+/// The redrive of an event's dead letter.
+#[derive(Serialize, ToSchema)]
+struct EventRedrive {
+    group: String,
+    at: DateTime,
+}
+
+/// A worker that holds a delivery.
+#[derive(Serialize, ToSchema)]
+struct EventWorker {
+    group: String,
+    worker: String,
 }
 
 /// An attempt to deliver an event.
@@ -44,6 +71,9 @@ pub(crate) struct Attempt {
     /// The HTTP status with which a webhook's receiver answered.
     status: Option<u16>,
     reason: Option<String>,
+    /// True if the reason fills the 160 bytes that an attempt keeps of it, so that its end may be missing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason_cut: Option<bool>,
     /// The name under which the worker claimed it. Only an outcome has this and the following fields.
     #[serde(skip_serializing_if = "Option::is_none")]
     worker: Option<String>,
@@ -64,6 +94,8 @@ impl Attempt {
             outcome: attempt.outcome.word(),
             status: attempt.status,
             reason: Some(attempt.reason.clone()).filter(|reason| !reason.is_empty()),
+            // A cut never splits a character, which has up to 4 bytes.
+            reason_cut: (attempt.reason.len() + 4 > ATTEMPT_REASON_BYTES_MAX).then_some(true),
             worker: None,
             duration_ms: None,
             stack: None,
@@ -97,12 +129,36 @@ impl EventFate {
             state: State(statuses.event),
             reason: worded.why,
             accepted: DateTime::of(view.accepted_at),
+            cancelled: None,
             due: view.open.map(|(due_ms, _)| DateTime(due_ms)),
             partition: fate.partition.shown_id,
             offset: Uint64(view.offset),
             seq: if let EventState::Ready { seq } = view.state { Some(Uint64(seq)) } else { None },
             deliveries: deliveries.collect(),
             attempts,
+            redrives: Vec::new(),
+            workers: Vec::new(),
+            partition_key: None,
         }
+    }
+
+    pub(crate) fn with_trail(mut self, EventTrail { cancellation, redrives, workers }: EventTrail) -> Self {
+        if let Some(cancellation) = cancellation {
+            self.cancelled = Some(DateTime::of(cancellation.at));
+            self.due = Some(DateTime(cancellation.due_ms));
+            for (group, attempts) in &cancellation.attempts {
+                self.attempts.extend(attempts.iter().map(|attempt| Attempt::of(group, attempt)));
+            }
+            self.attempts.sort_by_key(|attempt| attempt.at.0);
+        }
+        for redrive in redrives {
+            self.redrives.push(EventRedrive { group: redrive.group, at: DateTime::of(redrive.at) });
+        }
+        self.workers = workers.into_iter().map(|(group, worker)| EventWorker { group, worker }).collect();
+        self
+    }
+
+    pub(crate) fn under_key(self, partition_key: String) -> Self {
+        Self { partition_key: Some(partition_key).filter(|key| !key.is_empty()), ..self }
     }
 }

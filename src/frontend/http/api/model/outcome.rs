@@ -3,6 +3,7 @@
 //! A result has no meta, so its bytes alone decide its form: they are JSON if they parse as JSON. A string whose text
 //! would parse, such as `"12"`, is therefore stored with its quotes.
 
+use chronon_core::events::EventStatus;
 use chronon_core::events::internal::RESULT_BYTES_MAX;
 use chronon_core::types::Blob;
 use serde::Serialize;
@@ -57,11 +58,14 @@ struct DeliveryOutcome {
 
 impl Outcome {
     pub(crate) fn of(id: String, outcome: api::Outcome, encoding: Encoding) -> Self {
-        let api::Outcome { fate, is_finished, mut details } = outcome;
+        let api::Outcome { fate, is_finished, mut details, cancellation } = outcome;
         let report = &fate.report;
         let mut deliveries = Vec::new();
         let groups = report.view.deliveries.iter().map(|(group, _)| group);
-        for ((group, status), ended) in groups.zip(&report.statuses.deliveries).zip(&report.attempts) {
+        let present = groups.zip(&report.statuses.deliveries).zip(&report.attempts);
+        let cancelled = cancellation.iter().flat_map(|cancellation| &cancellation.attempts);
+        let cancelled = cancelled.map(|(group, ended)| ((group, &EventStatus::Cancelled), ended));
+        for ((group, status), ended) in present.chain(cancelled) {
             let mut attempts = Vec::new();
             for attempt in ended {
                 let is_its = |detail: &api::AttemptDetail| detail.group == *group && detail.at == attempt.at;

@@ -200,7 +200,7 @@ struct Criteria {
     zone: Option<String>,
 }
 
-/// An event's history, and its content while it is scheduled or retained.
+/// An event's history, and its content while it is scheduled or retained, and for a while after a cancel.
 #[derive(Serialize, ToSchema)]
 struct EventDetail {
     #[serde(flatten)]
@@ -228,7 +228,8 @@ struct EventPage {
     next_page: Option<String>,
 }
 
-/// The foremost event of the id in each topic that has one.
+/// The foremost event of the id in each topic that has one. Without `partition_key`, also the scheduled events
+/// that have the id under one.
 #[derive(Serialize, ToSchema)]
 struct FoundEvents {
     events: Vec<EventFate>,
@@ -259,7 +260,8 @@ struct ChangedEvent {
 async fn get(cx: Context, query: GetQuery, _: Nothing) -> Result<Json<EventDetail>, Problem> {
     let (event, id) = (IdQuery { partition_key: query.partition_key }.name(&cx), cx.path("id"));
     let found = cx.call(InspectEvent { topic: cx.topic(), event }).await?;
-    let mut fates = found.fates.iter().map(|fate| EventFate::of(&id, fate));
+    let mut fates =
+        found.fates.iter().zip(found.trails).map(|(fate, trail)| EventFate::of(&id, fate).with_trail(trail));
     let (fate, others) = (fates.next().ok_or_else(Problem::unexpected)?, fates.collect());
     let mut detail = EventDetail {
         fate,
@@ -352,7 +354,11 @@ async fn find(cx: Context, query: FindQuery, _: Nothing) -> Result<Json<FoundEve
     let event =
         EventName { partition_key: query.partition_key.unwrap_or_default(), message_id: query.id.clone() };
     let page = cx.call(FindEvents { event, page: query.page.unwrap_or_default() }).await?;
-    let events = page.rows.iter().map(|fate| EventFate::of(&query.id, fate)).collect();
+    let events = page
+        .rows
+        .into_iter()
+        .map(|row| EventFate::of(&query.id, &row.fate).under_key(row.partition_key))
+        .collect();
     Ok(Json(FoundEvents { events, next_page: next_page(page.next) }))
 }
 
