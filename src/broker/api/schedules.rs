@@ -67,8 +67,7 @@ pub struct GetSchedule {
     pub name: String,
 }
 
-/// Lists the fates of a schedule's last occurrences, newest first. It leaves out those whose ids are forgotten, and
-/// those that a trigger has published between the rule's instants.
+/// Lists the fates of a schedule's last occurrences, newest first. It leaves out those whose ids are forgotten.
 #[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct ListRuns {

@@ -92,7 +92,9 @@ class LostQuorum(ClusterTest):
         self.open("cluster")
         self.shows("This is only what node 1 sees")
         self.check_cluster_page()
+        self.page.evaluate("sessionStorage.clear()")
         self.page.reload()
+        self.log_in(token)
         self.check_cluster_page()
 
         self.expected_failures.append("net::ERR_")

@@ -188,6 +188,7 @@ declare namespace Api {
     outcome: string;
     status: number | null;
     reason: string | null;
+    reason_cut?: boolean;
     worker?: string;
     duration_ms?: number;
     stack?: string;
@@ -196,7 +197,7 @@ declare namespace Api {
   interface Outcome {
     results: { group: string; encoding: "text" | "base64"; result?: string; result_base64?: string }[];
     may_lack_results: boolean;
-    deliveries: { group: string; worker?: string; attempts: Attempt[] }[];
+    deliveries: { attempts: Attempt[] }[];
   }
 
   interface Fate extends EventName {
@@ -210,6 +211,8 @@ declare namespace Api {
     seq: string | null;
     deliveries: Delivery[];
     attempts: Attempt[];
+    redrives?: { group: string; at: string }[];
+    workers?: { group: string; worker: string }[];
   }
 
   interface EventDetail extends Fate, Content {
@@ -243,7 +246,6 @@ declare namespace Api {
     id: string;
     at: string;
     status: string;
-    triggered?: boolean;
   }
 
   interface Endpoint {

@@ -135,7 +135,7 @@ struct Schedule {
 
 #[derive(Serialize, ToSchema)]
 struct RunList {
-    /// Up to 16, newest first. Those that were triggered, or whose ids are forgotten, are left out.
+    /// Up to 16, newest first. Those whose ids are forgotten are left out.
     runs: Vec<Run>,
 }
 
@@ -144,7 +144,7 @@ struct RunList {
 struct Run {
     /// The id of its event.
     id: String,
-    /// Its instant by the schedule's rule.
+    /// Its instant by the schedule's rule, or the time of its trigger.
     at: DateTime,
     status: State,
 }

@@ -38,7 +38,6 @@ export function event() {
         : await get(`${route}/outcome`, signal, { partition_key, encoding: "text" });
       const attempts = outcome?.deliveries.flatMap((delivery) => delivery.attempts) ?? [];
       const fate = attempts.length > 0 ? { ...detail, attempts } : detail;
-      const workers = new Map(outcome?.deliveries.map(({ group, worker }) => [group, worker]));
       const url = webhookUrl(detail);
       return () => [
         heading([name(id), stateBadge(detail.state)],
@@ -50,7 +49,7 @@ export function event() {
           ]),
         stages(fate),
         h("div.split", {},
-          h("div", {}, card("History", history(fate, workers)), deliveries(detail), others(detail.others)),
+          h("div", {}, card("History", history(fate)), deliveries(detail), others(detail.others)),
           h("div", {}, outcome && results(detail, outcome), payloadCard(detail), details(detail))),
       ];
     },

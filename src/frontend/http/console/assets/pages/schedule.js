@@ -4,7 +4,7 @@ import { get, path } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { dateTime } from "../lib/format.js";
 import { eventHref, go, href, parameter } from "../lib/router.js";
-import { card, facts, heading, link, moment, name, none, stacked, topicLink } from "../ui/blocks.js";
+import { card, facts, heading, link, moment, name, none, topicLink } from "../ui/blocks.js";
 import { webhookUrl } from "../ui/columns.js";
 import { cancelButton } from "../ui/event-actions.js";
 import { contentFacts } from "../ui/job-facts.js";
@@ -43,14 +43,9 @@ export function schedule() {
  * @param {Api.Run[]} runs
  */
 function runsTable(topic, runs) {
-  if (runs.length === 0) {
-    return none(h("p.blank", {}, "No run is known. Those that “Run now” has started are not listed."));
-  }
+  if (runs.length === 0) return none(h("p.blank", {}, "No run is known."));
   return table(runs, ({ id }) => [id], [
-    {
-      title: "Run",
-      cell: ({ id, triggered }) => stacked(link(eventHref({ topic, id }), id), triggered && "On request"),
-    },
+    { title: "Run", cell: ({ id }) => link(eventHref({ topic, id }), id) },
     { title: "Time", kind: "tight", cell: ({ at }) => moment(at) },
     { title: "State", cell: ({ status }) => stateBadge(status) },
     {

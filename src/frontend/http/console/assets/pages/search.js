@@ -7,7 +7,7 @@ import { refusal, refusalEverywhere } from "../lib/rights.js";
 import { go, href, parameter } from "../lib/router.js";
 import { me } from "../lib/session.js";
 import { redraw } from "../lib/signals.js";
-import { card, empty, heading, link, moment, name, none, refused } from "../ui/blocks.js";
+import { card, empty, heading, link, moment, name, none, refused, stacked } from "../ui/blocks.js";
 import { DUE, TOPIC } from "../ui/columns.js";
 import { GROUP_STATES, TOPIC_STATES, groupChoice, groupCounts, loadEventList } from "../ui/event-list.js";
 import { stateBadge } from "../ui/states.js";
@@ -45,7 +45,7 @@ export function search() {
           h("button.primary", {}, "Search")),
         inTopic ? inTopic() : card("Results", [
           rows.length === 0 ? nothing(id, next !== null) : table(rows, (fate) => [fate.topic, fate.partition_key], [
-            { title: "Event", cell: (fate) => link(address(fate), fate.id) },
+            { title: "Event", cell: (fate) => stacked(link(address(fate), fate.id), keyNote(fate)) },
             TOPIC,
             { title: "State", cell: ({ state }) => stateBadge(state) },
             { title: "Accepted", kind: "tight", cell: ({ accepted }) => moment(accepted) },
@@ -56,6 +56,11 @@ export function search() {
       ];
     },
   };
+}
+
+/** @param {Api.Fate} fate */
+function keyNote({ partition_key }) {
+  return partition_key && ["Partition key ", name(partition_key)];
 }
 
 /**
@@ -109,7 +114,7 @@ function nothing(id, hasMoreTopics) {
   if (!id) return empty("search", "Enter an id or choose a topic", "An occurrence of a schedule has the id NAME@TIME.");
   if (hasMoreTopics) return empty("search", "No match so far", "The next page searches further topics.");
   return none(empty("search", "No event has this id", [
-    "The id ", h("code", {}, name(id)), " must match exactly, and so must the partition key of an event that has one. ",
+    "The id ", h("code", {}, name(id)), " must match exactly. Once an event is due, its partition key is needed too. ",
     "The event opens here as soon as it is published.",
   ]));
 }

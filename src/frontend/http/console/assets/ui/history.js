@@ -38,9 +38,8 @@ export function stages(fate) {
  */
 function deliveryStage({ state, deliveries, attempts, due }) {
   if (state === "scheduled" || state === "cancelled") {
-    const made = attempts.filter(({ outcome }) => outcome !== "redriven").length;
     const text = state === "scheduled" ? "Not started"
-      : made > 0 ? `Stopped after ${plural(made, "attempt")}`
+      : attempts.length > 0 ? `Stopped after attempt ${Math.max(...attempts.map(({ number }) => number))}`
       : "No further attempt follows";
     return { tone: "plain", symbol: "publish", title: "Delivery", text, time: null, isAhead: true };
   }
@@ -60,28 +59,25 @@ function deliveryStage({ state, deliveries, attempts, due }) {
   return { tone: tone === "info" && failures.length > 0 ? "warn" : tone, symbol, title, text, time: null };
 }
 
-/**
- * @param {Api.Fate} fate
- * @param {Map<string, string | undefined>} workers Those that hold the event now, by consumer group.
- */
-export function history(fate, workers) {
+/** @param {Api.Fate} fate */
+export function history(fate) {
   const { topic, state, accepted, due } = fate;
   /** @type {Step[]} */
   const steps = [{ tone: "plain", symbol: "check", title: "Accepted", time: accepted, text: null }];
   const wait = due && Date.parse(due) > Date.parse(accepted) && span(Date.parse(due) - Date.parse(accepted));
   if (state === "scheduled") {
     steps.push({ tone: "info", symbol: "clock", title: "Falls due", time: due, text: null, isAhead: true });
-  } else if (state !== "cancelled" || fate.attempts.length > 0) {
+  } else if (state !== "cancelled" || hasFallenDue(fate)) {
     steps.push({ tone: "info", symbol: "clock", title: "Fell due", time: due, text: wait && `It waited ${wait}.` });
   }
-  const attempts = fate.attempts.toSorted((one, other) => Date.parse(one.at) - Date.parse(other.at));
-  steps.push(...attempts.map((attempt) => attemptStep(topic, attempt)));
+  steps.push(...deliverySteps(fate));
   if (state === "cancelled") {
-    const text = !fate.cancelled && "The node has not kept the time of the cancel, or any attempts before it.";
+    const text = !fate.cancelled ? "The node no longer knows the time of the cancel, or any attempts before it."
+      : due && !hasFallenDue(fate) && `It would have fallen due at ${dateTime(due)}.`;
     steps.push({ tone: "plain", symbol: "cross", title: "Cancelled", time: fate.cancelled ?? null, text });
   }
   for (const { group, time } of fate.deliveries.filter((each) => each.state === "open")) {
-    const worker = workers.get(group);
+    const worker = fate.workers?.find((each) => each.group === group)?.worker;
     const lease = time && ` · its lease ends ${relative(time)}`;
     const text = [groupLink(topic, group), worker && [" · on ", name(worker)], lease];
     steps.push({ tone: "info", symbol: "publish", title: "In flight", time: null, text });
@@ -98,15 +94,32 @@ export function history(fate, workers) {
       Boolean(text) && h("div.detail", {}, text))));
 }
 
+/** @param {Api.Fate} fate That of a cancelled event. */
+function hasFallenDue({ due, cancelled }) {
+  return Boolean(due && cancelled && Date.parse(due) <= Date.parse(cancelled));
+}
+
+/**
+ * Returns the attempts and the redrives, in order.
+ * @param {Api.Fate} fate
+ * @returns {Step[]}
+ */
+function deliverySteps({ topic, attempts, redrives = [] }) {
+  /** @type {Step[]} */
+  const steps = attempts.map((attempt) => attemptStep(topic, attempt));
+  for (const { group, at } of redrives) {
+    const text = [groupLink(topic, group), " · its attempts count from 1 again"];
+    steps.push({ tone: "info", symbol: "retry", title: "Redriven", text, time: at });
+  }
+  return steps.sort((one, other) => Date.parse(String(one.time)) - Date.parse(String(other.time)));
+}
+
 /**
  * @param {string} topic
  * @param {Api.Attempt} attempt
  * @returns {Step}
  */
-function attemptStep(topic, { group, number, at, outcome, status, reason, worker, duration_ms, stack }) {
-  if (outcome === "redriven") {
-    return { tone: "info", symbol: "retry", title: "Redriven", text: groupLink(topic, group), time: at };
-  }
+function attemptStep(topic, { group, number, at, outcome, status, reason, reason_cut, worker, duration_ms, stack }) {
   const tone = outcomeTone(outcome);
   return {
     tone,
@@ -116,7 +129,7 @@ function attemptStep(topic, { group, number, at, outcome, status, reason, worker
       groupLink(topic, group),
       worker && [" · on ", name(worker)],
       duration_ms !== undefined && ` · took ${span(duration_ms)}`,
-      reason && h("pre.reason", {}, name(failureReason(reason))),
+      reason && h("pre.reason", {}, name(failureReason(reason)), reason_cut && " … (cut)"),
       stack && h("pre.reason.stack", { tabindex: 0, "aria-label": "Stack trace" }, stack),
     ],
     time: at,
