@@ -57,7 +57,7 @@ impl Janitor {
                 for topic in topics.iter().map(|known| known.name.clone()) {
                     let may_hang = topic.starts_with(WEBHOOK_TOPIC_PREFIX) || topic.starts_with(CALM_PREFIX);
                     self.chores.push(if self.keeps_topics && !may_hang {
-                        ListSchedules { topic }.into()
+                        ListSchedules { topic, after: String::new(), count: u32::MAX }.into()
                     } else {
                         DeleteTopic { topic }.into()
                     });

@@ -71,7 +71,9 @@ pub(super) fn get(scene: &mut Scene<'_>) -> Option<GetSchedule> {
 }
 
 pub(super) fn list(scene: &mut Scene<'_>) -> Option<ListSchedules> {
-    Some(ListSchedules { topic: scene.topic_or_hooks() })
+    let after = scene.by_clock(&["", "", NAMES[0]]).to_owned();
+    let count = scene.by_clock(&[1, 2, u32::MAX, u32::MAX]);
+    Some(ListSchedules { topic: scene.topic_or_hooks(), after, count })
 }
 
 pub(super) fn pause(scene: &mut Scene<'_>) -> Option<PauseSchedule> {
@@ -96,6 +98,7 @@ pub(super) fn backfill(scene: &mut Scene<'_>) -> Option<Backfill> {
         from_ms,
         to_ms,
         is_job: scene.by_clock(&[false, true]),
+        allows_repeats: scene.by_clock(&[false, false, true]),
     })
 }
 

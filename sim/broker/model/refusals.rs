@@ -11,6 +11,7 @@ use chronon_core::events::{
     EventName, EventStatus, EventsCommand, EventsQuery, EventsView, FateReport, GrantId, GroupOptions, Mode,
     Start,
 };
+use chronon_core::types::Nanos;
 
 use super::super::names::{BAD_PAGE, BAD_RULES, MIX_HOOK_TOPICS, MIX_TOPICS, hook_topic};
 use super::intents::{plain_form, restores};
@@ -305,7 +306,14 @@ pub(super) fn conflicts(request: &Request, window: Window<'_>) -> bool {
         }
         // The merged declaration may be invalid.
         R::UpdateSchedule(_) => true,
-        R::Backfill(call) => has_small_limits(&call.topic),
+        R::Backfill(call) => {
+            // A backfill of the mix goes back by seconds.
+            let may_forget = window.logs.all_versions(&call.topic).into_iter().any(|entry| {
+                let config = &entry.topic.config;
+                config.dedup_window < Nanos::from_secs(3600) || config.dedup_ids_max < 1_000_000
+            });
+            has_small_limits(&call.topic) || !call.allows_repeats && may_forget
+        }
         R::ScheduleWebhook(call) => {
             let has_ended =
                 matches!(&call.timing, WebhookTiming::Recurring { options, .. } if may_have_ended(options));

@@ -238,7 +238,7 @@ fn schedule_duties(name: &str, draw: &mut Draw) -> [Request; 8] {
     let mut backfill = || {
         let from_ms = START_MS - (10_000 + draw.below(3) as i64) * HOUR_MS + draw.below(2) as i64;
         let to_ms = START_MS - (9_999 - draw.below(3) as i64) * HOUR_MS - draw.below(2) as i64;
-        Backfill { topic: topic(), name: name(), from_ms, to_ms, is_job: false }.into()
+        Backfill { topic: topic(), name: name(), from_ms, to_ms, is_job: false, allows_repeats: true }.into()
     };
     [
         set("", 1),
@@ -246,9 +246,9 @@ fn schedule_duties(name: &str, draw: &mut Draw) -> [Request; 8] {
         backfill(),
         backfill(),
         TriggerSchedule { topic: topic(), name: name() }.into(),
-        ListSchedules { topic: topic() }.into(),
+        ListSchedules { topic: topic(), after: String::new(), count: u32::MAX }.into(),
         DeleteSchedule { topic: topic(), name: name() }.into(),
-        ListSchedules { topic: topic() }.into(),
+        ListSchedules { topic: topic(), after: String::new(), count: u32::MAX }.into(),
     ]
 }
 

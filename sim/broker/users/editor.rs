@@ -34,8 +34,14 @@ impl Editor {
         let at = |seconds| WorldTime::ZERO.after(seconds * SECOND);
         if setup.edits && !setup.schedules.is_empty() {
             let (from_ms, to_ms) = (START_MS - 15_000, START_MS + 10_000);
-            let backfill =
-                Backfill { topic: TICKS.to_owned(), name: names::schedule(0), from_ms, to_ms, is_job: false };
+            let backfill = Backfill {
+                topic: TICKS.to_owned(),
+                name: names::schedule(0),
+                from_ms,
+                to_ms,
+                is_job: false,
+                allows_repeats: false,
+            };
             planned.push((at(12), backfill.into()));
         }
         if setup.edits && setup.schedules.len() > 1 {

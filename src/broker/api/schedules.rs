@@ -112,6 +112,10 @@ pub struct ListedSchedule {
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct ListSchedules {
     pub topic: String,
+    /// The list has only the names that follow this one. Empty for the start.
+    pub after: String,
+    /// The most rows. Fewer mean that the list has ended.
+    pub count: u32,
 }
 
 /// Pauses a schedule, or resumes it from now.
@@ -149,6 +153,8 @@ pub struct Backfill {
     pub to_ms: i64,
     /// True to stream its progress, and to stop if it is cancelled. Otherwise it runs to its end.
     pub is_job: bool,
+    /// True to publish even instants whose ids the topic may have forgotten, which may have occurred before.
+    pub allows_repeats: bool,
 }
 
 /// The result of a [`Backfill`].

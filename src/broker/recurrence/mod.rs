@@ -151,12 +151,16 @@ pub fn zone_name(rule: &Rule) -> &str {
     }
 }
 
-/// Returns the event of a schedule's occurrence at `at_ms`. Its message id contains that instant.
+/// Returns the event of a schedule's occurrence at `at_ms`. Its message id contains that instant, and so does
+/// its origin, from which it gets its delivery key.
 pub(crate) fn occurrence(schedule: &RecurringView, template: &EventData, at_ms: i64) -> EventData {
     let name = occurrence_name(&schedule.name, at_ms);
     let ordering_key =
         if template.ordering_key.is_empty() { schedule.name.clone() } else { template.ordering_key.clone() };
-    let template = without_terms(template.clone());
+    let mut template = without_terms(template.clone());
+    if let Some(origin) = template.fields.as_mut().and_then(|fields| fields.origin.as_mut()) {
+        origin.offset = at_ms.unsigned_abs();
+    }
     EventData { name, ordering_key, due: Due::At(at_ms), allow_duplicate: false, ..template }
 }
 

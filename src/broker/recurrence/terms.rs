@@ -38,18 +38,9 @@ pub(crate) struct Series<'a> {
 }
 
 impl Terms {
-    /// Validates the options of a schedule that is declared at `now_ms`, and fixes its period.
+    /// Validates the options of a schedule that is declared at `now_ms`, and fixes its period. `earlier` has
+    /// its terms so far, if its rule stays the same.
     pub(crate) fn resolve(
-        options: ScheduleOptions,
-        rule: &Rule,
-        zone: &Zone,
-        now_ms: i64,
-    ) -> Result<Self, Refused> {
-        Self::resolve_after(None, options, rule, zone, now_ms)
-    }
-
-    /// Like [`Self::resolve`], for a schedule that may have had the same rule with `earlier` terms.
-    pub(crate) fn resolve_after(
         earlier: Option<Self>,
         options: ScheduleOptions,
         rule: &Rule,

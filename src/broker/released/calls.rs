@@ -89,7 +89,7 @@ pub struct Backfill {
 
 impl From<Backfill> for internal::Backfill {
     fn from(Backfill { topic, name, from_ms, to_ms }: Backfill) -> Self {
-        Self { topic, name, from_ms, to_ms, is_job: false }
+        Self { topic, name, from_ms, to_ms, is_job: false, allows_repeats: false }
     }
 }
 

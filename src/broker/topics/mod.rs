@@ -51,7 +51,7 @@ pub(crate) use partition::{
 pub(crate) use publish::{PublishCommand, publish, publish_all, publish_occurrences, publish_to_holder};
 pub(crate) use restores::{create_restored, end_restore, resume_restore};
 pub(crate) use routing::{Routed, may_know, partly_stored, route};
-pub(crate) use schedule_identity::{created_ms, new_identity, occurrence};
+pub(crate) use schedule_identity::{created_ms, new_identity};
 pub(crate) use schedule_moves::{
     awaits_move, forget_schedule, gather_for_edit, gather_occurrences, hasten_occurrence, require_tagged,
     reserve_for_schedule, settle_schedule, tidy_schedule,

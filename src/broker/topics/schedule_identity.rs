@@ -3,11 +3,9 @@
 //! The template keeps it as its origin, through edits, moves and backups. An occurrence has the same origin with its instant
 //! as the offset, so its key does not depend on the cluster or the partition that plans it.
 
-use chronon_core::events::RecurringView;
 use chronon_core::events::internal::{EventData, EventOrigin};
 use chronon_core::types::{Hash, Nanos, Timestamp};
 
-use crate::recurrence;
 use crate::units::millis;
 
 /// Returns the identity of a schedule that is created now.
@@ -28,15 +26,6 @@ pub(super) fn identify(template: &mut EventData, topic: &str, name: &str, declar
 /// Returns a time that is not after the creation of a template's schedule.
 pub(crate) fn created_ms(template: &EventData) -> i64 {
     template.fields.as_ref().and_then(|fields| fields.origin).map_or(0, |origin| millis(origin.accepted_at))
-}
-
-/// Returns the occurrence at `at_ms`, with its delivery key.
-pub(crate) fn occurrence(schedule: &RecurringView, template: &EventData, at_ms: i64) -> EventData {
-    let mut event = recurrence::occurrence(schedule, template, at_ms);
-    if let Some(origin) = event.fields.as_mut().and_then(|fields| fields.origin.as_mut()) {
-        origin.offset = at_ms.unsigned_abs();
-    }
-    event
 }
 
 fn fingerprint(topic: &str, name: &str, time: Timestamp) -> i32 {

@@ -72,6 +72,9 @@ pub(super) enum RecurringVerb {
         name: String,
         #[command(flatten)]
         window: crate::times::WindowArgs,
+        /// Also publish occurrences older than the topic's deduplication window, which may have run before.
+        #[arg(long)]
+        allow_repeats: bool,
     },
     /// Delete a recurring schedule, and cancel its planned occurrences.
     ///
@@ -208,11 +211,11 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
             let text = format!("an occurrence of {name} is accepted: partition {partition}, offset {offset}");
             Ok(Answer { text, json: json!({ "partition": partition, "offset": offset }) })
         }
-        RecurringVerb::Backfill { topic, name, window } => {
+        RecurringVerb::Backfill { topic, name, window, allow_repeats } => {
             let rule_zone = if window.lacks_zone() { zone_of(&events, topic, name).await? } else { None };
             let (from_ts, to_ts) = window.millis(rule_zone.as_deref())?;
             let (topic, name) = (topic.clone(), name.clone());
-            let request = ext::BackfillRequest { topic, name, from_ts, to_ts };
+            let request = ext::BackfillRequest { topic, name, from_ts, to_ts, allow_repeats: *allow_repeats };
             let backfill = |channel, request| async move {
                 ScheduleServiceClient::new(channel).backfill_recurring(request).await
             };
@@ -242,7 +245,12 @@ async fn list(events: &Events, topic: &str) -> anyhow::Result<Vec<ext::ScheduleD
 
 /// Returns the zone of a schedule's cron expression. An interval has none.
 async fn zone_of(events: &Events, topic: &str, name: &str) -> anyhow::Result<Option<String>> {
-    let schedule = lists::schedules(events, topic).await?.into_iter().find(|schedule| schedule.name == name);
+    let request =
+        ext::ListRecurringRequest { topic: topic.to_owned(), name: name.to_owned(), ..Default::default() };
+    let ask =
+        |channel, request| async move { ScheduleServiceClient::new(channel).list_recurring(request).await };
+    let listed = events.call(request, ask).await?;
+    let schedule = listed.schedules.into_iter().find(|schedule| schedule.name == name);
     let schedule = schedule.with_context(|| format!("topic {topic} has no recurring schedule {name}"))?;
     Ok((!schedule.cron.is_empty()).then_some(schedule.zone))
 }

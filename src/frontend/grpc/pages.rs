@@ -1,6 +1,6 @@
 //! Reads the `limit` and `page` of a list, and keeps its response within a client's default receive limit.
 
-use chronon_broker::api::internal::Page;
+use chronon_broker::api::internal::{ListSchedules, Page};
 use prost::Message;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -24,6 +24,12 @@ impl<K: Ord + Serialize + DeserializeOwned> Pager<K> {
             let length = row.encoded_len();
             TAG_BYTES + prost::length_delimiter_len(length) + length
         })
+    }
+}
+
+impl Pager<String> {
+    pub(super) fn schedules_of(&mut self, topic: String) -> ListSchedules {
+        self.0.schedules_of(topic)
     }
 }
 

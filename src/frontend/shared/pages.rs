@@ -5,7 +5,7 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use chronon_broker::api::internal::Page;
+use chronon_broker::api::internal::{ListSchedules, Page};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -67,6 +67,18 @@ impl<K: Ord + Serialize + DeserializeOwned> Window<K> {
     }
 }
 
+impl Window<String> {
+    /// Returns the call for this window's schedules, which are too many to read whole. It asks for one more row, which
+    /// tells whether another page follows.
+    pub(crate) fn schedules_of(&mut self, topic: String) -> ListSchedules {
+        let count = u32::try_from(self.rows_max).unwrap_or(u32::MAX).min(SCHEDULES_MAX);
+        self.rows_max = count as usize;
+        ListSchedules { topic, after: self.after.clone().unwrap_or_default(), count: count + 1 }
+    }
+}
+
+/// The most schedules of a page that has no `limit`.
+const SCHEDULES_MAX: u32 = 10_000;
 /// The most rows that a caller may ask for.
 pub(crate) const ROWS_MAX: u32 = 1000;
 /// Room for two of the longest names, with every byte escaped.

@@ -136,7 +136,10 @@ fn a_backup_is_restored_one_record_at_a_time() {
         assert_eq!((progress.topics, progress.events), (2, 2));
         let stored = target.call(GetScheduled { topic: "t".to_owned(), event: event.name }).await.unwrap();
         assert_eq!((stored.event.payload, stored.event.meta), (event.payload, event.meta));
-        let schedules = target.call(ListSchedules { topic: "t".to_owned() }).await.unwrap();
+        let schedules = target
+            .call(ListSchedules { topic: "t".to_owned(), after: String::new(), count: 10 })
+            .await
+            .unwrap();
         let states = schedules.iter().map(|schedule| (&*schedule.name, schedule.is_paused, schedule.options));
         assert_eq!(Vec::from_iter(states), [("paused", true, options), ("running", false, options)]);
         let headers = ("\0chronon-headers".to_owned(), "Authorization:s3cret".to_owned());

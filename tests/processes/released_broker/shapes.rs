@@ -185,7 +185,6 @@ structs! {
         catch_up: CatchUp, grace_ms: Option<u64> }
     Schedule { topic: String, name: String, rule: Rule, options: ScheduleOptions, is_paused: bool,
         next_ms: Vec<i64> }
-    ListSchedules { topic: String }
     PauseSchedule { topic: String, name: String, pauses: bool }
     DeleteSchedule { topic: String, name: String }
     TriggerSchedule { topic: String, name: String }

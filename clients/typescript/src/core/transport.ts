@@ -99,14 +99,19 @@ export class Transport implements Cluster {
     return decode<T>(await this.send(call));
   }
 
-  /** Returns one field of the answer. A row may be a sum over partitions, so each learns of those that are down. */
+  /** Returns one field of all pages. A row may be a sum over partitions, so each learns of those that are down. */
   async list<T extends object>(call: Call, field: string): Promise<T[]> {
-    const { [field]: listed, unavailablePartitions } = await this.call<Fields>({
-      ...call,
-      isAggregate: true,
-    });
-    const models = listed as T[];
-    if (unavailablePartitions) {
+    const models: T[] = [];
+    const leftOut = new Set<number>();
+    let page: unknown;
+    do {
+      const answer = await this.call<Fields>({ ...call, query: { ...call.query, page }, isAggregate: true });
+      for (const model of answer[field] as T[]) models.push(model);
+      for (const id of (answer.unavailablePartitions ?? []) as number[]) leftOut.add(id);
+      page = answer.nextPage;
+    } while (page);
+    if (leftOut.size > 0) {
+      const unavailablePartitions = [...leftOut].sort((a, b) => a - b);
       for (const result of [models, ...models]) Object.assign(result, { unavailablePartitions });
     }
     return models;

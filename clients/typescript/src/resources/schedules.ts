@@ -40,7 +40,7 @@ export class Schedules extends Resource {
   /** Returns the schedules of a topic. */
   async list(topic: string): Promise<Schedule[]> {
     const call = { method: "GET", path: route(topic), isOwn: rows("schedules", about({ topic })) };
-    return this.transport.list(call, "schedules");
+    return this.transport.list({ ...call, query: { limit: 1000 } }, "schedules");
   }
 
   /** Returns the recent occurrences of a schedule, the newest first. */
@@ -81,18 +81,19 @@ export class Schedules extends Resource {
   /**
    * Publishes the occurrences of a past period, including both of its ends.
    *
+   * A period older than the topic's deduplication window needs `allowRepeats`: its occurrences may have run.
    * With `asJob` no timeout ends the call, but it does not move to another node if its own fails.
    */
   async backfill(
     topic: string,
     name: string,
     period: { from: Time; to: Time; zone?: string },
-    options: { asJob?: boolean; signal?: AbortSignal } = {},
+    options: { allowRepeats?: boolean; asJob?: boolean; signal?: AbortSignal } = {},
   ): Promise<Backfill> {
     return this.transport.call({
       method: "POST",
       path: route(topic, name, "backfill"),
-      body: encode(period),
+      body: { ...encode(period), allow_repeats: options.allowRepeats },
       signal: options.signal,
       waitMs: options.asJob ? Infinity : 0,
       isJob: options.asJob,

@@ -10,7 +10,7 @@ use chronon_core::events::internal::EventData;
 use chronon_core::events::{EventName, EventStatus, EventsCommand, FateReport, NamedEvents, RecurringView};
 
 use super::super::super::names::hook_topic;
-use super::super::effects::{distant_instants, has_parts, period_of, rule_of};
+use super::super::effects::{distant_instants, has_parts, period_of, phase_of, rule_of};
 use super::super::logs::{Content, Place};
 use super::Judge;
 
@@ -56,11 +56,17 @@ impl Judge<'_> {
         self.expect(names.is_sorted_by(|name, next| name < next), || {
             format!("an order by name, not {names:?}")
         });
+        let is_in_page = names.len() <= call.count as usize && names.iter().all(|name| **name > call.after);
+        self.expect(is_in_page, || format!("only the rows that it has asked for, not {names:?}"));
+        let is_full = names.len() == call.count as usize;
+        let is_covered = |name: &String| {
+            *name > call.after && (!is_full || names.last().is_some_and(|last| name <= *last))
+        };
         for place in self.window.lasting_places(&call.topic) {
             let versions = self.window.schedules(&place);
             for name in versions[0].iter().map(|view| &view.name) {
                 let is_lasting = versions.iter().all(|views| views.iter().any(|view| view.name == *name));
-                self.expect(!is_lasting || names.contains(&name), || {
+                self.expect(!is_lasting || !is_covered(name) || names.contains(&name), || {
                     format!("schedule {name} among {names:?}")
                 });
             }
@@ -102,12 +108,53 @@ impl Judge<'_> {
         });
         let count = i64::from(backfilled.published + backfilled.duplicates);
         let is_count = |(_, view): &(Place, RecurringView)| {
-            count == period_of(&view.rule).map_or(0, |ms| call.to_ms / ms - (call.from_ms - 1) / ms)
+            let Some(ms) = period_of(&view.rule) else { return count == 0 };
+            let versions = self.ledger.versions(&call.topic, &call.name).iter();
+            let mut phases = versions
+                .filter(|version| version.rule == view.rule)
+                .map(|version| phase_of(&version.rule, &version.options));
+            phases.any(|phase_ms| count == (call.to_ms - phase_ms) / ms - (call.from_ms - 1 - phase_ms) / ms)
         };
         let is_true = self.stored_schedules(&call.topic, &call.name).iter().any(is_count);
         self.expect_if_steady(&call.topic, is_true, || {
             format!("one occurrence for each instant, not {backfilled:?}")
         });
+        let planned = self.planned_in_period(call);
+        self.expect_if_steady(
+            &call.topic,
+            call.allows_repeats || backfilled.duplicates as usize >= planned,
+            || {
+                format!(
+                    "no second run of the {planned} planned occurrences of its period, not {backfilled:?}"
+                )
+            },
+        );
+    }
+
+    /// Counts the occurrences that plans have published in the period of a backfill, if the model can tell.
+    fn planned_in_period(&self, call: &Backfill) -> usize {
+        let topics = self.window.logs.all_versions(&call.topic);
+        // A longer window does not bring back the ids that a shorter one has forgotten.
+        let has_same_memory = topics.windows(2).all(|pair| {
+            let [before, after] = [&pair[0].topic, &pair[1].topic];
+            before.number == after.number
+                && before.config.dedup_window == after.config.dedup_window
+                && before.config.dedup_ids_max == after.config.dedup_ids_max
+        });
+        let Some(entry) = topics.first() else { return 0 };
+        if !has_same_memory || self.ledger.versions(&call.topic, &call.name).len() != 1 {
+            return 0;
+        }
+        let prefix = format!("{}@", call.name);
+        let instants = self
+            .ledger
+            .occurrences
+            .keys()
+            .filter(|(number, _)| *number == entry.topic.number)
+            .filter_map(|(_, id)| {
+                id.strip_prefix(&prefix)?.parse::<jiff::Timestamp>().ok().map(jiff::Timestamp::as_millisecond)
+            });
+        instants.filter(|at_ms| (call.from_ms..=call.to_ms).contains(at_ms)).count()
     }
 
     pub(super) fn schedule_webhook(&mut self, call: &ScheduleWebhook, scheduled: &ScheduledWebhook) {
@@ -218,8 +265,10 @@ impl Judge<'_> {
     /// Returns true if a schedule with options shows its next three due times, or all that are left.
     fn are_next(&self, schedule: &Schedule, period_ms: i64) -> bool {
         let options = schedule.options;
-        let instants = Vec::from_iter(schedule.next_ms.iter().map(|due_ms| due_ms / period_ms * period_ms));
-        let first_from = |ms: i64| (ms + period_ms - 1) / period_ms * period_ms;
+        let phase_ms = phase_of(&schedule.rule, &options);
+        let delay_of = |due_ms: i64| (due_ms - phase_ms) % period_ms;
+        let instants = Vec::from_iter(schedule.next_ms.iter().map(|due_ms| due_ms - delay_of(*due_ms)));
+        let first_from = |ms: i64| ms + (phase_ms - ms).rem_euclid(period_ms);
         let is_shown = |counted_from_ms: Option<i64>| {
             let start_ms = counted_from_ms.or(options.start_ms).unwrap_or(0);
             let counted_to_ms =
@@ -232,7 +281,7 @@ impl Judge<'_> {
             })
         };
         let mut versions = self.ledger.versions(&schedule.topic, &schedule.name).iter();
-        schedule.next_ms.iter().all(|due_ms| due_ms % period_ms <= options.jitter_ms as i64)
+        schedule.next_ms.iter().all(|due_ms| delay_of(*due_ms) <= options.jitter_ms as i64)
             && versions.any(|version| version.options == options && is_shown(version.counted_from_ms))
     }
 

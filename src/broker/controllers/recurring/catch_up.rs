@@ -72,7 +72,8 @@ mod tests {
     /// Returns the hours that fire.
     fn fired(options: ScheduleOptions, down: std::ops::Range<i64>) -> Vec<i64> {
         let (rule, zone) = (Rule::Every { ms: 3_600_000 }, Ok(TimeZone::UTC));
-        let terms = Terms::resolve(ScheduleOptions { count: Some(8), ..options }, &rule, &zone, 1).unwrap();
+        let terms =
+            Terms::resolve(None, ScheduleOptions { count: Some(8), ..options }, &rule, &zone, 1).unwrap();
         let series = Series { topic: "t", name: "s", rule: &rule, zone: &zone, terms };
         let (mut fired, mut until_ms, mut now_ms) = (Vec::new(), 1, 1);
         let mut attendance = Attendance::default();
@@ -116,7 +117,7 @@ mod tests {
         let zone = Ok(TimeZone::UTC);
         let options =
             ScheduleOptions { catch_up: CatchUp::Skip, grace_ms: Some(1000), ..ScheduleOptions::default() };
-        let terms = Terms::resolve(options, &rule, &zone, 1).unwrap();
+        let terms = Terms::resolve(None, options, &rule, &zone, 1).unwrap();
         let series = Series { topic: "t", name: "s", rule: &rule, zone: &zone, terms };
         let mut attendance = Attendance::default();
         for round in 0..10_000 {

@@ -12,10 +12,10 @@ use super::drift::AT_ONCE;
 use crate::access::{self, Allowance};
 use crate::api::internal::{CatchUp, event_bytes, topic_of};
 use crate::format::packed;
+use crate::recurrence::occurrence;
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Context, Step};
 use crate::topics::Definition;
-use crate::topics::occurrence;
 use crate::units::{u64_of, usize_of};
 
 /// Like [`next`], and charges the plan to the schedule's owner. A plan never passes an occurrence that the

@@ -161,7 +161,7 @@ impl Edit<'_> {
         if let Some(owner) = self.before.as_ref().and_then(|before| before.owner()) {
             event.fields_mut().schedule_owner = Some(owner.clone());
         }
-        let mut continued = None;
+        let mut earlier = None;
         if let Some(before) =
             self.before.as_ref().filter(|before| recurrence::is_same(&before.view.rule, &self.rule))
         {
@@ -169,8 +169,9 @@ impl Edit<'_> {
                 let event = before.terms.stored_in(event);
                 return Ok((event != before.template).then_some(event));
             }
-            continued = Some(before.terms).filter(|terms| terms.counted_after(options).is_some());
+            earlier = Some(before.terms);
         }
+        let continued = earlier.filter(|terms| terms.counted_after(options).is_some());
         let mut counted_after = continued.and_then(|terms| terms.counted_after(options));
         if *options == ScheduleOptions::default() {
             return Ok(Some(event));
@@ -181,7 +182,7 @@ impl Edit<'_> {
         }
         let zone = cx.zone(recurrence::zone_name(&self.rule))?;
         let start_ms = counted_after.unwrap_or(cx.wall_ms()?);
-        let terms = cx.once(|_| Terms::resolve(*options, &self.rule, &zone, start_ms))??;
+        let terms = cx.once(|_| Terms::resolve(earlier, *options, &self.rule, &zone, start_ms))??;
         Ok(Some(continued.map_or(terms, |before| terms.continuing(before)).stored_in(event)))
     }
 
@@ -234,7 +235,9 @@ impl Edit<'_> {
         past: Past,
     ) -> Step<Option<Handover>> {
         let now_ms = topics::log_time_ms(cx, self.partition)?;
-        let has_same_rule = recurrence::is_same(&before.view.rule, &self.rule);
+        // An interval that counts from another start has other instants.
+        let has_same_rule = recurrence::is_same(&before.view.rule, &self.rule)
+            && before.terms.unbounded() == terms.unbounded();
         let keeps_times = has_same_rule && before.terms.options == self.request.options;
         let has_jitter = terms.options.jitter_ms > 0 || before.terms.options.jitter_ms > 0;
         let has_young_count = topics::start_of_young_count(terms, now_ms).is_some();

@@ -17,11 +17,11 @@ use crate::api::internal::{
     PauseSchedule, Receipt, Refused, Schedule, SetSchedule, TriggerSchedule, UpdateSchedule,
     WEBHOOK_TOPIC_PREFIX, error_text, event_bytes,
 };
-use crate::recurrence::{self, Series, Terms};
+use crate::recurrence::{self, Series, Terms, occurrence};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics::Outage;
-use crate::topics::{self, Definition, ScheduleRecord, occurrence};
+use crate::topics::{self, Definition, ScheduleRecord};
 use crate::units::{u32_of, usize_of};
 pub(crate) use declare::Declared;
 use declare::{Past, declare};
@@ -122,11 +122,11 @@ pub(crate) fn restore(
 pub(crate) fn list(
     cx: &mut Context<'_>,
     call: CallId,
-    ListSchedules { topic }: &ListSchedules,
+    ListSchedules { topic, after, count }: &ListSchedules,
 ) -> Step<Vec<ListedSchedule>> {
     let known = topics::existing(cx, topic)?;
     let outage = Outage::of_topics(cx, call, std::slice::from_ref(&known))?;
-    let records = topics::locate_schedules(cx, &known, "", usize::MAX, &outage)?;
+    let records = topics::locate_schedules(cx, &known, after, usize_of(*count), &outage)?;
     let rows = cx.each(&records, |cx, record| {
         Ok(ListedSchedule { schedule: describe(cx, record)?, job: record.template(cx)?.job().cloned() })
     })?;
@@ -222,7 +222,7 @@ pub(crate) fn backfill(
     viewer: &Viewer,
     request: &Backfill,
 ) -> Step<Backfilled> {
-    let Backfill { topic, name, from_ms, to_ms, is_job } = request;
+    let Backfill { topic, name, from_ms, to_ms, is_job, allows_repeats } = request;
     if *from_ms < 1 || to_ms < from_ms || *to_ms > cx.wall_ms()? {
         return Err(Refused::invalid(format!(
             "from_ts {from_ms} and to_ts {to_ms} must name a period in the past: 1 <= from_ts <= to_ts <= now"
@@ -236,7 +236,12 @@ pub(crate) fn backfill(
     let mut others = cx.placement().partitions(&partition.topic);
     others.retain(|other| other.id != partition.id);
     let bytes = event_bytes(&occurrence(schedule, &template, *to_ms));
-    let all = backfilled_instants(cx, request, &schedule.rule, access::burst_max(viewer, bytes))?;
+    let definition = Definition::read(cx, partition.group, schedule)?;
+    let series = Series { terms: definition.terms.unbounded(), ..definition.series() };
+    let all = backfilled_instants(cx, request, series, access::burst_max(viewer, bytes))?;
+    if !allows_repeats && let Some(first_ms) = all.first() {
+        check_remembered(cx, topic, &definition, *first_ms)?;
+    }
     cx.once(|shared| access::charge_burst(shared, viewer, all.len(), bytes))??;
     let at_once = cx.config().limits.page_items(BACKFILLED_AT_ONCE);
     let (_, total) = cx.repeat((0, Backfilled::default()), |cx, (index, total)| {
@@ -266,23 +271,45 @@ pub(crate) fn backfill(
     Ok(total)
 }
 
+/// Refuses a backfill from an instant that may have occurred although the topic does not know its id.
+fn check_remembered(cx: &mut Context<'_>, topic: &str, schedule: &Definition, first_ms: i64) -> Step<()> {
+    let life_ms = topics::id_life_ms(&topics::existing(cx, topic)?.topic.config);
+    let forgotten_ms = cx.wall_ms()?.saturating_sub(life_ms);
+    // An occurrence ends neither before its instant, nor before its schedule exists.
+    if life_ms > 0 && first_ms.max(topics::created_ms(&schedule.template)) > forgotten_ms {
+        return Ok(());
+    }
+    let cause = match life_ms {
+        0 => "its limit on message ids may have made it forget any of them; ".to_owned(),
+        _ => format!(
+            "it may have forgotten those up to {}; start after that, or ",
+            recurrence::label(forgotten_ms)
+        ),
+    };
+    Err(Refused::invalid(format!(
+        "topic {topic} cannot tell whether the occurrences from {} on have run, so none was published: {cause}\
+         give --allow-repeats, or set `allow_repeats`, to publish them anyway",
+        recurrence::label(first_ms)
+    ))
+    .into())
+}
+
 /// Returns the instants of a backfill, unless there are more than one call may publish.
 fn backfilled_instants(
     cx: &mut Context<'_>,
     request: &Backfill,
-    rule: &Rule,
+    series: Series<'_>,
     quota_max: Option<usize>,
 ) -> Step<Arc<Vec<i64>>> {
     let (max, limit) = match quota_max {
         Some(max) if max < BACKFILLED_MAX => (max, "the caller's quotas allow"),
         _ => (BACKFILLED_MAX, "are allowed"),
     };
-    let zone = cx.zone(recurrence::zone_name(rule))?;
     let found = cx.once(|_| {
         let mut instants = Vec::new();
         while instants.len() <= max {
             let after_ms = instants.last().copied().unwrap_or(request.from_ms - 1);
-            let mut next = recurrence::instants(rule, &zone, after_ms, BACKFILLED_AT_ONCE)?;
+            let mut next = series.instants(after_ms, BACKFILLED_AT_ONCE)?;
             next.retain(|at| *at <= request.to_ms);
             if next.is_empty() {
                 return Ok(Arc::new(instants));

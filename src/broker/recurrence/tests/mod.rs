@@ -55,7 +55,7 @@ fn a_count_goes_on_from_a_corrected_time_and_passes_the_instants_that_have_fired
     let rule = Rule::Every { ms: 600_000 };
     let zone = zone("UTC");
     let options = ScheduleOptions { count: Some(5), ..ScheduleOptions::default() };
-    let terms = Terms::resolve(options, &rule, &zone, ms("2030-01-01T12:25:00Z")).unwrap();
+    let terms = Terms::resolve(None, options, &rule, &zone, ms("2030-01-01T12:25:00Z")).unwrap();
     let series = Series { topic: "t", name: "s", rule: &rule, zone: &zone, terms };
     let now_ms = ms("2030-01-01T12:05:00Z");
     assert!(terms.counts_from_wrong_time(now_ms));
@@ -96,7 +96,7 @@ fn an_interval_counts_from_its_start_unless_it_was_stored_without_an_anchor() {
         allow_duplicate: false,
         fields: None,
     };
-    let mut template = Terms::resolve(options, &rule, &zone, now_ms).unwrap().stored_in(event);
+    let mut template = Terms::resolve(None, options, &rule, &zone, now_ms).unwrap().stored_in(event);
     let terms = Terms::of(&template).unwrap();
     assert_eq!(next(terms), [ms("2030-01-14T09:00:00Z"), ms("2030-01-21T09:00:00Z")]);
     assert_eq!(next(terms.unbounded())[0], ms("2030-01-07T09:00:00Z"));
@@ -104,7 +104,7 @@ fn an_interval_counts_from_its_start_unless_it_was_stored_without_an_anchor() {
     template.fields_mut().schedule_anchor_ms = None;
     let stored = Terms::of(&template).unwrap();
     let edit = ScheduleOptions { jitter_ms: 1000, ..options };
-    for terms in [stored, Terms::resolve_after(Some(stored), edit, &rule, &zone, now_ms).unwrap()] {
+    for terms in [stored, Terms::resolve(Some(stored), edit, &rule, &zone, now_ms).unwrap()] {
         assert_eq!(next(terms), [ms("2030-01-17T00:00:00Z"), ms("2030-01-24T00:00:00Z")]);
     }
 }

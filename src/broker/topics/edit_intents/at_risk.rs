@@ -13,10 +13,9 @@ use super::super::publish::publish_occurrences;
 use super::super::schedule_records::ScheduleRecord;
 use super::super::schedules::{Definition, PLAN_INSTANTS};
 use crate::api::internal::{CatchUp, Refused, error_text};
-use crate::recurrence::{self, Series, Terms, label, occurrence_name};
+use crate::recurrence::{self, Series, Terms, label, occurrence, occurrence_name};
 use crate::report::{Report, ScheduleNotice, Skipped};
 use crate::task::{Context, Step};
-use crate::topics::schedule_identity::occurrence;
 use crate::units::{span_ms, u64_of};
 
 /// Consecutive instants of a rule, each of which must have an occurrence.

@@ -186,8 +186,10 @@ fn write(path: &Path, args: &BackupArgs, key: Option<&Key>) -> anyhow::Result<Wr
         };
         let request = BackupRequest { topics: args.topics.clone(), format: Format::Second.number() };
         let to_error = |status: tonic::Status| anyhow::anyhow!("{}", status.message());
+        let client =
+            if args.partial { cluster.with_coverage(Coverage::Partial) } else { Events::clone(cluster) };
         // Only the start of the stream fails over: another node cannot continue a backup.
-        let mut records = cluster.call(request, start).await?;
+        let mut records = client.call(request, start).await?;
         let mut count = 0;
         let mut events = Latest::default();
         let mut left_out = LeftOutPartitions::default();

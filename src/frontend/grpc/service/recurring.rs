@@ -9,7 +9,7 @@ use crate::shared::job_options;
 use crate::shared::settings::read_schedule;
 use crate::shared::timestamps::{check_event, check_millis, now_ms};
 use chronon_broker::api::internal::{
-    CatchUp, ListSchedules, ListedSchedule, Refused, Schedule, ScheduleOptions, SetSchedule,
+    CatchUp, GetSchedule, ListedSchedule, Refused, Schedule, ScheduleOptions, SetSchedule,
 };
 use chronon_broker::validate::Origin;
 use chronon_wire::internal::ext::recurring_service_server::RecurringService;
@@ -27,6 +27,22 @@ impl Api {
         wanted.event.as_ref().map_or(Ok(()), |event| check_event(event, now_ms()))?;
         self.call(SetSchedule { options, ..read_schedule(wanted, Origin::User)? }).await
     }
+
+    /// Reads the schedules from which the pager cuts a request's page.
+    pub(super) async fn list_schedules(
+        &self,
+        ListRecurringRequest { topic, name, limit, page }: ListRecurringRequest,
+    ) -> Result<(Pager<String>, Vec<ListedSchedule>), Status> {
+        let mut pager = Pager::<String>::new(limit, &page)?;
+        let schedules = if name.is_empty() {
+            let call = pager.schedules_of(topic);
+            self.ask(call).await?
+        } else {
+            let (schedule, template) = self.ask(GetSchedule { topic, name }).await?;
+            vec![ListedSchedule { schedule, job: template.job().cloned() }]
+        };
+        Ok((pager, schedules))
+    }
 }
 
 #[tonic::async_trait]
@@ -41,9 +57,7 @@ impl RecurringService for Api {
         &self,
         request: Request<ListRecurringRequest>,
     ) -> Result<Response<ScheduleDetails>, Status> {
-        let wanted = request.into_inner();
-        let pager = Pager::new(wanted.limit, &wanted.page)?;
-        let schedules = self.ask(ListSchedules { topic: wanted.topic }).await?;
+        let (pager, schedules) = self.list_schedules(request.into_inner()).await?;
         let page = pager.cut(schedules.into_iter().map(|ListedSchedule { schedule, job }| {
             let job = job.as_ref().map(job_options::message);
             (schedule.name.clone(), ScheduleDetail { job, ..to_detail(schedule) })

@@ -7,12 +7,11 @@ use tonic::{Request, Response, Status};
 use super::ids::named;
 use super::recurring::to_message;
 use super::{Api, respond, status};
-use crate::grpc::pages::Pager;
 use crate::shared::convert::{self, signed};
 use crate::shared::timestamps::{check_millis, now_ms};
 use chronon_broker::api::internal::{
-    Backfill, CancelEvents, DeleteSchedule, Fault, GetScheduled, ListScheduled, ListSchedules, PauseSchedule,
-    Refused, RescheduleEvents, Rescheduled, ScheduleOptions, TriggerSchedule,
+    Backfill, CancelEvents, DeleteSchedule, Fault, GetScheduled, ListScheduled, PauseSchedule, Refused,
+    RescheduleEvents, Rescheduled, ScheduleOptions, TriggerSchedule,
 };
 use chronon_wire::internal::cronos_db::{Event, PublishResponse};
 use chronon_wire::internal::ext::schedule_service_server::ScheduleService;
@@ -52,9 +51,7 @@ impl ScheduleService for Api {
         &self,
         request: Request<ListRecurringRequest>,
     ) -> Result<Response<ListRecurringResponse>, Status> {
-        let wanted = request.into_inner();
-        let pager = Pager::new(wanted.limit, &wanted.page)?;
-        let schedules = self.ask(ListSchedules { topic: wanted.topic }).await?;
+        let (pager, schedules) = self.list_schedules(request.into_inner()).await?;
         let page =
             pager.cut(schedules.into_iter().map(|row| (row.schedule.name.clone(), to_message(row.schedule))));
         Ok(Response::new(ListRecurringResponse { schedules: page.rows, next_page: page.next }))
@@ -88,10 +85,13 @@ impl ScheduleService for Api {
         &self,
         request: Request<BackfillRequest>,
     ) -> Result<Response<BackfillResponse>, Status> {
-        let BackfillRequest { topic, name, from_ts: from_ms, to_ts: to_ms } = request.into_inner();
+        let BackfillRequest { topic, name, from_ts: from_ms, to_ts: to_ms, allow_repeats } =
+            request.into_inner();
         check_millis("from_ts", from_ms, now_ms()).map_err(|error| status(&error))?;
         check_millis("to_ts", to_ms, now_ms()).map_err(|error| status(&error))?;
-        let done = self.ask(Backfill { topic, name, from_ms, to_ms, is_job: false }).await?;
+        let done = self
+            .ask(Backfill { topic, name, from_ms, to_ms, is_job: false, allows_repeats: allow_repeats })
+            .await?;
         Ok(Response::new(BackfillResponse {
             published_count: done.published.cast_signed(),
             duplicate_count: done.duplicates.cast_signed(),

@@ -49,7 +49,7 @@ Operation: TypeAlias = Generator[Request, Any, T]
 
 @dataclass
 class Listing(Generic[T]):
-    """The position in a list of events that comes in pages."""
+    """The position in a list that comes in pages."""
 
     model: type[T]
     topic: str
@@ -60,17 +60,22 @@ class Listing(Generic[T]):
     left_out: set[int] = field(default_factory=set)
 
     def next_page(self) -> Operation[list[T]]:
+        """Reads a page of events."""
+        self.query |= UNPARSED
+        return [decode(self.model, row) for row in (yield from self.next_rows())]
+
+    def next_rows(self) -> Operation[list[Fields]]:
         body = yield Request(
             "GET",
             self.path,
-            query=self.query | UNPARSED,
+            query=dict(self.query),
             is_own=rows(self.rows, about(topic=self.topic)),
             is_aggregate=True,
         )
         self.query["page"] = body.get("next_page")
         self.has_more = self.query["page"] is not None
         self.left_out.update(body.get("unavailable_partitions", []))
-        return [decode(self.model, row) for row in body[self.rows]]
+        return list(body[self.rows])
 
     def require_whole(self) -> None:
         if self.left_out:

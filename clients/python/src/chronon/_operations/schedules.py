@@ -7,7 +7,7 @@ from .._core import values
 from .._core.answers import about, having, rows
 from .._core.decoding import decode, decode_list
 from .._core.job_options import JobOptions, job_fields
-from .._core.requests import Operation, Request
+from .._core.requests import Listing, Operation, Request
 from .._core.values import Fields, Span, Time, content, path, present, span, time
 from ..errors import NotFoundError
 from ..models import Backfill, CatchUp, Overlap, Run, Schedule
@@ -79,13 +79,11 @@ def get(topic: str, name: str) -> Operation[Schedule]:
 
 def list_schedules(topic: str) -> Operation[list[Schedule]]:
     """Returns the schedules of a topic."""
-    answer = yield Request(
-        "GET",
-        path("topics", topic, "schedules"),
-        is_own=rows("schedules", about(topic=topic)),
-        is_aggregate=True,
-    )
-    return decode_list(Schedule, answer, "schedules")
+    listing = Listing(Schedule, topic, path("topics", topic, "schedules"), "schedules", {"limit": 1000})
+    listed: list[Fields] = []
+    while listing.has_more:
+        listed += yield from listing.next_rows()
+    return decode_list(Schedule, {"rows": listed, "unavailable_partitions": sorted(listing.left_out)}, "rows")
 
 
 def runs(topic: str, name: str) -> Operation[list[Run]]:
@@ -113,13 +111,22 @@ def trigger(topic: str, name: str) -> Operation[bool]:
 
 
 def backfill(
-    topic: str, name: str, start: Time, end: Time, *, zone: str | None = None, as_job: bool = False
+    topic: str,
+    name: str,
+    start: Time,
+    end: Time,
+    *,
+    zone: str | None = None,
+    allow_repeats: bool = False,
+    as_job: bool = False,
 ) -> Operation[Backfill]:
     """Publishes the occurrences of a past period, including both of its ends.
 
+    A period older than the topic's deduplication window needs `allow_repeats`: its occurrences may have run.
     With `as_job` no timeout ends the call, but it does not move to another node if its own fails.
     """
-    body = present({"from": time("start", start, zone), "to": time("end", end, zone), "zone": zone})
+    period = {"from": time("start", start, zone), "to": time("end", end, zone), "zone": zone}
+    body = present(period | {"allow_repeats": allow_repeats or None})
     answer = yield Request(
         "POST",
         _path(topic, name, "backfill"),

@@ -24,7 +24,7 @@ pub(crate) struct PageQuery {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ListQuery {
-    /// The most rows. The default is all.
+    /// The most rows. The default is all, or 10,000 schedules.
     #[schema(minimum = 1, maximum = 1000)]
     limit: Option<u32>,
     /// The `next_page` of the previous response.
@@ -38,11 +38,14 @@ impl ListQuery {
         rows: impl IntoIterator<Item = T>,
         key: impl Fn(&T) -> K,
     ) -> Result<(Vec<T>, Option<String>), Problem> {
+        let page = self.window::<K>()?.cut(rows.into_iter().map(|row| (key(&row), row)), |_| 0);
+        Ok((page.rows, next_page(page.next)))
+    }
+
+    pub(crate) fn window<K: Ord + Serialize + DeserializeOwned>(self) -> Result<Window<K>, Problem> {
         let rows_max = if self.limit.is_some() { limit(self.limit)? as usize } else { usize::MAX };
         let window = Window::new(&self.page.unwrap_or_default(), rows_max, usize::MAX);
-        let window = window.map_err(|error| Problem::invalid("page", error))?;
-        let page = window.cut(rows.into_iter().map(|row| (key(&row), row)), |_| 0);
-        Ok((page.rows, next_page(page.next)))
+        window.map_err(|error| Problem::invalid("page", error))
     }
 }
 

@@ -11,15 +11,15 @@ use crate::http::api::model::content::{Encoding, Meta, Raw, Shown};
 use crate::http::api::model::event::{Receipt, State};
 use crate::http::api::model::inputs::ScheduleInput;
 use crate::http::api::model::job_options::{Overlap, ShownOptions};
-use crate::http::api::model::paging::ListQuery;
+use crate::http::api::model::paging::{ListQuery, next_page};
 use crate::http::api::model::recurrence::{CatchUp, Repetition, occurrence_expires};
 use crate::http::api::model::times::{Calendar, DateTime, Time, long, span_ms};
 use crate::http::api::problem::Problem;
 use crate::http::api::reply::{Json, Stored};
 use crate::http::api::route::{Nothing, Route};
 use chronon_broker::api::internal::{
-    self as api, Backfill, DeleteSchedule, GetSchedule, Item, ListRuns, ListSchedules, PauseSchedule,
-    SetSchedule, TriggerSchedule,
+    self as api, Backfill, DeleteSchedule, GetSchedule, Item, ListRuns, PauseSchedule, SetSchedule,
+    TriggerSchedule,
 };
 
 pub(super) fn routes() -> Vec<Route> {
@@ -163,6 +163,8 @@ struct BackfillInput {
     to: Time,
     /// The zone of times without an offset. The default is that of the schedule's cron expression.
     zone: Option<String>,
+    /// True to publish even occurrences so old that the topic cannot tell whether they have run.
+    allow_repeats: Option<bool>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -180,14 +182,16 @@ struct Triggered {
 }
 
 async fn list(cx: Context, query: ListQuery, _: Nothing) -> Result<Json<ScheduleList>, Problem> {
-    let all = cx.call(ListSchedules { topic: cx.topic() }).await?;
+    let mut window = query.window::<String>()?;
+    let call = window.schedules_of(cx.topic());
+    let all = cx.call(call).await?;
     let rows = all.into_iter().map(|row| Schedule {
         overlap: Some(Overlap::of(row.job.as_ref())),
         options: ShownOptions::of(row.job.as_ref()),
         ..Schedule::of(row.schedule)
     });
-    let (schedules, next_page) = query.cut(rows, |schedule| schedule.name.clone())?;
-    Ok(Json(ScheduleList { schedules, next_page }))
+    let page = window.cut(rows.map(|schedule| (schedule.name.clone(), schedule)), |_| 0);
+    Ok(Json(ScheduleList { schedules: page.rows, next_page: next_page(page.next) }))
 }
 
 async fn get(cx: Context, query: GetQuery, _: Nothing) -> Result<Json<Schedule>, Problem> {
@@ -279,8 +283,14 @@ async fn backfill(cx: Context, _: Nothing, input: BackfillInput) -> Result<Json<
     let mut calendar = Calendar::new(cx.now());
     let from_ms = calendar.ms_in_schedule("from", &input.from, zone, rule_zone.as_deref())?;
     let to_ms = calendar.ms_in_schedule("to", &input.to, zone, rule_zone.as_deref())?;
-    let call =
-        Backfill { topic: cx.topic(), name: cx.path("name"), from_ms, to_ms, is_job: cx.prefers_async() };
+    let call = Backfill {
+        topic: cx.topic(),
+        name: cx.path("name"),
+        from_ms,
+        to_ms,
+        is_job: cx.prefers_async(),
+        allows_repeats: input.allow_repeats == Some(true),
+    };
     let done = if call.is_job { follow_backfill(&cx, call).await? } else { cx.call(call).await? };
     Ok(Json(Backfilled { accepted: done.published, duplicates: done.duplicates }))
 }
