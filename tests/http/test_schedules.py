@@ -119,6 +119,32 @@ class Keys(SharedNodeTest):
         until(lambda: self.api.get(self.topic)["counters"]["scheduled"] == 16)
 
 
+class Backfills(unittest.TestCase):
+    def test_a_period_whose_ids_may_be_forgotten_needs_consent(self):
+        api = Node(self.addCleanup).api
+        path = "/v1/topics/t/schedules/s"
+        api.put("/v1/topics/t", {"dedup_window": "3d"})
+        api.put(path, {"cron": "@daily"})
+        now = datetime.fromisoformat(api.post("/v1/dev/clock", {"advance": "5d"})["time"])
+
+        def last(days):
+            return {"from": (now - timedelta(days=days)).isoformat(), "to": now.isoformat()}
+
+        self.assertEqual(api.post(f"{path}/backfill", last(2)), {"accepted": 0, "duplicates": 2})
+        self.assertIn("allow_repeats", api.post(f"{path}/backfill", last(9), 400)["detail"])
+        self.assertEqual(fired(api, "t"), 5)
+        done = api.post(f"{path}/backfill", last(9) | {"allow_repeats": True})
+        self.assertEqual(done["accepted"] + done["duplicates"], 9)
+
+    def test_a_new_interval_is_backfilled_at_the_times_that_follow_from_its_start(self):
+        api = Node(self.addCleanup).api
+        path = "/v1/topics/t/schedules/s"
+        api.put(path, {"every": "1w", "start": "2099-01-05T09:00Z"})
+        self.assertEqual(api.patch(path, {"end": "2100-01-01Z"})["next"][0], "2099-01-05T09:00:00.000Z")
+        api.post(f"{path}/backfill", {"from": "2020-01-01Z", "to": "2020-01-08Z"})
+        api.get("/v1/topics/t/events/s@2020-01-06T09:00:00Z")
+
+
 class Edits(SharedNodeTest):
     def test_a_schedule_reads_back_and_a_patch_keeps_what_it_leaves_out(self):
         path = f"{self.topic}/schedules/s"

@@ -86,3 +86,16 @@ def test_a_tail_follows_an_outage_only_with_the_option(outage, topic, proxy):
     with Chronon(outage, allow_partial=True, retry_for=0) as tolerant, tolerant.tail(topic) as tail:
         assert list(tail) == []
         assert tail.unavailable_partitions == DOWN
+
+
+def test_a_list_of_schedules_follows_its_pages(client, topic, proxy, proxied):
+    for name in "abc":
+        client.schedules.set(topic, name, cron="0 0 29 2 *")
+
+    def answer(request):
+        request.path = request.path.replace("limit=1000", "limit=2")
+        return proxy.forward(request)
+
+    proxy.answer = answer
+    assert [each.name for each in proxied.schedules.list(topic)] == ["a", "b", "c"]
+    assert len(proxy.requests) == 2

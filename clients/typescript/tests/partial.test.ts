@@ -85,3 +85,12 @@ test("a tail follows an outage only with the option", async (t) => {
   for await (const event of tail) seen.push([event.topic, ...tail.unavailablePartitions]);
   assert.deepEqual(seen, [["t", ...DOWN], ["t"]]);
 });
+
+test("a list of schedules follows its pages", async (t) => {
+  const { url } = await receiver(t, ({ path }, response) => {
+    const [name, next] = path.includes("page=b") ? ["b", null] : ["a", "b"];
+    return response.end(JSON.stringify({ schedules: [{ topic: "t", name }], next_page: next }));
+  });
+  const names = (await new Chronon({ urls: url }).schedules.list("t")).map(({ name }) => name);
+  assert.deepEqual(names, ["a", "b"]);
+});
