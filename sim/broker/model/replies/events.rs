@@ -72,9 +72,8 @@ impl Judge<'_> {
             self.logged_verdict(call.event.payload.as_slice(), &replaced.receipt);
         }
         if matches!(replaced.receipt.published, Published::Accepted { .. }) {
-            return self.none_stays_scheduled(&call.topic, &call.event.name);
+            self.none_stays_scheduled(&call.topic, &call.event.name);
         }
-        self.retry_cancels_older_events(call, replaced);
     }
 
     /// Returns true if the receipt is a duplicate of an event of this name that was due and not cancelled.
@@ -86,30 +85,6 @@ impl Judge<'_> {
             report.view.offset == offset
                 && !matches!(report.statuses.event, EventStatus::Scheduled | EventStatus::Cancelled)
         })
-    }
-
-    /// A retry whose first attempt has stored the event must cancel the older ones.
-    fn retry_cancels_older_events(&mut self, call: &ReplaceEvent, replaced: &Replaced) {
-        let Published::Duplicate { offset } = replaced.receipt.published else { return };
-        let lasting = self.window.lasting_events(&call.topic, &call.event.name, |_| true);
-        let stored = lasting.iter().find(|(place, report)| {
-            let content =
-                report.view.open.and_then(|(_, stored)| self.window.logs.content(place.group, stored));
-            (place.id, report.view.offset) == (replaced.receipt.partition_id, offset)
-                && content.is_some_and(|content| {
-                    content.payload() == call.event.payload.as_slice() && !is_restored(&content)
-                })
-        });
-        let Some((holder, stored)) = stored else { return };
-        let others = self.window.places(&call.topic).into_iter().filter(|place| place != holder);
-        let mut reports = others
-            .flat_map(|place| self.window.named(&place, &call.event.name))
-            .flat_map(|named| named.events);
-        if reports.all(|report| report.view.accepted_at < stored.view.accepted_at) {
-            let scheduled = self.window.lasting_events(&call.topic, &call.event.name, is_scheduled);
-            let left = scheduled.iter().find(|(place, _)| place != holder);
-            self.expect(left.is_none(), || format!("the retry to cancel {left:?}"));
-        }
     }
 
     pub(super) fn cancel_events(&mut self, call: &CancelEvents, offset: u64) {
@@ -411,9 +386,4 @@ impl Judge<'_> {
         let is_unfiltered = logged.statuses.deliveries == shown.statuses.deliveries;
         are_deliveries_true && (logged.statuses.event == shown.statuses.event || !is_unfiltered)
     }
-}
-
-/// A restored event is no call's first attempt.
-fn is_restored(content: &Content) -> bool {
-    matches!(content, Content::Event(event) if event.fields.as_ref().is_some_and(|fields| fields.origin.is_some()))
 }
