@@ -61,6 +61,14 @@ pub(super) fn is_malformed(request: &Request) -> bool {
     }
 }
 
+/// Returns true if a replacement may have found a scheduled event in another partition than its own.
+fn may_span_partitions(window: Window<'_>, topic: &str, name: &EventName) -> bool {
+    let places = window.places(topic);
+    let mut reports =
+        places.iter().flat_map(|place| window.named(place, name)).flat_map(|named| named.events);
+    places.len() > 1 && reports.any(|report| is_scheduled(report.statuses.event))
+}
+
 /// Returns true if a topic or partition that the call names was absent at some time.
 pub(super) fn lacks_its_topic(request: &Request, window: Window<'_>) -> bool {
     let is_pattern_unsteady = |pattern: &str| {
@@ -267,6 +275,7 @@ pub(super) fn conflicts(request: &Request, window: Window<'_>) -> bool {
                 .flat_map(|place| window.named(&place, &call.event.name));
             MIX_HOOK_TOPICS.contains(&call.topic.as_str())
                 || named.any(|events| !events.under_other_keys.is_empty())
+                || may_span_partitions(window, &call.topic, &call.event.name)
         }
         R::CreateGroup(call) => {
             let is_unconstrained =
