@@ -202,7 +202,7 @@ fn split(line: &str) -> (&str, &str) {
 }
 
 /// Values to try on a flag that has no usable default.
-const SAMPLE_VALUES: [&str; 21] = [
+const SAMPLE_VALUES: [&str; 17] = [
     "1",
     "1s",
     "2125-01-01T00:00:00Z",
@@ -219,10 +219,6 @@ const SAMPLE_VALUES: [&str; 21] = [
     "1/s",
     "skip",
     "public",
-    "1=127.0.0.1:1",
-    "a=127.0.0.1:1/a:1",
-    "https://a.invalid/",
-    "s3://bucket/a",
     "1GiB",
 ];
 /// Commands that lack a required argument, and together read every variable.

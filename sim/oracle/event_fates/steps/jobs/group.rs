@@ -582,7 +582,7 @@ impl GroupJobs {
             seen.rows.iter().filter(|(.., state)| is_in_progress(state) || **state == DeliveryState::Buffered)
         };
         let is_free = |seq: u64, key: Option<u64>| {
-            seen.options.mode == Mode::Shared
+            seen.options.mode != Mode::Ordered
                 || unfinished().all(|(other, other_key, _)| {
                     *other_key != key || *other >= seq && !self.tried.contains(other)
                 })
