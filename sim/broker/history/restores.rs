@@ -17,6 +17,8 @@ pub(super) struct Restores {
     owners: SortedMap<String, String>,
     /// The ids that name two events, each with its own key.
     replaced: SortedSet<String>,
+    /// For each schedule, true if it was created under a schema that stores its identity.
+    has_identity: SortedMap<String, bool>,
     /// The highest token that any group can have issued before the restore, if that had schema 3.
     token_bound: Option<u64>,
 }
@@ -26,6 +28,9 @@ impl Restores {
         match request {
             Request::ReplaceEvent(call) => {
                 self.replaced.insert(call.event.name.message_id.clone());
+            }
+            Request::SetSchedule(call) => {
+                self.has_identity.entry(call.name.clone()).or_insert(logs.have_all_schema_3());
             }
             Request::Restore(_) if logs.have_all_schema_3() => {
                 self.token_bound = logs.ops().into_values().max().map(|op| op.get());
@@ -78,8 +83,8 @@ impl Restores {
         findings.check("RestoreContinues", owner == id, || {
             format!("expected events {owner} and {id} to have different delivery keys, but both have {key}")
         });
-        // A restored schedule plans its future occurrences again.
-        if self.replaced.contains(id) || id.contains('@') {
+        let lacks_identity = |(schedule, _): (&str, &str)| self.has_identity.get(schedule) != Some(&true);
+        if self.replaced.contains(id) || id.rsplit_once('@').is_some_and(lacks_identity) {
             return;
         }
         let first = self.keys.entry(id.clone()).or_insert_with(|| key.clone());

@@ -360,7 +360,9 @@ fn has(record: &BackupRecord, setting: &BackupRecord) -> bool {
         (BackupRecord::Schedule(of), BackupRecord::Schedule(asked)) => {
             let mut template = of.event.clone();
             let terms = template.take_field(|fields| &mut fields.schedule_terms).unwrap_or_default();
-            (&of.name, &of.cron, of.every_ms) == (&asked.name, &asked.cron, asked.every_ms)
+            let identity = template.take_field(|fields| &mut fields.origin);
+            identity.is_some()
+                && (&of.name, &of.cron, of.every_ms) == (&asked.name, &asked.cron, asked.every_ms)
                 && (of.cron.is_empty() || of.zone == asked.zone)
                 && terms.options == asked.options
                 && is_same(&template, &asked.event)

@@ -71,8 +71,9 @@ impl Change<'_> {
                 has_count(call.partitions.unwrap_or(0)) && call.settings.iter().all(is_stored) && is_log
             }
             Request::Restore(call) => call.records.iter().any(|record| {
-                matches!(record, BackupRecord::Topic { topic, dedicated: dedicated @ Some(_), .. }
-                    if *topic == entry.name && *dedicated == entry.layout.dedicated)
+                // A cluster that cannot found groups restores a dedicated topic into shared ones.
+                matches!(record, BackupRecord::Topic { topic, dedicated, .. }
+                    if *topic == entry.name && entry.layout.dedicated.is_none_or(|used| Some(used) == *dedicated))
             }),
             Request::ScheduleWebhook(call) => entry.name == hook_topic(&call.url),
             _ => false,
