@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 import kafka_requests
 import launcher
 from api_client import Client
-from nodes import WAIT_SECONDS_MAX, Node
+from nodes import WAIT_SECONDS_MAX, Node, until
 from playwright.sync_api import Browser, Locator, expect
 
 PAGES = {
@@ -22,6 +22,9 @@ PAGES = {
     "endpoints": "Endpoints",
     "dead-letters": "Dead letters",
 }
+# The groups before the catalog run demos.
+CATALOG = 3
+HISTORY_SCHEMA = 4
 REPORT_VIOLATIONS = """
 addEventListener("securitypolicyviolation", (event) => console.error(`violates ${event.violatedDirective}`))
 """
@@ -43,7 +46,15 @@ class ConsoleTest(unittest.TestCase):
 
     def start_node(self) -> launcher.Node:
         """Returns the ready node that serves the console."""
-        return Node(self.addCleanup, *kafka_requests.FLAGS)
+        node = Node(self.addCleanup, *kafka_requests.FLAGS)
+
+        def keeps_history() -> bool:
+            groups = node.api.exchange("GET", "/status").json["groups"]
+            return all(group["schema"] >= HISTORY_SCHEMA for group in groups if group["group"] >= CATALOG)
+
+        # A new node is ready a moment before its groups have left their first schema.
+        until(keeps_history)
+        return node
 
     def setUp(self):
         self.node = self.start_node()
