@@ -288,8 +288,11 @@ impl Customer {
                 format!("expected {id} of {topic} {what}, but it is not")
             });
         };
+        // The schedule's identity is the only field that an occurrence inherits.
+        let mut bare = event.clone();
+        bare.take_field(|fields| &mut fields.origin);
         check(
-            at_ms % schedule.every_ms == 0 && event.meta.is_empty() && event.fields.is_none(),
+            at_ms % schedule.every_ms == 0 && bare.meta.is_empty() && bare.fields.is_none(),
             "to be an instant of its rule, without meta",
         );
         check(
