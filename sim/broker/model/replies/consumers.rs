@@ -31,9 +31,9 @@ impl Judge<'_> {
             mode: wanted.mode.unwrap_or(Mode::Shared),
             start: wanted.start.unwrap_or(Start::Earliest),
             ack_timeout: wanted.ack_timeout.unwrap_or(Nanos::from_secs(30)),
-            attempts_max: wanted.attempts_max.unwrap_or(0),
+            attempts_max: wanted.attempts_max.unwrap_or(85),
             rest: wanted.backoff.unwrap_or(Nanos::from_secs(1)),
-            rest_max: wanted.backoff_max.unwrap_or(Nanos::from_secs(60)),
+            rest_max: wanted.backoff_max.unwrap_or(Nanos::from_secs(3600)),
             filter: wanted.filter.clone(),
         };
         // Another call may have created it in the meantime, with the options that this one leaves out.
