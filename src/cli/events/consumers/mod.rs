@@ -16,7 +16,6 @@ use crate::output::Answer;
 use crate::output::{counted, table};
 use crate::times::{ZoneArgs, fixed_span, refuse_unix_time, span_ms, span_ms_or_unset};
 use chronon_client::events::Events;
-use chronon_client::events::internal::request_with;
 use chronon_wire::internal::cronos_db as pb;
 use chronon_wire::internal::ext::group_service_client::GroupServiceClient;
 use chronon_wire::proto::cronos_db::GroupMode;
