@@ -80,6 +80,22 @@ class Guide(unittest.TestCase):
         self.assert_delivers(4)
 
     @only_in_full
+    def test_a_decommissioned_node_has_no_rights_and_cannot_return(self):
+        self.follow("Start")
+        self.follow("Add a node")
+        files = self.machines[4].data_dir / "managed"
+        entry = (
+            f"chronon log entry --consensus-group 3 --op 1 --nodes 10.0.0.1:9100 --tls-ca {files}/ca.pem "
+            f"--tls-certificate {files}/node.pem --tls-key {files}/node.pem"
+        )
+        self.first.await_settled(3, lambda nodes: 4 in nodes)
+        self.assertNotIn("no member", self.machines[4].attempt(entry).stderr)
+        self.first.run("chronon cluster decommission 4")
+        until(lambda: "node 4 is no member" in self.machines[4].attempt(entry).stderr)
+        refusal = self.first.attempt("chronon cluster add 4 --address 10.0.0.4:9200")
+        self.assertIn("has used node ids up to 4", refusal.stderr)
+
+    @only_in_full
     def test_a_restart_a_lost_disk_and_a_new_address_take_one_command_each(self):
         self.follow("Start")
         self.machines[2].kill()
@@ -130,7 +146,7 @@ class Mistakes(unittest.TestCase):
 
     def test_a_node_keeps_its_first_flags_and_renews_its_certificate(self):
         self.founder.kill()
-        self.assertIsNone(serve(self.founder, f"{SERVE} --init"))
+        self.assertEqual(serve(self.founder, f"{SERVE} --init"), self.token)
         self.founder.run("chronon webhook http://127.0.0.1:1/hook hello --in 1h --timeout 60s")
         before = ssl.get_server_certificate(("10.0.0.1", 8080))
         self.founder.run(

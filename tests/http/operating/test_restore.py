@@ -181,7 +181,10 @@ class Restore(test_issuers.CommandTest):
         self.assertIn("already exists", api.post("/v1/restore", download(source), 400)["detail"])
         for client in source, api:
             client.post("/v1/topics/t/events", {"id": "new", "in": "1h"}, 201)
-        self.assertEqual(api.post("/v1/restore", file), {"topics": 2, "events": 6, "expired": 0, "ids": 0})
+        self.assertEqual(
+            api.post("/v1/restore", file),
+            {"topics": 2, "events": 6, "expired": 0, "ids": 0, "incomplete": False},
+        )
         for path in "/v1/topics/log", "/v1/topics/t":
             for counter in "scheduled", "due_total":
                 self.assertEqual(api.get(path)["counters"][counter], source.get(path)["counters"][counter])
@@ -249,7 +252,10 @@ class Restore(test_issuers.CommandTest):
 
         self.assertEqual(api.get("/v1/topics/t")["counters"]["due_total"], 0)
         api.delete("/v1/topics/t/groups/g")
-        self.assertEqual(api.post("/v1/restore", file), {"topics": 1, "events": 1, "expired": 0, "ids": 0})
+        self.assertEqual(
+            api.post("/v1/restore", file),
+            {"topics": 1, "events": 1, "expired": 0, "ids": 0, "incomplete": False},
+        )
         api.put("/v1/topics/t/groups/g", {"lease": "77s"}, 204)
 
     def test_a_topic_cannot_be_split_until_its_restore_has_ended(self) -> None:
