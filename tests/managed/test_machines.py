@@ -88,7 +88,7 @@ class Guide(unittest.TestCase):
             f"chronon log entry --consensus-group 3 --op 1 --nodes 10.0.0.1:9100 --tls-ca {files}/ca.pem "
             f"--tls-certificate {files}/node.pem --tls-key {files}/node.pem"
         )
-        self.first.await_settled(3, lambda nodes: 4 in nodes)
+        self.first.await_settled(4)
         self.assertNotIn("no member", self.machines[4].attempt(entry).stderr)
         self.first.run("chronon cluster decommission 4")
         until(lambda: "node 4 is no member" in self.machines[4].attempt(entry).stderr)
