@@ -7,6 +7,7 @@ use chronon_broker::api::internal::{
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::events::internal::EventData;
 use chronon_core::events::{AttemptOutcome, DeliveryAttempt, Due, EventStatus, EventsCommand};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, GroupId, Timestamp};
@@ -289,7 +290,7 @@ impl Customer {
             });
         };
         // The schedule's identity is the only field that an occurrence inherits.
-        let mut bare = event.clone();
+        let mut bare = EventData::clone(event);
         bare.take_field(|fields| &mut fields.origin);
         check(
             at_ms % schedule.every_ms == 0 && bare.meta.is_empty() && bare.fields.is_none(),
