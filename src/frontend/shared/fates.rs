@@ -7,7 +7,7 @@
 use chronon_core::events::{DeliveryAttempt, DeliveryState, EventStatus, FateReport};
 
 use super::convert::{millis, signed};
-use chronon_broker::api::internal::{Fate, Obstacle};
+use chronon_broker::api::internal::{Cancellation, Fate, Obstacle};
 use chronon_wire::internal::ext::{self, AttemptHistory, DeliveryFate, DescribedEvent, EventFate};
 
 pub(crate) fn described(fate: &Fate) -> DescribedEvent {
@@ -22,6 +22,19 @@ pub(crate) fn described(fate: &Fate) -> DescribedEvent {
             .iter()
             .map(|all| AttemptHistory { attempts: all.iter().map(attempt).collect() })
             .collect(),
+    }
+}
+
+/// Adds the deliveries that had made attempts when their event was cancelled.
+pub(crate) fn add_cancelled_deliveries(event: &mut DescribedEvent, cancellation: &Cancellation) {
+    for (group, attempts) in &cancellation.attempts {
+        event.fate.get_or_insert_default().deliveries.push(DeliveryFate {
+            consumer_group: group.clone(),
+            state: state_word(EventStatus::Cancelled).to_owned(),
+            ..DeliveryFate::default()
+        });
+        event.delivery_statuses.push(EventStatus::Cancelled.word().to_owned());
+        event.histories.push(AttemptHistory { attempts: attempts.iter().map(attempt).collect() });
     }
 }
 

@@ -1,10 +1,11 @@
 """A history keeps what happened, also after a cancel, a pause or an edit."""
 
+import json
 import re
 
 from harness import ConsoleTest
 from jobs.worker import Queue, advance, start_hour
-from nodes import Receiver, until
+from nodes import Receiver, chronon, until
 from playwright.sync_api import expect
 
 
@@ -42,6 +43,9 @@ class History(ConsoleTest):
             ["Accepted", "Fell due", "Attempt 1 failed HTTP 500", "Cancelled"]
         )
         expect(steps.last.locator("time")).to_have_attribute("datetime", self.api.get(route)["cancelled"])
+        shown = chronon("event", "show", topic, "hook", "--json", f"--server={self.node.address('grpc')}")
+        [delivery] = json.loads(shown)["deliveries"]
+        self.assertEqual((delivery["status"], len(delivery["history"])), ("cancelled", 1))
 
     def test_a_job_shows_a_cut_reason_its_redrive_and_the_worker_that_holds_it(self) -> None:
         queue = Queue(self.api, "orders").create(lease="1h")

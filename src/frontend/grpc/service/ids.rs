@@ -11,7 +11,8 @@ use crate::shared::job_options::{self, Role};
 use crate::shared::timestamps::now_ms;
 use crate::shared::trace_headers::TraceHeaders;
 use crate::shared::{convert, fates};
-use chronon_broker::api::internal::{DescribeEvents, Refused, ReplaceEvent};
+use chronon_broker::api::internal::{DescribeEvents, InspectEvent, Refused, ReplaceEvent};
+use chronon_core::events::EventStatus;
 use chronon_wire::internal::ext::event_id_service_server::EventIdService;
 use chronon_wire::internal::ext::{GetEventRequest, IdDescription, ReplaceRequest, ReplaceResponse};
 
@@ -19,9 +20,21 @@ use chronon_wire::internal::ext::{GetEventRequest, IdDescription, ReplaceRequest
 impl EventIdService for Api {
     async fn describe(&self, request: Request<GetEventRequest>) -> Result<Response<IdDescription>, Status> {
         let (topic, event) = named(request);
-        let found = self.ask(DescribeEvents { topic, event, in_full: true }).await?;
+        let found =
+            self.ask(DescribeEvents { topic: topic.clone(), event: event.clone(), in_full: true }).await?;
+        let mut events = Vec::from_iter(found.events.iter().map(fates::described));
+        if found.events.iter().any(|fate| fate.report.statuses.event == EventStatus::Cancelled) {
+            // Only an inspection has the attempts of a cancelled event.
+            let inspected = self.ask(InspectEvent { topic, event }).await?;
+            events = inspected.fates.iter().map(fates::described).collect();
+            for (event, trail) in events.iter_mut().zip(&inspected.trails) {
+                if let Some(cancellation) = &trail.cancellation {
+                    fates::add_cancelled_deliveries(event, cancellation);
+                }
+            }
+        }
         Ok(Response::new(IdDescription {
-            events: found.events.iter().map(fates::described).collect(),
+            events,
             more: found.more || !found.others.is_empty(),
             other_partition_keys: found.other_partition_keys,
         }))
