@@ -126,6 +126,8 @@ class KafkaCase(unittest.TestCase):
         connection.connect(("127.0.0.1", int(self.node.address("kafka").split(":")[1])))
         return connection
 
-    def metric(self, name):
-        lines = self.node.api.exchange("GET", "/metrics").body.decode().splitlines()
+    def metric(self, name, api=None):
+        response = (api or self.node.api).exchange("GET", "/metrics")
+        self.assertEqual(response.status, 200)
+        lines = response.body.decode().splitlines()
         return sum(float(line.split()[-1]) for line in lines if line.startswith(f"chronon_kafka_{name}"))

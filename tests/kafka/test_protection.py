@@ -187,7 +187,7 @@ class Sasl(ProtectedCase):
         connection = self.signed_in(self.token("read", quota={"requests": 2}))
         throttle_ms = [int.from_bytes(connection.ask(3, 3, bytes(4))[:4]) for _ in range(5)]
         self.assertEqual((throttle_ms[0], max(throttle_ms) > 0), (0, True))
-        self.assertGreater(self.metric("throttled_seconds_total"), 0)
+        self.assertGreater(self.metric("throttled_seconds_total", self.api), 0)
 
 
 class Tls(ProtectedCase):

@@ -15,7 +15,7 @@ from confluent_kafka import (  # type: ignore[import-not-found, unused-ignore]
 from kafka.record.default_records import (  # type: ignore[import, unused-ignore]
     DefaultRecordBatchBuilder,
 )
-from nodes import WAIT_SECONDS_MAX, Cluster, Failure, wait_until
+from nodes import WAIT_SECONDS_MAX, WRITTEN_AT, Cluster, Failure, wait_until
 
 TIMESTAMP_MS = 1_700_000_000_000
 LOG_SETTINGS = {"retention.ms": "-1", "max.message.bytes": "70000", "segment.bytes": "2000000"}
@@ -98,7 +98,9 @@ def check_producers(cluster: Cluster, part: str) -> None:
     producer_id = int(cluster.ask("kv", "get", f"{part}-producer")["value"])
     expect("the offset of a repeated batch", produce_first_batch(cluster, f"{part}-log", producer_id), 3)
     transactional_id, epoch = init_producer(cluster, part)
-    expect("the transactional producer", transactional_id, producer_id + 1)
+    # A new id would be this run's time in microseconds.
+    is_stored = producer_id < transactional_id < (WRITTEN_AT.timestamp() + 600) * 1e6
+    expect(f"the transactional producer {transactional_id} is the stored one", is_stored, True)
     expect(f"epoch {epoch} fences the stored one", epoch > 0, True)
     expect("a new producer gets a new id", init_producer(cluster, None)[0] > transactional_id, True)
 
