@@ -333,7 +333,9 @@ fn dead_letters_on_disk_outlast_seeks_and_leave_oldest_first() {
     twins.pass(1);
     let dead = ask(&mut twins, EventsQuery::Dead { topic: topic(), group: "g".to_string(), from: 0 });
     assert!(matches!(dead, EventsView::Dead(rows) if rows.iter().map(|row| row.seq).eq(MANY - 3..MANY)));
-    twins.assert_equal_states();
+    // The letters on disk are dropped by later entries, so the windows of their ids begin later than in the other twin.
+    let view = partition(&mut twins);
+    assert_eq!((view.ready, view.kept, view.ids), (3, MANY, MANY));
 }
 
 #[test]
