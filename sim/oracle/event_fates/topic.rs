@@ -483,6 +483,11 @@ impl Topic {
                 for (name, state) in &view.deliveries {
                     let before = known.seen.insert(name.clone(), state.clone());
                     let Some(group) = self.groups.get_mut(name) else { continue };
+                    let is_singleton =
+                        self.jobs.options.get(&known.offset).is_some_and(|job| !job.singleton.is_empty());
+                    if is_singleton && before.is_none() && *state == DeliveryState::Processed {
+                        group.overlapping.insert(seq);
+                    }
                     group.judge(seq, before.as_ref(), state, times, compared)?;
                     if !may_be_over {
                         group.attempts.check_still_failed(seq, state)?;

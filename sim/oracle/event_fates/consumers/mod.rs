@@ -51,6 +51,8 @@ pub(super) struct Consumers {
     held: SortedMap<u64, (u64, Settlement)>,
     /// Events that the group had finished before they were backed up.
     had: SortedSet<u64>,
+    /// The events with a singleton key that were finished when they were first seen. `SingletonHolds` checks those skips.
+    pub(super) overlapping: SortedSet<u64>,
     /// Dead letters that an operator redrove or discarded. The model does not follow them further.
     revived: SortedSet<u64>,
     /// Events that are finished without an acknowledgement: dead letters dropped because there were
@@ -202,6 +204,7 @@ impl Consumers {
         self.acked.clear();
         self.held.clear();
         self.had.clear();
+        self.overlapping.clear();
         self.revived.clear();
         self.dropped.clear();
     }
@@ -572,7 +575,9 @@ impl Consumers {
 
     /// Records that the group has finished with an event.
     pub(super) fn is_done_with(&mut self, seq: u64) {
-        if !self.acked.contains(&seq) && !self.had.contains(&seq) && !self.is_revived(seq) {
+        let has_cause =
+            self.acked.contains(&seq) || self.had.contains(&seq) || self.overlapping.contains(&seq);
+        if !has_cause && !self.is_revived(seq) {
             self.dropped.insert(seq);
         }
     }
