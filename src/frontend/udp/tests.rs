@@ -18,7 +18,7 @@ fn parse(bytes: impl AsRef<[u8]>) -> Result<Datagram, DatagramDrop> {
 fn times_are_read_as_on_the_command_line() {
     let event = parse("t in=1m ttl=2s\r\n").unwrap().event;
     assert_eq!((event.due, event.expires), (Due::In(60_000), Some(Expires::After(2000))));
-    assert_eq!(parse("t at=1970-01-01T01:00:01+01:00").unwrap().event.due, Due::At(1000));
+    assert_eq!(parse("t at=2030-01-01T01:00:01+01:00").unwrap().event.due, Due::At(1_893_456_001_000));
 }
 
 #[test]
