@@ -38,7 +38,7 @@ class Placement(unittest.TestCase):
         self.assertEqual(self.api.put("/v1/placement/nodes/2", {"address": "x"}, 400)["field"], "address")
 
     def test_old_partitions_keep_their_groups_and_new_ones_use_the_founded_groups(self):
-        self.api.put("/v1/topics/old", {"partitions": 2})
+        self.api.put("/v1/topics/old", {"partitions": 3})
         before = self.groups("old")
         self.turn_on()
         self.api.post("/v1/topics/old/split", {"partitions": [0, 1]})

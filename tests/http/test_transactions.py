@@ -9,7 +9,7 @@ class Transactions(SharedNodeTest):
     def setUp(self):
         super().setUp()
         self.out = f"{self.name}.out"
-        self.api.put(f"/v1/topics/{self.out}", {"max_payload_bytes": 8, "max_pending": 20})
+        self.api.put(f"/v1/topics/{self.out}", {"partitions": 3, "max_payload_bytes": 8, "max_pending": 20})
         self.events = [{"topic": self.out, "id": f"e{n}"} for n in range(12)]
         self.publish("input")
 

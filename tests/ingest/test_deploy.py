@@ -39,8 +39,9 @@ class Monitoring(unittest.TestCase):
             "/v1/settlements", {"settlements": [{"delivery_id": delivery["delivery_id"], "action": "ack"}]}
         )
         receiver.next()
-        nodes.chronon("auth", "enable", "--server", node.grpc, "--tls-ca", tls / "ca.pem")
+        token = node.api.post("/v1/auth/enable", None, 201)["token"]
         node.api.get("/v1/topics", 401)
+        node.api = node.api.using(token)
 
         text = RULES.read_text() + DASHBOARD.read_text()
         used = set(re.findall(r"chronon_\w+", text))

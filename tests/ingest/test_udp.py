@@ -58,7 +58,7 @@ class Udp(unittest.TestCase):
             nodes.chronon("token", "create", name, "--publish", "t*", *quota, *server).split()[-1].encode()
             for name, quota in [("a", []), ("b", ["--bytes", "1"])]
         )
-        nodes.chronon("auth", "enable", *server)
+        self.node.api = self.node.api.using(self.node.api.post("/v1/auth/enable", None, 201)["token"])
         self.assert_dropped(b"t reply=0", "unauthenticated")
         self.assert_dropped(b"t reply=0 token=wrong", "unauthenticated")
         self.assert_dropped(b"other reply=0 token=" + token, "denied")

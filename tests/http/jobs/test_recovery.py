@@ -23,7 +23,7 @@ class Recovery(unittest.TestCase):
         cancelled = queue.next()
         queue.cancel("cancelled")
         queue.fill({"id": "held", "flow": "busy"})
-        queue.next()
+        self.held = queue.next()
         queue.fill(
             {"id": "blocked", "flow": "busy", "priority": 1},
             {"id": "low", "flow": "a", "priority": 5},
@@ -66,6 +66,8 @@ class Recovery(unittest.TestCase):
         self.assertEqual(queue.outcome("done")["results"][0]["result"], {"n": 1})
         self.assertEqual(queue.claim(10), [])
         queue.cancel("held")
+        self.assertEqual(queue.claim(10), [], "its worker has not been told")
+        self.assertTrue(queue.settle(self.held, "renew", 409)["cancelled"])
         self.assertEqual(queue.next()["id"], "blocked")
         self.assertEqual(queue.api.get("/v1/topics/failed")["counters"]["due_total"], 1)
 

@@ -171,7 +171,8 @@ class InTime(unittest.TestCase):
         for delivery in queue.claim(10):
             queue.settle(delivery, "ack")
         advance(self.api, "1h")
-        self.assertEqual(runs("skip"), ["ready", "skipped", "skipped", "processed"])
+        triggered = "processed"
+        self.assertEqual(runs("skip"), ["ready", triggered, "skipped", "skipped", "processed"])
         newest = self.api.get(f"{queue.topic}/schedules/skip/runs")["runs"][0]
         self.assertIn(newest["id"], ids(queue.claim(10)))
         self.api.get(f"{queue.topic}/schedules/absent/runs", 404)

@@ -91,7 +91,7 @@ class KeyRotation(unittest.TestCase):
             (302, "", "redirects"),
             (200, "<html>", "not JSON"),
             (200, " " * 70_000, "more than 65536 bytes"),
-            (200, '{"keys": []}', "1 to 16 keys"),
+            (200, '{"keys": []}', "1 to 1024 keys"),
         ]:
             self.answer = (status, body)
             self.assertIn(cause, self.admin.put("/v1/auth/jwt", request, 400)["detail"])
