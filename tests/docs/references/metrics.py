@@ -57,6 +57,7 @@ def start(chronon: Path, folder: Path, nodes: list[Node]) -> None:
             f"--grpc-certificate={folder}/tls/node-{number}.pem",
             f"--grpc-key={folder}/tls/node-{number}.key",
             f"--raft-ca={folder}/tls/ca.pem",
+            "--metrics-auth=false",
         )
         node.start()
     for node in nodes:
