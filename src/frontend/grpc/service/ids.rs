@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use chronon_core::events::EventName;
+use chronon_core::events::{EventName, EventStatus};
 use tonic::{Request, Response, Status};
 
 use super::events::status_word;
@@ -12,7 +12,6 @@ use crate::shared::timestamps::now_ms;
 use crate::shared::trace_headers::TraceHeaders;
 use crate::shared::{convert, fates};
 use chronon_broker::api::internal::{DescribeEvents, InspectEvent, Refused, ReplaceEvent};
-use chronon_core::events::EventStatus;
 use chronon_wire::internal::ext::event_id_service_server::EventIdService;
 use chronon_wire::internal::ext::{GetEventRequest, IdDescription, ReplaceRequest, ReplaceResponse};
 

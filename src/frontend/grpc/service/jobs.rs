@@ -7,11 +7,11 @@ use tonic::{Request, Response, Status};
 
 use super::{Answers, Api, answers, respond, status};
 use crate::shared::convert::millis;
-use crate::shared::fates::described;
+use crate::shared::fates::{add_cancelled_deliveries, described};
 use crate::shared::job_options::{narrow, refusal, span, whole_ms};
 use crate::shared::timestamps::{check_millis, now_ms};
 use chronon_broker::api::internal::{
-    AttemptDetail, AwaitOutcome, CancelMatching, CancelProgress, CancelUnfinished, Cancelled,
+    AttemptDetail, AwaitOutcome, CancelMatching, CancelProgress, CancelUnfinished, Cancellation, Cancelled,
     DescribeGroupJobs, ErrorCode, EventFilter, Fate, Field, GroupLimits, Item, ListRuns, Outcome, Rate,
     Refused, SetGroupLimits,
 };
@@ -159,23 +159,35 @@ fn write_cancelled(Cancelled { scheduled, waiting, running, .. }: Cancelled) -> 
     ext::CancelledEvents { scheduled, waiting, running }
 }
 
-fn write_outcome(Outcome { fate, is_finished, details, .. }: Outcome) -> ext::EventOutcome {
+fn write_outcome(Outcome { fate, is_finished, details, cancellation }: Outcome) -> ext::EventOutcome {
+    let mut event = described(&fate);
+    if let Some(cancellation) = &cancellation {
+        add_cancelled_deliveries(&mut event, cancellation);
+    }
+    let attempts =
+        details.attempts.into_iter().map(|detail| write_attempt(&fate, cancellation.as_ref(), detail));
     let results = details.results.into_iter();
     ext::EventOutcome {
-        event: Some(described(&fate)),
+        event: Some(event),
         finished: is_finished,
         results: results
             .map(|(consumer_group, result)| ext::JobResult { consumer_group, result: result.0 })
             .collect(),
         may_lack_results: details.may_lack_results,
-        attempts: details.attempts.into_iter().map(|detail| write_attempt(&fate, detail)).collect(),
+        attempts: attempts.collect(),
     }
 }
 
-fn write_attempt(Fate { report, .. }: &Fate, detail: AttemptDetail) -> ext::AttemptDetail {
+fn write_attempt(
+    Fate { report, .. }: &Fate,
+    cancellation: Option<&Cancellation>,
+    detail: AttemptDetail,
+) -> ext::AttemptDetail {
     let AttemptDetail { group, at, worker, duration, trace } = detail;
-    let mut histories = report.view.deliveries.iter().zip(&report.attempts);
-    let history = histories.find(|((name, _), _)| *name == group).map(|(_, history)| history);
+    let present = report.view.deliveries.iter().map(|(name, _)| name).zip(&report.attempts);
+    let cancelled = cancellation.into_iter().flat_map(|cancel| &cancel.attempts);
+    let mut histories = present.chain(cancelled.map(|(name, history)| (name, history)));
+    let history = histories.find(|(name, _)| **name == group).map(|(_, history)| history);
     let attempt = history.into_iter().flatten().find(|attempt| attempt.at == at);
     ext::AttemptDetail {
         consumer_group: group,
