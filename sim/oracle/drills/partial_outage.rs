@@ -126,8 +126,10 @@ impl Drill {
     fn found_rivals(&mut self) -> Result<(), String> {
         let first = self.ready.iter().find(|(partition_id, _)| self.down.contains(partition_id));
         let (partition_id, id) = first.cloned().expect("each side has events");
-        let founder = self.site.open(Subscribe { partition_id, deliveries_max: 1, ..rival(Mode::Ordered) });
-        self.expect_delivery(founder, RIVALS, &id)
+        self.site.open(Subscribe { partition_id, deliveries_max: 1, ..rival(Mode::Ordered) });
+        self.site.run_until(&format!("the founder of {RIVALS} to get `{id}`"), |site| {
+            site.deliveries_of(TOPIC, &id).any(|(_, delivered)| delivered.membership.group == RIVALS)
+        })
     }
 
     /// Checks that the consumer that has stated another mode is refused, although no partition that is up has the group.

@@ -146,7 +146,7 @@ fn a_backup_of_three_nodes_is_restored_to_one_and_delivers_nothing_twice() {
     let hourly = ["publish", "jobs", "tick", "--id", "hourly", "--cron", &in_half_an_hour, "--ttl", "5m"];
     run(&from, 0, &hourly).unwrap();
     // The endpoint receives only events published after this point.
-    let endpoint = ["endpoint", "set", "jobs", "hook", "http://127.0.0.1:9/in", "--rate", "7"];
+    let endpoint = ["endpoint", "set", "jobs", "hook", "http://127.0.0.1:9/in", "--rate", "7", "--latest"];
     run(&from, 0, &endpoint).unwrap();
     let claim = ["effect", "claim", "jobs", "w", "--count", "4", "--within", "10s"];
     let mut held = Vec::new();

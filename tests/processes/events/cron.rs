@@ -62,13 +62,14 @@ fn declaring_a_schedule_again_keeps_its_plan_and_its_pause() {
     let declare =
         |payload, cron: &str| json(&node, &["publish", "jobs", payload, "--id", "daily", "--cron", cron]);
     let daily = far_from_now(0);
-    let first = declare("one", &daily);
+    let mut first = declare("one", &daily);
     let plan = planned(&node);
     assert_eq!(first["next"], Value::from(&plan[..3]));
     // Replanning the schedule would undo this move.
     let second = format!("daily@{}", Timestamp::from_millisecond(plan[1]).unwrap());
     json(&node, &["schedule", "reschedule", "jobs", &second, "--in", "1h"]);
     let plan = planned(&node);
+    first["next"] = Value::from(&plan[..3]);
     assert_eq!(declare("one", &format!("'{}'", daily.replace(' ', "  "))), first);
     assert_eq!(planned(&node), plan);
 

@@ -93,7 +93,7 @@ fn only_an_acknowledged_event_is_processed_even_after_eviction_and_restore() {
 fn an_event_from_before_its_only_group_is_skipped() {
     let node = Node::start("fates-skipped");
     node.text("publish t x --id early");
-    node.text("endpoint set t copy topic:other");
+    node.text("endpoint set t copy topic:other --latest");
     assert_eq!(status_of(&node, "early"), "skipped");
 }
 
@@ -112,7 +112,7 @@ fn a_cancelled_id_says_so_and_can_be_replaced() {
 
 #[tokio::test]
 async fn every_event_of_an_id_is_shown_moved_restored_and_cancelled() {
-    let node = Node::formatted("fates-shared-id").start_with_topic(0);
+    let node = Node::formatted("fates-shared-id").start_with_topic(3);
     publish(&node, "same", 1, 7_200_000, false).await;
     assert!(publish(&node, "same", 1, 3_600_000, true).await.success);
     for key in ["a", "b", "c", "d", "e", "f"] {
@@ -133,7 +133,7 @@ async fn every_event_of_an_id_is_shown_moved_restored_and_cancelled() {
 
 #[test]
 fn a_missing_partition_key_is_named() {
-    let node = Node::formatted("fates-partition-key").start_with_topic(0);
+    let node = Node::formatted("fates-partition-key").start_with_topic(3);
     node.text("publish t x --id k --meta partition_key=u --in 1h");
     assert!(node.failure("event show t k").contains("--partition-key u"));
     assert!(node.failure("publish t x --id k --in 1h --replace").contains("partition key \"u\""));
@@ -184,7 +184,7 @@ fn a_time_to_live_moves_with_its_event_after_a_restore_too() {
 
 #[tokio::test]
 async fn pages_of_large_events_fit_a_default_client_and_miss_nothing() {
-    let node = Node::formatted("fates-pages").start_with_topic(0);
+    let node = Node::formatted("fates-pages").start_with_topic(3);
     node.text("consumers create t g");
     for number in 0..4 {
         assert!(publish(&node, &format!("later-{number}"), 1_500_000, 3_600_000, false).await.success);

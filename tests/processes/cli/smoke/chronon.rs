@@ -134,8 +134,8 @@ const WITH_A_NODE: &[Step] = &[
     run("cluster readdress 1 --address localhost:9201", "/address", "localhost:9201"),
     run("cluster decommission 2", "/nodes/0", "no change was needed"),
     run("log entry --consensus-group 1 --op 1", "/hash", ""),
-    // No build knows schema 3.
-    refused("group activate --group 1 --schema 4", 1, "at most"),
+    // No build knows schema 5.
+    refused("group activate --group 1 --schema 5", 1, "at most"),
 
     run("auth status", "/enabled", "off"),
     run("identity set shop --publish orders* --requests 100", "/rights/0/topics", "shop"),

@@ -61,7 +61,9 @@ const FILES: &[(&str, &str)] = &[
     (
         "history.jsonl",
         "{\"process\":1,\"type\":\"invoke\",\"f\":\"write\",\"value\":1}\n\
-         {\"process\":1,\"type\":\"ok\",\"f\":\"write\",\"value\":1}\n",
+         {\"process\":1,\"type\":\"ok\",\"f\":\"write\",\"value\":1}\n\
+         {\"process\":1,\"type\":\"invoke\",\"f\":\"read\",\"value\":null}\n\
+         {\"process\":1,\"type\":\"ok\",\"f\":\"read\",\"value\":1}\n",
     ),
     ("volume/lost+found/#12", ""),
     ("tree/src/core/lib.rs", "const QUORUM: u32 = 2;\n"),
