@@ -93,11 +93,15 @@ fn start(cx: &mut Context<'_>, held: &HeldSchedule) -> Step<bool> {
     let now_ms = cx.wall_ms()?;
     let has_gap = match after_ms {
         Some(after_ms) => declared == Declared::StoredFromNow && after_ms < now_ms,
-        None => !schedule.next_ms.is_empty(),
+        None => !schedule.next_ms.is_empty() && !starts_after(held, now_ms),
     };
     if has_gap {
         let notice = ScheduleNotice::RestoredFromNow;
         cx.report(Report::Schedule { topic: schedule.topic, schedule: schedule.name, notice })?;
     }
     Ok(has_gap)
+}
+
+fn starts_after(held: &HeldSchedule, now_ms: i64) -> bool {
+    Terms::of(&held.declaration.event).is_ok_and(|terms| terms.options.start_ms > Some(now_ms))
 }

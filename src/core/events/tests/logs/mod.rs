@@ -30,7 +30,7 @@ fn fixture() -> Fixture {
 fn batch(count: usize, sender: Option<(i16, i32)>) -> RecordBatch {
     let producer = sender.map(|(epoch, first)| ProducerSequence { id: 1, epoch, first });
     RecordBatch {
-        bytes: Blob::default(),
+        bytes: vec![0; count].into(),
         producer,
         timestamp_max: 5,
         records: vec![(0, 1); count],
