@@ -421,6 +421,4 @@ fn within(number: &Spanned<i64>, least: u32, most: u32, what: &str) -> Result<u3
 }
 
 #[cfg(test)]
-mod role_tests;
-#[cfg(test)]
 mod tests;

@@ -11,7 +11,6 @@ mod dev_clock;
 mod full_topic;
 mod jitter;
 mod kafka_habits;
-mod kafka_records;
 mod late_group;
 mod limits;
 mod lost_majority;

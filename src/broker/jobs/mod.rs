@@ -13,7 +13,6 @@ mod notice_backup;
 mod redrive;
 mod replay;
 mod restore;
-mod restored_acks;
 mod restored_limits;
 mod restored_schedules;
 mod restored_schema;

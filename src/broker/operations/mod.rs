@@ -6,7 +6,6 @@ pub(crate) mod dead_letters;
 mod endpoint_groups;
 pub(crate) mod endpoints;
 pub(crate) mod fates;
-mod forward_cycles;
 pub(crate) mod group_limits;
 pub(crate) mod groups;
 pub(crate) mod ids;

@@ -12,7 +12,6 @@ mod partition;
 mod publish;
 mod restores;
 mod routing;
-mod schedule_identity;
 mod schedule_moves;
 mod schedule_records;
 mod schedules;
@@ -51,7 +50,6 @@ pub(crate) use partition::{
 pub(crate) use publish::{PublishCommand, publish, publish_all, publish_occurrences, publish_to_holder};
 pub(crate) use restores::{create_restored, end_restore, resume_restore};
 pub(crate) use routing::{Routed, may_know, partly_stored, route};
-pub(crate) use schedule_identity::{created_ms, new_identity};
 pub(crate) use schedule_moves::{
     awaits_move, forget_schedule, gather_for_edit, gather_occurrences, hasten_occurrence, require_tagged,
     reserve_for_schedule, settle_schedule, tidy_schedule,
@@ -60,6 +58,7 @@ pub(crate) use schedule_records::{
     ScheduleRecord, check_patience, defining_records, locate_schedule, locate_schedules,
     partition_of_schedule,
 };
+pub(crate) use schedules::identity::{created_ms, new_identity};
 pub(crate) use schedules::{
     COMMIT_MS_MAX, Definition, PLAN_INSTANTS, Revised, all_schedules, command_if, find_schedule, revise,
     revise_from_now, start_of_young_count,

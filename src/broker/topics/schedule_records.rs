@@ -14,7 +14,7 @@ use chronon_core::types::GroupId;
 use super::catalog::existing;
 use super::outage::Outage;
 use super::partition::current;
-use super::schedule_identity::identify;
+use super::schedules::identity::identify;
 use super::schedules::{find_schedule, schedule_page};
 use super::schema::fates;
 use crate::api::internal::{KnownTopic, Partition, Refused, topic_of};

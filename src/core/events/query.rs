@@ -1,6 +1,5 @@
 //! Evaluation of queries and long polls against the state of the events application.
 
-use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
@@ -12,7 +11,7 @@ use crate::events::api::view::{
     PartitionView, RecurringView, ScheduledView,
 };
 use crate::events::backlog::Ready;
-use crate::events::group::{Group, Unsettled};
+use crate::events::group::{Group, delivery_state};
 use crate::events::ids::{Fate, Named};
 use crate::events::name::{EventName, NameHash};
 use crate::events::partition::Partition;
@@ -314,34 +313,6 @@ fn kept_seen(seq: u64, ready: &Ready, group: Option<&Group>) -> KeptView {
     let Record { offset, due_ms, stored, .. } = ready.record;
     let delivery = group.map(|group| delivery_state(group, seq, ready));
     KeptView { seq, offset, due_ms, at: ready.at, stored, ended: ready.ended, delivery }
-}
-
-pub(super) fn delivery_state(group: &Group, seq: u64, ready: &Ready) -> DeliveryState {
-    if !group.is_for(seq) {
-        return DeliveryState::Skipped;
-    }
-    if let Some(open) = group.open(seq) {
-        let (member, attempt, until) = (open.member, open.attempt, open.until);
-        return DeliveryState::Processing { member, attempt, until };
-    }
-    if let Some(backoff) = group.resting(seq) {
-        let (attempts, until, why): (u32, _, String) = (backoff.attempts, backoff.until, backoff.why.clone());
-        return DeliveryState::FailedRetryable { attempts, until, why };
-    }
-    let unsettled = group.unsettled(seq);
-    if unsettled == Some(Unsettled::Expired) {
-        return DeliveryState::Expired;
-    }
-    match group.dead_letter(seq) {
-        Some(letter) => DeliveryState::FailedTerminal(letter.clone()),
-        // A discarded event is buffered again if a seek moves the group before it.
-        None if group.is_settled(seq, ready.record.key) => match unsettled {
-            Some(_) => DeliveryState::Discarded,
-            None => DeliveryState::Processed,
-        },
-        None if ready.expired => DeliveryState::Expired,
-        None => DeliveryState::Buffered,
-    }
 }
 
 /// The maximum number of rows in a result.

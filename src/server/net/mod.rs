@@ -21,5 +21,4 @@ pub mod raft_carrier;
 pub(crate) mod rights;
 #[doc(hidden)]
 pub mod roster;
-mod standing;
 pub mod tls;

@@ -20,7 +20,7 @@ const COMMANDS: [(&str, &str); 6] = [
 
 #[test]
 fn every_kind_of_request_has_a_row() {
-    let source = syn::parse_file(include_str!("../../../src/server/net/clients.rs")).unwrap();
+    let source = syn::parse_file(include_str!("../../../src/server/net/clients/mod.rs")).unwrap();
     let kinds = source.items.iter().find_map(|item| match item {
         syn::Item::Enum(kinds) if kinds.ident == "ClientRequest" => Some(&kinds.variants),
         _ => None,

@@ -28,4 +28,3 @@ pub use queries::{FateQuery, FateReport, FateView, NamedEvents, StagedPage, Stag
 
 use crate::events::status::EventStatus;
 pub(super) use report::EVENTS_MAX as NAMED_EVENTS_MAX;
-pub(in crate::events) use status::delivery_status;

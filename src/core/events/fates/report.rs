@@ -2,11 +2,11 @@
 
 use alloc::vec::Vec;
 
-use super::status::delivery_status;
 use super::{EventStatus, FateQuery, FateReport, FateView, NamedEvents, StagedPage, StagedRow, Statuses};
 use crate::collections::sorted::Order as _;
 use crate::events::api::log_view::{LogRead, StablePage};
 use crate::events::api::view::{EventsQuery, EventsView};
+use crate::events::group::delivery_status;
 use crate::events::ids::{Fate, Named};
 use crate::events::log_state::Owner;
 use crate::events::name::{EventName, NameHash};

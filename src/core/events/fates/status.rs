@@ -1,12 +1,10 @@
 //! Derives statuses from the state of a partition, and records what that state would forget.
 
 use super::EventStatus;
-use crate::events::api::view::DeliveryState;
 use crate::events::backlog::Ready;
-use crate::events::group::{Group, Unsettled};
+use crate::events::group::{Group, delivery_status};
 use crate::events::ids::Fate;
 use crate::events::partition::Partition;
-use crate::events::query::delivery_state;
 use crate::model::Feature;
 
 impl Partition {
@@ -76,26 +74,6 @@ impl Partition {
         if let Some(successor) = successor.and_then(|number| self.groups.get_mut(&number)) {
             successor.note_earlier_acknowledgement(seq, ready.record.key);
         }
-    }
-}
-
-/// Returns the status of the delivery of a retained event to one group.
-pub(in crate::events) fn delivery_status(group: &Group, seq: u64, ready: &Ready) -> EventStatus {
-    match delivery_state(group, seq, ready) {
-        DeliveryState::Buffered => EventStatus::Buffered,
-        DeliveryState::Processing { .. } => EventStatus::Open,
-        DeliveryState::FailedRetryable { .. } => EventStatus::Resting,
-        DeliveryState::FailedTerminal(_) => EventStatus::Dead,
-        DeliveryState::Expired => EventStatus::Expired,
-        DeliveryState::Discarded => EventStatus::Discarded,
-        DeliveryState::Processed => group.outcome(seq).unwrap_or(EventStatus::Processed),
-        // The group may have had the event before an operator moved it past the event.
-        DeliveryState::Skipped => match (group.outcome(seq), group.unsettled(seq)) {
-            (Some(status), _) => status,
-            (None, Some(Unsettled::Discarded)) => EventStatus::Discarded,
-            (None, Some(Unsettled::Expired)) => EventStatus::Expired,
-            (None, None) => EventStatus::Skipped,
-        },
     }
 }
 

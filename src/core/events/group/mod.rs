@@ -30,6 +30,7 @@ mod saved_jobs;
 mod settle;
 mod sorting;
 mod staged;
+mod status;
 mod stopping;
 
 use alloc::collections::BTreeMap;
@@ -49,6 +50,7 @@ use repeats::Repeats;
 pub(in crate::events) use saved::{GroupRow, GroupRowKey};
 pub(in crate::events) use settle::Ended;
 pub(in crate::events) use sorting::{Candidate, SORTED_MAX, Sorting};
+pub(in crate::events) use status::{delivery_state, delivery_status};
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{IntervalSet, PersistentMap, RunMap};

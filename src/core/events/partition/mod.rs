@@ -5,8 +5,6 @@ mod as_log;
 mod batches;
 mod cancellation;
 pub(super) mod cold;
-mod cold_backlog;
-pub(super) mod cold_rows;
 pub(super) mod compaction;
 pub(super) mod deletion;
 pub(super) mod expiry;

@@ -6,8 +6,7 @@
 use alloc::vec::Vec;
 
 use super::{Partition, due_ms};
-use crate::events::fates::delivery_status;
-use crate::events::group::Moment;
+use crate::events::group::{Moment, delivery_status};
 use crate::events::in_place::EventInPlace;
 use crate::events::job_state::Job;
 use crate::events::schedule::at_ms;

@@ -411,7 +411,8 @@ impl Partition {
                     // A dead letter from before a seek may end, and no group protects the events behind it.
                     // A native group may also settle an event that only a share group then waits for.
                     let may_uncover = effect.finished > 0
-                        && (self.has_share_group() || self.groups.values().all(|group| seq < group.head.start));
+                        && (self.has_share_group()
+                            || self.groups.values().all(|group| seq < group.head.start));
                     let may_go =
                         (self.may_expire(seq) || may_uncover) && bounds.is_exceeded_by(seq, born_at, bytes);
                     (is_unpredictable || may_go) && self.backlog.lacks(*stage, 0, count)

@@ -3,16 +3,18 @@
 //! An event moves with all its state, so the rest of the partition works as if the admitted events had never left.
 //! It only adds the counts and the first rows of those on disk.
 //!
-//! Events that share their id with another stay in memory. `cold_backlog.rs` moves the ready events.
+//! Events that share their id with another stay in memory. `backlog.rs` moves the ready events.
 
+mod backlog;
 mod notes;
+pub(in crate::events) mod rows;
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use self::notes::NOTE_LANES;
+use self::rows::{Holder, ScheduledRow};
 use super::Partition;
-use super::cold_rows::{Holder, ScheduledRow};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::backlog::Stage;

@@ -11,9 +11,9 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use super::Partition;
-use super::cold::{FINISHED, OWN_ROW, finished_key, lane_of, name_tag};
-use super::cold_rows::{Holder, RetainedRow};
+use super::super::Partition;
+use super::rows::{Holder, RetainedRow};
+use super::{FINISHED, OWN_ROW, finished_key, lane_of, name_tag};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::backlog::{Ready, Stage};
 use crate::events::group::{Endings, Group, GroupKey, STEPS_MAX};

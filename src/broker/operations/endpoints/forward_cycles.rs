@@ -3,7 +3,7 @@
 use chronon_core::catalog::{Endpoint, TOPIC_SCHEME};
 use chronon_core::collections::sorted::SortedSet;
 
-use super::endpoint_groups::stored_filter;
+use super::super::endpoint_groups::stored_filter;
 use crate::api::internal::{Field, Refused};
 use crate::task::{Context, Next, Step};
 use crate::topics;

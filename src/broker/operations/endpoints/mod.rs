@@ -1,5 +1,7 @@
 //! Sets, removes and lists endpoints.
 
+mod forward_cycles;
+
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -7,7 +9,7 @@ use chronon_core::catalog::{CatalogCommand, Endpoint, ORIGIN_SCHEME, TOPIC_SCHEM
 use chronon_text::shell_word;
 
 pub(crate) use super::endpoint_groups::Intake;
-use super::{access, endpoint_groups, forward_cycles, groups};
+use super::{access, endpoint_groups, groups};
 use crate::access::Viewer;
 use crate::api::internal::Hosts;
 use crate::api::internal::{

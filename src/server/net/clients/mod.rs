@@ -6,6 +6,8 @@
 //! Idle connections time out, and on a full port the longest-idle one makes room for a new one.
 //! Clients resend a request over a new connection, so neither loses anything.
 
+mod standing;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -21,6 +23,7 @@ use mio::event::Event;
 use mio::net::TcpStream;
 use mio::{Registry, Token};
 
+use self::standing::Standing;
 use super::connection::{Connection, ConnectionError};
 use super::gate::Gate;
 use super::handshakes::Handshakes;
@@ -28,7 +31,6 @@ use super::idle::{Usage, longest_idle};
 use super::listening::is_warning_due;
 use super::log_limit::LogLimit;
 use super::rights::Verdicts;
-use super::standing::Standing;
 use super::tls::{Layer, NodeTls, Port, TlsMode};
 use chronon_wire::protocol::{
     ANSWERS, AUTHORITY, Answered, CLIENTS, CREDENTIAL, FOUND, GREETING, Greeting, LOOK_UP, LookUp, ORDER,

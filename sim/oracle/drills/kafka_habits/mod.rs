@@ -1,5 +1,7 @@
 //! Kafka clients rely on what Kafka does, across the catalog and the partitions (`KafkaHabitsHold`).
 
+mod records;
+
 use chronon_broker::api::internal::{
     BackupRecord, CommitOffsets, ConfigureKafka, Coverage, CreateGroup, CreateLog, CreateTopic,
     DeleteOffsets, DeleteTopic, DescribeLogs, GetKafkaSettings, KafkaRecord, ListOffset, LogError, Produce,
@@ -10,7 +12,7 @@ use chronon_core::coordinator::{CommittedOffset, MemberRef, TopicPartition};
 use chronon_core::events::{AppendError, ProducerSequence, Start, TopicConfig};
 use chronon_core::types::Nanos;
 
-use super::kafka_records::{
+use self::records::{
     change_after_growth, change_by_headers, expect, expect_compressed, fall_silent, fill_compressed,
     new_producer, outgrow_a_share_group, share_records,
 };

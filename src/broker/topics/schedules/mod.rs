@@ -1,5 +1,7 @@
 //! Reads and replaces recurring schedules in their partitions.
 
+pub(super) mod identity;
+
 use std::sync::Arc;
 
 use chronon_core::builtin::{BuiltinError, BuiltinQuery};
@@ -14,9 +16,9 @@ use chronon_core::events::{
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 
+use self::identity::identify;
 use super::activation::{ask_form, decide_schema};
 use super::partition::{try_execute, view};
-use super::schedule_identity::identify;
 use crate::api::internal::{CatchUp, Partition, Refused, topic_of};
 use crate::io::Zone;
 use crate::recurrence::{self, Series, Terms};

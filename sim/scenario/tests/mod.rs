@@ -1,5 +1,7 @@
 //! Tests of parsing, validating, saving and judging scenarios.
 
+mod roles;
+
 use chronon_core::collections::sorted::Order as _;
 
 use super::{Scenario, text_of_run};

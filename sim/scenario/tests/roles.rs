@@ -3,7 +3,7 @@
 use chronon_core::builtin::KINDS;
 use chronon_core::types::{GroupId, NodeId, Protocol};
 
-use super::{Scenario, text_of_run};
+use super::super::{Scenario, text_of_run};
 use crate::run::Report;
 use crate::standard;
 

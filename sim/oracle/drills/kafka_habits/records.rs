@@ -14,7 +14,7 @@ use chronon_core::coordinator::{Join, MemberRef};
 use chronon_core::events::ProducerSequence;
 use chronon_core::types::{Blob, Nanos};
 
-use super::site::Site;
+use super::super::site::Site;
 use crate::time::SECOND;
 
 /// A change affects only earlier records, and a retry of its batch does not repeat it.

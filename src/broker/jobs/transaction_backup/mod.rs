@@ -3,6 +3,8 @@
 //! A transaction returns with all its work, or the restore names it as left out. Open deliveries are in no backup, so
 //! the restore grants the transaction the events that it acknowledges.
 
+mod restored_acks;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -13,7 +15,6 @@ use chronon_core::types::GroupId;
 
 use super::cut::{Cut, States, Topics};
 use super::emit::{RECORD_BYTES, emit, item, write};
-use super::restored_acks;
 use super::restored_schema::await_catalog;
 use super::resume;
 use crate::access::Viewer;

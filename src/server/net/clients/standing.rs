@@ -13,10 +13,10 @@ use chronon_core::node::{About, Query};
 use chronon_wire::protocol::{CREDENTIAL, QUERIES, STATUS_QUESTION};
 use chronon_wire::tls::Identity;
 
-use super::connection::{Connection, ConnectionError};
-use super::gate::Gate;
-use super::handshakes::{INPUT_BYTES_MAX, NO_CREDENTIAL, NO_VERDICT};
-use super::rights::Verdicts;
+use super::super::connection::{Connection, ConnectionError};
+use super::super::gate::Gate;
+use super::super::handshakes::{INPUT_BYTES_MAX, NO_CREDENTIAL, NO_VERDICT};
+use super::super::rights::Verdicts;
 
 #[derive(Debug)]
 pub(super) enum Standing {

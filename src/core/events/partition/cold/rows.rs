@@ -14,7 +14,7 @@
 
 use alloc::vec::Vec;
 
-use super::NANOS_PER_MS;
+use super::super::NANOS_PER_MS;
 use crate::codec::{self, wire};
 use crate::events::api::command::Stored;
 use crate::events::backlog::{Ready, Stage};
