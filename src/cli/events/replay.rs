@@ -24,7 +24,7 @@ use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 #[derive(Args, Debug)]
 #[command(after_help = "\
     chronon replay orders --count 10\n\
-    chronon replay orders --from \"2026-12-24 18:00\" --to \"2026-12-24 19:00\" --zone Europe/Berlin --json")]
+    chronon replay orders --from \"2026-12-24 18:00Z\" --to \"2026-12-24 19:00Z\" --json")]
 pub(crate) struct ReplayArgs {
     /// The topic.
     topic: String,
