@@ -16,8 +16,9 @@ use crate::common::wait::block_on;
 pub(super) fn cluster(folder: &Folder, size: u16) -> LocalCluster {
     let cluster = started(nodes(folder, size).for_events());
     let server = format!("http://{}", cluster.grpc_address(0));
-    let made =
-        std::process::Command::new(CHRONON).args(["topic", "create", "t", "--server", &server]).output();
+    let made = std::process::Command::new(CHRONON)
+        .args(["topic", "create", "t", "--partitions", "3", "--server", &server])
+        .output();
     assert!(made.unwrap().status.success());
     cluster
 }
