@@ -204,9 +204,14 @@ impl Node {
 
 /// Returns the whole response to a GET request.
 pub fn http_get(address: SocketAddr, path: &str) -> String {
+    http_get_with(address, path, "")
+}
+
+/// Like [`http_get`], with further header lines, each of which ends in CRLF.
+pub fn http_get_with(address: SocketAddr, path: &str, headers: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
-    let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
+    let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\n{headers}Connection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();

@@ -14,8 +14,9 @@ use tonic::Code;
 
 use super::node::{PATIENCE, Secured, assert_refused, last_line};
 use crate::common::folder::log_of;
+use crate::common::node::http_get_with;
 use crate::common::wait::block_on;
-use crate::support::{assert_logged, metric};
+use crate::support::assert_logged;
 
 #[test]
 fn listings_show_only_the_callers_topics_groups_and_endpoints() {
@@ -136,7 +137,10 @@ fn the_audit_trail_is_escaped_limited_and_free_of_secrets() {
     std::thread::sleep(Duration::from_millis(200));
     assert_refused(node.run("", "topic list"), "needs a token");
     assert_logged(&node.cluster, 0, "needs a token");
-    assert_eq!(metric(&node.cluster, 0, "access_refused_total{reason=\"unauthenticated\"}"), REFUSALS + 1);
+    let monitor = format!("Authorization: Bearer {}\r\n", node.token("scraper --monitor").0);
+    let metrics = http_get_with(node.cluster.http_address(0), "/metrics", &monitor);
+    let refused = format!("chronon_access_refused_total{{reason=\"unauthenticated\"}} {}", REFUSALS + 1);
+    assert!(metrics.lines().any(|line| line == refused), "{metrics}");
 
     let log = log_of(&node.cluster, 0);
     let count =
