@@ -196,6 +196,12 @@ impl Change<'_> {
     }
 
     fn check_access(&mut self, before: &AccessState, after: &AccessState) {
+        // Anyone could have made the administrators that exist when access control is turned on.
+        let is_batch = self.after.is_batch;
+        let may_be_dismissed = |name: &String| {
+            let was_admin = before.identities().get(name).is_some_and(|known| known.is_admin);
+            is_batch || (was_admin && !before.is_enabled() && after.is_enabled())
+        };
         let names = before.identities().iter().chain(after.identities().iter()).map(|(name, _)| name);
         for name in names.filter(|name| name.starts_with(MIX_PREFIX)) {
             let identity = after.identities().get(name);
@@ -208,6 +214,7 @@ impl Change<'_> {
                     call.name == *name && identity.is_some() && call.identity.as_ref() == identity
                 }
                 Request::DeleteIdentity(call) => call.name == *name && identity.is_none(),
+                Request::EnableAccess(_) => may_be_dismissed(name) && identity.is_none(),
                 _ => false,
             });
             // A restore only adds.
@@ -223,6 +230,7 @@ impl Change<'_> {
                 || self.intents.any(|request| match request {
                     Request::RevokeToken(call) => call.id == *id,
                     Request::DeleteIdentity(call) => call.name == token.identity,
+                    Request::EnableAccess(_) => may_be_dismissed(&token.identity),
                     _ => false,
                 });
             self.require(is_caused, || format!("a token of {} has vanished", token.identity));
