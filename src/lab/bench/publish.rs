@@ -186,7 +186,7 @@ fn recorded_bytes(cluster: &LocalCluster, recording: &Path) -> anyhow::Result<u6
 
 async fn measure(args: &PublishArgs, cluster: &LocalCluster) -> anyhow::Result<Measured> {
     let channels = topics::connect(cluster).await?;
-    topics::create(&channels[0], TOPIC, 0).await?;
+    topics::create(&channels[0], TOPIC, topics::SPREAD).await?;
     let (span, names) = (Duration::from_secs(args.seconds), Arc::new(AtomicU64::new(0)));
     eprintln!("measuring events published one by one ...");
     let one_by_one = one_by_one(&channels, args.window, span, &names).await?;
@@ -211,7 +211,7 @@ async fn measure(args: &PublishArgs, cluster: &LocalCluster) -> anyhow::Result<M
 /// Publishes at a fixed rate over one stream. Uses a separate topic, so that these events are not
 /// part of the delivery measurement.
 async fn at_a_tenth(channel: &Channel, a_second: f64, span: Duration) -> anyhow::Result<Figure> {
-    topics::create(channel, PACED, 0).await?;
+    topics::create(channel, PACED, topics::SPREAD).await?;
     let event = |number| event_of(PACED, number);
     let publisher = Publisher::start(channel.clone(), a_second.max(1.0) as u32, event)?;
     tokio::time::sleep(span).await;
@@ -308,7 +308,7 @@ async fn to_one_partition(args: &PublishArgs, cluster: &LocalCluster) -> anyhow:
 /// Fills a new topic, and consumes it with `BatchService`.
 async fn batched_deliveries(args: &PublishArgs, cluster: &LocalCluster) -> anyhow::Result<Figure> {
     let channels = topics::connect(cluster).await?;
-    topics::create(&channels[0], BATCHED, 0).await?;
+    topics::create(&channels[0], BATCHED, topics::SPREAD).await?;
     let span = Duration::from_secs(args.seconds);
     let names = Arc::default();
     in_batches(&channels, BATCHED, (args.batch, args.batches), span, &names).await?;

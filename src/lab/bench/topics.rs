@@ -22,7 +22,9 @@ pub(super) async fn connect(cluster: &LocalCluster) -> anyhow::Result<Vec<Channe
     Ok(channels)
 }
 
-/// Creates a topic. With 0 `partitions`, it gets one for each `events` group.
+/// The partitions of a topic that uses each `events` group of a default cluster.
+pub(super) const SPREAD: u32 = 3;
+
 pub(super) async fn create(channel: &Channel, topic: &str, partitions: u32) -> anyhow::Result<()> {
     let request =
         ext::CreateTopicRequest { topic: topic.to_owned(), partitions, ..ext::CreateTopicRequest::default() };

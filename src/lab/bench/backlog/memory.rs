@@ -74,7 +74,7 @@ async fn measure(
     idle: Duration,
 ) -> anyhow::Result<Memory> {
     let channels = topics::connect(cluster).await?;
-    topics::create(&channels[0], TOPIC, 0).await?;
+    topics::create(&channels[0], TOPIC, topics::SPREAD).await?;
     let mut before = Vec::new();
     for process in (0..cluster.size()).filter_map(|index| cluster.process(index)) {
         before.push((process, Resident::of(process)?));

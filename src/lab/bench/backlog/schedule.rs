@@ -47,7 +47,7 @@ async fn measure(args: &ScheduleArgs, cluster: &LocalCluster) -> anyhow::Result<
     let events = args.events;
     let process = cluster.process(0).context("the node is not running")?;
     let channels = topics::connect(cluster).await?;
-    topics::create(&channels[0], TOPIC, 0).await?;
+    topics::create(&channels[0], TOPIC, topics::SPREAD).await?;
     let written_before = disk_bytes(process, "write_bytes")?;
 
     eprintln!("scheduling {events} events ...");

@@ -57,10 +57,10 @@ pub(crate) enum Overlap {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LimitsInput {
-    /// The most open deliveries. The partitions divide it, and each takes at least one.
+    /// The most open deliveries, over all partitions.
     #[schema(minimum = 1, maximum = 1_000_000)]
     concurrency: Option<u32>,
-    /// The most deliveries in a period: 1 to 1,000,000 in 1s to 365d. The partitions divide it.
+    /// The most deliveries in a period: 1 to 1,000,000 in 1s to 365d, over all partitions.
     #[schema(example = "10/1m")]
     rate: Option<String>,
     /// The most open deliveries of each flow in a partition.
