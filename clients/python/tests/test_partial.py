@@ -93,7 +93,7 @@ def test_a_list_of_schedules_follows_its_pages(client, topic, proxy, proxied):
         client.schedules.set(topic, name, cron="0 0 29 2 *")
 
     def answer(request):
-        request.path = request.path.replace("limit=1000", "limit=2")
+        request.path = request.path.replace("limit=100", "limit=2")
         return proxy.forward(request)
 
     proxy.answer = answer

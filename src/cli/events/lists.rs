@@ -24,7 +24,9 @@ macro_rules! all_pages {
             if_implemented(client.$method(request).await)
         };
         let mut request = $request;
-        request.limit = PAGE_ROWS;
+        if request.limit == 0 {
+            request.limit = PAGE_ROWS;
+        }
         let mut rows = Vec::new();
         loop {
             let Some(page) = $events.call(request.clone(), ask).await? else { break None };
@@ -75,7 +77,8 @@ pub(super) async fn endpoint_details(
 }
 
 pub(super) async fn schedules(events: &Events, topic: &str) -> anyhow::Result<Vec<ext::Recurring>> {
-    let request = ext::ListRecurringRequest { topic: topic.to_owned(), ..Default::default() };
+    let request =
+        ext::ListRecurringRequest { topic: topic.to_owned(), limit: PAGE_SCHEDULES, ..Default::default() };
     all_pages!(events, ScheduleServiceClient::list_recurring, request, schedules).context(NO_LIST)
 }
 
@@ -84,7 +87,8 @@ pub(super) async fn schedule_details(
     events: &Events,
     topic: &str,
 ) -> anyhow::Result<Option<Vec<ext::ScheduleDetail>>> {
-    let request = ext::ListRecurringRequest { topic: topic.to_owned(), ..Default::default() };
+    let request =
+        ext::ListRecurringRequest { topic: topic.to_owned(), limit: PAGE_SCHEDULES, ..Default::default() };
     Ok(all_pages!(events, RecurringServiceClient::list, request, schedules))
 }
 
@@ -94,4 +98,6 @@ pub(super) async fn tokens(events: &Events) -> anyhow::Result<Vec<ext::TokenInfo
 }
 
 const PAGE_ROWS: u32 = 1000;
+/// A node looks up the planned occurrences of each, and a busy one must still answer within the timeout.
+const PAGE_SCHEDULES: u32 = 100;
 const NO_LIST: &str = "the server does not have this list; check the address, or upgrade the node";

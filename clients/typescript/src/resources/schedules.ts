@@ -40,7 +40,7 @@ export class Schedules extends Resource {
   /** Returns the schedules of a topic. */
   async list(topic: string): Promise<Schedule[]> {
     const call = { method: "GET", path: route(topic), isOwn: rows("schedules", about({ topic })) };
-    return this.transport.list({ ...call, query: { limit: 1000 } }, "schedules");
+    return this.transport.list({ ...call, query: { limit: 100 } }, "schedules");
   }
 
   /** Returns the recent occurrences of a schedule, the newest first. */

@@ -79,7 +79,7 @@ def get(topic: str, name: str) -> Operation[Schedule]:
 
 def list_schedules(topic: str) -> Operation[list[Schedule]]:
     """Returns the schedules of a topic."""
-    listing = Listing(Schedule, topic, path("topics", topic, "schedules"), "schedules", {"limit": 1000})
+    listing = Listing(Schedule, topic, path("topics", topic, "schedules"), "schedules", {"limit": 100})
     listed: list[Fields] = []
     while listing.has_more:
         listed += yield from listing.next_rows()
