@@ -15,7 +15,7 @@ use crate::events::{
 };
 use crate::kernel::Cursor;
 use crate::model::{NUMBERS_SKIPPED, Retention};
-use crate::types::{Blob, Nanos};
+use crate::types::Nanos;
 
 fn log() -> LogId {
     LogId { topic: "t".into(), id: 1 }
