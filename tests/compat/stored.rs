@@ -194,10 +194,11 @@ fn restore_backup(release: Release, file: &str, flags: &str, source: Source) {
     let folder = release.unpack("backup", file);
     let mut cluster = started(nodes_of(&programs.chronon, folder.path(), 1).with_own_groups());
     let mut client = Client::new(&programs, &folder, &cluster);
-    assert_eq!(
-        client.ask(&format!("cluster restore {file} {flags}"))["topics"],
-        contents::topics(release).len()
-    );
+    let restored = client.output(&format!("cluster restore {file} {flags}"));
+    // The backup says that its format has left out the options of jobs.
+    let is_incomplete = source == Source::Backup1 && release >= Release::V0_3;
+    assert_eq!(restored.status.code(), Some(if is_incomplete { 5 } else { 0 }), "{restored:?}");
+    assert_eq!(json_lines(&restored).pop().unwrap()["topics"], contents::topics(release).len());
     if source == Source::Backup2 {
         client = as_administrator(&client, &folder);
         contents::access::check(&client, &tokens(&folder));
