@@ -226,14 +226,9 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
     })
 }
 
-/// Sets an endpoint. It uses the method that every release has, if that can carry the whole request.
 async fn set(events: &Events, request: EndpointDefinition) -> Result<ext::Endpoint, EventsError> {
     if !request.filter.is_empty() {
         internal::require_jobs(events).await?;
-    } else if request.headers.is_none() && !request.latest && !request.no_attempt_limit {
-        let ask =
-            |channel, request| async move { EffectServiceClient::new(channel).set_endpoint(request).await };
-        return events.call(request.endpoint.unwrap_or_default(), ask).await;
     }
     let ask =
         |channel, request| async move { WebhookServiceClient::new(channel).set_endpoint(request).await };

@@ -95,7 +95,10 @@ fn a_node_that_has_left_has_no_rights_and_cannot_return() {
         format!("log entry --consensus-group 0 --op 1 --nodes {requests} {as_third}"),
         format!("topic list --server {grpc} {as_third}"),
     ];
-    commands.iter().for_each(|line| drop(run(&folder, line)));
+    wait_until("node 1 has applied an entry", || {
+        command(&folder, &commands[0]).output().unwrap().status.success()
+    });
+    run(&folder, &commands[1]);
 
     run(&folder, &format!("cluster remove 3 --nodes {requests} {AS_ADMIN}"));
     wait_until("node 1 knows of the removal", || {
