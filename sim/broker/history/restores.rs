@@ -24,6 +24,11 @@ pub(super) struct Restores {
 }
 
 impl Restores {
+    /// Returns true if a schedule was created under a schema that stores its identity.
+    pub(super) fn stores_identity(&self, schedule: &str) -> bool {
+        self.has_identity.get(schedule) == Some(&true)
+    }
+
     pub(super) fn asked(&mut self, request: &Request, logs: &LogTimes) {
         match request {
             Request::ReplaceEvent(call) => {
@@ -83,7 +88,7 @@ impl Restores {
         findings.check("RestoreContinues", owner == id, || {
             format!("expected events {owner} and {id} to have different delivery keys, but both have {key}")
         });
-        let lacks_identity = |(schedule, _): (&str, &str)| self.has_identity.get(schedule) != Some(&true);
+        let lacks_identity = |(schedule, _): (&str, &str)| !self.stores_identity(schedule);
         if self.replaced.contains(id) || id.rsplit_once('@').is_some_and(lacks_identity) {
             return;
         }

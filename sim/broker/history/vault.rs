@@ -224,7 +224,7 @@ impl Vault {
             });
         }
         let Some(restored) = &self.restored else { return };
-        let (before, after) = (content(restored), content(records));
+        let (before, after) = (content(restored, &self.restores), content(records, &self.restores));
         let difference = before.difference(&after).chain(after.difference(&before)).min();
         findings.check("RestoreEqualsBackup", difference.is_none(), || {
             format!(
@@ -327,13 +327,21 @@ fn events_of(records: &[BackupRecord]) -> Vec<&BackedUpEvent> {
 }
 
 /// Describes everything in a backup that a restore must keep.
-fn content(records: &[BackupRecord]) -> SortedSet<String> {
+fn content(records: &[BackupRecord], restores: &Restores) -> SortedSet<String> {
     let events = events_of(records).into_iter().map(|of| {
         let BackedUpEvent { event, due_ms, expires_ms, ttl_ms, endings, .. } = of;
         format!("{:?}", (&event.name, due_ms, expires_ms, ttl_ms, endings))
     });
     let others = records.iter().filter(|of| !matches!(of, BackupRecord::Event(_) | BackupRecord::Ids { .. }));
-    events.chain(others.map(|record| format!("{record:?}"))).collect()
+    let others = others.cloned().map(|mut record| {
+        if let BackupRecord::Schedule(schedule) = &mut record
+            && !restores.stores_identity(&schedule.name)
+        {
+            schedule.event.take_field(|fields| &mut fields.origin);
+        }
+        format!("{record:?}")
+    });
+    events.chain(others).collect()
 }
 
 /// Returns the record that stands for a call which configures the topic.

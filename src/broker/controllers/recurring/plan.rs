@@ -29,7 +29,10 @@ pub(super) fn next_paid(
     let Some(owner) = schedule.owner() else {
         return Ok(next(schedule, attendance, room, Allowance::Ahead(AT_ONCE)));
     };
-    let bytes = event_bytes(&occurrence(&schedule.view, &schedule.template, attendance.now_ms()));
+    let mut event = occurrence(&schedule.view, &schedule.template, attendance.now_ms());
+    // The owner pays for what it has declared, and not for the schedule's identity.
+    event.take_field(|fields| &mut fields.origin);
+    let bytes = event_bytes(&event);
     let allowance = cx.once(|shared| access::allowance(shared, owner, &schedule.view, AT_ONCE, bytes))?;
     let planned = next(schedule, attendance, room, allowance);
     if let Ok(Some(plan)) = &planned {
