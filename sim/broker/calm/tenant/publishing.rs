@@ -261,7 +261,8 @@ impl Tenant {
             url: format!("{}/in", self.origin),
             body: label.payload(0).into(),
             headers: Vec::new(),
-            id: label.id(),
+            // Tenants may share an identity, and with it their ids.
+            id: format!("{}-{}", self.index, label.id()),
             timing: WebhookTiming::Once(Due::In(delay_ms)),
             expires: None,
             if_known: IfKnown::Duplicate,
