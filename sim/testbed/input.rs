@@ -11,7 +11,7 @@ pub struct Limit {
     /// The most memory that a byte of the input, and a line of it, take once they are parsed.
     pub memory_per_byte: u64,
     pub memory_per_line: u64,
-    /// What to do with an input that is too large.
+    /// The advice for a user whose input is too large.
     pub remedy: &'static str,
 }
 

@@ -224,7 +224,8 @@ impl Vault {
             });
         }
         let Some(restored) = &self.restored else { return };
-        let (before, after) = (content(restored, &self.restores), content(records, &self.restores));
+        let before = content(restored, &self.restores);
+        let after = content(records, &self.restores);
         let difference = before.difference(&after).chain(after.difference(&before)).min();
         findings.check("RestoreEqualsBackup", difference.is_none(), || {
             format!(

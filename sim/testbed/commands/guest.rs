@@ -114,7 +114,7 @@ pub(crate) struct Verdict {
     pub(crate) marks: BTreeMap<String, u64>,
 }
 
-/// What became of the faults of a plan.
+/// The outcome of a plan's faults.
 pub(crate) struct Strikes {
     pub(crate) count: usize,
     /// Describes each fault that never struck.

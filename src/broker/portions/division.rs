@@ -105,7 +105,7 @@ pub(super) fn targets(stocks: &[Stock], supply: u32) -> Vec<u32> {
             rest -= 1;
         }
     }
-    // What nobody wants is spread, so that the next event need not wait for a round.
+    // Spread the spare part of the limit, so that the next event need not wait for a round.
     let mut count = u64_of(stocks.iter().filter(|stock| stock.is_limited()).count());
     for (target, _) in targets.iter_mut().zip(stocks).filter(|(_, stock)| stock.is_limited()) {
         let part = u32::try_from(u64::from(rest).div_ceil(count)).expect("a part is at most the rest");

@@ -20,7 +20,7 @@ impl Members {
         let mut nodes: BTreeSet<NodeId> =
             in_groups.map(|member| NodeId::new(member.node)).chain(mapped).collect();
         if !nodes.is_empty() {
-            // Whoever has this node's key has its disk too.
+            // The holder of this node's key has its disk too.
             nodes.insert(NodeId::new(report.node));
             *self.0.write().unwrap_or_else(PoisonError::into_inner) = nodes;
         }
