@@ -1,6 +1,8 @@
 //! Describes and watches the fates of the events that have a message id.
 
-use chronon_core::events::{EventStatus, FateQuery, FateReport, FateView};
+use std::time::Duration;
+
+use chronon_core::events::{EventName, EventStatus, FateQuery, FateReport, FateView};
 use chronon_core::node::Freshness;
 
 use super::ids::{self, DESCRIBED_MAX};
@@ -45,20 +47,44 @@ pub(crate) fn watch(
             (*partition, *report) = next.clone();
             return Ok(Next::Again);
         }
-        let (topic, event, offset) = (partition.state_name(), event.clone(), report.view.offset);
-        let query = FateQuery::Event { topic, event, offset, known: Some(report.clone()) };
-        let awaited = Freshness::Awaited { patience: nanos(cx.config().timeouts.long_poll) };
-        let changed = cx.repeat(None, |cx, changed| {
-            let view = topics::fates_as(cx, partition.group, awaited, &query)?;
-            *changed = if let FateView::Event(now) = &*view { now.clone() } else { None };
-            // An unchanged report means that the long poll has timed out.
-            Ok(Next::again_if(changed.as_ref() == Some(report)))
-        })?;
-        let Some(changed) = changed else { return cx.send(call, Item::Fate(None)).map(|()| Next::Done) };
+        let Some(changed) = next_report(cx, partition, event, report)? else {
+            return cx.send(call, Item::Fate(None)).map(|()| Next::Done);
+        };
         *report = changed;
         Ok(Next::Again)
     })?;
     Ok(())
+}
+
+/// Waits for the report of an event to change. Returns `None` once the partition has forgotten the event.
+fn next_report(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    event: &EventName,
+    report: &FateReport,
+) -> Step<Option<FateReport>> {
+    let query = |known| FateQuery::Event {
+        topic: partition.state_name(),
+        event: event.clone(),
+        offset: report.view.offset,
+        known,
+    };
+    let report_in = |view: &FateView| if let FateView::Event(report) = view { report.clone() } else { None };
+    let awaited = Freshness::Awaited { patience: nanos(cx.config().timeouts.long_poll) };
+    cx.repeat(None, |cx, changed| {
+        let polled = topics::fates_as(cx, partition.group, awaited, &query(Some(report.clone())))?;
+        if report_in(&polled).as_ref() == Some(report) {
+            // The long poll has timed out.
+            return Ok(Next::Again);
+        }
+        // A replica that lags answers a long poll with an earlier state, so the answer only ends the wait.
+        *changed = report_in(&*topics::fates(cx, partition, &query(None))?);
+        if changed.as_ref() == Some(report) {
+            cx.sleep(LAG_PAUSE)?;
+            return Ok(Next::Again);
+        }
+        Ok(Next::Done)
+    })
 }
 
 /// Adds to a partition's report what its groups' settings explain: pauses, absent consumers and
@@ -96,5 +122,7 @@ pub(super) fn fate(cx: &mut Context<'_>, partition: &Partition, original: &FateR
     Ok(Fate { partition: partition.clone(), obstacles: obstacles.collect(), report })
 }
 
+/// The pause after a replica that lags has ended a long poll.
+pub(super) const LAG_PAUSE: Duration = Duration::from_millis(20);
 /// The assumed size of a fate, and of each of its deliveries and attempts.
 const FATE_BYTES: usize = 256;

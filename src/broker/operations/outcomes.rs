@@ -30,7 +30,7 @@ pub(crate) fn wait(cx: &mut Context<'_>, call: CallId, request: &AwaitOutcome) -
         if found.replace(Box::new(fate.clone())).is_some_and(|before| before.report == fate.report)
             && !is_over
         {
-            cx.sleep(PAUSE)?;
+            cx.sleep(fates::LAG_PAUSE)?;
         }
         if !is_over {
             let offset = report.view.offset;
@@ -120,7 +120,6 @@ fn is_finished(Fate { report, .. }: &Fate, group: &str) -> bool {
 }
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(20);
 /// The assumed size of an outcome without its results and traces.
 const FATE_BYTES: usize = 2048;
 /// With 256 deliveries each, the runs stay below 4 MiB.
