@@ -22,6 +22,7 @@ use jiff::Timestamp;
 use self::calendar::Calendar;
 pub(crate) use self::terms::{Series, Terms, without_terms};
 pub use self::timetable::Timetable;
+use crate::api::internal::event_bytes;
 use crate::io::Zone;
 use crate::units::usize_of;
 
@@ -162,6 +163,13 @@ pub(crate) fn occurrence(schedule: &RecurringView, template: &EventData, at_ms: 
         origin.offset = at_ms.unsigned_abs();
     }
     EventData { name, ordering_key, due: Due::At(at_ms), allow_duplicate: false, ..template }
+}
+
+/// Returns the bytes of an occurrence that count against its owner's quota, which its schedule's identity does not.
+pub(crate) fn billed_bytes(occurrence: &EventData) -> usize {
+    let mut declared = occurrence.clone();
+    declared.take_field(|fields| &mut fields.origin);
+    event_bytes(&declared)
 }
 
 pub(crate) fn occurrence_name(schedule: &str, at_ms: i64) -> EventName {

@@ -10,9 +10,9 @@ use super::attendance::Attendance;
 use super::catch_up::{self, Plan};
 use super::drift::AT_ONCE;
 use crate::access::{self, Allowance};
-use crate::api::internal::{CatchUp, event_bytes, topic_of};
+use crate::api::internal::{CatchUp, topic_of};
 use crate::format::packed;
-use crate::recurrence::occurrence;
+use crate::recurrence::{billed_bytes, occurrence};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Context, Step};
 use crate::topics::Definition;
@@ -29,10 +29,7 @@ pub(super) fn next_paid(
     let Some(owner) = schedule.owner() else {
         return Ok(next(schedule, attendance, room, Allowance::Ahead(AT_ONCE)));
     };
-    let mut event = occurrence(&schedule.view, &schedule.template, attendance.now_ms());
-    // The owner pays for what it has declared, and not for the schedule's identity.
-    event.take_field(|fields| &mut fields.origin);
-    let bytes = event_bytes(&event);
+    let bytes = billed_bytes(&occurrence(&schedule.view, &schedule.template, attendance.now_ms()));
     let allowance = cx.once(|shared| access::allowance(shared, owner, &schedule.view, AT_ONCE, bytes))?;
     let planned = next(schedule, attendance, room, allowance);
     if let Ok(Some(plan)) = &planned {

@@ -15,9 +15,9 @@ use crate::access::{self, Viewer};
 use crate::api::internal::{
     Backfill, Backfilled, CallId, DeleteSchedule, Field, GetSchedule, Item, ListSchedules, ListedSchedule,
     PauseSchedule, Receipt, Refused, Schedule, SetSchedule, TriggerSchedule, UpdateSchedule,
-    WEBHOOK_TOPIC_PREFIX, error_text, event_bytes,
+    WEBHOOK_TOPIC_PREFIX, error_text,
 };
-use crate::recurrence::{self, Series, Terms, occurrence};
+use crate::recurrence::{self, Series, Terms, billed_bytes, occurrence};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics::Outage;
@@ -212,7 +212,7 @@ pub(crate) fn trigger(
     let record = settled(cx, topic, name)?;
     let template = record.template(cx)?;
     let event = EventData { due: Due::In(0), ..occurrence(&record.view, &template, cx.wall_ms()?) };
-    cx.once(|shared| access::charge_burst(shared, viewer, 1, event_bytes(&event)))??;
+    cx.once(|shared| access::charge_burst(shared, viewer, 1, billed_bytes(&event)))??;
     Ok(topics::publish_occurrences(cx, &record.partition, None, vec![event])?.swap_remove(0))
 }
 
@@ -235,7 +235,7 @@ pub(crate) fn backfill(
     // Under an earlier key, the schedule has published elsewhere.
     let mut others = cx.placement().partitions(&partition.topic);
     others.retain(|other| other.id != partition.id);
-    let bytes = event_bytes(&occurrence(schedule, &template, *to_ms));
+    let bytes = billed_bytes(&occurrence(schedule, &template, *to_ms));
     let definition = Definition::read(cx, partition.group, schedule)?;
     let series = Series { terms: definition.terms.unbounded(), ..definition.series() };
     let all = backfilled_instants(cx, request, series, access::burst_max(viewer, bytes))?;
