@@ -182,7 +182,7 @@ impl History {
         self.splits.owed(&mut findings);
         self.orders.owed(&mut findings);
         self.schedules.owed(&mut findings);
-        self.topics.owed_by_consumers(self.orders.due_after_the_run(), &mut findings);
+        self.topics.owed_by_consumers(&self.orders.due_after_the_run(), &mut findings);
         self.vault.owed(&mut findings);
         self.access.owed(placement.is_whole && self.has_fates(), &mut findings);
         if self.has_auditor && self.has_fates() {

@@ -90,9 +90,14 @@ impl Orders {
         undecided.map(|sent| sent.event.name.clone()).collect()
     }
 
-    /// Returns the number of events that may still be scheduled when the run ends.
-    pub(super) fn due_after_the_run(&self) -> u64 {
-        self.sent.values().filter(|sent| self.is_due_after_the_run(sent)).count() as u64
+    /// Returns the number of events in each partition that may still be scheduled when the run ends.
+    pub(super) fn due_after_the_run(&self) -> SortedMap<i32, u64> {
+        let mut counts = SortedMap::new();
+        let undue = self.sent.values().filter(|sent| self.is_due_after_the_run(sent));
+        for (partition, _) in undue.filter_map(|sent| sent.places.get(ORDERS)) {
+            *counts.entry(*partition).or_insert(0) += 1;
+        }
+        counts
     }
 
     fn is_due_after_the_run(&self, sent: &Sent) -> bool {

@@ -1,7 +1,8 @@
 //! Checks pauses, and the operator's view of topics, partitions and consumer groups.
 
 use chronon_broker::api::internal::{
-    PauseGroup, PauseTopic, Refused, Request, Response, TopicState, WEBHOOK_TOPIC_PREFIX, topic_of,
+    PartitionState, PauseGroup, PauseTopic, Refused, Request, Response, TopicState, WEBHOOK_TOPIC_PREFIX,
+    topic_of,
 };
 use chronon_broker::report::GroupSurvey;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
@@ -68,11 +69,11 @@ impl Topics {
         }
     }
 
-    /// `undue` is the number of events that may still be scheduled.
-    pub(super) fn owed_by_consumers(&self, mut undue: u64, findings: &mut Findings) {
+    /// `undue` has the number of orders in each partition that are due after the run.
+    pub(super) fn owed_by_consumers(&self, undue: &SortedMap<i32, u64>, findings: &mut Findings) {
         let consumed =
             self.audit.iter().flatten().filter(|of| [ORDERS, MIRROR].contains(&of.topic.name.as_str()));
-        consumed.for_each(|topic| check_backlog(topic, &mut undue, findings));
+        consumed.for_each(|topic| check_backlog(topic, undue, findings));
     }
 
     pub(super) fn asked(&mut self, request: &Request) {
@@ -165,10 +166,10 @@ fn check_configuration(state: &TopicState, findings: &mut Findings) {
     }
 }
 
-fn check_backlog(state: &TopicState, undue: &mut u64, findings: &mut Findings) {
-    for view in state.partitions.iter().filter_map(|partition| partition.view.as_ref()) {
-        let excused = view.scheduled.min(*undue);
-        *undue -= excused;
+fn check_backlog(state: &TopicState, undue: &SortedMap<i32, u64>, findings: &mut Findings) {
+    for PartitionState { partition, view, .. } in &state.partitions {
+        let Some(view) = view else { continue };
+        let excused = view.scheduled.min(undue.get(&partition.id).copied().unwrap_or(0));
         for group in &view.groups {
             let left = view.scheduled - excused + group.lag + group.dead;
             findings.check("ConsumersProgress", left == 0, || {

@@ -108,9 +108,8 @@ impl Tenant {
         if self.oracle.is_none() || post.target.ends_with("/moved") {
             return accepted;
         }
-        if self.habits.trouble == Trouble::ReceiverDown
-            && now < self.oracle().conditions.start.after(OUTAGE_NS)
-        {
+        let start = self.oracle().conditions.start;
+        if self.habits.trouble == Trouble::ReceiverDown && (start..start.after(OUTAGE_NS)).contains(&now) {
             let why = "the receiver is down".to_owned();
             let outcome = PostOutcome::Failed { status: Some(503), why, retry_after: Duration::ZERO };
             return Handling { is_processed: false, outcome, after_ns: MILLISECOND };

@@ -5,8 +5,8 @@ use chronon_broker::api::internal::{
 };
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::events::internal::{
-    CancelledEvent, CancelledStage, EventPlace, JobAnswer, JobCommand, JobQuery, JobView, Moved, Notice,
-    NoticeSubject, Share, WrittenNotice,
+    CancelledEvent, CancelledStage, EventPlace, Holding, JobAnswer, JobCommand, JobQuery, JobView, Moved,
+    Notice, NoticeSubject, Share, WrittenNotice,
 };
 use chronon_core::events::{Delivery, MemberId, NewEvent, Settled, Settlement};
 use chronon_core::types::{Blob, Nanos};
@@ -239,7 +239,14 @@ impl Effects<'_> {
         if holdings.iter().any(|other| (other.concurrency, other.rate) != (after.concurrency, after.rate)) {
             return;
         }
-        let slots: u64 = holdings.iter().map(|other| other.open.max(other.portion.slots.into())).sum();
+        // A limit counts the earlier deliveries of all partitions only once the call that sets it has returned.
+        let has_latecomer = holdings.iter().any(|other| other.portion.round < after.portion.round);
+        let is_being_set = self.intents.any(|request| {
+            matches!(request, Request::SetGroupLimits(call) if call.topic == place.topic && call.group == group)
+        });
+        let counted_open = |other: &Holding| if has_latecomer && is_being_set { 0 } else { other.open };
+        let slots: u64 =
+            holdings.iter().map(|other| counted_open(other).max(other.portion.slots.into())).sum();
         let units: u32 = holdings.iter().map(|other| other.portion.rate_units).sum();
         let holds = (after.portion.slots <= before.slots
             || after.concurrency.is_none_or(|most| slots <= u64::from(most)))
