@@ -277,6 +277,12 @@ impl Replica {
             VsrMessage::ConfirmView { view, round } => self.on_confirm_view(ctx, from, (view, round)),
             VsrMessage::ViewConfirmed { view, round } => self.on_view_confirmed(ctx, from, (view, round)),
             VsrMessage::ReadIndex { token, index } => self.on_read_index(ctx, token, index),
+            VsrMessage::Entries { log_view, commit, entries }
+                if entries.is_empty() && self.is_backup_of(node, log_view) =>
+            {
+                self.on_commit(ctx, commit.op_or_genesis());
+                Ok(())
+            }
             VsrMessage::Entries { log_view, commit, entries } => {
                 self.on_entries(ctx, node, (log_view, commit), entries)
             }

@@ -229,7 +229,19 @@ impl Replica {
             primary.waiting_since = ctx.now.monotonic;
         }
         self.commit_up_to(ctx, op);
+        self.announce_raft_commit(ctx);
         self.resume_reads(ctx);
+    }
+
+    /// Tells the followers of a commit that no further append would. Their readers would otherwise wait for a heartbeat.
+    fn announce_raft_commit(&self, ctx: &mut Context<'_>) {
+        let head = self.log.head_op();
+        if self.commit < head {
+            return;
+        }
+        for to in self.members.others().filter(|to| self.term.progress[*to].sent == head) {
+            self.send_append(ctx, to, head, Vec::new());
+        }
     }
 
     /// Steps down if no quorum of the voters has been alive for an election timeout (rule 7).

@@ -1,9 +1,11 @@
 //! Normal operation (VRR 4.1): the primary prepares entries, backups store and acknowledge them,
 //! and an entry commits once a quorum holds it durably.
 
+use alloc::vec::Vec;
+
 use crate::consensus::replica::{Backup, Beat, Replica, Status, ViewChangeRequest};
 use crate::consensus::{Context, Discard, VsrMessage};
-use crate::types::{CommitIndex, Entry, Hash, Mark, Op, View};
+use crate::types::{CommitIndex, Entry, Hash, Mark, NodeId, Op, View};
 
 impl Replica {
     /// Sends the primary's new entry to the backups, and starts to count acknowledgements for it.
@@ -116,7 +118,30 @@ impl Replica {
         if commit > self.commit {
             primary.waiting_since = ctx.now.monotonic;
             self.commit_up_to(ctx, commit);
+            self.announce_commit(ctx);
         }
+    }
+
+    /// Tells the backups of a commit that no further prepare would. Their readers would otherwise wait for a heartbeat.
+    fn announce_commit(&mut self, ctx: &mut Context<'_>) {
+        if self.commit == self.log.head_op() {
+            let news =
+                VsrMessage::Entries { log_view: self.log_view, commit: self.commit(), entries: Vec::new() };
+            self.send_to_others(ctx, &news);
+        }
+    }
+
+    pub(in crate::consensus::replica) fn is_backup_of(&self, primary: NodeId, view: View) -> bool {
+        let is_backup = !self.is_raft() && matches!(self.status, Status::Backup(_));
+        is_backup && view == self.view && primary == self.primary()
+    }
+
+    /// Handles what [`Self::announce_commit`] has sent.
+    pub(in crate::consensus::replica) fn on_commit(&mut self, ctx: &mut Context<'_>, commit: Op) {
+        let Status::Backup(backup) = &mut self.status else { return };
+        backup.announced_commit = backup.announced_commit.max(commit);
+        backup.prepared = backup.prepared.max(commit);
+        self.commit_announced(ctx);
     }
 
     /// On a backup, acknowledges the ops that have become durable since the last acknowledgement.
