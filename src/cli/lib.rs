@@ -21,6 +21,7 @@ mod output;
 mod ports;
 mod secret;
 mod serve;
+mod signals;
 mod status;
 mod times;
 mod tls;

@@ -1,18 +1,17 @@
 //! Graceful shutdown: the first SIGTERM or SIGINT drains the node, and the second ends it at once.
 
 use std::io;
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, mpsc};
+use std::sync::mpsc;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use signal_hook::consts::{SIGINT, SIGTERM};
-use signal_hook::flag;
 use signal_hook::iterator::Signals;
 use signal_hook::low_level::emulate_default_handler;
 
 use chronon_frontend::shared::Serving;
 use chronon_server::stop::Stop;
+
+use crate::signals::{REPEAT_WINDOW, TERMINATION, end_at_second_request};
 
 /// The handler of termination signals. A signal that arrives before [`Shutdown::drain_on_signal`]
 /// is held until that call.
@@ -26,12 +25,7 @@ impl Shutdown {
     /// Installs the handlers. A second signal ends the process from within its handler, even if
     /// every thread is blocked.
     pub(crate) fn new() -> io::Result<Self> {
-        let asked = Arc::new(AtomicBool::new(false));
-        for signal in TERMINATION {
-            // The order matters: the first signal must test the flag before it sets it.
-            flag::register_conditional_default(signal, Arc::clone(&asked))?;
-            flag::register(signal, Arc::clone(&asked))?;
-        }
+        end_at_second_request()?;
         Self::with_clean_up(|| {})
     }
 
@@ -66,7 +60,8 @@ impl Shutdown {
             if signals.next().is_none() || tell.send(()).is_err() {
                 return;
             }
-            let Some(second) = signals.next() else { return };
+            let asked_at = Instant::now();
+            let Some(second) = signals.find(|_| asked_at.elapsed() >= REPEAT_WINDOW) else { return };
             clean_up();
             if let Err(error) = emulate_default_handler(second) {
                 tracing::error!(%error, "the second stop signal did not end the process; use SIGKILL to stop it at once");
@@ -76,7 +71,5 @@ impl Shutdown {
     }
 }
 
-/// SIGHUP is left out: a handler would override `nohup`, which makes the process ignore it.
-const TERMINATION: [i32; 2] = [SIGTERM, SIGINT];
 /// Time that a draining node waits for other nodes to take over its groups.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -18,7 +18,6 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::Context as _;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand, ValueEnum};
-use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
 use super::batch::Batch;
@@ -27,6 +26,7 @@ use super::summary::Summary;
 use crate::events::{ServerArgs, block_on, connect};
 use crate::output::{Answer, Format, counted, note, print_and_exit, warn};
 use crate::secret::Secret;
+use crate::signals;
 use crate::times::up_to_an_hour;
 use chronon_client::events::{Events, EventsError};
 use connection::{Server, Transient};
@@ -108,11 +108,9 @@ pub(crate) fn source(SourceVerb::Redis(args): &SourceVerb, output: Format) -> an
     let server = Server::new(args.url.expose(), args.redis_ca.as_deref())?;
     let prefix = Prefix::new(args.id_prefix.as_deref())?;
     let is_stopping = Arc::new(AtomicBool::new(false));
-    for signal in [SIGINT, SIGTERM] {
-        // The order matters: the first signal must test the flag before it sets it.
-        flag::register_conditional_default(signal, Arc::clone(&is_stopping))
-            .and_then(|_| flag::register(signal, Arc::clone(&is_stopping)))
-            .context("cannot listen for signals")?;
+    signals::end_at_second_request().context("cannot listen for signals")?;
+    for signal in signals::TERMINATION {
+        flag::register(signal, Arc::clone(&is_stopping)).context("cannot listen for signals")?;
     }
     let summary = block_on(async {
         let events = connect(&args.server).await?;
