@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::output::warn;
-
 pub(super) fn pair(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
     Ok((key.to_owned(), value.to_owned()))
@@ -27,11 +25,12 @@ pub(super) fn conditions<T: FromIterator<(String, String)>>(
     Ok(pairs.iter().cloned().collect())
 }
 
-/// Warns if a `--meta` flag overrides an earlier one.
-pub(super) fn warn_of_overridden_meta(pairs: &[(String, String)]) {
+/// Refuses `--meta` flags that give one key two values.
+pub(super) fn check_meta(pairs: &[(String, String)]) -> anyhow::Result<()> {
     if let Some(key) = contradicted(pairs) {
-        warn(format_args!("--meta has several values for {key:?}; the last one counts"));
+        anyhow::bail!("--meta has several values for {key:?}, but an event has only one; give each key once");
     }
+    Ok(())
 }
 
 fn contradicted(pairs: &[(String, String)]) -> Option<&str> {

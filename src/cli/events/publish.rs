@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::import::{ImportArgs, Target, import};
 use super::jobs::options::{JobArgs, Subject};
-use super::pairs::{pair, warn_of_overridden_meta};
+use super::pairs::{check_meta, pair};
 use super::recurring::{self, OptionsArgs};
 use super::{ServerArgs, block_on, connect, dev, time};
 use crate::output::{Answer, Format};
@@ -106,7 +106,7 @@ pub(crate) fn publish(args: &PublishArgs, output: Format) -> anyhow::Result<Answ
     let is_empty = payload.is_empty();
     let event = NewEvent::new(&args.topic, payload).named(&message_id).key(&args.key);
     let event = internal::with_job(event, job);
-    warn_of_overridden_meta(&args.meta);
+    check_meta(&args.meta)?;
     let event = args.meta.iter().fold(event, |event, (key, value)| event.meta(key, value));
     let now = SystemTime::now();
     if is_recurring {

@@ -66,6 +66,15 @@ impl Table {
             let is_repeated = column.is_some() && columns[..index].iter().any(|(_, other)| other == column);
             ensure!(!is_repeated, "line {number}: there are two columns {}; remove one", quoted(name));
         }
+        let is_ignored_rule =
+            |(name, column): &&(String, Option<Column>)| column.is_none() && Column::of_rule(name).is_some();
+        if let Some((name, _)) = columns.iter().find(is_ignored_rule) {
+            bail!(
+                "line {number}: the column {} cannot stand beside `at` or `in`; put events and recurring schedules \
+                 into two files, or start its name with `meta.`",
+                quoted(name)
+            );
+        }
         // A misspelled `at` would otherwise make every event due at once.
         if let Some((unknown, _)) = columns.iter().find(|(_, column)| column.is_none()) {
             let known = || columns.iter().filter_map(|(_, column)| column.as_ref());
@@ -92,11 +101,7 @@ impl Table {
     pub(super) fn notes(&self) -> Vec<String> {
         let unknown = self.columns.iter().filter(|(name, column)| column.is_none() && !name.is_empty());
         let note = |name| {
-            let remedy = match Column::of_rule(name) {
-                Some(_) => "a file of recurring schedules has no column `at` or `in`",
-                None => "to keep it, start its name with `meta.`",
-            };
-            format!("the column {} is not imported; {remedy}", quoted(name))
+            format!("the column {} is not imported; to keep it, start its name with `meta.`", quoted(name))
         };
         unknown.map(|(name, _)| note(name)).collect()
     }

@@ -33,7 +33,7 @@ use anyhow::Context as _;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::pairs::warn_of_overridden_meta;
+use super::pairs::check_meta;
 use super::{ServerArgs, block_on, connect};
 use crate::output::{Answer, Format, note, print_and_exit, progress, warn};
 use crate::times::ZoneArgs;
@@ -99,7 +99,7 @@ struct Import<'a> {
 pub(super) fn import(args: &ImportArgs, target: &Target<'_>, output: Format) -> anyhow::Result<Answer> {
     let path = args.file.as_deref().context("give a payload or --file")?;
     let name = if path == STDIN { "standard input".to_owned() } else { path.display().to_string() };
-    warn_of_overridden_meta(target.meta);
+    check_meta(target.meta)?;
     if args.dry_run && !(target.server.server.is_empty() && target.server.context.is_none()) {
         warn(format_args!("--dry-run contacts no server, so it checks neither rights nor known ids"));
     }
