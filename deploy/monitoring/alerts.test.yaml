@@ -115,6 +115,26 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: chronon, topic: t, consumer_group: g}
             exp_annotations: {summary: "Consumer group g of t has dead letters."}
+  - name: A small queue waits, and one task fails
+    interval: 1m
+    input_series:
+      - {series: 'chronon_consumer_group_oldest_waiting_seconds{job="chronon",instance="a",topic="t",consumer_group="g"}', values: 0+60x30}
+      - {series: 'chronon_task_failures_total{job="chronon",instance="a",topic="t",consumer_group="g",task="pay"}', values: 0+3x30}
+      - {series: 'chronon_task_run_seconds_count{job="chronon",instance="a",topic="t",consumer_group="g",task="pay"}', values: 0+4x30}
+      - {series: 'chronon_task_failures_total{job="chronon",instance="a",topic="t",consumer_group="g",task="mail"}', values: 0+1x30}
+      - {series: 'chronon_task_run_seconds_count{job="chronon",instance="a",topic="t",consumer_group="g",task="mail"}', values: 0+4x30}
+    alert_rule_test:
+      - {alertname: ChrononEventsWaiting, eval_time: 19m, exp_alerts: []}
+      - alertname: ChrononEventsWaiting
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: chronon, topic: t, consumer_group: g}
+            exp_annotations: {summary: "An event of t has waited over 15 minutes for consumer group g."}
+      - alertname: ChrononTaskFailing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: chronon, topic: t, consumer_group: g, task: pay}
+            exp_annotations: {summary: "Most attempts at task pay of t fail."}
   - name: Under placement, a lag is summed over consensus groups and not over their replicas
     interval: 1m
     input_series:

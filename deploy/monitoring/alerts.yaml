@@ -92,6 +92,20 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Consumer group {{ $labels.consumer_group }} of {{ $labels.topic }} is falling behind."
+      - alert: ChrononEventsWaiting
+        expr: max by (job, topic, consumer_group) (chronon_consumer_group_oldest_waiting_seconds) > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "An event of {{ $labels.topic }} has waited over 15 minutes for consumer group {{ $labels.consumer_group }}."
+      - alert: ChrononTaskFailing
+        expr: |
+          sum by (job, topic, consumer_group, task) (rate(chronon_task_failures_total[10m]))
+            > 0.5 * sum by (job, topic, consumer_group, task) (rate(chronon_task_run_seconds_count[10m]))
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Most attempts at task {{ $labels.task }} of {{ $labels.topic }} fail."
       - alert: ChrononDeadLetters
         expr: |
           sum by (job, topic, consumer_group) (

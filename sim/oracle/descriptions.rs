@@ -572,6 +572,10 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "GroupLimitsHold",
         "a consumer group and each of its flows keep to their limits of concurrency and rate in each partition",
     ),
+    (
+        "StepsWait",
+        "a final step waits for the earlier steps of its key, a task or a flow for its own limit, and no call for anything else",
+    ),
     ("FlowsTakeTurns", "the flows of one priority take turns, and each delivers its oldest event first"),
     (
         "PriorityHolds",

@@ -209,6 +209,7 @@ impl Broker {
                 Err(Refused::invalid_event(&error, error.to_string()))
             }
             (None, Request::SetCredits(request)) => self.subscriptions.set_credits(shared, &request),
+            (None, Request::StopSubscription(request)) => self.subscriptions.stop(shared, &request),
             (None, Request::Authorize(_)) => Ok(Response::Authorize(())),
             // The port's limit of connections bounds these.
             (None, Request::Administer(_)) => {

@@ -7,7 +7,7 @@ use crate::api::internal::EventFilter;
 use crate::api::internal::{CallId, Refused, Request, Response, Span};
 use crate::operations::endpoints::Intake;
 use crate::operations::webhook_ids;
-use crate::operations::{cancel, group_limits, outcomes};
+use crate::operations::{cancel, group_limits, outcomes, tasks};
 use crate::report::Holdings;
 
 use crate::coordination::{groups as kafka_groups, producers, settings as kafka_settings, transactions};
@@ -149,6 +149,7 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
                 | Request::Subscribe(_)
                 | Request::SubscribeTopics(_)
                 | Request::SetCredits(_)
+                | Request::StopSubscription(_)
                 | Request::Authorize(_)
                 | Request::WatchCredential(_)
                 | Request::Administer(_)
@@ -180,6 +181,8 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         SearchEvents(request) => listing::search(cx, call, &request.listing, &request.filter),
         SetGroupLimits(request) => group_limits::set(cx, request),
         DescribeGroupJobs(request) => group_limits::describe(cx, call, request),
+        DescribeTasks(request) => tasks::describe(cx, call, request),
+        CompareEvent(request) => tasks::compare(cx, request),
         AwaitOutcome(request) => outcomes::wait(cx, call, request),
         ListScheduled(request) => listing::scheduled(cx, call, request),
         ListEvents(request) => listing::search(cx, call, request, &EventFilter::default()),

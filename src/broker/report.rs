@@ -6,6 +6,7 @@ use std::time::Duration;
 use chronon_core::catalog::access::TokenId;
 use chronon_core::codec::wire::EncodeDerive as Encode;
 use chronon_core::events::internal::HistoryCommand;
+use chronon_core::events::internal::Workload;
 use chronon_core::events::{PartitionView, Published};
 use chronon_core::kernel::Schema;
 use chronon_core::placement::PlacementCommand;
@@ -142,6 +143,8 @@ pub struct GroupSurvey {
     pub partitions: Arc<Vec<(String, PartitionView)>>,
     /// The message ids that each partition has forgotten within their window, if any.
     pub forgotten_ids: Arc<Vec<(String, u64)>>,
+    /// Empty unless the node holds the group, and that has schema 4.
+    pub workloads: Arc<Vec<Workload>>,
 }
 
 /// The removal of a difference between an events group and the catalog.

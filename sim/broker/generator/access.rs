@@ -197,9 +197,13 @@ fn allotment(scene: &mut Scene<'_>, identity: &Identity) -> Allotment {
 
 fn right(scene: &mut Scene<'_>) -> Right {
     let action = *scene.draw.pick(&[Action::Publish, Action::Consume, Action::Read, Action::Manage]);
+    let action = if scene.memory.has_jobs && scene.one_in(5) { Action::Schedule } else { action };
     let topics = if scene.draw.coin() { scene.nearby_topic() } else { scene.text(&["*", "mix-*", "mix-*"]) };
-    let groups =
-        if action == Action::Publish { "*".to_owned() } else { scene.text(&["*", "*", "red", "endpoint:*"]) };
+    let groups = if matches!(action, Action::Publish | Action::Schedule) {
+        "*".to_owned()
+    } else {
+        scene.text(&["*", "*", "red", "endpoint:*"])
+    };
     Right { action, topics: Pattern(topics), groups: Pattern(groups) }
 }
 

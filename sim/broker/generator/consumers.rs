@@ -6,7 +6,7 @@ use chronon_broker::api::internal::{
     Acknowledgement, AlterGroup, BeginTransaction, Claim, ClaimRecords, ClaimTopics, CreateGroup,
     DeleteGroup, Delivered, EndTransaction, GetDead, GroupRequest, LetterId, LetterOrder, ListDead,
     ListPrepared, PauseGroup, RedriveMatching, Resolution, ResolveDead, SeekGroup, SetCredits, Settle, Stage,
-    Subscribe, SubscribeTopics, Transact, TransactionEnd,
+    StopSubscription, Subscribe, SubscribeTopics, Transact, TransactionEnd,
 };
 use chronon_core::events::{Disposition, GroupChange, Mode, Start};
 use chronon_core::types::Nanos;
@@ -83,6 +83,10 @@ pub(super) fn set_credits(scene: &mut Scene<'_>) -> Option<SetCredits> {
     Some(SetCredits { subscription, credits: credits(scene) })
 }
 
+pub(super) fn stop_subscription(scene: &mut Scene<'_>) -> Option<StopSubscription> {
+    Some(StopSubscription { topic: scene.topic(), group: scene.group(), subscription_id: "first".to_owned() })
+}
+
 pub(super) fn claim(scene: &mut Scene<'_>) -> Option<Claim> {
     let group = scene.group();
     Some(Claim {
@@ -124,6 +128,9 @@ pub(super) fn settle(scene: &mut Scene<'_>) -> Option<Settle> {
         let disposition = match scene.draw.below(if is_limited { 7 } else { 10 }) {
             0 => Disposition::Nack { rest: scene.maybe_span(2, &BACKOFFS_MS), why: reason },
             1 | 2 => Disposition::Term { why: reason },
+            3 if scene.memory.has_jobs && scene.draw.coin() => {
+                Disposition::Postpone { wait: Nanos::from_millis(*scene.draw.pick(&[1, 300])) }
+            }
             3 => Disposition::Release,
             4 => Disposition::InProgress,
             _ => Disposition::Ack,

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    AttemptReport, AwaitOutcome, CancelMatching, CancelUnfinished, DescribeGroupJobs, EventFilter,
-    GroupLimits, ListRuns, Rate, SearchEvents, SetGroupLimits,
+    AttemptReport, AwaitOutcome, CancelMatching, CancelUnfinished, CompareEvent, DescribeGroupJobs,
+    DescribeTasks, EventFilter, GroupLimits, ListRuns, Rate, SearchEvents, SetGroupLimits,
 };
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::events::{Disposition, EventName, Settlement};
@@ -58,6 +58,15 @@ pub(super) fn set_limits(scene: &mut Scene<'_>) -> Option<SetGroupLimits> {
 
 pub(super) fn describe_group(scene: &mut Scene<'_>) -> Option<DescribeGroupJobs> {
     Some(DescribeGroupJobs { topic: scene.topic(), group: scene.any_group() })
+}
+
+pub(super) fn describe_tasks(scene: &mut Scene<'_>) -> Option<DescribeTasks> {
+    Some(DescribeTasks { topic: scene.topic(), group: scene.any_group() })
+}
+
+pub(super) fn compare(scene: &mut Scene<'_>) -> Option<CompareEvent> {
+    let payload = b"no generated event has this".to_vec().into();
+    Some(CompareEvent { topic: scene.topic(), event: scene.known_name(), payload, task: None })
 }
 
 pub(super) fn await_outcome(scene: &mut Scene<'_>) -> Option<AwaitOutcome> {

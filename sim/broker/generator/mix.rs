@@ -64,6 +64,7 @@ const THEMES: [&[&str]; 9] = [
         "Claim",
         "Subscribe",
         "SetCredits",
+        "StopSubscription",
         "DeleteTopic",
         "Fetch",
     ],

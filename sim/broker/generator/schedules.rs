@@ -63,6 +63,7 @@ pub(super) fn update(scene: &mut Scene<'_>) -> Option<UpdateSchedule> {
             job_options::spoil(scene, &mut job);
             Box::new(job)
         }),
+        job_before: None,
     })
 }
 

@@ -73,6 +73,7 @@ kinds! {
     Subscribe: 6, consumers::subscribe;
     SubscribeTopics: 3, consumers::subscribe_topics;
     SetCredits: 3, consumers::set_credits;
+    StopSubscription: 3, consumers::stop_subscription;
     Claim: 12, consumers::claim;
     ClaimTopics: 4, consumers::claim_topics;
     Settle: 10, consumers::settle;
@@ -157,6 +158,8 @@ kinds! {
     SearchEvents: 4, jobs::search;
     SetGroupLimits: 10, jobs::set_limits;
     DescribeGroupJobs: 2, jobs::describe_group;
+    DescribeTasks: 1, jobs::describe_tasks;
+    CompareEvent: 2, jobs::compare;
     AwaitOutcome: 4, jobs::await_outcome;
     ListRuns: 2, jobs::list_runs;
 

@@ -30,6 +30,8 @@ pub(super) struct Call {
     pub has_peer: bool,
     /// True once its user has cancelled it.
     pub is_abandoned: bool,
+    /// True if a call has asked its broker to stop this subscription.
+    pub may_be_stopped: bool,
 }
 
 impl Call {
@@ -54,4 +56,15 @@ pub(super) struct Row {
     pub rank: (i64, i64, u64),
     pub partition_id: i32,
     pub offset: u64,
+}
+
+/// Returns true if `request` asks to stop the stream that `subscription` opens.
+pub(super) fn stops(request: &Request, subscription: &Request) -> bool {
+    let Request::StopSubscription(stop) = request else { return false };
+    let (group, id) = match subscription {
+        Request::Subscribe(call) if call.topic == stop.topic => (&call.group, &call.subscription_id),
+        Request::SubscribeTopics(call) => (&call.group, &call.subscription_id),
+        _ => return false,
+    };
+    *group == stop.group && *id == stop.subscription_id
 }

@@ -398,7 +398,9 @@ impl Share {
 /// Returns true if a call consumes from a partition.
 fn waits_for(call: &Call, share: &Share, survey: &Survey<'_>) -> bool {
     let (topic, group, partition_id) = match &call.request {
-        Request::Subscribe(request) if call.delivery_count < request.deliveries_max => {
+        Request::Subscribe(request)
+            if call.delivery_count < request.deliveries_max && !call.may_be_stopped =>
+        {
             (&request.topic, &request.group, request.partition_id)
         }
         Request::Claim(request) => (&request.topic, &request.group, -1),

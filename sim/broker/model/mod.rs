@@ -49,7 +49,7 @@ use super::names::{MIX_RECEIVER, START_MS};
 use super::tuning::ACCESS_AGE_MAX;
 use crate::oracle::decode::events::is_tagged;
 use crate::time::{MILLISECOND, WorldTime};
-use call::{Call, Listing};
+use call::{Call, Listing, stops};
 pub(super) use chores::chores;
 use duties::{Duties, Survey};
 use effects::Effects;
@@ -237,6 +237,7 @@ impl Model {
         let listing = self.listing.take().filter(|_| replies::continues_a_listing(request));
         for open in self.calls.values_mut() {
             open.has_rival |= refusals::disturbs(request, &open.request);
+            open.may_be_stopped |= open.machine == machine && stops(request, &open.request);
             open.has_peer |= is_peer(&open.request, request);
             open.may_be_uneven |= evenness::may_unbalance(request, &open.request);
         }
@@ -252,6 +253,7 @@ impl Model {
             shares_group: false,
             may_be_uneven: self.intents.any(|earlier| evenness::may_unbalance(earlier, request)),
             is_abandoned: false,
+            may_be_stopped: self.intents.any(|earlier| stops(earlier, request)),
             id,
             request: request.clone(),
             credential: credential.clone(),

@@ -92,6 +92,7 @@ pub(super) fn lacks_its_topic(request: &Request, window: Window<'_>) -> bool {
         Request::Backup(call) => call.topics.iter().any(|name| window.steady(name).is_none()),
         _ => needs(request).into_iter().any(|need| match need {
             Need::Sight(scope) | Need::Right(_, scope, _) => is_absent(scope),
+            Need::Schedules(topic) | Need::GroupSight(topic, _) => is_absent(Scope::Topic(topic)),
             Need::Credential | Need::KafkaGroup(..) | Need::Worker | Need::Admin => false,
         }),
     }
@@ -134,6 +135,8 @@ pub(super) fn lacks_its_object(request: &Request, window: Window<'_>, ledger: &L
         R::AwaitOutcome(call) => lacks_event(&call.topic, &call.event),
         R::SetGroupLimits(call) => lacks_group(&call.topic, &call.group),
         R::DescribeGroupJobs(call) => lacks_group(&call.topic, &call.group),
+        R::DescribeTasks(call) => lacks_group(&call.topic, &call.group),
+        R::CompareEvent(call) => lacks_event(&call.topic, &call.event),
         R::ListRuns(call) => lacks_schedule(window, &call.topic, &call.name),
         R::InspectEvent(call) => lacks_event(&call.topic, &call.event),
         R::GetScheduled(call) => window.lasting_events(&call.topic, &call.event, is_scheduled).is_empty(),
@@ -201,7 +204,11 @@ pub(super) fn lacks_its_object(request: &Request, window: Window<'_>, ledger: &L
         R::DeleteIdentity(call) => lacks_identity(&call.name),
         R::CreateToken(call) => call.identity.is_none() && lacks_identity(&call.name),
         // The model does not follow the subscriptions of each broker, or the nodes.
-        R::SetCredits(_) | R::TransferLeader(_) | R::ChangeNodes(_) | R::ChangePlacement(_) => true,
+        R::SetCredits(_)
+        | R::StopSubscription(_)
+        | R::TransferLeader(_)
+        | R::ChangeNodes(_)
+        | R::ChangePlacement(_) => true,
         _ => plain_form(request).is_some_and(|plain| lacks_its_object(&plain, window, ledger)),
     }
 }

@@ -23,6 +23,10 @@ pub(super) enum Need<'a> {
     Sight(Scope<'a>),
     /// An action on a consumer group, or with `None`, on a whole topic.
     Right(Action, Scope<'a>, Option<&'a str>),
+    /// A right that shows the schedules of a topic.
+    Schedules(&'a str),
+    /// Any right on a consumer group of a topic.
+    GroupSight(&'a str, &'a str),
     /// An action on the Kafka group of this name, in some topic.
     KafkaGroup(Action, &'a str),
     /// The right to publish or to consume somewhere.
@@ -90,6 +94,10 @@ impl Viewer {
             Need::Right(action, Scope::Cluster, group) => {
                 self.holds(|right| grants(right, action, group) && right.topics.0 == "*")
             }
+            Need::Schedules(topic) => {
+                [Read, Consume, Action::Schedule].into_iter().any(|action| self.may(action, topic, None))
+            }
+            Need::GroupSight(topic, group) => self.sees_group(topic, group),
             Need::KafkaGroup(action, group) => self.holds(|right| grants(right, action, Some(group))),
             Need::Worker => self.holds(|right| right.action != Read),
             Need::Admin => self.is_unrestricted(),
@@ -159,12 +167,12 @@ pub(super) fn needs(request: &Request) -> Vec<Need<'_>> {
         R::PauseTopic(call) => topic(Manage, &call.topic),
         R::DeleteTopic(call) => topic(Manage, &call.topic),
         R::SplitTopic(call) => topic(Manage, &call.topic),
-        R::SetSchedule(call) => topic(Manage, &call.topic),
-        R::UpdateSchedule(call) => topic(Manage, &call.topic),
-        R::PauseSchedule(call) => topic(Manage, &call.topic),
-        R::DeleteSchedule(call) => topic(Manage, &call.topic),
-        R::TriggerSchedule(call) => topic(Manage, &call.topic),
-        R::Backfill(call) => topic(Manage, &call.topic),
+        R::SetSchedule(call) => topic(Action::Schedule, &call.topic),
+        R::UpdateSchedule(call) => topic(Action::Schedule, &call.topic),
+        R::PauseSchedule(call) => topic(Action::Schedule, &call.topic),
+        R::DeleteSchedule(call) => topic(Action::Schedule, &call.topic),
+        R::TriggerSchedule(call) => topic(Action::Schedule, &call.topic),
+        R::Backfill(call) => topic(Action::Schedule, &call.topic),
         R::RemoveEndpoint(call) => topic(Manage, &call.topic),
         R::CreateLog(call) => topic(Manage, &call.topic),
         R::ConfigureLog(call) => topic(Manage, &call.topic),
@@ -208,11 +216,14 @@ pub(super) fn needs(request: &Request) -> Vec<Need<'_>> {
         R::Replay(call) => topic(Read, &call.topic),
         R::InspectEvent(call) => topic(Read, &call.topic),
         R::Tail(call) => topic(Read, &call.topic),
-        R::ListSchedules(call) => topic(Read, &call.topic),
-        R::GetSchedule(call) => topic(Read, &call.topic),
+        R::ListSchedules(call) => Need::Schedules(&call.topic),
+        R::GetSchedule(call) => Need::Schedules(&call.topic),
         R::ListRuns(call) => topic(Read, &call.topic),
         R::AwaitOutcome(call) => topic(Read, &call.topic),
-        R::DescribeGroupJobs(call) => group(Read, &call.topic, &call.group),
+        R::DescribeGroupJobs(call) => Need::GroupSight(&call.topic, &call.group),
+        R::DescribeTasks(call) => group(Read, &call.topic, &call.group),
+        R::CompareEvent(call) => topic(Publish, &call.topic),
+        R::StopSubscription(call) => group(Consume, &call.topic, &call.group),
         R::SyncPartition(call) => Need::Right(Read, Scope::Partition(call.partition_id), None),
         R::ListEvents(call) | R::SearchEvents(SearchEvents { listing: call, .. })
             if call.group.is_empty() || call.status == EventStatus::Scheduled =>

@@ -8,6 +8,7 @@ mod broken_edits;
 mod clocks;
 mod cluster;
 mod dev_clock;
+mod fan_out;
 mod full_topic;
 mod jitter;
 mod kafka_habits;
@@ -66,6 +67,7 @@ fn short(seed: u64) -> Option<Outcome> {
         0 | 6 | 13 => Some(("GroupLimitsHold", whole_topic::keep_limits(seed))),
         2 | 8 | 15 => Some(("DedupHolds", whole_topic::keep_ids(seed))),
         5 | 18 => Some(("ReplyTrue", whole_topic::add_endpoints(seed))),
+        1 | 7 | 12 | 19 => Some(("StepsWait", fan_out::run(seed))),
         11 => Some(("AdvanceWaits", dev_clock::run(seed))),
         16 => Some(("CronOnce", full_topic::run(seed))),
         _ => None,

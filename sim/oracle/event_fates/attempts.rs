@@ -199,11 +199,11 @@ impl Attempts {
             }
             match disposition {
                 Disposition::InProgress => latest.deadline = self.deadline_from(times.now, latest.timing),
-                Disposition::Release => latest.release(times),
+                Disposition::Release | Disposition::Postpone { .. } => latest.release(times),
                 _ => latest.state = State::Closed,
             }
         }
-        if *disposition == Disposition::Release {
+        if disposition.gives_back() {
             recent.excuse();
         }
         self.events.insert(*seq, recent);

@@ -167,6 +167,7 @@ impl History {
                         Disposition::Term { .. }
                         | Disposition::Nack { .. }
                         | Disposition::InProgress
+                        | Disposition::Postpone { .. }
                         | Disposition::Release => {}
                     }
                 }

@@ -342,6 +342,7 @@ fn noun(disposition: &Disposition) -> &'static str {
         Disposition::Term { .. } => "dead-lettering",
         Disposition::InProgress => "renewal",
         Disposition::Release => "release",
+        Disposition::Postpone { .. } => "postponement",
     }
 }
 

@@ -61,7 +61,10 @@ impl EventClients {
                         Disposition::Nack { .. } => {
                             (1..=settlement.attempt).contains(&self.limits.attempts_max)
                         }
-                        Disposition::Ack | Disposition::InProgress | Disposition::Release => false,
+                        Disposition::Ack
+                        | Disposition::InProgress
+                        | Disposition::Release
+                        | Disposition::Postpone { .. } => false,
                     };
                     if is_given_up && *result == Settled::Done {
                         let dead = self.dead.entry((group, topic.clone(), consumers.clone())).or_default();

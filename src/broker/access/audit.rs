@@ -35,7 +35,12 @@ impl Audit {
         caller: Option<Principal<'_>>,
     ) -> Option<Report> {
         let changes = |need: &Need<'_>| {
-            matches!(need, Need::Admin | Need::Right(Action::Manage, ..) | Need::Somewhere(Action::Manage, _))
+            matches!(
+                need,
+                Need::Admin
+                    | Need::Right(Action::Manage | Action::Schedule, ..)
+                    | Need::Somewhere(Action::Manage, _)
+            )
         };
         let dropped_before = match caller {
             None => access_change(request).map(|_| 0)?,
@@ -160,6 +165,7 @@ fn subject(request: &Request) -> String {
         (Request::ChangePlacement(call), _) => format!("{:.255}", format!("{:?}", call.change)),
         (Request::ChangeNodes(call), _) => format!("{:?}", call.change),
         (_, Some(Need::Right(_, target, Some(group)))) => format!("consumer group {group:.255} of {target}"),
+        (_, Some(Need::AnyOf(_, topic, _))) => format!("topic {topic:.255}"),
         (_, Some(Need::Right(_, target, None) | Need::Sight(target))) => target.to_string(),
         (_, Some(Need::Somewhere(_, group))) => format!("Kafka group {group:.255}"),
         (_, Some(Need::Identity | Need::Worker | Need::Admin) | None) => String::new(),

@@ -124,7 +124,7 @@ pub(super) fn wall_time(shared: &Shared) -> Timestamp {
 pub(super) fn names_unknown_partition(shared: &Shared, request: &Request) -> bool {
     let is_unknown = |need: &Need<'_>| match need {
         Need::Sight(target) | Need::Right(_, target, _) => topic_of(shared, *target).is_err(),
-        Need::Identity | Need::Somewhere(..) | Need::Worker | Need::Admin => false,
+        Need::Identity | Need::AnyOf(..) | Need::Somewhere(..) | Need::Worker | Need::Admin => false,
     };
     request.find_need(is_unknown).is_some()
 }
@@ -163,6 +163,10 @@ pub(super) fn authorize(
             Some(topic) => identity.may(action, &topic, group),
             None => identity.may_everywhere(action, group),
         },
+        Need::AnyOf(actions, topic, group) => {
+            !topic.starts_with(INTENT_TOPIC_PREFIX)
+                && actions.iter().any(|action| identity.may(*action, topic, group))
+        }
         Need::Admin => false,
     };
     if is_met { Ok(()) } else { Err(Refused::Denied(format!("identity {name} lacks {need}"))) }

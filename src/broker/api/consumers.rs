@@ -148,6 +148,16 @@ pub struct SetCredits {
     pub credits: u32,
 }
 
+/// Gives a subscription at this broker no further delivery. Its stream ends once the open ones are settled.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct StopSubscription {
+    /// One of its topics.
+    pub topic: String,
+    pub group: String,
+    pub subscription_id: String,
+}
+
 /// Pulls deliveries for a worker, waiting up to `wait` for the first one.
 #[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::events::EventName;
 pub use chronon_core::events::internal::{
-    AttemptDetail, AttemptReport, Cancellation, EventOutcome, GroupJobs, GroupLimits, JobOptions, Rate,
+    AttemptDetail, AttemptReport, Cancellation, EventOutcome, GroupJobs, GroupLimits, JobOptions, NamedLimit,
+    RUN_TIME_BOUNDS, Rate, TaskRuns,
 };
 use chronon_core::events::internal::{BadOption, CancelledEvent, CancelledStage, EventData};
+use chronon_core::events::{EventName, EventStatus};
+use chronon_core::types::{Blob, Timestamp};
 
 use super::error::Refused;
 use super::events::{Fate, ListEvents};
@@ -93,6 +95,44 @@ pub struct SetGroupLimits {
 pub struct DescribeGroupJobs {
     pub topic: String,
     pub group: String,
+}
+
+/// Reads the runs of a consumer group's tasks.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct DescribeTasks {
+    pub topic: String,
+    pub group: String,
+}
+
+/// The answer to a [`DescribeTasks`].
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct GroupTasks {
+    /// The time at which the oldest event fell due that waits for a consumer or a limit.
+    pub waiting_since: Option<Timestamp>,
+    /// By name.
+    pub tasks: Vec<(String, TaskRuns)>,
+}
+
+/// Compares a publish that was a duplicate with the event that holds its id.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct CompareEvent {
+    pub topic: String,
+    pub event: EventName,
+    pub payload: Blob,
+    /// The meta `task`.
+    pub task: Option<String>,
+}
+
+/// The answer to a [`CompareEvent`].
+#[derive(Clone, Copy, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct Comparison {
+    pub status: EventStatus,
+    /// True if the event has another payload or task. `None` once it is no longer retained.
+    pub differs: Option<bool>,
 }
 
 /// Reads the outcome of the first event of an id, in the order of a `Described`. It waits up to `wait` for the event

@@ -45,6 +45,8 @@ pub struct UpdateSchedule {
     pub options: Box<OptionChanges>,
     /// It replaces all options that the occurrences have as jobs.
     pub job: Option<Box<JobOptions>>,
+    /// The stored options from which the caller has derived `job`. The call is refused if they have changed since.
+    pub job_before: Option<Box<JobOptions>>,
 }
 
 /// The [`ScheduleOptions`] that an update gives.
@@ -105,6 +107,8 @@ pub struct ListedSchedule {
     pub schedule: Schedule,
     /// The options of its occurrences.
     pub job: Option<JobOptions>,
+    /// Their meta, unless it has more than 512 bytes.
+    pub meta: Option<Vec<(String, String)>>,
 }
 
 /// Lists the schedules of a topic by name.

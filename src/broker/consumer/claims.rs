@@ -59,6 +59,7 @@ struct Answer {
 #[derive(Clone, Copy, Debug, Default)]
 struct Search {
     is_first: bool,
+    has_polled: bool,
     /// The events that the filter has excluded since the claim last had to wait.
     skipped: usize,
     more: bool,
@@ -178,9 +179,10 @@ pub(super) fn claim_until(
                 (&[][..], now + STALL_PAUSE)
             }
         };
-        // Avoid a busy loop: other workers may have won the events, or the buffered ones may be
-        // obsolete.
-        cx.sleep(PAUSE)?;
+        // A poll that has woken the claim in vain may do so again: the replica may lag, or its events be obsolete.
+        if std::mem::replace(&mut search.has_polled, true) {
+            cx.sleep(PAUSE)?;
+        }
         // No node would ever accept this many long polls, so the claim asks again after a pause.
         let (polled, polls_until) = if polled.len() > cx.config().limits.long_polls {
             (&[][..], polls_until.min(now + STALL_PAUSE))

@@ -250,6 +250,9 @@ pub(super) fn settle(
     reports: &[AttemptReport],
 ) -> Step<EventsAnswer> {
     let partition = topics::partition(cx, of.partition)?;
+    if marked.iter().any(|(one, _)| matches!(one.disposition, Disposition::Postpone { .. })) {
+        topics::require_newest_schema(cx, partition.group)?;
+    }
     let (topic, group, member) = (&partition.state_name(), &of.group, of.member);
     let plain = || {
         let settlements = marked.iter().map(|(one, _)| one.clone()).collect();

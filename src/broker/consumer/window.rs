@@ -100,6 +100,11 @@ impl Window {
         self.open.len() > 0
     }
 
+    /// Lets no further delivery enter.
+    pub(super) fn stop(&mut self) {
+        self.remaining = 0;
+    }
+
     /// Returns true if the stream has had its last delivery, and none is open.
     pub(super) fn is_spent(&self) -> bool {
         self.remaining == 0 && !self.has_open()

@@ -12,6 +12,7 @@ use chronon_core::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, Summary};
 use chronon_core::events::{EventsQuery, EventsView, FateQuery, FateView};
+use chronon_core::model::Feature;
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 
@@ -199,5 +200,18 @@ fn survey_group(cx: &mut Context<'_>, group: GroupId) -> Step<GroupSurvey> {
         // A holder of version 0.2.0 does not know the query.
         _ => Ok(Arc::default()),
     })?;
-    Ok(GroupSurvey { group, next_alarm, partitions, forgotten_ids })
+    let has_workloads =
+        topics::local_schema(cx, group)?.is_some_and(|schema| schema.has(Feature::SafeDefaults));
+    let workloads = if has_workloads {
+        let consumed = partitions.iter().filter(|(_, view)| !view.groups.is_empty());
+        topics::workloads(
+            cx,
+            group,
+            Freshness::Stale,
+            &Vec::from_iter(consumed.map(|(name, _)| name.clone())),
+        )?
+    } else {
+        Vec::new()
+    };
+    Ok(GroupSurvey { group, next_alarm, partitions, forgotten_ids, workloads: Arc::new(workloads) })
 }

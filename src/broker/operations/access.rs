@@ -243,8 +243,8 @@ fn execute(cx: &mut Context<'_>, command: &AccessCommand) -> Step<Option<Token>>
     let executed = cx.execute_in_catalog::<AccessAnswer>(|| command.body())?;
     let (_, answer) = executed.map_err(|failure| match (command, refused(&failure)) {
         // Under an earlier schema, the catalog takes this command for a malformed one.
-        (_, Refused::Invalid(_)) if command.grants_monitoring() => {
-            Refused::Unavailable(NO_MONITORS.to_owned())
+        (_, Refused::Invalid(_)) if command.grants_newest_right() => {
+            Refused::Unavailable(NO_NEWEST_RIGHTS.to_owned())
         }
         (AccessCommand::FollowJwtKeys { .. }, Refused::Invalid(_)) => {
             Refused::Unavailable(NO_KEYS_URL.to_owned())
@@ -277,7 +277,7 @@ fn added(token: Option<Token>) -> Step<Token> {
 
 const NO_KEYS_URL: &str = "keys from a URL need schema 3, which the cluster activates once every node has been upgraded and started";
 const NO_ALLOTMENTS: &str = "quotas of partitions and dedicated groups need schema 3, which the cluster activates once every node has been upgraded and started";
-const NO_MONITORS: &str = "the right to monitor needs schema 4, which the cluster activates once every node has been upgraded and started";
+const NO_NEWEST_RIGHTS: &str = "the rights to monitor and to schedule need schema 4, which the cluster activates once every node has been upgraded and started";
 const SETTING_UP: &str = "set up access control";
 /// The time that a member gets to report its schema, or to apply an entry.
 const OBSTACLE_TIMEOUT: Duration = Duration::from_secs(2);

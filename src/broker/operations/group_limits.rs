@@ -18,6 +18,11 @@ pub(crate) fn set(cx: &mut Context<'_>, request: &SetGroupLimits) -> Step<()> {
     if !failure_topic.is_empty() {
         topics::existing(cx, failure_topic)?.check_holds_no_webhooks()?;
     }
+    if !request.limits.tasks.is_empty() && topics::existing(cx, &request.topic)?.topic.partitions > 1 {
+        let why =
+            "tasks can have limits only in a topic with one partition, which alone can keep them exactly";
+        return Err(Refused::invalid_field(Field::Named("tasks"), why.to_owned()).into());
+    }
     store(cx, request)
 }
 

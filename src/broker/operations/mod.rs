@@ -16,6 +16,7 @@ pub(crate) mod partitions;
 pub(crate) mod schedules;
 pub(crate) mod search;
 pub(crate) mod split;
+pub(crate) mod tasks;
 pub(crate) mod topics;
 pub(crate) mod webhook_ids;
 mod webhook_topics;

@@ -22,6 +22,7 @@ use crate::task::{Catch, Context, Step};
 use crate::topics;
 use crate::trace_context::{self, TRACEPARENT, TRACESTATE};
 use crate::units::usize_of;
+use crate::validate::refuse_step;
 
 /// Serves the call of version 0.2.0, whose ids belong to no identity.
 pub(crate) fn schedule(
@@ -191,6 +192,7 @@ fn refuse_second_schedule(
 
 fn check_options(SendWebhook { webhook, tenant, terms, job, .. }: &SendWebhook) -> Result<(), Refused> {
     job.check()?;
+    refuse_step(Some(job)).map_err(|error| Refused::invalid_event(&error, error.to_string()))?;
     let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let (name, why) = if tenant.len() > TENANT_BYTES_MAX || !tenant.bytes().all(is_name) {
         (

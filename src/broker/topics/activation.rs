@@ -223,13 +223,13 @@ pub(crate) fn form_for<'a>(
 ) -> Step<Form> {
     let mut has_fields = false;
     let mut has_jobs = false;
-    let mut has_anchor = false;
+    let mut needs_newest = false;
     for event in events {
         has_fields |= event.fields.is_some();
         has_jobs |= event.needs_tagged_form();
-        has_anchor |= event.fields.as_ref().is_some_and(|fields| fields.schedule_anchor_ms.is_some());
+        needs_newest |= event.fields.as_ref().is_some_and(|fields| fields.need_newest_schema());
     }
-    if has_anchor {
+    if needs_newest {
         require_newest_schema(cx, group)?;
         return ask_form(cx, group, Freshness::Linearizable);
     }

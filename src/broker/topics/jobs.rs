@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::internal::{GroupLimits, JobAnswer, JobCommand, JobQuery, JobView, Share};
+use chronon_core::events::internal::{
+    GroupLimits, JobAnswer, JobCommand, JobQuery, JobView, Share, WORKLOAD_PARTITIONS_MAX, Workload,
+};
 use chronon_core::events::{ExtendedAnswer, ExtendedCommand, FateQuery, FateView};
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
+use chronon_core::types::GroupId;
 
-use super::activation::{ask_form, has_newest_schema, require_jobs};
+use super::activation::{ask_form, fates_as, has_newest_schema, require_jobs, require_newest_schema};
 use super::partition::execute;
 use super::schema::{fates, fates_of_all};
 use crate::api::internal::{Partition, Refused};
@@ -68,6 +71,24 @@ pub(crate) fn job_views(
     Ok(views.iter().filter_map(job_view_in).cloned().collect())
 }
 
+/// Describes the work of the consumer groups in some partitions of one consensus group, which has schema 4.
+pub(crate) fn workloads(
+    cx: &mut Context<'_>,
+    group: GroupId,
+    freshness: Freshness,
+    partitions: &[String],
+) -> Step<Vec<Workload>> {
+    let chunks: Vec<&[String]> = partitions.chunks(WORKLOAD_PARTITIONS_MAX).collect();
+    let pages = cx.each(&chunks, |cx, chunk| {
+        let view = fates_as(cx, group, freshness, &FateQuery::Jobs(JobQuery::Workloads(chunk.to_vec())))?;
+        match job_view_in(&view) {
+            Some(JobView::Workloads(workloads)) => Ok(workloads.clone()),
+            _ => Err(Refused::unexpected(&view).into()),
+        }
+    })?;
+    Ok(pages.concat())
+}
+
 pub(crate) fn job_view_in(view: &FateView) -> Option<&JobView> {
     if let FateView::Jobs(view) = view { Some(view) } else { None }
 }
@@ -81,6 +102,9 @@ pub(crate) fn divide_limits(
 ) -> Step<()> {
     let count = crate::units::u32_of(partitions.len());
     cx.each(partitions, |cx, partition| {
+        if limits.has_named() {
+            require_newest_schema(cx, partition.group)?;
+        }
         let share = Share { position: partition.position(), count };
         let command = JobCommand::Limit { group: group.to_owned(), limits: limits.clone(), share, is_copy };
         match job_command(cx, partition, &command).catch()? {

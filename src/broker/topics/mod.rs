@@ -36,7 +36,9 @@ pub(crate) use edit_intents::{
     finish_edits_of_all, follow_change, publish_unplanned, store_intent,
 };
 pub(crate) use endpoint_groups::{alter_endpoint_groups, endpoint_group_differs, reconcile_endpoint_group};
-pub(crate) use jobs::{divide_limits, history_view, job_command, job_view, job_view_in, job_views};
+pub(crate) use jobs::{
+    divide_limits, history_view, job_command, job_view, job_view_in, job_views, workloads,
+};
 pub(crate) use logs::{
     at_position, execute_log, hold_all, log_command, log_id, log_queries, log_read, read_log, read_logs,
     require_logs,

@@ -15,7 +15,7 @@ use chronon_core::model::{Form, PublishOutcome};
 use chronon_core::node::Freshness;
 use chronon_core::types::Blob;
 
-use super::activation::{ask_form, form_for, require_jobs};
+use super::activation::{ask_form, form_for, require_jobs, require_newest_schema};
 use super::partition::{addressed_to, execute};
 use super::routing::{Routed, may_know, partly_stored, route};
 use super::schema::{fates, fates_of_all};
@@ -36,6 +36,7 @@ pub(crate) struct PublishCommand {
     has_fields: bool,
     /// True if an event has a field that only the tagged form can hold.
     has_jobs: bool,
+    needs_newest: bool,
     /// The index and the name of each event whose flow has chosen its partition among several.
     routed_by_flow: Vec<(usize, NameHash)>,
     /// The events of sampled traces, by their index.
@@ -92,6 +93,7 @@ impl PublishCommand {
         let fields = || indexes.iter().filter_map(|index| events.fields(*index));
         let has_fields = events.has_fields() && fields().next().is_some();
         let has_jobs = has_fields && fields().any(OptionalFields::need_tagged_form);
+        let needs_newest = has_jobs && fields().any(OptionalFields::need_newest_schema);
         let form = if has_fields { Form::Tagged } else { shared.form(partition.group) };
         let encoding = addressed_to(partition, form.into());
         // Every node takes a command of the size of a batch, so the hashes make none too long.
@@ -108,7 +110,7 @@ impl PublishCommand {
                 }
             }
         }
-        Self { body, form, count: indexes.len(), has_fields, has_jobs, routed_by_flow, traced }
+        Self { body, form, count: indexes.len(), has_fields, has_jobs, needs_newest, routed_by_flow, traced }
     }
 
     /// Returns a command with some of the events.
@@ -298,6 +300,9 @@ fn publish_one(
     command: &PublishCommand,
     guard: Option<ScheduleGuard>,
 ) -> Step<Vec<Option<Receipt>>> {
+    if command.needs_newest {
+        require_newest_schema(cx, partition.group)?;
+    }
     if command.has_jobs {
         require_jobs(cx, partition.group)?;
     } else if command.has_fields {

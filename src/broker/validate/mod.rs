@@ -11,7 +11,7 @@ use std::ops::Deref;
 
 use chronon_core::events::internal::EventData;
 use chronon_core::events::internal::{BadOption, JobOptions};
-use chronon_core::events::{KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX};
+use chronon_core::events::{Due, KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX};
 
 use crate::units::usize_of;
 pub use field::Field;
@@ -136,6 +136,28 @@ pub fn check_job(job: Option<&JobOptions>) -> Result<(), InvalidEvent> {
         field: Field::Named(name),
         cause: format!("must be {allowed}"),
     })
+}
+
+/// Checks that a step has a key, and is due at once. A final step would not wait for one that is not due yet.
+#[inline]
+pub fn check_step(job: Option<&JobOptions>, key: &str, due: Due) -> Result<(), InvalidEvent> {
+    match job.and_then(|job| job.step) {
+        Some(_) if key.is_empty() => Err(bad_step("needs a key, which the steps of one fan-out share")),
+        Some(_) if due != Due::In(0) => Err(bad_step("is due at once, and takes no delay or time")),
+        _ => Ok(()),
+    }
+}
+
+/// Refuses a step among the options of a recurring schedule or a webhook.
+pub(crate) fn refuse_step(job: Option<&JobOptions>) -> Result<(), InvalidEvent> {
+    match job.and_then(|job| job.step) {
+        Some(_) => Err(bad_step("applies only to a single event of a topic")),
+        None => Ok(()),
+    }
+}
+
+fn bad_step(cause: &str) -> InvalidEvent {
+    InvalidEvent { code: Code::OutOfRange, field: Field::Named("step"), cause: cause.to_owned() }
 }
 
 /// Refuses the keys under which older formats store optional fields.

@@ -169,6 +169,12 @@ impl OptionalFields {
     pub fn need_tagged_form(&self) -> bool {
         self.job.is_some() || self.webhook_terms.is_some()
     }
+
+    /// Returns true if only builds that support schema 4 can read a field.
+    #[inline]
+    pub fn need_newest_schema(&self) -> bool {
+        self.schedule_anchor_ms.is_some() || self.job.as_ref().is_some_and(|job| job.step.is_some())
+    }
 }
 
 impl EventData {

@@ -132,6 +132,9 @@ pub mod internal {
         CatchUp, Declaration, EarlyDue, PlanCursor, Room, ScheduleGuard, ScheduleOptions, SchedulePage,
         ScheduleRole, ScheduleTerms, Transfer, UnplannedPage,
     };
+    pub use super::api::tasks::{
+        NamedLimit, RUN_TIME_BOUNDS, Step, TASK_KEY, TaskRuns, WORKLOAD_PARTITIONS_MAX, Workload,
+    };
     pub use super::api::trail::{Cancellation, EventTrail, Redrive};
     pub use super::event::{
         EventData, EventOrigin, EventRef, FieldRow, FieldTable, OptionalFields, RecordParts, WebhookTerms,

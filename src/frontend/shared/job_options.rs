@@ -1,6 +1,7 @@
 //! Converts the protobuf message of an event's options as a job.
 
 use chronon_broker::api::internal::{Field, JobOptions, Refused};
+use chronon_core::events::internal::Step;
 use chronon_core::events::internal::{BadOption, EventData};
 use chronon_core::types::Nanos;
 use chronon_wire::internal::cronos_db as pb;
@@ -40,6 +41,7 @@ pub(crate) fn read(options: pb::JobOptions, role: Role<'_>) -> Result<JobOptions
         timeout_ms,
         max_wait_ms,
         overlap,
+        step,
     } = options;
     if max_wait_ms.is_some() && role != Role::Replacement {
         return Err(invalid("max_wait_ms", "applies only to a replacement or a debounce"));
@@ -61,6 +63,12 @@ pub(crate) fn read(options: pb::JobOptions, role: Role<'_>) -> Result<JobOptions
     job.jitter_percent = backoff_jitter.map(narrow);
     job.timeout = timeout_ms.map(span);
     job.wait_max = max_wait_ms.map(span);
+    job.step = match step.as_str() {
+        "" => None,
+        "part" => Some(Step::Part),
+        "final" => Some(Step::Final),
+        _ => return Err(invalid("step", "must be part or final")),
+    };
     job.check().map_err(refusal)?;
     Ok(job)
 }
@@ -102,6 +110,7 @@ pub(crate) fn message(job: &JobOptions) -> Box<pb::JobOptions> {
         timeout_ms: job.timeout.map(whole_ms),
         max_wait_ms: job.wait_max.map(whole_ms),
         overlap: if job.singleton.is_empty() { "" } else { SKIP }.to_owned(),
+        step: job.step.map(Step::word).unwrap_or_default().to_owned(),
     })
 }
 

@@ -60,6 +60,7 @@ impl Samples {
             next.parts.entry(is_spread.then_some(survey.group)).or_default().add_group(survey);
         }
         next.export(self, metrics);
+        metrics.tasks.update(surveys, is_spread);
         next.total.warn_of_losses(&self.total);
         next
     }

@@ -12,6 +12,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
 use super::labels::label;
+use super::tasks::TaskMetrics;
 use super::{Labels, Seconds, signed};
 
 /// The metrics of a gateway. Clones share their state.
@@ -32,6 +33,7 @@ pub struct GatewayMetrics {
     /// The number of consumer-group members at this gateway.
     pub members: Gauge,
     pub(crate) object_storage_failing: Gauge,
+    pub(crate) tasks: TaskMetrics,
     scheduled: Family<Labels, Gauge>,
     ready: Family<Labels, Gauge>,
     message_ids: Family<Labels, Gauge>,
@@ -133,6 +135,7 @@ impl Default for GatewayMetrics {
             occurrences_skipped,
             members: Gauge::default(),
             object_storage_failing: Gauge::default(),
+            tasks: TaskMetrics::default(),
             scheduled: Family::default(),
             ready: Family::default(),
             message_ids: Family::default(),
@@ -201,6 +204,7 @@ impl GatewayMetrics {
             "1 while this node cannot use the object storage that holds settled events, and otherwise 0",
             self.object_storage_failing.clone(),
         );
+        to.register_collector(Box::new(self.tasks.clone()));
         let mut of_topics = |name, help: &str, gauge: &Family<Labels, Gauge>| {
             to.register(name, format!("{help}, according to this node's replicas"), gauge.clone());
         };

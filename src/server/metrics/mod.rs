@@ -1,7 +1,7 @@
 //! A node's Prometheus metrics.
 //!
 //! Names start with `chronon_` and use base units. Clients cannot increase label cardinality,
-//! except through topics, consumer groups and endpoints, of which only a bounded number get a
+//! except through topics, consumer groups, tasks and endpoints, of which only a bounded number get a
 //! series.
 
 mod ages;
@@ -11,6 +11,7 @@ mod kafka;
 mod labels;
 mod node;
 mod raft_service;
+mod tasks;
 mod traces;
 mod udp;
 

@@ -71,7 +71,9 @@ def exercise(chronon: Path, folder: Path, node: Node) -> None:
 
     command("topic create orders")
     command(f"endpoint set orders shop http://{node.address('http')}/health")
-    command("publish orders hello")
+    command("consumers create orders idle")
+    command("consumers create orders billing")
+    command("publish orders hello --meta task=greet")
     command("subscribe orders --group billing --count 1")
     commit_kafka_offset(node, "audit", "orders")
     command("auth enable")
@@ -100,7 +102,7 @@ def commit_kafka_offset(node: Node, group: str, topic: str) -> None:
 
 def collect(nodes: list[Node]) -> dict[str, Metric]:
     source = "".join(file.read_text() for file in (ROOT / "src/server/metrics").glob("*.rs"))
-    registered = re.findall(r'(?:register|register_with_unit|of_topics)\(\s*"(\w+)"', source)
+    registered = re.findall(r'(?:register|register_with_unit|of_topics|encode_descriptor)\(\s*"(\w+)"', source)
     if not registered:
         raise ValueError("src/server/metrics registers no metric")
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))

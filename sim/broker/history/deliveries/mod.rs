@@ -113,5 +113,6 @@ pub(super) fn verb(disposition: &Disposition) -> &'static str {
         Disposition::Term { .. } => "dead-letters",
         Disposition::InProgress => "renews",
         Disposition::Release => "releases",
+        Disposition::Postpone { .. } => "puts off",
     }
 }

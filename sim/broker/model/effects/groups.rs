@@ -76,6 +76,7 @@ impl Effects<'_> {
         let endpoint = group.strip_prefix(ENDPOINT_GROUP_PREFIX);
         match settlement.disposition {
             Disposition::InProgress | Disposition::Release => true,
+            Disposition::Postpone { .. } => false,
             Disposition::Nack { .. } => endpoint.is_some(),
             Disposition::Term { .. } => endpoint.is_some_and(|name| self.may_give_up(place, name)),
             Disposition::Ack => {

@@ -103,7 +103,9 @@ impl Judge<'_> {
 
     pub(super) fn subscription_ended(&mut self, deliveries_max: u64) {
         let count = self.call.delivery_count;
-        self.expect(count == deliveries_max, || format!("no end after {count} deliveries"));
+        self.expect(count == deliveries_max || self.call.may_be_stopped, || {
+            format!("no end after {count} deliveries")
+        });
     }
 
     pub(super) fn streamed_deliveries(&mut self, deliveries: &[Delivered]) {

@@ -1,9 +1,9 @@
 //! The replies about jobs: cancels in any state, limits, outcomes, runs, and the reports of settlements.
 
 use chronon_broker::api::internal::{
-    AttemptReport, AwaitOutcome, CancelMatching, CancelProgress, CancelUnfinished, Cancelled,
-    DescribeGroupJobs, GroupJobs, Item, ListRuns, Outcome, Run, ScheduleOptions, SetGroupLimits, Settle,
-    Settlements,
+    AttemptReport, AwaitOutcome, CancelMatching, CancelProgress, CancelUnfinished, Cancelled, Comparison,
+    DescribeGroupJobs, GroupJobs, GroupTasks, Item, ListRuns, Outcome, Run, ScheduleOptions, SetGroupLimits,
+    Settle, Settlements,
 };
 use chronon_core::events::internal::{CancelledStage, EventOutcome, JobQuery, JobView};
 use chronon_core::events::{Disposition, EventName, EventStatus, EventsAnswer, Settled};
@@ -71,6 +71,17 @@ impl Judge<'_> {
         self.expect_if_steady(&call.topic, is_true, || {
             format!("limits and workers of the group, not {jobs:?}")
         });
+    }
+
+    /// Generated events name no task. A drill checks the counts.
+    pub(super) fn describe_tasks(&mut self, described: &GroupTasks) {
+        self.expect(described.tasks.is_empty(), || format!("no task, not {described:?}"));
+    }
+
+    /// The generator asks for a payload that no event has. A drill compares equal ones.
+    pub(super) fn compare_event(&mut self, comparison: Comparison) {
+        let is_true = comparison.differs.unwrap_or_else(|| comparison.status.is_final());
+        self.expect(is_true, || format!("a difference from an event that is retained, not {comparison:?}"));
     }
 
     pub(super) fn await_outcome(&mut self, call: &AwaitOutcome, outcome: &Outcome) {

@@ -44,13 +44,16 @@ impl Judge<'_> {
     }
 
     pub(super) fn list_schedules(&mut self, call: &ListSchedules, rows: &[ListedSchedule]) {
-        for ListedSchedule { schedule, job } in rows {
+        for ListedSchedule { schedule, job, meta } in rows {
             self.schedule(&call.topic, &schedule.name, schedule);
             let is_stored = self.stored_schedules(&call.topic, &schedule.name).iter().any(|(place, view)| {
                 let content = self.window.logs.content(place.group, view.made);
-                matches!(content, Some(Content::Event(template)) if template.job() == job.as_ref())
+                matches!(content, Some(Content::Event(template)) if template.job() == job.as_ref()
+                    && meta.as_ref().is_none_or(|meta| meta.iter().all(|pair| template.meta.contains(pair))))
             });
-            self.expect_if_steady(&call.topic, is_stored, || format!("the stored job options, not {job:?}"));
+            self.expect_if_steady(&call.topic, is_stored, || {
+                format!("the stored options and meta, not {job:?} and {meta:?}")
+            });
         }
         let names: Vec<&String> = rows.iter().map(|row| &row.schedule.name).collect();
         self.expect(names.is_sorted_by(|name, next| name < next), || {

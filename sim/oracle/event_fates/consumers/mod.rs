@@ -376,7 +376,7 @@ impl Consumers {
                     .insert((*seq, *attempt), (member, self.attempts.deadline_from(times.now, *timing)));
                 continue;
             }
-            if *disposition == Disposition::Release {
+            if disposition.gives_back() {
                 self.unbegun.insert((*seq, *attempt));
                 self.released.insert(*seq, (times.op, *attempt));
                 compared.fate(EventFate::GivenBack);
@@ -527,6 +527,13 @@ impl Consumers {
         }
     }
 
+    /// Returns true if a consumer has given the open attempt back, and the event rests without having used it.
+    fn is_put_off(&self, seq: u64, before: &DeliveryState, state: &DeliveryState) -> bool {
+        let DeliveryState::Processing { attempt, .. } = *before else { return false };
+        matches!(state, DeliveryState::FailedRetryable { attempts, .. } if attempts + 1 == attempt)
+            && self.unbegun.contains(&(seq, attempt))
+    }
+
     /// Checks the transition of the delivery at position `seq` from `before` to `state`.
     pub(super) fn judge(
         &mut self,
@@ -543,6 +550,7 @@ impl Consumers {
         compared.terminal_stays += 1;
         if let Some(before) = before
             && !may_follow(before, state)
+            && !self.is_put_off(seq, before, state)
         {
             let what = format!(
                 "expected the delivery of event {seq} never to return to an earlier state, but it went \

@@ -32,9 +32,9 @@ impl Model {
                     .or_default()
                     .extend(is_done.then(|| (group.clone(), result)));
             }
-            let is_verdict =
-                !matches!(settlement.disposition, Disposition::InProgress | Disposition::Release)
-                    && !topic.jobs.filtered.contains(&(group.clone(), settlement.seq));
+            let is_verdict = settlement.disposition != Disposition::InProgress
+                && !settlement.disposition.gives_back()
+                && !topic.jobs.filtered.contains(&(group.clone(), settlement.seq));
             let worker = workers.get(index).and_then(Option::as_ref);
             let trace = report.map_or("", |report| &report.trace);
             if is_done && is_verdict && (worker.is_some() || !trace.is_empty()) {

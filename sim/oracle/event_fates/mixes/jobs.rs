@@ -208,7 +208,7 @@ impl Users {
                 let trace = if self.one_in(20) { "é".repeat(5000) } else { text };
                 Some(AttemptReport { trace, ..AttemptReport::default() })
             }
-            Disposition::InProgress | Disposition::Release => None,
+            Disposition::InProgress | Disposition::Release | Disposition::Postpone { .. } => None,
         }
     }
 

@@ -6,8 +6,7 @@ use crate::api::internal::{
     Claimed, ClaimedRecords, Inspected, Letter, ListedEvent, Page, Publish, PublishBatch, ReplaceEvent,
     Schedule, SetSchedule, Stage, StoredEvent, Transact, UpdateSchedule,
 };
-use crate::validate::check_job;
-use crate::validate::{InvalidEvent, check_meta_keys};
+use crate::validate::{InvalidEvent, check_job, check_meta_keys, check_step, refuse_step};
 
 /// Removes the secrets of an event.
 pub(super) type Hide = fn(&mut EventData);
@@ -57,7 +56,8 @@ impl Redacted {
 #[inline(always)]
 fn check_event(event: &EventData) -> Verdict {
     check_meta_keys(&event.meta)?;
-    check_job(event.job())
+    check_job(event.job())?;
+    check_step(event.job(), &event.ordering_key, event.due)
 }
 
 impl HasMeta for Publish {
@@ -74,6 +74,7 @@ impl HasMeta for ReplaceEvent {
 
 impl HasMeta for SetSchedule {
     fn check_meta(&self) -> Verdict {
+        refuse_step(self.event.job())?;
         check_event(&self.event)
     }
 }
@@ -81,6 +82,7 @@ impl HasMeta for SetSchedule {
 impl HasMeta for UpdateSchedule {
     fn check_meta(&self) -> Verdict {
         check_meta_keys(self.meta.as_deref().unwrap_or_default())?;
+        refuse_step(self.job.as_deref())?;
         check_job(self.job.as_deref())
     }
 }
@@ -92,6 +94,7 @@ impl HasMeta for PublishBatch {
             for event in (0..events.len()).map(|index| events.get(index)) {
                 check_meta_keys(&event.meta)?;
                 check_job(event.job())?;
+                check_step(event.job(), event.ordering_key, event.due)?;
             }
         }
         Ok(())

@@ -95,12 +95,12 @@ define::calls! { |call|
     ResolveDead -> u32: Other, Unary, Counted, Plain, [group(Manage, &call.topic, &call.group)];
     RedriveMatching -> (): Other, Open, Counted, Plain, [group(Manage, &call.topic, &call.group)];
 
-    SetSchedule -> Schedule: Other, Unary, Counted, Checked, [topic(Manage, &call.topic)];
-    ListSchedules -> Vec<ListedSchedule>: Other, Unary, Counted, Plain, [topic(Read, &call.topic)];
-    PauseSchedule -> Schedule: Other, Unary, Counted, Plain, [topic(Manage, &call.topic)];
-    DeleteSchedule -> (): Other, Unary, Counted, Plain, [topic(Manage, &call.topic)];
-    TriggerSchedule -> Receipt: Other, Unary, Occurrences, Plain, [topic(Manage, &call.topic)];
-    Backfill -> Backfilled: Other, Unary, Occurrences, Plain, [topic(Manage, &call.topic)];
+    SetSchedule -> Schedule: Other, Unary, Counted, Checked, [topic(Action::Schedule, &call.topic)];
+    ListSchedules -> Vec<ListedSchedule>: Other, Unary, Counted, Plain, [Need::AnyOf(&[Read, Consume, Action::Schedule], &call.topic, None)];
+    PauseSchedule -> Schedule: Other, Unary, Counted, Plain, [topic(Action::Schedule, &call.topic)];
+    DeleteSchedule -> (): Other, Unary, Counted, Plain, [topic(Action::Schedule, &call.topic)];
+    TriggerSchedule -> Receipt: Other, Unary, Occurrences, Plain, [topic(Action::Schedule, &call.topic)];
+    Backfill -> Backfilled: Other, Unary, Occurrences, Plain, [topic(Action::Schedule, &call.topic)];
 
     SetEndpoint -> Endpoint: Other, Unary, Counted, Plain, call.needs();
     RemoveEndpoint -> (): Other, Unary, Counted, Plain, [topic(Manage, &call.topic)];
@@ -168,14 +168,14 @@ define::calls! { |call|
     EndKafkaTransaction -> Verdict<()>: Other, Unary, Counted, Plain, [Worker];
     ListPrepared -> Vec<PreparedTransaction>: Other, Unary, Counted, Plain, [Identity];
 
-    GetSchedule -> (Schedule, Box<EventData>): Other, Unary, Counted, Redacted, [topic(Read, &call.topic)];
-    UpdateSchedule -> Schedule: Other, Unary, Counted, Checked, [topic(Manage, &call.topic)];
+    GetSchedule -> (Schedule, Box<EventData>): Other, Unary, Counted, Redacted, [Need::AnyOf(&[Read, Consume, Action::Schedule], &call.topic, None)];
+    UpdateSchedule -> Schedule: Other, Unary, Counted, Checked, [topic(Action::Schedule, &call.topic)];
 
     CancelUnfinished -> Cancelled: Other, Unary, Counted, Plain, [topic(Action::Publish, &call.topic)];
     CancelMatching -> CancelProgress: Other, LogReader, Counted, Plain, [topic(Manage, &call.topic)];
     SearchEvents -> Page<ListedEvent>: Other, Unary, Counted, Redacted, call.listing.needs();
     SetGroupLimits -> (): Other, Unary, Counted, Plain, call.needs();
-    DescribeGroupJobs -> GroupJobs: Other, Unary, Counted, Plain, [group(Read, &call.topic, &call.group)];
+    DescribeGroupJobs -> GroupJobs: Other, Unary, Counted, Plain, [Need::AnyOf(&[Read, Consume], &call.topic, Some(&call.group))];
     AwaitOutcome -> Box<Outcome>: Other, Watcher, Counted, Plain, [topic(Read, &call.topic)];
     ListRuns -> Vec<Run>: Other, Search, Counted, Plain, [topic(Read, &call.topic)];
     SendWebhook -> SentWebhook: Other, Unary, Events(call.bytes()), Plain, call.needs();
@@ -187,6 +187,9 @@ define::calls! { |call|
     ListKafkaTransactions -> Vec<KafkaTransaction>: Other, Unary, Counted, Plain, [Identity];
     DescribeProducers -> Vec<ProducerView>: Other, Unary, Counted, Plain, [topic(Read, &call.partition.0)];
     ClaimRecords -> ClaimedRecords: Other, Poll, Counted, Redacted, consuming_each(&call.topics, &call.group);
+    StopSubscription -> (): Other, Unary, Free, Plain, [consuming(&call.topic, &call.group)];
+    CompareEvent -> Comparison: Other, Unary, Counted, Plain, [topic(Action::Publish, &call.topic)];
+    DescribeTasks -> GroupTasks: Other, Unary, Counted, Plain, [group(Read, &call.topic, &call.group)];
 }
 
 impl Request {

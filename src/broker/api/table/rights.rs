@@ -23,6 +23,8 @@ pub(crate) enum Need<'a> {
     Sight(Target<'a>),
     /// An action on a consumer group, or with `None`, on a whole topic.
     Right(Action, Target<'a>, Option<&'a str>),
+    /// One of several actions on a topic or its consumer group. A refusal names the first.
+    AnyOf(&'static [Action], &'a str, Option<&'a str>),
     /// An action on the consumer group of this name, in at least one topic.
     Somewhere(Action, &'a str),
     /// The right to publish or to consume somewhere.
@@ -190,6 +192,9 @@ impl fmt::Display for Need<'_> {
             Self::Right(action, target, None) => write!(f, "the right `{}` on {target}", action.word()),
             Self::Right(action, target, Some(group)) => {
                 write!(f, "the right `{}` on consumer group {group:.255} of {target}", action.word())
+            }
+            Self::AnyOf(actions, topic, group) => {
+                Self::Right(actions[0], Target::Topic(topic), *group).fmt(f)
             }
             Self::Somewhere(action, group) => {
                 write!(f, "the right `{}` on consumer group {group:.255}", action.word())

@@ -24,7 +24,8 @@ use super::settler::{Ended, Settler};
 use super::topic_set;
 use super::window::Window;
 use crate::api::internal::{
-    CallId, Item, Membership, Refused, Response, SetCredits, Settle, Settlements, Subscribe, SubscribeTopics,
+    CallId, Item, Membership, Refused, Response, SetCredits, Settle, Settlements, StopSubscription,
+    Subscribe, SubscribeTopics,
 };
 use crate::io::Effect;
 use crate::report::Holdings;
@@ -57,6 +58,8 @@ pub(crate) struct Subscriptions {
 
 #[derive(Clone)]
 struct Subscription {
+    /// The id that its client has given it, or empty.
+    id: String,
     worker: String,
     feeds: Vec<FeedId>,
     /// The feeds that have grants. Only these are pumped, because a topic may have 1,000 partitions.
@@ -181,6 +184,32 @@ impl Subscriptions {
         self.open.get_mut(&request.subscription).ok_or_else(ended)?.window.credits = credits;
         self.pump(shared, request.subscription);
         Ok(Response::SetCredits(()))
+    }
+
+    pub(crate) fn stop(
+        &mut self,
+        shared: &mut Shared,
+        request: &StopSubscription,
+    ) -> Result<Response, Refused> {
+        let named =
+            self.open.iter().filter(|(_, open)| !open.id.is_empty() && open.id == request.subscription_id);
+        let named = Vec::from_iter(named.map(|(call, open)| (*call, open.feeds.clone())));
+        let stopped = named.into_iter().filter(|(_, feeds)| {
+            feeds.iter().any(|feed| {
+                let Join { partition, membership, .. } = &*self.feeds.get(*feed).join;
+                partition.topic.name == request.topic && membership.group == request.group
+            })
+        });
+        let calls = Vec::from_iter(stopped.map(|(call, _)| call));
+        if calls.is_empty() {
+            let why = "this node has no such subscription; it has ended, or another node has it";
+            return Err(Refused::NotFound(why.to_owned()));
+        }
+        for call in calls {
+            self.open.get_mut(&call).expect("the subscription was just found").window.stop();
+            self.pump(shared, call);
+        }
+        Ok(Response::StopSubscription(()))
     }
 
     pub(crate) fn settle(&mut self, shared: &mut Shared, call: CallId, mut request: Settle) {
@@ -363,6 +392,7 @@ impl Subscriptions {
         self.take_over(shared, call, &joins);
         let terms = (share, request.options.constrains());
         let subscription = Subscription {
+            id: request.subscription_id.clone(),
             worker: request.worker.clone(),
             feeds: joins
                 .into_iter()

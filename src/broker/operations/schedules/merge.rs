@@ -3,9 +3,22 @@
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{Expires, Rule};
 
-use crate::api::internal::{CatchUp, ScheduleOptions, SetSchedule, UpdateSchedule};
+use crate::api::internal::{CatchUp, Refused, ScheduleOptions, SetSchedule, UpdateSchedule};
 use crate::recurrence;
 use crate::topics::Definition;
+
+/// Refuses a change that would undo another one, which has come since its caller read the options.
+pub(super) fn check_current(stored: &Definition, change: &UpdateSchedule) -> Result<(), Refused> {
+    let Some(before) = &change.job_before else { return Ok(()) };
+    let current = stored.template.job().cloned().unwrap_or_default();
+    // An earlier try of the same call may have taken effect.
+    if current == **before || change.job.as_deref() == Some(&current) {
+        return Ok(());
+    }
+    Err(Refused::Unavailable(
+        "another call has just changed the schedule's options; send this one again".to_owned(),
+    ))
+}
 
 pub(super) fn merged(stored: &Definition, change: &UpdateSchedule) -> SetSchedule {
     let (stored_cron, stored_zone, stored_every_ms) = match &stored.view.rule {

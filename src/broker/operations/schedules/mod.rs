@@ -51,6 +51,7 @@ pub(crate) fn update(cx: &mut Context<'_>, viewer: &Viewer, change: &UpdateSched
     topics::existing(cx, topic)?.check_holds_no_webhooks()?;
     let (schedule, _) = declare(cx, viewer, topic, name, Past::default(), |cx, stored| {
         let stored = stored.ok_or_else(|| unknown(topic, name))?;
+        merge::check_current(stored, change)?;
         let request = merge::merged(stored, change);
         let rule = check(cx, &request)?;
         Ok((request, rule))
@@ -128,7 +129,11 @@ pub(crate) fn list(
     let outage = Outage::of_topics(cx, call, std::slice::from_ref(&known))?;
     let records = topics::locate_schedules(cx, &known, after, usize_of(*count), &outage)?;
     let rows = cx.each(&records, |cx, record| {
-        Ok(ListedSchedule { schedule: describe(cx, record)?, job: record.template(cx)?.job().cloned() })
+        let template = record.template(cx)?;
+        let job = template.job().cloned();
+        let meta_bytes: usize = template.meta.iter().map(|(key, value)| key.len() + value.len()).sum();
+        let meta = (meta_bytes <= LISTED_META_BYTES_MAX).then_some(template.meta);
+        Ok(ListedSchedule { schedule: describe(cx, record)?, job, meta })
     })?;
     Ok(rows.to_vec())
 }
@@ -352,3 +357,5 @@ fn rule_of(SetSchedule { name, cron, zone, every_ms, .. }: &SetSchedule) -> Resu
 
 const BACKFILLED_AT_ONCE: usize = 64;
 const BACKFILLED_MAX: usize = 10_000;
+/// It keeps the largest page of a list within a few MiB.
+const LISTED_META_BYTES_MAX: usize = 512;

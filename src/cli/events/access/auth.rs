@@ -129,7 +129,25 @@ pub(in crate::events) fn enable(server: &ServerArgs) -> anyhow::Result<(Answer, 
         Ok(described) => described.warnings.iter().for_each(|warning| warn(format_args!("{warning}"))),
         Err(error) => warn(format_args!("cannot ask for open ports ({error}); `chronon health` names them")),
     }
+    if let Err(error) = name_earlier_access(&server) {
+        warn(format_args!("cannot list the earlier identities ({error}); check `chronon identity list`"));
+    }
     Ok((shown_once("access control is on; created", &created, &token), server))
+}
+
+/// Names those who have access although no administrator has granted it: anybody could create them before.
+fn name_earlier_access(server: &ServerArgs) -> anyhow::Result<()> {
+    for earlier in identity::all(server)?.iter().filter(|identity| !identity.admin) {
+        warn(format_args!(
+            "this identity from before stays; delete it unless it is yours: {}",
+            identity::line(earlier)
+        ));
+    }
+    let issuer = describe(server)?.jwt_issuer;
+    if !issuer.is_empty() {
+        warn(format_args!("the JWTs of {issuer} are accepted, as was set before; see `chronon auth jwt`"));
+    }
+    Ok(())
 }
 
 fn status(server: &ServerArgs) -> anyhow::Result<Answer> {

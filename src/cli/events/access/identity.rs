@@ -48,7 +48,7 @@ enum IdentityVerb {
 #[derive(Args, Debug)]
 pub(super) struct RightsArgs {
     /// Allow everything, including the administration of the cluster and its access control.
-    #[arg(long, conflicts_with_all = ["publish", "consume", "read", "manage", "monitor"], help_heading = RIGHTS)]
+    #[arg(long, conflicts_with_all = ["publish", "consume", "read", "schedule", "manage", "monitor"], help_heading = RIGHTS)]
     admin: bool,
     /// Allow publishing, cancelling and rescheduling events.
     #[arg(long, value_name = "TOPICS", value_delimiter = ',', help_heading = RIGHTS)]
@@ -59,7 +59,10 @@ pub(super) struct RightsArgs {
     /// Allow listing and replaying events and dead letters; '*' also shows the cluster's status.
     #[arg(long, value_name = "TOPICS", value_delimiter = ',', help_heading = RIGHTS)]
     read: Vec<String>,
-    /// Allow all of the above, and changing topics, consumer groups, schedules and endpoints.
+    /// Allow declaring, changing, running and deleting recurring schedules.
+    #[arg(long, value_name = "TOPICS", value_delimiter = ',', help_heading = RIGHTS)]
+    schedule: Vec<String>,
+    /// Allow all of the above, and changing topics, consumer groups and endpoints.
     #[arg(long, value_name = "TOPICS", value_delimiter = ',', help_heading = RIGHTS)]
     manage: Vec<String>,
     /// Allow reading /metrics and /status, which name every topic.
@@ -110,8 +113,9 @@ impl RightsArgs {
         let all = ["*".to_owned()];
         let groups = if self.groups.is_empty() { &all[..] } else { &self.groups };
         let mut rights = Vec::new();
-        for (action, topics) in [(Action::Publish, &self.publish)].into_iter().chain(of_groups) {
-            for groups in if action == Action::Publish { &all } else { groups } {
+        let of_topics = [(Action::Publish, &self.publish), (Action::Schedule, &self.schedule)];
+        for (action, topics) in of_topics.into_iter().chain(of_groups) {
+            for groups in if matches!(action, Action::Publish | Action::Schedule) { &all } else { groups } {
                 let right = |topics: &String| ext::Right {
                     action: action.into(),
                     topics: topics.trim().to_owned(),
@@ -164,7 +168,7 @@ pub(crate) fn identity(IdentityArgs { verb, server }: &IdentityArgs) -> anyhow::
     }
 }
 
-fn list(server: &ServerArgs) -> anyhow::Result<Answer> {
+pub(super) fn all(server: &ServerArgs) -> anyhow::Result<Vec<ext::Identity>> {
     let (mut all, mut page) = (Vec::new(), Some(String::new()));
     while let Some(request) = page.map(|page| ext::ListIdentitiesRequest { page }) {
         let listed =
@@ -172,6 +176,11 @@ fn list(server: &ServerArgs) -> anyhow::Result<Answer> {
         all.extend(listed.identities);
         page = Some(listed.next_page).filter(|next| !next.is_empty());
     }
+    Ok(all)
+}
+
+fn list(server: &ServerArgs) -> anyhow::Result<Answer> {
+    let all = all(server)?;
     let rows = all
         .iter()
         .map(|identity| [identity.name.clone(), rights(identity), quotas(identity), credentials(identity)]);

@@ -1,5 +1,6 @@
 //! `chronon consumers limits` and `workers`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronon_text::{escape_line, format_span_ms, rate};
@@ -11,7 +12,7 @@ use super::options::millis;
 use crate::output::{Answer, table};
 use crate::times::fixed_span;
 use chronon_client::events::Events;
-use chronon_wire::proto::ext::{GroupLimits, Rate};
+use chronon_wire::proto::ext::{GroupLimits, NamedLimit, Rate};
 
 /// Changes to the limits of a consumer group.
 #[derive(Args, Debug)]
@@ -41,6 +42,12 @@ pub(in crate::events) struct LimitArgs {
     /// Publish a notice of each dead letter to this topic.
     #[arg(long, value_name = "TOPIC", value_parser = NonEmptyStringValueParser::new())]
     failure_topic: Option<String>,
+    /// Limit one task, as in send=2, send=10/m or send=2,10/m. `send=` removes its limits. May be repeated.
+    #[arg(long, value_name = "NAME=LIMITS", value_parser = read_named)]
+    task: Vec<NamedLimit>,
+    /// Like --task, for a flow, in place of --flow-concurrency and --flow-rate.
+    #[arg(long, value_name = "NAME=LIMITS", value_parser = read_named)]
+    flow: Vec<NamedLimit>,
     /// Remove this limit before the other flags apply; may be repeated.
     #[arg(long, value_name = "LIMIT", value_delimiter = ',')]
     remove: Vec<Limit>,
@@ -96,6 +103,8 @@ impl LimitArgs {
             backoff_jitter: self.backoff_jitter,
             max_lost_leases: self.max_lost_leases,
             failure_topic: self.failure_topic.clone().unwrap_or_default(),
+            flows: self.flow.clone(),
+            tasks: self.task.clone(),
         };
         if self.remove.is_empty() && given == GroupLimits::default() {
             return Ok(None);
@@ -122,8 +131,35 @@ impl LimitArgs {
             backoff_jitter: given.backoff_jitter.or(kept.backoff_jitter),
             max_lost_leases: given.max_lost_leases.or(kept.max_lost_leases),
             failure_topic: self.failure_topic.clone().unwrap_or(kept.failure_topic),
+            flows: merged(kept.flows, given.flows),
+            tasks: merged(kept.tasks, given.tasks),
         }))
     }
+}
+
+/// Replaces the limits of the given names. One that has none is removed.
+fn merged(kept: Vec<NamedLimit>, given: Vec<NamedLimit>) -> Vec<NamedLimit> {
+    let by_name: BTreeMap<_, _> =
+        kept.into_iter().chain(given).map(|limit| (limit.name.clone(), limit)).collect();
+    by_name.into_values().filter(|limit| limit.concurrency.is_some() || limit.rate.is_some()).collect()
+}
+
+fn read_named(text: &str) -> Result<NamedLimit, String> {
+    let (name, values) = text.rsplit_once('=').ok_or("write NAME=LIMITS, as in send=2 or send=2,10/m")?;
+    let mut limit = NamedLimit { name: name.to_owned(), ..NamedLimit::default() };
+    for value in values.split(',').map(str::trim).filter(|value| !value.is_empty()) {
+        let is_repeated = if value.contains('/') {
+            limit.rate.replace(read_rate(value)?).is_some()
+        } else {
+            let count =
+                value.parse().map_err(|_| format!("{value:?} is neither a count nor a rate such as 10/m"))?;
+            limit.concurrency.replace(count).is_some()
+        };
+        if is_repeated {
+            return Err("give at most one count and one rate".to_owned());
+        }
+    }
+    Ok(limit)
 }
 
 fn read_rate(text: &str) -> Result<Rate, String> {
@@ -136,6 +172,10 @@ fn answer(topic: &str, group: &str, limits: &GroupLimits) -> Answer {
     let show_rate = |Rate { count, period_ms }| rate::show(count, Duration::from_millis(period_ms));
     let show_count = |count: u32| count.to_string();
     let failure_topic = Some(limits.failure_topic.clone()).filter(|name| !name.is_empty());
+    let named_json = |limits: &[NamedLimit]| -> serde_json::Map<_, _> {
+        let values = |limit: &NamedLimit| json!({ "concurrency": limit.concurrency, "rate": limit.rate.map(show_rate) });
+        limits.iter().map(|limit| (limit.name.clone(), values(limit))).collect()
+    };
     let json = json!({
         "topic": topic,
         "group": group,
@@ -147,6 +187,8 @@ fn answer(topic: &str, group: &str, limits: &GroupLimits) -> Answer {
         "backoff_jitter": limits.backoff_jitter,
         "max_lost_leases": limits.max_lost_leases,
         "failure_topic": failure_topic,
+        "flows": named_json(&limits.flows),
+        "tasks": named_json(&limits.tasks),
     });
     let rows = [
         ("concurrency", limits.concurrency.map(show_count)),
@@ -158,7 +200,16 @@ fn answer(topic: &str, group: &str, limits: &GroupLimits) -> Answer {
         ("max-lost-leases", limits.max_lost_leases.map(show_count)),
         ("failure-topic", failure_topic),
     ];
-    let rows: Vec<_> = rows.into_iter().filter_map(|(name, value)| Some([name.to_owned(), value?])).collect();
+    let mut rows: Vec<_> =
+        rows.into_iter().filter_map(|(name, value)| Some([name.to_owned(), value?])).collect();
+    for (kind, named) in [("task", &limits.tasks), ("flow", &limits.flows)] {
+        for limit in named {
+            let values = Vec::from_iter(
+                limit.concurrency.map(show_count).into_iter().chain(limit.rate.map(show_rate)),
+            );
+            rows.push([format!("{kind} {}", limit.name), values.join(",")]);
+        }
+    }
     let group = escape_line(group);
     let text = if rows.is_empty() {
         format!("consumer group {group} has no limits")

@@ -72,6 +72,7 @@ impl JobArgs {
             timeout_ms: millis("--attempt-timeout", self.attempt_timeout)?,
             max_wait_ms: millis("--max-wait", self.max_wait)?,
             overlap: self.overlap.clone().unwrap_or_default(),
+            step: String::new(),
         };
         Ok(Some(options).filter(|options| *options != JobOptions::default()))
     }

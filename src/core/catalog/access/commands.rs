@@ -108,14 +108,14 @@ impl AccessCommand {
         matches!(self, Self::Recover { .. } | Self::DeleteIdentity { .. } | Self::RevokeToken(_))
     }
 
-    /// Returns true if the command gives an identity the right to monitor.
-    pub fn grants_monitoring(&self) -> bool {
+    /// Returns true if the command gives an identity a right that needs schema 4.
+    pub fn grants_newest_right(&self) -> bool {
         match self {
             Self::SetIdentity { identity, .. }
             | Self::SetAllottedIdentity { identity, .. }
             | Self::AddToken { identity: Some(identity), .. }
             | Self::AddAllottedToken { identity, .. }
-            | Self::Restore(SavedAccess::Identity { identity, .. }) => identity.has_monitor_right(),
+            | Self::Restore(SavedAccess::Identity { identity, .. }) => identity.has_newest_right(),
             Self::Enable { .. }
             | Self::Disable
             | Self::Recover { .. }

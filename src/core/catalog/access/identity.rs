@@ -51,6 +51,8 @@ pub enum Action {
     Manage,
     /// Read the nodes' metrics and status, and nothing of a topic. Its patterns must be `*`.
     Monitor,
+    /// Declare, change, run and delete recurring schedules.
+    Schedule,
 }
 
 /// One name, or with a final `*`, all names that start with the text before it.
@@ -125,8 +127,9 @@ impl Identity {
         self.is_admin || self.rights.iter().any(sees)
     }
 
-    pub(super) fn has_monitor_right(&self) -> bool {
-        self.rights.iter().any(|right| right.action == Action::Monitor)
+    /// Returns true if the identity has a right that schema 4 has introduced.
+    pub(super) fn has_newest_right(&self) -> bool {
+        self.rights.iter().any(|right| matches!(right.action, Action::Monitor | Action::Schedule))
     }
 
     /// Returns true if the identity has any right on the consumer group.
@@ -157,8 +160,11 @@ impl Identity {
         for Right { action, topics, groups } in &self.rights {
             topics.check()?;
             groups.check()?;
-            if *action == Action::Publish && !groups.is_all() {
-                return refuse("the right to publish cannot be limited to consumer groups".into());
+            if matches!(action, Action::Publish | Action::Schedule) && !groups.is_all() {
+                return refuse(format!(
+                    "the right to {} cannot be limited to consumer groups",
+                    action.word()
+                ));
             }
             if *action == Action::Monitor && !(topics.is_all() && groups.is_all()) {
                 return refuse(
@@ -179,13 +185,14 @@ impl Action {
             Self::Read => "read",
             Self::Manage => "manage",
             Self::Monitor => "monitor",
+            Self::Schedule => "schedule",
         }
     }
 
     /// Returns true if the action can change a topic.
     pub fn writes(self) -> bool {
         match self {
-            Self::Publish | Self::Consume | Self::Manage => true,
+            Self::Publish | Self::Consume | Self::Manage | Self::Schedule => true,
             Self::Read | Self::Monitor => false,
         }
     }

@@ -27,7 +27,7 @@ impl Command {
                 Some(Feature::SafeDefaults)
             }
             Self::Change(_) => Some(Feature::TaggedForm),
-            Self::Access(command) if command.grants_monitoring() => Some(Feature::SafeDefaults),
+            Self::Access(command) if command.grants_newest_right() => Some(Feature::SafeDefaults),
             Self::Access(AccessCommand::FollowJwtKeys { .. }) => Some(Feature::JwtKeysUrl),
             Self::Access(
                 AccessCommand::SetAllottedIdentity { .. } | AccessCommand::AddAllottedToken { .. },

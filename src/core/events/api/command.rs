@@ -590,6 +590,18 @@ pub enum Disposition {
     InProgress,
     /// The consumer has not started. Any member may receive the event, and no attempt is used.
     Release,
+    /// The consumer wants the event again after a wait, and no attempt is used. It needs schema 4.
+    Postpone {
+        /// The wait.
+        wait: Nanos,
+    },
+}
+
+impl Disposition {
+    /// Returns true if the delivery ends without using an attempt.
+    pub fn gives_back(&self) -> bool {
+        matches!(self, Self::Release | Self::Postpone { .. })
+    }
 }
 
 /// Identifies a grant, the assignment of a delivery to a member. Ordered by op, then by sequence

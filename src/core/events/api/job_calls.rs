@@ -9,6 +9,7 @@ use crate::events::api::answer::Delivery;
 use crate::events::api::command::{MemberId, Stored};
 use crate::events::api::jobs::{GroupLimits, Holding, Moved, PortionChange, Share};
 use crate::events::api::log_command::LogId;
+use crate::events::api::tasks::Workload;
 use crate::events::api::trail::EventTrail;
 use crate::events::name::EventName;
 use crate::types::{Blob, Nanos, Timestamp};
@@ -214,6 +215,8 @@ pub enum JobQuery {
         /// The schedule's name.
         schedule: String,
     },
+    /// Describes the work of the consumer groups of some partitions. Only builds that support schema 4 know it.
+    Workloads(Vec<String>),
 }
 
 /// The answer to a [`JobQuery`] of the same name.
@@ -252,6 +255,8 @@ pub enum JobView {
     Trail(EventTrail),
     /// Their message ids, newest first.
     Runs(Vec<String>),
+    /// The groups that have a waiting event or have run a task, up to 7,000 groups and tasks.
+    Workloads(Vec<Workload>),
 }
 
 /// The limits and the workers of a consumer group in one partition.

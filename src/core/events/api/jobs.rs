@@ -1,13 +1,15 @@
 //! The options by which an event or a consumer group shapes its deliveries, and their limits.
 
+use alloc::collections::BTreeSet;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::events::api::tasks::{NamedLimit, Step};
 use crate::types::{Blob, Nanos};
 
 /// The options of one event. Those that it lacks come from its consumer group.
-#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct JobOptions {
     /// From 1, the most urgent, to [`PRIORITY_LOWEST`]. The default is the middle.
@@ -28,11 +30,12 @@ pub struct JobOptions {
     pub wait_max: Option<Nanos>,
     /// Unless this is empty, the event is skipped if the last one with this key is unfinished at its due time.
     pub singleton: String,
+    /// Its place in the fan-out of its ordering key. It needs schema 4.
+    pub step: Option<Step>,
 }
 
 /// The limits of a consumer group. The default has none.
-#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct GroupLimits {
     /// The open deliveries of the group, over all partitions.
@@ -51,6 +54,10 @@ pub struct GroupLimits {
     pub lost_leases_max: Option<u32>,
     /// The topic that gets a notice of each dead letter, or empty.
     pub failure_topic: String,
+    /// The flows that have other limits than all. They need schema 4.
+    pub flows: Vec<NamedLimit>,
+    /// The limits of single tasks in a partition. They need schema 4.
+    pub tasks: Vec<NamedLimit>,
 }
 
 /// A number of deliveries, spread evenly over a period.
@@ -202,6 +209,7 @@ impl JobOptions {
             timeout,
             wait_max,
             singleton,
+            step: _,
         } = self;
         require(
             priority.is_none_or(|level| (1..=PRIORITY_LOWEST).contains(&level)),
@@ -225,6 +233,11 @@ impl JobOptions {
 }
 
 impl GroupLimits {
+    /// Returns true if a single flow or task has limits.
+    pub fn has_named(&self) -> bool {
+        !self.flows.is_empty() || !self.tasks.is_empty()
+    }
+
     /// Validates the limits.
     ///
     /// # Errors
@@ -239,20 +252,45 @@ impl GroupLimits {
             jitter_percent,
             lost_leases_max,
             failure_topic,
+            flows,
+            tasks,
         } = self;
         for (count, name) in [(concurrency, "concurrency"), (flow_concurrency, "flow_concurrency")] {
-            require(count.is_none_or(|count| (1..=COUNT_MAX).contains(&count)), name, "1 to 1,000,000")?;
+            require(is_concurrency(*count), name, "1 to 1,000,000")?;
         }
         for (rate, name) in [(rate, "rate"), (flow_rate, "flow_rate")] {
-            let is_valid = |rate: Rate| {
-                (1..=COUNT_MAX).contains(&rate.count) && (SECOND..=SPAN_MAX).contains(&rate.period)
-            };
-            require(rate.is_none_or(is_valid), name, "1 to 1,000,000 deliveries in 1 second to 365 days")?;
+            require(is_rate(*rate), name, "1 to 1,000,000 deliveries in 1 second to 365 days")?;
         }
+        require(flows.len() <= NAMED_FLOWS_MAX, "flows", "at most 1,000")?;
+        require(tasks.len() <= NAMED_TASKS_MAX, "tasks", "at most 100")?;
+        check_named("flows", flows)?;
+        check_named("tasks", tasks)?;
         require(lost_leases_max.is_none_or(|count| count <= COUNT_MAX), "max_lost_leases", "0 to 1,000,000")?;
         require(failure_topic.len() <= KEY_BYTES_MAX, "failure_topic", KEY_RANGE)?;
         check_attempt(*timeout, *jitter_percent)
     }
+}
+
+fn check_named(field: &'static str, limits: &[NamedLimit]) -> Result<(), BadOption> {
+    let mut names = BTreeSet::new();
+    for NamedLimit { name, concurrency, rate } in limits {
+        require((1..=KEY_BYTES_MAX).contains(&name.len()), field, "named by 1 to 255 bytes")?;
+        require(names.insert(name), field, "named once each")?;
+        require(concurrency.is_some() || rate.is_some(), field, "given a concurrency or a rate each")?;
+        require(is_concurrency(*concurrency), field, "given a concurrency of 1 to 1,000,000")?;
+        require(is_rate(*rate), field, "given a rate of 1 to 1,000,000 deliveries in 1 second to 365 days")?;
+    }
+    Ok(())
+}
+
+fn is_concurrency(count: Option<u32>) -> bool {
+    count.is_none_or(|count| (1..=COUNT_MAX).contains(&count))
+}
+
+fn is_rate(rate: Option<Rate>) -> bool {
+    rate.is_none_or(|rate| {
+        (1..=COUNT_MAX).contains(&rate.count) && (SECOND..=SPAN_MAX).contains(&rate.period)
+    })
 }
 
 fn check_attempt(timeout: Option<Nanos>, jitter_percent: Option<u8>) -> Result<(), BadOption> {
@@ -278,7 +316,9 @@ pub const TRACE_BYTES_MAX: usize = 8 << 10;
 pub const WORKER_BYTES_MAX: usize = 128;
 /// A rate grants the deliveries of this much time at once, so that it needs at most ten log entries a second.
 pub(in crate::events) const BURST: Nanos = Nanos::from_millis(100);
-const KEY_BYTES_MAX: usize = 255;
+const NAMED_FLOWS_MAX: usize = 1000;
+const NAMED_TASKS_MAX: usize = 100;
+pub(in crate::events) const KEY_BYTES_MAX: usize = 255;
 const KEY_RANGE: &str = "at most 255 bytes long";
 const COUNT_MAX: u32 = 1_000_000;
 const SECOND: Nanos = Nanos::from_secs(1);

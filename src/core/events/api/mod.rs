@@ -8,5 +8,6 @@ pub(super) mod jobs;
 pub(super) mod log_command;
 pub(super) mod log_view;
 pub(super) mod planning;
+pub(super) mod tasks;
 pub(super) mod trail;
 pub(super) mod view;

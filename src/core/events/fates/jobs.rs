@@ -1,6 +1,6 @@
 //! Executes the commands about jobs, and answers the queries.
 
-use alloc::string::ToString;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::ops::Bound;
 
@@ -14,6 +14,7 @@ use crate::events::api::job_calls::{
 };
 use crate::events::api::jobs::{AttemptReport, BadOption, Holding, RESULT_BYTES_MAX};
 use crate::events::api::log_command::LogId;
+use crate::events::api::tasks::{WORKLOAD_PARTITIONS_MAX, Workload};
 use crate::events::event::FieldTable;
 use crate::events::group::Moment;
 use crate::events::name::NameHash;
@@ -212,6 +213,7 @@ impl EventsState {
                 JobView::Trail(self.partition_of(topic)?.trail(*offset, *seq))
             }
             JobQuery::Runs { topic, schedule } => JobView::Runs(self.partition_of(topic)?.runs(schedule)?),
+            JobQuery::Workloads(topics) => JobView::Workloads(self.workloads(topics)),
             JobQuery::Revoked { topic, seqs } => {
                 let jobs = &self.partition_of(topic)?.jobs;
                 JobView::Revoked(seqs.iter().copied().filter(|seq| jobs.is_revoked(*seq)).collect())
@@ -230,6 +232,17 @@ impl EventsState {
                 JobView::StagedAcks(self.staged_acks(*transaction, *after))
             }
         })
+    }
+
+    fn workloads(&self, topics: &[String]) -> Vec<Workload> {
+        let partitions =
+            topics.iter().take(WORKLOAD_PARTITIONS_MAX).filter_map(|topic| self.partition_of(topic));
+        let mut rows = 0;
+        let has_room = |workload: &Workload| {
+            rows += 1 + workload.tasks.len();
+            rows <= WORKLOAD_ROWS_MAX
+        };
+        partitions.flat_map(Partition::workloads).take_while(has_room).collect()
     }
 
     fn divided_groups(&self, after: u32) -> JobView {
@@ -315,6 +328,8 @@ fn check_result(result: &Blob) -> Result<(), EventsError> {
 }
 
 const DIVIDED_ROWS_MAX: usize = 1000;
+/// With the longest names, an answer stays below 4 MiB.
+const WORKLOAD_ROWS_MAX: usize = 7000;
 const STAGED_ROWS_MAX: usize = 4096;
 /// It exceeds the longest texts of a notice, with every character escaped.
 const NOTICE_BYTES_MAX: u64 = 16 << 10;

@@ -5,6 +5,7 @@ mod compressed;
 mod envelope;
 mod families;
 mod fields;
+mod jobs;
 mod packed;
 mod positional;
 mod published;

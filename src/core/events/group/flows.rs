@@ -3,7 +3,8 @@
 //! Invariants:
 //! * The lanes of one priority take turns, one event each. Within a lane, the oldest event goes first.
 //! * A more urgent priority goes first, but at most [`STREAK_MAX`] times in a row while a less urgent one waits.
-//! * Only a lane with events has a turn. One with events and no turn is *parked*: its flow is at a limit.
+//! * Only a lane with events has a turn. One with events and no turn is *parked*, because its flow is at a limit, or
+//!   *blocked* (`task_limits.rs`).
 
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -13,6 +14,7 @@ use crate::collections::PersistentMap;
 use crate::events::api::jobs::PRIORITY_LOWEST;
 use crate::events::job_state::Lane;
 use crate::events::seqs::{PackedQueue, Queued, merged};
+use crate::types::Op;
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(super) struct Flows {
@@ -27,6 +29,25 @@ pub(super) struct Flows {
     tickets: PersistentMap<Lane, u64>,
     /// For each level, the turns that it has had in a row while a later level waited.
     pub streaks: Streaks,
+    /// For each level, the blocked lanes by their flows.
+    pub blocked: [PersistentMap<u64, Block>; LEVELS],
+    /// The flows of those lanes, by their blocker, their level and the op that blocked them.
+    by_blocker: PersistentMap<(Blocker, u8, Op, u64), ()>,
+}
+
+/// The hash of the flow or the task whose limit blocks a lane.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) enum Blocker {
+    Flow(u64),
+    Task(u64),
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) struct Block {
+    pub blocker: Blocker,
+    pub since: Op,
 }
 
 pub(super) type Streaks = [u8; LEVELS];
@@ -51,6 +72,11 @@ impl Flows {
     #[inline]
     pub(super) fn has_turn(&self) -> bool {
         !self.tickets.is_empty()
+    }
+
+    #[inline]
+    pub(super) fn has_blocked(&self) -> bool {
+        !self.by_blocker.is_empty()
     }
 
     /// Returns false if all events are retries. On disk, only the order of a retry tells it apart.
@@ -115,13 +141,15 @@ impl Flows {
         self.queue.remove(&(lane, order, seq));
         if !self.has_events(lane) {
             self.delist(lane);
+            self.remove_block(lane);
         }
         Some(attempts)
     }
 
-    /// Gives a lane the last turn of its level, unless it has a turn or no event.
+    /// Gives a lane the last turn of its level, unless it has a turn, has no event or is blocked.
     pub(super) fn enlist(&mut self, lane: Lane) {
-        if !self.tickets.contains_key(&lane) && self.has_events(lane) {
+        let is_blocked = self.blocked[usize::from(lane.level)].contains_key(&lane.flow);
+        if !self.tickets.contains_key(&lane) && !is_blocked && self.has_events(lane) {
             let ticket = self.turns[usize::from(lane.level)].last().map_or(0, |(last, _)| last + 1);
             self.restore_turn(lane, ticket);
         }
@@ -133,6 +161,55 @@ impl Flows {
 
     pub(super) fn wake(&mut self, flow: u64) {
         (0..PRIORITY_LOWEST).for_each(|level| self.enlist(Lane { flow, level }));
+        while let Some(lane) = self.first_blocked(Blocker::Flow(flow), 0) {
+            self.unblock(lane);
+        }
+    }
+
+    /// Takes the turn from a lane with events, until its blocker has room. A blocked lane keeps its place.
+    pub(super) fn block(&mut self, lane: Lane, block: Block) {
+        if self.blocked[usize::from(lane.level)].contains_key(&lane.flow) {
+            return;
+        }
+        self.delist(lane);
+        self.blocked[usize::from(lane.level)].insert(lane.flow, block);
+        self.by_blocker.insert((block.blocker, lane.level, block.since, lane.flow), ());
+    }
+
+    /// Returns the next task that blocks a lane, in the order of their hashes.
+    #[inline]
+    pub(super) fn blocking_task_after(&self, last: Option<u64>) -> Option<u64> {
+        let from = last.map_or(Some(0), |last| last.checked_add(1))?;
+        match self.by_blocker.ceiling(&(Blocker::Task(from), 0, Op::GENESIS, 0))? {
+            ((Blocker::Task(task), ..), _) => Some(*task),
+            ((Blocker::Flow(_), ..), _) => None,
+        }
+    }
+
+    /// Unblocks the lane of each level that a task has blocked for the longest time.
+    pub(super) fn unblock_first(&mut self, task: u64) {
+        let mut level = 0;
+        while let Some(lane) = self.first_blocked(Blocker::Task(task), level) {
+            self.unblock(lane);
+            level = lane.level + 1;
+        }
+    }
+
+    fn first_blocked(&self, wanted: Blocker, from_level: u8) -> Option<Lane> {
+        let (&(blocker, level, _, flow), ()) =
+            self.by_blocker.ceiling(&(wanted, from_level, Op::GENESIS, 0))?;
+        (blocker == wanted).then_some(Lane { flow, level })
+    }
+
+    fn unblock(&mut self, lane: Lane) {
+        self.remove_block(lane);
+        self.enlist(lane);
+    }
+
+    fn remove_block(&mut self, lane: Lane) {
+        if let Some(Block { blocker, since }) = self.blocked[usize::from(lane.level)].remove(&lane.flow) {
+            self.by_blocker.remove(&(blocker, lane.level, since, lane.flow));
+        }
     }
 
     pub(super) fn restore_turn(&mut self, lane: Lane, ticket: u64) {

@@ -10,7 +10,7 @@ use super::{Group, GroupKey, Moment, Open};
 use crate::collections::NumberRun;
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::{GrantId, MemberId, Mode};
-use crate::events::job_state::{Job, JobState, Lane, Lanes};
+use crate::events::job_state::{Job, JobState, Lanes};
 use crate::events::seqs::Queued;
 use crate::types::{Timestamp, u64_of, usize_of};
 
@@ -56,6 +56,7 @@ impl Group {
             }
             end = self.head.next;
         }
+        self.unblock_tasks();
         let tracks_jobs = self.tracks_jobs();
         let rooms = self.members.values().map(Member::room).filter(|room| *room > 0);
         let (with_room, mut room) = rooms.fold((0, 0), |(members, all), room| (members + 1, all + room));
@@ -65,7 +66,7 @@ impl Group {
         let mut steps = 0;
         let has_cold_queues = self.cold_count() > 0;
         let mut granted: Option<(NumberRun, Open)> = None;
-        while room > 0 && self.has_buffered(end) {
+        while room > 0 && self.offer_turns(end) {
             let awaits_queues = has_cold_queues && self.awaits_queues();
             if steps == STEPS_MAX || (edge..end).contains(&self.head.next) || awaits_queues {
                 self.defer_work(place, moment, agenda);
@@ -99,7 +100,9 @@ impl Group {
                 continue;
             }
             let job = jobs.of(seq);
-            if tracks_jobs && self.waits_for_flow(queue, (seq, attempts), job, end) {
+            if self.waits_for_steps(seq, attempts, job)
+                || (tracks_jobs && self.waits_for_limits(queue, (seq, attempts), job, end, moment))
+            {
                 continue;
             }
             let goes_on = run.filter(|(member, left)| *left > 0 && self.has_room(*member));
@@ -123,6 +126,15 @@ impl Group {
         }
         self.open_deliveries(place, granted, agenda);
         turns
+    }
+
+    /// Returns true if an event can be granted, after giving a turn to the tasks that the last step has left room for.
+    #[inline(always)]
+    fn offer_turns(&mut self, end: u64) -> bool {
+        if self.jobs.flows.has_blocked() {
+            self.unblock_tasks();
+        }
+        self.has_buffered(end)
     }
 
     /// Returns the most new events that the group's grants look at, if it gains `credits`.
@@ -198,7 +210,7 @@ impl Group {
         }
         let is_ordered = self.head.options.mode == Mode::Ordered;
         let Some(attempts) = self.dequeue(place, seq, key, agenda) else { return };
-        if is_ordered && self.is_blocked(seq, attempts, key) {
+        if (is_ordered && self.is_blocked(seq, attempts, key)) || self.waits_for_steps(seq, attempts, job) {
             return;
         }
         let open = self.assign((seq, attempts, if is_ordered { key } else { 0 }), member, moment);
@@ -212,20 +224,26 @@ impl Group {
         self.buffered(end) > 0 && self.room_in_limits() > 0
     }
 
-    /// Returns true if the event's flow is at a limit, and puts the event into its lane. A repeat goes last there,
+    /// Returns true if the event's flow or task is at a limit, and puts the event into its lane. A repeat goes last there,
     /// so that events which keep failing do not starve their own flow.
-    fn waits_for_flow(
+    fn waits_for_limits(
         &mut self,
         queue: Queue,
         (seq, attempts): (u64, u32),
         job: Option<&Job>,
         end: u64,
+        moment: Moment,
     ) -> bool {
-        let lane = job.map_or_else(Lane::default, |job| job.lane);
-        let is_at_limit = self.is_at_limit(lane.flow);
+        let order = if queue == Queue::Repeats { end } else { seq };
+        let place = Place { lane: self.lane_of(job), order, attempts };
+        if let Some(job) = job
+            && let Some(task) = self.limited_task(job)
+        {
+            return self.waits_for_task(seq, place, job, task, moment.op);
+        }
+        let is_at_limit = self.is_at_limit(place.lane.flow);
         if is_at_limit {
-            let order = if queue == Queue::Repeats { end } else { seq };
-            self.queue_in_lane(seq, Place { lane, order, attempts });
+            self.queue_in_lane(seq, place);
         }
         is_at_limit
     }

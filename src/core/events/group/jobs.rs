@@ -7,10 +7,13 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::num::NonZeroU64;
 
 use super::flows::Flows;
 use super::limits::{Allowance, OutdatedPaces, Pace};
+use super::steps::Steps;
 use super::stopping::Stopping;
+use super::task_limits::NamedLimits;
 use super::{Group, GroupKey, Moment, Open};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
@@ -18,6 +21,7 @@ use crate::events::agenda::Agenda;
 use crate::events::api::command::MemberId;
 use crate::events::api::job_calls::AttemptDetail;
 use crate::events::api::jobs::{Portion, WORKER_BYTES_MAX};
+use crate::events::api::tasks::TaskRuns;
 use crate::events::job_state::{Job, Terms};
 use crate::model::ENDPOINT_GROUP_PREFIX;
 use crate::types::{Hash, Nanos, Timestamp, u64_of};
@@ -35,7 +39,15 @@ pub(super) struct Jobs {
     pub stopping: PersistentMap<u64, Stopping>,
     /// The number of each flow's entries in `running` and `stopping`.
     pub open_by_flow: PersistentMap<u64, u32>,
+    /// The same for each task.
+    pub open_by_task: PersistentMap<u64, u32>,
+    /// Derived from the allowance.
+    pub named: NamedLimits,
+    /// By the hash of the task.
+    pub task_runs: PersistentMap<u64, TaskRuns>,
+    pub steps: Steps,
     pub pace: Option<Pace>,
+    /// Also those of the tasks that have a rate.
     pub flow_paces: PersistentMap<u64, Pace>,
     pub outdated_paces: Option<OutdatedPaces>,
     /// The number of the group from before a seek, which the alarms of all paces then have. It is lower than the group's
@@ -68,13 +80,28 @@ pub(in crate::events) enum JobNews {
 
 impl Jobs {
     pub(super) fn insert_running(&mut self, seq: u64, running: Running) {
-        self.count_for_flow(running.job.lane.flow);
+        self.take_place(running.job.lane.flow, running.job.task);
         let replaced = self.running.insert(seq, running);
         assert!(replaced.is_none(), "event {seq} runs once at a time");
     }
 
-    pub(super) fn count_for_flow(&mut self, flow: u64) {
-        self.open_by_flow.insert(flow, self.open_by_flow.get(&flow).map_or(1, |count| count + 1));
+    /// Counts a delivery for its flow and its task.
+    pub(super) fn take_place(&mut self, flow: u64, task: Option<NonZeroU64>) {
+        count_up(&mut self.open_by_flow, flow);
+        if let Some(task) = task {
+            count_up(&mut self.open_by_task, task.get());
+        }
+    }
+}
+
+fn count_up(counts: &mut PersistentMap<u64, u32>, key: u64) {
+    counts.insert(key, counts.get(&key).map_or(1, |count| count + 1));
+}
+
+fn count_down(counts: &mut PersistentMap<u64, u32>, key: u64) {
+    match counts.get_mut(&key).expect("a running delivery is counted") {
+        1 => _ = counts.remove(&key),
+        count => *count -= 1,
     }
 }
 
@@ -153,8 +180,8 @@ impl Group {
         let flow = job.lane.flow;
         let timeout = job.terms().timeout.or(self.limits().and_then(|limits| limits.timeout));
         let deadline = timeout.filter(|_| !self.is_endpoint()).map(|timeout| moment.after(timeout));
+        self.charge(place, &job, moment, agenda);
         self.jobs.insert_running(seq, Running { job, started: Some(moment.now), deadline });
-        self.charge(place, flow, moment, agenda);
         if self.is_at_limit(flow) {
             self.jobs.flows.park(flow);
         }
@@ -168,15 +195,15 @@ impl Group {
             return;
         }
         if let Some(running) = self.jobs.running.remove(&seq) {
-            self.leave_flow(running.job.lane.flow);
+            self.leave_place(running.job.lane.flow, running.job.task);
         }
     }
 
-    /// Frees one place of a flow.
-    pub(super) fn leave_flow(&mut self, flow: u64) {
-        match self.jobs.open_by_flow.get_mut(&flow).expect("a running delivery counts for its flow") {
-            1 => _ = self.jobs.open_by_flow.remove(&flow),
-            count => *count -= 1,
+    /// Reverses [`Jobs::take_place`].
+    pub(super) fn leave_place(&mut self, flow: u64, task: Option<NonZeroU64>) {
+        count_down(&mut self.jobs.open_by_flow, flow);
+        if let Some(task) = task {
+            count_down(&mut self.jobs.open_by_task, task.get());
         }
         if self.limits_flows() {
             self.follow_limits(flow);
@@ -212,6 +239,7 @@ impl Group {
 
     /// Records that the open attempt is about to fail. Returns the options of its event.
     pub(super) fn note_failure(&mut self, seq: u64, moment: Moment) -> Terms {
+        self.count_run(seq, false, moment);
         let detail = self.open.get(&seq).and_then(|open| self.detail_of(seq, open.member, moment.now));
         self.jobs.news.extend(detail.map(|detail| JobNews::Attempt { seq, detail }));
         self.jobs.running.get(&seq).map(|running| running.job.terms()).unwrap_or_default()

@@ -45,7 +45,7 @@ impl Group {
         let overdue = *self.overdue.get(&late.seq)?;
         let is_named =
             (overdue.member, overdue.attempt, overdue.granted) == (member, late.attempt, late.granted);
-        let is_verdict = !matches!(late.disposition, Disposition::InProgress | Disposition::Release);
+        let is_verdict = late.disposition != Disposition::InProgress && !late.disposition.gives_back();
         (is_named && is_verdict).then_some(overdue)
     }
 

@@ -8,6 +8,7 @@
 //! and dead letters. Open deliveries stay with the retiring group, so no member holds them any
 //! longer.
 
+use super::task_limits::NamedLimits;
 use super::{Group, GroupKey, Head};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
@@ -51,6 +52,8 @@ impl Group {
         group.records_attempts = self.records_attempts;
         group.gaps = self.gaps.clone();
         group.jobs.allowance = self.jobs.allowance.clone();
+        group.jobs.named = self.jobs.named.clone();
+        group.jobs.task_runs = self.jobs.task_runs.clone();
         group.jobs.workers = self.jobs.workers.clone();
         (group.successes, group.histories) = (self.successes.clone(), self.histories.clone());
         group.cold.dead = self.cold.dead.clone();
@@ -73,6 +76,7 @@ impl Group {
     pub(in crate::events) fn retire(&mut self, why: Retirement, place: GroupKey, agenda: &mut Agenda) {
         self.forget_members(place, agenda);
         self.jobs.allowance = None;
+        self.jobs.named = NamedLimits::default();
         self.jobs.portion = None;
         self.head.retiring = Some(why);
     }

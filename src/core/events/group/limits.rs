@@ -13,6 +13,7 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::jobs::{BURST, GroupLimits, Rate, Share};
 use crate::events::group::Moment;
+use crate::events::job_state::Job;
 use crate::types::{Nanos, Op, Timestamp, u64_of};
 
 /// The limits of a consumer group, and this partition's share of them.
@@ -30,7 +31,7 @@ pub(in crate::events) struct Pace {
     /// The time at which they are paid off, at one for each interval.
     pub until: Timestamp,
     /// True if no further grant is allowed until then.
-    is_spent: bool,
+    pub is_spent: bool,
     /// The op of the last one.
     granted: Op,
 }
@@ -50,7 +51,7 @@ impl Pace {
     }
 }
 
-/// The flow that a rate applies to, or `None` for the whole group.
+/// The flow or the task that a rate applies to, or `None` for the whole group.
 pub(super) type Scope = Option<u64>;
 
 impl Allowance {
@@ -94,6 +95,7 @@ impl Group {
             self.jobs.outdated_paces = Some(OutdatedPaces { from_flow: 0, changed: moment.op });
             self.drop_outdated_paces(place, moment, agenda);
         }
+        self.follow_named_limits(place, agenda);
         if before.flow_concurrency != limits.flow_concurrency {
             let busy_flows: Vec<u64> = self.jobs.open_by_flow.iter().map(|(flow, _)| *flow).collect();
             busy_flows.into_iter().for_each(|flow| self.follow_limits(flow));
@@ -106,8 +108,9 @@ impl Group {
         let Some(OutdatedPaces { from_flow, changed }) = self.jobs.outdated_paces else { return };
         let mut paces = self.jobs.flow_paces.range(Bound::Included(&from_flow));
         let visited = paces.by_ref().take(PACES_AT_ONCE);
-        let flows: Vec<u64> =
-            visited.filter(|(_, pace)| pace.granted <= changed).map(|(flow, _)| *flow).collect();
+        let has_own_rate = |flow| self.jobs.named.get(flow).is_some_and(|limit| limit.rate.is_some());
+        let outdated = visited.filter(|(flow, pace)| pace.granted <= changed && !has_own_rate(flow));
+        let flows: Vec<u64> = outdated.map(|(flow, _)| *flow).collect();
         let rest = paces.next().map(|(flow, _)| OutdatedPaces { from_flow: *flow, changed });
         drop(paces);
         for flow in flows {
@@ -157,7 +160,9 @@ impl Group {
 
     #[inline]
     pub(super) fn limits_flows(&self) -> bool {
-        self.limits().is_some_and(|limits| limits.flow_concurrency.is_some() || limits.flow_rate.is_some())
+        self.limits().is_some_and(|limits| {
+            limits.flow_concurrency.is_some() || limits.flow_rate.is_some() || limits.has_named()
+        })
     }
 
     /// Returns true if the group has a limit of concurrency, and an event below `end` waits for its first attempt.
@@ -177,7 +182,8 @@ impl Group {
     pub(super) fn is_at_limit(&self, flow: u64) -> bool {
         let Some(limits) = self.limits() else { return false };
         let open_count = self.jobs.open_by_flow.get(&flow).copied().unwrap_or(0);
-        limits.flow_concurrency.is_some_and(|most| open_count >= most)
+        let own = self.jobs.named.get(&flow).and_then(|limit| limit.concurrency);
+        own.or(limits.flow_concurrency).is_some_and(|most| open_count >= most)
             || self.jobs.flow_paces.get(&flow).is_some_and(|pace| pace.is_spent)
     }
 
@@ -187,8 +193,8 @@ impl Group {
     }
 
     /// Counts a grant against the rates.
-    pub(super) fn charge(&mut self, place: GroupKey, flow: u64, moment: Moment, agenda: &mut Agenda) {
-        for scope in [None, Some(flow)] {
+    pub(super) fn charge(&mut self, place: GroupKey, job: &Job, moment: Moment, agenda: &mut Agenda) {
+        for scope in self.scopes_of(job) {
             let Some(interval) = self.interval(scope) else { continue };
             let start = self.pace(scope).map_or(moment.now, |pace| pace.until.max(moment.now));
             let until = Moment { now: start, ..moment }.after(interval);
@@ -201,7 +207,7 @@ impl Group {
     pub(in crate::events) fn refund(&mut self, place: GroupKey, seq: u64, agenda: &mut Agenda) {
         let Some((running, open)) = self.jobs.running.get(&seq).zip(self.open.get(&seq)) else { return };
         let granted = open.granted;
-        for scope in [None, Some(running.job.lane.flow)] {
+        for scope in self.scopes_of(&running.job) {
             if let Some(pace) = self.pace(scope).filter(|pace| pace.granted == granted)
                 && let Some(interval) = self.interval(scope)
             {
@@ -239,7 +245,14 @@ impl Group {
         agenda.set(pace.until, self.pace_alarm(place, scope));
     }
 
-    fn drop_pace(&mut self, place: GroupKey, scope: Scope, agenda: &mut Agenda) -> bool {
+    /// Returns the scopes whose rates a grant counts against.
+    fn scopes_of(&self, job: &Job) -> impl Iterator<Item = Scope> + use<> {
+        let has_rate = |task: &u64| self.jobs.named.get(task).is_some_and(|limit| limit.rate.is_some());
+        let task = self.limited_task(job).filter(has_rate);
+        [None, Some(job.lane.flow)].into_iter().chain(task.map(Some))
+    }
+
+    pub(super) fn drop_pace(&mut self, place: GroupKey, scope: Scope, agenda: &mut Agenda) -> bool {
         self.end_pace(scope).inspect(|pace| agenda.clear(pace.until, self.pace_alarm(place, scope))).is_some()
     }
 
@@ -249,8 +262,9 @@ impl Group {
 
     fn interval(&self, scope: Scope) -> Option<Nanos> {
         let Allowance { limits, share } = self.jobs.allowance.as_deref()?;
-        if scope.is_some() {
-            return limits.flow_rate.map(Rate::interval);
+        if let Some(flow) = scope {
+            let own = self.jobs.named.get(&flow).and_then(|limit| limit.rate);
+            return own.or(limits.flow_rate).map(Rate::interval);
         }
         let rate = limits.rate?;
         let (own, all) = match self.jobs.portion {

@@ -8,9 +8,8 @@
 //! ```
 //!
 //! An event is buffered if it is at or after `next` in the ready sequence, waits for a retry
-//! (`again` or `repeats`), waits for its ordering key (`held`), or waits in a lane (`flows.rs`).
-//! Every event below the floor is
-//! settled or dead, and the event at the floor is neither. `lifecycle.rs` describes deletion and seek,
+//! (`again` or `repeats`), waits for its ordering key (`held`) or for earlier steps (`steps.rs`), or waits in a lane
+//! (`flows.rs`). Every event below the floor is settled or dead, and the event at the floor is neither. `lifecycle.rs` describes deletion and seek,
 //! and `late.rs` the acknowledgement of an attempt that has timed out.
 
 mod attempts;
@@ -31,7 +30,10 @@ mod settle;
 mod sorting;
 mod staged;
 mod status;
+mod steps;
 mod stopping;
+mod task_limits;
+mod workload;
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -267,9 +269,14 @@ impl Group {
         Counts {
             open: self.open.len(),
             resting: self.resting.len() + self.cold.resting.len(),
-            again: self.count_retries() + self.held.len() + self.cold.held.len() + self.jobs.flows.len(),
+            again: self.count_retries() + self.count_held() + self.jobs.flows.len(),
             dead: self.dead.len() + self.cold.dead.len(),
         }
+    }
+
+    /// Counts the events that wait for their ordering key, or for earlier steps.
+    fn count_held(&self) -> usize {
+        self.held.len() + self.cold.held.len() + self.jobs.steps.waiting_count
     }
 
     /// Counts the events in `again` and `repeats`.
@@ -325,6 +332,7 @@ impl Group {
             || self.repeats.contains(seq)
             || self.held.contains_key(&(key, seq))
             || self.jobs.flows.places.contains_key(&seq)
+            || self.jobs.steps.is_waiting(seq)
             || self.open.contains_key(&seq)
             || self.resting.contains_key(&seq)
     }

@@ -5,15 +5,18 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec;
 
-use super::flows::{Place, Streaks};
+use super::flows::{Block, Place, Streaks};
 use super::jobs::Running;
 use super::limits::{Allowance, OutdatedPaces, Pace};
+use super::steps::Reached;
 use super::stopping::Stopping;
+use super::task_limits::named_limits;
 use super::{Group, GroupKey};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Agenda;
 use crate::events::api::command::MemberId;
 use crate::events::api::jobs::{PRIORITY_LOWEST, Portion};
+use crate::events::api::tasks::TaskRuns;
 use crate::events::job_state::{Lane, Rows, rows_after};
 use crate::types::TimeReset;
 
@@ -30,6 +33,9 @@ pub(in crate::events) enum Section {
     LostLeases,
     Turn(u8),
     Stopping,
+    Step,
+    TaskRuns,
+    Blocked(u8),
 }
 
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -44,6 +50,9 @@ pub(in crate::events) enum JobsRow {
     Stopping(u64, Stopping),
     /// `Head`, with a portion.
     DividedHead(JobsHead, Portion),
+    Step(u64, Reached),
+    TaskRuns(u64, TaskRuns),
+    Blocked(Lane, Block),
 }
 
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
@@ -69,7 +78,12 @@ impl JobsRow {
                 running.deadline.iter_mut().for_each(|deadline| reset.shift(deadline));
             }
             Self::Stopping(_, stopping) => reset.shift(&mut stopping.until),
-            Self::Place(..) | Self::LostLeases(..) | Self::Turn(..) => {}
+            Self::Place(..)
+            | Self::LostLeases(..)
+            | Self::Turn(..)
+            | Self::Step(..)
+            | Self::TaskRuns(..)
+            | Self::Blocked(..) => {}
         }
     }
 
@@ -82,6 +96,9 @@ impl JobsRow {
             Self::LostLeases(seq, _) => (Section::LostLeases, *seq),
             Self::Turn(ticket, lane) => (Section::Turn(lane.level), *ticket),
             Self::Stopping(seq, _) => (Section::Stopping, *seq),
+            Self::Step(seq, _) => (Section::Step, *seq),
+            Self::TaskRuns(task, _) => (Section::TaskRuns, *task),
+            Self::Blocked(lane, _) => (Section::Blocked(lane.level), lane.flow),
         }
     }
 }
@@ -110,6 +127,12 @@ impl Group {
             sections.push(rows_after(turns, Section::Turn(level), after, row));
         }
         sections.push(rows_after(&jobs.stopping, Section::Stopping, after, JobsRow::Stopping));
+        sections.push(rows_after(&jobs.steps.by_seq, Section::Step, after, JobsRow::Step));
+        sections.push(rows_after(&jobs.task_runs, Section::TaskRuns, after, JobsRow::TaskRuns));
+        for (level, blocked) in (0..PRIORITY_LOWEST).zip(&jobs.flows.blocked) {
+            let row = move |flow, block| JobsRow::Blocked(Lane { flow, level }, block);
+            sections.push(rows_after(blocked, Section::Blocked(level), after, row));
+        }
         let head = head.filter(|head| *head != JobsHead::default()).map(|head| match jobs.portion {
             Some(portion) => JobsRow::DividedHead(head, portion),
             None => JobsRow::Head(head),
@@ -123,6 +146,7 @@ impl Group {
                 self.jobs.outdated_paces = outdated_paces;
                 self.jobs.paced_as = paced_as;
                 self.jobs.allowance = allowance;
+                self.jobs.named = self.limits().map(named_limits).unwrap_or_default();
                 self.jobs.flows.streaks = streaks;
                 self.jobs.workers = workers;
                 pace.into_iter().for_each(|pace| self.put_pace(place, None, pace, agenda));
@@ -137,6 +161,9 @@ impl Group {
             JobsRow::LostLeases(seq, count) => _ = self.jobs.lost_leases.insert(seq, count),
             JobsRow::Turn(ticket, lane) => self.jobs.flows.restore_turn(lane, ticket),
             JobsRow::Stopping(seq, stopping) => self.restore_stopping(place, seq, stopping, agenda),
+            JobsRow::Step(seq, reached) => self.jobs.steps.insert(seq, reached),
+            JobsRow::TaskRuns(task, runs) => _ = self.jobs.task_runs.insert(task, runs),
+            JobsRow::Blocked(lane, block) => self.jobs.flows.block(lane, block),
         }
     }
 }

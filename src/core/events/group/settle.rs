@@ -71,6 +71,7 @@ impl Group {
         }
         match disposition {
             Disposition::Ack => {
+                self.count_run(seq, true, moment);
                 self.close(place, seq, agenda);
                 self.pass(seq, open.key);
                 return Ok(Some(Ended { seq }));
@@ -84,6 +85,10 @@ impl Group {
             }
             Disposition::InProgress => self.prolong(place, seq, moment, agenda),
             Disposition::Release => self.release(place, seq, agenda),
+            Disposition::Postpone { wait } => {
+                self.close(place, seq, agenda);
+                self.rest(place, seq, (attempt.saturating_sub(1), POSTPONED), wait, moment, agenda);
+            }
         }
         Ok(None)
     }
@@ -169,10 +174,23 @@ impl Group {
         }
         let backoff =
             rest.unwrap_or_else(|| self.jittered(self.backoff_after(attempt, terms), seq, terms, moment));
+        self.rest(place, seq, (attempt, why), backoff, moment, agenda);
+    }
+
+    /// Lets a closed delivery wait for its next attempt.
+    fn rest(
+        &mut self,
+        place: GroupKey,
+        seq: u64,
+        (attempts, why): (u32, &str),
+        wait: Nanos,
+        moment: Moment,
+        agenda: &mut Agenda,
+    ) {
         // The next attempt must be granted by a later op, so that its grant id is higher.
-        let until = moment.after(backoff).max(moment.now.next());
+        let until = moment.after(wait).max(moment.now.next());
         agenda.set(until, Alarm::BackoffEnded { topic: place.topic, group: place.group, seq });
-        self.resting.insert(seq, Backoff { attempts: attempt, until, why: cut(why) });
+        self.resting.insert(seq, Backoff { attempts, until, why: cut(why) });
     }
 
     /// Buffers an unstarted delivery again, without using an attempt.
@@ -301,7 +319,7 @@ impl Group {
         Ended { seq }
     }
 
-    /// Removes an event that is backing off, buffered again, held behind its ordering key or in a lane.
+    /// Removes an event that is backing off, buffered again, held behind its ordering key or earlier steps, or in a lane.
     /// Returns its attempts so far, or `None` if it is none of these.
     pub(super) fn dequeue(
         &mut self,
@@ -318,6 +336,7 @@ impl Group {
             .or_else(|| self.repeats.remove(seq))
             .or_else(|| self.held.remove(&(key, seq)))
             .or_else(|| self.jobs.flows.remove(seq))
+            .or_else(|| self.jobs.steps.stop_waiting(seq))
     }
 
     /// Records an event as expired and moves past it.
@@ -363,6 +382,7 @@ impl Group {
         if self.head.options.mode == Mode::Ordered {
             self.free_key(seq, key);
         }
+        self.end_step(seq);
         self.revived.remove(seq);
         self.overdue.remove(&seq);
         if !self.jobs.lost_leases.is_empty() {
@@ -427,5 +447,6 @@ fn cut(why: &str) -> String {
     why.get(..end.unwrap_or_default()).unwrap_or_default().to_string()
 }
 
+const POSTPONED: &str = "its consumer has put it off";
 /// The maximum number of times that a backoff doubles.
 const DOUBLINGS_MAX: u32 = 32;

@@ -8,7 +8,7 @@
 use super::Group;
 use super::flows::Place;
 use crate::events::api::command::Mode;
-use crate::events::job_state::{JobState, Lane};
+use crate::events::job_state::JobState;
 
 /// The maximum number of events that one log entry sorts. It exceeds what a command can publish.
 pub(in crate::events) const SORTED_MAX: u32 = 16_384;
@@ -74,8 +74,10 @@ impl Group {
                 Candidate::Key(key) | Candidate::Expires(key)
                     if self.head.options.mode == Mode::Ordered && self.is_blocked(seq, attempts, key) => {}
                 Candidate::Key(_) | Candidate::Expires(_) => {
-                    let lane = jobs.of(seq).map_or_else(Lane::default, |job| job.lane);
-                    self.queue_in_lane(seq, Place { lane, order: seq, attempts });
+                    let job = jobs.of(seq);
+                    if !self.waits_for_steps(seq, attempts, job) {
+                        self.queue_in_lane(seq, Place { lane: self.lane_of(job), order: seq, attempts });
+                    }
                 }
             }
         }

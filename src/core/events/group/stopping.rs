@@ -3,6 +3,8 @@
 //! Such a job is still running, so it keeps its place in the group's limits of concurrency. The answer to its worker's next
 //! settlement tells of the cancel, and frees the place. So does the end of its lease.
 
+use core::num::NonZeroU64;
+
 use super::{Group, GroupKey};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
@@ -14,6 +16,7 @@ use crate::types::Timestamp;
 pub(in crate::events) struct Stopping {
     pub member: MemberId,
     pub flow: u64,
+    pub task: Option<NonZeroU64>,
     /// The end of its lease.
     pub until: Timestamp,
 }
@@ -24,9 +27,15 @@ impl Group {
         let limits = self.limits()?;
         // A delivery that a transaction holds has no member, and has stopped running.
         let open = self.open.get(&seq).filter(|open| self.members.contains_key(&open.member))?;
-        let flow = self.jobs.running.get(&seq)?.job.lane.flow;
-        let is_limited = limits.concurrency.is_some() || limits.flow_concurrency.is_some();
-        is_limited.then_some(Stopping { member: open.member, flow, until: open.until })
+        let job = &self.jobs.running.get(&seq)?.job;
+        let is_limited =
+            limits.concurrency.is_some() || limits.flow_concurrency.is_some() || limits.has_named();
+        is_limited.then_some(Stopping {
+            member: open.member,
+            flow: job.lane.flow,
+            task: job.task,
+            until: open.until,
+        })
     }
 
     pub(in crate::events) fn hold_place(
@@ -51,7 +60,7 @@ impl Group {
     ) {
         let replaced = self.jobs.stopping.insert(seq, stopping);
         assert!(replaced.is_none(), "event {seq} is cancelled once");
-        self.jobs.count_for_flow(stopping.flow);
+        self.jobs.take_place(stopping.flow, stopping.task);
         agenda.set(stopping.until, alarm(place, seq));
     }
 
@@ -66,7 +75,7 @@ impl Group {
     /// Frees the place of a cancelled delivery whose alarm has fired, if there is one.
     pub(super) fn end_stopping_lease(&mut self, seq: u64) {
         if let Some(stopping) = self.jobs.stopping.remove(&seq) {
-            self.leave_flow(stopping.flow);
+            self.leave_place(stopping.flow, stopping.task);
         }
     }
 
@@ -80,7 +89,7 @@ impl Group {
     fn free_place(&mut self, place: GroupKey, seq: u64, agenda: &mut Agenda) {
         let stopping = self.jobs.stopping.remove(&seq).expect("the caller has found it");
         agenda.clear(stopping.until, alarm(place, seq));
-        self.leave_flow(stopping.flow);
+        self.leave_place(stopping.flow, stopping.task);
     }
 }
 

@@ -1,19 +1,31 @@
 //! The options of an event as a partition stores them.
 
 use alloc::boxed::Box;
+use core::num::NonZeroU64;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::jobs::{JobOptions, PRIORITY_LOWEST};
+use crate::events::api::tasks::Step;
 use crate::events::name::ordering_hash;
 use crate::types::{Nanos, Timestamp};
 
 /// The options of an event. The default stands for an event that has none.
-#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct Job {
     pub lane: Lane,
     /// Boxed, because many events have only a lane.
-    terms: Option<Box<Terms>>,
+    pub terms: Option<Box<Terms>>,
+    /// A hash of the task's name. `None` before schema 4.
+    pub task: Option<NonZeroU64>,
+    pub step: Option<Box<KeyedStep>>,
+}
+
+/// A step, with the hash of its event's ordering key.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) struct KeyedStep {
+    pub step: Step,
+    pub key: u64,
 }
 
 /// The events of one flow that have one priority.
@@ -51,9 +63,8 @@ impl Job {
     pub(in crate::events) fn of(options: &JobOptions) -> Self {
         let JobOptions { priority, attempts_max, backoff, backoff_max, jitter_percent, timeout, .. } =
             *options;
-        let hash = |key: &str| (!key.is_empty()).then(|| ordering_hash(key.as_bytes()));
         let level = priority.map_or(Lane::default().level, |priority| priority.clamp(1, PRIORITY_LOWEST) - 1);
-        let singleton = hash(&options.singleton);
+        let singleton = (!options.singleton.is_empty()).then(|| ordering_hash(options.singleton.as_bytes()));
         let terms = Terms {
             attempts_max,
             backoff,
@@ -64,8 +75,10 @@ impl Job {
             debounced_since: None,
         };
         Self {
-            lane: Lane { flow: hash(&options.flow).unwrap_or(0), level },
+            lane: Lane { flow: flow_hash(&options.flow), level },
             terms: (terms != Terms::default()).then(|| Box::new(terms)),
+            task: None,
+            step: None,
         }
     }
 
@@ -76,4 +89,14 @@ impl Job {
     pub(in crate::events) fn set_debounced_since(&mut self, since: Timestamp) {
         self.terms.get_or_insert_default().debounced_since = Some(since);
     }
+}
+
+/// Returns the [`Lane::flow`] of a flow's key.
+pub(in crate::events) fn flow_hash(flow: &str) -> u64 {
+    if flow.is_empty() { 0 } else { ordering_hash(flow.as_bytes()) }
+}
+
+/// Returns the hash of a task. It differs from that of a flow with the same name, because both key the same maps.
+pub(in crate::events) fn task_hash(task: &str) -> NonZeroU64 {
+    NonZeroU64::new(ordering_hash(task.as_bytes()).rotate_left(1)).unwrap_or(NonZeroU64::MIN)
 }

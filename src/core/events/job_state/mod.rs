@@ -10,16 +10,19 @@ mod notices;
 mod saved;
 mod trails;
 
-pub(in crate::events) use job::{Job, Lane, Terms};
+pub(in crate::events) use job::{Job, KeyedStep, Lane, Terms, flow_hash, task_hash};
 pub(in crate::events) use journal::{JobResult, Journal, Stay, Subject};
 pub(in crate::events) use saved::{JobRow, JobRowKey, Rows, rows_after};
 
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
+use core::num::NonZeroU64;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
 use crate::events::api::command::GrantId;
+use crate::events::api::tasks::COUNTED_TASKS_MAX;
 use notices::Notices;
 use trails::Trails;
 
@@ -42,6 +45,8 @@ pub(in crate::events) struct JobState {
     pub results: Journal,
     pub notices: Notices,
     pub trails: Trails,
+    /// The names of the first tasks that the partition has seen, by their hashes.
+    pub task_names: PersistentMap<u64, String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
@@ -70,6 +75,15 @@ impl JobState {
             self.head.lanes = Lanes::Expected;
         }
         self.pending.insert(offset, job);
+    }
+
+    /// Returns the hash of a task, and remembers its name while there is room.
+    pub(in crate::events) fn note_task(&mut self, name: &str) -> NonZeroU64 {
+        let hash = task_hash(name);
+        if self.task_names.len() < COUNTED_TASKS_MAX && !self.task_names.contains_key(&hash.get()) {
+            self.task_names.insert(hash.get(), name.into());
+        }
+        hash
     }
 
     /// Returns the options of a retained event.
@@ -141,6 +155,7 @@ impl JobState {
             || self.results.forget_any()
             || self.notices.forget_any()
             || self.trails.forget_any()
+            || self.task_names.pop_first().is_some()
     }
 }
 

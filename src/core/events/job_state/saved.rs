@@ -38,6 +38,7 @@ pub(in crate::events) enum Section {
     UnattemptedCancel,
     Redrive,
     Runs,
+    TaskName,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -60,6 +61,7 @@ pub(in crate::events) enum JobRow {
     UnattemptedCancel(u64, Cancellation),
     Redrive(u64, Redrive),
     Runs(u64, String),
+    TaskName(u64, String),
 }
 
 /// Consecutive rows with their keys.
@@ -99,6 +101,7 @@ impl JobState {
             ),
             rows_after(&self.trails.redrives, Section::Redrive, after, JobRow::Redrive),
             rows_after(&self.trails.runs, Section::Runs, after, JobRow::Runs),
+            rows_after(&self.task_names, Section::TaskName, after, JobRow::TaskName),
         ];
         Box::new(
             has_head.then_some(((Section::Head, 0), head)).into_iter().chain(sections.into_iter().flatten()),
@@ -128,6 +131,7 @@ impl JobState {
             JobRow::UnattemptedCancel(number, cancel) => _ = self.trails.unattempted.insert(number, cancel),
             JobRow::Redrive(number, redrive) => _ = self.trails.redrives.insert(number, redrive),
             JobRow::Runs(schedule, labels) => _ = self.trails.runs.insert(schedule, labels),
+            JobRow::TaskName(hash, name) => _ = self.task_names.insert(hash, name),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! A partition's part in jobs: it keeps their options and records their outcomes.
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -10,10 +11,11 @@ use crate::events::api::answer::Delivery;
 use crate::events::api::command::{Due, MemberId};
 use crate::events::api::error::EventsError;
 use crate::events::api::job_calls::{AttemptDetail, EventOutcome, Notice, NoticeSubject};
-use crate::events::api::jobs::{AttemptReport, TRACE_BYTES_MAX};
+use crate::events::api::jobs::{AttemptReport, KEY_BYTES_MAX, TRACE_BYTES_MAX};
+use crate::events::api::tasks::TASK_KEY;
 use crate::events::group::{JobNews, Moment};
 use crate::events::in_place::EventInPlace;
-use crate::events::job_state::{Job, JobResult, Stay, Subject};
+use crate::events::job_state::{Job, JobResult, KeyedStep, Stay, Subject};
 use crate::events::name::NameHash;
 use crate::model::Feature;
 use crate::types::{Blob, Nanos, Timestamp};
@@ -22,9 +24,18 @@ impl Partition {
     /// Keeps the options of an event that has just got its offset.
     #[inline]
     pub(super) fn keep_job(&mut self, offset: u64, event: &EventInPlace<'_>) {
-        if let Some(options) = &event.job.0 {
-            self.jobs.accept(offset, Job::of(options));
+        let task = if self.schema.has(Feature::SafeDefaults) { task_of(event) } else { None };
+        let options = event.job.0.as_deref();
+        if options.is_none() && task.is_none() {
+            return;
         }
+        let step = options.and_then(|options| options.step);
+        let job = Job {
+            task: task.map(|name| self.jobs.note_task(name)),
+            step: step.map(|step| Box::new(KeyedStep { step, key: event.key_hash() })),
+            ..options.map(Job::of).unwrap_or_default()
+        };
+        self.jobs.accept(offset, job);
     }
 
     /// Brings the due time of a replacement forward to its longest wait. Returns the start of that wait.
@@ -209,6 +220,11 @@ impl Partition {
         let held = found.iter().filter(|(seq, _)| group.open(*seq).is_some_and(|open| open.member == member));
         Ok(held.filter_map(|(seq, _)| self.delivery(group, *seq)).collect())
     }
+}
+
+fn task_of<'a>(event: &EventInPlace<'a>) -> Option<&'a str> {
+    let (_, name) = event.meta.iter().find(|(key, _)| *key == TASK_KEY)?;
+    (1..=KEY_BYTES_MAX).contains(&name.len()).then_some(name)
 }
 
 /// With the longest traces and results, an outcome has less than 2 MiB.

@@ -20,6 +20,7 @@ mod stability;
 mod staging;
 pub(super) mod table;
 mod trails;
+mod workloads;
 
 use alloc::collections::BTreeMap;
 use alloc::format;

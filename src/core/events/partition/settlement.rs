@@ -61,7 +61,10 @@ impl Partition {
                 Disposition::Ack if !is_filtered => (true, Some(AttemptOutcome::Succeeded)),
                 Disposition::Release if status.is_some() => (true, Some(AttemptOutcome::Released)),
                 Disposition::Nack { .. } | Disposition::Term { .. } => (true, None),
-                Disposition::Ack | Disposition::Release | Disposition::InProgress => (false, None),
+                Disposition::Ack
+                | Disposition::Release
+                | Disposition::Postpone { .. }
+                | Disposition::InProgress => (false, None),
             };
             // Brokers release deliveries that no consumer has seen.
             let is_from_consumer = settlement.disposition != Disposition::Release && !is_filtered;

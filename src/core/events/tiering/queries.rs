@@ -129,6 +129,11 @@ impl EventsState {
                 let Some(partition) = self.cold_partition(topic) else { return };
                 offsets.iter().for_each(|offset| partition.declare_notes(*offset, needs));
             }
+            FateQuery::Jobs(JobQuery::Workloads(topics)) => {
+                for partition in topics.iter().filter_map(|topic| self.cold_partition(topic)) {
+                    partition.declare_seqs(partition.oldest_waiting(), needs);
+                }
+            }
             FateQuery::Jobs(JobQuery::Notices { after }) => {
                 let Some(partition) = self.partition_with_notices(*after) else { return };
                 declare_failed(partition, &partition.jobs.notices.oldest(), needs);

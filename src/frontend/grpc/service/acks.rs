@@ -261,7 +261,7 @@ fn disposition(ack: &pb::AckRequest) -> Disposition {
         }
         pb::Disposition::InProgress => Disposition::InProgress,
         pb::Disposition::Term => Disposition::Term { why },
-        pb::Disposition::Release => Disposition::Release,
+        pb::Disposition::Release => rest.map_or(Disposition::Release, |wait| Disposition::Postpone { wait }),
     }
 }
 
@@ -271,7 +271,7 @@ fn word(disposition: &Disposition) -> &'static str {
         Disposition::Nack { .. } => "nack",
         Disposition::Term { .. } => "term",
         Disposition::InProgress => "in_progress",
-        Disposition::Release => "release",
+        Disposition::Release | Disposition::Postpone { .. } => "release",
     }
 }
 

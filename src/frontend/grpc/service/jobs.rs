@@ -12,8 +12,8 @@ use crate::shared::job_options::{narrow, refusal, span, whole_ms};
 use crate::shared::timestamps::{check_millis, now_ms};
 use chronon_broker::api::internal::{
     AttemptDetail, AwaitOutcome, CancelMatching, CancelProgress, CancelUnfinished, Cancellation, Cancelled,
-    DescribeGroupJobs, ErrorCode, EventFilter, Fate, Field, GroupLimits, Item, ListRuns, Outcome, Rate,
-    Refused, SetGroupLimits,
+    DescribeGroupJobs, ErrorCode, EventFilter, Fate, Field, GroupLimits, Item, ListRuns, NamedLimit, Outcome,
+    Rate, Refused, SetGroupLimits,
 };
 use chronon_wire::internal::ext;
 use chronon_wire::internal::ext::job_service_server::JobService;
@@ -126,6 +126,8 @@ fn read_limits(limits: Option<ext::GroupLimits>) -> Result<GroupLimits, Refused>
         backoff_jitter,
         max_lost_leases,
         failure_topic,
+        flows,
+        tasks,
     } = limits.ok_or_else(|| Refused::invalid_field(Field::Named("limits"), missing.to_owned()))?;
     let read_rate = |ext::Rate { count, period_ms }| Rate { count, period: span(period_ms) };
     let mut limits = GroupLimits::default();
@@ -137,12 +139,24 @@ fn read_limits(limits: Option<ext::GroupLimits>) -> Result<GroupLimits, Refused>
     limits.jitter_percent = backoff_jitter.map(narrow);
     limits.lost_leases_max = max_lost_leases;
     limits.failure_topic = failure_topic;
+    let read_named = |ext::NamedLimit { name, concurrency, rate }| NamedLimit {
+        name,
+        concurrency,
+        rate: rate.map(read_rate),
+    };
+    limits.flows = flows.into_iter().map(read_named).collect();
+    limits.tasks = tasks.into_iter().map(read_named).collect();
     limits.check().map_err(refusal)?;
     Ok(limits)
 }
 
 fn write_limits(limits: GroupLimits) -> ext::GroupLimits {
     let write_rate = |Rate { count, period }| ext::Rate { count, period_ms: whole_ms(period) };
+    let write_named = |NamedLimit { name, concurrency, rate }| ext::NamedLimit {
+        name,
+        concurrency,
+        rate: rate.map(write_rate),
+    };
     ext::GroupLimits {
         concurrency: limits.concurrency,
         rate: limits.rate.map(write_rate),
@@ -152,6 +166,8 @@ fn write_limits(limits: GroupLimits) -> ext::GroupLimits {
         backoff_jitter: limits.jitter_percent.map(u32::from),
         max_lost_leases: limits.lost_leases_max,
         failure_topic: limits.failure_topic,
+        flows: limits.flows.into_iter().map(write_named).collect(),
+        tasks: limits.tasks.into_iter().map(write_named).collect(),
     }
 }
 

@@ -39,7 +39,7 @@ impl Api {
             self.ask(call).await?
         } else {
             let (schedule, template) = self.ask(GetSchedule { topic, name }).await?;
-            vec![ListedSchedule { schedule, job: template.job().cloned() }]
+            vec![ListedSchedule { schedule, job: template.job().cloned(), meta: None }]
         };
         Ok((pager, schedules))
     }
@@ -58,7 +58,7 @@ impl RecurringService for Api {
         request: Request<ListRecurringRequest>,
     ) -> Result<Response<ScheduleDetails>, Status> {
         let (pager, schedules) = self.list_schedules(request.into_inner()).await?;
-        let page = pager.cut(schedules.into_iter().map(|ListedSchedule { schedule, job }| {
+        let page = pager.cut(schedules.into_iter().map(|ListedSchedule { schedule, job, .. }| {
             let job = job.as_ref().map(job_options::message);
             (schedule.name.clone(), ScheduleDetail { job, ..to_detail(schedule) })
         }));

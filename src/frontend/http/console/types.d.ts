@@ -27,7 +27,7 @@ interface Page {
 }
 
 declare namespace Api {
-  type Action = "publish" | "consume" | "read" | "manage" | "monitor";
+  type Action = "publish" | "consume" | "read" | "manage" | "monitor" | "schedule";
 
   interface Right {
     action: Action;
@@ -121,6 +121,26 @@ declare namespace Api {
     backoff_jitter: number | null;
     max_lost_leases: number | null;
     failure_topic: string | null;
+    flows?: Record<string, OwnLimits>;
+    tasks?: Record<string, OwnLimits>;
+  }
+
+  interface OwnLimits {
+    concurrency: number | null;
+    rate: string | null;
+  }
+
+  interface TaskList {
+    waiting_since: string | null;
+    tasks: Task[];
+  }
+
+  interface Task {
+    name: string;
+    succeeded: number;
+    failed: number;
+    mean_ms: number;
+    p95_within_ms: number | null;
   }
 
   interface Worker {
@@ -137,6 +157,7 @@ declare namespace Api {
     backoff_jitter?: number;
     timeout?: string;
     max_wait?: string;
+    step?: "part" | "final";
   }
 
   interface Payload {

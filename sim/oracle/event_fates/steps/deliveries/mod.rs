@@ -303,6 +303,9 @@ impl Group {
                 };
                 Stage::Open { member, attempt, granted, until }
             }
+            Disposition::Postpone { wait } => {
+                Stage::Resting { attempts: attempt - 1, until: now + wait.as_nanos().max(1) }
+            }
             Disposition::Release => {
                 self.jobs.release(seq);
                 Stage::Waiting { attempts: Some(attempt - 1) }

@@ -112,7 +112,9 @@ impl Wait {
 impl Group {
     /// Returns true if the event must stay in memory for this group. A retiring group writes no rows.
     pub(in crate::events) fn pins(&self, seq: u64) -> bool {
-        self.open.contains_key(&seq) || (self.retiring() && self.resting.contains_key(&seq))
+        self.open.contains_key(&seq)
+            || self.jobs.steps.is_waiting(seq)
+            || (self.retiring() && self.resting.contains_key(&seq))
     }
 
     /// Returns `None` if the group, which has this number, has no record of the event.

@@ -175,9 +175,10 @@ fn read_right(right: ext::Right) -> Result<Right, Status> {
         ext::right::Action::Read => Action::Read,
         ext::right::Action::Manage => Action::Manage,
         ext::right::Action::Monitor => Action::Monitor,
+        ext::right::Action::Schedule => Action::Schedule,
         ext::right::Action::Unspecified => {
             return Err(Status::invalid_argument(
-                "a right's action must be PUBLISH, CONSUME, READ, MANAGE or MONITOR",
+                "a right's action must be PUBLISH, CONSUME, READ, MANAGE, MONITOR or SCHEDULE",
             ));
         }
     };
@@ -207,6 +208,7 @@ fn write_right(Right { action, topics, groups }: Right) -> ext::Right {
         Action::Read => ext::right::Action::Read,
         Action::Manage => ext::right::Action::Manage,
         Action::Monitor => ext::right::Action::Monitor,
+        Action::Schedule => ext::right::Action::Schedule,
     };
     ext::Right { action: action.into(), topics: topics.0, consumer_groups: groups.0 }
 }

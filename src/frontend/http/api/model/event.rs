@@ -97,6 +97,13 @@ pub(crate) struct Receipt {
     /// The scope of a webhook's id, if it has one. Other callers name the event with it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub partition_key: Option<String>,
+    /// For a duplicate with `compare`: the state of the event that holds the id.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub state: Option<State>,
+    /// For a duplicate with `compare`: true if that event has another payload or meta `task`. Left out once it is no
+    /// longer retained.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub differs: Option<bool>,
 }
 
 /// `accepted`: a new event. `duplicate`: the id is known. `recurring`: a schedule was set.
@@ -186,6 +193,8 @@ impl Receipt {
             replaced: 0,
             cancelled: receipt.was_cancelled,
             partition_key: None,
+            state: None,
+            differs: None,
         })
     }
 
@@ -201,6 +210,8 @@ impl Receipt {
             replaced: 0,
             cancelled: false,
             partition_key: None,
+            state: None,
+            differs: None,
         }
     }
 

@@ -10,11 +10,11 @@ use serde::{Deserialize, Deserializer};
 use utoipa::ToSchema;
 
 use super::content::{Content, Meta, Raw, present, text_or_number};
-use super::job_options::{JobFields, Overlap};
+use super::job_options::{JobFields, Overlap, Step};
 use super::recurrence::{CatchUp, Recurrence};
 use super::times::{Calendar, Span, Time, Timing};
 use crate::http::api::problem::Problem;
-use chronon_broker::validate::check_job;
+use chronon_broker::validate::{check_job, check_step};
 
 /// Defines a body with its own fields, followed by the named sets.
 macro_rules! input {
@@ -183,6 +183,9 @@ input! {
         #[serde(default, deserialize_with = "text_or_number")]
         pub id: Option<String>,
         pub overlap: Option<Overlap>,
+        pub step: Option<Step>,
+        /// True to learn the `state` of the event that holds the id, and whether it `differs`, if this one is a duplicate.
+        pub compare: Option<bool>,
     } content timing recurrence
 }
 
@@ -192,6 +195,9 @@ input! {
         /// The id. The default is random, which makes a retry unsafe.
         #[serde(default, deserialize_with = "text_or_number")]
         pub id: Option<String>,
+        pub step: Option<Step>,
+        /// True to learn the `state` of the event that holds the id, and whether it `differs`, if this one is a duplicate.
+        pub compare: Option<bool>,
     } content timing
 }
 
@@ -202,6 +208,7 @@ input! {
         /// The id. The default is random, which makes the retry of a transaction without `acks` unsafe.
         #[serde(default, deserialize_with = "text_or_number")]
         pub id: Option<String>,
+        pub step: Option<Step>,
     } content timing
 }
 
@@ -213,6 +220,8 @@ input! {
         /// The event is due at most this long after the first of the events that it follows was accepted. At
         /// most 365d.
         pub max_wait: Option<Span>,
+        /// True to learn the `state` of the event that holds the id, and whether it `differs`, if this one is a duplicate.
+        pub compare: Option<bool>,
     } content timing
 }
 
@@ -279,4 +288,13 @@ pub(crate) fn timed(
 ) -> Result<EventData, Problem> {
     let due = calendar.due(timing)?;
     Ok(EventData { due, expires: calendar.expires(due, ttl)?, ..event })
+}
+
+/// Makes an event, which has its due time, a step of a fan-out.
+pub(crate) fn as_step(mut event: EventData, step: Option<Step>) -> Result<EventData, Problem> {
+    if let Some(step) = step {
+        event.edit_job(|job| step.add_to(job));
+        check_step(event.job(), &event.ordering_key, event.due)?;
+    }
+    Ok(event)
 }

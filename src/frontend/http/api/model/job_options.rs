@@ -2,6 +2,7 @@
 //!
 //! The core knows their ranges, so a value that does not fit its type saturates here and is refused there.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronon_text::rate;
@@ -10,7 +11,8 @@ use utoipa::ToSchema;
 
 use super::times::{Span, nanos, span_text};
 use crate::http::api::problem::Problem;
-use chronon_broker::api::internal::{GroupLimits, JobOptions, Rate};
+use chronon_broker::api::internal::{GroupLimits, JobOptions, NamedLimit, Rate};
+use chronon_core::events::internal;
 use chronon_core::types::Nanos;
 
 /// The fields of a request that give an event's options.
@@ -43,6 +45,29 @@ pub(crate) struct ShownOptions {
     timeout: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     max_wait: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    step: Option<Step>,
+}
+
+/// The place of an event in a fan-out or a chain, which consists of the steps with one `key`. A consumer group gets a
+/// `final` step only when it has finished with all earlier steps. A step takes no delay.
+#[derive(Clone, Copy, Deserialize, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Step {
+    Part,
+    Final,
+}
+
+/// The limits of one flow or one task. It has at least one of them.
+#[derive(Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct OwnLimits {
+    /// The most open deliveries.
+    #[schema(minimum = 1, maximum = 1_000_000)]
+    concurrency: Option<u32>,
+    /// The most deliveries in a period.
+    #[schema(example = "10/1m")]
+    rate: Option<String>,
 }
 
 /// With `skip`, an occurrence is skipped if the last one is unfinished when it falls due. The default is `allow`.
@@ -80,6 +105,10 @@ pub(crate) struct LimitsInput {
     max_lost_leases: Option<u32>,
     /// Another topic, which must exist. It gets a notice of each dead letter.
     failure_topic: Option<String>,
+    /// Up to 1,000 flows by name, with limits in place of `flow_concurrency` and `flow_rate`.
+    flows: Option<BTreeMap<String, OwnLimits>>,
+    /// Up to 100 tasks by name, which is the meta `task` of their events. The topic must have one partition.
+    tasks: Option<BTreeMap<String, OwnLimits>>,
 }
 
 /// The limits of a consumer group or an endpoint. Those that it lacks are null.
@@ -93,6 +122,27 @@ pub(crate) struct Limits {
     backoff_jitter: Option<u8>,
     max_lost_leases: Option<u32>,
     failure_topic: Option<String>,
+    /// Left out if there are none, like `tasks`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    flows: BTreeMap<String, OwnLimits>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    tasks: BTreeMap<String, OwnLimits>,
+}
+
+impl Step {
+    pub(crate) fn add_to(self, job: &mut JobOptions) {
+        job.step = Some(match self {
+            Self::Part => internal::Step::Part,
+            Self::Final => internal::Step::Final,
+        });
+    }
+
+    fn of(step: internal::Step) -> Self {
+        match step {
+            internal::Step::Part => Self::Part,
+            internal::Step::Final => Self::Final,
+        }
+    }
 }
 
 impl JobFields {
@@ -130,6 +180,7 @@ impl ShownOptions {
             backoff_jitter: job.jitter_percent,
             timeout: job.timeout.map(span_text),
             max_wait: job.wait_max.map(span_text),
+            step: job.step.map(Step::of),
         }
     }
 }
@@ -159,6 +210,8 @@ impl LimitsInput {
         limits.jitter_percent = self.backoff_jitter.map(byte);
         limits.lost_leases_max = self.max_lost_leases;
         limits.failure_topic = self.failure_topic.unwrap_or_default();
+        limits.flows = read_named("flows", self.flows.unwrap_or_default())?;
+        limits.tasks = read_named("tasks", self.tasks.unwrap_or_default())?;
         Ok(limits)
     }
 }
@@ -174,6 +227,8 @@ impl Limits {
             backoff_jitter: limits.jitter_percent,
             max_lost_leases: limits.lost_leases_max,
             failure_topic: Some(limits.failure_topic).filter(|topic| !topic.is_empty()),
+            flows: show_named(limits.flows),
+            tasks: show_named(limits.tasks),
         }
     }
 }
@@ -185,6 +240,19 @@ pub(crate) fn length(span: Span) -> Nanos {
 
 fn byte(number: u32) -> u8 {
     u8::try_from(number).unwrap_or(u8::MAX)
+}
+
+fn read_named(field: &str, limits: BTreeMap<String, OwnLimits>) -> Result<Vec<NamedLimit>, Problem> {
+    let read = |(name, OwnLimits { concurrency, rate })| {
+        Ok(NamedLimit { name, concurrency, rate: rate.map(|text| read_rate(field, &text)).transpose()? })
+    };
+    limits.into_iter().map(read).collect()
+}
+
+fn show_named(limits: Vec<NamedLimit>) -> BTreeMap<String, OwnLimits> {
+    let show =
+        |NamedLimit { name, concurrency, rate }| (name, OwnLimits { concurrency, rate: rate.map(rate_text) });
+    limits.into_iter().map(show).collect()
 }
 
 fn read_rate(field: &str, text: &str) -> Result<Rate, Problem> {

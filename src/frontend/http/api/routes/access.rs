@@ -123,6 +123,8 @@ enum Action {
     Manage,
     /// Read `/metrics` and `/status`. Its `topics` must be `*`.
     Monitor,
+    /// Declare, change, run and delete recurring schedules.
+    Schedule,
 }
 
 /// The limits of an identity on each node. 0 means no limit.
@@ -320,6 +322,7 @@ impl Identity {
                 access::Action::Read => Action::Read,
                 access::Action::Manage => Action::Manage,
                 access::Action::Monitor => Action::Monitor,
+                access::Action::Schedule => Action::Schedule,
             };
             Right { action, topics: topics.0, groups: Some(groups.0) }
         };
@@ -352,6 +355,7 @@ impl IdentityInput {
                 Action::Read => access::Action::Read,
                 Action::Manage => access::Action::Manage,
                 Action::Monitor => access::Action::Monitor,
+                Action::Schedule => access::Action::Schedule,
             };
             access::Right {
                 action,

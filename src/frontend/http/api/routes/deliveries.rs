@@ -17,7 +17,8 @@ use crate::http::api::route::{Nothing, Route};
 use crate::http::api::sse::Events;
 use crate::shared::delivery_ids::delivery_id;
 use chronon_broker::api::internal::{
-    Call, Claim, ClaimTopics, Delivered, Item, StoredEvent, SubscribeTopics, WORKER_LEASE_MAX,
+    Call, Claim, ClaimTopics, Delivered, Item, Refused, StopSubscription, StoredEvent, SubscribeTopics,
+    WORKER_LEASE_MAX,
 };
 use chronon_broker::drain::CallClass;
 
@@ -42,6 +43,12 @@ pub(super) fn routes() -> Vec<Route> {
             subscribe,
         )
         .of_class(CallClass::Stream),
+        Route::new(
+            "DELETE /v1/topics/{topic}/groups/{group}/subscriptions/{id}",
+            "stopSubscription",
+            "End a stream of this node once its open deliveries are settled",
+            stop,
+        ),
     ]
 }
 
@@ -144,6 +151,15 @@ async fn subscribe(cx: Context, _: Nothing, input: SubscribeInput) -> Result<Eve
         deliveries.into_iter().for_each(|delivered| chunk.push(None, &Delivery::of(delivered, encoding)));
         Some(())
     }))
+}
+
+async fn stop(cx: Context, _: Nothing, _: Nothing) -> Result<(), Problem> {
+    let call = StopSubscription { topic: cx.topic(), group: cx.group(), subscription_id: cx.path("id") };
+    match cx.begin(call).reply().await {
+        // Behind a load balancer, the next try may reach the node that has the stream.
+        Err(Refused::NotFound(why)) => Err(Refused::Unavailable(why).into()),
+        result => Ok(result?),
+    }
 }
 
 async fn long_poll(

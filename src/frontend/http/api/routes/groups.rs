@@ -82,7 +82,7 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(
             "GET /v1/topics/{topic}/groups/{group}/workers",
             "listWorkers",
-            "List the workers that claim for a group",
+            "List the workers of a group",
             workers,
         ),
     ]
@@ -193,11 +193,11 @@ struct DeletedGroup {
 
 #[derive(Serialize, ToSchema)]
 struct WorkerList {
-    /// Up to 10,000, by name. Subscriptions have no name, and are left out.
+    /// Up to 10,000, by name. A subscription without a `worker` is left out.
     workers: Vec<Worker>,
 }
 
-/// A member of a group that has claimed lately.
+/// A member of a group that has a subscription, or has claimed lately.
 #[derive(Serialize, ToSchema)]
 struct Worker {
     /// The `worker` of its claims, cut to 128 bytes.

@@ -16,6 +16,7 @@ mod publish;
 mod schedules;
 mod settlements;
 mod streams;
+mod tasks;
 mod topics;
 mod transactions;
 mod webhooks;
@@ -32,6 +33,7 @@ pub(super) fn all() -> Vec<Route> {
         ("topics", topics::routes()),
         ("topics", layout::routes()),
         ("groups", groups::routes()),
+        ("groups", tasks::routes()),
         ("groups", kafka_groups::routes()),
         ("deliveries", deliveries::routes()),
         ("deliveries", settlements::routes()),

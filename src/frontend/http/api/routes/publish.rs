@@ -2,21 +2,25 @@
 
 use std::time::Instant;
 
-use chronon_core::events::internal::EventData;
+use chronon_core::events::internal::{EventData, TASK_KEY};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::content::Ids;
-use crate::http::api::model::event::{Acceptance, Receipt};
-use crate::http::api::model::inputs::{EventInput, PublishInput, ReplaceInput, check_replacement, timed};
+use crate::http::api::model::event::{Acceptance, Receipt, State};
+use crate::http::api::model::inputs::{
+    EventInput, PublishInput, ReplaceInput, as_step, check_replacement, timed,
+};
 use crate::http::api::model::job_options::length;
 use crate::http::api::model::recurrence::{Repetition, occurrence_expires};
 use crate::http::api::model::times::Calendar;
 use crate::http::api::problem::Problem;
 use crate::http::api::reply::{Json, Stored};
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::internal::{EventBatch, Publish, PublishBatch, ReplaceEvent, SetSchedule, WhenFull};
+use chronon_broker::api::internal::{
+    CompareEvent, Comparison, EventBatch, Publish, PublishBatch, ReplaceEvent, SetSchedule, WhenFull,
+};
 
 pub(super) fn routes() -> Vec<Route> {
     let routes = [
@@ -69,6 +73,10 @@ async fn publish(cx: Context, _: Nothing, mut input: PublishInput) -> Result<Sto
     let started = Instant::now();
     let (event, mut calendar) = (input.take_content(id.clone())?, Calendar::new(cx.now()));
     if let Some(rule) = input.recurrence().resolve(Some(input.timing()), &mut calendar)? {
+        if input.step.is_some() || input.compare.is_some() {
+            let field = if input.step.is_some() { "step" } else { "compare" };
+            return Err(Problem::invalid(field, "it cannot be combined with `cron` or `every`"));
+        }
         let Repetition { cron, zone, every_ms, options } = rule;
         let mut event = EventData { expires: occurrence_expires(input.ttl)?, ..event };
         if let Some(overlap) = input.overlap {
@@ -80,10 +88,12 @@ async fn publish(cx: Context, _: Nothing, mut input: PublishInput) -> Result<Sto
     if input.overlap.is_some() {
         return Err(Problem::invalid("overlap", "it needs `cron` or `every`"));
     }
-    let mut event = timed(event, input.timing(), input.ttl, &mut calendar)?;
+    let mut event = as_step(timed(event, input.timing(), input.ttl, &mut calendar)?, input.step)?;
+    let question = comparison_of(&topic, &event, input.compare);
     cx.trace().add_to(&mut event);
     let receipt = cx.call(Publish { topic: topic.clone(), event, when_full: WhenFull::Refuse }).await?;
-    Ok(counted(&cx, started, Receipt::of(topic, id, receipt))?.stored())
+    let receipt = counted(&cx, started, Receipt::of(topic, id, receipt))?;
+    Ok(compared(&cx, receipt, question).await?.stored())
 }
 
 async fn replace(cx: Context, _: Nothing, mut input: ReplaceInput) -> Result<Stored<Receipt>, Problem> {
@@ -94,6 +104,7 @@ async fn replace(cx: Context, _: Nothing, mut input: ReplaceInput) -> Result<Sto
     let mut event =
         timed(input.take_content(id.clone())?, input.timing(), input.ttl, &mut Calendar::new(cx.now()))?;
     event.edit_job(|job| job.wait_max = input.max_wait.map(length));
+    let question = comparison_of(&topic, &event, input.compare);
     cx.trace().add_to(&mut event);
     let done = cx
         .call(ReplaceEvent {
@@ -104,6 +115,7 @@ async fn replace(cx: Context, _: Nothing, mut input: ReplaceInput) -> Result<Sto
         })
         .await?;
     let receipt = counted(&cx, started, Receipt::of(topic, id, done.receipt))?;
+    let receipt = compared(&cx, receipt, question).await?;
     Ok(Receipt { replaced: u32::try_from(done.count).unwrap_or(u32::MAX), ..receipt }.stored())
 }
 
@@ -117,23 +129,28 @@ async fn batch(cx: Context, _: Nothing, input: BatchInput) -> Result<Json<BatchR
         let id = ids.or_new(input.id.take())?;
         let event = input
             .take_content(id.clone())
-            .and_then(|event| timed(event, input.timing(), input.ttl, &mut calendar));
+            .and_then(|event| timed(event, input.timing(), input.ttl, &mut calendar))
+            .and_then(|event| as_step(event, input.step));
         match event {
             Ok(mut event) => {
                 cx.trace().add_to(&mut event);
                 events.push(&topic, &event.borrowed());
-                decoded.push(Ok(id));
+                decoded.push(Ok((id, comparison_of(&topic, &event, input.compare))));
             }
             Err(problem) => decoded.push(Err(problem)),
         }
     }
     let (mut receipts, mut all) =
         (cx.call(PublishBatch { events }).await?.into_iter(), BatchReceipt::default());
-    for id in decoded {
-        let receipt = id.and_then(|id| {
+    for event in decoded {
+        let stored = event.and_then(|(id, question)| {
             let receipt = receipts.next().ok_or_else(Problem::unexpected)?;
-            Receipt::of(topic.clone(), id, receipt?)
+            Ok((Receipt::of(topic.clone(), id, receipt?)?, question))
         });
+        let receipt = match stored {
+            Ok((receipt, question)) => compared(&cx, receipt, question).await,
+            Err(problem) => Err(problem),
+        };
         *match &receipt {
             Ok(receipt) if receipt.status == Acceptance::Duplicate => &mut all.duplicates,
             Ok(_) => &mut all.accepted,
@@ -147,6 +164,30 @@ async fn batch(cx: Context, _: Nothing, input: BatchInput) -> Result<Json<BatchR
         cx.gateway().metrics.published(status, count.into(), started.elapsed());
     }
     Ok(Json(all))
+}
+
+/// Prepares the call that compares an event if it turns out to be a duplicate.
+fn comparison_of(topic: &str, event: &EventData, is_wanted: Option<bool>) -> Option<CompareEvent> {
+    (is_wanted == Some(true)).then(|| CompareEvent {
+        topic: topic.to_owned(),
+        event: event.name.clone(),
+        payload: event.payload.clone(),
+        task: event.meta.iter().find(|(key, _)| key == TASK_KEY).map(|(_, name)| name.clone()),
+    })
+}
+
+async fn compared(
+    cx: &Context,
+    receipt: Receipt,
+    question: Option<CompareEvent>,
+) -> Result<Receipt, Problem> {
+    match question {
+        Some(question) if receipt.status == Acceptance::Duplicate => {
+            let Comparison { status, differs } = cx.call(question).await?;
+            Ok(Receipt { state: Some(State(status)), differs, ..receipt })
+        }
+        _ => Ok(receipt),
+    }
 }
 
 /// Counts the result of one event in the node's metrics.

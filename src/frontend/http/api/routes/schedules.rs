@@ -188,6 +188,7 @@ async fn list(cx: Context, query: ListQuery, _: Nothing) -> Result<Json<Schedule
     let rows = all.into_iter().map(|row| Schedule {
         overlap: Some(Overlap::of(row.job.as_ref())),
         options: ShownOptions::of(row.job.as_ref()),
+        meta: row.meta.map(|meta| meta.into_iter().collect()),
         ..Schedule::of(row.schedule)
     });
     let page = window.cut(rows.map(|schedule| (schedule.name.clone(), schedule)), |_| 0);
@@ -233,6 +234,7 @@ async fn update(cx: Context, _: Nothing, mut input: ScheduleInput) -> Result<Jso
         // The broker replaces all options, so those that the request leaves out must be read first.
         let (_, template) = cx.call(GetSchedule { topic: cx.topic(), name: cx.path("name") }).await?;
         let mut job = template.job().cloned().unwrap_or_default();
+        change.job_before = Some(Box::new(job.clone()));
         job_fields.add_to(&mut job);
         if let Some(overlap) = input.overlap {
             overlap.add_to(&mut job, &change.name);

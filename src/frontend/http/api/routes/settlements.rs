@@ -41,7 +41,7 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(
             "POST /v1/deliveries/{delivery_id}/release",
             "release",
-            "Give a delivery back unused",
+            "Give a delivery back without using an attempt",
             release,
         ),
         Route::new("POST /v1/settlements", "settle", "Settle several deliveries", settle_batch),
@@ -74,12 +74,19 @@ struct FailInput {
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+struct ReleaseInput {
+    /// The time for which the event is put off. By default, any member may get it at once.
+    retry_in: Option<Span>,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 struct SettlementsInput {
     #[schema(max_items = 1000)]
     settlements: Vec<SettlementInput>,
 }
 
-/// One settlement. `ack` and `fail` take the further fields of their own routes.
+/// One settlement. `ack`, `fail` and `release` take the further fields of their own routes.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct SettlementInput {
@@ -163,8 +170,8 @@ async fn renew(cx: Context, _: Nothing, _: Nothing) -> Result<Done, Problem> {
     settle_one(&cx, Wanted::plain(Disposition::InProgress)).await
 }
 
-async fn release(cx: Context, _: Nothing, _: Nothing) -> Result<Done, Problem> {
-    settle_one(&cx, Wanted::plain(Disposition::Release)).await
+async fn release(cx: Context, _: Nothing, input: ReleaseInput) -> Result<Done, Problem> {
+    settle_one(&cx, input.decode()?).await
 }
 
 async fn fail(cx: Context, _: Nothing, input: FailInput) -> Result<Done, Problem> {
@@ -314,13 +321,23 @@ impl FailInput {
     }
 }
 
+impl ReleaseInput {
+    fn decode(self) -> Result<Wanted, Problem> {
+        let wait = if is_zero(self.retry_in) { None } else { short("retry_in", self.retry_in)? };
+        Ok(Wanted::plain(wait.map_or(Disposition::Release, |wait| Disposition::Postpone { wait })))
+    }
+}
+
 impl SettlementInput {
     fn decode(self) -> Result<(String, Wanted), Problem> {
         let Self { delivery_id, action, reason, retry_in, give_up, stack, result, result_base64 } = self;
-        let has_failure = reason.is_some() || retry_in.is_some() || give_up.is_some() || stack.is_some();
+        let has_failure = reason.is_some() || give_up.is_some() || stack.is_some();
         if has_failure && action != SettlementAction::Fail {
-            let why = "only `fail` takes `reason`, `retry_in`, `give_up` and `stack`";
+            let why = "only `fail` takes `reason`, `give_up` and `stack`";
             return Err(Problem::invalid("action", why));
+        }
+        if retry_in.is_some() && !matches!(action, SettlementAction::Fail | SettlementAction::Release) {
+            return Err(Problem::invalid("action", "only `fail` and `release` take `retry_in`"));
         }
         if (result.is_some() || result_base64.is_some()) && action != SettlementAction::Ack {
             return Err(Problem::invalid("action", "only `ack` takes `result` and `result_base64`"));
@@ -329,7 +346,7 @@ impl SettlementInput {
             SettlementAction::Ack => AckInput { result, result_base64 }.decode()?,
             SettlementAction::Fail => FailInput { reason, retry_in, give_up, stack }.decode()?,
             SettlementAction::Renew => Wanted::plain(Disposition::InProgress),
-            SettlementAction::Release => Wanted::plain(Disposition::Release),
+            SettlementAction::Release => ReleaseInput { retry_in }.decode()?,
         };
         Ok((delivery_id, wanted))
     }
@@ -341,7 +358,7 @@ fn metric_label(disposition: &Disposition) -> &'static str {
         Disposition::Nack { .. } => "nack",
         Disposition::Term { .. } => "term",
         Disposition::InProgress => "in_progress",
-        Disposition::Release => "release",
+        Disposition::Release | Disposition::Postpone { .. } => "release",
     }
 }
 

@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 use crate::http::api::context::Context;
 use crate::http::api::model::content::Ids;
 use crate::http::api::model::event::Receipt;
-use crate::http::api::model::inputs::{TransactionEventInput, timed};
+use crate::http::api::model::inputs::{TransactionEventInput, as_step, timed};
 use crate::http::api::model::times::Calendar;
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
@@ -77,7 +77,8 @@ impl TransactionInput {
             let event = ids
                 .or_new(input.id.take())
                 .and_then(|id| input.take_content(id))
-                .and_then(|event| timed(event, input.timing(), input.ttl, calendar));
+                .and_then(|event| timed(event, input.timing(), input.ttl, calendar))
+                .and_then(|event| as_step(event, input.step));
             work.events.push((input.topic, event.map_err(|problem| problem.within("events", index))?));
         }
         Ok(work)

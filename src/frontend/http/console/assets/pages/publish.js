@@ -62,7 +62,8 @@ function fields(form, topics) {
   const { draft, problem } = form;
   const isWebhook = draft.kind === "webhook";
   const timing = TIMINGS[draft.timing];
-  const action = repeats(draft) ? "manage" : "publish";
+  const recurringAction = isWebhook ? "manage" : "schedule";
+  const action = repeats(draft) ? recurringAction : "publish";
   const { topic } = trimmed(draft, form.topics);
   const reason = isWebhook || !topic ? refusalEverywhere(action) : refusal(action, topic);
   const onsubmit = (/** @type {Event} */ event) => {

@@ -120,7 +120,7 @@ export function rule({ cron, every, zone, start, end, count, jitter, catch_up })
  */
 export function scheduleButtons({ topic, name: schedule, paused }, afterDeletion) {
   const route = path`v1/topics/${topic}/schedules/${schedule}`;
-  const options = { refusal: refusal("manage", topic) };
+  const options = { refusal: refusal("schedule", topic) };
   return [
     button("Run now", () => ask({
       title: "Run this schedule now?",

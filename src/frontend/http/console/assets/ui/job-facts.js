@@ -4,6 +4,8 @@ import { h } from "../lib/dom.js";
 import { count } from "../lib/format.js";
 import { card, facts, name, topicLink } from "./blocks.js";
 
+const STEPS = { part: "A part of the fan-out of its key", final: "It waits for the earlier steps of its key" };
+
 /**
  * Describes an event, or that of a schedule, apart from its payload.
  * @param {Api.Content} content
@@ -23,6 +25,7 @@ export function contentFacts(content) {
     ["Backoff jitter", backoff_jitter !== undefined && `${backoff_jitter}%`],
     ["Timeout", timeout],
     ["Longest wait", max_wait],
+    ["Step", content.step && STEPS[content.step]],
     ["Time to live", ttl],
     ...meta,
   ];
@@ -37,7 +40,6 @@ export function attemptsText(max) {
 export function limitsCard(limits) {
   if (Object.values(limits).every((limit) => limit === null)) return card("Limits", h("p.blank", {}, "None is set."));
   const { concurrency, rate, flow_concurrency, flow_rate, timeout, backoff_jitter, max_lost_leases } = limits;
-  const rateText = (/** @type {string | null} */ text) => text?.replace("/", " in ");
   return card("Limits", h("div.wide-facts", {}, facts([
     ["Concurrency", concurrency && count(concurrency)],
     ["Rate", rateText(rate)],
@@ -47,5 +49,24 @@ export function limitsCard(limits) {
     ["Backoff jitter", backoff_jitter !== null && `${backoff_jitter}%`],
     ["Lost leases", max_lost_leases !== null && `Up to ${count(max_lost_leases)}`],
     ["Failure topic", limits.failure_topic && topicLink(limits.failure_topic)],
+    ...ownLimitFacts("Task ", limits.tasks),
+    ...ownLimitFacts("Flow ", limits.flows),
   ])));
+}
+
+/**
+ * @param {string} kind
+ * @param {Record<string, Api.OwnLimits>} [limits]
+ * @returns {[Child, Child][]}
+ */
+function ownLimitFacts(kind, limits = {}) {
+  return Object.entries(limits).map(([owner, { concurrency, rate }]) => [
+    [kind, name(owner)],
+    [concurrency && `${count(concurrency)} at once`, rateText(rate)].filter(Boolean).join(", "),
+  ]);
+}
+
+/** @param {string | null} text */
+function rateText(text) {
+  return text?.replace("/", " in ");
 }

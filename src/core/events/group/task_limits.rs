@@ -1,0 +1,95 @@
+//! The limits of single tasks and flows.
+//!
+//! The calls of a task with limits have lanes of their own, one for each flow and priority, so they hold up no other
+//! task. Such a lane is *blocked* when its turn finds the task or the flow at a limit. A task with room unblocks its lanes
+//! in the order in which they were blocked, so flows still take turns.
+
+use alloc::vec::Vec;
+
+use super::flows::{Block, Blocker, Place};
+use super::{Group, GroupKey};
+use crate::collections::PersistentMap;
+use crate::events::agenda::Agenda;
+use crate::events::api::jobs::{GroupLimits, Rate};
+use crate::events::job_state::{Job, Lane, flow_hash, task_hash};
+use crate::types::Op;
+
+/// The limits of a group's flows and tasks, by the hashes of their names.
+pub(super) type NamedLimits = PersistentMap<u64, OwnLimit>;
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) struct OwnLimit {
+    pub concurrency: Option<u32>,
+    pub rate: Option<Rate>,
+}
+
+pub(super) fn named_limits(limits: &GroupLimits) -> NamedLimits {
+    let flows = limits.flows.iter().map(|limit| (flow_hash(&limit.name), limit));
+    let tasks = limits.tasks.iter().map(|limit| (task_hash(&limit.name).get(), limit));
+    let mut named = NamedLimits::default();
+    for (hash, limit) in flows.chain(tasks) {
+        named.insert(hash, OwnLimit { concurrency: limit.concurrency, rate: limit.rate });
+    }
+    named
+}
+
+impl Group {
+    /// Applies the limits by name, after a change of the group's limits.
+    pub(super) fn follow_named_limits(&mut self, place: GroupKey, agenda: &mut Agenda) {
+        let named = self.limits().map(named_limits).unwrap_or_default();
+        let before = core::mem::replace(&mut self.jobs.named, named);
+        let hashes: Vec<u64> = before.iter().chain(self.jobs.named.iter()).map(|(hash, _)| *hash).collect();
+        for hash in hashes {
+            let rate_in = |named: &NamedLimits| named.get(&hash).and_then(|limit| limit.rate);
+            if rate_in(&before) != rate_in(&self.jobs.named) {
+                self.drop_pace(place, Some(hash), agenda);
+            }
+            self.follow_limits(hash);
+        }
+    }
+
+    /// Returns the task of an event, if that has limits.
+    #[inline]
+    pub(super) fn limited_task(&self, job: &Job) -> Option<u64> {
+        job.task.map(u64::from).filter(|task| self.jobs.named.contains_key(task))
+    }
+
+    pub(super) fn lane_of(&self, job: Option<&Job>) -> Lane {
+        let Some(job) = job else { return Lane::default() };
+        // The complement keeps the lane of a task without a flow apart from the task itself.
+        self.limited_task(job).map_or(job.lane, |task| Lane { flow: job.lane.flow ^ !task, ..job.lane })
+    }
+
+    /// Returns true if a limit holds back the call of a task with limits, and puts the call back into its lane.
+    pub(super) fn waits_for_task(&mut self, seq: u64, place: Place, job: &Job, task: u64, op: Op) -> bool {
+        let blocker = if self.is_task_at_limit(task) {
+            Blocker::Task(task)
+        } else if self.is_at_limit(job.lane.flow) {
+            Blocker::Flow(job.lane.flow)
+        } else {
+            return false;
+        };
+        self.jobs.flows.insert(seq, place);
+        self.jobs.flows.block(place.lane, Block { blocker, since: op });
+        true
+    }
+
+    /// Gives each task with room a turn in each priority.
+    #[inline]
+    pub(super) fn unblock_tasks(&mut self) {
+        let mut last = None;
+        while let Some(task) = self.jobs.flows.blocking_task_after(last) {
+            if !self.is_task_at_limit(task) {
+                self.jobs.flows.unblock_first(task);
+            }
+            last = Some(task);
+        }
+    }
+
+    fn is_task_at_limit(&self, task: u64) -> bool {
+        let Some(limit) = self.jobs.named.get(&task) else { return false };
+        let open_count = self.jobs.open_by_task.get(&task).copied().unwrap_or(0);
+        limit.concurrency.is_some_and(|most| open_count >= most)
+            || self.jobs.flow_paces.get(&task).is_some_and(|pace| pace.is_spent)
+    }
+}
