@@ -16,6 +16,7 @@ RIGHTS = {
     "not consume": [("publish", "*"), ("read", "*"), ("manage", "other")],
     "not read": [("publish", "*"), ("consume", "*"), ("manage", "other")],
     "not manage": [("publish", "*"), ("consume", "*"), ("read", "*"), ("manage", "other")],
+    "publisher": [("publish", "*"), ("manage", "other")],
     "not admin": [("manage", "*")],
     "stranger": [("manage", "other")],
 }
@@ -39,8 +40,8 @@ ROWS = {
     "tail": ("not read", None),
     "replay": ("not read", None),
     "watchEvent": ("not read", None),
-    "listSchedules": ("not read", None),
-    "getSchedule": ("not read", None),
+    "listSchedules": ("publisher", None),
+    "getSchedule": ("publisher", None),
     "listRuns": ("not read", None),
     "setSchedule": ("not manage", {"every": "1h"}),
     "updateSchedule": ("not manage", {"every": "1h"}),
@@ -68,9 +69,11 @@ ROWS = {
     "pauseGroup": ("not manage", None),
     "resumeGroup": ("not manage", None),
     "seekGroup": ("not manage", {"to": "latest"}),
-    "getGroupLimits": ("not read", None),
+    "getGroupLimits": ("publisher", None),
     "setGroupLimits": ("not manage", None),
-    "listWorkers": ("not read", None),
+    "listWorkers": ("publisher", None),
+    "listTasks": ("not read", None),
+    "stopSubscription": ("not consume", None),
     "listKafkaGroups": (FILTERED, None),
     "getKafkaGroup": ("stranger", None),
     "deleteKafkaGroup": ("not manage", None),
@@ -92,7 +95,7 @@ ROWS = {
     "getEndpoint": ("stranger", None),
     "setEndpoint": ("not manage", {"target": "topic:other"}),
     "deleteEndpoint": ("not manage", None),
-    "getEndpointLimits": ("not read", None),
+    "getEndpointLimits": ("publisher", None),
     "setEndpointLimits": ("not manage", None),
     "getCluster": ("not read", None),
     "transferLeader": ("not admin", {"to": 1}),
@@ -166,6 +169,19 @@ class Access(unittest.TestCase):
         self.assertEqual(clients["stranger"].get("/v1/stats")["counters"]["published_total"], 0)
         for path in ["/v1/due", "/v1/events?id=x"]:
             self.assertEqual(clients["not read"].get(path)["events"], [])
+
+    def test_the_right_to_schedule_covers_schedules_and_nothing_else(self):
+        scheduler = self.admin.using(self.token("scheduler", ("schedule", "plans"))["token"])
+        consumer = self.admin.using(self.token("plans-worker", ("consume", "plans"))["token"])
+        topic = "/v1/topics/plans"
+        self.admin.put(topic)
+        scheduler.put(f"{topic}/schedules/s", {"every": "1h", "meta": {"task": "t"}})
+        [row] = consumer.get(f"{topic}/schedules")["schedules"]
+        self.assertEqual(row["meta"], {"task": "t"})
+        consumer.delete(f"{topic}/schedules/s", 403)
+        scheduler.post(f"{topic}/events", {}, 403)
+        scheduler.delete(f"{topic}?confirm=plans", 403)
+        scheduler.delete(f"{topic}/schedules/s", 204)
 
     def test_the_calls_about_jobs_work_with_the_least_rights(self):
         publisher, consumer, reader, manager = (

@@ -35,6 +35,11 @@ class ConcurrentChanges(unittest.TestCase):
         self.apis[0].put(path, {"target": "topic:target"})
         self.change_together("PUT", path, ["rate", "concurrency", "max_attempts"], lambda endpoint: endpoint)
 
+    def test_changes_of_the_options_of_a_schedule(self):
+        path = f"{TOPIC}/schedules/nightly"
+        self.apis[0].put(path, {"every": "1h"})
+        self.change_together("PATCH", path, ["max_attempts", "backoff_jitter", "count"], lambda schedule: schedule)
+
     def test_changes_of_a_topic(self):
         fields = ["max_pending", "max_retained", "max_dead_letters"]
         self.change_together("PATCH", TOPIC, fields, lambda topic: topic["settings"])

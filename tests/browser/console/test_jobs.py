@@ -47,6 +47,16 @@ class Jobs(ConsoleTest):
         expect(self.page.get_by_role("status")).to_contain_text("may still finish the work")
         self.assertTrue(queue.settle(delivery, "renew", 409)["cancelled"])
 
+    def test_a_group_shows_the_runs_and_the_limits_of_its_tasks(self) -> None:
+        queue = self.queue
+        queue.limit(tasks={"<b>pdf": {"concurrency": 2, "rate": "600/m"}})
+        queue.fill(*({"meta": {"task": "<b>pdf"}} for _ in range(2)))
+        queue.settle(queue.next(), "ack")
+        self.open("group", topic="orders", group="g")
+        expect(self.card("Tasks").locator("tbody td").first).to_have_text("<b>pdf")
+        expect(self.card("Tasks")).to_contain_text("Oldest waiting event")
+        expect(self.card("Limits")).to_contain_text("Task <b>pdf2 at once, 600 in 1m")
+
     def test_a_search_filters_by_each_criterion_and_cancels_the_matches(self) -> None:
         queue = self.queue
         queue.add(

@@ -21,7 +21,7 @@ use crate::types::{Blob, Nanos, TimeReset, Timestamp};
 
 impl Fixture {
     /// Returns a partition of the newest schema with the group `g`.
-    fn for_jobs(options: GroupOptions) -> Self {
+    pub(super) fn for_jobs(options: GroupOptions) -> Self {
         let mut fixture = Self::keeping(100, TopicConfig::default());
         fixture.upgrade();
         fixture
@@ -30,7 +30,7 @@ impl Fixture {
         fixture
     }
 
-    fn run_body<A: FamilyAnswer>(&mut self, body: &Blob) -> A {
+    pub(super) fn run_body<A: FamilyAnswer>(&mut self, body: &Blob) -> A {
         let moment = self.moment();
         A::from_body(&self.state.apply(body.as_slice(), 0, moment).unwrap()).unwrap()
     }
@@ -43,7 +43,7 @@ impl Fixture {
         );
     }
 
-    fn job_command(&mut self, command: JobCommand) -> JobAnswer {
+    pub(super) fn job_command(&mut self, command: JobCommand) -> JobAnswer {
         let command = ExtendedCommand::Job { topic: "t".to_string(), command };
         let ExtendedAnswer::Job(answer) = self.run_body(&TAGGED.encode(command)) else {
             panic!("another answer")
@@ -51,7 +51,7 @@ impl Fixture {
         answer
     }
 
-    fn limit(&mut self, limits: GroupLimits) {
+    pub(super) fn limit(&mut self, limits: GroupLimits) {
         self.job_command(JobCommand::Limit {
             group: "g".to_string(),
             limits,
@@ -61,7 +61,7 @@ impl Fixture {
     }
 
     /// Claims as the worker `w`, and returns the sequence numbers.
-    fn claim_seqs(&mut self, count: u32) -> Vec<u64> {
+    pub(super) fn claim_seqs(&mut self, count: u32) -> Vec<u64> {
         let claim = EventsCommand::Claim {
             topic: "t".to_string(),
             group: "g".to_string(),
@@ -79,7 +79,7 @@ impl Fixture {
     }
 
     /// Claims and acknowledges one event after the other.
-    fn work(&mut self, count: usize) -> Vec<u64> {
+    pub(super) fn work(&mut self, count: usize) -> Vec<u64> {
         let mut order = Vec::new();
         for _ in 0..count {
             let [seq] = self.claim_seqs(1)[..] else { break };
@@ -89,7 +89,7 @@ impl Fixture {
         order
     }
 
-    fn end_attempt(&mut self, seq: u64, attempt: u32, disposition: Disposition) -> Settled {
+    pub(super) fn end_attempt(&mut self, seq: u64, attempt: u32, disposition: Disposition) -> Settled {
         self.settle("g", 1, vec![settlement(seq, attempt, disposition)]).unwrap().remove(0)
     }
 
@@ -99,14 +99,14 @@ impl Fixture {
         named.events[0].statuses.event
     }
 
-    fn job_view(&self, query: JobQuery) -> JobView {
+    pub(super) fn job_view(&self, query: JobQuery) -> JobView {
         let FateView::Jobs(view) = self.state.fates(&FateQuery::Jobs(query)) else {
             panic!("another answer")
         };
         view
     }
 
-    fn assert_survives_a_snapshot(&self) {
+    pub(super) fn assert_survives_a_snapshot(&self) {
         assert!(self.equals_its_rows() && snapshot::resumes_anywhere(&self.state));
     }
 
@@ -119,9 +119,10 @@ impl Fixture {
     }
 }
 
-const TAGGED: Encoding = Encoding { form: Form::Tagged, topic_id: None, guard: None, revision_max: None };
+pub(super) const TAGGED: Encoding =
+    Encoding { form: Form::Tagged, topic_id: None, guard: None, revision_max: None };
 
-fn fields(job: JobOptions) -> FieldTable {
+pub(super) fn fields(job: JobOptions) -> FieldTable {
     let mut table = FieldTable::default();
     table.push(0, Box::new(OptionalFields { job: Some(job), ..OptionalFields::default() }));
     table

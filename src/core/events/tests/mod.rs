@@ -20,6 +20,7 @@ mod runs;
 mod schedule;
 mod sequences;
 mod splitting;
+mod tasks;
 
 use alloc::format;
 use alloc::string::{String, ToString};

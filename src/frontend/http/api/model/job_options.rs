@@ -16,6 +16,7 @@ use chronon_core::events::internal;
 use chronon_core::types::Nanos;
 
 /// The fields of a request that give an event's options.
+#[derive(Clone)]
 pub(crate) struct JobFields {
     pub priority: Option<u32>,
     pub flow: Option<String>,

@@ -230,18 +230,36 @@ async fn update(cx: Context, _: Nothing, mut input: ScheduleInput) -> Result<Jso
     change.ttl_ms = long("ttl", input.ttl)?.map(span_ms);
     input.take_fields().add_to(&mut change)?;
     let job_fields = input.take_job();
-    if !job_fields.is_empty() || input.overlap.is_some() {
-        // The broker replaces all options, so those that the request leaves out must be read first.
-        let (_, template) = cx.call(GetSchedule { topic: cx.topic(), name: cx.path("name") }).await?;
-        let mut job = template.job().cloned().unwrap_or_default();
-        change.job_before = Some(Box::new(job.clone()));
-        job_fields.add_to(&mut job);
+    if job_fields.is_empty() && input.overlap.is_none() {
+        return Ok(Json(Schedule::of(cx.call(change).await?)));
+    }
+    // The broker replaces all options, so those that the request leaves out must be read first.
+    let mut before = stored_options(&cx).await?;
+    let mut races = 0;
+    loop {
+        let mut job = before.clone();
+        job_fields.clone().add_to(&mut job);
         if let Some(overlap) = input.overlap {
             overlap.add_to(&mut job, &change.name);
         }
         change.job = Some(Box::new(job));
+        change.job_before = Some(Box::new(before.clone()));
+        let refused = match cx.call(change.clone()).await {
+            Ok(schedule) => return Ok(Json(Schedule::of(schedule))),
+            Err(refused) => refused,
+        };
+        let current = stored_options(&cx).await?;
+        races += 1;
+        if current == before || races == RACES_MAX {
+            return Err(refused.into());
+        }
+        before = current;
     }
-    Ok(Json(Schedule::of(cx.call(change).await?)))
+}
+
+async fn stored_options(cx: &Context) -> Result<api::JobOptions, Problem> {
+    let (_, template) = cx.call(GetSchedule { topic: cx.topic(), name: cx.path("name") }).await?;
+    Ok(template.job().cloned().unwrap_or_default())
 }
 
 async fn set(cx: Context, _: Nothing, mut input: ScheduleInput) -> Result<Json<Schedule>, Problem> {
@@ -343,3 +361,6 @@ impl Schedule {
         }
     }
 }
+
+/// The other changes of its options that one change outlasts.
+const RACES_MAX: u32 = 8;

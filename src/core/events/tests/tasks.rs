@@ -1,0 +1,111 @@
+//! Tests of steps, of limits by name, and of the counts of tasks.
+
+use alloc::string::ToString;
+use alloc::vec::Vec;
+use alloc::{format, vec};
+
+use super::jobs::{TAGGED, fields};
+use super::{Fixture, event, nack, options};
+use crate::codec;
+use crate::events::internal::{GroupLimits, JobOptions, JobQuery, JobView, NamedLimit, Rate, Step, TASK_KEY};
+use crate::events::{Disposition, Due, EventsAnswer, EventsCommand, Mode, NewEvent};
+use crate::types::Nanos;
+
+/// Publishes calls, each with its task and its options. All have one key.
+fn with_calls(calls: impl IntoIterator<Item = (&'static str, JobOptions)>) -> Fixture {
+    let mut fixture = Fixture::for_jobs(options(Mode::Shared));
+    for (index, (task, job)) in calls.into_iter().enumerate() {
+        let meta = vec![(TASK_KEY.to_string(), task.to_string())];
+        let events = vec![NewEvent { meta, ..event(&format!("e{index}"), "k", Due::In(0)) }];
+        let publish = EventsCommand::Publish { topic: "t".to_string(), events };
+        let _: EventsAnswer = fixture.run_body(&TAGGED.encode_with(publish, fields(job)));
+    }
+    fixture
+}
+
+fn step(step: Step) -> (&'static str, JobOptions) {
+    ("any", JobOptions { step: Some(step), ..JobOptions::default() })
+}
+
+fn call(task: &'static str, flow: &str) -> (&'static str, JobOptions) {
+    (task, JobOptions { flow: flow.to_string(), ..JobOptions::default() })
+}
+
+fn own_limit(name: &str, concurrency: Option<u32>, rate: Option<Rate>) -> Vec<NamedLimit> {
+    vec![NamedLimit { name: name.to_string(), concurrency, rate }]
+}
+
+#[test]
+fn a_final_step_waits_for_a_part_that_is_retried_and_not_for_a_dead_one() {
+    let mut fixture = with_calls([Step::Part, Step::Part, Step::Final, Step::Final].map(step));
+    assert_eq!(fixture.claim_seqs(9), [0, 1]);
+    fixture.assert_survives_a_snapshot();
+    fixture.end_attempt(0, 1, Disposition::Term { why: "never".to_string() });
+    fixture.end_attempt(1, 1, Disposition::Postpone { wait: Nanos::from_millis(50) });
+    assert_eq!(fixture.claim_seqs(9), []);
+    fixture.pass(50);
+    assert_eq!(fixture.work(9), [1, 2, 3]);
+}
+
+#[test]
+fn a_task_at_its_limit_holds_up_no_other_and_its_flows_take_turns() {
+    let calls = [("slow", "a"), ("slow", "a"), ("slow", "a"), ("slow", "b"), ("slow", "b"), ("quick", "a")];
+    let mut fixture = with_calls(calls.map(|(task, flow)| call(task, flow)));
+    fixture.limit(GroupLimits { tasks: own_limit("slow", Some(1), None), ..GroupLimits::default() });
+    assert_eq!(fixture.claim_seqs(9), [0, 5]);
+    fixture.assert_survives_a_snapshot();
+    fixture.end_attempt(5, 1, Disposition::Ack);
+    fixture.end_attempt(0, 1, Disposition::Ack);
+    let order = fixture.work(9);
+    assert!(order == [3, 1, 4, 2] || order == [1, 3, 2, 4], "{order:?}");
+}
+
+#[test]
+fn the_rate_of_a_task_spaces_all_its_flows_until_it_is_removed() {
+    let mut fixture = with_calls([call("slow", "a"), call("slow", "b"), call("slow", "c")]);
+    let rate = Some(Rate { count: 1, period: Nanos::from_secs(2) });
+    fixture.limit(GroupLimits { tasks: own_limit("slow", None, rate), ..GroupLimits::default() });
+    assert_eq!(fixture.work(9).len(), 1);
+    fixture.assert_survives_a_snapshot();
+    fixture.pass(2000);
+    assert_eq!(fixture.work(9).len(), 1);
+    fixture.limit(GroupLimits::default());
+    assert_eq!(fixture.work(9).len(), 1);
+}
+
+#[test]
+fn a_flow_has_its_own_limit_in_place_of_that_of_all() {
+    let mut fixture = with_calls(["a", "a", "a", "b", "b"].map(|flow| call("any", flow)));
+    let flows = own_limit("a", Some(2), None);
+    fixture.limit(GroupLimits { flow_concurrency: Some(1), flows, ..GroupLimits::default() });
+    assert_eq!(fixture.claim_seqs(9), [0, 1, 3]);
+}
+
+#[test]
+fn a_group_counts_the_runs_of_each_task() {
+    let mut fixture = with_calls([call("mail", "a"), call("mail", "a"), call("later", "a")]);
+    assert_eq!(fixture.claim_seqs(2), [0, 1]);
+    fixture.pass(50);
+    fixture.end_attempt(0, 1, Disposition::Ack);
+    fixture.end_attempt(1, 1, nack());
+    let JobView::Workloads(workloads) = fixture.job_view(JobQuery::Workloads(vec!["t".to_string()])) else {
+        panic!("another answer")
+    };
+    let [(name, runs)] = &workloads[0].tasks[..] else { panic!("{workloads:?}") };
+    assert_eq!((name.as_str(), runs.succeeded, runs.failed), ("mail", 1, 1));
+    assert_eq!(runs.within_bounds[..2], [0, 2]);
+    assert!(workloads[0].waiting_since.is_some());
+}
+
+#[test]
+fn options_and_limits_without_the_new_fields_keep_their_bytes() {
+    let job = JobOptions { priority: Some(2), ..JobOptions::default() };
+    let bytes = [&[1, 2][..], &[0; 8], &[0; 6], &[0; 8]].concat();
+    assert_eq!(codec::encode(&job), bytes);
+    let with_step = JobOptions { step: Some(Step::Final), ..job };
+    assert_eq!(codec::decode(&codec::encode(&with_step)), Ok(with_step));
+    assert_eq!(codec::encode(&GroupLimits::default()), [0; 7 + 8]);
+    let named =
+        GroupLimits { concurrency: Some(3), tasks: own_limit("a", Some(1), None), ..GroupLimits::default() };
+    assert_eq!(codec::decode(&codec::encode(&named)), Ok(named));
+}
