@@ -220,7 +220,7 @@ impl Window {
     }
 
     /// Frees the slots of a partition's deliveries that were no longer open as of `op`, because they
-    /// were settled through another node. Returns true if there were any.
+    /// were settled through another node or have timed out. Returns true if there were any.
     pub(super) fn recount(&mut self, now: Duration, partition: i32, op: Op, still: &Deliveries) -> bool {
         let open: SortedSet<GrantId> = still.deliveries.iter().map(|delivery| delivery.grant).collect();
         let listed_to = open.last().filter(|_| still.more).copied();
@@ -234,7 +234,12 @@ impl Window {
             now < open.since + self.lease * 9 / 10
                 && open.until.is_none_or(|until| duration(newest_end.since(until)) < self.lease)
         };
-        let over = self.open_in(partition).filter(|((_, grant), open)| is_over(*grant) && is_timely(open));
+        // `expire` goes by the window's lease, so a delivery with a shorter one would keep its slot for too long.
+        let has_run_out =
+            |open: &Open| open.term.is_some_and(|term| now >= open.since + term.lease() * 9 / 10);
+        let over = self
+            .open_in(partition)
+            .filter(|((_, grant), open)| is_over(*grant) && (is_timely(open) || has_run_out(open)));
         let over: Vec<DeliveryKey> = over.map(|(key, _)| key).collect();
         over.iter().for_each(|key| self.settle(now, *key));
         !over.is_empty()
@@ -397,21 +402,29 @@ mod tests {
         assert_eq!(window.size(), 0);
     }
 
+    fn second(count: u64) -> Timestamp {
+        Timestamp::from_nanos(count * 1_000_000_000)
+    }
+
+    /// Returns a partition's list with only the second delivery, granted at the second `start`.
+    fn granted_at(start: u64) -> Deliveries {
+        let stored = Stored { op: Op::new(1), index: 0, item: 0 };
+        let next =
+            Delivery { grant: key(2).1, attempt: 1, until: second(start + 30), offset: 2, due_ms: 0, stored };
+        Deliveries { deliveries: vec![next], more: false }
+    }
+
+    #[test]
+    fn a_job_that_has_timed_out_frees_its_slot_without_a_settlement() {
+        let (mut window, timeout) = (Window::new(1, LEASE, u64::MAX), Duration::from_secs(2));
+        window.enter(key(1), Duration::ZERO, Some(second(2)));
+        window.limit(key(1), Term { ack_timeout: LEASE, timeout });
+        assert!(window.recount(timeout, 1000, Op::new(9), &granted_at(2)));
+        assert!(window.has_slot());
+    }
+
     #[test]
     fn an_expiry_of_a_grant_that_arrived_late_is_no_settlement() {
-        let second = |count: u64| Timestamp::from_nanos(count * 1_000_000_000);
-        let granted_at = |start: u64| {
-            let stored = Stored { op: Op::new(1), index: 0, item: 0 };
-            let next = Delivery {
-                grant: key(2).1,
-                attempt: 1,
-                until: second(start + 30),
-                offset: 2,
-                due_ms: 0,
-                stored,
-            };
-            Deliveries { deliveries: vec![next], more: false }
-        };
         let mut window = Window::new(1, LEASE, u64::MAX);
         window.enter(key(1), LEASE / 4, Some(second(30)));
         assert!(!window.recount(LEASE, 1000, Op::new(9), &granted_at(30)));

@@ -556,7 +556,10 @@ impl Subscriptions {
     }
 
     fn end(&mut self, shared: &mut Shared, call: CallId, error: Option<Refused>, leave: bool) {
-        self.close(shared, call, error.map(Err), leave);
+        // A worker then resumes at another node or with its next token. Leaving would fail the calls that it runs.
+        let will_resume = matches!(error, Some(Refused::Unavailable(_) | Refused::Unauthenticated(_)))
+            && self.open.get(&call).is_some_and(Subscription::is_busy_worker);
+        self.close(shared, call, error.map(Err), leave && !will_resume);
     }
 
     fn close(
@@ -648,6 +651,11 @@ impl Subscriptions {
 }
 
 impl Subscription {
+    /// Returns true if a worker has open deliveries, and an id with which to resume.
+    fn is_busy_worker(&self) -> bool {
+        !self.worker.is_empty() && !self.id.is_empty() && self.window.has_open()
+    }
+
     /// Sets the window's lease to the longest ack timeout of the feeds.
     fn update_lease(&mut self, feeds: &mut Feeds<CallId>) {
         let longest = self.feeds.iter().filter_map(|feed| ack_timeout(feeds.get(*feed))).max();
