@@ -3,6 +3,7 @@
 import unittest
 
 from api_client import escaped
+from jobs.worker import advance
 from nodes import Node, Receiver, SharedNodeTest, until
 
 PARTITIONS = 40
@@ -44,6 +45,19 @@ class ManyPartitions(SharedNodeTest):
         self.assertEqual(self.api.delete(f"{self.topic}?confirm={self.name}")["scheduled"], 59)
         self.api.put(self.topic, {"partitions": PARTITIONS})
         self.assertEqual(self.api.get(f"{self.topic}/events")["events"], [])
+
+    def test_an_id_whose_window_has_ended_goes_to_the_partition_of_its_new_flow(self):
+        self.api.patch(self.topic, {"dedup_window": "1h"})
+
+        def publish(id, flow):
+            (published,) = self.api.post(f"{self.topic}/batch", {"events": [{"id": id, "flow": flow}]})["results"]
+            return published["status"], published["partition"]
+
+        (_, first), (_, second) = publish("a", "paying"), publish("b", "trial")
+        self.assertNotEqual(first, second)
+        self.assertEqual(publish("a", "trial"), ("duplicate", first))
+        advance(self.api, "2h")
+        self.assertEqual(publish("a", "trial"), ("accepted", second))
 
     def test_a_count_or_a_name_beyond_the_limits_is_refused(self):
         for name, count, why in [("t", 1001, "at most 1000"), ("n" * 242, 3, "at most 241 bytes")]:

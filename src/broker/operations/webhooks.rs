@@ -154,7 +154,7 @@ fn publish(
         }
         if is_routed_by_flow
             && let Some((holder, _)) = named.events.iter().find(|(holder, _)| holder.topic.name == topic.name)
-            && let Some(receipt) = topics::publish_to_holder(cx, holder, &event)?
+            && let Some(receipt) = topics::repeat_at(cx, holder, vec![event.clone()])?.swap_remove(0)
         {
             return Ok((topic.name.clone(), receipt));
         }

@@ -49,7 +49,7 @@ pub(crate) use partition::{
     applied_op, command, commands, current, execute, group_view, log_time_ms, long_poll, open, open_all,
     partition_view, partition_views, prompt_claim, prompt_views, read, recreated, try_commands, view, views,
 };
-pub(crate) use publish::{PublishCommand, publish, publish_all, publish_occurrences, publish_to_holder};
+pub(crate) use publish::{PublishCommand, publish, publish_all, publish_occurrences, repeat_at};
 pub(crate) use restores::{create_restored, end_restore, resume_restore};
 pub(crate) use routing::{Routed, may_know, partly_stored, route};
 pub(crate) use schedule_moves::{

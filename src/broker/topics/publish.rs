@@ -15,7 +15,7 @@ use chronon_core::model::{Form, PublishOutcome};
 use chronon_core::node::Freshness;
 use chronon_core::types::Blob;
 
-use super::activation::{ask_form, form_for, require_jobs, require_newest_schema};
+use super::activation::{ask_form, form_for, has_newest_schema, require_jobs, require_newest_schema};
 use super::partition::{addressed_to, execute};
 use super::routing::{Routed, may_know, partly_stored, route};
 use super::schema::{fates, fates_of_all};
@@ -215,7 +215,8 @@ fn route_across_flows(
         let subset =
             Vec::from_iter(known.map(|((item, _), _)| *item).filter(|item| !receipts.contains_key(item)));
         if !subset.is_empty() {
-            let results = cx.scope(|cx| command.send(cx, holder, Some(&subset)))?;
+            let results =
+                cx.scope(|cx| repeat_at(cx, holder, command.events(subset.iter().copied()).collect()))?;
             receipts
                 .extend(subset.into_iter().zip(results).filter_map(|(item, result)| Some((item, result?))));
         }
@@ -244,15 +245,18 @@ pub(crate) fn publish_all(
     in_order(cx, &commands, |cx, command| route(cx, partition, command))
 }
 
-/// Sends an event to a partition that has its id, wherever its key belongs. Returns `None` if that partition has
-/// forgotten the id, and does not own the key.
-pub(crate) fn publish_to_holder(
+/// Sends events to a partition that had their ids, wherever their keys belong. An id whose window has ended there
+/// gets no receipt, so that its event can go to the partition of its flow.
+pub(crate) fn repeat_at(
     cx: &mut Context<'_>,
     holder: &Partition,
-    event: &EventData,
-) -> Step<Option<Receipt>> {
-    let commands = cx.once(|shared| Arc::new(PublishCommand::of(shared, holder, vec![event.clone()])))?;
-    Ok(publish_one(cx, holder, &commands[0], None)?.swap_remove(0))
+    mut events: Vec<EventData>,
+) -> Step<Vec<Option<Receipt>>> {
+    if has_newest_schema(cx, holder.group)? {
+        events.iter_mut().for_each(|event| event.fields_mut().is_foreign = true);
+    }
+    let commands = cx.once(|shared| Arc::new(PublishCommand::of(shared, holder, events)))?;
+    Ok(cx.each(&commands, |cx, command| publish_one(cx, holder, command, None))?.concat())
 }
 
 /// Publishes occurrences to the partition of their schedule, even if a split has just moved their keys.

@@ -83,6 +83,9 @@ pub struct OptionalFields {
     /// The instant from which the interval of the schedule whose template this is counts, if not from 1970.
     /// Occurrences have none.
     pub schedule_anchor_ms: Option<i64>,
+    /// True if the event belongs to another partition, so that this one may only answer that it has the id.
+    /// No stored event has it.
+    pub is_foreign: bool,
 }
 
 /// The settings of one scheduled webhook beside its headers.
@@ -173,7 +176,9 @@ impl OptionalFields {
     /// Returns true if only builds that support schema 4 can read a field.
     #[inline]
     pub fn need_newest_schema(&self) -> bool {
-        self.schedule_anchor_ms.is_some() || self.job.as_ref().is_some_and(|job| job.step.is_some())
+        self.schedule_anchor_ms.is_some()
+            || self.is_foreign
+            || self.job.as_ref().is_some_and(|job| job.step.is_some())
     }
 }
 

@@ -42,13 +42,16 @@ impl<'a, C> wire::de::BorrowDecode<'a, C> for FieldBytes {
     }
 }
 
-/// The event's options as a job. They too come from the [`FieldTable`].
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub(in crate::events) struct JobField(pub Option<Box<JobOptions>>);
+/// The optional fields that a partition acts on. They too come from the [`FieldTable`].
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub(in crate::events) struct JobField {
+    pub options: Option<Box<JobOptions>>,
+    pub is_foreign: bool,
+}
 
 impl JobField {
     pub(in crate::events) fn of(row: &FieldRow) -> Self {
-        Self(row.fields.job.clone().map(Box::new))
+        Self { options: row.fields.job.clone().map(Box::new), is_foreign: row.fields.is_foreign }
     }
 }
 
@@ -56,7 +59,7 @@ impl<'a, C> wire::de::BorrowDecode<'a, C> for JobField {
     fn borrow_decode<D: wire::BorrowDecoder<'a, Context = C>>(
         _: &mut D,
     ) -> Result<Self, wire::error::DecodeError> {
-        Ok(Self(None))
+        Ok(Self::default())
     }
 }
 
@@ -134,7 +137,7 @@ impl FieldTable {
             meta: meta.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect(),
             allow_duplicate: *allow_duplicate,
             field_bytes: FieldBytes(self.row(item).map_or(0, |row| row.bytes)),
-            job: self.row(item).map_or(JobField(None), JobField::of),
+            job: self.row(item).map(JobField::of).unwrap_or_default(),
         }
     }
 }

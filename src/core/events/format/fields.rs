@@ -29,6 +29,7 @@ const WEBHOOK_TERMS: u8 = 18;
 const SCHEDULE_COPIED: u8 = 20;
 const SCHEDULE_EARLY_DUE: u8 = 22;
 const SCHEDULE_ANCHOR: u8 = 24;
+const FOREIGN: u8 = 26;
 
 impl OptionalFields {
     /// Returns the stored form.
@@ -46,6 +47,7 @@ impl OptionalFields {
             schedule_copied_ms,
             schedule_early_due,
             schedule_anchor_ms,
+            is_foreign,
         } = self;
         let mut bytes = Vec::new();
         if let Some(headers) = webhook_headers {
@@ -84,6 +86,9 @@ impl OptionalFields {
         if let Some(anchor_ms) = schedule_anchor_ms {
             put(&mut bytes, SCHEDULE_ANCHOR, anchor_ms);
         }
+        if *is_foreign {
+            put(&mut bytes, FOREIGN, &());
+        }
         bytes
     }
 
@@ -106,6 +111,7 @@ impl OptionalFields {
             schedule_copied_ms: reader.take(SCHEDULE_COPIED)?,
             schedule_early_due: reader.take(SCHEDULE_EARLY_DUE)?,
             schedule_anchor_ms: reader.take(SCHEDULE_ANCHOR)?,
+            is_foreign: reader.take::<()>(FOREIGN)?.is_some(),
         };
         reader.finish()?;
         Ok(fields)

@@ -32,7 +32,7 @@ pub(super) fn take_event<'a>(rest: &mut &'a [u8]) -> Option<EventInPlace<'a>> {
         meta: take_meta(rest)?,
         allow_duplicate: take_flag(rest)?,
         field_bytes: FieldBytes(0),
-        job: JobField(None),
+        job: JobField::default(),
     })
 }
 

@@ -25,7 +25,7 @@ impl Partition {
     #[inline]
     pub(super) fn keep_job(&mut self, offset: u64, event: &EventInPlace<'_>) {
         let task = if self.schema.has(Feature::SafeDefaults) { task_of(event) } else { None };
-        let options = event.job.0.as_deref();
+        let options = event.job.options.as_deref();
         if options.is_none() && task.is_none() {
             return;
         }
@@ -45,7 +45,7 @@ impl Partition {
         name: NameHash,
         moment: Moment,
     ) -> Option<Timestamp> {
-        let wait_max = event.job.0.as_ref()?.wait_max?;
+        let wait_max = event.job.options.as_ref()?.wait_max?;
         let starts = self.ids.scheduled(name).filter_map(|slot| {
             let carried = self.jobs.pending.get(&slot.offset).and_then(|job| job.terms().debounced_since);
             carried.or_else(|| Some(self.ids.event(name.tag(), slot.offset)?.accepted_at))

@@ -69,7 +69,7 @@ impl Partition {
 
     /// Keeps a restored event that is due from being skipped. The old cluster may have begun to deliver it.
     pub(super) fn spare_restored(&mut self, event: &EventInPlace<'_>, moment: Moment) {
-        if let Some(key) = event.job.0.as_ref().and_then(|options| Job::of(options).terms().singleton)
+        if let Some(key) = event.job.options.as_ref().and_then(|options| Job::of(options).terms().singleton)
             && at_ms(due_ms(event.due, moment)) <= moment.now
         {
             self.jobs.singletons.remove(&key);

@@ -84,7 +84,7 @@ impl Partition {
         {
             return PublishOutcome::Refused(Rejection::IdInTransaction);
         }
-        if !self.has_moved(event) {
+        if !event.job.is_foreign && !self.has_moved(event) {
             return self.publish((event, hashes), stored, moment, agenda);
         }
         self.forget_old_ids(moment.now, IDS_FORGOTTEN_AT_ONCE);
@@ -97,7 +97,7 @@ impl Partition {
         if self.splits.fence.is_empty() {
             return false;
         }
-        let flow = event.job.0.as_ref().map_or("", |job| &job.flow);
+        let flow = event.job.options.as_ref().map_or("", |job| &job.flow);
         let key = SplitKey::new(event.ordering_key, event.partition_key, flow, event.message_id);
         self.splits.fence.iter().any(|half| half.contains(key))
     }

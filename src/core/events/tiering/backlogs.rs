@@ -245,7 +245,7 @@ impl BacklogUse {
     fn add(&mut self, partition: &Partition, command: &Command<'_>) {
         match command {
             Command::Publish(publish) => {
-                self.may_add_lanes |= publish.events.iter().any(|event| event.job.0.is_some());
+                self.may_add_lanes |= publish.events.iter().any(|event| event.job.options.is_some());
             }
             Command::Base(command) => self.add_base(partition, command),
             Command::Extended(command) => self.add_extended(command),
