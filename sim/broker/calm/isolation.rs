@@ -399,10 +399,12 @@ impl Isolation {
     /// Returns the silence that may delay or fail a call.
     fn excuse(&self, open: &OpenCall) -> Option<Silence> {
         let silence = match open.aim {
-            // The replaced event may be in any partition.
-            Aim::Send { .. } if self.habits.intake == Intake::Replace => self.conditions.silence,
+            // The replaced event may be in any partition, and a webhook's id in the topic of any origin.
+            Aim::Send { .. } if matches!(self.habits.intake, Intake::Replace | Intake::Webhook) => {
+                self.conditions.silence
+            }
             Aim::Send { lane, .. } => {
-                let needs_catalog = matches!(self.habits.intake, Intake::Transact | Intake::Webhook);
+                let needs_catalog = self.habits.intake == Intake::Transact;
                 self.silence_of(lane.group).or(self.catalog_silence().filter(|_| needs_catalog))
             }
             Aim::Settle(group) => self.silence_of(group),

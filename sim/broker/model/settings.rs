@@ -197,15 +197,17 @@ impl Change<'_> {
 
     fn check_access(&mut self, before: &AccessState, after: &AccessState) {
         // Anyone could have made the administrators that exist when access control is turned on.
+        // The officer may turn it on, whose calls are no intents. One entry may also turn it off and on.
         let is_batch = self.after.is_batch;
-        let may_be_dismissed = |name: &String| {
-            let was_admin = before.identities().get(name).is_some_and(|known| known.is_admin);
-            is_batch || (was_admin && !before.is_enabled() && after.is_enabled())
+        let is_turned_on = (!before.is_enabled() && after.is_enabled())
+            || (is_batch && self.intents.any(|request| matches!(request, Request::EnableAccess(_))));
+        let is_dismissed = |name: &String| {
+            is_turned_on && (is_batch || before.identities().get(name).is_some_and(|known| known.is_admin))
         };
         let names = before.identities().iter().chain(after.identities().iter()).map(|(name, _)| name);
         for name in names.filter(|name| name.starts_with(MIX_PREFIX)) {
             let identity = after.identities().get(name);
-            if before.identities().get(name) == identity {
+            if before.identities().get(name) == identity || (identity.is_none() && is_dismissed(name)) {
                 continue;
             }
             let is_caused = self.intents.any(|request| match request {
@@ -214,7 +216,6 @@ impl Change<'_> {
                     call.name == *name && identity.is_some() && call.identity.as_ref() == identity
                 }
                 Request::DeleteIdentity(call) => call.name == *name && identity.is_none(),
-                Request::EnableAccess(_) => may_be_dismissed(name) && identity.is_none(),
                 _ => false,
             });
             // A restore only adds.
@@ -227,10 +228,10 @@ impl Change<'_> {
         }
         for (id, token) in before.tokens().iter().filter(|(id, _)| !after.tokens().contains_key(id)) {
             let is_caused = !token.identity.starts_with(MIX_PREFIX)
+                || is_dismissed(&token.identity)
                 || self.intents.any(|request| match request {
                     Request::RevokeToken(call) => call.id == *id,
                     Request::DeleteIdentity(call) => call.name == token.identity,
-                    Request::EnableAccess(_) => may_be_dismissed(&token.identity),
                     _ => false,
                 });
             self.require(is_caused, || format!("a token of {} has vanished", token.identity));

@@ -247,7 +247,8 @@ impl Keeper {
             Some(Expires::After(ttl_ms)) => NEVER_MS + 2 * ttl_ms as i64,
             _ => NEVER_MS - 1000,
         });
-        if event.expires.is_none() && turn.draw.coin() {
+        // A replacement waits for an upgrade, which never ends if a node is lost meanwhile.
+        if event.expires.is_none() && turn.draw.coin() && turn.history.has_newest_schema() {
             return ReplaceEvent {
                 topic,
                 event: EventData { due, ..event },

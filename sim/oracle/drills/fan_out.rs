@@ -119,8 +119,8 @@ impl Drill {
             }
             empty_count += usize::from(was_empty);
         }
-        let id = self.first_due().map(|index| &self.jobs[index].event.name.message_id);
-        Err(format!("a call to be delivered once nothing holds it back, but {id:?} waits"))
+        let index = self.first_due().expect("the loop has ended because a call is due");
+        Err(format!("a call to be delivered once nothing holds it back, but job {index} waits"))
     }
 
     fn take(&mut self, delivered: Delivered) -> Result<(), String> {
@@ -224,7 +224,10 @@ impl Drill {
     /// Goes on in a new cluster, where every unfinished call waits again.
     fn restore(&mut self, seed: u64) -> Result<(), String> {
         let records = self.site.back_up()?;
+        let taken_at_ns = self.site.cluster.true_time_ns();
         self.site = Site::start(seed + 1, &[1, 3])?;
+        // Its clocks start afresh, and the calls must not lie in their future.
+        self.site.run_for(taken_at_ns.saturating_sub(self.site.cluster.true_time_ns()));
         self.site.call(&Restore { progress: RestoreProgress::default(), records, is_last: true })?;
         for job in self.jobs.iter_mut().filter(|job| !matches!(job.state, State::Ended)) {
             job.state = State::Waiting;
