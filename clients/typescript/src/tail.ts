@@ -4,9 +4,10 @@ import { about, foreignAnswer } from "./core/answers.js";
 import { Attempts } from "./core/attempts.js";
 import { decode, UNPARSED } from "./core/decode.js";
 import { encode, path } from "./core/encode.js";
-import { fromProblem, fromResponse, fromTransport, type Problem } from "./core/problems.js";
-import { sleep, Watchdog } from "./core/timers.js";
-import { type Call, overNetwork, type Transport } from "./core/transport.js";
+import { frames } from "./core/frames.js";
+import { fromProblem, type Problem } from "./core/problems.js";
+import { sleep } from "./core/timers.js";
+import type { Call, Transport } from "./core/transport.js";
 import { ChrononError } from "./errors.js";
 import type { StoredEvent } from "./models.js";
 import type { Time } from "./options.js";
@@ -20,8 +21,6 @@ export interface TailOptions {
   signal?: AbortSignal;
 }
 
-/** A node sends a comment after 15 s of silence. */
-const SILENCE_MS_MAX = 20_000;
 /** A shorter connection counts as a failed attempt, unless it has brought an event. */
 const HEALTHY_MS_MIN = 1000;
 
@@ -110,45 +109,4 @@ export class Tail<T = unknown> implements AsyncIterable<StoredEvent<T>> {
       this.abort();
     }
   }
-}
-
-/** Yields the fields of each server-sent event of one connection, and throws when that ends. */
-async function* frames(
-  transport: Transport,
-  url: string,
-  call: Call,
-  signal: AbortSignal,
-): AsyncGenerator<Record<string, string | undefined>, never> {
-  const watchdog = new Watchdog(signal);
-  try {
-    const response = await transport.open(url, call, watchdog);
-    if (
-      !response.ok ||
-      !response.body ||
-      !response.headers.get("content-type")?.includes("text/event-stream")
-    ) {
-      throw fromResponse(url, response, await overNetwork(url, response.text()));
-    }
-    const reader = (response.body as ReadableStream<Uint8Array>).getReader();
-    const decoder = new TextDecoder();
-    let rest = "";
-    for (;;) {
-      watchdog.set(transport.timeoutMs + SILENCE_MS_MAX);
-      const { done, value } = await overNetwork(url, reader.read());
-      // The time that the program spends on an event is not silence.
-      watchdog.set(Infinity);
-      if (done) throw fromTransport(url, new Error("the stream was closed"));
-      const blocks = (rest + decoder.decode(value, { stream: true })).split("\n\n");
-      rest = blocks.pop() ?? "";
-      for (const block of blocks) yield Object.fromEntries(block.split("\n").map(field));
-    }
-  } finally {
-    watchdog.abort();
-    watchdog.dispose();
-  }
-}
-
-function field(line: string): [string, string] {
-  const colon = line.indexOf(": ");
-  return colon < 0 ? [line, ""] : [line.slice(0, colon), line.slice(colon + 2)];
 }

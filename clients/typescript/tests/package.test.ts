@@ -24,9 +24,9 @@ test("a node that cannot start says why", async () => {
   await assert.rejects(startNode({ args: ["--nonsense"] }), /--nonsense/);
 });
 
-test("CommonJS gets the same exports", async () => {
+test("CommonJS gets the same classes", async () => {
   for (const name of ["chronon-client", "chronon-client/testing"]) {
     const required = createRequire(import.meta.url)(name) as object;
-    assert.deepEqual(Object.keys(required).sort(), Object.keys((await import(name)) as object));
+    assert.deepEqual({ ...required }, { ...((await import(name)) as object) });
   }
 });

@@ -53,9 +53,12 @@ test("TLS needs a trusted certificate", async (t) => {
 
   const urls = `https://${http}`;
   await assert.rejects(new Chronon({ urls, retryForMs: WAIT_MS_MAX }).publish("t"), TlsError);
-  // Node.js reads NODE_EXTRA_CA_CERTS only when it starts.
   const program = `new (require("chronon-client").Chronon)().publish("t").then((r) => console.log(r.status))`;
-  const env = { CHRONON_URL: urls, NODE_EXTRA_CA_CERTS: certificate };
-  const { stdout } = await promisify(execFile)(process.execPath, ["-e", program], { env });
-  assert.equal(stdout, "accepted\n");
+  for (const variable of ["CHRONON_TLS_CA", "NODE_EXTRA_CA_CERTS"]) {
+    const env = { CHRONON_URL: urls, [variable]: certificate };
+    const { stdout } = await promisify(execFile)(process.execPath, ["-e", program], { env });
+    assert.equal(stdout, "accepted\n");
+  }
+  assert.throws(() => new Chronon({ urls, tlsCa: key }), /CHRONON_TLS_CA has no PEM certificate/);
+  assert.throws(() => new Chronon({ urls, tlsCa: join(directory, "none") }), /cannot read the file/);
 });

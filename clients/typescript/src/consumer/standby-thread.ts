@@ -26,8 +26,6 @@ parent.on("message", (report: Report) => {
   watches.set(report.consumerId, watch);
   watch.timer = setTimeout(() => void renew(watch), report.silenceMs);
 });
-// Node.js loads its HTTP client at the first use, which would delay the first renewal.
-new Headers();
 parent.postMessage(null);
 
 async function renew(watch: Watch): Promise<void> {

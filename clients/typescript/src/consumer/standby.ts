@@ -5,10 +5,8 @@
  * reports stop, the thread renews those leases until the next one comes.
  */
 
-import { dirname, join } from "node:path";
 import { Worker } from "node:worker_threads";
 
-import { MODULE_FILE } from "../core/location.cjs";
 import type { Connection, Transport } from "../core/transport.js";
 import type { Lease } from "./delivery.js";
 import { reasonOf } from "./failures.js";
@@ -43,7 +41,7 @@ export class Standby {
 
   /** Resolves once the thread runs, or has failed with a warning. */
   async start(): Promise<void> {
-    // A function cannot be passed to a thread, and the built-in `fetch` could bypass the program's proxy.
+    // A function cannot be passed to a thread, and its own requests could bypass the program's proxy.
     if (this.#thread || this.#transport.hasOwnFetch) return;
     sharedThread ??= startThread();
     this.#thread = await sharedThread;
@@ -72,9 +70,8 @@ export class Standby {
 
 async function startThread(): Promise<Worker | undefined> {
   try {
-    if (MODULE_FILE === undefined) throw new Error("the package is bundled");
     // The program's own flags, such as --input-type, may not suit the thread.
-    const thread = new Worker(join(dirname(MODULE_FILE), "../consumer/standby-thread.js"), { execArgv: [] });
+    const thread = new Worker(new URL("./standby-thread.js", import.meta.url), { execArgv: [] });
     await new Promise((resolve, reject) => thread.once("message", resolve).once("error", reject));
     thread.on("message", warn).on("error", warn).unref();
     return thread;

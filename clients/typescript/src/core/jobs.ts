@@ -1,5 +1,5 @@
 /**
- * Follows a long call that a node runs as a job, so that no timeout of `fetch` or of a proxy ends it.
+ * Follows a long call that a node runs as a job, so that no timeout of a proxy ends it.
  *
  * Only that node knows the job. Polls therefore go to the URL that has taken the call, and are repeated
  * soon if a load balancer passes one to another node.

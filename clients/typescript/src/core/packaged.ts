@@ -3,13 +3,11 @@
 import { createRequire } from "node:module";
 import { resolve } from "node:path";
 
-import { MODULE_FILE } from "./location.cjs";
-
 export function findPackagedProgram(): string | undefined {
   // The static build goes first: it runs on every Linux, and some installers ignore a package's `libc`.
   const variants = process.platform === "linux" ? ["-musl", "-gnu"] : [""];
   // A linked or bundled client lies outside the project, so the working directory is searched too.
-  const importers = [MODULE_FILE, "package.json"].filter((file) => file !== undefined);
+  const importers = [import.meta.filename, "package.json"].filter((file) => file !== undefined);
   for (const importer of importers) {
     const loader = createRequire(resolve(importer));
     for (const variant of variants) {

@@ -2,6 +2,7 @@
 
 import * as errors from "../errors.js";
 import { ChrononError } from "../errors.js";
+import type { HttpResponse } from "./http.js";
 import { parseJson } from "./json.js";
 
 export interface Problem {
@@ -48,11 +49,11 @@ export function fromProblem(problem: Problem): ChrononError {
   });
 }
 
-export function fromResponse(url: string, response: Response, text: string): ChrononError {
+export function fromResponse(url: string, response: HttpResponse, text: string): ChrononError {
   const body = parseJson(text) as Partial<Problem> | null | undefined;
   const isProblem = typeof body?.code === "string" && typeof body.retry === "string";
-  const error = isProblem ? fromProblem(body as Problem) : unexpected(url, response, text);
-  error.retryAfterMs ??= retryAfterMs(response.headers.get("retry-after") ?? "");
+  const error = isProblem ? fromProblem(body as Problem) : unexpected(url, response.status, text);
+  error.retryAfterMs ??= retryAfterMs(response.header("retry-after") ?? "");
   return error;
 }
 
@@ -60,7 +61,7 @@ export function fromTransport(url: string, thrown: unknown): ChrononError {
   const cause = ((thrown as Error).cause ?? thrown) as NodeJS.ErrnoException;
   const code = typeof cause.code === "string" ? cause.code : "";
   if (UNTRUSTED.test(code)) {
-    const message = `${url}: ${cause.message}; name the CA of the nodes in NODE_EXTRA_CA_CERTS`;
+    const message = `${url}: ${cause.message}; name the CA of the nodes in CHRONON_TLS_CA`;
     return new errors.TlsError(message, "tls", { cause: thrown });
   }
   const kind = cause.name === "TimeoutError" ? "timeout" : "connection";
@@ -68,14 +69,16 @@ export function fromTransport(url: string, thrown: unknown): ChrononError {
     cause: thrown,
   });
   error.retry = "elsewhere";
-  error.maybeApplied = !NOT_SENT.has(code) && cause.syscall !== "connect";
+  // A host with several addresses gives an error for each.
+  const first = (cause instanceof AggregateError ? cause.errors[0] : cause) as NodeJS.ErrnoException;
+  error.maybeApplied = !NOT_SENT.has(code) && first.syscall !== "connect";
   return error;
 }
 
 /** Describes an answer of a proxy, or of a server that is not Chronon. */
-function unexpected(url: string, { status, ok }: Response, text: string): ChrononError {
+function unexpected(url: string, status: number, text: string): ChrononError {
   const message = `${url} answered ${status}, not as Chronon does: ${JSON.stringify(text.slice(0, 200))}`;
-  const fields = { status, maybeApplied: status >= 500 || ok };
+  const fields = { status, maybeApplied: status >= 500 || status < 300 };
   if ([408, 502, 503, 504].includes(status)) {
     return Object.assign(new errors.UnavailableError(message, "bad_response"), fields, {
       retry: "elsewhere",

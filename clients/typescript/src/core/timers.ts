@@ -13,30 +13,43 @@ export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
   });
 }
 
-/** A signal for one request, which aborts with its parent or when its timer ends. */
+/** Ends one request, if a signal aborts or a timer ends. An `AbortController` for each would cost more. */
 export class Watchdog {
-  readonly #controller = new AbortController();
-  readonly #parent: AbortSignal | undefined;
-  readonly abort = () => this.#controller.abort(this.#parent?.reason);
-  readonly signal: AbortSignal = this.#controller.signal;
+  readonly #signal: AbortSignal | undefined;
+  readonly abort = () => this.#end(new DOMException("the request was aborted", "AbortError"));
+  #reason: Error | undefined;
+  #cancel: ((reason: Error) => void) | undefined;
   #timer: ReturnType<typeof setTimeout> | undefined;
 
-  constructor(parent: AbortSignal | undefined) {
-    this.#parent = parent;
-    if (parent?.aborted) this.abort();
-    parent?.addEventListener("abort", this.abort);
+  constructor(signal: AbortSignal | undefined) {
+    this.#signal = signal;
+    if (signal?.aborted) this.abort();
+    signal?.addEventListener("abort", this.abort);
+  }
+
+  /** Takes the function that ends the request. */
+  watch(cancel: (reason: Error) => void): void {
+    this.#cancel = cancel;
+    if (this.#reason) cancel(this.#reason);
   }
 
   /** Starts the timer again, or with `Infinity` stops it. */
   set(ms: number): void {
     clearTimeout(this.#timer);
     if (ms === Infinity) return;
-    const expire = () => this.#controller.abort(new DOMException(`timed out after ${ms} ms`, "TimeoutError"));
-    this.#timer = setTimeout(expire, ms);
+    this.#timer = setTimeout(
+      () => this.#end(new DOMException(`timed out after ${ms} ms`, "TimeoutError")),
+      ms,
+    );
   }
 
   dispose(): void {
     clearTimeout(this.#timer);
-    this.#parent?.removeEventListener("abort", this.abort);
+    this.#signal?.removeEventListener("abort", this.abort);
+  }
+
+  #end(reason: Error): void {
+    this.#reason ??= reason;
+    this.#cancel?.(this.#reason);
   }
 }

@@ -1,10 +1,13 @@
 /** Sends requests to the nodes. */
 
+import { readFileSync } from "node:fs";
+
 import { ChrononError, PartialListError } from "../errors.js";
 import { about, type Check, foreignAnswer, having, rows } from "./answers.js";
 import { Attempts, type Cluster, type RetryRule } from "./attempts.js";
 import { decode, UNPARSED } from "./decode.js";
 import type { Fields } from "./encode.js";
+import { fetchSender, type HttpResponse, httpSender, type Sender } from "./http.js";
 import { Job } from "./jobs.js";
 import { parseJson, stringify } from "./json.js";
 import { fromResponse, fromTransport } from "./problems.js";
@@ -21,7 +24,9 @@ export interface ClientOptions {
   retryForMs?: number;
   /** True to let lists, counters and tails leave out the partitions that are down. See `isPartial`. */
   allowPartial?: boolean;
-  /** Replaces the built-in `fetch`, for example to present a client certificate. */
+  /** A PEM file with the only authorities to trust. The default is `CHRONON_TLS_CA`, or those of Node.js. */
+  tlsCa?: string;
+  /** Sends the requests in place of `node:http`, for example to present a client certificate. */
   fetch?: (url: string, init: RequestInit) => Promise<Response>;
 }
 
@@ -50,19 +55,22 @@ export interface Connection {
   urls: string[];
   token: string;
   timeoutMs: number;
+  tlsCa: string;
 }
 
-const OPTIONS = ["urls", "token", "timeoutMs", "retryForMs", "allowPartial", "fetch"];
+const OPTIONS = ["urls", "token", "timeoutMs", "retryForMs", "allowPartial", "tlsCa", "fetch"];
 
 export class Transport implements Cluster {
   readonly urls: readonly string[];
   readonly timeoutMs: number;
   readonly retryForMs: number;
   readonly hasTokenFunction: boolean;
+  readonly hasOwnFetch: boolean;
   preferred = 0;
   readonly #token: ClientOptions["token"];
   readonly #allowsPartial: boolean;
-  readonly #fetch: ClientOptions["fetch"];
+  readonly #tlsCa: string;
+  readonly #send: Sender;
   #lastToken = "";
 
   constructor(options: ClientOptions) {
@@ -81,17 +89,17 @@ export class Transport implements Cluster {
     this.#token = options.token ?? process.env.CHRONON_TOKEN;
     this.hasTokenFunction = typeof options.token === "function";
     this.#allowsPartial = options.allowPartial ?? false;
-    this.#fetch = options.fetch;
-  }
-
-  get hasOwnFetch(): boolean {
-    return this.#fetch !== undefined;
+    this.hasOwnFetch = options.fetch !== undefined;
+    this.#tlsCa = options.tlsCa ?? process.env.CHRONON_TLS_CA ?? "";
+    this.#send = options.fetch
+      ? fetchSender(options.fetch)
+      : httpSender(this.urls, readAuthorities(this.urls, this.#tlsCa));
   }
 
   /** The preferred node is first, and the token is that of the last request. */
   get connection(): Connection {
     const urls = [...this.urls.slice(this.preferred), ...this.urls.slice(0, this.preferred)];
-    return { urls, token: this.#lastToken, timeoutMs: this.timeoutMs };
+    return { urls, token: this.#lastToken, timeoutMs: this.timeoutMs, tlsCa: this.#tlsCa };
   }
 
   /** Returns the answer as a model. */
@@ -159,7 +167,7 @@ export class Transport implements Cluster {
   }
 
   /** Sends one request, and starts the watchdog. The caller reads the body. */
-  async open(url: string, call: Call, watchdog: Watchdog): Promise<Response> {
+  async open(url: string, call: Call, watchdog: Watchdog): Promise<HttpResponse> {
     const headers: Record<string, string> = {
       "user-agent": "chronon-typescript",
       "content-type": "application/json",
@@ -179,15 +187,11 @@ export class Transport implements Cluster {
       .filter(([, value]) => value !== undefined)
       .map(([name, value]) => `${name}=${encodeURIComponent(value as string)}`)
       .join("&");
-    const init = {
-      method: call.method,
-      headers,
-      body: call.body as string | undefined,
-      signal: watchdog.signal,
-    };
+    const body = call.body as string | undefined;
+    call.signal?.throwIfAborted();
     watchdog.set(Math.min(this.timeoutMs, call.timeoutMsMax ?? Infinity) + (call.waitMs ?? 0));
-    const target = `${url}${call.path}${query && "?"}${query}`;
-    return overNetwork(url, (this.#fetch ?? fetch)(target, { ...init, redirect: "manual" }));
+    const target = `${call.path}${query && "?"}${query}`;
+    return overNetwork(url, this.#send({ url, target, method: call.method, headers, body }, watchdog));
   }
 
   async #attempt(url: string, call: Call): Promise<unknown> {
@@ -210,7 +214,7 @@ export class Transport implements Cluster {
       const text = await overNetwork(url, response.text());
       const { status } = response;
       if (status === 204) return { status };
-      const body = response.ok ? parseJson(text) : undefined;
+      const body = status < 300 ? parseJson(text) : undefined;
       if (body === undefined) throw fromResponse(url, response, text);
       return { status, body };
     } finally {
@@ -226,6 +230,19 @@ export async function overNetwork<T>(url: string, operation: Promise<T>): Promis
   } catch (error) {
     throw fromTransport(url, error);
   }
+}
+
+function readAuthorities(urls: readonly string[], file: string): string | undefined {
+  if (file === "" || !urls.some((url) => url.startsWith("https:"))) return undefined;
+  const subject = `the file "${file}" of tlsCa or CHRONON_TLS_CA`;
+  let text: string;
+  try {
+    text = readFileSync(file, "utf8");
+  } catch (cause) {
+    throw new TypeError(`cannot read ${subject}: ${(cause as Error).message}`, { cause });
+  }
+  if (!text.includes("CERTIFICATE-----")) throw new TypeError(`${subject} has no PEM certificate`);
+  return text;
 }
 
 function baseUrl(text: string): string {

@@ -12,7 +12,7 @@ import ts from "typescript";
 type Direction = "input" | "output";
 
 interface Manifest {
-  exports: Record<string, string | { import: string }>;
+  exports: Record<string, string>;
 }
 
 const facts = new Set<string>();
@@ -57,9 +57,10 @@ function entryPoints(): Map<string, string> {
   const manifest = JSON.parse(readFileSync("package.json", "utf8")) as Manifest;
   const files = new Map<string, string>();
   for (const [entry, target] of Object.entries(manifest.exports)) {
-    if (typeof target === "string") continue;
-    files.set(entry, target.import.replace(/\.js$/, ".d.ts"));
-    for (const condition of Object.keys(target)) facts.add(`"${entry}" supports ${condition}`);
+    if (!target.endsWith(".js")) continue;
+    files.set(entry, target.replace(/\.js$/, ".d.ts"));
+    // A target without conditions serves both.
+    for (const condition of ["import", "require"]) facts.add(`"${entry}" supports ${condition}`);
   }
   return files;
 }
