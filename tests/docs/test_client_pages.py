@@ -6,12 +6,16 @@ BIN_DIR holds `chronon`. The packages are those that `clients/check --prepare` h
 """
 
 import os
+import subprocess
+import tempfile
 import unittest
+from pathlib import Path
 from unittest import mock
 
 import test_pages
 
 CLIENTS = test_pages.ROOT / "target/clients"
+INSTALLED = CLIENTS / "typescript/fresh/node_modules"
 
 
 class ClientPages(unittest.TestCase):
@@ -21,9 +25,22 @@ class ClientPages(unittest.TestCase):
     def test_jobs(self) -> None:
         self.run_page("docs/guides/jobs.md")
 
-    def run_page(self, name: str) -> None:
+    def test_typescript_tasks(self) -> None:
+        modules = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        for module in [*INSTALLED.iterdir(), CLIENTS / "typescript/node_modules/zod"]:
+            (modules / module.name).symlink_to(module)
+        self.run_page("docs/clients/typescript-tasks.md", modules)
+
+    def test_typescript_reference_is_current(self) -> None:
+        generated = subprocess.check_output(
+            ["node", "tools/reference.ts"], cwd=CLIENTS / "typescript", text=True
+        )
+        page = (test_pages.ROOT / "docs/clients/typescript-api.md").read_text()
+        self.assertEqual(page, generated, "run `npm run reference` in clients/typescript")
+
+    def run_page(self, name: str, modules: Path = INSTALLED) -> None:
         path = os.pathsep.join([str(CLIENTS / "python/fresh/bin"), os.environ["PATH"]])
-        links = {"node_modules": CLIENTS / "typescript/fresh/node_modules"}
+        links = {"node_modules": modules}
         with mock.patch.dict(os.environ, PATH=path):
             test_pages.Commands().run_page(name, test_pages.DEFAULT_PORTS, links)
 

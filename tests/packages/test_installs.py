@@ -106,9 +106,9 @@ class Wheels(Installation):
         cls.python = cls.commands / "python"
         install = (sys.executable, "-m", "pip", "--python", cls.python, "install", "--no-compile")
         pins = built.ROOT / "clients/python/requirements-dev.txt"
-        libraries = built.attempt(*install, "--constraint", pins, "httpx", "pytest", "fastapi", env=cls.env)
+        libraries = built.attempt(*install, "--constraint", pins, "httpx", "pydantic", "pytest", "fastapi", env=cls.env)
         if libraries.returncode != 0:
-            raise unittest.SkipTest(f"httpx, pytest and fastapi are unavailable: {libraries.stderr}")
+            raise unittest.SkipTest(f"httpx, pydantic, pytest and fastapi are unavailable: {libraries.stderr}")
         cls.output(*install, "--no-index", built.programs("wheel"), built.client("python"))
 
     def test_the_commands_are_the_programs_themselves(self) -> None:
@@ -180,8 +180,11 @@ class NpmPackages(Installation):
     def test_no_package_asks_a_registry_for_anything(self) -> None:
         for package in (self.package, self.home / "node_modules/chronon-client"):
             manifest = json.loads((package / "package.json").read_text())
-            for field in ("dependencies", "optionalDependencies", "peerDependencies"):
+            for field in ("dependencies", "optionalDependencies"):
                 self.assertNotIn(field, manifest)
+            # npm installs a peer unless it is optional.
+            for peer in manifest.get("peerDependencies", {}):
+                self.assertTrue(manifest["peerDependenciesMeta"][peer]["optional"], peer)
 
 
 class Archive(Installation):

@@ -1,5 +1,6 @@
 /** The client. */
 
+import { Batcher } from "./batcher.js";
 import { type ConsumeOptions, Consumer } from "./consumer/consumer.js";
 import { content, encode, path, payload as payloadField } from "./core/encode.js";
 import { type ClientOptions, Transport } from "./core/transport.js";
@@ -25,10 +26,14 @@ export class Chronon {
   readonly endpoints: Endpoints;
   readonly deadLetters: DeadLetters;
   readonly clock: Clock;
-  private readonly transport: Transport;
+  /** @internal */
+  readonly transport: Transport;
+  /** @internal */
+  readonly batcher: Batcher;
 
   constructor(options: ClientOptions = {}) {
     this.transport = new Transport(options);
+    this.batcher = new Batcher(this.transport);
     this.events = new Events(this.transport);
     this.schedules = new Schedules(this.transport);
     this.topics = new Topics(this.transport);

@@ -1,11 +1,13 @@
 /** Errors. An argument that the client itself refuses throws a `TypeError` or a `RangeError`. */
 
+import { spanMs } from "./core/spans.js";
 import type { Receipt, State } from "./models.js";
+import type { Span } from "./options.js";
 
 /** A call has failed. Match on the subclass or on `code`, because the message may change. */
 export class ChrononError extends Error {
   override name = "ChrononError";
-  /** The server's code, or `connection`, `timeout`, `tls`, `bad_response`, `batch`, `cancelled` or `partial`. */
+  /** The server's code, or `connection`, `timeout`, `tls`, `bad_response`, `batch`, `cancelled`, `partial` or `duplicate_call`. */
   code: string;
   /** The HTTP status, if a node has answered. */
   status?: number;
@@ -62,6 +64,28 @@ export class LeaseLostError extends ConflictError {
   cancelled?: boolean;
 }
 
+/** An attempt of a task has passed its `timeout`. */
+export class AttemptTimeoutError extends LeaseLostError {
+  override name = "AttemptTimeoutError";
+
+  constructor(readonly timeoutMs: number) {
+    super(`the attempt has passed its timeout of ${timeoutMs / 1000} s`, "lease_lost");
+  }
+}
+
+/** A call will not run, because its id belongs to another call, or to one that has ended without success. */
+export class DuplicateCallError extends ConflictError {
+  override name = "DuplicateCallError";
+  /** The state of the call that has the id. */
+  readonly state: State | undefined;
+
+  constructor(message: string, { id, state }: Receipt) {
+    super(message, "duplicate_call");
+    this.eventId = id;
+    this.state = state;
+  }
+}
+
 /** A quota or a topic's limit was still exceeded at the last retry. */
 export class RateLimitError extends ChrononError {
   override name = "RateLimitError";
@@ -100,6 +124,18 @@ export class GiveUpError extends Error {
   override name = "GiveUpError";
 }
 
+/** A task throws this to say "not now". Its call waits for the delay, and uses no attempt. */
+export class PostponeError extends Error {
+  override name = "PostponeError";
+  readonly delayMs: number;
+
+  constructor(delay: Span) {
+    const delayMs = spanMs("delay", delay);
+    super(`the call is put off for ${delayMs / 1000} s`);
+    this.delayMs = delayMs;
+  }
+}
+
 /** A call of a task has ended without success, so it has no result. */
 export class CallFailedError extends Error {
   override name = "CallFailedError";
@@ -115,7 +151,7 @@ export class CallFailedError extends Error {
   }
 }
 
-/** A call has succeeded, but its result was too large or not JSON, or newer ones have displaced it. */
+/** A call has succeeded, but its result was too large or did not fit, or newer ones have displaced it. */
 export class MissingResultError extends Error {
   override name = "MissingResultError";
 }

@@ -19,6 +19,9 @@ export type CatchUp = "all" | "latest" | "skip";
 
 export type Overlap = "allow" | "skip";
 
+/** The role of an event in a fan-out or a chain. */
+export type Step = "part" | "final";
+
 /** The stage in which an event was cancelled. */
 export type Stage = "scheduled" | "waiting" | "running";
 
@@ -31,6 +34,7 @@ export interface StoredJobOptions {
   maxBackoff?: string;
   backoffJitter?: number;
   timeout?: string;
+  step?: Step;
 }
 
 /** The answer to a publish. A duplicate has stored nothing. */
@@ -45,6 +49,10 @@ export interface Receipt {
   replaced: number;
   /** True for a duplicate of a cancelled event, which will not be delivered. */
   cancelled: boolean;
+  /** For a duplicate that was published with `compare`, the state of the event that has the id. */
+  state?: State;
+  /** True if that event has another payload or another meta `task`. Absent if it is no longer retained. */
+  differs?: boolean;
   /** The scope of a webhook's id, if it has one. Other callers name the event with it. */
   partitionKey?: string;
 }
@@ -222,7 +230,7 @@ export interface Schedule extends StoredJobOptions {
   jitter: string | null;
   catchUp: CatchUp;
   grace: string | null;
-  /** This and the following fields describe its event. Only `get` returns them. */
+  /** This and the following fields describe its event. A list has only `meta` and `overlap`. */
   payload?: unknown;
   key?: string;
   meta?: Record<string, string>;
@@ -263,6 +271,30 @@ export interface Limits {
   backoffJitter: number | null;
   maxLostLeases: number | null;
   failureTopic: string | null;
+  tasks?: Record<string, NamedLimit>;
+  flows?: Record<string, NamedLimit>;
+}
+
+/** The limits of one task or flow. */
+export interface NamedLimit {
+  concurrency?: number | null;
+  rate?: string | null;
+}
+
+/** The attempts of one task. */
+export interface TaskCounters {
+  name: string;
+  succeeded: number;
+  failed: number;
+  meanMs: number | null;
+  p95WithinMs: number | null;
+}
+
+/** The tasks of a consumer group. */
+export interface GroupTasks {
+  /** The time since which the oldest waiting call is due. */
+  waitingSince: Date | null;
+  tasks: TaskCounters[];
 }
 
 /** A member of a consumer group, with the number of deliveries that it holds. */

@@ -1,6 +1,6 @@
 /** The arguments of calls. */
 
-import type { CatchUp, Overlap, State } from "./models.js";
+import type { CatchUp, NamedLimit, Overlap, State, Step } from "./models.js";
 
 /** A span of time in parts. A `Temporal.Duration` fits. */
 export interface Duration {
@@ -67,6 +67,8 @@ export interface ContentOptions extends JobOptions {
   meta?: Record<string, string>;
   /** The event expires this long after it is due. */
   ttl?: Span;
+  /** A group gets a "final" step once it has finished with all earlier steps of its `key`. */
+  step?: Step;
 }
 
 interface Named {
@@ -74,12 +76,18 @@ interface Named {
   id?: string;
 }
 
-export type PublishOptions = Named & ContentOptions & Timing & Abortable;
+interface Comparing {
+  /** Have the receipt of a duplicate tell its `state`, and whether it `differs`. */
+  compare?: boolean;
+}
+
+export type PublishOptions = Named & Comparing & ContentOptions & Timing & Abortable;
 
 /** An event of a batch. */
-export type NewEvent<T = unknown> = Named & ContentOptions & Timing & { payload?: T };
+export type NewEvent<T = unknown> = Named & Comparing & ContentOptions & Timing & { payload?: T };
 
 export type ReplaceOptions = ContentOptions &
+  Comparing &
   Timing &
   Abortable & {
     /** Publish even if the last event has fallen due. An attempt that may have worked is not retried. */
@@ -239,6 +247,8 @@ export interface EndpointLimitOptions {
   rate?: string;
   flowConcurrency?: number;
   flowRate?: string;
+  /** The limits of up to 1,000 flows, by name, in place of `flowConcurrency` and `flowRate`. */
+  flows?: Record<string, NamedLimit>;
   /** The percentage by which each backoff may be shortened. */
   backoffJitter?: number;
   /** The topic that gets a notice of each dead letter. */
@@ -250,4 +260,6 @@ export interface GroupLimitOptions extends EndpointLimitOptions {
   timeout?: Span;
   /** The leases that an event may lose. They then use no attempt. */
   maxLostLeases?: number;
+  /** The limits of up to 100 tasks, by name. The topic must have one partition. */
+  tasks?: Record<string, NamedLimit>;
 }

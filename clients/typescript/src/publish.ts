@@ -12,7 +12,7 @@ import { BatchError, ChrononError } from "./errors.js";
 import type { Receipt } from "./models.js";
 import type { NewEvent } from "./options.js";
 
-interface Entry {
+export interface Entry {
   id: string;
   isIdGenerated: boolean;
   json: string;
@@ -30,12 +30,12 @@ export async function publishOne(
   fields: Fields,
   { topic, ...options }: Pick<Call, "signal" | "repeatable"> & { topic?: string },
 ): Promise<Receipt> {
-  const event = entry(fields, topic);
+  return sendEntry(transport, { method: "POST", path, ...options }, entry(fields, topic));
+}
+
+export async function sendEntry(transport: Transport, call: Call, event: Entry): Promise<Receipt> {
   try {
-    return receipt(
-      await transport.send({ method: "POST", path, body: event.json, isOwn: event.isOwn, ...options }),
-      event,
-    );
+    return receipt(await transport.send({ ...call, body: event.json, isOwn: event.isOwn }), event);
   } catch (error) {
     if (error instanceof ChrononError) error.eventId = event.id;
     throw error;
@@ -62,15 +62,27 @@ export async function publishBatch(
     for (const each of entries) each.result ??= forEvent(error, each.id);
   }
   const results = entries.flatMap(({ result }) => result ?? []);
+  const error = batchError(results);
+  if (error) throw error;
+  return results as Receipt[];
+}
+
+/** Returns the error of a batch in which some events have failed. */
+export function batchError(results: (Receipt | ChrononError)[]): BatchError | undefined {
   const failures = results.filter((result) => result instanceof ChrononError);
-  if (!failures[0]) return results as Receipt[];
+  if (!failures[0]) return undefined;
   const summary = `${failures.length} of ${results.length} events were not confirmed`;
   const message = `${summary}; the first is "${failures[0].eventId}": ${failures[0].message}`;
-  throw Object.assign(new BatchError(message, "batch"), { results, maybeApplied: true });
+  return Object.assign(new BatchError(message, "batch"), { results, maybeApplied: true });
 }
 
 /** Sends some events, and retries only those that need it. */
-async function sendChunk(transport: Transport, call: Call, pending: Entry[]): Promise<void> {
+export async function sendChunk<E extends Entry>(
+  transport: Transport,
+  call: Call,
+  pending: E[],
+  onResult?: (event: E, result: Receipt | ChrononError) => void,
+): Promise<void> {
   const body = () => `{"events":[${pending.map(({ json }) => json).join(",")}]}`;
   call.body = body();
   call.isOwn = (answer) => resultsOf(pending.map(({ isOwn }) => isOwn))(answer);
@@ -83,6 +95,7 @@ async function sendChunk(transport: Transport, call: Call, pending: Entry[]): Pr
       if (!error) each.result = receipt(result, each);
       else if (error.retry === "never") each.result = forEvent(error, each.id);
       else if (!transient?.maybeApplied) transient = error;
+      if (each.result) onResult?.(each, each.result);
     }
     if (!transient) return;
     pending = pending.filter(({ result }) => !result);
@@ -92,14 +105,15 @@ async function sendChunk(transport: Transport, call: Call, pending: Entry[]): Pr
   await transport.send(call);
 }
 
-function* chunks(entries: Entry[]): Generator<Entry[]> {
-  let chunk: Entry[] = [];
+export function* chunks<E extends Entry>(entries: E[]): Generator<E[]> {
+  let chunk: E[] = [];
   let size = 0;
   for (const each of entries) {
     const bytes = Buffer.byteLength(each.json);
     if (chunk.length === REQUEST_EVENTS_MAX || (chunk.length > 0 && size + bytes > REQUEST_BYTES_MAX)) {
       yield chunk;
-      [chunk, size] = [[], 0];
+      chunk = [];
+      size = 0;
     }
     chunk.push(each);
     size += bytes;
@@ -124,7 +138,7 @@ export function receipt(answer: unknown, { isIdGenerated }: Entry): Receipt {
   return isIdGenerated && decoded.status === "duplicate" ? { ...decoded, status: "accepted" } : decoded;
 }
 
-function forEvent(error: ChrononError, eventId: string): ChrononError {
+export function forEvent(error: ChrononError, eventId: string): ChrononError {
   const Class = error.constructor as typeof ChrononError;
   return Object.assign(new Class(error.message, error.code, { cause: error.cause }), error, { eventId });
 }

@@ -18,7 +18,10 @@ export async function transact(transport: Transport, transaction: Transaction): 
   const { acks = [], events = [], signal, ...others } = transaction;
   // Unlike `Array.from`, spreading refuses a single object.
   const leases = [...acks].map(leaseOf);
-  for (const lease of leases) [lease.isSettled, lease.transactionError] = [true, undefined];
+  for (const lease of leases) {
+    lease.beginSettling();
+    lease.transactionError = undefined;
+  }
   try {
     const [unknown] = Object.keys(others);
     if (unknown) throw new TypeError(`a transaction takes acks, events and signal, and not "${unknown}"`);

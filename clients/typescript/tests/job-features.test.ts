@@ -1,7 +1,6 @@
 /** Options of events and calls, cancelling, limits, outcomes and results. */
 
 import assert from "node:assert/strict";
-import { hostname } from "node:os";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
@@ -112,13 +111,13 @@ test("the return value of a task is its result, and a call overrides its options
   const result: { at: string } = await call.result();
   assert.deepEqual(result, { at: "noon", max_size: 1, flow: "acme" });
   const { deliveries } = await client.events.outcome(call.topic, call.id);
-  assert.equal(deliveries[0].attempts[0].worker, `${hostname()}:${process.pid}`);
+  assert.match(String(deliveries[0].attempts[0].worker), new RegExp(`:${process.pid}:[0-9a-f]{8}$`));
 });
 
 test("a result that cannot be stored does not repeat the call", async (t) => {
   t.mock.method(console, "error", () => {});
   const tasks = new Tasks(await newTopic(client), { client, backoff: "1ms" });
-  const values = ["x".repeat(70_000), new Map(), 1n, "\ud800"];
+  const values = ["x".repeat(70_000), new Map(), "\ud800"];
   const produce = tasks.task("produce", ({ index }: { index: number }) => values[index]);
   const calls = await Promise.all(values.map((_, index) => produce.enqueue({ index })));
   assert.equal(await tasks.drain(), values.length);

@@ -4,14 +4,21 @@ import assert from "node:assert/strict";
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
-import { createServer, type IncomingHttpHeaders, type ServerResponse } from "node:http";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import {
+  createServer,
+  type IncomingHttpHeaders,
+  request as httpRequest,
+  type ServerResponse,
+} from "node:http";
 import { type AddressInfo, createServer as createTcpServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { pipeline } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import type { TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
 
 import { Chronon } from "chronon-client";
 
@@ -24,6 +31,7 @@ export interface Received {
 }
 type Answer = (request: Received, response: ServerResponse) => unknown;
 
+const MODULES = fileURLToPath(new URL("../node_modules", import.meta.url));
 export const WAIT_MS_MAX = 90_000;
 export const BINARY = process.env.CHRONON_BINARY ?? "chronon";
 
@@ -77,7 +85,17 @@ export async function faultyProxy(t: TestContext, target: string) {
     const answer = await fetch(target + path, { method, body: body.length > 0 ? body : undefined });
     return { status: answer.status, text: await answer.text() };
   };
+  const streams = new Set<ServerResponse>();
+  const stream: Answer = ({ method, path, body }, response) => {
+    const upstream = httpRequest(target + path, { method }, (answer) => {
+      response.writeHead(answer.statusCode ?? 502, answer.headers);
+      pipeline(answer, response, () => streams.delete(response));
+    });
+    streams.add(response);
+    upstream.on("error", () => response.destroy()).end(body);
+  };
   const forward: Answer = async (request, response) => {
+    if (request.path.endsWith("/subscribe")) return stream(request, response);
     const { status, text } = await send(request);
     response.writeHead(status).end(text);
   };
@@ -88,6 +106,13 @@ export async function faultyProxy(t: TestContext, target: string) {
     url,
     requests,
     client: new Chronon({ urls: url, timeoutMs: WAIT_MS_MAX, retryForMs: WAIT_MS_MAX }),
+    cutStreams: () => streams.forEach((response) => response.destroy()),
+    /** Holds up the next request, and returns the function that lets it go. */
+    hold: () => {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      faults.push((request, response) => promise.then(() => forward(request, response)));
+      return resolve;
+    },
     loseAnswer: () => faults.push((request, response) => send(request).then(() => response.destroy())),
     reply: (status: number, body: unknown, headers = {}) =>
       faults.push((_, response) => response.writeHead(status, headers).end(JSON.stringify(body))),
@@ -117,6 +142,21 @@ export function workspace(t: TestContext) {
     return child;
   };
   return { directory, serve };
+}
+
+/** Runs `chronon-worker`, as npm installs it, on a CommonJS program. It ends with the test. */
+export function spawnWorker(t: TestContext, program: string, variables: object, flags: string[] = []) {
+  const { directory } = workspace(t);
+  writeFileSync(join(directory, "app.cjs"), program);
+  const child = spawn(join(MODULES, ".bin/chronon-worker"), ["app.cjs", ...flags], {
+    cwd: directory,
+    env: { ...process.env, NODE_PATH: MODULES, ...variables },
+    stdio: ["ignore", "ignore", "pipe"],
+  });
+  t.after(() => child.kill("SIGKILL"));
+  let log = "";
+  child.stderr.on("data", (chunk) => (log += String(chunk)));
+  return { child, directory, log: () => log };
 }
 
 /** Starts three nodes, and returns them with the primary of the most events groups first. */

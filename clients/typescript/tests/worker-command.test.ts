@@ -1,65 +1,192 @@
 /** The command `chronon-worker`, as npm installs it, and handlers that block its event loop. */
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, writeFileSync } from "node:fs";
+import { existsSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test, type TestContext } from "node:test";
-import { fileURLToPath } from "node:url";
 
 import { Chronon, LeaseLostError } from "chronon-client";
 import { startNode } from "chronon-client/testing";
 
-import { collect, faultyProxy, newTopic, problem, receiver, waitFor, workspace } from "./servers.js";
+import {
+  collect,
+  faultyProxy,
+  freeAddresses,
+  newTopic,
+  problem,
+  receiver,
+  spawnWorker,
+  waitFor,
+} from "./servers.js";
 
-const MODULES = fileURLToPath(new URL("../node_modules", import.meta.url));
 const APP = `
-  const { existsSync, writeFileSync } = require("node:fs");
+  const { appendFileSync, existsSync } = require("node:fs");
+  const { setTimeout: sleep } = require("node:timers/promises");
   const { Tasks } = require("chronon-client");
-  const tasks = new Tasks(process.env.TOPIC, { maxAttempts: 1, lease: "12s" });
-  tasks.task("block", () => {
-    writeFileSync("started", "");
+  const tasks = new Tasks(process.env.TOPIC, { maxAttempts: 1, lease: process.env.LEASE });
+  const start = () => appendFileSync("started", "x");
+  const block = () => {
+    start();
     while (!existsSync("go")) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
+  };
+  tasks.task("block", block);
+  tasks.task("stuck", block, { timeout: "1s" });
+  tasks.task("hang", () => new Promise(start));
+  tasks.task("wait", async () => {
+    start();
+    while (!existsSync("go")) await sleep(20);
+    return process.pid;
   });
-  tasks.task("hang", () => new Promise(() => writeFileSync("started", "")));
+  tasks.task("quick", ({ id }) => ({ id }));
+  tasks.task("reject", () => new Promise(() => void Promise.reject(new Error("not awaited"))));
+  tasks.task("throw", () => new Promise(() => setTimeout(() => JSON.parse("{"))));
+  tasks.task("exit", () => process.exit(3));
+  tasks.task("crash", () => process.kill(process.pid, "SIGKILL"));
+  tasks.task("transact", (_, delivery) => tasks.client.transact({ acks: [delivery] }));
+  process.on("SIGUSR2", () => JSON.parse("{"));
   module.exports = { tasks };`;
 
 const node = await startNode();
 const { client } = node;
 after(node.stop);
 
-async function startWorker(t: TestContext, url: string, task: string, graceSeconds: number) {
+/** Publishes calls as another language would, and starts a worker. An id is its task's name, with any digits. */
+async function startWorker(t: TestContext, ids: string[], flags: string[] = [], variables = {}) {
   const topic = await newTopic(client);
-  await client.publish(topic, {}, { id: "a", meta: { task } });
-  const { directory } = workspace(t);
-  writeFileSync(join(directory, "app.cjs"), APP);
-  const child = spawn(join(MODULES, ".bin/chronon-worker"), ["app.cjs", `--grace-seconds=${graceSeconds}`], {
-    cwd: directory,
-    env: { ...process.env, CHRONON_URL: url, TOPIC: topic, NODE_PATH: MODULES },
-    stdio: "ignore",
-  });
-  t.after(() => child.kill("SIGKILL"));
-  const exit = once(child, "exit");
-  await waitFor(() => existsSync(join(directory, "started")));
-  return { topic, directory, child, exit };
+  const publish = (id: string, payload = {}) =>
+    client.publish(topic, payload, { id, meta: { task: id.replace(/\d+$/, "") } });
+  for (const id of ids) await publish(id);
+  const environment = { CHRONON_URL: node.url, TOPIC: topic, LEASE: "12s", ...variables };
+  const { child, directory, log } = spawnWorker(t, APP, environment, flags);
+  const started = join(directory, "started");
+  const outcome = (id: string) => client.events.outcome(topic, id, { wait: "1m" });
+  return {
+    topic,
+    child,
+    publish,
+    outcome,
+    exit: once(child, "close"),
+    log,
+    go: () => writeFileSync(join(directory, "go"), ""),
+    started: (count = 1) => waitFor(() => existsSync(started) && statSync(started).size >= count),
+    reasonOf: async (id: string) => String((await outcome(id)).deliveries[0].attempts[0].reason),
+    /** Takes the calls that are left, and returns their ids and attempts. */
+    left: async () => {
+      const deliveries = await collect(client.consume(topic, "workers", { untilIdle: true }));
+      return deliveries.map(({ id, attempt }) => `${id}:${attempt}`).sort();
+    },
+  };
 }
 
 test("a blocked event loop keeps its lease, and finishes after SIGTERM", async (t) => {
   const proxy = await faultyProxy(t, node.url);
-  const { topic, directory, child, exit } = await startWorker(t, proxy.url, "block", 600);
-  child.kill("SIGTERM");
+  const worker = await startWorker(t, ["block"], ["--grace-seconds=600"], { CHRONON_URL: proxy.url });
+  await worker.started();
+  worker.child.kill("SIGTERM");
   await waitFor(() => proxy.requests.some(({ path }) => path === "/v1/settlements"));
-  writeFileSync(join(directory, "go"), "");
-  assert.deepEqual(await exit, [0, null]);
-  assert.equal((await client.events.get(topic, "a")).state, "processed");
+  worker.go();
+  assert.deepEqual(await worker.exit, [0, null]);
+  assert.equal((await worker.outcome("block")).status, "processed");
 });
 
-test("unfinished work goes back at the deadline, and uses no attempt", async (t) => {
-  const { topic, child, exit } = await startWorker(t, node.url, "hang", 0.1);
-  child.kill("SIGTERM");
-  assert.deepEqual(await exit, [0, null]);
-  assert.equal((await collect(client.consume(topic, "workers", { untilIdle: true }))).length, 1);
+test("at the deadline, neither running nor waiting calls have used an attempt", async (t) => {
+  const worker = await startWorker(t, ["hang1", "hang2", "hang3"], ["--grace-seconds=0.1"]);
+  await worker.started();
+  worker.child.kill("SIGTERM");
+  assert.deepEqual(await worker.exit, [0, null]);
+  assert.deepEqual(await worker.left(), ["hang1:1", "hang2:1", "hang3:1"]);
+});
+
+test("two signals at once are one request, and the probe shows the state", async (t) => {
+  const [address] = await freeAddresses(1);
+  const worker = await startWorker(
+    t,
+    ["wait", "quick"],
+    ["--grace-seconds=600", `--health-port=${address.split(":")[1]}`],
+  );
+  const probe = async () => {
+    const answer = await fetch(`http://${address}/health`);
+    return [answer.status, await answer.json()];
+  };
+  await worker.started();
+  assert.deepEqual(await probe(), [200, { status: "ok", running: 1 }]);
+  worker.child.kill("SIGINT");
+  worker.child.kill("SIGTERM");
+  await waitFor(() => worker.log().includes("stopping"));
+  assert.deepEqual(await probe(), [503, { status: "stopping", running: 1 }]);
+  worker.go();
+  assert.deepEqual(await worker.exit, [0, null]);
+  assert.equal((await worker.outcome("wait")).status, "processed");
+  assert.deepEqual(await worker.left(), ["quick:1"]);
+});
+
+test("a stray error or an exit fails only its own call", async (t) => {
+  const worker = await startWorker(t, ["wait", "reject", "throw", "exit"], ["--concurrency=4"]);
+  assert.match(await worker.reasonOf("reject"), /not awaited/);
+  assert.match(await worker.reasonOf("throw"), /SyntaxError/);
+  assert.match(await worker.reasonOf("exit"), /process.exit\(3\)/);
+  // No call has caused this one, so the worker stops, after its running call.
+  worker.child.kill("SIGUSR2");
+  await waitFor(() => worker.log().includes("stopping"));
+  worker.go();
+  assert.deepEqual(await worker.exit, [1, null]);
+  assert.equal((await worker.outcome("wait")).status, "processed");
+  assert.match(worker.log(), /task "reject", call "reject", attempt 1: Error: not awaited/);
+});
+
+test("a call that blocks far beyond its timeout ends the worker, and costs the others nothing", async (t) => {
+  const worker = await startWorker(t, ["wait"], ["--concurrency=2"], { LEASE: "6s" });
+  await worker.started();
+  await worker.publish("stuck");
+  await worker.publish("quick");
+  assert.deepEqual(await worker.exit, [null, "SIGKILL"]);
+  assert.match(worker.log(), /task "stuck".*passed its timeout/);
+  assert.match(await worker.reasonOf("stuck"), /passed its timeout/);
+  assert.deepEqual(await worker.left(), ["quick:1", "wait:1"]);
+});
+
+test("a child process that blocks or crashes is replaced, while the others go on", async (t) => {
+  const worker = await startWorker(
+    t,
+    ["wait", "stuck", "crash", "transact"],
+    ["--processes", "--concurrency=2"],
+  );
+  await worker.publish("quick", { id: 2n ** 62n + 1n });
+  assert.match(await worker.reasonOf("stuck"), /passed its timeout/);
+  assert.match(await worker.reasonOf("crash"), /ended with SIGKILL/);
+  assert.deepEqual((await worker.outcome("quick")).results[0].result, { id: 2n ** 62n + 1n });
+  assert.equal((await worker.outcome("transact")).status, "processed");
+  worker.child.kill("SIGTERM");
+  worker.go();
+  // The pipe closes only once the children have gone too.
+  assert.deepEqual(await worker.exit, [0, null]);
+  const [{ result: pid }] = (await worker.outcome("wait")).results;
+  assert.ok(typeof pid === "number" && pid !== worker.child.pid);
+  assert.doesNotMatch(worker.log(), /"transact"/);
+});
+
+test("an idle worker is listed, and subscribes again after a cut", async (t) => {
+  const proxy = await faultyProxy(t, node.url);
+  const worker = await startWorker(t, [], [], { CHRONON_URL: proxy.url });
+  const [listed] = await waitFor(async () => {
+    const workers = await client.groups.workers(worker.topic, "workers").catch(() => []);
+    return workers.length > 0 ? workers : undefined;
+  });
+  assert.match(listed.name, new RegExp(`:${worker.child.pid}:[0-9a-f]{8}$`));
+  proxy.cutStreams();
+  await waitFor(() => proxy.requests.filter(({ path }) => path.endsWith("/subscribe")).length > 1);
+  await worker.publish("quick");
+  assert.equal((await worker.outcome("quick")).status, "processed");
+  assert.ok(!proxy.requests.some(({ path }) => path.endsWith("/claim")));
+});
+
+test("a bad flag is named", async (t) => {
+  for (const flag of ["--concurrency=1.5", "--health-port=0", "--health-host=::1"]) {
+    const worker = await startWorker(t, [], [flag]);
+    assert.deepEqual(await worker.exit, [2, null]);
+    assert.ok(worker.log().includes(flag.split("=")[0]));
+  }
 });
 
 test("a claim whose lease ended while the event loop was blocked reaches no handler", async (t) => {

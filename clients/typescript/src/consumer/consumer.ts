@@ -3,13 +3,12 @@
 import { performance } from "node:perf_hooks";
 
 import type { Transport } from "../core/transport.js";
-import { LeaseLostError } from "../errors.js";
 import type { GroupOptions } from "../options.js";
-import { type Delivery, failureFields, Lease, stackFields } from "./delivery.js";
-import { isAbortedBy, logError, reasonOf, stackOf } from "./failures.js";
-import { Renewer } from "./renewer.js";
-import { type Settlement, Settler } from "./settler.js";
-import { POLL_MS, Subscription } from "./subscription.js";
+import { Claims, POLL_MS } from "./claims.js";
+import { type Delivery, failureFields, type Lease, stackFields } from "./delivery.js";
+import { isAbortedBy, reasonOf, stackOf } from "./failures.js";
+import { checkConcurrency, Holder, type Work } from "./holder.js";
+import type { Settlement } from "./settler.js";
 
 export interface ConsumeOptions extends GroupOptions {
   /** End once no event is ready, instead of waiting for more. */
@@ -27,10 +26,6 @@ export interface ConsumeOptions extends GroupOptions {
 
 export type Handler<T = unknown> = (delivery: Delivery<T>) => unknown;
 
-export const CONCURRENCY_MAX = 1000;
-/** A claim is not checked again unless the event loop was busy for longer meanwhile. */
-const BUSY_MS_MIN = 500;
-
 /**
  * A member of a consumer group. Call `run(handler)`, or iterate with `for await`.
  *
@@ -38,25 +33,23 @@ const BUSY_MS_MIN = 500;
  * `throw`, so both fail the delivery. To leave after a success, call `stop`, or `ack` before `break`.
  */
 export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
-  private readonly subscription: Subscription;
-  private readonly renewer: Renewer<T>;
-  private readonly settler: Settler;
+  private readonly claims: Claims;
+  private readonly holder: Holder<T>;
   private wasStopped = false;
 
   /** @internal */
   constructor(
-    private readonly transport: Transport,
+    transport: Transport,
     topics: string | readonly string[],
     group: string,
     private readonly options: ConsumeOptions,
   ) {
     const { untilIdle = false, worker, ...groupOptions } = { ...options, onError: undefined };
     const isStopped = () => this.isStopped();
-    const report = (error: unknown) => this.report(error);
+    const report = (error: unknown) => this.holder.report(error);
     const member = { topics, group, worker, untilIdle, isStopped, report };
-    this.subscription = new Subscription(transport, member, groupOptions);
-    this.settler = new Settler(transport);
-    this.renewer = new Renewer(transport, (error, delivery) => this.report(error, delivery));
+    this.claims = new Claims(transport, member, groupOptions);
+    this.holder = new Holder(transport, options.onError);
   }
 
   /**
@@ -65,9 +58,12 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
    */
   async run(handler: Handler<T>, { concurrency = 1 }: { concurrency?: number } = {}): Promise<void> {
     if (typeof handler !== "function") throw new TypeError("the handler must be a function");
-    if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > CONCURRENCY_MAX) {
-      throw new RangeError(`concurrency ${concurrency} must be a whole number from 1 to ${CONCURRENCY_MAX}`);
-    }
+    return this.serve((lease) => this.handle(handler, lease), concurrency);
+  }
+
+  /** @internal */
+  async serve(work: Work<T>, concurrency: number): Promise<void> {
+    checkConcurrency(concurrency);
     const running = new Set<Promise<void>>();
     let onFinished = () => {};
     try {
@@ -77,10 +73,12 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
         // A handler that has finished during the claim may have made another event ready.
         if (isIdle && runningBefore === 0) return;
         for (const lease of leases) {
-          const task = this.handle(handler, lease).finally(() => {
-            running.delete(task);
-            onFinished();
-          });
+          const task = work(lease)
+            .then((settlement) => this.holder.finish(lease, settlement))
+            .finally(() => {
+              running.delete(task);
+              onFinished();
+            });
           running.add(task);
         }
         if (running.size === concurrency || (isIdle && running.size === runningBefore)) {
@@ -114,7 +112,7 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
         yield lease.delivery;
         settlement = { action: "ack" };
       } finally {
-        await this.finish(lease, settlement);
+        await this.holder.finish(lease, settlement);
       }
     }
   }
@@ -124,65 +122,27 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
   }
 
   private async claim(count: number): Promise<{ leases: Lease<T>[]; isIdle: boolean }> {
-    const standbyStart = this.renewer.start();
+    const standbyStart = this.holder.start();
     const loadBefore = performance.eventLoopUtilization();
-    const { deliveries, isIdle } = await this.subscription.claim(count);
-    const leases = deliveries.map((row) => new Lease<T>(this.transport, row));
-    this.renewer.hold(leases);
+    const { deliveries, isIdle } = await this.claims.claim(count);
+    const leases = this.holder.hold(deliveries);
     // The start of the thread could outlast a short lease, so no handler may block before it.
     await standbyStart;
     if (this.isStopped()) {
-      await Promise.all(leases.map((lease) => this.finish(lease, { action: "release" })));
+      await Promise.all(leases.map((lease) => this.holder.finish(lease, { action: "release" })));
       return { leases: [], isIdle };
     }
-    // The answer may have waited for a blocked event loop until another consumer got its events.
-    const busyMs = performance.eventLoopUtilization(loadBefore).active;
-    const mayBeLost = busyMs > BUSY_MS_MIN && leases.some(({ periodMs }) => busyMs > periodMs);
-    return { leases: mayBeLost ? await this.renewer.confirm(leases) : leases, isIdle };
+    return { leases: await this.holder.withoutLost(leases, loadBefore), isIdle };
   }
 
-  private async handle(handler: Handler<T>, lease: Lease<T>): Promise<void> {
-    let settlement: Settlement;
+  private async handle(handler: Handler<T>, { delivery }: Lease<T>): Promise<Settlement> {
     try {
-      await handler(lease.delivery);
-      settlement = { action: "ack", report: lease.result };
+      await handler(delivery);
+      return { action: "ack" };
     } catch (error) {
-      if (isAbortedBy(error, this.options.signal)) {
-        settlement = { action: "release" };
-      } else {
-        this.report(error, lease.delivery);
-        const report = stackFields(stackOf(error));
-        settlement = { action: "fail", fields: failureFields(reasonOf(error), lease.retry), report };
-      }
-    }
-    await this.finish(lease, settlement);
-  }
-
-  /** Settles a delivery, unless the program has done so. After a failure the event comes again. */
-  private async finish(lease: Lease<T>, settlement: Settlement): Promise<void> {
-    if (lease.transactionError !== undefined) {
-      await lease.delivery.fail(lease.transactionError).catch((error: unknown) => {
-        // The transaction or the program may have ended the delivery already.
-        if (!(error instanceof LeaseLostError)) this.report(error, lease.delivery);
-      });
-    }
-    if (!lease.isSettled && !lease.isCancelled) {
-      await this.settler
-        .settle(lease, settlement)
-        .catch((error: unknown) => this.report(error, lease.delivery));
-    }
-    this.renewer.drop(lease);
-  }
-
-  private report(error: unknown, delivery?: Delivery<T>): void {
-    const subject = delivery
-      ? `event ${JSON.stringify(delivery.id)}, attempt ${delivery.attempt}`
-      : "consumer";
-    if (!this.options.onError) return logError(`chronon: ${subject}:`, error);
-    try {
-      this.options.onError(error, delivery);
-    } catch (thrown) {
-      logError(`chronon: ${subject}: onError has thrown`, thrown, "at", error);
+      if (isAbortedBy(error, this.options.signal)) return { action: "release" };
+      this.holder.report(error, delivery);
+      return { action: "fail", fields: failureFields(reasonOf(error)), report: stackFields(stackOf(error)) };
     }
   }
 }

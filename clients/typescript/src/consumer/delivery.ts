@@ -33,10 +33,12 @@ export interface Delivery<T = unknown> extends StoredEvent<T> {
   attempt: number;
   /** A number that grows with each attempt. Compare it as a `BigInt`. */
   fencingToken: string;
-  /** Names the event in all its attempts, also after a restore. Nodes before version 0.3.0 send none. */
+  /** Names the event in all its attempts, also after a restore. */
   deliveryKey?: string;
   accepted: Date;
   leaseMs: number;
+  /** The end of the first lease, by the cluster's clock. */
+  leaseExpires: Date;
   /**
    * Aborts once a node has refused a renewal, as after a cancel or a timeout. The work should then stop. The
    * reason is usually a `LeaseLostError`, whose `cancelled` tells a cancel.
@@ -46,8 +48,18 @@ export interface Delivery<T = unknown> extends StoredEvent<T> {
   ack: { (options: AckOptions): Promise<void>; (): Promise<void> };
   /** Has the event retried, or with `giveUp` dead-lettered. */
   fail: (reason?: string, options?: FailOptions) => Promise<void>;
-  /** Gives the event back without using an attempt. */
-  release: () => Promise<void>;
+  /** Gives the event back without using an attempt. It comes again at once, or after `retryIn`. */
+  release: (options?: { retryIn?: Span }) => Promise<void>;
+}
+
+/** The terms on which a process is killed, if its event loop stays blocked beyond the timeout of a delivery. */
+export interface Ultimatum {
+  /** The time of the timeout, as `Date.now` gives it. */
+  atMs: number;
+  /** Names the delivery in the log. */
+  subject: string;
+  /** The request that stops further deliveries. */
+  leave: Pick<Call, "method" | "path" | "url" | "timeoutMsMax" | "retryForMsMax">;
 }
 
 /** A node keeps 512 bytes of a reason. */
@@ -93,12 +105,17 @@ export class Lease<T = unknown> {
   openSettlements = 0;
   /** The error of its last transaction. The consumer then fails the delivery, and never acknowledges it. */
   transactionError: string | undefined;
-  /** The fields that go with the consumer's acknowledgement. */
-  result: Fields | undefined;
-  /** The options of the consumer's report of a failure. */
-  retry: FailOptions | undefined;
+  /** The error for which a worker has ended the attempt. It fails, whatever its handler does. */
+  fault: { error: unknown } | undefined;
+  /** Only the worker command sets it, because it owns its process. */
+  ultimatum: Ultimatum | undefined;
+  onSettling: (() => void) | undefined;
 
-  constructor(transport: Transport, row: unknown) {
+  constructor(
+    transport: Transport,
+    /** The delivery as the node has written it. */
+    readonly row: unknown,
+  ) {
     const settle = (action: Action, body?: Fields | string) =>
       this.settle(() => transport.send(settlementCall(this.delivery.deliveryId, action, body)));
     const controls: Pick<Delivery, "signal" | Action> = {
@@ -108,7 +125,8 @@ export class Lease<T = unknown> {
         const result = options?.result;
         await settle("ack", result === undefined ? undefined : stringify(payload("result", result)));
       },
-      release: () => settle("release"),
+      release: async ({ retryIn } = {}) =>
+        settle("release", retryIn === undefined ? undefined : encode({ retryIn })),
       fail: async (reason, options) => settle("fail", failureFields(reason, options)),
     };
     this.delivery = Object.assign(decode<Delivery<T>>(row), controls);
@@ -124,9 +142,20 @@ export class Lease<T = unknown> {
     this.periodMs = periodMs;
   }
 
+  /** Asks the handler to stop, and makes the attempt a failure. */
+  interrupt(error: unknown): void {
+    this.fault ??= { error };
+    this.loss.abort(error);
+  }
+
+  beginSettling(): void {
+    this.isSettled = true;
+    this.onSettling?.();
+  }
+
   /** Ends the renewals, and counts the settlement as open until its answer. */
   async settle(send: () => Promise<unknown>): Promise<void> {
-    this.isSettled = true;
+    this.beginSettling();
     this.openSettlements += 1;
     try {
       await send();

@@ -8,9 +8,9 @@
 import { having, resultsOf } from "../core/answers.js";
 import { type Fields, path } from "../core/encode.js";
 import { stringify } from "../core/json.js";
-import { fromProblem, type Problem } from "../core/problems.js";
+import { blamesBody, fromProblem, type Problem } from "../core/problems.js";
 import type { Call, Transport } from "../core/transport.js";
-import { ChrononError, InvalidRequestError, LeaseLostError } from "../errors.js";
+import { type ChrononError, LeaseLostError } from "../errors.js";
 import { type Action, type Lease, settlementCall } from "./delivery.js";
 
 export interface Settlement {
@@ -44,16 +44,7 @@ export class Settler {
     return lease.settle(
       () =>
         new Promise<void>((resolve, reject) => {
-          // Nodes that send no delivery key take no report.
-          const report = lease.delivery.deliveryKey === undefined ? undefined : settlement.report;
-          const entry = {
-            action: settlement.action,
-            fields: settlement.fields,
-            report,
-            lease,
-            resolve,
-            reject,
-          };
+          const entry = { ...settlement, lease, resolve, reject };
           const waiting = this.#waiting.get(partition);
           if (waiting) {
             waiting.push(entry);
@@ -95,14 +86,6 @@ export class Settler {
     }
     for (const entry of repeats) await this.#send([entry]);
   }
-}
-
-/** Returns true if a node or a proxy may take the request without its reports. */
-function blamesBody(error: unknown): boolean {
-  if (error instanceof ChrononError && error.code === "bad_response") {
-    return error.retry === "never" && !error.maybeApplied;
-  }
-  return error instanceof InvalidRequestError;
 }
 
 /** Removes as many of the oldest settlements as one request takes. */

@@ -8,13 +8,14 @@
 import { Worker } from "node:worker_threads";
 
 import type { Connection, Transport } from "../core/transport.js";
-import type { Lease } from "./delivery.js";
+import type { Lease, Ultimatum } from "./delivery.js";
 import { reasonOf } from "./failures.js";
 
 export interface Report {
   consumerId: number;
   connection: Connection;
   deliveryIds: string[];
+  ultimatums: (Ultimatum & { deliveryId: string })[];
   periodMs: number;
   /** The time without a report after which the event loop counts as blocked. */
   silenceMs: number;
@@ -59,6 +60,9 @@ export class Standby {
       consumerId: this.#consumerId,
       connection: this.#transport.connection,
       deliveryIds: leases.map(({ delivery }) => delivery.deliveryId),
+      ultimatums: leases.flatMap(({ delivery: { deliveryId }, ultimatum, needsRenewal }) =>
+        ultimatum && needsRenewal ? [{ ...ultimatum, deliveryId }] : [],
+      ),
       periodMs,
       silenceMs: Math.max(SILENCE_MS_MIN, periodMs / SILENCES_PER_PERIOD),
     };

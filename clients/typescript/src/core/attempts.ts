@@ -16,6 +16,8 @@ export interface Cluster {
 
 export interface RetryRule {
   method: string;
+  /** The only URL to ask, for a request about something that lives on one node. */
+  url?: string;
   /** False if a second attempt could repeat the effect of the first. */
   repeatable?: boolean;
   /** True to go on asking the token function for a valid token. Other requests ask again only once. */
@@ -43,9 +45,9 @@ export class Attempts {
   #hasRenewedToken = false;
 
   constructor(cluster: Cluster, rule: RetryRule) {
-    this.#cluster = cluster;
+    this.#cluster = rule.url === undefined ? cluster : { ...cluster, urls: [rule.url], preferred: 0 };
     this.#rule = rule;
-    this.#node = cluster.preferred;
+    this.#node = this.#cluster.preferred;
     this.#deadline = performance.now() + Math.min(cluster.retryForMs, rule.retryForMsMax ?? Infinity);
   }
 

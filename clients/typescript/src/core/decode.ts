@@ -6,9 +6,11 @@ import { parseJson } from "./json.js";
 /** The parameter with which a node returns the exact bytes of each payload. */
 export const UNPARSED = { encoding: "text" };
 
-const TIMES = new Set("due expires accepted at time died start end next lease_expires".split(" "));
+const TIMES = new Set(
+  "due expires accepted at time died start end next lease_expires waiting_since".split(" "),
+);
 /** The fields whose keys belong to the user. */
-const VERBATIM = new Set(["meta", "filter", "result"]);
+const VERBATIM = new Set(["meta", "filter", "result", "flows", "tasks"]);
 const CONTENT = new Set(["encoding", "payload", "payload_base64", "result_base64"]);
 const CAMEL_NAMES_MAX = 1000;
 
@@ -21,8 +23,10 @@ export function decode<T>(body: unknown): T {
 
 function convert(name: string, value: unknown): unknown {
   if (typeof value === "string") return TIMES.has(name) ? new Date(value) : value;
-  if (typeof value !== "object" || value === null || VERBATIM.has(name)) return value;
-  if (Array.isArray(value)) return value.map((item) => convert(name, item));
+  if (typeof value !== "object" || value === null) return value;
+  // A group's limits have tasks by name, and its counters have a list of them.
+  if (VERBATIM.has(name) && !(name === "tasks" && Array.isArray(value))) return value;
+  if (Array.isArray(value)) return value.map((item) => convert(name === "tasks" ? "task" : name, item));
   const model: Fields = {};
   for (const key of Object.keys(value)) {
     if (!CONTENT.has(key)) model[camelCase(key)] = convert(key, (value as Fields)[key]);

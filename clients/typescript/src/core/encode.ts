@@ -73,7 +73,7 @@ function segment(name: string): string {
   return name === "." || name === ".." ? `=${name}` : encodeURIComponent(name);
 }
 
-function span(name: string, value: unknown): string {
+export function span(name: string, value: unknown): string {
   if (typeof value === "string") return value;
   const refusal = () =>
     new TypeError(`${name}: ${inspect(value)} is not a span; write it like "30s" or { seconds: 30 }`);

@@ -26,7 +26,7 @@ export function parseJson(text: string): unknown {
 }
 
 /** Serializes JSON, and refuses the values that `JSON.stringify` would silently change. */
-export function stringify(body: object): string {
+export function stringify(body: unknown): string {
   return JSON.stringify(body, function (this: Record<string, unknown>, key, value: unknown) {
     // An `ExactNumber` has become a string by now.
     if (typeof value === "bigint" || (typeof value === "string" && this[key] instanceof ExactNumber)) {

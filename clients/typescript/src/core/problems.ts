@@ -75,6 +75,14 @@ export function fromTransport(url: string, thrown: unknown): ChrononError {
   return error;
 }
 
+/** Returns true if a node or a proxy may take the request with less in its body. */
+export function blamesBody(error: unknown): boolean {
+  if (error instanceof ChrononError && error.code === "bad_response") {
+    return error.retry === "never" && !error.maybeApplied;
+  }
+  return error instanceof errors.InvalidRequestError;
+}
+
 /** Describes an answer of a proxy, or of a server that is not Chronon. */
 function unexpected(url: string, status: number, text: string): ChrononError {
   const message = `${url} answered ${status}, not as Chronon does: ${JSON.stringify(text.slice(0, 200))}`;

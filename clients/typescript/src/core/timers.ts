@@ -1,5 +1,7 @@
 /** Waits and timeouts that follow an abort signal. */
 
+const TIMER_MS_MAX = 2 ** 31 - 1;
+
 /** Resolves after the time, or as soon as the signal aborts. */
 export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
@@ -11,6 +13,17 @@ export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
     const timer = setTimeout(finish, signal?.aborted ? 0 : ms);
     signal?.addEventListener("abort", finish);
   });
+}
+
+/** As `setTimeout`, which would take a time of over 24 days for 1 ms. Returns the function that clears it. */
+export function setLongTimeout(callback: () => void, ms: number): () => void {
+  let timer: ReturnType<typeof setTimeout>;
+  const wait = (restMs: number) => {
+    const next = restMs > TIMER_MS_MAX ? () => wait(restMs - TIMER_MS_MAX) : callback;
+    timer = setTimeout(next, Math.min(restMs, TIMER_MS_MAX));
+  };
+  wait(ms);
+  return () => clearTimeout(timer);
 }
 
 /** Ends one request, if a signal aborts or a timer ends. An `AbortController` for each would cost more. */

@@ -1,6 +1,6 @@
 import { about, having, rows } from "../core/answers.js";
 import { encode, path } from "../core/encode.js";
-import type { Group, GroupWorker, Limits } from "../models.js";
+import type { Group, GroupTasks, GroupWorker, Limits } from "../models.js";
 import type { GroupChanges, GroupLimitOptions } from "../options.js";
 import { Resource } from "./resource.js";
 
@@ -50,6 +50,11 @@ export class Groups extends Resource {
       isOwn: rows("workers", having("name")),
     };
     return this.transport.list(call, "workers");
+  }
+
+  /** Returns the attempts and the run times of a group's tasks. */
+  async tasks(topic: string, name: string): Promise<GroupTasks> {
+    return this.transport.call({ method: "GET", path: route(topic, name, "tasks"), isOwn: having("tasks") });
   }
 
   /** Stops the deliveries to a group. An endpoint is paused through its `group`. */

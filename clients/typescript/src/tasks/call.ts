@@ -1,18 +1,19 @@
 /** A stored call of a task, by which its caller waits for the result or cancels it. */
 
 import type { Chronon } from "../client.js";
-import { CallFailedError, MissingResultError } from "../errors.js";
-import type { Outcome, Receipt, Stage } from "../models.js";
+import { CallFailedError, DuplicateCallError, MissingResultError } from "../errors.js";
+import type { Outcome, Receipt, Stage, State } from "../models.js";
 import type { Abortable } from "../options.js";
-import { checkOptions } from "./arguments.js";
 import { GROUP } from "./envelope.js";
+import { checkOptions } from "./options.js";
+import { readValue, type Schema } from "./schema.js";
 
 export interface ResultOptions extends Abortable {
   /** The time after which the wait ends with a `TimeoutError`. The call then goes on. */
   timeoutMs?: number;
 }
 
-/** The receipt of a call. The client does not check the result against `R`. */
+/** The receipt of a call. Only the task's option `result` checks the result against `R`. */
 export interface Call<R = unknown> extends Receipt {
   /**
    * Waits through all attempts, and returns what the task has returned; `undefined` arrives as null. Throws
@@ -26,12 +27,32 @@ export interface Call<R = unknown> extends Receipt {
 /** Well below the timeouts of proxies. */
 const POLL_MS_MAX = 20_000;
 
-export function callOf<R>(client: Chronon, receipt: Receipt): Call<R> {
+export function callOf<R>(client: Chronon, receipt: Receipt, schema: Schema | undefined): Call<R> {
   return {
     ...receipt,
-    result: (options = {}) => awaitResult(client, receipt, options) as Promise<R>,
+    result: async (options = {}) =>
+      (await convertResult(await awaitResult(client, receipt, options), schema, receipt.id)) as R,
     cancel: () => client.events.cancelUnfinished(receipt.topic, receipt.id),
   };
+}
+
+/** Returns the error of a call that will not run. A new call and a harmless repeat have none. */
+export function refusalOf(receipt: Receipt, remedy: string): DuplicateCallError | undefined {
+  const { id, status, state, differs } = receipt;
+  const hasFailed = state === "cancelled" || state === "dead" || state === "expired";
+  if (status !== "duplicate" || !(hasFailed || differs)) return undefined;
+  const obstacle = hasFailed ? `is ${state}` : "has another task or other arguments";
+  return new DuplicateCallError(
+    `the id ${JSON.stringify(id)} belongs to a call that ${obstacle}; ${remedy}`,
+    receipt,
+  );
+}
+
+export async function convertResult(json: unknown, schema: Schema | undefined, id: string): Promise<unknown> {
+  const subject = `the result of call "${id}" does not fit`;
+  const reading = readValue(schema, json, subject);
+  // A task that returns nothing has the result null.
+  return json === null ? reading.catch(() => readValue(schema, undefined, subject)) : reading;
 }
 
 async function awaitResult(
@@ -53,12 +74,18 @@ async function awaitResult(
   }
 }
 
-function resultOf({ id, status, results, mayLackResults, deliveries }: Outcome): unknown {
+export function stateOf({ status, deliveries }: Outcome): State {
+  return deliveries.find(({ group }) => group === GROUP)?.status ?? status;
+}
+
+/** Returns the result of a call that has ended, or throws the reason why it has none. */
+export function resultOf(outcome: Outcome): unknown {
+  const { id, results, mayLackResults, deliveries } = outcome;
   const last = results.at(-1);
   // A node shows a string with many control characters as bytes.
   if (last) return last.result instanceof Uint8Array ? Buffer.from(last.result).toString() : last.result;
   const delivery = deliveries.find(({ group }) => group === GROUP);
-  const state = delivery?.status ?? status;
+  const state = stateOf(outcome);
   if (state === "processed") {
     const cause = mayLackResults ? "newer results have displaced it" : "see the worker's log";
     throw new MissingResultError(`call "${id}" has succeeded, but its result is not stored; ${cause}`);

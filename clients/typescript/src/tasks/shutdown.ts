@@ -6,12 +6,15 @@ type Phase = "running" | "finishing" | "settling";
 
 /** The time for releases and acknowledgements after the deadline. */
 const SETTLEMENT_MS_MAX = 5000;
+/** A wrapper such as npm passes on a signal that the whole process group has got. */
+const REPEAT_MS_MAX = 1000;
 
 /** Resolves once all calls are settled. The caller must then exit, because abandoned ones go on. */
 export function supervise(worker: TaskWorker, concurrency: number, graceSeconds: number): Promise<unknown> {
   return new Promise((resolve, reject) => {
     let phase: Phase = "running";
     let timer: ReturnType<typeof setTimeout> | undefined;
+    let lastSignalMs = -Infinity;
     const advance = () => {
       clearTimeout(timer);
       switch (phase) {
@@ -31,7 +34,15 @@ export function supervise(worker: TaskWorker, concurrency: number, graceSeconds:
           reject(new Error("exiting before all calls are settled; they come again when their leases end"));
       }
     };
-    process.on("SIGTERM", advance).on("SIGINT", advance);
+    const onSignal = () => {
+      if (performance.now() < lastSignalMs + REPEAT_MS_MAX) return;
+      lastSignalMs = performance.now();
+      advance();
+    };
+    process.on("SIGTERM", onSignal).on("SIGINT", onSignal);
+    worker.onFailure = () => {
+      if (phase === "running") advance();
+    };
     worker.run(concurrency).then(resolve, reject);
   });
 }

@@ -1,173 +1,267 @@
-/** Prepares a topic for its tasks, and dispatches the deliveries of its consumer by name. */
+/** Prepares a topic for its tasks, takes their calls, and settles each by its task's options. */
 
+import { randomBytes } from "node:crypto";
 import { hostname } from "node:os";
 
 import type { Chronon } from "../client.js";
-import type { ConsumeOptions, Consumer } from "../consumer/consumer.js";
-import { type Delivery, leaseOf } from "../consumer/delivery.js";
-import { isAbortedBy, logError, reasonOf } from "../consumer/failures.js";
-import type { Fields } from "../core/encode.js";
-import { ConflictError, GiveUpError, InvalidRequestError, NotFoundError } from "../errors.js";
-import type { GroupChanges, ScheduleOptions } from "../options.js";
-import { checkValue } from "./arguments.js";
-import { GROUP, metaOf, readArguments, readName } from "./envelope.js";
-import { parseArguments, type TaskHandler, type TaskOptions } from "./task.js";
+import type { Delivery, Lease } from "../consumer/delivery.js";
+import { logError } from "../consumer/failures.js";
+import type { ErrorListener, Work } from "../consumer/holder.js";
+import type { Settlement } from "../consumer/settler.js";
+import { Subscriber } from "../consumer/subscriber.js";
+import { setLongTimeout, sleep } from "../core/timers.js";
+import {
+  AttemptTimeoutError,
+  ConflictError,
+  GiveUpError,
+  InvalidRequestError,
+  NotFoundError,
+} from "../errors.js";
+import type { GroupChanges } from "../options.js";
+import { type Ending, endingOf, runAttempt, type Runner } from "./attempt.js";
+import type { Declarations } from "./declarations.js";
+import { describeCall, GROUP } from "./envelope.js";
+import { attemptLimitOf, largestLimit, settlementOf, type Terms, termsOf, timeoutMsOf } from "./policy.js";
+import { ScheduleKeeper } from "./schedules.js";
 
-export interface Declaration {
-  handler: TaskHandler<unknown>;
-  parse: TaskOptions<unknown>["parse"];
-  schedule: ScheduleOptions | undefined;
+export interface WorkerSource {
+  client: Chronon;
+  topic: string;
+  declarations: Declarations;
+  settings: Required<GroupChanges>;
+}
+
+export interface WorkerOptions {
+  onError?: ErrorListener;
+  /** The default runs calls in this process. */
+  runner?: Runner;
+  /** True to kill the process if a call blocks the event loop far beyond its timeout. */
+  mayKillProcess?: boolean;
+}
+
+export interface Health {
+  status: "ok" | "connecting" | "stopping";
+  running: number;
 }
 
 /** Workers of two versions that start together may each change the group's settings. */
 const GROUP_UPDATES_MAX = 3;
-const POSTPONEMENT_SECONDS_FIRST = 15;
-const POSTPONEMENT_SECONDS_MAX = 3600;
-const RESULT_BYTES_MAX = 64 << 10;
-
-/** This worker lacks the task or takes other arguments. One of another version may know the call. */
-class UnknownCallError extends Error {
-  override name = "UnknownCallError";
-}
+const LOOK_INTERVAL_MS = 5000;
+/** A worker's name has at most 128 bytes. */
+const HOST_CHARACTERS_MAX = 64;
+/** The calls beyond the concurrency that may go on after they were asked to stop. They keep what they hold. */
+const STRAGGLERS_MAX = 32;
 
 /** One run of a worker. */
 export class TaskWorker {
-  private readonly consumer: Consumer;
-  private readonly deadline = new AbortController();
+  /** Resolves once the worker is subscribed. */
+  readonly joined: Promise<void>;
+  /** Is called when the worker begins to stop because of an error. */
+  onFailure: (() => void) | undefined;
+  readonly #source: WorkerSource;
+  readonly #settings: GroupChanges;
+  readonly #groupTerms: Terms;
+  readonly #runner: Runner;
+  readonly #report: ErrorListener;
+  readonly #schedules: ScheduleKeeper;
+  readonly #subscriber: Subscriber;
+  readonly #name = `${hostname().slice(0, HOST_CHARACTERS_MAX)}:${process.pid}:${randomBytes(4).toString("hex")}`;
+  readonly #stopping = new AbortController();
   /** Each ends the wait for one running call. */
-  private readonly interrupts = new Set<(reason: unknown) => void>();
-  private callCount = 0;
+  readonly #running = new Set<(ending: undefined) => void>();
+  #stragglerCount = 0;
+  #stragglersMax = Infinity;
+  #callCount = 0;
+  #fatal: { error: unknown } | undefined;
 
-  constructor(
-    private readonly client: Chronon,
-    private readonly topic: string,
-    private readonly declarations: ReadonlyMap<string, Declaration>,
-    private readonly settings: GroupChanges,
-    options: ConsumeOptions,
-  ) {
-    const worker = `${hostname()}:${process.pid}`;
-    this.consumer = client.consume(topic, GROUP, {
-      ...settings,
-      ...options,
-      worker,
-      signal: this.deadline.signal,
+  constructor(source: WorkerSource, options: WorkerOptions) {
+    const { client, topic, declarations, settings } = source;
+    const tasks = [...declarations.tasks.values()];
+    const limits = tasks.flatMap(({ terms }) => terms.maxAttempts ?? []);
+    const joining = Promise.withResolvers<void>();
+    this.joined = joining.promise;
+    this.#source = source;
+    this.#settings = { ...settings, maxAttempts: largestLimit([settings.maxAttempts, ...limits]) };
+    this.#groupTerms = termsOf(settings);
+    this.#runner = options.runner ?? { run: (lease) => runAttempt(source, lease) };
+    this.#report = options.onError ?? logFailure;
+    this.#schedules = new ScheduleKeeper(client, topic, tasks);
+    const { digest } = this.#schedules;
+    this.#subscriber = new Subscriber(client.transport, {
+      topic,
+      group: GROUP,
+      worker: digest === undefined ? this.#name : `${this.#name}#${digest}`,
+      settings: this.#settings,
+      onError: this.#report,
+      onReady: joining.resolve,
+      ultimatumOf: options.mayKillProcess ? (delivery) => this.#ultimatumOf(delivery) : undefined,
     });
+  }
+
+  get health(): Health {
+    const running = this.#running.size;
+    if (this.#stopping.signal.aborted) return { status: "stopping", running };
+    return { status: this.#subscriber.isConnected ? "ok" : "connecting", running };
   }
 
   /** Runs calls until `stop`, and returns their number. */
   async run(concurrency: number): Promise<number> {
-    await this.declare();
-    for (let updates = 0; ; updates++) {
-      try {
-        await this.consumer.run((delivery) => this.handle(delivery), { concurrency });
-        return this.callCount;
-      } catch (error) {
-        const isRefusal = error instanceof ConflictError || error instanceof InvalidRequestError;
-        if (!isRefusal || updates === GROUP_UPDATES_MAX) throw error;
-        // Only a refusal leads to an update, so a worker with unchanged settings needs no right to it.
-        await this.updateGroup(error);
-      }
+    this.#stragglersMax = concurrency + STRAGGLERS_MAX;
+    await this.#declare();
+    void this.joined.then(() => this.#keepSchedules());
+    try {
+      await this.#serve((work) => this.#subscriber.serve(work, concurrency));
+    } finally {
+      this.#stopping.abort();
     }
+    if (this.#fatal) throw this.#fatal.error;
+    return this.#callCount;
   }
 
-  /** Claims no more, and lets the running calls finish. */
+  /** Runs the calls that are due, one at a time, and returns their number. */
+  async drain(): Promise<number> {
+    const { client, topic } = this.#source;
+    await this.#declare();
+    // A name with the digest would hold on to its schedules for a lease after the end.
+    const options = { ...this.#settings, worker: this.#name, untilIdle: true, onError: this.#report };
+    const consumer = client.consume(topic, GROUP, options);
+    await this.#serve((work) => consumer.serve(work, 1));
+    return this.#callCount;
+  }
+
+  /** Takes no more calls, and lets the running ones finish. */
   stop(): void {
-    this.consumer.stop();
+    this.#stopping.abort();
+    this.#subscriber.stop();
+  }
+
+  /** Stops, and has `run` throw the error. */
+  fail(error: unknown): void {
+    this.#fatal ??= { error };
+    this.stop();
+    this.onFailure?.();
   }
 
   /** Gives the running calls back. The process must then exit, or they would run twice at once. */
   abandon(): void {
-    this.deadline.abort();
-    // The consumer releases a delivery whose handler throws its signal's reason.
-    for (const interrupt of this.interrupts) interrupt(this.deadline.signal.reason);
+    this.stop();
+    for (const interrupt of this.#running) interrupt(undefined);
   }
 
-  private async declare(): Promise<void> {
+  async #declare(): Promise<void> {
+    const { client, topic } = this.#source;
     try {
-      await this.client.groups.list(this.topic);
+      await client.groups.list(topic);
     } catch (error) {
       if (!(error instanceof NotFoundError)) throw error;
-      await this.client.topics.create(this.topic);
+      await client.topics.create(topic);
     }
-    for (const [name, { schedule }] of this.declarations) {
-      if (schedule)
-        await this.client.schedules.set(this.topic, name, {}, { ...schedule, meta: metaOf(name) });
-    }
-  }
-
-  private async updateGroup(refusal: Error): Promise<void> {
-    try {
-      await this.client.groups.update(this.topic, GROUP, this.settings);
-    } catch (error) {
-      throw error instanceof NotFoundError ? refusal : error;
+    for (const change of await this.#schedules.look()) {
+      await this.#schedules.apply(change).catch((error: unknown) => {
+        // A worker can do its own work beside the schedule of another version.
+        if (change.action === "set") throw error;
+        this.#report(error);
+      });
     }
   }
 
-  /** Tells the consumer how to settle the delivery, and throws the call's failure. */
-  private async handle(delivery: Delivery): Promise<void> {
-    this.deadline.signal.throwIfAborted();
-    this.callCount += 1;
-    const lease = leaseOf(delivery);
-    try {
-      lease.result = resultFields(delivery, await this.untilDeadline(this.call(delivery)));
-    } catch (error) {
-      if (isAbortedBy(error, delivery.signal)) {
-        // The renewal has reported the cause, and nothing is left to settle.
-        lease.isSettled = true;
-        return;
+  async #keepSchedules(): Promise<void> {
+    const { signal } = this.#stopping;
+    const reported = new Set<string>();
+    const reportOnce = (error: unknown) => {
+      if (!signal.aborted && !reported.has(String(error))) this.#report(error);
+      reported.add(String(error));
+    };
+    for (await sleep(LOOK_INTERVAL_MS, signal); !signal.aborted; await sleep(LOOK_INTERVAL_MS, signal)) {
+      // Without its stream, this worker is not listed, so others could undo its changes.
+      if (!this.#subscriber.isConnected) continue;
+      const changes = await this.#schedules.look().catch(reportOnce);
+      if (changes?.length === 0) reported.clear();
+      for (const change of changes ?? [])
+        if (!signal.aborted) await this.#schedules.apply(change).catch(reportOnce);
+    }
+  }
+
+  async #serve(serve: (work: Work) => Promise<void>): Promise<void> {
+    const { client, topic } = this.#source;
+    for (let updates = 0; ; updates++) {
+      try {
+        return await serve((lease) => this.#work(lease));
+      } catch (refusal) {
+        const isRefusal = refusal instanceof ConflictError || refusal instanceof InvalidRequestError;
+        if (!isRefusal || updates === GROUP_UPDATES_MAX) throw refusal;
+        // Only a refusal leads to an update, so a worker with unchanged settings needs no right to it.
+        await client.groups.update(topic, GROUP, this.#settings).catch((error: unknown) => {
+          throw error instanceof NotFoundError ? refusal : error;
+        });
       }
-      if (error instanceof GiveUpError) {
-        lease.retry = { giveUp: true };
-      } else if (error instanceof UnknownCallError) {
-        lease.retry = { retryIn: { seconds: postponementSeconds(delivery.attempt) } };
-      }
-      throw error;
     }
   }
 
-  private async call(delivery: Delivery): Promise<unknown> {
-    const name = readName(delivery);
-    let args: unknown = readArguments(delivery);
-    const declaration = this.declarations.get(name);
-    if (!declaration) throw new UnknownCallError(`this worker has no task ${JSON.stringify(name)}`);
-    try {
-      args = parseArguments(name, declaration.parse, args);
-    } catch (cause) {
-      throw new UnknownCallError((cause as TypeError).message, { cause });
-    }
-    return await declaration.handler(args, delivery);
+  async #work(lease: Lease): Promise<Settlement | undefined> {
+    const { delivery } = lease;
+    const task = this.#termsOf(delivery);
+    const limit = attemptLimitOf(delivery, task);
+    const ending =
+      delivery.attempt > limit
+        ? endingOf(
+            new GiveUpError(`the call has used its ${limit} attempts, and the last has lost its lease`),
+          )
+        : await this.#attempt(lease, timeoutMsOf(delivery, task));
+    if (!ending) return { action: "release" };
+    if (ending.failure) this.#report(ending.failure.error, delivery);
+    if (ending.straggler) this.#countStraggler(ending.straggler);
+    if (ending.verdict.kind !== "succeeded" && hasNodeEnded(lease)) return undefined;
+    return settlementOf(ending.verdict, delivery, { task, group: this.#groupTerms }, Math.random());
   }
 
-  private untilDeadline(call: Promise<unknown>): Promise<unknown> {
-    return new Promise((resolve, reject) => {
-      this.interrupts.add(reject);
-      void call.then(resolve, reject).finally(() => this.interrupts.delete(reject));
-    });
+  /** Returns undefined if the worker has abandoned the call. */
+  async #attempt(lease: Lease, timeoutMs: number | undefined): Promise<Ending | undefined> {
+    const { promise, resolve } = Promise.withResolvers<Ending | undefined>();
+    const clearTimer =
+      timeoutMs === undefined
+        ? undefined
+        : setLongTimeout(() => lease.interrupt(new AttemptTimeoutError(timeoutMs)), timeoutMs);
+    this.#callCount += 1;
+    this.#running.add(resolve);
+    void this.#runner.run(lease).catch(endingOf).then(resolve);
+    const ending = await promise;
+    this.#running.delete(resolve);
+    clearTimer?.();
+    return ending;
+  }
+
+  #ultimatumOf(delivery: Delivery): { atMs: number; subject: string } | undefined {
+    const timeoutMs = timeoutMsOf(delivery, this.#termsOf(delivery));
+    return timeoutMs === undefined
+      ? undefined
+      : { atMs: Date.now() + timeoutMs, subject: describeCall(delivery) };
+  }
+
+  #termsOf({ meta }: Delivery): Terms {
+    const { declarations, settings } = this.#source;
+    const terms = declarations.tasks.get(meta.task ?? "")?.terms;
+    if (!terms) return {};
+    // If the group allows more attempts for the sake of one task, the worker keeps the limit of the others.
+    if (this.#settings.maxAttempts === settings.maxAttempts) return terms;
+    return { ...terms, maxAttempts: terms.maxAttempts ?? settings.maxAttempts };
+  }
+
+  #countStraggler(end: Promise<unknown>): void {
+    this.#stragglerCount += 1;
+    void end.then(() => (this.#stragglerCount -= 1));
+    if (this.#stragglerCount <= this.#stragglersMax) return;
+    const remedy = "pass `delivery.signal` to what they wait for, or use --processes";
+    this.fail(new Error(`${this.#stragglerCount} calls go on after their timeout or cancel; ${remedy}`));
   }
 }
 
-/** Encodes a result, or leaves it out: the work is done, and must not run again for its result. */
-function resultFields({ id }: Delivery, value: unknown): Fields | undefined {
-  if (value === undefined) return { result: null };
-  try {
-    checkValue(value, "the result");
-    const text = JSON.stringify(value);
-    const size = Buffer.byteLength(text);
-    if (size > RESULT_BYTES_MAX) {
-      throw new RangeError(`the result has ${size} bytes, and the limit is ${RESULT_BYTES_MAX}`);
-    }
-    // The program may change the value before it is sent.
-    return { result: JSON.parse(text) };
-  } catch (error) {
-    logError(
-      `chronon: call ${JSON.stringify(id)} has succeeded, but its result is not stored:`,
-      reasonOf(error),
-    );
-    return undefined;
-  }
+/** A node takes a settlement that comes after the end of its attempt for the sign of an overloaded worker. */
+function hasNodeEnded({ delivery, fault }: Lease): boolean {
+  if (!fault) return delivery.signal.aborted;
+  return fault.error instanceof AttemptTimeoutError && delivery.timeout !== undefined;
 }
 
-/** Returns a wait that outlasts a deployment within the attempts, however short the group's backoff is. */
-function postponementSeconds(attempt: number): number {
-  return Math.min(POSTPONEMENT_SECONDS_FIRST * 2 ** (attempt - 1), POSTPONEMENT_SECONDS_MAX);
+function logFailure(error: unknown, delivery?: Delivery): void {
+  logError(`chronon: ${delivery ? describeCall(delivery) : "worker"}:`, error);
 }

@@ -33,7 +33,7 @@ const OUTAGE_PAUSE_MS = 1000;
 const REFUSALS_MAX = 6;
 const CHANGEABLE_OPTIONS = ["lease", "max_attempts", "backoff", "max_backoff"];
 
-export class Subscription {
+export class Claims {
   private readonly route: string;
   private readonly topics: string[];
   private readonly options: Fields;
