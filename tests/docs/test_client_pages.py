@@ -25,6 +25,9 @@ class ClientPages(unittest.TestCase):
     def test_jobs(self) -> None:
         self.run_page("docs/guides/jobs.md")
 
+    def test_fan_out(self) -> None:
+        self.run_page("docs/guides/fan-out.md")
+
     def test_typescript_tasks(self) -> None:
         modules = Path(self.enterContext(tempfile.TemporaryDirectory()))
         for module in [*INSTALLED.iterdir(), CLIENTS / "typescript/node_modules/zod"]:

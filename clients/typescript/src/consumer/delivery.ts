@@ -37,7 +37,7 @@ export interface Delivery<T = unknown> extends StoredEvent<T> {
   deliveryKey?: string;
   accepted: Date;
   leaseMs: number;
-  /** The end of the first lease, by the cluster's clock. */
+  /** @internal The end of the first lease, by the cluster's clock. */
   leaseExpires: Date;
   /**
    * Aborts once a node has refused a renewal, as after a cancel or a timeout. The work should then stop. The

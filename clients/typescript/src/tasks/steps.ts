@@ -26,10 +26,10 @@ import { GROUP } from "./envelope.js";
 import type { Schema } from "./schema.js";
 import { PreparedCall } from "./task.js";
 
-/** The end of an earlier step. Its state is "unknown" if the topic has forgotten it. */
+/** The end of an earlier step. Its state is "missing" if the topic has forgotten it. */
 export type StepOutcome<R = unknown> =
   | { id: string; state: "processed"; result: R; error?: undefined }
-  | { id: string; state: State | "unknown"; result?: undefined; error: CallFailedError | MissingResultError };
+  | { id: string; state: State | "missing"; result?: undefined; error: CallFailedError | MissingResultError };
 
 interface Destination {
   readonly client: Chronon;
@@ -38,6 +38,8 @@ interface Destination {
 
 const PARTS_MAX = 10_000;
 const CHAIN_STEPS_MAX = 1000;
+/** It leaves room for the number of a step. */
+const ID_BYTES_MAX = 120;
 const REQUESTS_AT_ONCE = 16;
 const UNFINISHED_DELAY = "5s";
 
@@ -120,7 +122,7 @@ async function readStep(client: Chronon, topic: string, id: string, schema?: Sch
     if (!(error instanceof NotFoundError)) throw error;
   });
   if (!outcome)
-    return { id, state: "unknown", error: new MissingResultError(`the topic has forgotten call "${id}"`) };
+    return { id, state: "missing", error: new MissingResultError(`the topic has forgotten call "${id}"`) };
   // A redrive or a split can leave a step unfinished although a later one has begun.
   if (!outcome.finished) throw new PostponeError(UNFINISHED_DELAY);
   try {
@@ -168,7 +170,9 @@ function eventOf({ event }: PreparedCall, place: Pick<NewEvent, "id" | "key" | "
 }
 
 async function checkSteps(topic: string, steps: PreparedCall[], id: string): Promise<void> {
-  if (typeof id !== "string" || id === "") throw new TypeError("id must be a string that is not empty");
+  if (typeof id !== "string" || id === "" || Buffer.byteLength(id) > ID_BYTES_MAX) {
+    throw new TypeError(`id must be a string of 1 to ${ID_BYTES_MAX} bytes`);
+  }
   for (const step of steps) {
     if (!(step instanceof PreparedCall))
       throw new TypeError("each step, and `then`, must come from task.prepare");

@@ -17,6 +17,8 @@ from inspect import Parameter
 from typing import Any, Literal, get_args, get_origin
 
 PACKAGE = "chronon"
+# These need the libraries that they integrate. docs/clients/python-api.md shows their changes.
+INTEGRATIONS = {"django", "opentelemetry", "sentry", "sqlalchemy"}
 PROTOCOL_METHODS = {
     f"__{prefix}{name}__" for prefix in ("", "a") for name in ("enter", "exit", "iter", "next")
 }
@@ -27,7 +29,7 @@ def package_facts() -> Iterator[str]:
     for name in package.__all__:
         yield from facts(f"{PACKAGE}.{name}", getattr(package, name))
     for found in pkgutil.iter_modules(package.__path__):
-        if not found.name.startswith("_"):
+        if not found.name.startswith("_") and found.name not in INTEGRATIONS:
             yield from module_facts(importlib.import_module(f"{PACKAGE}.{found.name}"), package)
 
 
