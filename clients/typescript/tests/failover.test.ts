@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Chronon, NotFoundError } from "chronon-client";
+import { Chronon, NotFoundError, Tasks } from "chronon-client";
 
 import { cluster, waitFor } from "./servers.js";
 
@@ -13,6 +13,10 @@ test("nothing is lost while the primary is killed", async (t) => {
   const client = new Chronon({ urls: nodes.map(({ url }) => url), retryForMs: 120_000 });
   await assert.rejects(client.publish("orders"), NotFoundError);
   await client.topics.create("orders");
+  // A caller of tasks may come before any worker.
+  const declare = (topic: string) => new Tasks(topic, { client }).task("t", () => {});
+  await Promise.all([declare("one").enqueue(), declare("many").enqueueMany([{}, {}])]);
+  assert.equal((await client.topics.get("many")).counters.publishedTotal, 2);
 
   const [acknowledged, consumed] = [new Set<string>(), new Set<string>()];
   const tailed: string[] = [];

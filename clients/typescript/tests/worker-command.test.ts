@@ -6,7 +6,7 @@ import { existsSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test, type TestContext } from "node:test";
 
-import { Chronon, LeaseLostError } from "chronon-client";
+import { Chronon, LeaseLostError, Tasks } from "chronon-client";
 import { startNode } from "chronon-client/testing";
 
 import {
@@ -52,8 +52,13 @@ const { client } = node;
 after(node.stop);
 
 /** Publishes calls as another language would, and starts a worker. An id is its task's name, with any digits. */
-async function startWorker(t: TestContext, ids: string[], flags: string[] = [], variables = {}) {
-  const topic = await newTopic(client);
+async function startWorker(
+  t: TestContext,
+  ids: string[],
+  flags: string[] = [],
+  variables: Record<string, string> = {},
+) {
+  const topic = variables.TOPIC ?? (await newTopic(client));
   const publish = (id: string, payload = {}) =>
     client.publish(topic, payload, { id, meta: { task: id.replace(/\d+$/, "") } });
   for (const id of ids) await publish(id);
@@ -179,6 +184,22 @@ test("an idle worker is listed, and subscribes again after a cut", async (t) => 
   await worker.publish("quick");
   assert.equal((await worker.outcome("quick")).status, "processed");
   assert.ok(!proxy.requests.some(({ path }) => path.endsWith("/claim")));
+});
+
+test("a worker changes its group's settings, and finds its stream behind a balancer", async (t) => {
+  const proxy = await faultyProxy(t, node.url);
+  const topic = await newTopic(client);
+  await new Tasks(topic, { client, maxAttempts: 7 }).drain();
+  const worker = await startWorker(t, ["hang1", "hang2"], ["--grace-seconds=0.1"], {
+    CHRONON_URL: proxy.url,
+    TOPIC: topic,
+  });
+  await worker.started();
+  assert.equal((await client.groups.get(topic, "workers")).maxAttempts, 1);
+  for (let count = 0; count < 4; count++) proxy.reply(503, problem(503, "unavailable", "elsewhere", 600_000));
+  worker.child.kill("SIGTERM");
+  assert.deepEqual(await worker.exit, [0, null]);
+  assert.deepEqual(await worker.left(), ["hang1:1", "hang2:1"]);
 });
 
 test("a bad flag is named", async (t) => {

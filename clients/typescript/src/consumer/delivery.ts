@@ -7,6 +7,7 @@ import type { Call, Transport } from "../core/transport.js";
 import { LeaseLostError } from "../errors.js";
 import type { StoredEvent } from "../models.js";
 import type { Span } from "../options.js";
+import type { SubscriptionAddress } from "./leave.js";
 import { RENEWALS_PER_LEASE } from "./renewal.js";
 
 export interface FailOptions {
@@ -58,8 +59,7 @@ export interface Ultimatum {
   atMs: number;
   /** Names the delivery in the log. */
   subject: string;
-  /** The request that stops further deliveries. */
-  leave: Pick<Call, "method" | "path" | "url" | "timeoutMsMax" | "retryForMsMax">;
+  subscription: SubscriptionAddress;
 }
 
 /** A node keeps 512 bytes of a reason. */

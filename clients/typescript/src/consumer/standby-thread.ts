@@ -5,7 +5,8 @@ import { parentPort } from "node:worker_threads";
 
 import { path } from "../core/encode.js";
 import { fromProblem } from "../core/problems.js";
-import { type Call, Transport } from "../core/transport.js";
+import { Transport } from "../core/transport.js";
+import { leave, type SubscriptionAddress } from "./leave.js";
 import { type RenewalResult, renewalCall, RENEWALS_PER_LEASE } from "./renewal.js";
 import type { Report } from "./standby.js";
 
@@ -54,13 +55,17 @@ async function renew(watch: Watch): Promise<void> {
   // A shorter block may be the honest work of another handler.
   const isStuck = performance.now() >= watch.reportedMs + watch.report.periodMs * RENEWALS_PER_LEASE;
   const overdue = watch.report.ultimatums.filter(({ atMs }) => Date.now() >= atMs);
-  if (isStuck && overdue[0]) return endProcess(watch.report, overdue[0].leave, overdue);
+  if (isStuck && overdue[0]) return endProcess(watch.report, overdue[0].subscription, overdue);
   const waitMs = Math.max(0, startMs + watch.report.periodMs - performance.now());
   watch.timer = setTimeout(() => void renew(watch), waitMs);
 }
 
 /** Nothing else can stop a handler that blocks. The other deliveries go back without using an attempt. */
-async function endProcess(report: Report, leave: Call, overdue: Report["ultimatums"]): Promise<void> {
+async function endProcess(
+  report: Report,
+  subscription: SubscriptionAddress,
+  overdue: Report["ultimatums"],
+): Promise<void> {
   const reason = "the attempt has passed its timeout while the event loop was blocked";
   const settlements = report.deliveryIds.map((id) =>
     overdue.some(({ deliveryId }) => deliveryId === id)
@@ -76,7 +81,7 @@ async function endProcess(report: Report, leave: Call, overdue: Report["ultimatu
   });
   try {
     for (const { subject } of overdue) log(`${subject}: ${reason}; exiting, which --processes would avoid`);
-    await transport.send(leave);
+    await leave(transport, subscription, () => true);
     await transport.send({ method: "POST", path: path("settlements"), body: { settlements } });
   } catch (error) {
     log(`cannot give the calls back: ${String(error)}`);

@@ -20,6 +20,7 @@ import { ChrononError, ConflictError, InvalidRequestError } from "../errors.js";
 import type { GroupChanges } from "../options.js";
 import type { Delivery, Lease, Ultimatum } from "./delivery.js";
 import { checkConcurrency, type ErrorListener, Holder, type Work } from "./holder.js";
+import { leave, LEAVE_MS_MAX, type SubscriptionAddress } from "./leave.js";
 
 export interface SubscriberOptions {
   topic: string;
@@ -30,14 +31,12 @@ export interface SubscriberOptions {
   /** Is called each time that a stream has opened. */
   onReady: () => void;
   /** Returns the terms on which a delivery that blocks the event loop ends the process. */
-  ultimatumOf?: (delivery: Delivery) => Omit<Ultimatum, "leave"> | undefined;
+  ultimatumOf?: (delivery: Delivery) => Omit<Ultimatum, "subscription"> | undefined;
 }
 
 const OUTAGE_PAUSE_MS = 1000;
 /** A shorter connection counts as a failed attempt. */
 const HEALTHY_MS_MIN = 1000;
-/** The wait for the end of a stream whose deliveries are all settled, and for a node to stop sending more. */
-const LEAVE_MS_MAX = 2000;
 
 export class Subscriber {
   isConnected = false;
@@ -162,7 +161,7 @@ export class Subscriber {
     this.#load = performance.eventLoopUtilization();
     const leases = this.#holder.hold(rows, (delivery) => {
       const terms = this.#options.ultimatumOf?.(delivery);
-      return terms && { ...terms, leave: this.#leaveCall() };
+      return terms && { ...terms, subscription: this.#address };
     });
     for (const lease of await this.#holder.withoutLost(leases, loadBefore)) {
       this.#heldIds.add(lease.delivery.deliveryId);
@@ -194,23 +193,16 @@ export class Subscriber {
 
   /** Closing the stream at once would cost an attempt of each delivery that is running or on its way. */
   async #leave(): Promise<void> {
-    await this.#transport
-      .send({ ...this.#leaveCall(), awaitsToken: true, isAbandoned: () => !this.isConnected })
-      .catch((error: unknown) => {
-        if (this.isConnected) this.#holder.report(error);
-      });
+    await leave(this.#transport, this.#address, () => this.isConnected).catch((error: unknown) =>
+      this.#holder.report(error),
+    );
     // A node learns late of the settlements that a load balancer has passed to others.
     void this.#settleAll().then(() => setTimeout(() => this.#closing.abort(), LEAVE_MS_MAX).unref());
   }
 
-  #leaveCall(): Ultimatum["leave"] {
-    return {
-      method: "DELETE",
-      path: path("topics", this.#options.topic, "groups", this.#options.group, "subscriptions", this.#id),
-      url: this.#url,
-      timeoutMsMax: LEAVE_MS_MAX,
-      retryForMsMax: LEAVE_MS_MAX,
-    };
+  get #address(): SubscriptionAddress {
+    const { topic, group } = this.#options;
+    return { url: this.#url, path: path("topics", topic, "groups", group, "subscriptions", this.#id) };
   }
 
   #track(work: Promise<void>): void {

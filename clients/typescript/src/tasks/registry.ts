@@ -6,6 +6,7 @@ import { Chronon } from "../client.js";
 import type { Delivery } from "../consumer/delivery.js";
 import { logError } from "../consumer/failures.js";
 import { encode } from "../core/encode.js";
+import { spanMs } from "../core/spans.js";
 import type { GroupChanges, Span } from "../options.js";
 import type { Call } from "./call.js";
 import type { Declarations, EnqueueHook, RunHook, TaskHandler } from "./declarations.js";
@@ -53,7 +54,7 @@ export class Tasks {
     const { maxAttempts = 10, backoff = "5s", maxBackoff = "1h", lease = "30s" } = options;
     this.settings = { maxAttempts, backoff, maxBackoff, lease };
     // A bad value is refused here, and not first by a worker.
-    encode(this.settings);
+    spanMs("lease", lease);
     termsOf(this.settings);
     this.client = options.client ?? new Chronon();
   }

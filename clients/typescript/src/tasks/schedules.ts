@@ -59,8 +59,11 @@ export class ScheduleKeeper {
   }
 
   /** Returns the changes that are due. It reads the schedules only if the workers may have changed them. */
-  async look(): Promise<Change[]> {
-    const liveDigests = [...(await this.#liveDigests())].sort().join();
+  async look({ needsListing = false } = {}): Promise<Change[]> {
+    const listed = await this.#liveDigests();
+    // Other workers would undo the changes of one that they cannot see.
+    if (needsListing && this.digest !== undefined && !listed.has(this.digest)) return [];
+    const liveDigests = [...listed].sort().join();
     const last = this.#lastRead;
     if (last?.liveDigests === liveDigests && performance.now() < last.atMs + REREAD_MS_MAX) return [];
     const schedules = await this.#client.schedules.list(this.#topic);

@@ -25,16 +25,12 @@ import { type Call, callOf, convertResult, refusalOf, resultOf, stateOf } from "
 import { GROUP } from "./envelope.js";
 import type { Schema } from "./schema.js";
 import { PreparedCall } from "./task.js";
+import { type Destination, withTopic } from "./topic.js";
 
 /** The end of an earlier step. Its state is "missing" if the topic has forgotten it. */
 export type StepOutcome<R = unknown> =
   | { id: string; state: "processed"; result: R; error?: undefined }
   | { id: string; state: State | "missing"; result?: undefined; error: CallFailedError | MissingResultError };
-
-interface Destination {
-  readonly client: Chronon;
-  readonly topic: string;
-}
 
 const PARTS_MAX = 10_000;
 const CHAIN_STEPS_MAX = 1000;
@@ -53,7 +49,7 @@ export async function sendFanOut<R>(
   const parts = takeAtMost(given, PARTS_MAX, "the parts of a fan-out");
   await checkSteps(topic, [...parts, final], id);
   const events = parts.map((part, index) => eventOf(part, { id: `${id}:${index}`, key: id, step: "part" }));
-  const receipts = await client.publishBatch(topic, events);
+  const receipts = await withTopic(destination, () => client.publishBatch(topic, events));
   const error = batchError(receipts.map((receipt) => refusalOfStep(receipt) ?? receipt));
   if (error) throw error;
   const last = eventOf(final, { id, key: id, step: "final" }, { parts: String(parts.length) });
@@ -77,8 +73,7 @@ export async function sendChain<R>(
   };
   // The retry of a batch could store the steps in another order.
   for (const step of steps) {
-    const { payload, ...options } = next(step, `${id}:${ids.length}`);
-    const receipt = await destination.client.publish(destination.topic, payload, options);
+    const receipt = await sendStep(destination, next(step, `${id}:${ids.length}`));
     const refusal = refusalOfStep(receipt);
     if (refusal) throw refusal;
     ids.push(receipt.id);
@@ -134,12 +129,13 @@ async function readStep(client: Chronon, topic: string, id: string, schema?: Sch
 }
 
 async function sendLast<R>(
-  { client, topic }: Destination,
-  { payload, ...options }: NewEvent,
+  destination: Destination,
+  event: NewEvent,
   schema: Schema | undefined,
   earlier: { ids: string[]; lanes: number },
 ): Promise<Call<R>> {
-  const receipt = await client.publish(topic, payload, options);
+  const { client, topic } = destination;
+  const receipt = await sendStep(destination, event);
   const refusal = refusalOf(receipt, "give another id");
   if (refusal) throw refusal;
   const call = callOf<R>(client, receipt, schema);
@@ -153,6 +149,10 @@ async function sendLast<R>(
     return stage;
   };
   return { ...call, cancel };
+}
+
+function sendStep(destination: Destination, { payload, ...options }: NewEvent): Promise<Receipt> {
+  return withTopic(destination, () => destination.client.publish(destination.topic, payload, options));
 }
 
 function passIfEnded(error: unknown): ChrononError {

@@ -1,6 +1,5 @@
 /** A declared task, and the ways to call it. */
 
-import type { Chronon } from "../client.js";
 import { content } from "../core/encode.js";
 import { parseJson, stringify } from "../core/json.js";
 import { BatchError, ChrononError } from "../errors.js";
@@ -22,6 +21,7 @@ import {
   withDefaults,
 } from "./options.js";
 import { checkFit, type Schema } from "./schema.js";
+import { type Destination, withTopic } from "./topic.js";
 
 interface Built {
   event: NewEvent;
@@ -29,9 +29,7 @@ interface Built {
   fit: void | Promise<void>;
 }
 
-interface Registry {
-  readonly topic: string;
-  readonly client: Chronon;
+interface Registry extends Destination {
   readonly declarations: Declarations;
 }
 
@@ -91,20 +89,9 @@ export class Task<A, R = unknown> {
     const { event, fit } = this.build(args, common);
     // Without a wait here, the arguments are read before the caller can change them.
     if (fit) await fit;
-    const { client, topic } = this.registry;
-    const { payload, ...fields } = event;
-    const { id, ...terms } = fields;
-    let receipt: Receipt;
-    if (id && (replace || debounce)) {
-      const timing = terms.in === undefined && terms.at === undefined ? { in: "0s" } : {};
-      const replacement = Object.assign(terms, timing, { debounce, maxWait, signal });
-      receipt = await client.events.replace(topic, id, payload, replacement);
-    } else if (signal) {
-      // The signal must not end the request of other calls.
-      receipt = await client.publish(topic, payload, { ...fields, signal });
-    } else {
-      receipt = await client.batcher.publish(topic, content(payload, fields));
-    }
+    const receipt = await withTopic(this.registry, () =>
+      this.send(event, { replace, debounce, maxWait, signal }),
+    );
     const call = this.accept(receipt);
     if (call instanceof ChrononError) throw call;
     return call;
@@ -124,10 +111,12 @@ export class Task<A, R = unknown> {
       events.push(event);
     }
     const { client, topic } = this.registry;
-    const receipts = await client.publishBatch(topic, events, options).catch((error: unknown) => {
-      if (error instanceof BatchError) return error.results;
-      throw error;
-    });
+    const receipts = await withTopic(this.registry, () => client.publishBatch(topic, events, options)).catch(
+      (error: unknown) => {
+        if (error instanceof BatchError) return error.results;
+        throw error;
+      },
+    );
     const results = receipts.map((each) => (each instanceof ChrononError ? each : this.accept(each)));
     const error = batchError(results);
     if (error) throw error;
@@ -151,10 +140,28 @@ export class Task<A, R = unknown> {
     checkMeta(options.meta ?? {});
     const meta = { ...options.meta, ...metaOf(this.name, payload) };
     await this.checkArguments(payload);
-    return client.schedules.set(topic, name, payload, {
-      ...withDefaults(options, this.declaration.job),
-      meta,
-    });
+    const terms = { ...withDefaults(options, this.declaration.job), meta };
+    return withTopic(this.registry, () => client.schedules.set(topic, name, payload, terms));
+  }
+
+  private send(
+    { payload, ...fields }: NewEvent,
+    { replace, debounce, maxWait, signal }: CallOptions,
+  ): Promise<Receipt> {
+    const { client, topic } = this.registry;
+    const { id, ...terms } = fields;
+    if (id && (replace || debounce)) {
+      const timing = terms.in === undefined && terms.at === undefined ? { in: "0s" } : {};
+      return client.events.replace(
+        topic,
+        id,
+        payload,
+        Object.assign(terms, timing, { debounce, maxWait, signal }),
+      );
+    }
+    // The signal must not end the request of other calls.
+    if (signal) return client.publish(topic, payload, { ...fields, signal });
+    return client.batcher.publish(topic, content(payload, fields));
   }
 
   private build(args: unknown, options: CommonCallOptions): Built {

@@ -6,23 +6,18 @@ import { hostname } from "node:os";
 import type { Chronon } from "../client.js";
 import type { Delivery, Lease } from "../consumer/delivery.js";
 import { logError } from "../consumer/failures.js";
-import type { ErrorListener, Work } from "../consumer/holder.js";
+import type { ErrorListener } from "../consumer/holder.js";
 import type { Settlement } from "../consumer/settler.js";
 import { Subscriber } from "../consumer/subscriber.js";
 import { setLongTimeout, sleep } from "../core/timers.js";
-import {
-  AttemptTimeoutError,
-  ConflictError,
-  GiveUpError,
-  InvalidRequestError,
-  NotFoundError,
-} from "../errors.js";
+import { AttemptTimeoutError, GiveUpError } from "../errors.js";
 import type { GroupChanges } from "../options.js";
 import { type Ending, endingOf, runAttempt, type Runner } from "./attempt.js";
 import type { Declarations } from "./declarations.js";
 import { describeCall, GROUP } from "./envelope.js";
 import { attemptLimitOf, largestLimit, settlementOf, type Terms, termsOf, timeoutMsOf } from "./policy.js";
 import { ScheduleKeeper } from "./schedules.js";
+import { prepareGroup } from "./topic.js";
 
 export interface WorkerSource {
   client: Chronon;
@@ -44,8 +39,6 @@ export interface Health {
   running: number;
 }
 
-/** Workers of two versions that start together may each change the group's settings. */
-const GROUP_UPDATES_MAX = 3;
 const LOOK_INTERVAL_MS = 5000;
 /** A worker's name has at most 128 bytes. */
 const HOST_CHARACTERS_MAX = 64;
@@ -59,7 +52,7 @@ export class TaskWorker {
   /** Is called when the worker begins to stop because of an error. */
   onFailure: (() => void) | undefined;
   readonly #source: WorkerSource;
-  readonly #settings: GroupChanges;
+  readonly #settings: Required<GroupChanges>;
   readonly #groupTerms: Terms;
   readonly #runner: Runner;
   readonly #report: ErrorListener;
@@ -110,7 +103,7 @@ export class TaskWorker {
     await this.#declare();
     void this.joined.then(() => this.#keepSchedules());
     try {
-      await this.#serve((work) => this.#subscriber.serve(work, concurrency));
+      await this.#subscriber.serve((lease) => this.#work(lease), concurrency);
     } finally {
       this.#stopping.abort();
     }
@@ -125,7 +118,7 @@ export class TaskWorker {
     // A name with the digest would hold on to its schedules for a lease after the end.
     const options = { ...this.#settings, worker: this.#name, untilIdle: true, onError: this.#report };
     const consumer = client.consume(topic, GROUP, options);
-    await this.#serve((work) => consumer.serve(work, 1));
+    await consumer.serve((lease) => this.#work(lease), 1);
     return this.#callCount;
   }
 
@@ -149,13 +142,7 @@ export class TaskWorker {
   }
 
   async #declare(): Promise<void> {
-    const { client, topic } = this.#source;
-    try {
-      await client.groups.list(topic);
-    } catch (error) {
-      if (!(error instanceof NotFoundError)) throw error;
-      await client.topics.create(topic);
-    }
+    await prepareGroup(this.#source, this.#settings);
     for (const change of await this.#schedules.look()) {
       await this.#schedules.apply(change).catch((error: unknown) => {
         // A worker can do its own work beside the schedule of another version.
@@ -172,29 +159,14 @@ export class TaskWorker {
       if (!signal.aborted && !reported.has(String(error))) this.#report(error);
       reported.add(String(error));
     };
-    for (await sleep(LOOK_INTERVAL_MS, signal); !signal.aborted; await sleep(LOOK_INTERVAL_MS, signal)) {
-      // Without its stream, this worker is not listed, so others could undo its changes.
+    for (;;) {
+      await sleep(LOOK_INTERVAL_MS, signal);
+      if (signal.aborted) return;
       if (!this.#subscriber.isConnected) continue;
-      const changes = await this.#schedules.look().catch(reportOnce);
+      const changes = await this.#schedules.look({ needsListing: true }).catch(reportOnce);
       if (changes?.length === 0) reported.clear();
       for (const change of changes ?? [])
         if (!signal.aborted) await this.#schedules.apply(change).catch(reportOnce);
-    }
-  }
-
-  async #serve(serve: (work: Work) => Promise<void>): Promise<void> {
-    const { client, topic } = this.#source;
-    for (let updates = 0; ; updates++) {
-      try {
-        return await serve((lease) => this.#work(lease));
-      } catch (refusal) {
-        const isRefusal = refusal instanceof ConflictError || refusal instanceof InvalidRequestError;
-        if (!isRefusal || updates === GROUP_UPDATES_MAX) throw refusal;
-        // Only a refusal leads to an update, so a worker with unchanged settings needs no right to it.
-        await client.groups.update(topic, GROUP, this.#settings).catch((error: unknown) => {
-          throw error instanceof NotFoundError ? refusal : error;
-        });
-      }
     }
   }
 
