@@ -33,6 +33,7 @@ const APP = `
   tasks.task("block", block);
   tasks.task("stuck", block, { timeout: "1s" });
   tasks.task("hang", () => new Promise(start));
+  tasks.task("deaf", () => new Promise(() => {}), { timeout: "1s" });
   tasks.task("wait", async () => {
     start();
     while (!existsSync("go")) await sleep(20);
@@ -149,6 +150,13 @@ test("a call that blocks far beyond its timeout ends the worker, and costs the o
   assert.match(worker.log(), /task "stuck".*passed its timeout/);
   assert.match(await worker.reasonOf("stuck"), /passed its timeout/);
   assert.deepEqual(await worker.left(), ["quick:1", "wait:1"]);
+});
+
+test("a worker stops once too many calls have ignored their timeout", async (t) => {
+  const worker = await startWorker(t, [], ["--concurrency=40"]);
+  await client.publishBatch(worker.topic, Array(80).fill({ meta: { task: "deaf" } }));
+  assert.deepEqual(await worker.exit, [1, null]);
+  assert.match(worker.log(), /73 calls go on after their timeout/);
 });
 
 test("a child process that blocks or crashes is replaced, while the others go on", async (t) => {
