@@ -106,9 +106,13 @@ class Wheels(Installation):
         cls.python = cls.commands / "python"
         install = (sys.executable, "-m", "pip", "--python", cls.python, "install", "--no-compile")
         pins = built.ROOT / "clients/python/requirements-dev.txt"
-        libraries = built.attempt(*install, "--constraint", pins, "httpx", "pydantic", "pytest", "fastapi", env=cls.env)
+        libraries = built.attempt(
+            *install, "--constraint", pins, "httpx", "pydantic", "pytest", "fastapi", env=cls.env
+        )
         if libraries.returncode != 0:
-            raise unittest.SkipTest(f"httpx, pydantic, pytest and fastapi are unavailable: {libraries.stderr}")
+            raise unittest.SkipTest(
+                f"httpx, pydantic, pytest and fastapi are unavailable: {libraries.stderr}"
+            )
         cls.output(*install, "--no-index", built.programs("wheel"), built.client("python"))
 
     def test_the_commands_are_the_programs_themselves(self) -> None:
