@@ -22,15 +22,14 @@ def test_children_get_their_own_answers_and_ids(client, topic, program):
     assert {event.id for event in client.events.list(topic)} == set(ids)
 
 
-def test_a_child_needs_no_lock_of_its_parent_and_closes_only_its_own_client(program):
+def test_a_child_closes_only_its_own_client(program):
     assert program("""
         client.topics.get(topic)
-        with client._transport.http._transport._pool._optional_thread_lock:
-            if os.fork() == 0:
-                signal.alarm(60)
-                print(client.publish(topic, id="child").id)
-                client.close()
-                sys.exit()
+        if os.fork() == 0:
+            signal.alarm(60)
+            print(client.publish(topic, id="child").id)
+            client.close()
+            sys.exit()
         assert os.wait()[1] == 0
         print(client.publish(topic, id="parent").id)
     """) == ["child", "parent"]

@@ -2,11 +2,8 @@
 
 import ssl
 from collections.abc import Iterator
-from contextlib import contextmanager
-from functools import partial
+from contextlib import closing, contextmanager
 from typing import Self, Unpack
-
-import httpx
 
 from .._core.cluster import Cluster, Token, Urls
 from .._core.subscription import ConsumeOptions, Subscription
@@ -44,10 +41,8 @@ class AsyncChronon(Resource):
         trust_env: bool = True,
         allow_partial: bool = False,
     ) -> None:
-        cluster = Cluster(urls, token, timeout, retry_for, allow_partial)
-        transport = Transport(cluster, lambda: httpx.AsyncClient(**cluster.http_options(tls, trust_env)))
+        transport = Transport(Cluster(urls, token, tls, timeout, retry_for, trust_env, allow_partial))
         super().__init__(transport)
-        self._http_options = partial(cluster.http_options, tls, trust_env)
         self.events = AsyncEvents(transport)
         self.schedules = AsyncSchedules(transport)
         self.topics = AsyncTopics(transport)
@@ -73,8 +68,9 @@ class AsyncChronon(Resource):
 
     @contextmanager
     def _connect_blocking(self) -> Iterator[BlockingTransport]:
-        with httpx.Client(**self._http_options()) as http:
-            yield BlockingTransport(self._transport.cluster, lambda: http)
+        transport = BlockingTransport(self._transport.cluster)
+        with closing(transport.http):
+            yield transport
 
     async def aclose(self) -> None:
         """Closes the connections of this process."""

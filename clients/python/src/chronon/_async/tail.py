@@ -2,16 +2,13 @@
 
 import asyncio
 from collections.abc import AsyncGenerator
-from contextlib import aclosing
 from typing import Self
 
-import httpx
-
-from .._core import problems
 from .._core.forks import PerProcess
 from .._core.tailing import Tailing
 from ..errors import ChrononError
 from ..models import Event
+from .connections import Connections
 from .transport import Transport
 
 
@@ -59,16 +56,13 @@ class AsyncTail:
         return item
 
 
-async def _follow(http: httpx.AsyncClient, tailing: Tailing) -> AsyncGenerator[Event | None, None]:
+async def _follow(http: Connections, tailing: Tailing) -> AsyncGenerator[Event | None, None]:
     while not tailing.has_ended:
         try:
-            async with aclosing(await http.send(tailing.connect(), stream=True)) as response:
-                if not tailing.is_stream(response):
-                    await response.aread()
-                    raise problems.from_response(response)
-                async for chunk in response.aiter_bytes():
+            async with http.stream(tailing.connect()) as chunks:
+                async for chunk in chunks:
                     for item in tailing.feed(chunk):
                         yield item
             tailing.check_ended()
-        except (ChrononError, httpx.RequestError) as error:
+        except ChrononError as error:
             await asyncio.sleep(tailing.failed(error))

@@ -5,24 +5,25 @@ from collections.abc import AsyncIterator, Callable, Coroutine
 from functools import partial
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
-import httpx
-
 from .._core.cluster import Cluster, Outcome
 from .._core.forks import PerProcess
 from .._core.requests import Listing, Operation
 from .._core.signatures import describe
+from .._core.wire import Message
+from ..errors import ChrononError
+from .connections import Connections
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
 
 class Transport:
-    def __init__(self, cluster: Cluster, make_pool: Callable[[], httpx.AsyncClient]) -> None:
+    def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
-        self._pool = PerProcess(make_pool)
+        self._pool = PerProcess(lambda: Connections(cluster))
 
     @property
-    def http(self) -> httpx.AsyncClient:
+    def http(self) -> Connections:
         """The connections of this process."""
         return self._pool.get()
 
@@ -41,13 +42,13 @@ class Transport:
                 # The steps stop their job, if they have one, and raise this again.
                 resume = partial(steps.throw, interruption)
 
-    async def _perform(self, step: httpx.Request | float) -> Outcome:
-        if not isinstance(step, httpx.Request):
+    async def _perform(self, step: Message | float) -> Outcome:
+        if not isinstance(step, Message):
             await asyncio.sleep(step)
             return None
         try:
             return await self.http.send(step)
-        except httpx.RequestError as error:
+        except ChrononError as error:
             return error
 
 

@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Generator
 from functools import partial
 from typing import Any, TypeAlias, TypeVar
+from urllib.parse import urlencode
 
 import httpx
 
@@ -23,12 +24,13 @@ from .exact_json import dumps, loads
 from .jobs import Job
 from .requests import Operation, Request
 from .values import Fields, present, strings
+from .wire import Message, Reply
 
 T = TypeVar("T")
 Urls: TypeAlias = str | list[str] | tuple[str, ...]
 Token: TypeAlias = str | Callable[[], str]
-Outcome: TypeAlias = httpx.Response | httpx.RequestError | None
-Steps: TypeAlias = Generator[httpx.Request | float, Outcome, T]
+Outcome: TypeAlias = Reply | ChrononError | None
+Steps: TypeAlias = Generator[Message | float, Outcome, T]
 """Yields a request to send, or the seconds to sleep."""
 
 log = logging.getLogger("chronon")
@@ -44,9 +46,11 @@ class Cluster:
         self,
         urls: Urls | None,
         token: Token | None,
+        tls: ssl.SSLContext | None,
         timeout: float,
         retry_for: float,
-        allow_partial: bool = False,
+        trust_env: bool,
+        allow_partial: bool,
     ) -> None:
         if urls is None:
             urls = os.environ.get("CHRONON_URL") or "http://127.0.0.1:8080"
@@ -56,20 +60,12 @@ class Cluster:
         if not (timeout > 0 and retry_for >= 0):
             raise ValueError(f"{timeout=} must be positive, and {retry_for=} must not be negative")
         self.timeout, self.retry_for = timeout, retry_for
+        self.tls = _tls_context(self.urls, tls, trust_env)
+        self.trust_env = trust_env
         self.preferred = 0
         self._allow_partial = allow_partial
         self._token = os.environ.get("CHRONON_TOKEN") if token is None else token
         self.has_token_function = callable(token)
-
-    def http_options(self, tls: ssl.SSLContext | None, trust_env: bool) -> Fields:
-        uses_tls = any(url.startswith("https:") for url in self.urls)
-        if tls is not None and not uses_tls:
-            raise ValueError("tls= is given, but no URL begins with https://")
-        # Loading the root certificates is slow, and plain HTTP needs none.
-        verify = tls or uses_tls or ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        # Long polls and tails must not take the connections that renewals need.
-        limits = httpx.Limits(max_connections=None, max_keepalive_connections=32)
-        return {"verify": verify, "trust_env": trust_env, "limits": limits}
 
     def steps(self, operation: Operation[T]) -> Steps[T]:
         try:
@@ -85,7 +81,7 @@ class Cluster:
             result: T = finished.value
             return result
 
-    def build(self, url: str, request: Request) -> httpx.Request:
+    def build(self, url: str, request: Request) -> Message:
         headers = {"user-agent": "chronon-python", "content-type": "application/json"}
         if token := (self._token() if callable(self._token) else self._token):
             if not re.fullmatch(r"[!-~]+", token):
@@ -98,15 +94,10 @@ class Cluster:
         if request.is_job:
             headers["prefer"] = "respond-async"
         seconds = min(self.timeout, request.timeout_max)
-        timeout = httpx.Timeout(seconds, read=None if request.wait is None else seconds + request.wait)
-        return httpx.Request(
-            request.method,
-            url + request.path,
-            params=present(request.query),
-            headers=headers,
-            content=dumps(request.body) if isinstance(request.body, dict) else request.body,
-            extensions={"timeout": timeout.as_dict()},
-        )
+        read_seconds = None if request.wait is None else seconds + request.wait
+        body = dumps(request.body) if isinstance(request.body, dict) else request.body
+        target = request.path + _query_text(request.query)
+        return Message(request.method, url, target, headers, body, seconds, read_seconds)
 
     def _call(self, request: Request) -> Steps[Any]:
         attempts = Attempts(self, request)
@@ -129,9 +120,8 @@ class Cluster:
         return (yield from self._answer(url, request, outcome))
 
     def _answer(self, url: str, request: Request, outcome: Outcome) -> Steps[Any]:
-        answer = _read(outcome, url)
-        # A node without jobs ignores the preference, and answers when the work is done.
-        if request.is_job and isinstance(outcome, httpx.Response) and outcome.status_code == 202:
+        answer = _read(outcome)
+        if request.is_job and isinstance(outcome, Reply) and outcome.status == 202:
             if not having("id")(answer):
                 raise foreign_answer(url, request.path)
             job = Job(answer["id"], partial(self._attempt, url), self.retry_for, self.has_token_function)
@@ -197,18 +187,45 @@ class Attempts:
         self._moves += 1
 
 
-def _read(outcome: Outcome, url: str) -> Any:
+def _read(outcome: Outcome) -> Any:
     assert outcome is not None
-    if isinstance(outcome, httpx.RequestError):
-        raise problems.from_transport(outcome, url)
+    if isinstance(outcome, ChrononError):
+        raise outcome
     if not outcome.is_success:
-        raise problems.from_response(outcome)
-    if outcome.status_code == 204:
+        raise problems.from_reply(outcome)
+    if outcome.status == 204:
         return None
     try:
-        return loads(outcome.content)
+        return loads(outcome.body)
     except ValueError as cause:
         raise problems.unexpected(outcome) from cause
+
+
+def _query_text(query: Fields) -> str:
+    pairs = {
+        name: str(value).lower() if isinstance(value, bool) else value
+        for name, value in present(query).items()
+    }
+    text = urlencode(pairs, doseq=True) if pairs else ""
+    return f"?{text}" if text else ""
+
+
+def _tls_context(urls: list[str], given: ssl.SSLContext | None, trust_env: bool) -> ssl.SSLContext | None:
+    if not any(url.startswith("https:") for url in urls):
+        if given is not None:
+            raise ValueError("tls= is given, but no URL begins with https://")
+        return None
+    if given is not None:
+        return given
+    authority = os.environ.get("CHRONON_TLS_CA") if trust_env else None
+    if not authority:
+        return httpx.create_ssl_context(trust_env=trust_env)
+    try:
+        return ssl.create_default_context(cafile=authority)
+    except OSError as cause:
+        raise ValueError(
+            f"CHRONON_TLS_CA={authority!r} must name a PEM file of certificates: {cause}"
+        ) from cause
 
 
 def _base_url(text: str) -> str:

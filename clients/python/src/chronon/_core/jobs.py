@@ -10,15 +10,14 @@ import time
 from collections.abc import Callable, Generator
 from typing import Any, TypeAlias
 
-import httpx
-
 from ..errors import AuthenticationError, ChrononError, NotFoundError, UnavailableError
 from . import problems
 from .answers import about
 from .requests import Request
 from .values import Fields, path
+from .wire import Message
 
-Steps: TypeAlias = Generator[httpx.Request | float, Any, Any]
+Steps: TypeAlias = Generator[Message | float, Any, Any]
 
 log = logging.getLogger("chronon")
 
@@ -56,7 +55,7 @@ class Job:
             error.maybe_applied = True
         raise error
 
-    def _await_end(self) -> Generator[httpx.Request | float, Any, Fields]:
+    def _await_end(self) -> Generator[Message | float, Any, Fields]:
         pause = PAUSE_SECONDS_FIRST
         while True:
             yield pause

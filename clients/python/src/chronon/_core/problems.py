@@ -1,14 +1,14 @@
 """Turns problem documents and transport failures into exceptions."""
 
+import json
 import ssl
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
 
-import httpx
-
 from .. import errors
 from ..errors import ChrononError
 from .values import Fields
+from .wire import Reply
 
 _CLASSES: dict[str, type[ChrononError]] = {
     "invalid": errors.InvalidRequestError,
@@ -29,7 +29,6 @@ _CLASSES: dict[str, type[ChrononError]] = {
     "overloaded": errors.UnavailableError,
     "unavailable": errors.UnavailableError,
 }
-_NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
 
 
 def from_problem(problem: Fields) -> ChrononError:
@@ -43,22 +42,21 @@ def from_problem(problem: Fields) -> ChrononError:
     return error
 
 
-def from_response(response: httpx.Response) -> ChrononError:
+def from_reply(reply: Reply) -> ChrononError:
     try:
-        error = from_problem(response.json())
+        error = from_problem(json.loads(reply.body))
     except (ValueError, KeyError, TypeError):
-        error = unexpected(response)
+        error = unexpected(reply)
     if error.retry_after is None:
-        error.retry_after = _retry_after(response.headers.get("retry-after", ""))
+        error.retry_after = _retry_after(reply.headers.get("retry-after", ""))
     return error
 
 
-def unexpected(response: httpx.Response) -> ChrononError:
+def unexpected(reply: Reply) -> ChrononError:
     """Describes an answer of a proxy, or of a server that is not Chronon."""
-    status = response.status_code
-    message = (
-        f"{response.url.netloc.decode()} answered {status}, not as Chronon does: {response.text[:200]!r}"
-    )
+    status = reply.status
+    text = reply.body[:200].decode(errors="replace")
+    message = f"{reply.url} answered {status}, not as Chronon does: {text!r}"
     error = ChrononError(message, "bad_response")
     if status in (408, 502, 503, 504):
         error = errors.UnavailableError(message, "bad_response")
@@ -66,19 +64,24 @@ def unexpected(response: httpx.Response) -> ChrononError:
     elif status == 429:
         error = errors.RateLimitError(message, "bad_response")
         error.retry = "later"
-    error.status, error.maybe_applied = status, status >= 500 or response.is_success
+    error.status, error.maybe_applied = status, status >= 500 or reply.is_success
     return error
 
 
-def from_transport(cause: httpx.RequestError, url: str) -> ChrononError:
+def from_transport(cause: Exception, url: str, *, was_sent: bool) -> ChrononError:
     error: ChrononError
     if _is_untrusted(cause):
-        error = errors.TlsError(f"{url}: {cause}; give the CA of the nodes in tls=", "tls")
+        error = errors.TlsError(f"{url}: {cause}; give the CA of the nodes in CHRONON_TLS_CA or tls=", "tls")
     else:
-        code = "timeout" if isinstance(cause, httpx.TimeoutException) else "connection"
+        code = "timeout" if isinstance(cause, TimeoutError) else "connection"
         error = errors.UnavailableError(f"no answer from {url}: {str(cause) or type(cause).__name__}", code)
-        error.retry, error.maybe_applied = "elsewhere", not isinstance(cause, _NOT_SENT)
-    error.__cause__ = cause
+        error.retry, error.maybe_applied = "elsewhere", was_sent
+    return error
+
+
+def closed_stream(url: str) -> ChrononError:
+    error = errors.UnavailableError(f"{url} has closed the stream", "connection")
+    error.retry = "elsewhere"
     return error
 
 

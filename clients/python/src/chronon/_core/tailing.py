@@ -4,15 +4,14 @@ import json
 import time
 from collections.abc import Iterator
 
-import httpx
-
-from ..errors import ChrononError, UnavailableError
+from ..errors import ChrononError
 from ..models import Event
 from . import problems, values
 from .answers import about, foreign_answer
 from .cluster import Attempts, Cluster
 from .decoding import UNPARSED, decode
 from .requests import Request
+from .wire import EventReader, Message
 
 # A node sends a comment after 15 s of silence.
 SILENCE_SECONDS_MAX = 20
@@ -34,31 +33,20 @@ class Tailing:
         self._attempts = Attempts(cluster, self._request)
         self._healthy_from = float("inf")
         self._is_retrying = False
-        self._buffer = bytearray()
+        self._reader = EventReader()
 
-    def connect(self) -> httpx.Request:
+    def connect(self) -> Message:
         if not self._is_retrying:
             self._attempts = Attempts(self._cluster, self._request)
         self.has_begun, self._is_retrying = True, False
-        self._buffer.clear()
+        self._reader = EventReader()
         self._healthy_from = float("inf")
         self._request.query["after"] = self.cursor
         return self._cluster.build(self._attempts.url, self._request)
 
-    @staticmethod
-    def is_stream(response: httpx.Response) -> bool:
-        return response.is_success and "text/event-stream" in response.headers.get("content-type", "")
-
     def feed(self, chunk: bytes) -> Iterator[Event | None]:
         """Yields the events that the chunk completes, and None once the node is ready."""
-        # Split bytes, because a payload may hold U+2028 and others at which `str` breaks lines.
-        searched = max(0, len(self._buffer) - 1)
-        self._buffer += chunk
-        while (end := self._buffer.find(b"\n\n", searched)) >= 0:
-            lines = self._buffer[:end].decode().split("\n")
-            del self._buffer[: end + 2]
-            searched = 0
-            fields = {name: value for name, _, value in (line.partition(": ") for line in lines)}
+        for fields in self._reader.feed(chunk):
             match fields.get("event"):
                 case "ready":
                     self.unavailable_partitions = []
@@ -82,14 +70,10 @@ class Tailing:
 
     def check_ended(self) -> None:
         if not self.has_ended:
-            error = UnavailableError(f"{self._attempts.url} has closed the stream", "connection")
-            error.retry = "elsewhere"
-            raise error
+            raise problems.closed_stream(self._attempts.url)
 
-    def failed(self, error: ChrononError | httpx.RequestError) -> float:
+    def failed(self, error: ChrononError) -> float:
         """Returns the seconds to wait before connecting again, or raises."""
-        if isinstance(error, httpx.RequestError):
-            error = problems.from_transport(error, self._attempts.url)
         if time.monotonic() >= self._healthy_from:
             self._attempts = Attempts(self._cluster, self._request)
         self._is_retrying = True

@@ -1,10 +1,7 @@
 """The blocking client. Its methods are the functions of `_operations`."""
 
 import ssl
-from functools import partial
 from typing import Self, Unpack
-
-import httpx
 
 from .._core.cluster import Cluster, Token, Urls
 from .._core.subscription import ConsumeOptions, Subscription
@@ -35,7 +32,8 @@ class Chronon(Resource):
             else "http://127.0.0.1:8080".
         token: A token or JWT, or a function that returns the current one. The default is
             `CHRONON_TOKEN`.
-        tls: The CA and the client certificate, as from `ssl.create_default_context(cafile=...)`.
+        tls: The CA and the client certificate, as from `ssl.create_default_context(cafile=...)`. The default
+            trusts the PEM file `CHRONON_TLS_CA`, or else the public authorities.
         timeout: The seconds to wait for one node.
         retry_for: The seconds during which a call starts further attempts.
         trust_env: False to ignore proxy and certificate variables, such as `HTTPS_PROXY`.
@@ -54,11 +52,8 @@ class Chronon(Resource):
         trust_env: bool = True,
         allow_partial: bool = False,
     ) -> None:
-        cluster = Cluster(urls, token, timeout, retry_for, allow_partial)
-        http_options = partial(cluster.http_options, tls, trust_env)
-        transport = Transport(cluster, lambda: httpx.Client(**http_options()))
+        transport = Transport(Cluster(urls, token, tls, timeout, retry_for, trust_env, allow_partial))
         super().__init__(transport)
-        self._http_options = http_options
         self.events = Events(transport)
         self.schedules = Schedules(transport)
         self.topics = Topics(transport)

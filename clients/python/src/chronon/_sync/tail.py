@@ -2,16 +2,13 @@
 
 import time
 from collections.abc import Generator
-from contextlib import closing
 from typing import Self
 
-import httpx
-
-from .._core import problems
 from .._core.forks import PerProcess
 from .._core.tailing import Tailing
 from ..errors import ChrononError
 from ..models import Event
+from .connections import Connections
 from .transport import Transport
 
 
@@ -57,15 +54,12 @@ class Tail:
         return item
 
 
-def _follow(http: httpx.Client, tailing: Tailing) -> Generator[Event | None, None, None]:
+def _follow(http: Connections, tailing: Tailing) -> Generator[Event | None, None, None]:
     while not tailing.has_ended:
         try:
-            with closing(http.send(tailing.connect(), stream=True)) as response:
-                if not tailing.is_stream(response):
-                    response.read()
-                    raise problems.from_response(response)
-                for chunk in response.iter_bytes():
+            with http.stream(tailing.connect()) as chunks:
+                for chunk in chunks:
                     yield from tailing.feed(chunk)
             tailing.check_ended()
-        except (ChrononError, httpx.RequestError) as error:
+        except ChrononError as error:
             time.sleep(tailing.failed(error))

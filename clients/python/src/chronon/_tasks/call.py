@@ -3,10 +3,9 @@
 import asyncio
 import time
 from collections.abc import Coroutine
+from contextlib import aclosing
 from datetime import timedelta
 from typing import Any, Generic, TypeVar, overload
-
-import httpx
 
 from .._async.transport import Transport as AsyncTransport
 from .._core.requests import Operation
@@ -56,8 +55,8 @@ class Call(Receipt, Generic[R_co]):
     async def result_async(self, timeout: float | None = None) -> Any:
         """Does as `result`, without blocking the event loop."""
         # Long waits would use up the threads of `asyncio.to_thread`, and could not be cancelled.
-        async with httpx.AsyncClient(**self._client._http_options()) as http:
-            transport = AsyncTransport(self._client._transport.cluster, lambda: http)
+        transport = AsyncTransport(self._client._transport.cluster)
+        async with aclosing(transport.http):
             return await transport.run(self._await_result(timeout))
 
     def cancel(self) -> Stage | None:
