@@ -13,7 +13,6 @@ def test_a_month_of_mail(chronon_node, tmp_path, monkeypatch):
         asyncio.run(web.post(path)).raise_for_status()
     assert tasks.drain() == 2
 
-    chronon_node.advance("30d")
-    tasks.drain()
+    tasks.advance("30d")
     mails = Counter(file.read_text() for file in tmp_path.glob("*.mail"))
     assert mails == {"7: Welcome": 1, "8: Welcome": 1, "7: Your trial ends": 1, "0: Daily report": 30}

@@ -5,7 +5,7 @@ import textwrap
 import uuid
 
 import pytest
-from chronon import Chronon
+from chronon import Chronon, Tasks
 from chronon.testing import DevNode
 from servers import WAIT_SECONDS_MAX, Proxy, Receiver
 
@@ -24,6 +24,17 @@ def client(node):
 @pytest.fixture
 def topic(client):
     return client.topics.create(f"t-{uuid.uuid4().hex}").name
+
+
+@pytest.fixture
+def tasks(client, topic):
+    return Tasks(topic, client=client)
+
+
+@pytest.fixture
+def own_tasks(chronon_client):
+    """Tasks on a node of their own, whose clock a test may advance."""
+    return Tasks(client=chronon_client)
 
 
 @pytest.fixture

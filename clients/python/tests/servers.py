@@ -7,7 +7,7 @@ import socket
 import subprocess
 import threading
 import time
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from types import SimpleNamespace
 
@@ -53,6 +53,7 @@ class Receiver:
                 request = SimpleNamespace(
                     method=self.command, path=self.path, headers=self.headers, body=body, at=time.monotonic()
                 )
+                request.output = self.wfile
                 outer.requests.append(request)
                 if answer := outer.answer(request):
                     status, headers, content = answer
@@ -96,8 +97,21 @@ class Proxy(Receiver):
         return (self.faults.pop(0) if self.faults else self.forward)(request)
 
     def forward(self, request):
+        if request.path.endswith("/subscribe"):
+            return self._forward_stream(request)
         status, content = _send(self.target, request.method, request.path, request.body)
         return status, {}, content
+
+    def _forward_stream(self, request):
+        host = self.target.removeprefix("http://")
+        with closing(http.client.HTTPConnection(host, timeout=WAIT_SECONDS_MAX)) as connection:
+            connection.request(request.method, request.path, request.body)
+            with connection.getresponse() as response, suppress(OSError):
+                request.output.write(
+                    b"HTTP/1.0 %d X\r\ncontent-type: text/event-stream\r\n\r\n" % response.status
+                )
+                while chunk := response.read1():
+                    request.output.write(chunk)
 
     def lose_answer(self):
         def fault(request):

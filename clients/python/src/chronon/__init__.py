@@ -10,15 +10,17 @@ from ._sync.client import Chronon
 from ._sync.consumer import Consumer, Delivery
 from ._sync.tail import Tail
 from ._tasks.call import Call
+from ._tasks.context import StepOutcome, current_delivery, parts, parts_async, previous, previous_async
+from ._tasks.envelope import CallOptions
 from ._tasks.registry import Tasks
-from ._tasks.runner import current_delivery
-from ._tasks.task import Task
+from ._tasks.task import Caller, Prepared, Task
 from .errors import (
     AuthenticationError,
     BatchError,
     CallFailedError,
     ChrononError,
     ConflictError,
+    DuplicateCallError,
     GiveUpError,
     InvalidRequestError,
     LeaseLostError,
@@ -27,6 +29,7 @@ from .errors import (
     NotScheduledError,
     PartialListError,
     PermissionDeniedError,
+    PostponeError,
     RateLimitError,
     SignatureError,
     TlsError,
@@ -45,8 +48,10 @@ from .models import (
     Event,
     EventDetail,
     Group,
+    GroupTasks,
     GroupWorker,
     Limits,
+    NamedLimits,
     NewEvent,
     Outcome,
     PartialList,
@@ -56,6 +61,7 @@ from .models import (
     Run,
     Schedule,
     State,
+    TaskRuns,
     Topic,
     TopicSettings,
 )
@@ -73,6 +79,8 @@ __all__ = [
     "Breaker",
     "Call",
     "CallFailedError",
+    "CallOptions",
+    "Caller",
     "Cancellation",
     "Chronon",
     "ChrononError",
@@ -84,17 +92,20 @@ __all__ = [
     "Delivery",
     "DeliveryOutcome",
     "DeliveryStatus",
+    "DuplicateCallError",
     "Endpoint",
     "Event",
     "EventDetail",
     "GiveUpError",
     "Group",
+    "GroupTasks",
     "GroupWorker",
     "InvalidRequestError",
     "JobOptions",
     "LeaseLostError",
     "Limits",
     "MissingResultError",
+    "NamedLimits",
     "NewEvent",
     "NotFoundError",
     "NotScheduledError",
@@ -102,6 +113,8 @@ __all__ = [
     "PartialList",
     "PartialListError",
     "PermissionDeniedError",
+    "PostponeError",
+    "Prepared",
     "RateLimitError",
     "Receipt",
     "Redrive",
@@ -111,8 +124,10 @@ __all__ = [
     "SignatureError",
     "Span",
     "State",
+    "StepOutcome",
     "Tail",
     "Task",
+    "TaskRuns",
     "Tasks",
     "Time",
     "TlsError",
@@ -122,5 +137,9 @@ __all__ = [
     "Webhook",
     "current_delivery",
     "generate_secret",
+    "parts",
+    "parts_async",
+    "previous",
+    "previous_async",
     "verify_webhook",
 ]

@@ -2,6 +2,8 @@
 
 from typing import Literal
 
+from ._core.spans import seconds_of
+from ._core.values import Span
 from .models import Receipt, State
 
 
@@ -9,8 +11,8 @@ class ChrononError(Exception):
     """A call has failed. Match on the subclass or on `code`, because the message may change."""
 
     code: str
-    """The server's code, or `connection`, `timeout`, `tls`, `bad_response`, `batch`, `cancelled`
-    or `partial`."""
+    """The server's code, or `connection`, `timeout`, `tls`, `bad_response`, `batch`, `cancelled`,
+    `duplicate` or `partial`."""
     status: int | None = None
     """The HTTP status, if a node has answered."""
     field: str | None = None
@@ -50,6 +52,13 @@ class ConflictError(ChrononError):
 
 class NotScheduledError(ConflictError):
     """It is too late to change the event: it has fallen due, has finished or was cancelled."""
+
+
+class DuplicateCallError(ConflictError):
+    """A call will not run, because another call has its id. A true repeat of a call does not raise this."""
+
+    state: State | None = None
+    """The state of the call that has the id."""
 
 
 class LeaseLostError(ConflictError):
@@ -92,6 +101,16 @@ class GiveUpError(Exception):
     """A task raises this to say "do not retry". Its call becomes a dead letter at once."""
 
 
+class PostponeError(Exception):
+    """A task raises this to run again after `delay`, of at most 365 days. It uses no attempt."""
+
+    def __init__(self, delay: Span) -> None:
+        if seconds_of("delay", delay) > seconds_of("delay", "365d"):
+            raise ValueError(f"{delay=} must be at most 365 days")
+        super().__init__(delay)
+        self.delay = delay
+
+
 class CallFailedError(Exception):
     """A call of a task has ended without success, so it has no result."""
 
@@ -102,4 +121,4 @@ class CallFailedError(Exception):
 
 
 class MissingResultError(Exception):
-    """A call has succeeded, but its result was too large or not JSON, or newer ones have displaced it."""
+    """A call has succeeded, but its result was too large or not of its type, or newer ones have displaced it."""

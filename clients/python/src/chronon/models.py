@@ -78,6 +78,10 @@ class Receipt:
     """The scope of a webhook's id, if it has one. Other callers name the event with it."""
     unavailable_partitions: list[int] = field(default_factory=list, hash=False)
     """The partitions in which a replacement could not look for the id."""
+    state: State | None = None
+    """For a repeated call of a task, the state of the call that has its id."""
+    differs: bool | None = None
+    """For a repeated call of a task, True if that call has another task or other arguments."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -330,6 +334,14 @@ class Cancellation:
 
 
 @dataclass(frozen=True)
+class NamedLimits:
+    """The limits of one task or one flow."""
+
+    concurrency: int | None
+    rate: str | None
+
+
+@dataclass(frozen=True)
 class Limits:
     """The limits of a consumer group or an endpoint. A rate is a string such as "10/1m"."""
 
@@ -341,6 +353,28 @@ class Limits:
     backoff_jitter: int | None
     max_lost_leases: int | None
     failure_topic: str | None
+    tasks: dict[str, NamedLimits] = field(default_factory=dict, hash=False)
+    flows: dict[str, NamedLimits] = field(default_factory=dict, hash=False)
+
+
+@dataclass(frozen=True)
+class TaskRuns:
+    """The attempts of one task."""
+
+    name: str
+    succeeded: int
+    failed: int
+    mean_ms: int | None
+    p95_within_ms: int | None
+
+
+@dataclass(frozen=True)
+class GroupTasks:
+    """The tasks that a consumer group has run."""
+
+    waiting_since: datetime | None
+    """The due time of the oldest call that waits for a worker."""
+    tasks: list[TaskRuns]
 
 
 @dataclass(frozen=True)

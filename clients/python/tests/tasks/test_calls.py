@@ -4,7 +4,7 @@ import asyncio
 import enum
 import functools
 import sys
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Literal
 
@@ -57,7 +57,7 @@ def test_bad_arguments_are_refused_at_the_call(client, topic):
     for args, text in [
         ((), "missing a required argument: 'to'"),
         (([], 1, None, 4), "too many"),
-        (([7],), r"to must be list\[str\], and not \[7\]"),
+        (([7],), r"to must be list\[str\]: .* string at '0'"),
         (([], 1, "b"), "mode must be"),
     ]:
         with pytest.raises(TypeError, match=text):
@@ -112,15 +112,30 @@ def test_a_call_of_a_newer_version_waits_for_its_worker(chronon_node):
     old = Tasks(client=chronon_node.client, backoff="1ms", max_backoff="1ms")
     new = Tasks(client=chronon_node.client, max_attempts=20)
     old.task(name="changed")(lambda: None)
-    receipts = [new.task(name=name)(lambda user: None).enqueue(7) for name in ("changed", "added")]
+    attempts = []
+    note = lambda user: attempts.append(current_delivery().attempt)
+    receipts = [new.task(name=name, max_attempts=1)(note).enqueue(7) for name in ("changed", "added")]
     with pytest.raises(Exception, match="no task 'added'|unexpected keyword"):
         old.drain()
     for receipt in receipts:
         event = chronon_node.client.events.get("tasks", receipt.id)
-        assert event.deliveries[0].time - event.attempts[0].at >= timedelta(seconds=14)
-    chronon_node.advance("1h")
-    assert new.drain() == 2
+        assert "failed" not in [attempt.outcome for attempt in event.attempts]
+    assert new.advance("1h") == 2
+    assert attempts == [1, 1]
     assert chronon_node.client.groups.get("tasks", "workers").max_attempts == 20
+
+
+def test_a_call_that_no_worker_knows_is_given_up_after_a_day(chronon_node, chronon_client):
+    tasks = Tasks(client=chronon_client)
+    tasks.task(name="known")(lambda: None)
+    chronon_client.publish("tasks", id="a", meta={"task": "gone"})
+    for span, dead_count in (("23h", 0), ("1h", 1)):
+        chronon_node.advance(span)
+        with pytest.raises(Exception, match="no task 'gone'"):
+            tasks.drain()
+        assert chronon_client.groups.get("tasks", "workers").dead == dead_count
+    [letter] = chronon_client.dead_letters.list("tasks", "workers")
+    assert "within 24 hours: this worker has no task 'gone'" in letter.reason
 
 
 def test_any_publisher_can_call_and_other_events_are_dead_letters(client, topic):
@@ -150,12 +165,3 @@ def test_an_exit_on_the_event_loop_fails_only_its_call(client, topic):
     with pytest.raises(SystemExit):
         tasks.drain()
     assert client.events.get(topic, receipt.id).attempts[0].reason == "SystemExit: 3"
-
-
-def test_declaring_a_cron_again_keeps_its_pause(client, topic):
-    tasks = Tasks(topic, client=client)
-    tasks.task(name="report", cron="0 9 1 1 *", zone="Europe/Berlin")(lambda: None)
-    tasks.drain()
-    schedule = client.schedules.pause(topic, "report")
-    tasks.drain()
-    assert client.schedules.list(topic) == [schedule]

@@ -2,7 +2,9 @@
 
 import asyncio
 import os
+import re
 import runpy
+import signal
 import socket
 import subprocess
 import sys
@@ -12,13 +14,13 @@ from pathlib import Path
 
 import httpx
 import pytest
-from chronon import Chronon, PermissionDeniedError
-from servers import WAIT_SECONDS_MAX, cluster, events_primary, wait_for
+from chronon import Chronon, NewEvent, PermissionDeniedError
+from servers import WAIT_SECONDS_MAX, cluster, events_primary, refusing_url, wait_for
 
 COMMAND = Path(sys.executable).with_name("chronon-worker")
 EXAMPLE = Path(__file__).parents[2] / "example"
 APP = """
-import multiprocessing, os, pathlib, time
+import asyncio, multiprocessing, os, pathlib, re, subprocess, sys, time
 from chronon import Tasks, current_delivery
 
 tasks = Tasks(os.environ["TOPIC"], max_attempts=1, lease=os.environ.get("LEASE", "1m"))
@@ -38,6 +40,40 @@ def hang():
 @tasks.task
 def answer():
     return 42
+
+@tasks.task(timeout="1s")
+def stuck():
+    time.sleep(600)
+
+@tasks.task(timeout="1s")
+async def stuck_loop():
+    time.sleep(600)
+
+@tasks.task
+async def async_answer():
+    return 42
+
+@tasks.task
+def leave():
+    sys.exit(3)
+
+@tasks.task
+def crash():
+    os._exit(9)
+
+@tasks.task
+def spin():
+    program = subprocess.Popen(["sleep", "600"])
+    pathlib.Path("pids.tmp").write_text(f"{os.getpid()} {program.pid}")
+    os.rename("pids.tmp", "pids")
+    re.match("(a+)+b", "a" * 99)
+
+@tasks.task
+def settle_early():
+    current_delivery().ack(7)
+
+if cron := os.environ.get("CRON"):
+    tasks.task(name=cron, cron="0 9 1 1 *")(lambda: None)
 
 def child():
     hang.options(id="from-child").enqueue()
@@ -76,8 +112,11 @@ def test_a_blocked_loop_keeps_its_lease_and_finishes_after_sigterm(client, topic
     client.publish(topic, id="a", meta={"task": "block"})
     worker = start("app", "--grace-seconds=600", TOPIC=topic, LEASE="3s", CHRONON_URL=proxy.url)
     wait_for((tmp_path / "a.started").exists)
+    # The second is the repeat of a wrapper such as `uv run`.
+    worker.send_signal(signal.SIGINT)
     worker.terminate()
     wait_for(lambda: "stopping" in (tmp_path / "worker.log").read_text())
+    wait_for(lambda: any(request.method == "DELETE" for request in proxy.requests))
     client.publish(topic, id="b", meta={"task": "block"})
     wait_for(lambda: any(request.path == "/v1/settlements" for request in proxy.requests))
     (tmp_path / "a.go").touch()
@@ -115,9 +154,92 @@ def test_a_named_worker_needs_only_the_right_to_consume(chronon_node, start):
             caller.events.outcome("t", "a")
         outcome = reader.events.outcome("t", "a", wait="1m")
         assert outcome.results[0].result == 42
-        assert outcome.deliveries[0].attempts[0].worker == f"{socket.gethostname()}:{worker.pid}"
+        assert outcome.deliveries[0].attempts[0].worker.startswith(f"{socket.gethostname()}:{worker.pid}:")
         [listed] = reader.groups.workers("t", "workers")
-        assert listed.name == f"{socket.gethostname()}:{worker.pid}"
+        assert listed.name == outcome.deliveries[0].attempts[0].worker
+
+
+def outcome_of(client, topic, task):
+    """Calls a task as another language does."""
+    id = client.publish(topic, meta={"task": task}).id
+    wait_for(lambda: client.events.outcome(topic, id, group="workers", wait="5s").finished)
+    outcome = client.events.outcome(topic, id, group="workers")
+    return outcome.results[0].result if outcome.results else outcome.deliveries[0].attempts[-1].reason
+
+
+def is_running(pid):
+    state = subprocess.run(
+        ["ps", "-o", "stat=", "-p", pid], capture_output=True, text=True, check=False
+    ).stdout
+    return state.strip()[:1] not in ("", "Z")
+
+
+def test_a_hang_or_an_exit_costs_no_other_call(node, client, topic, start, tmp_path):
+    worker = start("app", TOPIC=topic, CHRONON_URL=node.url)
+    wait_for(lambda: client.groups.list(topic))
+    assert outcome_of(client, topic, "leave") == "SystemExit: 3"
+    assert outcome_of(client, topic, "stuck") == "it has passed its timeout of 1 s"
+    assert outcome_of(client, topic, "stuck_loop") == "it has passed its timeout of 1 s"
+    assert outcome_of(client, topic, "async_answer") == 42
+    worker.terminate()
+    assert worker.wait(WAIT_SECONDS_MAX) == 0
+    assert "of task 'stuck' has failed" in (tmp_path / "worker.log").read_text()
+
+
+def test_child_processes_survive_a_crash_and_end_a_cancelled_call(node, client, topic, start, tmp_path):
+    worker = start("app", "--processes", TOPIC=topic, LEASE="6s", CHRONON_URL=node.url)
+    wait_for(lambda: client.groups.list(topic))
+    assert outcome_of(client, topic, "crash") == "its process has ended with status 9"
+    assert outcome_of(client, topic, "settle_early") == 7
+    client.publish(topic, id="spin", meta={"task": "spin"})
+    wait_for((tmp_path / "pids").exists)
+    client.events.cancel_unfinished(topic, "spin")
+    assert outcome_of(client, topic, "async_answer") == 42
+    wait_for(lambda: not any(map(is_running, (tmp_path / "pids").read_text().split())))
+    worker.terminate()
+    assert worker.wait(WAIT_SECONDS_MAX) == 0
+    assert "cannot settle" not in (tmp_path / "worker.log").read_text()
+
+
+def test_an_idle_worker_is_listed_and_healthy_only_with_a_node(node, client, topic, start, tmp_path):
+    def probe(url):
+        log = tmp_path / "worker.log"
+        log.write_text("")
+        start("app", "--health-port=0", TOPIC=topic, CHRONON_URL=url)
+        port = wait_for(lambda: re.search(r"127.0.0.1, port (\d+)", log.read_text()))[1]
+        return lambda: httpx.get(f"http://127.0.0.1:{port}/health", timeout=WAIT_SECONDS_MAX)
+
+    with refusing_url() as url:
+        answer = probe(url)()
+        assert (answer.status_code, answer.json()["status"]) == (503, "connecting")
+        get = probe(node.url)
+        wait_for(lambda: get().status_code == 200)
+    assert get().json() == {"status": "ok", "running": 0}
+    wait_for(lambda: [each.open for each in client.groups.workers(topic, "workers")] == [0])
+
+
+def test_a_schedule_ends_with_the_last_worker_that_declares_it(node, client, topic, start):
+    def names():
+        return {each.name for each in client.schedules.list(topic)}
+
+    client.schedules.set(topic, "by-hand", cron="0 9 1 1 *")
+    old = start("app", TOPIC=topic, CRON="old", CHRONON_URL=node.url)
+    wait_for(lambda: "old" in names())
+    start("app", TOPIC=topic, CRON="new", CHRONON_URL=node.url)
+    wait_for(lambda: "new" in names())
+    assert names() == {"by-hand", "old", "new"}
+    old.terminate()
+    wait_for(lambda: names() == {"by-hand", "new"})
+
+
+def test_a_worker_under_load_stops_without_using_an_attempt(node, client, topic, start):
+    client.publish_batch(topic, [NewEvent(meta={"task": "answer"})] * 2000)
+    worker = start("app", "--concurrency=4", TOPIC=topic, CHRONON_URL=node.url)
+    wait_for(lambda: client.groups.list(topic) and client.groups.get(topic, "workers").lag < 2000)
+    worker.terminate()
+    assert worker.wait(WAIT_SECONDS_MAX) == 0
+    group = client.groups.get(topic, "workers")
+    assert (group.open, group.dead) == (0, 0)
 
 
 def test_a_wrong_target_is_named(start, tmp_path):

@@ -1,8 +1,6 @@
 """The asyncio client. Its methods are the functions of `_operations`."""
 
 import ssl
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
 from typing import Self, Unpack
 
 from .._core.cluster import Cluster, Token, Urls
@@ -21,7 +19,6 @@ from .._operations import (
     topics,
     transactions,
 )
-from .._sync.transport import Transport as BlockingTransport
 from .consumer import AsyncConsumer
 from .tail import AsyncTail
 from .transport import Resource, Transport, method, paged
@@ -60,17 +57,11 @@ class AsyncChronon(Resource):
         self, topics: str | list[str] | tuple[str, ...], group: str, **options: Unpack[ConsumeOptions]
     ) -> AsyncConsumer:
         """Returns a member of a consumer group. A topic that ends in `*` is a prefix."""
-        return AsyncConsumer(self._transport, Subscription(topics, group, options), self._connect_blocking)
+        return AsyncConsumer(self._transport, Subscription(topics, group, options))
 
     def tail(self, topic: str, *, start: Time = "latest", after: str | None = None) -> AsyncTail:
         """Follows events from "latest", "earliest" or a time, or `after` the cursor of another tail."""
         return AsyncTail(self._transport, Tailing(self._transport.cluster, topic, start, after))
-
-    @contextmanager
-    def _connect_blocking(self) -> Iterator[BlockingTransport]:
-        transport = BlockingTransport(self._transport.cluster)
-        with closing(transport.http):
-            yield transport
 
     async def aclose(self) -> None:
         """Closes the connections of this process."""
@@ -124,6 +115,7 @@ class AsyncGroups(Resource):
     get_limits = method(limits.of_group)
     set_limits = method(limits.set_of_group)
     workers = method(limits.workers)
+    tasks = method(limits.tasks)
     pause = method(groups.pause)
     resume = method(groups.resume)
     delete = method(groups.delete)

@@ -7,13 +7,15 @@ from dataclasses import dataclass, field
 from typing import Self
 
 from .._core.decoding import decode
-from .._core.delivery import BaseDelivery, ack, fail, settle
+from .._core.delivery import BaseDelivery, ack, fail, release
 from .._core.failures import is_interrupt
 from .._core.forks import PerProcess, current_process
 from .._core.leases import Leases
 from .._core.subscription import POLL_SECONDS, Claimed, Subscription, check_concurrency
 from .._core.values import Span
-from .._sync.renewer import Connect, Renewer
+from .._sync.alarm import Alarm
+from .._sync.renewer import start_renewer
+from .._sync.transport import Transport as BlockingTransport
 from .handlers import Handlers, cause_of_cancellation, handled, watch_cancellation
 from .transport import Transport
 
@@ -42,9 +44,9 @@ class AsyncDelivery(BaseDelivery):
         """Has the event retried after the backoff or `retry_in`, or with `give_up` dead-lettered."""
         await self._transport.run(fail(self, reason, retry_in, give_up, stack))
 
-    async def release(self) -> None:
-        """Gives the event back without using an attempt."""
-        await self._transport.run(settle(self, "release"))
+    async def release(self, *, retry_in: Span | None = None) -> None:
+        """Gives the event back without using an attempt. It comes again at once, or after `retry_in`."""
+        await self._transport.run(release(self, retry_in))
 
 
 Handler = Callable[[AsyncDelivery], Awaitable[object] | None]
@@ -56,7 +58,7 @@ class _Session:
 
     leases: Leases = field(default_factory=Leases)
     stack: AsyncExitStack = field(default_factory=AsyncExitStack)
-    renewer: Renewer | None = None
+    renewer: Alarm | None = None
     """Set while the consumer is in use."""
     current: AsyncDelivery | None = None
     is_cancelled: Callable[[], bool] = lambda: False
@@ -65,9 +67,8 @@ class _Session:
 class AsyncConsumer:
     """The asyncio form of `Consumer`."""
 
-    def __init__(self, transport: Transport, subscription: Subscription, connect: Connect) -> None:
+    def __init__(self, transport: Transport, subscription: Subscription) -> None:
         self._transport, self._subscription = transport, subscription
-        self._connect = connect
         self._sessions = PerProcess(_Session)
 
     async def run(self, handler: Handler, *, concurrency: int = 1) -> None:
@@ -147,10 +148,9 @@ class AsyncConsumer:
             for delivery in claimed.deliveries:
                 await self._transport.run(self._session.leases.release(delivery))
             return Claimed([])
+        assert self._session.renewer is not None
         for delivery in claimed.deliveries:
-            self._session.leases.hold(delivery)
-        if self._session.renewer is not None:
-            self._session.renewer.wake()
+            self._session.renewer.set(self._session.leases.hold(delivery))
         return claimed
 
     async def _finish_current(self, error: BaseException | None) -> None:
@@ -168,7 +168,7 @@ class AsyncConsumer:
         if self._session.renewer is not None:
             raise RuntimeError("this consumer is in use; call either run() or `async with`, once at a time")
         process = current_process()
-        renewer = Renewer(self._connect, self._session.leases)
+        renewer = start_renewer(BlockingTransport(self._transport.cluster), self._session.leases)
         self._session.renewer = renewer
         try:
             yield

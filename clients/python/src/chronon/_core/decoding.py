@@ -50,7 +50,10 @@ def _converter(hint: Any) -> Callable[[Any], Any]:
         item = _converter(get_args(hint)[0])
         return lambda values: [item(value) for value in values or []]
     if origin is dict:
-        return lambda value: value or {}
+        if not is_dataclass(model := get_args(hint)[1]):
+            return lambda value: value or {}
+        member = _converter(model)
+        return lambda rows: {name: member(row) for name, row in (rows or {}).items()}
     if hint is datetime:
         return datetime.fromisoformat
     if hint is int:

@@ -28,11 +28,14 @@ class Lease:
     is_cancelled: bool = False
     transaction_error: Exception | None = None
     """The error of its last transaction. The consumer then fails the delivery, and never acknowledges it."""
-    result: Fields = field(default_factory=dict)
-    """The fields that go with the consumer's acknowledgement."""
-    retry: Fields = field(default_factory=dict)
-    """The fields that go with the consumer's report of a failure, such as `give_up`."""
+    on_settled: Callable[[], object] | None = None
+    """Called before a settlement by the program, if another process renews the lease."""
     _watchers: list[Callable[[], object]] = field(default_factory=list)
+
+    def begin_settlement(self) -> None:
+        self.is_settled = True
+        if self.on_settled is not None:
+            self.on_settled()
 
     def lose(self, *, is_cancelled: bool) -> None:
         self.is_cancelled = is_cancelled
@@ -80,17 +83,27 @@ class BaseDelivery(Event):
         return self._lease.is_cancelled
 
 
+def label_of(delivery: BaseDelivery) -> str:
+    """Names a delivery in a log line."""
+    task = delivery.meta.get("task")
+    return f"event {delivery.id!r}" if task is None else f"call {delivery.id!r} of task {task!r}"
+
+
 def ack(delivery: BaseDelivery, result: object) -> Operation[None]:
     # A result that is not JSON is refused before the delivery counts as settled.
     body = None if result is ... else dumps(payload("result", result))
     request = settlement(delivery.delivery_id, "ack", body)
-    delivery._lease.is_settled = True
+    delivery._lease.begin_settlement()
     yield request
 
 
 def settle(delivery: BaseDelivery, action: str, body: Fields | None = None) -> Operation[None]:
-    delivery._lease.is_settled = True
+    delivery._lease.begin_settlement()
     yield settlement(delivery.delivery_id, action, body)
+
+
+def release(delivery: BaseDelivery, retry_in: Span | None) -> Operation[None]:
+    yield from settle(delivery, "release", present({"retry_in": span("retry_in", retry_in)}) or None)
 
 
 def settlement(delivery_id: str, action: str, body: Fields | bytes | None) -> Request:

@@ -1,5 +1,6 @@
 """The deliveries that an open consumer holds: their renewal and their settlement."""
 
+import math
 import threading
 import time
 
@@ -7,7 +8,7 @@ from ..errors import ChrononError, LeaseLostError
 from . import problems, settlements
 from .answers import having, results
 from .cluster import log
-from .delivery import BaseDelivery, failure_fields, stack_fields
+from .delivery import BaseDelivery, failure_fields, label_of, stack_fields
 from .failures import reason_of, stack_of
 from .requests import Operation, Request
 from .settlements import Settlement
@@ -23,15 +24,20 @@ class Leases:
         self._unanswered_count = 0
         self._lock = threading.Condition()
 
-    def hold(self, delivery: BaseDelivery) -> None:
+    def hold(self, delivery: BaseDelivery) -> float:
+        """Returns the time of the delivery's first renewal."""
         delivery._lease.length_ms = delivery.lease_ms
         delivery._lease.renew_at = time.monotonic() + _renewal_period(delivery)
         with self._lock:
             self._held[delivery.delivery_id] = delivery
+        return delivery._lease.renew_at
 
-    def next_renewal_in(self) -> float | None:
-        soonest = min((delivery._lease.renew_at for delivery in self._renewable()), default=None)
-        return None if soonest is None else max(0, soonest - time.monotonic())
+    def is_open(self, delivery_id: str) -> bool:
+        delivery = self._held.get(delivery_id)
+        return delivery is not None and not (delivery._lease.is_settled or delivery.lease_lost)
+
+    def next_renewal(self) -> float:
+        return min((delivery._lease.renew_at for delivery in self._renewable()), default=math.inf)
 
     def renew(self) -> Operation[None]:
         now, held = time.monotonic(), self._renewable()
@@ -51,7 +57,7 @@ class Leases:
             refusals = [(each, problems.from_problem(row["problem"])) for each, row in pairs if not row["ok"]]
             for delivery, error in refusals:
                 if error.retry == "never" and not (delivery._lease.is_settled or delivery.lease_lost):
-                    log.warning("lost the lease of event %r: %s", delivery.id, error)
+                    log.warning("lost the lease of %s: %s", label_of(delivery), error)
                     delivery._lease.lose(is_cancelled=isinstance(error, LeaseLostError) and error.cancelled)
             for _, error in refusals:
                 if error.retry != "never":
@@ -87,7 +93,11 @@ class Leases:
     ) -> Settlement | None:
         """Ends the renewals of a delivery, and returns the settlement to `send`, if it needs one."""
         # This may run code of the program, so it needs to be outside the lock.
-        wanted = _settlement_of(delivery, error, is_shutdown)
+        return self.decide(_settlement_of(delivery, error, is_shutdown))
+
+    def decide(self, wanted: Settlement) -> Settlement | None:
+        """Does as `conclude`, for a given settlement. The first one of a delivery counts."""
+        delivery = wanted.delivery
         lease = delivery._lease
         with self._lock:
             is_over = (lease.is_settled and not wanted.may_be_stale) or lease.is_cancelled
@@ -98,6 +108,12 @@ class Leases:
             else:
                 self._unanswered_count += 1
         return settlement
+
+    def forget(self, delivery: BaseDelivery) -> None:
+        """Ends the renewals of a delivery that needs no settlement."""
+        with self._lock:
+            delivery._lease.is_settled = True
+            self._drop(delivery)
 
     def send(self, batch: list[Settlement]) -> Operation[None]:
         try:
@@ -136,17 +152,13 @@ class Leases:
 
 
 def _settlement_of(delivery: BaseDelivery, error: BaseException | None, is_shutdown: bool) -> Settlement:
-    lease = delivery._lease
-    if cause := lease.transaction_error:
+    if cause := delivery._lease.transaction_error:
         return Settlement(delivery, "fail", failure_fields(reason_of(cause)), may_be_stale=True)
     if is_shutdown:
         return Settlement(delivery, "release")
-    # Nodes that send no delivery key take no report.
-    takes_report = delivery.delivery_key is not None
     if error is None:
-        return Settlement(delivery, "ack", report=lease.result if takes_report else {})
-    report = stack_fields(stack_of(error)) if takes_report else {}
-    return Settlement(delivery, "fail", failure_fields(reason_of(error)) | lease.retry, report)
+        return Settlement(delivery, "ack")
+    return Settlement(delivery, "fail", failure_fields(reason_of(error)), stack_fields(stack_of(error)))
 
 
 def log_failure(delivery: BaseDelivery, error: BaseException) -> None:

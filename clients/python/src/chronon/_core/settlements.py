@@ -7,7 +7,7 @@ from ..errors import ChrononError, InvalidRequestError, LeaseLostError
 from . import problems
 from .answers import having, results
 from .cluster import log
-from .delivery import BaseDelivery, settlement
+from .delivery import BaseDelivery, label_of, settlement
 from .exact_json import dumps
 from .requests import Operation, Request
 from .values import Fields, path
@@ -45,7 +45,9 @@ def send(batch: list[Settlement]) -> Operation[None]:
             # The report of another may be the cause.
             yield from send([refused])
         elif _blames_body(error) and refused.report:
-            log.warning("settling event %r without its result or stack trace: %s", refused.delivery.id, error)
+            log.warning(
+                "settling %s without its result or stack trace: %s", label_of(refused.delivery), error
+            )
             yield from send([replace(refused, report={})])
         else:
             _log_refusal(refused, error)
@@ -109,8 +111,8 @@ def _blames_body(error: Exception) -> bool:
 
 
 def _log_refusal(refused: Settlement, error: Exception) -> None:
-    event_id = refused.delivery.id
+    label = label_of(refused.delivery)
     if isinstance(error, LeaseLostError) and error.cancelled:
-        log.info("event %r was cancelled while its handler ran", event_id)
+        log.info("%s was cancelled while its handler ran", label)
     elif not (isinstance(error, LeaseLostError) and refused.may_be_stale):
-        log.warning("cannot settle event %r, so it may be delivered again: %s", event_id, error)
+        log.warning("cannot settle %s, so it may be delivered again: %s", label, error)

@@ -97,7 +97,7 @@ class Subscription:
             try:
                 deliveries.append(build(row))
             except (ValueError, TypeError, KeyError) as error:
-                yield from _fail_undecodable(row, error)
+                yield from fail_undecodable(row, error)
         return Claimed(
             deliveries, is_idle=self.until_idle and not (answer["deliveries"] or answer.get("more"))
         )
@@ -169,7 +169,7 @@ def check_concurrency(concurrency: int) -> None:
         raise ValueError(f"{concurrency=} must be between 1 and {CONCURRENCY_MAX}")
 
 
-def _fail_undecodable(row: Fields, error: Exception) -> Operation[None]:
+def fail_undecodable(row: Fields, error: Exception) -> Operation[None]:
     log.error("cannot decode event %r", row.get("id"), exc_info=error)
     try:
         yield settlement(

@@ -1,14 +1,14 @@
 """Publishes many events: splits them into requests, and retries only those that need it."""
 
 import copy
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from .._core import answers, problems, values
 from .._core.exact_json import dumps
 from .._core.job_options import JobOptions, job_fields
 from .._core.requests import Operation, Request
-from ..errors import BatchError, ChrononError
+from ..errors import BatchError, ChrononError, InvalidRequestError
 from ..models import NewEvent, Receipt
 from .events import new_id, receipt
 
@@ -18,7 +18,9 @@ REQUEST_BYTES_MAX = 2 << 20
 
 
 @dataclass
-class _Entry:
+class Entry:
+    """An encoded event, and its fate once it has been sent."""
+
     id: str
     is_id_generated: bool
     json: bytes
@@ -34,17 +36,41 @@ def publish_batch(topic: str, events: Iterable[NewEvent]) -> Operation[list[Rece
 
     A batch is not atomic. If only some events are stored, `BatchError.results` tells which.
     """
-    route = values.path("topics", topic, "batch")
     entries = [_entry(event) for event in events]
+    yield from publish_all(topic, entries)
+    return receipts_of(entries)
+
+
+def publish_all(topic: str, entries: Sequence[Entry]) -> Operation[None]:
+    """Gives each entry its result, or raises if nothing is stored."""
     try:
         for chunk in _chunks(entries):
-            yield from _send(route, topic, chunk)
+            yield from _send(topic, chunk)
     except ChrononError as error:
         if not error.maybe_applied and all(entry.result is None for entry in entries):
             raise
+        _refuse_open(entries, error)
+
+
+def publish_each(topic: str, entries: Sequence[Entry]) -> Operation[None]:
+    """Gives each entry its result. The entries are those of several callers, so none may spoil another."""
+    if len(entries) == 1:
+        yield from _send_alone(topic, entries[0])
+        return
+    try:
+        for chunk in _chunks(entries):
+            yield from _send(topic, chunk)
+    except InvalidRequestError:
+        # One bad field refuses a whole batch.
         for entry in entries:
             if entry.result is None:
-                entry.refuse(error)
+                yield from _send_alone(topic, entry)
+    except ChrononError as error:
+        _refuse_open(entries, error)
+
+
+def receipts_of(entries: Sequence[Entry]) -> list[Receipt]:
+    """Raises `BatchError` unless each entry has a receipt."""
     results = [entry.result for entry in entries if entry.result is not None]
     if failures := [result for result in results if isinstance(result, ChrononError)]:
         summary = f"{len(failures)} of {len(results)} events were not confirmed"
@@ -62,15 +88,15 @@ def event_fields(event: NewEvent) -> values.Fields:
     return body | {"id": new_id() if event.id is None else event.id}
 
 
-def _entry(event: NewEvent) -> _Entry:
+def _entry(event: NewEvent) -> Entry:
     if not isinstance(event, NewEvent):
         raise TypeError(f"a batch takes NewEvent objects, and not a {type(event).__name__}")
     body = event_fields(event)
-    return _Entry(body["id"], event.id is None, dumps(body))
+    return Entry(body["id"], event.id is None, dumps(body))
 
 
-def _chunks(entries: list[_Entry]) -> Iterator[list[_Entry]]:
-    chunk: list[_Entry] = []
+def _chunks(entries: Sequence[Entry]) -> Iterator[list[Entry]]:
+    chunk: list[Entry] = []
     size = 0
     for entry in entries:
         if chunk and (len(chunk) == REQUEST_EVENTS_MAX or size + len(entry.json) > REQUEST_BYTES_MAX):
@@ -82,7 +108,23 @@ def _chunks(entries: list[_Entry]) -> Iterator[list[_Entry]]:
         yield chunk
 
 
-def _send(route: str, topic: str, pending: list[_Entry]) -> Operation[None]:
+def _refuse_open(entries: Sequence[Entry], error: ChrononError) -> None:
+    for entry in entries:
+        if entry.result is None:
+            entry.refuse(error)
+
+
+def _send_alone(topic: str, entry: Entry) -> Operation[None]:
+    route = values.path("topics", topic, "events")
+    try:
+        answer = yield Request("POST", route, entry.json, is_own=answers.about(topic=topic, id=entry.id))
+        entry.result = receipt(answer, entry.is_id_generated)
+    except ChrononError as error:
+        error.event_id = entry.id
+        entry.result = error
+
+
+def _send(topic: str, pending: list[Entry]) -> Operation[None]:
     def body() -> bytes:
         return b'{"events":[' + b",".join(entry.json for entry in pending) + b"]}"
 
@@ -103,5 +145,5 @@ def _send(route: str, topic: str, pending: list[_Entry]) -> Operation[None]:
             request.body = body()
             raise max(transient, key=lambda error: error.maybe_applied)
 
-    request = Request("POST", route, body(), review=review, is_own=is_own)
+    request = Request("POST", values.path("topics", topic, "batch"), body(), review=review, is_own=is_own)
     yield request

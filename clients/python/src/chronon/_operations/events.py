@@ -183,12 +183,16 @@ def replace(
     """
     body = values.content(payload, key, meta, ttl) | values.timing(delay, at, zone) | {"debounce": debounce}
     body |= job_fields(job) | values.present({"max_wait": values.span("max_wait", max_wait)})
+    return (yield from send_replacement(topic, id, body, is_partial=partial))
+
+
+def send_replacement(topic: str, id: str, body: Fields, *, is_partial: bool = False) -> Operation[Receipt]:
     answer = yield Request(
         "PUT",
         path("topics", topic, "events", id),
         body,
-        repeatable=not debounce,
-        is_partial=partial,
+        repeatable=not body["debounce"],
+        is_partial=is_partial,
         is_own=about(topic=topic, id=id),
     )
     return decode(Receipt, answer)

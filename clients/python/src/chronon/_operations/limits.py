@@ -1,12 +1,18 @@
 """Reads and sets the limits of consumer groups and endpoints, and lists their workers."""
 
+from collections.abc import Mapping
 from typing import TypedDict, Unpack
 
 from .._core.answers import having, rows
 from .._core.decoding import decode, decode_list
 from .._core.requests import Operation, Request
 from .._core.values import Fields, Span, path, present, span
-from ..models import GroupWorker, Limits
+from ..models import GroupTasks, GroupWorker, Limits
+
+
+class NamedLimitOptions(TypedDict, total=False):
+    concurrency: int
+    rate: str
 
 
 class EndpointLimitOptions(TypedDict, total=False):
@@ -27,6 +33,10 @@ class GroupLimitOptions(EndpointLimitOptions, total=False):
     """The time after which an attempt fails, whatever its renewals."""
     max_lost_leases: int
     """The leases that an event may lose. They then use no attempt."""
+    tasks: Mapping[str, NamedLimitOptions]
+    """The limits of up to 100 tasks, by name. The topic must have one partition."""
+    flows: Mapping[str, NamedLimitOptions]
+    """The limits of up to 1,000 flows, in place of `flow_concurrency` and `flow_rate`."""
 
 
 def of_group(topic: str, name: str) -> Operation[Limits]:
@@ -55,6 +65,13 @@ def workers(topic: str, name: str) -> Operation[list[GroupWorker]]:
     route = path("topics", topic, "groups", name, "workers")
     answer = yield Request("GET", route, is_own=rows("workers", having("name")), is_aggregate=True)
     return decode_list(GroupWorker, answer, "workers")
+
+
+def tasks(topic: str, name: str) -> Operation[GroupTasks]:
+    """Returns the run times and the failures of a group, by task."""
+    route = path("topics", topic, "groups", name, "tasks")
+    answer = yield Request("GET", route, is_own=having("tasks"), is_aggregate=True)
+    return decode(GroupTasks, answer)
 
 
 def _request(method: str, topic: str, kind: str, name: str, body: Fields | None = None) -> Operation[Limits]:

@@ -25,7 +25,8 @@ def transact(
     if not all(isinstance(delivery, BaseDelivery) for delivery in deliveries):
         raise TypeError("acks= takes the deliveries of a consumer")
     for delivery in deliveries:
-        delivery._lease.is_settled, delivery._lease.transaction_error = True, None
+        delivery._lease.begin_settlement()
+        delivery._lease.transaction_error = None
     try:
         pairs = list(events)
         rows = list(map(_fields, pairs))

@@ -4,6 +4,7 @@ import ssl
 from typing import Self, Unpack
 
 from .._core.cluster import Cluster, Token, Urls
+from .._core.forks import PerProcess
 from .._core.subscription import ConsumeOptions, Subscription
 from .._core.tailing import Tailing
 from .._core.values import Time
@@ -19,6 +20,7 @@ from .._operations import (
     topics,
     transactions,
 )
+from .batcher import Batcher
 from .consumer import Consumer
 from .tail import Tail
 from .transport import Resource, Transport, method, paged
@@ -54,6 +56,7 @@ class Chronon(Resource):
     ) -> None:
         transport = Transport(Cluster(urls, token, tls, timeout, retry_for, trust_env, allow_partial))
         super().__init__(transport)
+        self._batchers: PerProcess[dict[str, Batcher]] = PerProcess(dict)
         self.events = Events(transport)
         self.schedules = Schedules(transport)
         self.topics = Topics(transport)
@@ -80,6 +83,10 @@ class Chronon(Resource):
     def close(self) -> None:
         """Closes the connections of this process."""
         self._transport.http.close()
+
+    def _batcher(self, topic: str) -> Batcher:
+        batchers = self._batchers.get()
+        return batchers.get(topic) or batchers.setdefault(topic, Batcher(self._transport, topic))
 
     def __enter__(self) -> Self:
         return self
@@ -129,6 +136,7 @@ class Groups(Resource):
     get_limits = method(limits.of_group)
     set_limits = method(limits.set_of_group)
     workers = method(limits.workers)
+    tasks = method(limits.tasks)
     pause = method(groups.pause)
     resume = method(groups.resume)
     delete = method(groups.delete)

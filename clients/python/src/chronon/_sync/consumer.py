@@ -2,23 +2,23 @@
 
 import inspect
 import queue
-import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, nullcontext, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Self
 
 from .._core.decoding import decode
-from .._core.delivery import BaseDelivery, ack, fail, settle
+from .._core.delivery import BaseDelivery, ack, fail, release
 from .._core.failures import ends_worker, is_interrupt
 from .._core.forks import PerProcess, current_process, exit_child
 from .._core.leases import Leases, log_failure
 from .._core.settlements import Settlement
 from .._core.subscription import POLL_SECONDS, Claimed, Subscription, check_concurrency
 from .._core.values import Span
-from .renewer import Renewer
+from .alarm import Alarm
+from .renewer import start_renewer
 from .settler import Settler
 from .transport import Transport
 
@@ -47,9 +47,9 @@ class Delivery(BaseDelivery):
         """Has the event retried after the backoff or `retry_in`, or with `give_up` dead-lettered."""
         self._transport.run(fail(self, reason, retry_in, give_up, stack))
 
-    def release(self) -> None:
-        """Gives the event back without using an attempt."""
-        self._transport.run(settle(self, "release"))
+    def release(self, *, retry_in: Span | None = None) -> None:
+        """Gives the event back without using an attempt. It comes again at once, or after `retry_in`."""
+        self._transport.run(release(self, retry_in))
 
     def wait_lost(self, seconds: float | None = None) -> bool:
         """Sleeps until the lease is lost or the time has passed, and returns `lease_lost`."""
@@ -82,9 +82,8 @@ class _Session:
     """The state of a consumer in one process. A forked child finds the consumer closed and empty."""
 
     leases: Leases = field(default_factory=Leases)
-    claiming: threading.Lock = field(default_factory=threading.Lock)
     stack: ExitStack = field(default_factory=ExitStack)
-    renewer: Renewer | None = None
+    renewer: Alarm | None = None
     """Set while the consumer is in use."""
     current: Delivery | None = None
 
@@ -148,10 +147,6 @@ class Consumer:
         return self._sessions.get()
 
     def _claim(self, count: int) -> Claimed[Delivery]:
-        with self._session.claiming:
-            return Claimed([]) if self._subscription.is_stopped else self._claim_and_hold(count)
-
-    def _claim_and_hold(self, count: int) -> Claimed[Delivery]:
         claim = self._subscription.claim(count, lambda row: decode(Delivery, row, _transport=self._transport))
         claimed = self._transport.run(claim)
         if claimed.pause:
@@ -160,10 +155,9 @@ class Consumer:
             for delivery in claimed.deliveries:
                 self._transport.run(self._session.leases.release(delivery))
             return Claimed([])
+        assert self._session.renewer is not None
         for delivery in claimed.deliveries:
-            self._session.leases.hold(delivery)
-        if self._session.renewer is not None:
-            self._session.renewer.wake()
+            self._session.renewer.set(self._session.leases.hold(delivery))
         return claimed
 
     def _run_in_turn(self, handler: Handler) -> None:
@@ -229,12 +223,6 @@ class Consumer:
             return leases.conclude(delivery, None, is_shutdown=True), misuse
         return leases.conclude(delivery, None, is_shutdown=False), None
 
-    def _abandon(self) -> None:
-        """After `stop`, gives back the deliveries of the running handlers, and waits for all settlements."""
-        with self._session.claiming:
-            self._transport.run(self._session.leases.release_all())
-        self._session.leases.wait_answered()
-
     def _finish_current(self, error: BaseException | None) -> None:
         delivery = self._session.current
         self._session.current = None
@@ -246,7 +234,7 @@ class Consumer:
         if self._session.renewer is not None:
             raise RuntimeError("this consumer is in use; call either run() or `with`, once at a time")
         process = current_process()
-        renewer = Renewer(lambda: nullcontext(self._transport), self._session.leases)
+        renewer = start_renewer(self._transport, self._session.leases)
         self._session.renewer = renewer
         try:
             yield

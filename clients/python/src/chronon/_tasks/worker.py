@@ -1,198 +1,170 @@
-"""Prepares a topic for its tasks, and dispatches the deliveries of its consumer by name."""
+"""One run of a worker: it subscribes, runs the calls, and looks after the schedules and the outbox."""
 
-import asyncio
-import os
-import socket
+import threading
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
-from functools import partial
-from typing import Any, NamedTuple, TypedDict
+from contextlib import ExitStack
+from typing import Literal
 
 from .._core.cluster import log
-from .._core.exact_json import dumps
 from .._core.failures import reason_of
-from .._core.job_options import JobOptions
-from .._core.values import Fields, Span
+from .._core.values import Fields
+from .._operations.groups import group_options
 from .._sync.client import Chronon
-from .._sync.consumer import Delivery
-from ..errors import ConflictError, GiveUpError, InvalidRequestError, NotFoundError
-from ..models import Overlap
-from . import envelope
-from .arguments import copy_json
+from .._sync.feed import Feed
+from ..errors import InvalidRequestError, PermissionDeniedError
+from . import policy
+from .calls import Calls
+from .children import Children, Loader
+from .crons import Crons
+from .declarations import Declarations
 from .envelope import GROUP
-from .runner import Ending, Runner
-from .task import Task
+from .joining import join, worker_name
+from .outbox import relay
+from .runner import Runner
+from .slots import Slots
 
-# Workers of two versions that start together may each change the group's settings.
-GROUP_UPDATES_MAX = 3
-POSTPONEMENT_SECONDS_FIRST = 15
-POSTPONEMENT_SECONDS_MAX = 3600
-RESULT_BYTES_MAX = 64 << 10
-
-
-class GroupSettings(TypedDict):
-    max_attempts: int
-    backoff: Span
-    max_backoff: Span
-    lease: Span
-
-
-class Cron(NamedTuple):
-    expression: str
-    zone: str | None
-    overlap: Overlap | None
-    job: JobOptions
-
-
-@dataclass(frozen=True)
-class Declarations:
-    settings: GroupSettings
-    tasks: dict[str, Task[..., Any]] = field(default_factory=dict)
-    crons: dict[str, Cron] = field(default_factory=dict)
-
-
-class UnknownCallError(Exception):
-    """This worker lacks the task or takes other arguments. One of another version may know the call."""
+CRON_PERIOD_SECONDS = 5.0
+RELAY_PERIOD_SECONDS = 0.2
+RETRY_PAUSE_SECONDS = 2.0
+# The time for a node to end the stream, once nothing is open.
+FEED_END_SECONDS_MAX = 2.0
 
 
 class Worker:
-    """One run of a worker."""
-
     def __init__(
-        self, client: Chronon, topic: str, declarations: Declarations, *, until_idle: bool = False
+        self, client: Chronon, topic: str, declarations: Declarations, load: Loader | None = None
     ) -> None:
+        """With `load`, the calls run in child processes."""
         self._client = client
         self._topic = topic
         self._declarations = declarations
-        name = f"{socket.gethostname()}:{os.getpid()}"
-        self._consumer = client.consume(
-            topic, GROUP, until_idle=until_idle, worker=name, **declarations.settings
-        )
+        self._load = load
+        self._crons = Crons(client, topic, declarations)
+        self._has_reconciled = False
+        self._joined = threading.Event()
+        self._stopping = threading.Event()
+        self.error: BaseException | None = None
+        self._calls: Calls | None = None
+        self._slots: Slots | None = None
+        self._feed: Feed | None = None
+        self._children: Children | None = None
+        self.on_failure: Callable[[], object] = lambda: None
+        """Called when an error begins to stop the worker."""
+
+    @property
+    def status(self) -> Literal["ok", "connecting", "stopping"]:
+        if self._stopping.is_set():
+            return "stopping"
+        return "ok" if self._feed is not None and self._feed.is_connected else "connecting"
+
+    @property
+    def running_count(self) -> int:
+        return 0 if self._slots is None else self._slots.open_count
+
+    @property
+    def has_stuck_calls(self) -> bool:
+        return self._slots is not None and self._slots.stuck_count > 0
 
     def run(self, concurrency: int) -> None:
-        """Runs calls until `stop`."""
-        runner = Runner()
-        try:
-            self._consume(partial(self._handle, runner.run), concurrency)
-        finally:
-            runner.close()
+        """Runs calls until `stop`, or until an error, which it raises once the running calls have ended."""
+        transport = self._client._transport
+        options = group_options(**policy.group_settings(self._declarations))
+        name = worker_name(self._crons.digest)
+        with ExitStack() as stack:
+            if self._load is None:
+                runner: Runner | Children = Runner(self._declarations)
+            else:
+                runner = self._children = Children(self._load, concurrency)
+            stack.callback(runner.close)
+            calls = self._calls = stack.enter_context(Calls(transport, self._declarations))
+            slots = self._slots = Slots(calls, runner.run, concurrency, self._fail)
+            stack.callback(slots.close)
+            feed = self._feed = Feed(transport, self._topic, GROUP, name, concurrency, options)
+            stack.callback(feed.close)
+            reader = self._start("feed", lambda: self._receive(feed, calls, slots))
+            self._start(
+                "crons", lambda: self._repeat("check the schedules", self._reconcile, CRON_PERIOD_SECONDS)
+            )
+            if self._declarations.outbox is not None:
+                self._start(
+                    "relay", lambda: self._repeat("relay the outbox", self._relay, RELAY_PERIOD_SECONDS)
+                )
 
-    def drain(self) -> int:
-        runner = Runner()
-        call_count = 0
-        first_failure: Exception | None = None
-
-        def run_apart(function: Callable[[], object], delivery: Delivery) -> Ending:
-            # The thread of a test may have a running event loop, which that of a worker has not.
-            return pool.submit(runner.run, function, delivery).result()
-
-        def handle(delivery: Delivery) -> None:
-            nonlocal call_count, first_failure
-            call_count += 1
-            try:
-                self._handle(run_apart, delivery)
-            except Exception as error:
-                first_failure = first_failure or error
-                raise
-
-        try:
-            with ThreadPoolExecutor(1, "chronon-task") as pool:
-                self._consume(handle, 1)
-        finally:
-            runner.close()
-        if first_failure is not None:
-            raise first_failure
-        return call_count
+            self._stopping.wait()
+            slots.stop()
+            feed.finish()
+            slots.wait_idle()
+            reader.join(FEED_END_SECONDS_MAX)
+            slots.wait_idle()
+        if self.error is not None:
+            raise self.error
 
     def stop(self) -> None:
-        """Claims no more, and lets the running calls finish."""
-        self._consumer.stop()
+        """Takes no more calls, and lets the running ones finish."""
+        if self._slots is not None:
+            self._slots.stop()
+        self._stopping.set()
 
     def abandon(self) -> None:
         """Gives the running calls back. The process must then exit, or they would run twice at once."""
-        self._consumer._abandon()
+        if self._calls is not None:
+            self._calls.release_all()
+        if self._children is not None:
+            self._children.close()
 
-    def _consume(self, handler: Callable[[Delivery], None], concurrency: int) -> None:
-        self._declare()
-        for _ in range(GROUP_UPDATES_MAX):
+    def _fail(self, error: BaseException) -> None:
+        if self.error is None:
+            self.error = error
+            self.stop()
+            self.on_failure()
+
+    def _start(self, name: str, job: Callable[[], None]) -> threading.Thread:
+        def run() -> None:
             try:
-                return self._consumer.run(handler, concurrency=concurrency)
-            except (ConflictError, InvalidRequestError) as refusal:
-                # Only a refusal leads to an update, so a worker with unchanged settings needs no right to it.
-                self._update_group(refusal)
-        return self._consumer.run(handler, concurrency=concurrency)
+                job()
+            except BaseException as error:  # noqa: BLE001
+                self._fail(error)
 
-    def _declare(self) -> None:
-        try:
-            self._client.groups.list(self._topic)
-        except NotFoundError:
-            self._client.topics.create(self._topic)
-        for name, cron in self._declarations.crons.items():
-            meta = envelope.meta_of(name)
-            self._client.schedules.set(
-                self._topic,
-                name,
-                {},
-                cron=cron.expression,
-                zone=cron.zone,
-                meta=meta,
-                overlap=cron.overlap,
-                **cron.job,
-            )
+        thread = threading.Thread(target=run, name=f"chronon-{name}", daemon=True)
+        thread.start()
+        return thread
 
-    def _update_group(self, refusal: Exception) -> None:
-        try:
-            self._client.groups.update(self._topic, GROUP, **self._declarations.settings)
-        except NotFoundError as cause:
-            raise refusal from cause
-        log.info("changed the settings of consumer group %r to %s", GROUP, self._declarations.settings)
+    def _receive(self, feed: Feed, calls: Calls, slots: Slots) -> None:
+        def accept(row: Fields) -> None:
+            if (delivery := calls.accept(row)) is not None:
+                slots.submit(delivery)
 
-    def _handle(self, run: Callable[[Callable[[], object], Delivery], Ending], delivery: Delivery) -> None:
-        """Tells the consumer how to settle the delivery, and raises the call's failure."""
+        settings = policy.group_settings(self._declarations)
+        join(self._client, self._topic, settings, lambda: feed.run(self._joined.set, accept))
+
+    def _repeat(self, purpose: str, job: Callable[[], None], period: float) -> None:
+        pause = 0.0
+        while not self._stopping.wait(pause):
+            if not self._joined.wait(period):
+                continue
+            try:
+                job()
+                pause = period
+            except Exception as error:  # noqa: BLE001
+                # A driver of a database or the token function may raise anything.
+                log.error("cannot %s: %s", purpose, reason_of(error))
+                pause = max(period, RETRY_PAUSE_SECONDS)
+
+    def _reconcile(self) -> None:
         try:
-            value, error = run(self._resolve(delivery), delivery)
-            if isinstance(error, asyncio.CancelledError) and delivery.lease_lost:
-                # The renewal has logged the cause, and nothing is left to settle.
-                delivery._lease.is_settled = True
-            elif error is not None:
-                raise error
-            else:
-                delivery._lease.result = _result_fields(delivery, value)
-        except GiveUpError:
-            delivery._lease.retry = {"give_up": True}
+            self._crons.reconcile()
+        except (InvalidRequestError, PermissionDeniedError) as error:
+            if self._has_reconciled:
+                raise
+            # A deployment must not look healthy without its schedules.
+            self._fail(error)
+        self._has_reconciled = True
+
+    def _relay(self) -> None:
+        outbox = self._declarations.outbox
+        assert outbox is not None
+        try:
+            relay(outbox, self._client._transport, self._topic)
+        except Exception:
+            outbox.reset()
             raise
-        except UnknownCallError:
-            delivery._lease.retry = {"retry_in": _postponement(delivery.attempt)}
-            raise
-
-    def _resolve(self, delivery: Delivery) -> Callable[[], object]:
-        name = envelope.read_name(delivery)
-        arguments = envelope.read_arguments(delivery)
-        task = self._declarations.tasks.get(name)
-        if task is None:
-            raise UnknownCallError(f"this worker has no task {name!r}")
-        try:
-            task._parameters.check(arguments)
-        except TypeError as cause:
-            raise UnknownCallError(str(cause)) from None
-        return partial(task, **arguments)
-
-
-def _result_fields(delivery: Delivery, value: object) -> Fields:
-    """Encodes a result, or leaves it out: the work is done, and must not run again for its result."""
-    try:
-        result = copy_json(value, "the result")
-        if result is not None and (size := len(dumps(result))) > RESULT_BYTES_MAX:
-            raise ValueError(f"the result has {size} bytes, and the limit is {RESULT_BYTES_MAX}")
-    except Exception as error:  # noqa: BLE001
-        # A mapping of the program may raise anything.
-        log.warning("call %r has succeeded, but its result is not stored: %s", delivery.id, reason_of(error))
-        return {}
-    return {"result": result}
-
-
-def _postponement(attempt: int) -> str:
-    """Returns a wait that outlasts a deployment within the attempts, however short the group's backoff is."""
-    doublings = min(attempt - 1, POSTPONEMENT_SECONDS_MAX.bit_length())
-    return f"{min(POSTPONEMENT_SECONDS_FIRST << doublings, POSTPONEMENT_SECONDS_MAX)}s"
