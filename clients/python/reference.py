@@ -84,7 +84,7 @@ def _function_row(name: str, function: Any) -> str:
     for node in ast.walk(definition.args):
         if isinstance(node, ast.arg) and not (node.annotation and "Unpack" in ast.unparse(node.annotation)):
             node.annotation = None
-    parameters = re.sub(r"^self(, /)?(, )?|=None|Unpack\[(\w+)\]", r"\3", ast.unparse(definition.args))
+    parameters = re.sub(r"^self(, /)?(, )?|Unpack\[(\w+)\]", r"\3", ast.unparse(definition.args))
     returned = ast.unparse(definition.returns).strip("'") if definition.returns else "None"
     returned = re.sub(r"^Operation\[(.*)\]$", r"\1", returned).replace("Listing[", "Iterator[")
     arrow = "" if returned == "None" else f" -> {returned}"

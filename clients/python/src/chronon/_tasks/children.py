@@ -67,6 +67,7 @@ class Children:
             with self._lock:
                 self._idle.append(child)
             return ending
+        child.kill()
         status = self._discard(child)
         if delivery.lease_lost:
             log.warning("killed the process of %s", label_of(delivery))
@@ -162,7 +163,9 @@ class _Child:
     def end(self, patience: float) -> int:
         """Returns the exit status."""
         wait([self._process.sentinel], patience)
-        self.kill()
+        # The id of a process that has ended long ago may be another's by now.
+        if self._process.is_alive():
+            self.kill()
         self._process.join()
         self._link.close()
         return self._process.exitcode or 0
