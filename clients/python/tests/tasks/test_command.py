@@ -218,18 +218,20 @@ def test_an_idle_worker_is_listed_and_healthy_only_with_a_node(node, client, top
     wait_for(lambda: [each.open for each in client.groups.workers(topic, "workers")] == [0])
 
 
-def test_a_schedule_ends_with_the_last_worker_that_declares_it(node, client, topic, start):
+def test_a_schedule_ends_with_the_last_worker_that_declares_it(node, client, topic, start, tmp_path):
     def names():
         return {each.name for each in client.schedules.list(topic)}
 
     client.schedules.set(topic, "by-hand", cron="0 9 1 1 *")
     old = start("app", TOPIC=topic, CRON="old", CHRONON_URL=node.url)
     wait_for(lambda: "old" in names())
-    start("app", TOPIC=topic, CRON="new", CHRONON_URL=node.url)
+    start("app", TOPIC=topic, CRON="new", LEASE="2m", CHRONON_URL=node.url)
     wait_for(lambda: "new" in names())
     assert names() == {"by-hand", "old", "new"}
+    assert client.groups.get(topic, "workers").lease == "2m"
     old.terminate()
     wait_for(lambda: names() == {"by-hand", "new"})
+    assert "ERROR" not in (tmp_path / "worker.log").read_text()
 
 
 def test_a_worker_under_load_stops_without_using_an_attempt(node, client, topic, start):

@@ -7,8 +7,16 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pytest
-from chronon import BatchError, DuplicateCallError, GiveUpError, InvalidRequestError, Tasks, current_delivery
-from servers import WAIT_SECONDS_MAX, wait_for
+from chronon import (
+    BatchError,
+    DuplicateCallError,
+    GiveUpError,
+    InvalidRequestError,
+    NotFoundError,
+    Tasks,
+    current_delivery,
+)
+from servers import WAIT_SECONDS_MAX, problem, wait_for
 
 
 def test_only_a_true_repeat_returns_normally(tasks):
@@ -107,6 +115,19 @@ def test_threads_share_a_request_and_a_bad_call_spoils_no_other(topic, proxy, pr
     assert len(json.loads(proxy.requests[1].body)["events"]) == 4
     assert {each.result().status for each in good} == {"accepted"}
     assert isinstance(bad.exception(), InvalidRequestError)
+
+
+@pytest.mark.parametrize("may_create", [True, False])
+def test_a_caller_creates_a_missing_topic_if_it_may(topic, proxy, proxied, may_create):
+    note = Tasks(topic, client=proxied).task(name="note")(lambda: None)
+    proxy.reply(404, problem(404, "not_found", "never"))
+    if may_create:
+        assert note.enqueue().status == "accepted"
+    else:
+        proxy.reply(403, problem(403, "denied", "never"))
+        with pytest.raises(NotFoundError):
+            note.enqueue()
+    assert (proxy.requests[1].method, proxy.requests[1].path) == ("PUT", f"/v1/topics/{topic}")
 
 
 def test_hooks_change_the_meta_and_wrap_each_run(tasks):

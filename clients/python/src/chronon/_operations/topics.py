@@ -1,13 +1,15 @@
 """Manages topics."""
 
-from typing import TypedDict, Unpack
+from typing import TypedDict, TypeVar, Unpack
 
 from .._core.answers import about, having, rows
 from .._core.decoding import decode, decode_list
 from .._core.requests import Operation, Request
 from .._core.values import Fields, Span, path, present, span
-from ..errors import NotFoundError
+from ..errors import NotFoundError, PermissionDeniedError
 from ..models import Topic, TopicSettings
+
+T = TypeVar("T")
 
 
 class TopicOptions(TypedDict, total=False):
@@ -63,6 +65,33 @@ def resume(name: str) -> Operation[None]:
 def delete(name: str) -> Operation[None]:
     """Deletes a topic with its events, schedules, groups and endpoints."""
     yield Request("DELETE", path("topics", name), query={"confirm": name}, done_if_repeated=NotFoundError)
+
+
+def creating(topic: str, operation: Operation[T]) -> Operation[T]:
+    """Runs an operation that writes to a topic. Creates the topic if it is missing, and the caller may."""
+    try:
+        request = next(operation)
+        while True:
+            try:
+                answer = yield from _send_creating(topic, request)
+            except Exception as error:  # noqa: BLE001
+                request = operation.throw(error)
+            else:
+                request = operation.send(answer)
+    except StopIteration as finished:
+        result: T = finished.value
+        return result
+
+
+def _send_creating(topic: str, request: Request) -> Operation[object]:
+    try:
+        return (yield request)
+    except NotFoundError as missing:
+        try:
+            yield from create(topic)
+        except PermissionDeniedError as denial:
+            raise missing from denial
+    return (yield request)
 
 
 def _body(options: TopicOptions) -> Fields:

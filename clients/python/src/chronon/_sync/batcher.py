@@ -8,6 +8,7 @@ import threading
 from dataclasses import dataclass, field
 
 from .._operations.batch import Entry, publish_each
+from .._operations.topics import creating
 from ..errors import UnavailableError
 from .transport import Transport
 
@@ -66,7 +67,7 @@ class Batcher:
     def _send(self, batch: _Batch) -> None:
         try:
             self._await_turn(batch)
-            self._transport.run(publish_each(self._topic, batch.entries))
+            self._transport.run(creating(self._topic, publish_each(self._topic, batch.entries)))
         except Exception as error:
             batch.error = error
             raise

@@ -55,6 +55,13 @@ class Crons:
         self._tasks = {name: task for name, task in declarations.tasks.items() if task.cron}
         self._seen_digests: set[str] | None = None
 
+    def is_listed(self, worker: str) -> bool:
+        """A node accepts a subscription before it has created the group, and has added the worker."""
+        try:
+            return any(each.name == worker for each in self._client.groups.workers(self._topic, GROUP))
+        except NotFoundError:
+            return False
+
     def reconcile(self) -> None:
         """Reads the schedules only if a version of the workers has come or gone since the last time."""
         live = self._live_digests()

@@ -11,7 +11,7 @@ from . import sending
 from .call import Call
 from .envelope import PARTS, PREVIOUS
 from .outbox import stored_receipt
-from .task import Destination, Prepared, outbox_for
+from .task import Destination, Prepared, outbox_for, write
 
 PARTS_MAX = 10_000
 CHAIN_STEPS_MAX = 1000
@@ -62,9 +62,7 @@ async def send_async(destination: Destination, steps: Steps, transaction: object
 
 
 def _publish(destination: Destination, steps: Steps) -> Call[Any]:
-    return _call(
-        steps, destination.client._transport.run(sending.send_steps(destination.topic, steps.events))
-    )
+    return _call(steps, write(destination, sending.send_steps(destination.topic, steps.events)))
 
 
 def _call(steps: Steps, receipt: Receipt) -> Call[Any]:

@@ -7,7 +7,10 @@ from dataclasses import dataclass
 from typing import Generic, ParamSpec, Protocol, TypeVar, Unpack, cast
 
 from .._core.job_options import JobOptions
+from .._core.requests import Operation
 from .._core.values import Fields, Span
+from .._operations.schedules import set_schedule
+from .._operations.topics import creating
 from .._sync.client import Chronon
 from ..models import Overlap, Receipt, Schedule
 from . import envelope, sending
@@ -72,7 +75,7 @@ class Caller(Generic[P, R]):
         outbox = self._outbox()
         if outbox and outbox.store(topic, events, self._options.get("transaction")):
             return [self._call(stored_receipt(topic, event)) for event in events]
-        receipts = self._destination.client._transport.run(sending.send_many(topic, events))
+        receipts = write(self._destination, sending.send_many(topic, events))
         return [self._call(receipt) for receipt in receipts]
 
     def prepare(self, /, *args: P.args, **kwargs: P.kwargs) -> Prepared[R]:
@@ -95,7 +98,7 @@ class Caller(Generic[P, R]):
         namesake = self._destination._declarations.tasks.get(name)
         if namesake is not None and namesake.cron is not None:
             raise ValueError(f"{name=} is the schedule of a task with cron=; choose another name")
-        return self._destination.client.schedules.set(
+        operation = set_schedule(
             self._destination.topic,
             name,
             self._definition.signature.encode((), arguments or {}),
@@ -107,6 +110,7 @@ class Caller(Generic[P, R]):
             ttl=self._options.get("ttl"),
             **envelope.job_of(self._options),
         )
+        return write(self._destination, operation)
 
     def options(self, **options: Unpack[CallOptions]) -> "Caller[P, R]":
         """Returns a caller with these options, as in `send.options(delay="1h").enqueue(...)`."""
@@ -142,7 +146,7 @@ class Caller(Generic[P, R]):
         if outbox and outbox.store(topic, [event], self._options.get("transaction")):
             return self._call(stored_receipt(topic, event))
         if sending.is_replacement(event):
-            entry = client._transport.run(sending.replace(topic, event))
+            entry = write(self._destination, sending.replace(topic, event))
         else:
             entry = sending.entry_of(event)
             client._batcher(topic).publish([entry])
@@ -155,7 +159,7 @@ class Caller(Generic[P, R]):
         if outbox and await outbox.store_async(topic, [event], self._options.get("transaction")):
             return self._call(stored_receipt(topic, event))
         if sending.is_replacement(event):
-            entry = await asyncio.to_thread(client._transport.run, sending.replace(topic, event))
+            entry = await asyncio.to_thread(write, self._destination, sending.replace(topic, event))
         else:
             entry = sending.entry_of(event)
             await client._batcher(topic).publish_async(entry)
@@ -180,6 +184,11 @@ class Task(Caller[P, R]):
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         return self._function(*args, **kwargs)
+
+
+def write(destination: Destination, operation: Operation[R]) -> R:
+    """A caller may come before the first worker, which would create the topic."""
+    return destination.client._transport.run(creating(destination.topic, operation))
 
 
 def outbox_for(destination: Destination, transaction: object) -> Outbox | None:

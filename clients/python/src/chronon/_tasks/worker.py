@@ -24,6 +24,7 @@ from .runner import Runner
 from .slots import Slots
 
 CRON_PERIOD_SECONDS = 5.0
+LISTING_PAUSE_SECONDS = 0.1
 RELAY_PERIOD_SECONDS = 0.2
 RETRY_PAUSE_SECONDS = 2.0
 # The time for a node to end the stream, once nothing is open.
@@ -40,6 +41,7 @@ class Worker:
         self._declarations = declarations
         self._load = load
         self._crons = Crons(client, topic, declarations)
+        self._name = worker_name(self._crons.digest)
         self._has_reconciled = False
         self._joined = threading.Event()
         self._stopping = threading.Event()
@@ -69,7 +71,6 @@ class Worker:
         """Runs calls until `stop`, or until an error, which it raises once the running calls have ended."""
         transport = self._client._transport
         options = group_options(**policy.group_settings(self._declarations))
-        name = worker_name(self._crons.digest)
         with ExitStack() as stack:
             if self._load is None:
                 runner: Runner | Children = Runner(self._declarations)
@@ -79,7 +80,7 @@ class Worker:
             calls = self._calls = stack.enter_context(Calls(transport, self._declarations))
             slots = self._slots = Slots(calls, runner.run, concurrency, self._fail)
             stack.callback(slots.close)
-            feed = self._feed = Feed(transport, self._topic, GROUP, name, concurrency, options)
+            feed = self._feed = Feed(transport, self._topic, GROUP, self._name, concurrency, options)
             stack.callback(feed.close)
             reader = self._start("feed", lambda: self._receive(feed, calls, slots))
             self._start(
@@ -152,6 +153,10 @@ class Worker:
 
     def _reconcile(self) -> None:
         try:
+            # Other workers would delete the schedules of one that is not listed.
+            while not (self._has_reconciled or self._crons.is_listed(self._name)):
+                if self._stopping.wait(LISTING_PAUSE_SECONDS):
+                    return
             self._crons.reconcile()
         except (InvalidRequestError, PermissionDeniedError) as error:
             if self._has_reconciled:
