@@ -26,6 +26,11 @@ def list_groups(topic: str) -> Operation[list[Group]]:
     return decode_list(Group, answer, "groups")
 
 
+def ensure(topic: str, name: str, options: Fields) -> Operation[None]:
+    """Creates a group, unless it exists. It is an error if it exists with other options."""
+    yield Request("PUT", path("topics", topic, "groups", name), options)
+
+
 def update(
     topic: str,
     name: str,

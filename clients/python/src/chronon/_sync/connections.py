@@ -1,4 +1,4 @@
-"""Blocking HTTP on the standard library, which needs a third of the processor time of httpx."""
+"""Blocking HTTP. `http.client` connects, and httptools parses: httpx would cost more than all else in a call."""
 
 import base64
 import selectors
@@ -7,16 +7,16 @@ import ssl
 from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from urllib.parse import SplitResult, unquote, urlsplit
 from urllib.request import getproxies, proxy_bypass
 
 from .._core import problems
 from .._core.cluster import Cluster
 from .._core.wire import Message, Reply, is_event_stream
+from .responses import Response
 
 IDLE_CONNECTIONS_MAX = 32
-_CHUNK_BYTES_MAX = 1 << 20
 # `select` fails for high file descriptors, and Windows has no `poll`.
 _Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 
@@ -24,15 +24,14 @@ _Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 class Stream:
     """The chunks of an answer that goes on. Its methods raise `ChrononError`."""
 
-    def __init__(self, url: str, link: socket.socket, response: HTTPResponse) -> None:
+    def __init__(self, url: str, link: socket.socket, response: Response) -> None:
         self._url = url
         self._link = link
         self._response = response
 
     def __iter__(self) -> Iterator[bytes]:
         try:
-            while chunk := self._response.read1(_CHUNK_BYTES_MAX):
-                yield chunk
+            yield from self._response
         except (OSError, HTTPException) as cause:
             raise problems.from_transport(cause, self._url, was_sent=True) from cause
 
@@ -51,33 +50,28 @@ class Connections:
 
     def send(self, message: Message) -> Reply:
         route = self._routes[message.url]
-        connection = route.take(message.connect_seconds)
+        link = route.take(message.connect_seconds)
         try:
-            with _naming_failures(message):
-                route.write(connection, message)
-                reply = _read(message, connection.getresponse())
+            response = route.exchange(link, message)
+            reply = _read(message, response)
         except BaseException:
-            connection.close()
+            link.close()
             raise
-        route.keep(connection)
+        if response.keeps_alive:
+            route.keep(link)
+        else:
+            link.close()
         return reply
 
     @contextmanager
     def stream(self, message: Message) -> Iterator[Stream]:
         """Opens a stream of server-sent events, or raises the node's refusal."""
         route = self._routes[message.url]
-        connection = route.take(message.connect_seconds)
-        link = connection.sock
-        try:
-            with _naming_failures(message):
-                route.write(connection, message)
-                response = connection.getresponse()
-                if not is_event_stream(response.status, response.getheader("content-type", "")):
-                    raise problems.from_reply(_read(message, response))
-            with response:
-                yield Stream(message.url, link, response)
-        finally:
-            connection.close()
+        with route.take(message.connect_seconds) as link:
+            response = route.exchange(link, message)
+            if not is_event_stream(response.status, response.headers.get("content-type", "")):
+                raise problems.from_reply(_read(message, response))
+            yield Stream(message.url, link, response)
 
     def close(self) -> None:
         for route in self._routes.values():
@@ -89,35 +83,46 @@ class _Route:
 
     def __init__(self, url: str, tls: ssl.SSLContext | None, trust_env: bool) -> None:
         self._url = url
-        self._idle: deque[HTTPConnection] = deque()
+        self._idle: deque[socket.socket] = deque()
         self._node = urlsplit(url)
         self._tls = tls if self._node.scheme == "https" else None
         self._proxy = _proxy_for(self._node) if trust_env else None
         self._prefix = self._node.path
-        self._headers: dict[str, str] = {}
+        self._headers = {"host": self._node.netloc}
         if self._proxy is not None and self._tls is None:
             self._prefix = url
-            self._headers = _credentials(self._proxy)
+            self._headers |= _credentials(self._proxy)
 
-    def take(self, seconds: float) -> HTTPConnection:
+    def take(self, seconds: float) -> socket.socket:
         with suppress(IndexError):
-            while _is_closed_by_peer(connection := self._idle.pop()):
-                connection.close()
-            return connection
+            while _is_closed_by_peer(link := self._idle.pop()):
+                link.close()
+            return link
         return self._connect(seconds)
 
-    def keep(self, connection: HTTPConnection) -> None:
-        if connection.sock is None or len(self._idle) >= IDLE_CONNECTIONS_MAX:
-            connection.close()
+    def keep(self, link: socket.socket) -> None:
+        if len(self._idle) < IDLE_CONNECTIONS_MAX:
+            self._idle.append(link)
         else:
-            self._idle.append(connection)
+            link.close()
 
-    def write(self, connection: HTTPConnection, message: Message) -> None:
-        connection.sock.settimeout(message.connect_seconds)
-        headers = message.headers | self._headers
-        connection.request(message.method, self._prefix + message.target, message.body, headers)
-        if message.read_seconds != message.connect_seconds:
-            connection.sock.settimeout(message.read_seconds)
+    def exchange(self, link: socket.socket, message: Message) -> Response:
+        """The target is percent-encoded and the token is checked, so neither can break a line."""
+        body = message.body or b""
+        headers = self._headers | message.headers
+        if message.method != "GET":
+            headers["content-length"] = str(len(body))
+        fields = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
+        head = f"{message.method} {self._prefix}{message.target} HTTP/1.1\r\n{fields}\r\n"
+        try:
+            _set_timeout(link, message.connect_seconds)
+            # A node may refuse a large body before it has read all, and its answer then says why.
+            with suppress(BrokenPipeError, ConnectionResetError):
+                link.sendall(head.encode("ascii") + body)
+            _set_timeout(link, message.read_seconds)
+            return Response(link)
+        except (OSError, HTTPException) as cause:
+            raise problems.from_transport(cause, self._url, was_sent=True) from cause
 
     def close(self) -> None:
         with suppress(IndexError):
@@ -128,7 +133,7 @@ class _Route:
         # The default client of `Tasks` is never closed.
         self.close()
 
-    def _connect(self, seconds: float) -> HTTPConnection:
+    def _connect(self, seconds: float) -> socket.socket:
         host, port = _address(self._proxy or self._node)
         if self._tls is None:
             connection = HTTPConnection(host, port, timeout=seconds)
@@ -141,26 +146,26 @@ class _Route:
         except (OSError, HTTPException) as cause:
             connection.close()
             raise problems.from_transport(cause, self._url, was_sent=False) from cause
-        return connection
+        link: socket.socket = connection.sock
+        return link
 
 
-@contextmanager
-def _naming_failures(message: Message) -> Iterator[None]:
+def _set_timeout(link: socket.socket, seconds: float | None) -> None:
+    # Each change is a system call.
+    if link.gettimeout() != seconds:
+        link.settimeout(seconds)
+
+
+def _read(message: Message, response: Response) -> Reply:
     try:
-        yield
+        return Reply(message.url, response.status, response.headers, b"".join(response))
     except (OSError, HTTPException) as cause:
         raise problems.from_transport(cause, message.url, was_sent=True) from cause
 
 
-def _read(message: Message, response: HTTPResponse) -> Reply:
-    with response:
-        headers = {name.lower(): value for name, value in response.headers.raw_items()}
-        return Reply(message.url, response.status, headers, response.read())
-
-
-def _is_closed_by_peer(connection: HTTPConnection) -> bool:
+def _is_closed_by_peer(link: socket.socket) -> bool:
     with _Selector() as selector:
-        selector.register(connection.sock, selectors.EVENT_READ)
+        selector.register(link, selectors.EVENT_READ)
         return bool(selector.select(0))
 
 

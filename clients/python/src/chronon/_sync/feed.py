@@ -118,11 +118,7 @@ class Feed:
 
     def _recover(self, error: Exception) -> float:
         """Returns the seconds to wait after a round of attempts, or raises the error."""
-        if (
-            self._has_joined
-            and isinstance(error, InvalidRequestError | ConflictError)
-            and "options" in self._body
-        ):
+        if isinstance(error, InvalidRequestError | ConflictError) and "options" in self._body:
             log.warning("going on with the current options of consumer group %r: %s", self._group, error)
             del self._body["options"]
             return 0

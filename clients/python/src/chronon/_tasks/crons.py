@@ -56,11 +56,8 @@ class Crons:
         self._seen_digests: set[str] | None = None
 
     def is_listed(self, worker: str) -> bool:
-        """A node accepts a subscription before it has created the group, and has added the worker."""
-        try:
-            return any(each.name == worker for each in self._client.groups.workers(self._topic, GROUP))
-        except NotFoundError:
-            return False
+        """A node accepts a subscription before it has added the worker."""
+        return any(each.name == worker for each in self._client.groups.workers(self._topic, GROUP))
 
     def reconcile(self) -> None:
         """Reads the schedules only if a version of the workers has come or gone since the last time."""

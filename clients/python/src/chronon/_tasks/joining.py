@@ -3,16 +3,13 @@
 import os
 import secrets
 import socket
-from collections.abc import Callable
-from typing import TypeVar
 
 from .._core.cluster import log
+from .._operations import groups, topics
 from .._sync.client import Chronon
 from ..errors import ConflictError, InvalidRequestError, NotFoundError
 from .declarations import GroupSettings
 from .envelope import GROUP
-
-T = TypeVar("T")
 
 # Workers of two versions that start together may each change the group's settings.
 GROUP_UPDATES_MAX = 3
@@ -26,19 +23,21 @@ def worker_name(digest: str | None = None) -> str:
     return name if digest is None else f"{name}#{digest}"
 
 
-def join(client: Chronon, topic: str, settings: GroupSettings, attempt: Callable[[], T]) -> T:
-    """Calls `attempt`, which subscribes or claims. Only a refusal leads to a change, which needs a right."""
-    try:
-        client.groups.list(topic)
-    except NotFoundError:
-        client.topics.create(topic)
+def prepare_group(client: Chronon, topic: str, settings: GroupSettings) -> None:
+    """Only a refusal leads to a change, so a worker with unchanged settings needs no right to one."""
+
+    def ensure() -> None:
+        client._transport.run(
+            topics.creating(topic, groups.ensure(topic, GROUP, groups.group_options(**settings)))
+        )
+
     for _ in range(GROUP_UPDATES_MAX):
         try:
-            return attempt()
+            return ensure()
         except (ConflictError, InvalidRequestError) as refusal:
             try:
                 client.groups.update(topic, GROUP, **settings)
             except NotFoundError as cause:
                 raise refusal from cause
             log.info("changed the settings of consumer group %r to %s", GROUP, settings)
-    return attempt()
+    ensure()

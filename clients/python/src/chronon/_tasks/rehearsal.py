@@ -5,7 +5,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack
 from typing import Any, Self, cast
 
-from .._core.subscription import Claimed, ConsumeOptions, Subscription
+from .._core.subscription import ConsumeOptions, Subscription
 from .._core.values import Fields, Span
 from .._operations.groups import group_options
 from .._sync.client import Chronon
@@ -16,7 +16,7 @@ from .calls import Calls
 from .crons import Crons
 from .declarations import Declarations
 from .envelope import GROUP
-from .joining import join, worker_name
+from .joining import prepare_group, worker_name
 from .outbox import relay
 from .runner import Runner
 
@@ -52,17 +52,10 @@ class Rehearsal:
         options = cast(ConsumeOptions, {"until_idle": True, "worker": self._name, **self._settings})
         subscription = Subscription(self._topic, GROUP, options)
 
-        def claim() -> Claimed[Fields]:
-            self._relay()
-            return self._client._transport.run(subscription.claim(1, lambda row: row))
-
-        claimed = join(self._client, self._topic, self._settings, claim)
-        # The first claim has created the group, whose workers this reads.
-        try:
-            Crons(self._client, self._topic, self._declarations).reconcile()
-        finally:
-            self._run_all(claimed.deliveries)
-        while not (claimed := claim()).is_idle:
+        prepare_group(self._client, self._topic, self._settings)
+        Crons(self._client, self._topic, self._declarations).reconcile()
+        self._relay()
+        while not (claimed := self._client._transport.run(subscription.claim(1, lambda row: row))).is_idle:
             self._run_all(claimed.deliveries)
 
     def advance(self, by: Span) -> None:

@@ -18,7 +18,7 @@ from .children import Children, Loader
 from .crons import Crons
 from .declarations import Declarations
 from .envelope import GROUP
-from .joining import join, worker_name
+from .joining import prepare_group, worker_name
 from .outbox import relay
 from .runner import Runner
 from .slots import Slots
@@ -135,8 +135,8 @@ class Worker:
             if (delivery := calls.accept(row)) is not None:
                 slots.submit(delivery)
 
-        settings = policy.group_settings(self._declarations)
-        join(self._client, self._topic, settings, lambda: feed.run(self._joined.set, accept))
+        prepare_group(self._client, self._topic, policy.group_settings(self._declarations))
+        feed.run(self._joined.set, accept)
 
     def _repeat(self, purpose: str, job: Callable[[], None], period: float) -> None:
         pause = 0.0
