@@ -186,6 +186,12 @@ def test_a_hang_or_an_exit_costs_no_other_call(node, client, topic, start, tmp_p
     assert "of task 'stuck' has failed" in (tmp_path / "worker.log").read_text()
 
 
+def test_a_worker_with_too_many_stuck_threads_exits(node, client, topic, start, tmp_path):
+    client.publish_batch(topic, [NewEvent(meta={"task": "stuck"})] * 200)
+    assert start("app", "--concurrency=100", TOPIC=topic, CHRONON_URL=node.url).wait(WAIT_SECONDS_MAX) == 1
+    assert "restart the worker with --processes" in (tmp_path / "worker.log").read_text()
+
+
 def test_child_processes_survive_a_crash_and_end_a_cancelled_call(node, client, topic, start, tmp_path):
     worker = start("app", "--processes", TOPIC=topic, LEASE="6s", CHRONON_URL=node.url)
     wait_for(lambda: client.groups.list(topic))

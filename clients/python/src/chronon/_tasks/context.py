@@ -2,7 +2,9 @@
 
 import asyncio
 import contextvars
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Literal, NamedTuple
 
 from .._operations import events
@@ -16,11 +18,18 @@ from .steps import PARTS_MAX
 
 # An earlier step is unfinished only after a redrive or a split.
 UNFINISHED_DELAY = "5s"
+READS_AT_ONCE = 8
 
 
 class Running(NamedTuple):
     delivery: Delivery
     declarations: Declarations
+
+
+class _Record(NamedTuple):
+    id: str
+    outcome: Outcome | None
+    task_name: str | None = None
 
 
 running: contextvars.ContextVar[Running] = contextvars.ContextVar("chronon_running_call")
@@ -56,7 +65,10 @@ def parts() -> list[StepOutcome]:
     count = current.delivery.meta.get(PARTS, "")
     if not (count.isdecimal() and int(count) <= PARTS_MAX):
         raise GiveUpError("parts() works only in the final step of a fan-out")
-    return [_outcome_of(current, f"{current.delivery.id}:{index}") for index in range(int(count))]
+    ids = [f"{current.delivery.id}:{index}" for index in range(int(count))]
+    with ThreadPoolExecutor(READS_AT_ONCE, "chronon-parts") as pool:
+        records = list(pool.map(partial(_record_of, current.delivery), ids))
+    return [_outcome_of(record, current.declarations) for record in records]
 
 
 async def parts_async() -> list[StepOutcome]:
@@ -69,7 +81,7 @@ def previous() -> StepOutcome:
     current = _current("previous")
     if PREVIOUS not in current.delivery.meta:
         raise GiveUpError("previous() works only in a step of a chain, after the first")
-    return _outcome_of(current, current.delivery.meta[PREVIOUS])
+    return _outcome_of(_record_of(current.delivery, current.delivery.meta[PREVIOUS]), current.declarations)
 
 
 async def previous_async() -> StepOutcome:
@@ -107,23 +119,28 @@ def _state_of(outcome: Outcome) -> State:
     return next((each.status for each in outcome.deliveries if each.group == GROUP), outcome.status)
 
 
-def _outcome_of(current: Running, id: str) -> StepOutcome:
-    outcome = _read(current.delivery, id)
-    if outcome is None:
+def _record_of(delivery: Delivery, id: str) -> _Record:
+    outcome = _read(delivery, id)
+    if outcome is None or all(each.result is None for each in outcome.results):
+        return _Record(id, outcome)
+    # An outcome does not name its task, which has the type of the result.
+    event = delivery._transport.run(events.get(delivery.topic, id))
+    return _Record(id, outcome, event.meta.get("task"))
+
+
+def _outcome_of(record: _Record, declarations: Declarations) -> StepOutcome:
+    id = record.id
+    if record.outcome is None:
         return StepOutcome(id, "missing", MissingResultError(f"the topic does not know the call {id!r}"))
-    state = _state_of(outcome)
+    state = _state_of(record.outcome)
     try:
-        return StepOutcome(id, state, None, _convert(current, id, result_of(id, outcome)))
+        result = result_of(id, record.outcome)
     except (CallFailedError, MissingResultError) as error:
         return StepOutcome(id, state, error)
-
-
-def _convert(current: Running, id: str, result: object) -> object:
-    if result is None:
-        return None
-    # An outcome does not name its task.
-    event = current.delivery._transport.run(events.get(current.delivery.topic, id))
-    if "task" not in event.meta:
-        raise MissingResultError(f"call {id!r} has succeeded, but is no longer retained")
-    task = current.declarations.tasks.get(event.meta["task"])
-    return result if task is None else task.signature.decode_result(result)
+    if result is not None and record.task_name is None:
+        return StepOutcome(
+            id, state, MissingResultError(f"call {id!r} has succeeded, but is no longer retained")
+        )
+    if task := declarations.tasks.get(record.task_name or ""):
+        result = task.signature.decode_result(result)
+    return StepOutcome(id, state, None, result)

@@ -19,8 +19,15 @@ class StuckCallsError(Exception):
 
 class Slots:
     def __init__(
-        self, calls: Calls, perform: Perform, concurrency: int, on_error: Callable[[BaseException], None]
+        self,
+        calls: Calls,
+        perform: Perform,
+        concurrency: int,
+        on_error: Callable[[BaseException], None],
+        *,
+        kills_calls: bool,
     ) -> None:
+        self._kills_calls = kills_calls
         self._calls = calls
         self._perform = perform
         self._concurrency = concurrency
@@ -98,7 +105,7 @@ class Slots:
             self._add_thread()
             count = self.stuck_count
         log.debug("%s has given up its slot", label_of(delivery))
-        if count > self._concurrency + STUCK_BEYOND_CONCURRENCY_MAX:
+        if not self._kills_calls and count > self._concurrency + STUCK_BEYOND_CONCURRENCY_MAX:
             remedy = "restart the worker with --processes, which ends such calls"
             self._on_error(StuckCallsError(f"{count} calls go on after their timeout or cancel; {remedy}"))
 

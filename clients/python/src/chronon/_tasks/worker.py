@@ -78,7 +78,9 @@ class Worker:
                 runner = self._children = Children(self._load, concurrency)
             stack.callback(runner.close)
             calls = self._calls = stack.enter_context(Calls(transport, self._declarations))
-            slots = self._slots = Slots(calls, runner.run, concurrency, self._fail)
+            slots = self._slots = Slots(
+                calls, runner.run, concurrency, self._fail, kills_calls=self._load is not None
+            )
             stack.callback(slots.close)
             feed = self._feed = Feed(transport, self._topic, GROUP, self._name, concurrency, options)
             stack.callback(feed.close)
