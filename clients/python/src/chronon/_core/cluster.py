@@ -22,7 +22,7 @@ from . import problems
 from .answers import foreign_answer, having
 from .exact_json import dumps, loads
 from .jobs import Job
-from .requests import Operation, Request
+from .requests import Operation, Request, drive
 from .values import Fields, present, strings
 from .wire import Message, Reply
 
@@ -68,18 +68,7 @@ class Cluster:
         self.has_token_function = callable(token)
 
     def steps(self, operation: Operation[T]) -> Steps[T]:
-        try:
-            request = next(operation)
-            while True:
-                try:
-                    answer = yield from self._call(request)
-                except Exception as error:  # noqa: BLE001
-                    request = operation.throw(error)
-                else:
-                    request = operation.send(answer)
-        except StopIteration as finished:
-            result: T = finished.value
-            return result
+        return drive(operation, self._call)
 
     def build(self, url: str, request: Request) -> Message:
         headers = {"user-agent": "chronon-python", "content-type": "application/json"}

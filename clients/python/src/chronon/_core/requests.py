@@ -10,6 +10,7 @@ from .decoding import UNPARSED, decode
 from .values import Fields
 
 T = TypeVar("T")
+S = TypeVar("S")
 
 
 @dataclass
@@ -45,6 +46,22 @@ class Request:
 
 Operation: TypeAlias = Generator[Request, Any, T]
 """Yields requests, and receives each JSON answer, or the error that remains after all retries."""
+
+
+def drive(operation: Operation[T], send: Callable[[Request], Generator[S, Any, Any]]) -> Generator[S, Any, T]:
+    """Answers each request of an operation by the steps of `send`."""
+    try:
+        request = next(operation)
+        while True:
+            try:
+                answer = yield from send(request)
+            except Exception as error:  # noqa: BLE001
+                request = operation.throw(error)
+            else:
+                request = operation.send(answer)
+    except StopIteration as finished:
+        result: T = finished.value
+        return result
 
 
 @dataclass

@@ -4,7 +4,7 @@ from typing import TypedDict, TypeVar, Unpack
 
 from .._core.answers import about, having, rows
 from .._core.decoding import decode, decode_list
-from .._core.requests import Operation, Request
+from .._core.requests import Operation, Request, drive
 from .._core.values import Fields, Span, path, present, span
 from ..errors import NotFoundError, PermissionDeniedError
 from ..models import Topic, TopicSettings
@@ -69,18 +69,7 @@ def delete(name: str) -> Operation[None]:
 
 def creating(topic: str, operation: Operation[T]) -> Operation[T]:
     """Runs an operation that writes to a topic. Creates the topic if it is missing, and the caller may."""
-    try:
-        request = next(operation)
-        while True:
-            try:
-                answer = yield from _send_creating(topic, request)
-            except Exception as error:  # noqa: BLE001
-                request = operation.throw(error)
-            else:
-                request = operation.send(answer)
-    except StopIteration as finished:
-        result: T = finished.value
-        return result
+    return drive(operation, lambda request: _send_creating(topic, request))
 
 
 def _send_creating(topic: str, request: Request) -> Operation[object]:

@@ -22,6 +22,8 @@ from .worker import Worker
 SETTLEMENT_SECONDS_MAX = 5
 # A process group gets a signal, and a wrapper such as `uv run` then passes it on.
 SAME_REQUEST_SECONDS = 1
+# The system may give a signal to another thread. Python then handles it only once the main one wakes.
+WAKE_SECONDS = 0.1
 
 
 class _Notice(Enum):
@@ -48,7 +50,7 @@ def supervise(worker: Worker, concurrency: int, grace_seconds: float) -> int:
     worker.on_failure = lambda: notices.put(_Notice.FAILING)
     threading.Thread(target=lambda: notices.put(_run(worker, concurrency)), name="chronon-worker").start()
 
-    notice = notices.get()
+    notice = _next(notices, math.inf)
     if notice in (_Notice.SIGNALLED, _Notice.FAILING):
         worker.stop()
         log.info("stopping; running calls have %g s to finish", grace_seconds)
@@ -88,12 +90,18 @@ def _report(error: BaseException) -> _Notice:
 def _wait(notices: queue.SimpleQueue[_Notice], seconds: float) -> _Notice:
     """Passes over an error, because the worker is stopping already."""
     deadline = time.monotonic() + seconds
-    try:
-        while (notice := notices.get(timeout=max(0, deadline - time.monotonic()))) is _Notice.FAILING:
-            pass
-    except queue.Empty:
-        return _Notice.TIMED_OUT
+    while (notice := _next(notices, deadline)) is _Notice.FAILING:
+        pass
     return notice
+
+
+def _next(notices: queue.SimpleQueue[_Notice], deadline: float) -> _Notice:
+    while True:
+        try:
+            return notices.get(timeout=min(max(0, deadline - time.monotonic()), WAKE_SECONDS))
+        except queue.Empty:
+            if time.monotonic() >= deadline:
+                return _Notice.TIMED_OUT
 
 
 def _exit_now(status: int) -> NoReturn:
