@@ -1,12 +1,7 @@
 """The asyncio client. Its methods are the functions of `_operations`."""
 
 import ssl
-from collections.abc import Iterator
-from contextlib import contextmanager
-from functools import partial
 from typing import Self, Unpack
-
-import httpx
 
 from .._core.cluster import Cluster, Token, Urls
 from .._core.subscription import ConsumeOptions, Subscription
@@ -24,7 +19,6 @@ from .._operations import (
     topics,
     transactions,
 )
-from .._sync.transport import Transport as BlockingTransport
 from .consumer import AsyncConsumer
 from .tail import AsyncTail
 from .transport import Resource, Transport, method, paged
@@ -44,10 +38,8 @@ class AsyncChronon(Resource):
         trust_env: bool = True,
         allow_partial: bool = False,
     ) -> None:
-        cluster = Cluster(urls, token, timeout, retry_for, allow_partial)
-        transport = Transport(cluster, lambda: httpx.AsyncClient(**cluster.http_options(tls, trust_env)))
+        transport = Transport(Cluster(urls, token, tls, timeout, retry_for, trust_env, allow_partial))
         super().__init__(transport)
-        self._http_options = partial(cluster.http_options, tls, trust_env)
         self.events = AsyncEvents(transport)
         self.schedules = AsyncSchedules(transport)
         self.topics = AsyncTopics(transport)
@@ -65,16 +57,11 @@ class AsyncChronon(Resource):
         self, topics: str | list[str] | tuple[str, ...], group: str, **options: Unpack[ConsumeOptions]
     ) -> AsyncConsumer:
         """Returns a member of a consumer group. A topic that ends in `*` is a prefix."""
-        return AsyncConsumer(self._transport, Subscription(topics, group, options), self._connect_blocking)
+        return AsyncConsumer(self._transport, Subscription(topics, group, options))
 
     def tail(self, topic: str, *, start: Time = "latest", after: str | None = None) -> AsyncTail:
         """Follows events from "latest", "earliest" or a time, or `after` the cursor of another tail."""
         return AsyncTail(self._transport, Tailing(self._transport.cluster, topic, start, after))
-
-    @contextmanager
-    def _connect_blocking(self) -> Iterator[BlockingTransport]:
-        with httpx.Client(**self._http_options()) as http:
-            yield BlockingTransport(self._transport.cluster, lambda: http)
 
     async def aclose(self) -> None:
         """Closes the connections of this process."""
@@ -128,6 +115,7 @@ class AsyncGroups(Resource):
     get_limits = method(limits.of_group)
     set_limits = method(limits.set_of_group)
     workers = method(limits.workers)
+    tasks = method(limits.tasks)
     pause = method(groups.pause)
     resume = method(groups.resume)
     delete = method(groups.delete)

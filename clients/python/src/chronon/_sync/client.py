@@ -1,12 +1,10 @@
 """The blocking client. Its methods are the functions of `_operations`."""
 
 import ssl
-from functools import partial
 from typing import Self, Unpack
 
-import httpx
-
 from .._core.cluster import Cluster, Token, Urls
+from .._core.forks import PerProcess
 from .._core.subscription import ConsumeOptions, Subscription
 from .._core.tailing import Tailing
 from .._core.values import Time
@@ -22,6 +20,7 @@ from .._operations import (
     topics,
     transactions,
 )
+from .batcher import Batcher
 from .consumer import Consumer
 from .tail import Tail
 from .transport import Resource, Transport, method, paged
@@ -35,7 +34,8 @@ class Chronon(Resource):
             else "http://127.0.0.1:8080".
         token: A token or JWT, or a function that returns the current one. The default is
             `CHRONON_TOKEN`.
-        tls: The CA and the client certificate, as from `ssl.create_default_context(cafile=...)`.
+        tls: The CA and the client certificate, as from `ssl.create_default_context(cafile=...)`. The default
+            trusts the PEM file `CHRONON_TLS_CA`, or else the public authorities.
         timeout: The seconds to wait for one node.
         retry_for: The seconds during which a call starts further attempts.
         trust_env: False to ignore proxy and certificate variables, such as `HTTPS_PROXY`.
@@ -54,11 +54,9 @@ class Chronon(Resource):
         trust_env: bool = True,
         allow_partial: bool = False,
     ) -> None:
-        cluster = Cluster(urls, token, timeout, retry_for, allow_partial)
-        http_options = partial(cluster.http_options, tls, trust_env)
-        transport = Transport(cluster, lambda: httpx.Client(**http_options()))
+        transport = Transport(Cluster(urls, token, tls, timeout, retry_for, trust_env, allow_partial))
         super().__init__(transport)
-        self._http_options = http_options
+        self._batchers: PerProcess[dict[str, Batcher]] = PerProcess(dict)
         self.events = Events(transport)
         self.schedules = Schedules(transport)
         self.topics = Topics(transport)
@@ -85,6 +83,10 @@ class Chronon(Resource):
     def close(self) -> None:
         """Closes the connections of this process."""
         self._transport.http.close()
+
+    def _batcher(self, topic: str) -> Batcher:
+        batchers = self._batchers.get()
+        return batchers.get(topic) or batchers.setdefault(topic, Batcher(self._transport, topic))
 
     def __enter__(self) -> Self:
         return self
@@ -134,6 +136,7 @@ class Groups(Resource):
     get_limits = method(limits.of_group)
     set_limits = method(limits.set_of_group)
     workers = method(limits.workers)
+    tasks = method(limits.tasks)
     pause = method(groups.pause)
     resume = method(groups.resume)
     delete = method(groups.delete)
