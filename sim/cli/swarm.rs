@@ -28,7 +28,7 @@ use crate::workload::Workload;
 /// A seed that runs for 30 minutes counts as hung, unless --seed-timeout sets another limit.
 ///
 /// Ctrl-C finishes the runs in progress and prints the summary. The exit status is that of the most
-/// severe failure, or 130 if nothing failed. A second Ctrl-C kills the process.
+/// severe failure, or 130 if nothing failed. After 1 s, another Ctrl-C kills the process.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("limit").args(["seeds", "time"]))]
 pub(super) struct SwarmArgs {

@@ -50,12 +50,14 @@ class ManyPartitions(SharedNodeTest):
         self.api.patch(self.topic, {"dedup_window": "1h"})
 
         def publish(id, flow):
-            (published,) = self.api.post(f"{self.topic}/batch", {"events": [{"id": id, "flow": flow}]})["results"]
+            event = {"id": id, "flow": flow, "in": "1h"}
+            (published,) = self.api.post(f"{self.topic}/batch", {"events": [event]})["results"]
             return published["status"], published["partition"]
 
         (_, first), (_, second) = publish("a", "paying"), publish("b", "trial")
         self.assertNotEqual(first, second)
         self.assertEqual(publish("a", "trial"), ("duplicate", first))
+        self.api.delete(f"{self.topic}/events/a")
         advance(self.api, "2h")
         self.assertEqual(publish("a", "trial"), ("accepted", second))
 

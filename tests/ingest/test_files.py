@@ -74,9 +74,10 @@ class Files(nodes.SharedNodeTest):
     def test_only_json_lines_mix_events_and_schedules(self):
         mixed = '{"id": "a", "in": "1h"}\n{"id": "b", "every": "1h", "ttl": "5m", "payload": {"n": 1}}\n'
         self.assertEqual(self.load(mixed)[:2], (0, counts(accepted=1) | {"schedules": 1}))
-        status, answer, log = self.load("id,in,cron,payload\nc,1h,@daily,x\n")
-        self.assertEqual((status, answer), (0, counts(accepted=1)))
-        self.assertIn("the column `cron` is not imported", log)
+        status, _, log = self.load("id,in,cron,payload\nc,1h,@daily,x\n")
+        self.assertEqual(status, 1)
+        self.assertIn("the column `cron` cannot stand beside", log)
+        self.api.get(f"{self.topic}/events/c", 404)
 
     def test_a_pipe_is_published_without_waiting_for_its_end(self):
         process = start(self, "publish", self.name, "--server", self.node.grpc, "--file", "-")

@@ -107,11 +107,11 @@ class Wheels(Installation):
         install = (sys.executable, "-m", "pip", "--python", cls.python, "install", "--no-compile")
         pins = built.ROOT / "clients/python/requirements-dev.txt"
         libraries = built.attempt(
-            *install, "--constraint", pins, "httpx", "pydantic", "pytest", "fastapi", env=cls.env
+            *install, "--constraint", pins, "httptools", "httpx", "pydantic", "pytest", "fastapi", env=cls.env
         )
         if libraries.returncode != 0:
             raise unittest.SkipTest(
-                f"httpx, pydantic, pytest and fastapi are unavailable: {libraries.stderr}"
+                f"the libraries of the client are unavailable: {libraries.stderr}"
             )
         cls.output(*install, "--no-index", built.programs("wheel"), built.client("python"))
 

@@ -162,7 +162,7 @@ fn a_flag_that_would_be_lost_or_misread_is_reported() {
     let node = Node::start("fates-flags");
     let warning = |line| String::from_utf8(node.run(line).stderr).unwrap();
     assert!(node.failure("consumers create t g --filter a=1 --filter a=2").contains("several values"));
-    assert!(warning("publish t x --meta a=1 --meta a=2").contains("the last one counts"));
+    assert!(node.failure("publish t x --meta a=1 --meta a=2").contains("several values"));
     assert!(node.failure("topic create t --partitions 1 --pending 5").contains("other settings (--pending)"));
     assert!(warning("replay t --from 1798300800").contains("looks like a Unix time"));
     assert!(node.json("publish t x --in 0s")["due"].as_i64().unwrap() > 1_700_000_000_000);
