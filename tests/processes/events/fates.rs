@@ -171,6 +171,13 @@ fn a_flag_that_would_be_lost_or_misread_is_reported() {
 }
 
 #[test]
+fn turning_access_control_on_names_the_identities_from_before() {
+    let node = Node::start("fates-earlier");
+    node.text("token create stranger --publish t");
+    assert!(node.warning("auth enable").contains("stranger"));
+}
+
+#[test]
 fn a_time_to_live_moves_with_its_event_after_a_restore_too() {
     let node = Node::start("fates-ttl");
     node.text("publish t x --id a --in 1h --ttl 200ms");
