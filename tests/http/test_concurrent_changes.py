@@ -38,7 +38,9 @@ class ConcurrentChanges(unittest.TestCase):
     def test_changes_of_the_options_of_a_schedule(self):
         path = f"{TOPIC}/schedules/nightly"
         self.apis[0].put(path, {"every": "1h"})
-        self.change_together("PATCH", path, ["max_attempts", "backoff_jitter", "count"], lambda schedule: schedule)
+        self.change_together(
+            "PATCH", path, ["max_attempts", "backoff_jitter", "count"], lambda schedule: schedule
+        )
 
     def test_changes_of_a_topic(self):
         fields = ["max_pending", "max_retained", "max_dead_letters"]

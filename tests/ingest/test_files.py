@@ -99,7 +99,9 @@ class Files(nodes.SharedNodeTest):
         self.assertEqual(self.load(content, "--dry-run")[1]["refused"], 4)
         status, answer, log = self.load(content)
         self.assertEqual((status, answer), (1, counts(accepted=1, refused=4)))
-        self.assertRegex(log, "3: the time is empty.*\n.*4: .* empty date.*\n.*\n.*6: `at` has passed.*--past")
+        self.assertRegex(
+            log, "3: the time is empty.*\n.*4: .* empty date.*\n.*\n.*6: `at` has passed.*--past"
+        )
         self.assertEqual(self.load(content, "--past", "skip")[:2], (0, counts(duplicates=1) | {"skipped": 4}))
         self.assertEqual(self.load(content, "--past", "publish")[:2], (0, counts(accepted=4, duplicates=1)))
 

@@ -110,9 +110,7 @@ class Wheels(Installation):
             *install, "--constraint", pins, "httptools", "httpx", "pydantic", "pytest", "fastapi", env=cls.env
         )
         if libraries.returncode != 0:
-            raise unittest.SkipTest(
-                f"the libraries of the client are unavailable: {libraries.stderr}"
-            )
+            raise unittest.SkipTest(f"the libraries of the client are unavailable: {libraries.stderr}")
         cls.output(*install, "--no-index", built.programs("wheel"), built.client("python"))
 
     def test_the_commands_are_the_programs_themselves(self) -> None:

@@ -2,8 +2,9 @@
 
 import unittest
 
-from jobs.worker import Queue, QueueTest, advance, ids
 from nodes import Node
+
+from jobs.worker import Queue, QueueTest, advance, ids
 
 
 def call(id, task, **fields):
@@ -37,12 +38,18 @@ class LimitsByName(QueueTest):
         queue.fill(*(call(f"pdf{n}", "pdf", flow="big") for n in range(4)), call("mail", "mail", flow="big"))
         queue.fill(*(call(f"small{n}", "mail", flow="small") for n in range(2)))
         self.assertEqual(sorted(ids(queue.claim(9))), ["mail", "pdf0", "pdf1", "small0"])
-        self.assertEqual(self.api.get(f"{queue.group}/limits")["tasks"], {"pdf": {"concurrency": 2, "rate": None}})
+        self.assertEqual(
+            self.api.get(f"{queue.group}/limits")["tasks"], {"pdf": {"concurrency": 2, "rate": None}}
+        )
         self.assertIn("one partition", self.api.post(f"{queue.topic}/split", {}, 400)["detail"])
 
     def test_bad_limits_name_their_field(self):
         queue = self.queue.create(partitions=2)
-        for field, named in [("flows", {"a": {}}), ("flows", {"a": {"rate": "x"}}), ("tasks", {"a": {"concurrency": 1}})]:
+        for field, named in [
+            ("flows", {"a": {}}),
+            ("flows", {"a": {"rate": "x"}}),
+            ("tasks", {"a": {"concurrency": 1}}),
+        ]:
             self.assertEqual(self.api.put(f"{queue.group}/limits", {field: named}, 400)["field"], field)
 
 
@@ -70,7 +77,9 @@ class Calls(QueueTest):
         queue.settle(queue.next(), "ack")
         queue.settle(queue.next(), "fail", give_up=True)
         listed = self.api.get(f"{queue.group}/tasks")
-        self.assertEqual([(task["name"], task["succeeded"], task["failed"]) for task in listed["tasks"]], [("mail", 1, 1)])
+        self.assertEqual(
+            [(task["name"], task["succeeded"], task["failed"]) for task in listed["tasks"]], [("mail", 1, 1)]
+        )
         self.assertIsNotNone(listed["waiting_since"])
 
     def test_a_stopped_subscription_ends_and_uses_no_attempt_of_the_backlog(self):

@@ -52,7 +52,9 @@ export function group() {
 
 /** @param {Api.Worker[]} rows */
 function workers(rows) {
-  if (rows.length === 0) return none(h("p.blank", {}, "No worker is connected. A subscription without a worker's name is not listed."));
+  if (rows.length === 0) {
+    return none(h("p.blank", {}, "No worker is connected. A subscription without a worker's name is not listed."));
+  }
   return pagedTable(rows, (worker) => [worker.name], [
     { title: "Worker", cell: (worker) => name(worker.name) },
     { title: "In flight", kind: "number", cell: ({ open }) => amount(open) },
@@ -68,7 +70,7 @@ function tasksCard({ waiting_since, tasks }) {
     { title: "Succeeded", kind: "number", cell: ({ succeeded }) => amount(succeeded) },
     { title: "Failed attempts", kind: "number", cell: ({ failed }) => amount(failed, "warn") },
     { title: "Mean run time", kind: "number", cell: ({ mean_ms }) => span(mean_ms) },
-    { title: "95% within", kind: "number", cell: (task) => (task.p95_within_ms ? span(task.p95_within_ms) : "Over an hour") },
+    { title: "95% within", kind: "number", cell: ({ p95_within_ms: ms }) => (ms ? span(ms) : "Over an hour") },
   ]);
   return card(table ? "Tasks" : "Waiting", h("div", {}, waiting, table));
 }
