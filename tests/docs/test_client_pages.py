@@ -25,14 +25,8 @@ class ClientPages(unittest.TestCase):
     def test_jobs(self) -> None:
         self.run_page("docs/guides/jobs.md")
 
-    def test_fan_out(self) -> None:
-        self.run_page("docs/guides/fan-out.md")
-
-    def test_typescript_tasks(self) -> None:
-        modules = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        for module in [*INSTALLED.iterdir(), CLIENTS / "typescript/node_modules/zod"]:
-            (modules / module.name).symlink_to(module)
-        self.run_page("docs/clients/typescript-tasks.md", modules)
+    def test_python_and_typescript(self) -> None:
+        self.run_page("docs/clients/python-and-typescript.md")
 
     def test_typescript_reference_is_current(self) -> None:
         generated = subprocess.check_output(
@@ -41,11 +35,14 @@ class ClientPages(unittest.TestCase):
         page = (test_pages.ROOT / "docs/clients/typescript-api.md").read_text()
         self.assertEqual(page, generated, "run `npm run reference` in clients/typescript")
 
-    def run_page(self, name: str, modules: Path = INSTALLED) -> None:
+    def run_page(self, name: str) -> None:
+        modules = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        for module in [*INSTALLED.iterdir(), CLIENTS / "typescript/node_modules/zod"]:
+            (modules / module.name).symlink_to(module)
         path = os.pathsep.join([str(CLIENTS / "python/fresh/bin"), os.environ["PATH"]])
         links = {"node_modules": modules}
         with mock.patch.dict(os.environ, PATH=path):
-            test_pages.Commands().run_page(name, test_pages.DEFAULT_PORTS, links)
+            test_pages.Commands().run_page(name, links)
 
 
 if __name__ == "__main__":

@@ -1,10 +1,11 @@
-"""Runs the commands of the README and the guides as printed, and checks links and generated pages.
+"""Runs the commands of the README and the manual as printed, and checks links and generated pages.
 
 usage: test_pages.py BIN_DIR [unittest arguments]
 
 BIN_DIR holds `chronon` and `chronon-sim`. All `sh` blocks of a page run in one bash, in a directory
 that has only a link to scenarios/, and every command must succeed. A `text` block that directly follows an
-`sh` block is its standard output; `matches` has the rules.
+`sh` block is its standard output; `matches` has the rules. Blocks of other languages do not run, so commands
+that need further machines, programs or minutes are marked `bash`.
 
 Two things differ from a reader's shell. The commands in SKIPPED do not run. And `cargo` is a shim that
 starts the built simulator and limits its swarm to two seeds.
@@ -16,6 +17,7 @@ allows none, it first checks that the ports are free.
 import contextlib
 import difflib
 import fcntl
+import functools
 import os
 import re
 import shutil
@@ -45,9 +47,12 @@ LINKS = {"scenarios": ROOT / "scenarios"}
 SIZES_MAX = {"README.md": 6_000, "ARCHITECTURE.md": 12_000}
 PAGE_SECONDS_MAX = 90
 EXIT_SECONDS_MAX = 15
-DEFAULT_PORTS = (8080, 9000, 9100)
-CLUSTER_PORTS = tuple(base + node for base in (8080, 9000, 9100, 9200) for node in (1, 2, 3))
-RECEIVER_PORT = 8000
+# The ports that pages may use: a receiver's, and those of up to five nodes.
+PORTS = (8000, *(base + node for base in (8080, 9000, 9100, 9200) for node in range(5)))
+# These need the client packages, so test_client_pages.py runs them.
+CLIENT_PAGES = ("docs/clients/python-and-typescript.md", "docs/guides/jobs.md", "docs/guides/tasks.md")
+WRITTEN_PAGES_MAX = 48
+WRITTEN_WORDS_MAX = 60_000
 SOURCE_SUFFIXES = {".rs", ".proto", ".py", ".js", ".html", ".toml", ".yaml", ".yml", ".service", ".md", ""}
 
 CARGO_SHIM = """#!/bin/sh
@@ -83,8 +88,8 @@ def steps_of(page: str) -> list[Step]:
             steps.append(Step(page.count("\n", 0, block.start()) + 1, "\n".join(lines)))
         elif language == "text" and commands_end and not page[commands_end : block.start()].strip():
             steps[-1].shown = body
-        else:
-            raise ValueError(f"a block is neither `sh` nor the `text` output of one:\n{block.group()}")
+        elif language in ("", "console", "shell"):
+            raise ValueError(f"a block needs `sh` if it runs, or `bash` if it cannot:\n{block.group()}")
         commands_end = block.end() if language == "sh" else None
     return steps
 
@@ -160,27 +165,6 @@ def taken_ports(ports: tuple[int, ...]) -> list[int]:
 class Commands(unittest.TestCase):
     bin_dir: Path
 
-    def test_readme(self) -> None:
-        self.run_page("README.md", DEFAULT_PORTS)
-
-    def test_first_event(self) -> None:
-        self.run_page("docs/start/first-event.md", (*DEFAULT_PORTS, RECEIVER_PORT))
-
-    def test_first_cluster(self) -> None:
-        self.run_page("docs/start/first-cluster.md", CLUSTER_PORTS)
-
-    def test_first_simulation(self) -> None:
-        self.run_page("docs/start/first-simulation.md", ())
-
-    def test_recipes(self) -> None:
-        self.run_page("docs/guides/recipes.md", DEFAULT_PORTS)
-
-    def test_placement(self) -> None:
-        self.run_page("docs/operations/placement.md", (*CLUSTER_PORTS, 8084, 9004, 9104, 9204))
-
-    def test_access_control(self) -> None:
-        self.run_page("docs/operations/access-control.md", CLUSTER_PORTS)
-
     def test_the_swarm_action_investigates_only_a_failure(self) -> None:
         for node, status, sections in (
             ("true", 12, ["swarm", "shrink", "explain", "replay"]),
@@ -211,10 +195,10 @@ class Commands(unittest.TestCase):
                 for name in ("shrunk.toml", "failure.html"):
                     self.assertEqual((out / name).exists(), "shrink" in sections, name)
 
-    def run_page(self, name: str, ports: tuple[int, ...], links: Mapping[str, Path] = LINKS) -> None:
+    def run_page(self, name: str, links: Mapping[str, Path] = LINKS) -> None:
         steps = steps_of((ROOT / name).read_text())
         self.assertTrue(any(step.shown for step in steps), f"{name} shows no output to compare")
-        self.assertEqual(taken_ports(ports), [], f"{name} needs these ports; stop the processes on them")
+        self.assertEqual(taken_ports(PORTS), [], f"{name} needs these ports; stop the processes on them")
         # A killed node may still be writing while its directory is removed.
         with tempfile.TemporaryDirectory(prefix="chronon-docs-", ignore_cleanup_errors=True) as folder:
             scratch = Path(folder)
@@ -232,6 +216,20 @@ class Commands(unittest.TestCase):
             for index, step in enumerate(steps):
                 if step.shown and not matches(step.shown, (scratch / f"{index}.out").read_text()):
                     self.fail(report(index, f"the output differs from\n{step.shown}--- commands"))
+
+
+def written_pages() -> list[str]:
+    """Returns the paths of the manual's pages, without the generated ones."""
+    pages = (page.relative_to(ROOT).as_posix() for page in ROOT.glob("docs/**/*.md"))
+    return sorted(name for name in pages if name not in generate.PAGES and not name.endswith("-api.md"))
+
+
+def add_page_tests() -> None:
+    """Gives `Commands` a test for each page with commands, such as `test_start_first_event`."""
+    for name in ("README.md", *written_pages()):
+        if name not in CLIENT_PAGES and "```sh\n" in (ROOT / name).read_text():
+            test_name = re.sub(r"\W", "_", name.removeprefix("docs/").removesuffix(".md")).lower()
+            setattr(Commands, f"test_{test_name}", functools.partialmethod(Commands.run_page, name))
 
 
 class References(unittest.TestCase):
@@ -315,6 +313,11 @@ class Structure(unittest.TestCase):
             with self.subTest(name):
                 self.assertLess((ROOT / name).stat().st_size, size_max, "move details into docs/")
 
+    def test_the_manual_stays_short(self) -> None:
+        pages = written_pages()
+        self.assertLessEqual(len(pages), WRITTEN_PAGES_MAX)
+        self.assertLessEqual(sum(len((ROOT / name).read_text().split()) for name in pages), WRITTEN_WORDS_MAX)
+
     def test_links_and_anchors_resolve(self) -> None:
         broken = []
         for page in (file for file in files() if file.suffix == ".md"):
@@ -339,7 +342,7 @@ class Structure(unittest.TestCase):
 
     def test_the_index_lists_every_page(self) -> None:
         manual = ROOT / "docs"
-        contents = (manual / "README.md").read_text().partition("## Former page names")[0]
+        contents = (manual / "README.md").read_text()
         pages = {page.relative_to(manual).as_posix() for page in manual.rglob("*.md")}
         self.assertEqual(sorted(pages - set(links_of(contents))), ["README.md"])
 
@@ -362,7 +365,7 @@ class Rules(unittest.TestCase):
             self.assertEqual(problem, "a command exited with status 1")
 
     def test_a_block_that_would_not_be_checked_is_refused(self) -> None:
-        for page in ("```console\n$ true\n```\n", "```sh\ntrue\n```\nProse.\n```text\nout\n```\n"):
+        for page in ("```console\n$ true\n```\n", "```\ntrue\n```\n"):
             self.assertRaises(ValueError, steps_of, page)
 
     def test_both_layouts_of_help_give_the_same_option(self) -> None:
@@ -398,6 +401,7 @@ def main(programs: tuple[str, ...] = ("chronon", "chronon-sim")) -> None:
         if not os.access(Commands.bin_dir / program, os.X_OK):
             sys.exit(f"{Commands.bin_dir} has no {program}: run `cargo build --workspace --bins`")
     enter_network_namespace()
+    add_page_tests()
     # A timeout from outside unwinds like Ctrl-C, so that `run_steps` stops the page's processes.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     unittest.main(argv=[sys.argv[0], *sys.argv[2:]])
