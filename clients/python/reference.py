@@ -14,8 +14,9 @@ import chronon
 
 HEAD = """# Python API
 
-Generated from the source by `clients/check --reference`. [Python](python.md) and [tasks](../guides/tasks.md) explain
-the use, and [Django](../guides/django.md) has `chronon.django`. The package is typed, and `help()` shows the full text.
+Generated from the source by `clients/check --reference`. [The client's page](python-and-typescript.md) and
+[tasks](../guides/tasks.md) explain the use, and [Django](../guides/django.md) has `chronon.django`.
+The package is typed, and `help()` shows the full text.
 Each class whose name begins with `Async` has the methods of its blocking form."""
 MODULES = {
     "chronon.testing": ["DevNode"],

@@ -12,8 +12,9 @@ interface Export {
 
 const HEADING = `# TypeScript API
 
-The exports of \`chronon-client\`. [TypeScript](typescript.md) and [tasks in TypeScript](typescript-tasks.md) explain them, and an
-editor shows the notes on each field. \`npm run reference\` in \`clients/typescript\` writes this page.`;
+The exports of \`chronon-client\`. [The client's page](python-and-typescript.md) and [tasks](../guides/tasks.md)
+explain them, and an editor shows the notes on each field.
+\`npm run reference\` in \`clients/typescript\` writes this page.`;
 
 const manifest = JSON.parse(readFileSync("package.json", "utf8")) as {
   name: string;
