@@ -32,7 +32,7 @@ use crate::workload::Workload;
 pub(super) struct ExhaustArgs {
     /// A scenario file [default: a small cluster with one client].
     file: Option<PathBuf>,
-    /// Run all groups under this protocol [default: as the file says, else vsr].
+    /// Run all consensus groups under this protocol [default: as the file says, else vsr].
     #[arg(long, value_name = "vsr|raft")]
     consensus: Option<Protocol>,
     /// Do not crash before this simulated time, such as 1.5s.
@@ -50,8 +50,8 @@ pub(super) struct ExhaustArgs {
     /// Corrupt one part of one disk after the first crash.
     ///
     /// The crash keeps exactly the durable data. Each flush and each manifest copy is then
-    /// corrupted in turn, entirely and block by block. Needs groups of at least three voters, so
-    /// that peers can repair the damage.
+    /// corrupted in turn, entirely and block by block. Needs consensus groups of at least three
+    /// voters, so that peers can repair the damage.
     #[arg(long = "corruption", alias = "rot")]
     rot: bool,
     /// Run only these crashes, as printed in a failure's replay command.

@@ -134,7 +134,7 @@ enum SharedCommand {
     /// Explain why a run fails.
     ///
     /// Prints a timeline, the violated invariant, the step after which the failure was unavoidable,
-    /// and the faults, clients and groups that the failure needs.
+    /// and the faults, clients and consensus groups that the failure needs.
     Explain(explain::ExplainArgs),
     Exhaust(exhaust::ExhaustArgs),
     Merge(merge::MergeArgs),

@@ -28,7 +28,7 @@ pub(super) struct SubjectArgs {
     /// Run the scenario file with this seed instead of its own.
     #[arg(long, value_name = "S", value_parser = parse_seed)]
     seed: Option<u64>,
-    /// Run all groups under this protocol [default: as the seed draws or the file says, else vsr].
+    /// Run all consensus groups under this protocol [default: as the seed draws or the file says, else vsr].
     #[arg(long, value_name = "vsr|raft")]
     consensus: Option<Protocol>,
     /// Add this feature if the seed does not draw it, as `swarm --profile` does.

@@ -40,7 +40,7 @@ pub(super) struct SwarmArgs {
     /// seeds begin at 0xbad0000000000000, and --start counts from there.
     #[arg(long, conflicts_with = "file")]
     beyond_budget: bool,
-    /// Run all groups under this protocol [default: each seed draws one, or one per group].
+    /// Run all consensus groups under this protocol [default: each seed draws one for all, or one for each].
     #[arg(long, value_name = "vsr|raft")]
     consensus: Option<Protocol>,
     /// Add this feature to the seeds that do not draw it. They draw the other features as usual.

@@ -23,7 +23,7 @@ use crate::output::{counted, table, warn};
 /// application, such as the `post` demo, connect to --nodes.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-    chronon effect claim jobs workers --within 30s\n\
+    chronon effect claim orders workers --within 30s\n\
     chronon effect complete DELIVERY_ID\n\
     chronon effect work mail --exec ./send-mail.sh")]
 pub(super) struct EffectArgs {
@@ -42,7 +42,7 @@ pub(super) struct EffectArgs {
 #[expect(clippy::large_enum_variant, reason = "one value exists per process")]
 enum EffectVerb {
     /// Lease events of a topic; complete, fail or renew each before its lease expires.
-    #[command(after_help = "chronon effect claim jobs workers --count 10 --within 30s --lease 5m")]
+    #[command(after_help = "chronon effect claim orders workers --count 10 --within 30s --lease 5m")]
     Claim(effect::ClaimArgs),
     /// Restart the lease of a claimed event.
     #[command(after_help = "chronon effect renew DELIVERY_ID")]

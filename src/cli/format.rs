@@ -19,7 +19,7 @@ use chronon_server::disk::sync_disk;
 #[command(after_help = "\
     chronon format --config /etc/chronon/chronon.toml\n\
     chronon format --data-dir /var/lib/chronon --cluster prod --node 1 --voters 1,2,3\n\
-    # Run Raft in every group\n\
+    # Run Raft in every consensus group\n\
     chronon format --config /etc/chronon/chronon.toml --consensus raft\n\
     # Prepare a fourth node for `chronon cluster add`\n\
     chronon format --data-dir /var/lib/chronon --cluster prod --node 4 --voters 1,2,3 --join")]
@@ -47,23 +47,23 @@ pub(super) struct FormatArgs {
     /// nodes.
     #[arg(long)]
     join: bool,
-    /// The consensus protocol of the groups that name none: vsr or raft. It must be the same on all
+    /// The protocol of the consensus groups that name none: vsr or raft. It must be the same on all
     /// nodes, and cannot be changed later.
     #[arg(long, value_name = "PROTOCOL", default_value_t)]
     consensus: Protocol,
     /// A consensus group, its application and optionally its protocol, as in 4:events or
-    /// 3:catalog:raft. Repeat it for every group: it replaces the default list. New topics take
+    /// 3:catalog:raft. Repeat it for each one: it replaces the default list. New topics take
     /// the `events` groups in turn.
     #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER:KIND[:PROTOCOL]", default_values = texts(GROUPS), value_parser = parser(GROUPS))]
     groups: Vec<GroupArg>,
-    /// Keep at most this many client sessions per group. Beyond that, or beyond 256 MiB of cached
-    /// replies, the session that has been idle longest is evicted.
+    /// Keep at most this many client sessions per consensus group. Beyond that, or beyond 256 MiB of
+    /// cached replies, the session that has been idle longest is evicted.
     #[arg(long, value_name = "N", default_value_t = SESSIONS_MAX, value_parser = clap::value_parser!(u32).range(1..))]
     sessions_max: u32,
-    /// Archive each group's committed entries; 4194304:256 keeps the last 256 chunks of 4 MiB. That
-    /// is the default for `events` groups, which keep whatever their topics retain, and compact more
-    /// beyond that length. By default other groups keep only their state and the
-    /// entries still in the journal.
+    /// Archive each consensus group's committed entries; 4194304:256 keeps the last 256 chunks of 4 MiB.
+    /// That is the default for `events` groups, which keep whatever their topics retain, and compact more
+    /// beyond that length. By default the others keep only their state and the entries still in the
+    /// journal.
     #[arg(long, value_name = "CHUNK_BYTES:CHUNKS", value_parser = archive)]
     archive: Option<Archiving>,
 }

@@ -28,7 +28,7 @@ pub(super) struct SkipArgs {
     /// The number of the consensus group.
     #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER", value_parser = parse_group)]
     group: GroupId,
-    /// The op of the log entry at which the group halted, as `chronon status` shows it.
+    /// The op of the log entry at which the consensus group halted, as `chronon status` shows it.
     #[arg(long, value_name = "N")]
     op: u64,
     /// The index of the event within that entry, from 0, as `chronon status` shows it.

@@ -102,8 +102,8 @@ const HEADINGS: [(&str, &[Section]); 3] = [
             ("Other systems", &["source"]),
             ("Cluster", &["serve", "format", "health", "status", "cluster", "tls", "group"]),
             ("Access control", &["auth", "token", "identity", "context"]),
-            ("Tools", &["dev", "log", "bench", "crash-test", "completions", "man"]),
-            ("Demos", &["kv", "bank", "post"]),
+            ("Tools", &["dev", "log", "completions", "man"]),
+            ("Demos and laboratory", &["kv", "bank", "post", "bench", "crash-test"]),
         ],
     ),
     (

@@ -47,7 +47,7 @@ use chronon_wire::status::GroupReport;
     chronon cluster add 4 --address 10.0.0.4:9200\n\
     chronon cluster backup chronon.backup")]
 pub(super) enum ClusterVerb {
-    /// Show the cluster's health, and each group's members and their replication progress.
+    /// Show the cluster's health, and the members and progress of each consensus group.
     #[command(after_help = "chronon cluster status --nodes 10.0.0.1:9100")]
     Status(StatusArgs),
     /// Create a token for `chronon serve --join-file`, and print it on the last line.
@@ -58,9 +58,9 @@ pub(super) enum ClusterVerb {
     JoinToken(JoinTokenArgs),
     /// Add a node to the cluster.
     ///
-    /// First format the node with `chronon format --join` and the cluster's --consensus and groups,
-    /// and start it. It copies the log of each group as a learner, and then becomes a voter. With
-    /// placement, it gets only its share of the groups.
+    /// First format the node with `chronon format --join` and the cluster's --consensus and
+    /// --consensus-group, and start it. It copies the log of each consensus group as a learner, and then
+    /// becomes a voter. With placement, it gets only its share of them.
     #[command(visible_alias = "add-node")]
     #[command(after_help = "chronon cluster add 4 --address 10.0.0.4:9200 --nodes 10.0.0.1:9100")]
     Add(AddArgs),
@@ -71,7 +71,7 @@ pub(super) enum ClusterVerb {
     /// Replace a node that is dead or has lost its disk with a new node.
     ///
     /// The new node needs a new id. First format it with `chronon format --join` and the cluster's
-    /// --consensus and groups, and start it.
+    /// --consensus and --consensus-group, and start it.
     #[command(after_help = "chronon cluster replace 3 --by 4 --address 10.0.0.4:9200")]
     Replace(ReplaceArgs),
     /// Spread the consensus groups over the nodes, so that more nodes hold more data.
@@ -109,7 +109,7 @@ pub(super) enum ClusterVerb {
     Clock(clock::ClockArgs),
     /// Make a voter the primary of a consensus group, once it has caught up.
     #[command(after_help = "\
-        # Make node 2 the primary of group 4\n\
+        # Make node 2 the primary of consensus group 4\n\
         chronon cluster transfer 4 2")]
     Transfer(TransferArgs),
     /// Back up topics to a file while the cluster keeps running.
@@ -187,7 +187,7 @@ pub(super) struct ReplaceArgs {
 
 #[derive(Args, Clone, Copy, Debug)]
 struct CatchUpArgs {
-    /// Time that a node may take to catch up with the log of one group.
+    /// Time that a node may take to catch up with the log of one consensus group.
     #[arg(long = "catch-up-timeout", alias = "patience", value_name = "SPAN", default_value = "10m", value_parser = |text: &str| chronon_text::parse_seconds(text, 86_400))]
     seconds: u64,
 }

@@ -28,16 +28,18 @@ pub(crate) struct PlacementArgs {
     /// The number of nodes that hold each consensus group, 1 to 7; at first 3.
     #[arg(long, value_name = "N", value_parser = parse_count)]
     replicas: Option<u32>,
-    /// Create groups until a node holds this many on average, 1 to 28; at first 16.
+    /// Create consensus groups until a node holds this many on average, 1 to 28; at first 16.
     #[arg(long, value_name = "N", value_parser = parse_count)]
     replicas_per_node: Option<u32>,
     /// Rebuild the replicas of a node that has been silent for this long; at first 10m.
     #[arg(long, value_name = "SPAN", value_parser = |text: &str| chronon_text::parse_seconds(text, 365 * 86_400))]
     replace_after: Option<u64>,
-    /// The bytes a second at which a node copies a group's archive, or 0 for no limit; at first 64MiB.
+    /// The bytes a second at which a node copies a consensus group's archive, or 0 for no limit; at
+    /// first 64MiB.
     #[arg(long, value_name = "SIZE", value_parser = parse_rate)]
     move_rate: Option<u64>,
-    /// Put a node in a zone, such as a rack. A group's replicas go to different zones. May be repeated.
+    /// Put a node in a zone, such as a rack. A consensus group's replicas go to different zones. May
+    /// be repeated.
     #[arg(long = "zone", value_name = "NODE=ZONE", value_delimiter = ',', value_parser = parse_zone)]
     zones: Vec<(NodeId, String)>,
     #[command(flatten)]

@@ -28,7 +28,7 @@ pub(crate) struct RebuildArgs {
     /// The nodes that are lost for good.
     #[arg(long, required = true, value_name = "NODE,...", value_delimiter = ',', value_parser = parse_node_id)]
     lost: Vec<NodeId>,
-    /// Rebuild the groups, and give up what only the lost nodes held. This cannot be undone.
+    /// Rebuild the consensus groups, and give up what only the lost nodes held. This cannot be undone.
     #[arg(long)]
     accept_loss: bool,
     #[command(flatten)]

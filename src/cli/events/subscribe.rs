@@ -56,7 +56,7 @@ pub(crate) struct SubscribeArgs {
     /// [default: 85, which take three days].
     #[arg(long = "max-attempts", aliases = ["attempts", "max-deliver"], value_name = "N")]
     max_deliver: Option<u32>,
-    /// Deliver only events with this metadata to the group; may be repeated, and all must match.
+    /// Deliver only events with this metadata to the consumer group; may be repeated, and all must match.
     #[arg(long = "filter", value_name = "KEY=VALUE", value_parser = pair)]
     filters: Vec<(String, String)>,
     #[command(flatten)]

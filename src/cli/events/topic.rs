@@ -49,7 +49,7 @@ enum TopicVerb {
         /// Give each partition a new consensus group. This needs `chronon cluster placement`.
         #[arg(long)]
         dedicated: bool,
-        /// The protocol of the dedicated groups: vsr or raft [default: the cluster's].
+        /// The protocol of the dedicated consensus groups: vsr or raft [default: the cluster's].
         #[arg(long, value_name = "PROTOCOL", requires = "dedicated")]
         consensus: Option<Protocol>,
         /// Remember message ids for this long, to detect duplicates [default: 7d].

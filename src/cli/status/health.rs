@@ -16,8 +16,8 @@ use crate::output::{Answer, rows, warn};
 /// One address is enough: the other nodes are found through it. The exit status is
 ///
 ///   0  healthy: every node is up and ready, and every consensus group has a primary
-///   3  degraded: every group accepts writes, but a node is down or has a problem
-///   4  unavailable: no node answers, or at least one group cannot accept writes
+///   3  degraded: every consensus group accepts writes, but a node is down or has a problem
+///   4  unavailable: no node answers, or at least one consensus group cannot accept writes
 ///
 /// As for all commands, 2 is wrong usage and 1 is any other error.
 #[derive(Args, Debug)]

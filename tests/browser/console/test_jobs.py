@@ -41,7 +41,7 @@ class Jobs(ConsoleTest):
         expect(self.card("Workers").locator("tbody td")).to_have_text(["web-1", "1"])
         expect(self.card("Limits").locator("dd")).to_have_text(["600 in 1m", "2", "Up to 0"])
         tabs = self.page.get_by_label("State").get_by_role("link")
-        expect(tabs).to_have_text(["Waiting2", "In flight1", "Retrying0", "Dead letter0", "Processed"])
+        expect(tabs).to_have_text(["Waiting2", "In flight1", "In backoff0", "Dead letter0", "Processed"])
         self.button("Cancel", self.row("running")).click()
         self.confirm("Cancel event")
         expect(self.page.get_by_role("status")).to_contain_text("may still finish the work")

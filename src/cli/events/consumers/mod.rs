@@ -140,7 +140,7 @@ enum ConsumersVerb {
     Delete {
         #[command(flatten)]
         of: GroupName,
-        /// Delete the group even if it has members; their subscriptions end.
+        /// Delete the consumer group even if it has members; their subscriptions end.
         #[arg(long)]
         force: bool,
     },

@@ -65,7 +65,7 @@ pub(crate) struct RedisArgs {
     /// The consumer group in Redis. A new one starts at the stream's first entry.
     #[arg(long, value_name = "NAME", default_value = "chronon", value_parser = NonEmptyStringValueParser::new())]
     group: String,
-    /// This process's name in the group.
+    /// This process's name in that consumer group.
     #[arg(long, value_name = "NAME", default_value = "chronon", value_parser = NonEmptyStringValueParser::new())]
     consumer: String,
     /// Take over entries that a consumer has left unacknowledged for this long.

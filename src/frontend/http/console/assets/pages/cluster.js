@@ -70,9 +70,10 @@ function nodeCard({ groups, silent_nodes, node: answering }, node) {
   const seats = groups.flatMap((group) => group.members.filter((member) => member.node === node));
   const lags = seats.flatMap(({ lag }) => lag ?? []);
   const isSilent = silent_nodes.includes(node);
+  const led = groups.filter(({ primary }) => primary === node);
   return card(`Node ${node}`, facts([
-    ["Primary of", isSilent ? "Unknown" : plural(groups.filter(({ primary }) => primary === node).length, "group")],
-    ["Voter in", plural(seats.filter(({ votes }) => votes).length, "group")],
+    ["Primary of", isSilent ? "Unknown" : plural(led.length, "consensus group")],
+    ["Voter in", plural(seats.filter(({ votes }) => votes).length, "consensus group")],
     ["Largest lag", lags.length > 0 && !isSilent ? plural(Math.max(...lags), "operation") : "Unknown"],
   ]), [node === answering && h("small", {}, "This node"), isSilent ? badge("bad", "Silent") : badge("good", "Up")]);
 }

@@ -35,7 +35,7 @@ export function endpoint() {
         tiles([
           { label: "Lag", value: group.lag, note: "Due and unsettled" },
           { label: "In flight", value: group.open, note: "Held for a request" },
-          { label: "Retrying", value: group.resting, note: "Backing off", tone: "warn" },
+          { label: "In backoff", value: group.resting, note: "Awaiting a retry", tone: "warn" },
           { label: "Failures", value: found.breaker?.failures ?? 0, note: "In a row", tone: "warn" },
           { label: "Dead letters", value: group.dead, note: "Given up", tone: "bad", address: deadLetters },
         ]),

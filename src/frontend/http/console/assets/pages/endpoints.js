@@ -23,7 +23,7 @@ const COLUMNS = [
   { title: "Status", cell: (row) => (row.backlog ? consumerBadge(row.backlog, row) : badge("plain", "Unknown")) },
   { title: "Breaker", cell: breakerBadge },
   { title: "Lag", kind: "number", cell: ({ backlog }) => backlog && amount(backlog.lag) },
-  { title: "Retrying", kind: "number", cell: ({ backlog }) => backlog && amount(backlog.resting, "warn") },
+  { title: "In backoff", kind: "number", cell: ({ backlog }) => backlog && amount(backlog.resting, "warn") },
   { title: "Dead", kind: "number", cell: ({ backlog }) => backlog && deadAmount(backlog) },
   { title: "Actions", kind: "buttons", cell: ({ backlog }) => backlog && pauseGroupButtons(backlog) },
 ];

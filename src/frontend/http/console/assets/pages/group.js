@@ -36,7 +36,7 @@ export function group() {
         tiles([
           { label: "Lag", value: found.lag, note: "Due and unsettled" },
           { label: "In flight", value: found.open, note: "Held by consumers" },
-          { label: "Retrying", value: found.resting, note: "Backing off", tone: "warn" },
+          { label: "In backoff", value: found.resting, note: "Awaiting a retry", tone: "warn" },
           { label: "Dead letters", value: found.dead, note: "Given up", tone: "bad", address: deadLetters },
         ]),
         h("div.split", {},

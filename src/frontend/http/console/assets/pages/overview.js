@@ -62,7 +62,7 @@ function counters({ scheduled, lag, open, resting, dead, published_total }) {
     { label: "Scheduled", value: scheduled, note: "Not due yet", address: href("timeline") },
     { label: "Lag", value: lag, note: "Due and unsettled", address: href("groups") },
     { label: "In flight", value: open, note: "Held by consumers", address: href("groups") },
-    { label: "Retrying", value: resting, note: "Backing off", tone: "warn", address: href("groups") },
+    { label: "In backoff", value: resting, note: "Awaiting a retry", tone: "warn", address: href("groups") },
     { label: "Dead letters", value: dead, note: "Given up", tone: "bad", address: href("dead-letters") },
   ]);
 }
@@ -86,7 +86,7 @@ function charts() {
         title: "Lag", scope: "Deliveries, in all groups", samples: history, format: count,
         series: [
           { measure: "lag", label: "Unsettled", color: "color-0" },
-          { measure: "retrying", label: "Retrying", color: "color-2" },
+          { measure: "retrying", label: "In backoff", color: "color-2" },
         ],
       }),
       !reason && lineChart({

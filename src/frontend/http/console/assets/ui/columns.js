@@ -98,7 +98,7 @@ export const GROUP_COLUMNS = [
   { title: "Members", kind: "number", cell: (group) => amount(group.members) },
   { title: "Lag", kind: "number", cell: (group) => amount(group.lag) },
   { title: "In flight", kind: "number", cell: (group) => amount(group.open) },
-  { title: "Retrying", kind: "number", cell: (group) => amount(group.resting, "warn") },
+  { title: "In backoff", kind: "number", cell: (group) => amount(group.resting, "warn") },
   { title: "Dead", kind: "number", cell: deadAmount },
   { title: "Actions", kind: "buttons", cell: pauseGroupButtons },
 ];

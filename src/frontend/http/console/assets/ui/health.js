@@ -32,7 +32,8 @@ export function healthNotice(cluster, metrics, connection, aside) {
       ? [`No replica reports in ${plural(missing, "consensus group")}.`] : []),
     ...(cutOff > 0 ? [`This node reaches no majority in ${plural(cutOff, "consensus group")}.`] : []),
     ...(leaderless > 0 ? [`There is no primary in ${plural(leaderless, "consensus group")}.`] : []),
-    ...cluster.groups.flatMap(({ group, halted }) => (halted ? `Group ${group} has halted: ${halted}.` : [])),
+    ...cluster.groups.flatMap(({ group, halted }) =>
+      (halted ? `Consensus group ${group} has halted: ${halted}.` : [])),
   ];
   const warnings = [
     ...cluster.silent_nodes.map((node) => `Node ${node} does not report.`),

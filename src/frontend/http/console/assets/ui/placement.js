@@ -42,7 +42,8 @@ export function placementCards({ settled, nodes, moves, warnings }, { replicas, 
       { title: "Primary of", kind: "number", cell: ({ leads }) => amount(leads) },
       { title: "Partitions", kind: "number", cell: ({ partitions }) => amount(partitions) },
     ]), [
-      h("small", {}, `${plural(replicas, "replica")} of each group. A silent node is replaced after ${replace_after}.`),
+      h("small", {}, `${plural(replicas, "replica")} of each consensus group. `
+        + `A silent node is replaced after ${replace_after}.`),
       settled ? badge("good", "Settled") : badge("info", "Rebalancing"),
     ]),
     moves.length > 0 && movesCard(moves),
@@ -54,7 +55,7 @@ function movesCard(moves) {
   const planned = moves.filter(({ stage }) => stage === "planned").length;
   const shown = moves.length > PAGE_ROWS ? `; the first ${PAGE_ROWS} are shown` : "";
   return card("Moves", table(moves.slice(0, PAGE_ROWS), ({ group, from, to }) => [group, from, to], [
-    { title: "Group", cell: ({ group }) => h("strong", {}, group) },
+    { title: "Consensus group", cell: ({ group }) => h("strong", {}, group) },
     { title: "From", cell: ({ from }) => (from ? `Node ${from}` : "–") },
     { title: "To", cell: ({ to }) => (to ? `Node ${to}` : "–") },
     { title: "Purpose", cell: ({ reason }) => REASONS[reason] ?? reason },

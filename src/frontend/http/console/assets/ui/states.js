@@ -9,7 +9,7 @@ const STATES = {
   ready: ["info", "Ready"],
   buffered: ["info", "Waiting"],
   open: ["info", "In flight"],
-  resting: ["warn", "Retrying"],
+  resting: ["warn", "In backoff"],
   dead: ["bad", "Dead letter"],
   processed: ["good", "Processed"],
   skipped: ["plain", "Skipped"],
