@@ -12,7 +12,7 @@ Each key of `chronon serve` is also a flag and a variable: `data_dir` is `--data
 `CHRONON_DATA_DIR`. A flag overrides the variable, which overrides the TOML file of `--config`. An
 unknown key is an error. A node reads its configuration only when it starts.
 
-[Deploy](../operations/deploy.md#configure) has an example, and [limits](limits.md#configuration) the ranges."""
+[Run a cluster](../operations/cluster.md) has an example, and [limits](limits.md#configuration) the ranges."""
 
 
 def page(bin_dir: Path) -> list[str]:

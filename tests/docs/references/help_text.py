@@ -1,7 +1,6 @@
 """Parses the output of `--help`, in both of clap's layouts."""
 
 import re
-import textwrap
 from dataclasses import dataclass, field
 
 # An entry's further lines are indented more deeply than any entry.
@@ -19,28 +18,20 @@ class Entry:
 
 @dataclass
 class Help:
-    about: str
-    usage: str
     options: list[Entry] = field(default_factory=list)
     subcommands: list[Entry] = field(default_factory=list)
-    notes: list[str] = field(default_factory=list)
-    examples: str = ""
 
 
 def parse(text: str) -> Help:
-    about, separator, rest = text.partition("\nUsage: ")
+    _, separator, rest = text.partition("\nUsage: ")
     if not separator:
         raise ValueError(f"the help has no usage:\n{text}")
     usage, *sections = re.split(r"\n\n(?=\S)", rest)
-    parsed = Help(about.strip(), re.sub(r"\n +", "\n", usage.strip()))
+    parsed = Help()
     for section in sections:
         heading, _, body = section.partition("\n")
-        if heading == "Examples:":
-            parsed.examples = textwrap.dedent(body).strip()
-            continue
         is_list = heading.endswith(":") and ("COMMAND" in usage or body.lstrip().startswith(OPTION_STARTS))
-        if not is_list:
-            parsed.notes.append(section.rstrip())
+        if not is_list or heading == "Examples:":
             continue
         for lines in ENTRY_START.split(body)[1:]:
             name, *meaning = re.split(r"\s{2,}", lines.strip())

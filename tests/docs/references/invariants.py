@@ -8,8 +8,8 @@ from .common import ROOT, run, table
 
 INTRODUCTION = """\
 A failed simulation names one of these invariants. A run checks those whose subject it contains.
-[Oracles](../internals/invariants.md) has their conditions and numbers. Where two names are alike, each
-statement ends by saying what the other checks."""
+[The simulator's internals](../internals/simulator.md) say how they are checked. Where two names are alike,
+each statement ends by saying what the other checks."""
 SOURCE = "sim/oracle/descriptions.rs"
 
 

@@ -18,7 +18,7 @@ from .common import ROOT, run, table
 
 INTRODUCTION = """\
 Each node serves these at `/metrics`. A metric with labels may be absent until it has a series.
-[Monitoring](../operations/monitoring.md#metrics) says how to combine the nodes, and has the alerts."""
+[Monitoring](../operations/monitoring.md) says how to combine the nodes, and has the alerts."""
 GROUPS = ("--consensus-group=0:catalog:raft", "--consensus-group=1:events:raft")
 SERIES_SECONDS_MAX = 60
 OFFSET_COMMIT = 8
