@@ -20,6 +20,29 @@
 //! | `tuning`, `pages` | The limits, buffers, timeouts and page sizes of a run |
 //! | `names` | The topics, consumer groups and endpoints that users create |
 //! | `fields` | Readers of deliveries and posts |
+//!
+//! Whatever must happen eventually must happen in the first three quarters of the healing time. A run skips those
+//! checks if a clock fault has left a log of a schema without time resets a minute or more ahead.
+//!
+//! # Gaps
+//!
+//! * The generator only reads the logs of the Kafka users, never runs beside an old build, and uses no ids of
+//!   `ChronosDB`. Only the scripted users check that an endpoint reaches its rate, and that a 410 stops its posts
+//!   at once.
+//! * Under faults, the model accepts any refusal that asks for a retry, and any refusal of a caller who has a
+//!   quota. Cost is measured for deliveries alone.
+//! * Under placement, a disk is lost only with its machine, and no snapshot or archive is corrupted. While brokers
+//!   change nodes without placement, nothing is corrupted, and one operator makes one change at a time. The rule
+//!   against replacements in a mass outage is checked only with up to three nodes.
+//! * Events at the limits of the meta and of the total size are validated, but not published. No invariant requires
+//!   archive compaction to happen.
+//! * No run fills the budgets of results, attempt details or waiting notices, or cancels more events than one
+//!   command takes. Nothing checks the details of an attempt that ends without a settlement. Turns are not checked
+//!   for a flow that is at a limit.
+//! * Runs are too small for a grant or retention to outrun its window of events from disk, or for timers to wait
+//!   for rows to leave memory. No seed reaches the limits that need thousands of topics or members.
+//! * Only drills check rebuilds, wrong clocks at a boot, the contents of partial answers, and the owners of webhook
+//!   ids. Drills, and the trials of cost and of a crowd, run without state on disk or object storage.
 
 pub(crate) mod calm;
 mod enrolments;

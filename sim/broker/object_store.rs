@@ -124,7 +124,7 @@ impl ObjectStore {
         });
     }
 
-    /// Follows the layout in `docs/internals/history.md`, without the broker's code.
+    /// Follows the layout in `src/broker/format/history.rs`, without the broker's code.
     fn expected_content(&self, group: GroupId, object: &HistoryObject) -> Vec<u8> {
         let entries =
             (object.first.get()..object.end.get()).filter_map(|op| self.entries.get(&(group, Op::new(op))));

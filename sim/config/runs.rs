@@ -1,4 +1,8 @@
 //! The sizes by which the nodes of a run move rows to disk.
+//!
+//! Each node draws its own cache, down to none, and its own sizes of blocks, pieces and merges. The reference
+//! executions and the models keep every row in memory. A replica's replies must equal theirs, and so must its state
+//! once all rows are admitted.
 
 use std::num::NonZeroU32;
 

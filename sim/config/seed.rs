@@ -1,4 +1,13 @@
 //! Draws the configuration of a seed.
+//!
+//! Some ranges of seeds always have one feature:
+//!
+//! | All seeds from | Have |
+//! |---|---|
+//! | `0xcafca00000000000` | Kafka users, with transactions and compaction |
+//! | `0x91ac000000000000` | Placement, on nodes that are added, drained and destroyed |
+//! | `0xb160000000000000` | Placement that grows to 30 nodes, and a topic of 1,000 partitions |
+//! | `0xadd0000000000000` | An operator who adds, replaces and removes nodes through the brokers |
 
 use std::num::NonZeroU32;
 

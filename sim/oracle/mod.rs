@@ -7,7 +7,42 @@
 //! disks with their own decoders. The exception is [`EventFates`], which re-executes the log to
 //! query the application's state.
 //!
-//! Numbers in parentheses in these modules refer to `docs/internals/invariants.md`.
+//! # Numbers
+//!
+//! Comments cite invariants by these numbers, so the numbers never change.
+//!
+//! 1 `StateSafety`, 2 `CommittedImmutable`, 3 `CommittedOnQuorum`, 4 `AckedSurvives`, 5 `OnePrimary`,
+//! 6 `LeaderComplete`, 7 `ChainMatch`, 8 `DurableMonotone`, 9 `SendImpliesDurable`, 10 `Intersect`,
+//! 11 `Linearizable`, 12 `Heals`, 13 `Bounded`, 14 `Replayable`, 15 `LogView`, 16 `ViewChangeStable`,
+//! 17 `NoStraddle`, 18 `NackSound`, 19 `FaultySilent`, 21 `AmnesiacMute`, 22 `LearnerNeverCounts`,
+//! 23 `AbdicateQuiet`, 24 `SnapshotAgree`, 25 `VoteOnce`, 26 `VoteDurable`, 27 `ElectedByQuorum`,
+//! 28 `NoCommittedTruncate`, 29 `OwnTermCommit`, 30 `CutOnlyAtConflict`, 31 `PreVoteChangesNothing`,
+//! 33 `ConfigEqualsLog`, 35 `ReadFresh`, 35a `FlushPrefix`, 35b `OrdinalWins`, 36 `RotNotTruncated`,
+//! 38 `ManifestFresh`, 39 `FailStop`, 41 `FullDiskPrefix`, 43 `SnapshotAtomic`, 44 `NoGap`, 46 `ApplyOnce`,
+//! 47 `SameReply`, 48 `EvictDeterministic`, 49 `ReplyOnlyCommitted`, 50 `EffectFromCommit`, 51 `FenceMonotone`,
+//! 52 `NoStartAfterAck`, 53 `KeyStable`, 54 `EffectEventually`, 55 `EffectOnce`, 56 `FireOnce`, 57 `NeverEarly`,
+//! 58 `CancelWins`, 59 `TimeMonotone`, 60 `TimeBounded`, 61 `ApplyPure`, 62 `NeverSilent`, 63 `OwnerOnly`,
+//! 64 `TerminalStays`, 65 `DedupHolds`, 66 `CreditRespected`, 67 `FloorContiguous`, 68 `RetainedReadable`,
+//! 69 `KeyOrder`, 70 `FireBounded`.
+//!
+//! Invariant 4 holds within the fault budget. Invariants 8, 18, 36 and 38 do not apply to a copy that the budget
+//! counts as lost, such as a wiped disk. Invariant 14 is reported as `not deterministic`.
+//!
+//! The remaining numbers have no oracle. A bug that breaks one of them also breaks a checked invariant, as the
+//! named scenario or mutant shows.
+//!
+//! * 20 `HeadUncertainMute`: a node that cannot identify the end of its log sends nothing
+//!   (`storage/uncertain-log-head`).
+//! * 32 `OneChange`: at most one membership change is uncommitted (`entries-after-uncommitted-membership`).
+//! * 34 `JointBoth`: a membership entry needs majorities of the old and the new voters. `CommittedOnQuorum` checks
+//!   both.
+//! * 37 `NoResurrection`: truncated or recycled bytes never return as records (`generation-reused`).
+//! * 40 `VerifiedReads`: data is used only if its checksum, position and generation are right
+//!   (`misdirected-flush-accepted`).
+//! * 42 `SnapshotEqualsReplay`: restoring a snapshot gives the same state as replaying the log
+//!   (`sessions-missing-from-the-snapshot`).
+//! * 45 `PurgeOrder`: nothing is freed before the snapshot that covers it is durable
+//!   (`segment-freed-without-a-snapshot`).
 
 mod consensus;
 pub(crate) mod coordinator;

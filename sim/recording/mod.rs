@@ -2,7 +2,7 @@
 //! and compares the digest of its effects after every step.
 //!
 //! Each file replays on its own. The files are interleaved by wall-clock time only for the trace,
-//! the page, and the choice of the first failure. See `docs/simulator/replay-a-recording.md`.
+//! the page, and the choice of the first failure. See `docs/simulator/overview.md`.
 
 mod files;
 mod page;

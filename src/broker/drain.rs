@@ -1,5 +1,9 @@
 //! The serving state of a broker. While the node cannot serve clients, new calls are rejected and
 //! long-lived streams end, so that clients move to another node.
+//!
+//! A node that is cut off learns of no grants, so its streams would stay silent. It sends no leave command for
+//! their consumers, which could arrive after they have attached elsewhere. It keeps posting webhooks, because no
+//! other node would post for the groups that it still leads.
 
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 //! A [`PartitionReplica`] runs the same protocol code as the server, on a [`RaftLogStorage`]. It
 //! reads no clock and opens no socket: you pass it the time and its peers' messages, and take the
 //! results from [`PartitionReplica::ready`]. A [`RaftNode`] does that over gRPC. See
-//! `docs/libraries/raft.md`.
+//! `docs/libraries/applications.md`.
 
 mod config;
 mod driver;

@@ -1,5 +1,5 @@
-//! Golden vectors for docs/internals/formats.md. The bytes were derived from that page, so they check any
-//! implementation of `chronon_core::codec` against it.
+//! Golden vectors for the table in `src/core/codec/mod.rs`. The bytes were derived from that table, so they
+//! check any implementation of `chronon_core::codec` against it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Debug;

@@ -12,6 +12,8 @@
 //! | `chores` | After the faults, every change completes and every event finishes. |
 //!
 //! `Unavailable` and `Overloaded` need no cause under faults. The generator repeats such calls afterwards.
+//!
+//! A call whose topic is created or deleted meanwhile is excused from some rules, which `waivers` counts.
 
 mod call;
 mod chores;

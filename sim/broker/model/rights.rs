@@ -1,5 +1,5 @@
 //! The rights that each call needs, and the verdicts that the access state allows. This follows
-//! `docs/operations/access-control.md`, and shares no code with the broker's check.
+//! `docs/operations/security.md`, and shares no code with the broker's check.
 
 use chronon_broker::api::internal::{
     CommitOffsets, Credential, DescribePartitions, KeySource, Membership, Request, SearchEvents, SendWebhook,

@@ -3,6 +3,8 @@
 //!
 //! Each verdict must follow from the commands so far. Each removal of a member, each rebalance and each
 //! timeout needs a cause, and must come once its time is up.
+//!
+//! In an entry with several commands, the verdicts on members are not judged.
 
 mod groups;
 mod mixes;

@@ -1,4 +1,8 @@
 //! Reads the access state from the catalog into the broker's copy.
+//!
+//! A cluster without any access command pays one linearizable read for each start, because a restarted replica may
+//! not have applied the entries that enabled access control. After that read, the broker only checks its local
+//! replica.
 
 use std::sync::Arc;
 

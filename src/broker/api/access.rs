@@ -1,5 +1,9 @@
 //! Credentials, and the calls about access control. No secret enters the broker: a front end passes
 //! the hash of a token, or the claims of a JWT whose signature it has verified.
+//!
+//! A front end first calls `Authorize`, unless checking is off. That refuses a request before its body is read, and
+//! covers the methods that the front end answers by itself. The requests port calls `Administer` for each
+//! connection, and closes the connection when that stream fails.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Reads and changes a consensus group's list of objects, and deletes objects. See `docs/internals/history.md`.
+//! Reads and changes a consensus group's list of objects, and deletes objects.
 
 use std::sync::Arc;
 

@@ -4,6 +4,9 @@
 //! *hold*, which follows the lowest committed offset. The offsets are in the catalog, and each move of a hold has the
 //! coordinator's revision, so that a late one cannot undo a newer commit. The child of a split keeps all its events
 //! for a Kafka group that has an offset in its parent, until that group commits in the child.
+//!
+//! A commit lowers the hold before it is answered, and the primary's broker raises it later. Cancelling the first
+//! event leaves a hole and keeps the start, or a consumer there would be out of range and skip to the end.
 
 use std::sync::Arc;
 

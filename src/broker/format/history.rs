@@ -7,6 +7,10 @@
 //!
 //! Only entries with commands are stored. The replicated state has the length and the hash of the index, so a reader
 //! can verify any range of entries.
+//!
+//! Integers are little-endian. An object's name has the cluster, the group, its first op and the hash of its index.
+//! A retry therefore writes the same bytes under the same name, and a late request of a deposed primary does no
+//! harm.
 
 use std::ops::Range;
 

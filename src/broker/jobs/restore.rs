@@ -1,4 +1,7 @@
 //! Restores the records of a backup by executing the calls that they stand for.
+//!
+//! Of an event that is no longer retained, a backup has only the hash of its id. A hash does not reveal its
+//! partition. If a topic is restored with fewer partitions, each therefore receives all hashes.
 
 use std::sync::Arc;
 

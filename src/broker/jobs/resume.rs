@@ -4,6 +4,8 @@
 //! through all records again. It deletes nothing, because clients may have used the topics meanwhile. Only events are
 //! not safe to repeat, so it first reads the delivery keys of those that a topic has. If an event is absent from
 //! a partition that has removed some, nothing shows whether it was restored, so the attempt fails.
+//!
+//! It also raises the topic's revision, which fences the commands of the earlier attempt.
 
 use std::sync::Arc;
 

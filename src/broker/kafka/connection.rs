@@ -1,4 +1,12 @@
 //! Decides when a connection repeats a call or closes, and remembers the transactions that it has seen.
+//!
+//! A call with an unknown outcome gives its batches `REQUEST_TIMED_OUT`. The connection then starts no further
+//! call, and closes.
+//!
+//! Kafka's requests do not name their transaction, so a delayed one could affect the next (KAFKA-17754). A
+//! connection's `Link` has the last transaction number that it has seen, at its handshake or by adding to a
+//! transaction. `EndTxn` needs a link that has seen the open transaction. So does `TxnOffsetCommit`, if the
+//! producer has changed its connection. A request that is refused by these rules closes its connection.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

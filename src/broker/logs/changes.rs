@@ -2,6 +2,9 @@
 //!
 //! A client chooses a record's partition by its key. That choice changes when the topic grows, and differs
 //! between clients.
+//!
+//! A change travels with its batch's command, so the producer's sequence numbers cover it. The broker answers only
+//! after it has passed the change on. It does so for a retry too, because the first attempt may have broken off.
 
 use std::sync::Arc;
 

@@ -1,4 +1,7 @@
 //! Serves Kafka's Fetch: waits for records, reads them from the log, and packs them into batches.
+//!
+//! A whole batch without scheduling headers is copied, with a new base offset. Other records are encoded anew,
+//! without compression.
 
 use std::sync::Arc;
 use std::time::Duration;

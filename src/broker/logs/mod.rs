@@ -1,4 +1,4 @@
-//! Procedures that serve topics as Kafka's logs. `docs/internals/kafka.md` explains the design.
+//! Procedures that serve topics as Kafka's logs. `docs/internals/events.md` explains the design.
 
 pub(crate) mod admin;
 mod changes;

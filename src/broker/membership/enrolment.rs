@@ -1,4 +1,11 @@
 //! Plans the founding of a self-managed cluster, and the enrolment of a machine with an empty disk.
+//!
+//! One command adds the new node, and marks a stopped one that has its address as leaving. Neither step could go
+//! first on three nodes: the address is taken, and the old node is needed. A repeated command changes nothing, so a
+//! late one cannot dismiss a running node.
+//!
+//! The catalog refuses an id that is in the map with another address, or that is not above the highest that has
+//! left. The machine then proposes another.
 
 use chronon_core::catalog::access::{AccessCommand, Identity};
 use chronon_core::placement::{Change, Map, NodeState, PlacementCommand};

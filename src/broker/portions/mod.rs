@@ -3,6 +3,9 @@
 //! A *round* lowers the portions, and then hands out what the answers prove to be free. The lowering makes each
 //! partition refuse the rest of all earlier rounds. Any broker may thus begin a round, or crash in one, and the
 //! portions never add up to more than the limit.
+//!
+//! A slot is free only after its delivery has ended. While a partition is down, the others trade only what they
+//! own. A unit of a rate moves with the time for which the rate is used up.
 
 mod division;
 

@@ -14,7 +14,7 @@
 //!
 //! Inputs and effects use the derived encodings of their types, which may differ between builds.
 //! The framing and [`Origin`] change only with the format version.
-//! See `docs/simulator/replay-a-recording.md`.
+//! See `docs/simulator/overview.md`.
 
 mod batch;
 mod decoder;

@@ -1,4 +1,8 @@
 //! Kafka's record batches (magic 2): verification, decoding and encoding, and their relation to events.
+//!
+//! The log stores a batch as it came, compressed, without its producer fields. The command also has each record's
+//! size and key hash, so replicas never decompress. Only a record with `chronon-id` enters the table of message
+//! ids.
 
 mod batch;
 mod codecs;

@@ -3,6 +3,9 @@
 //! Those reads have slots of their own, so a slow store holds up no read from a node. Once reads have
 //! failed for a request timeout, new ones fail at once. Their consumers then give their deliveries back, which would
 //! otherwise time out and use up their attempts.
+//!
+//! The unit is a whole entry. Replaying events in another order than they were published thus reads much more than
+//! it returns.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

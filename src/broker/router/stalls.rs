@@ -2,6 +2,10 @@
 //!
 //! Only answers to commands and linearizable queries count, because a lone replica answers the others.
 //! The verdict lapses soon after the last request has timed out, since nothing would then show a recovery.
+//!
+//! Claims and Kafka fetches pass over the partitions of a stalled group. A subscription keeps trying to join them,
+//! and fails only if it can join none. After a longer silence, settlements and Kafka batches for the group fail at
+//! once, because their streams answer in order. The broker still sends such a settlement.
 
 use std::time::Duration;
 

@@ -5,6 +5,11 @@
 //!
 //! Placement may move a group to any node, so there the members are not enough. The catalog gets
 //! a schema once all nodes support it, and the other groups follow the catalog.
+//!
+//! A log cannot be translated for an older build, which is why every voter and learner must report support. Until
+//! the first membership change, a founding member that the primary has never heard counts as running the primary's
+//! build. A new cluster thus needs only a quorum. If that member starts with an older build, its replicas halt
+//! until it is upgraded.
 
 use std::sync::Arc;
 

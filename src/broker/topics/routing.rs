@@ -3,6 +3,10 @@
 //! An event visits each partition that has had its key, oldest first. A former owner answers either
 //! that it is a duplicate or that it has moved. Its fence makes the second answer final, so a query
 //! can stand in for most of these commands.
+//!
+//! A visit becomes a command only if the parent has the id, because only the log's time can tell whether the id's
+//! window has passed. A replacement stays in the parent while that has an event of its id. One entry then cancels
+//! the old event and stores the new one.
 
 use std::sync::Arc;
 

@@ -2,6 +2,14 @@
 //!
 //! Every step is idempotent, so any broker that needs the result may take them: the one that began the
 //! split, one that has met a fence, or the topic controller.
+//!
+//! 1. `BeginSplit` records the split in the catalog as pending, and chooses the child's group.
+//! 2. `Open` and `Inherit` create the child, and copy the parent's consumer groups once.
+//! 3. `Fence` makes the parent answer a new event of a moved key with "moved".
+//! 4. `EndSplit` puts the split in force.
+//!
+//! A call that changes a consumer group ends by finishing any pending split, and by repeating the change in new
+//! children. A child may have copied its parent before the change.
 
 use std::sync::Arc;
 

@@ -9,6 +9,50 @@
 //!
 //! Integers are fixed-width and little-endian. Hashes are always computed over the bytes received,
 //! never over a re-encoding.
+//!
+//! # Values
+//!
+//! The encoding has no field names, type tags, padding or version, so a reader has to know the type. The bytes are
+//! part of the stored format, and `tests/compat/encoding.rs` checks the code against this table.
+//!
+//! | Type | Bytes | Example |
+//! |---|---|---|
+//! | `()` | None | |
+//! | `bool` | One byte, 0 or 1 | `true`: `01` |
+//! | `u8` to `u128`, `i8` to `i128` | Full width, little-endian, two's complement | `0x0102_u16`: `02 01` |
+//! | `usize`, `isize` | As `u64`, `i64` | |
+//! | `f32`, `f64` | IEEE 754 bits, little-endian | `1.0_f32`: `00 00 80 3f` |
+//! | `char` | UTF-8, one to four bytes | `'é'`: `c3 a9` |
+//! | `String`, `&str` | Length in bytes as `u64`, then UTF-8 | `"hi"`: `02 00 00 00 00 00 00 00 68 69` |
+//! | `Vec`, `VecDeque`, slice, `Blob` | Count as `u64`, then the items | |
+//! | `BTreeSet`, `BTreeMap` | Count as `u64`, then the items in ascending order, each key before its value | |
+//! | Array `[T; N]` | The items, without a count | `[1_u16, 2]`: `01 00 02 00` |
+//! | Tuple, struct | The fields in the order of their declaration | |
+//! | `Box<T>`, ids such as `NodeId` | As the value inside | `GroupId::new(1)`: `01 00 00 00` |
+//! | `Option` | `00`, or `01` and the value | `Some(7_u16)`: `01 07 00` |
+//! | Enum | The variant's position as `u32`, from 0, then its fields. Explicit discriminants are ignored. | |
+//! | `Result` | As an enum: `Ok` is 0, `Err` is 1 | `Err(8_u8)`: `01 00 00 00 08` |
+//!
+//! Old bytes still decode after a rename, or after a variant is appended to an enum. An old build cannot read that
+//! variant, so write it only under a new schema or protocol version. After any other change, old bytes fail to
+//! decode, or decode to another value.
+//!
+//! # Deriving
+//!
+//! Other crates take the traits and derives from this module, and need no dependency on bincode:
+//!
+//! ```text
+//! use chronon_core::codec::wire::{DecodeDerive, EncodeDerive};
+//!
+//! #[derive(EncodeDerive, DecodeDerive)]
+//! #[bincode(crate = "chronon_core::codec::wire")]
+//! struct Seat {
+//!     row: u16,
+//! }
+//! ```
+//!
+//! The library is pinned, and is no longer maintained (RUSTSEC-2025-0141). Any implementation that passes the
+//! golden vectors can replace it without a migration of data.
 
 #[doc(hidden)]
 pub mod fields;

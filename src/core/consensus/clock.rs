@@ -12,6 +12,10 @@
 //! Each clock's interval is widened by the tolerance and by the possible drift since the sample was
 //! taken. The result is the narrowest interval on which the most clocks agree. If those clocks are
 //! not a majority, the time is unknown.
+//!
+//! A primary uses its own clock while that lies in the interval, because a mean would move with every round trip.
+//! An outvoted one uses the midpoint. The nearest end would be off by the whole tolerance for as long as that node
+//! leads.
 
 use crate::collections::sorted::SortedMap;
 use crate::types::{Monotonic, Nanos, NodeId, Now, Timestamp, VOTERS_MAX, Wall};

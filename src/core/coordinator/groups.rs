@@ -1,4 +1,7 @@
 //! Commands, timers and descriptions of Kafka groups, and their dependence on transactions.
+//!
+//! A rebalance waits for the transactions that hold its group's offsets, and aborts open ones at its deadline. The
+//! next owner of a partition thus sees all of their records.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,5 +1,5 @@
 //! The coordinator: Kafka's consumer groups and offsets, producer ids, and the transactions of all front
-//! ends. It is part of the catalog from schema 2 on. See `docs/internals/kafka.md`.
+//! ends. It is part of the catalog from schema 2 on. See `docs/internals/events.md`.
 //!
 //! Invariants:
 //! * Until its first command, it adds nothing to a snapshot.

@@ -7,6 +7,14 @@
 //!
 //! The scrub only detects. The owner of the data repairs it: from memory, or from a peer for an
 //! archive chunk.
+//!
+//! | Corrupt | Repair |
+//! |---|---|
+//! | Journal records | The replica rewrites them from memory. |
+//! | A snapshot | The group takes a new one. |
+//! | A copy of the manifest | The engine writes a new version. |
+//! | An archive chunk | The node fetches it. If all copies are damaged, it joins their intact entries. |
+//! | The index of a chunk | The node builds it again from the chunk. |
 
 use alloc::vec::Vec;
 

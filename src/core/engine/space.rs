@@ -8,6 +8,9 @@
 //!
 //! Files are preallocated, so writing to one never needs space. A full disk therefore endangers no
 //! durable data, and stops neither the journal nor a restart.
+//!
+//! This holds for filesystems that write in place. On a copy-on-write filesystem, any write can fail and halt the
+//! node.
 
 use alloc::vec::Vec;
 

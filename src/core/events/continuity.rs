@@ -8,6 +8,8 @@
 //!
 //! Earlier schemas accept such a plan, and drop the occurrences that do not fit. Their rules cannot change, so there
 //! the primary keeps the plan out of the log.
+//!
+//! The rules are in `apply`, because a broker that made up for a loss afterwards could crash first.
 
 use alloc::vec::Vec;
 

@@ -4,6 +4,9 @@
 //! target therefore records each sequence number of the source with the op that granted it. A
 //! record stays until the source's watermark passes it. A delivery below the watermark has
 //! finished, so the target ignores it if it arrives late.
+//!
+//! A single cursor would not work, because events overtake each other. A watermark covers only the ops before its
+//! own, because a later command of the same entry may grant the event again.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

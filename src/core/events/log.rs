@@ -1,4 +1,4 @@
-//! Executes a [`LogCommand`] across the partitions of a consensus group. See `docs/internals/kafka.md`.
+//! Executes a [`LogCommand`] across the partitions of a consensus group. See `docs/internals/events.md`.
 //!
 //! Invariants:
 //! * Staging makes every check, so a commit cannot fail.

@@ -6,6 +6,10 @@
 //! gives an event's [`Slot`].
 //!
 //! Only this module creates a [`Due`], the proof that an event's time has come.
+//!
+//! The map is a trie over the digits of the time. A classic timing wheel inserts faster. But it would need its
+//! cascades bounded for each entry, half-moved slots in snapshots, and sorting before two replicas could be
+//! compared.
 
 use alloc::vec::Vec;
 

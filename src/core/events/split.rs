@@ -1,7 +1,11 @@
 //! The keys that a split moves from one partition, the *parent*, to a new one, the *child*.
 //!
 //! Each split of a partition moves the keys that have one further bit of their hash set. The parent
-//! records that in its *fence*. See `docs/internals/events.md`.
+//! records that in its *fence*.
+//!
+//! A new partition count would reroute nearly every key, so the first step of routing keeps the count with which
+//! the topic was created. The fence judges each event, and not the layout by which its command was routed. Refusing
+//! a whole command would let later events overtake those whose keys stay.
 
 use alloc::string::String;
 

@@ -1,4 +1,22 @@
 //! The stored forms of the model. An application's own `format` module encodes its commands.
+//!
+//! The public types of versions 0.1.0 and 0.2.0 cannot grow, so their *folded form* stores some data in a field
+//! that has another meaning. In the *tagged form* of schema 3, that data has fields of its own.
+//!
+//! | Model | Folded form |
+//! |---|---|
+//! | `PublishOutcome::KeyMoved` | `Refusal::NameTooLong` with a fixed text |
+//! | `Rejection::IdInTransaction` | `Refusal::TooManyIds` with the limit `u64::MAX` |
+//! | `Rejection::TooManyStaged` | `Refusal::TooManyPending` with the limit `u64::MAX` |
+//! | `Retention::Log` | A `kept_max` of 2^53 - 1 |
+//! | `PartitionName` | `TOPIC`, or `TOPIC\0partition-POSITION` |
+//! | `EndpointSecrets` | The signing secrets, then `header:NAME:VALUE` for each header |
+//! | `OptionalFields` | The meta keys `\0chronon-headers`, `\0chronon-schedule` and `\0chronon-record`; no origin |
+//! | `BackedUpEvent::kafka_offset`, in backup format 1 | The meta key `\0chronon-offset` |
+//!
+//! Every schema accepts a folded command, and answers it in that form, so programs of earlier versions keep
+//! working. A broker sends tagged commands once a replica has shown it schema 3. Queries are not stored, and keep
+//! the folded form.
 
 pub(crate) mod fields;
 mod schemas;

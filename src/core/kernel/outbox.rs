@@ -10,6 +10,11 @@
 //! The failure count and the length of the backoff are replicated. The primary decides when a
 //! backoff has elapsed, using its monotonic clock. Attempt numbers keep increasing across a
 //! redrive, so a late result of an old attempt never matches a new one.
+//!
+//! Backoffs are not in consensus time, where a clock that jumped back an hour would delay every retry by an hour.
+//!
+//! No two primaries report one attempt. A result for an attempt that is not pending thus fails an assertion,
+//! because the replica must have lost state.
 
 use alloc::vec::Vec;
 use core::ops::Bound;

@@ -2,6 +2,12 @@
 //!
 //! A replica stops before the manifest forgets it, and starts after the manifest lists it. After a
 //! crash in between, the node recovers the groups of one assignment or of the other.
+//!
+//! A new replica starts in epoch 0. On a node that founded the group and dropped it later, that would be a voter
+//! without its votes. So each replica has a first epoch, below which it stays outside.
+//!
+//! A node sends heartbeats only to nodes with which it shares a group, and forgets the disks of the others. The
+//! catalog detects a wiped or rolled-back disk too, because that lacks a confirmed assignment.
 
 use alloc::format;
 use alloc::vec::Vec;

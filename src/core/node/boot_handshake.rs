@@ -4,6 +4,14 @@
 //! boot. A group participates once a quorum of its voters has done so. A node whose disk turns out
 //! to be wiped or rolled back goes mute: it sends nothing more. [`super::heartbeat`] describes the
 //! messages.
+//!
+//! * A peer records the boot's id and its last durable flush. A plain counter would miss a directory that was
+//!   formatted again and started equally often, or an image from the middle of a boot.
+//! * Even stale reads wait for the quorum, because a wiped node would show a state that it never had.
+//! * A mute node keeps running. A process that exits is restarted in a loop, while a running one can report the
+//!   reason.
+//!
+//! A loss that no peer has heard of, or that the peers have also forgotten, cannot be detected.
 
 use alloc::vec::Vec;
 

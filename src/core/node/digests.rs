@@ -6,6 +6,10 @@
 //! Digests are chained, so a match at one op covers all earlier ops. Each replica keeps a
 //! checkpoint for the last entry of each recent second of consensus time. These are the same ops on
 //! every replica, and in an idle group the newest is the head.
+//!
+//! The comparison is outside the log. A digest in the log would let one faulty primary halt every replica for good.
+//! Snapshots cannot be compared, because replicas take them at different ops. A difference in state is thus found
+//! only once it shows in a reply or a side effect. A replica that installs a snapshot takes on its donor's digest.
 
 use alloc::vec::Vec;
 

@@ -8,6 +8,10 @@
 //!
 //! If that snapshot is corrupt, the replica fetches a peer's: a halted group has no state from
 //! which to write a new one.
+//!
+//! The state is discarded because a clone before every event would slow all of them. A halted primary keeps
+//! leading, since the other replicas stop at the same event. It keeps its workers' leases, because it resumes under
+//! the same fencing token. If it alone has panicked, restart it.
 
 use alloc::format;
 

@@ -3,6 +3,9 @@
 //! Invariants:
 //! * A group's holders are its recorded members, and the target of its move.
 //! * A group has at most one move, and a group id is never reused.
+//!
+//! Turning placement on *adopts* the groups from formatting. Those are never retired, because older topics are
+//! routed by them. A founded group is retired only while it has no partition.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;

@@ -2,7 +2,7 @@
 //!
 //! The catalog replicates the [`Map`]. [`plan`] computes the moves that balance it, and the
 //! [`Controller`] turns the map and the nodes' reports into the next steps. All three are pure.
-//! `docs/internals/placement.md` explains the design.
+//! `docs/internals/broker.md` explains the design.
 
 mod commands;
 mod controller;

@@ -2,6 +2,9 @@
 //!
 //! The plan starts from the current placement. One computed from scratch would move several times
 //! as many replicas when a node is added.
+//!
+//! A move takes the group that best evens out the two nodes' partitions. Groups are founded only after the moves,
+//! or a new node would fill up with empty groups.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

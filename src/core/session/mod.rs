@@ -3,6 +3,16 @@
 //! Every attempt of a command repeats its request number, so the group executes it at most once. The
 //! driver chooses the node and the time of each attempt. It must drop a session whose command ends
 //! without using up its number, or the next command could get that command's outcome.
+//!
+//! Each driver adds its policy:
+//!
+//! | Case | Broker | Rust client |
+//! |---|---|---|
+//! | Redirect | Moves one command, if the primary is a reachable holder | Moves the connection |
+//! | Eviction before the command ran | Repeats it in a new session | Fails with `Evicted` |
+//! | Full disks, or clocks that disagree | Fails soon | Retries until the request times out |
+//! | Unknown group | Tries the next holder, unless the group is retired | Asks the nodes for a holder |
+//! | Skipped command | Drops the session | Keeps the session |
 
 #[cfg(test)]
 mod tests;

@@ -8,7 +8,13 @@
 //! deliver(answer) <- peer <- response - service <- open_calls <------ send(answer)
 //! ```
 //!
-//! Like any network, the transport may lose, repeat or delay a message. See `docs/operations/consensus.md`.
+//! Like any network, the transport may lose, repeat or delay a message. See `docs/operations/cluster.md`.
+//!
+//! Heartbeats, reads, repair, requests for snapshots, leadership transfers and VSR groups stay on the peer links. A
+//! program without peer links sets `TransportConfig::carries_all`, and the call `Step` then carries those messages.
+//!
+//! Appends are pipelined. Each has a sequence number, and the follower handles them in that order. An answer that
+//! finds no open call takes the peer link.
 
 mod callers;
 mod convert;

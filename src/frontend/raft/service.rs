@@ -1,6 +1,21 @@
 //! The receiving side: validates a call, passes its message to the replica, and waits for the answer.
 //!
 //! Nothing reaches the replica, and no state changes here, until a message has passed every check.
+//!
+//! | Status | Cause |
+//! |---|---|
+//! | `INVALID_ARGUMENT` | A missing or wrong field, a wrong hash, or a broken chain |
+//! | `FAILED_PRECONDITION` | The call is for another cluster or node. |
+//! | `NOT_FOUND` | The group is unknown or runs VSR. |
+//! | `PERMISSION_DENIED` | The sender is not a member, or was not asked for a snapshot. |
+//! | `OUT_OF_RANGE` | The request is too large. |
+//! | `INTERNAL` | The request is not valid protobuf. |
+//! | `RESOURCE_EXHAUSTED` | A queue or a memory budget is full. |
+//! | `UNIMPLEMENTED` | `Step` brought a message to a server. |
+//! | `DEADLINE_EXCEEDED` | The replica gave no answer in time, or a stream fell silent. |
+//!
+//! Only after `DEADLINE_EXCEEDED` can the request have taken effect. A refused chunk ends its stream, and the valid
+//! chunks before it are kept.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -8,6 +8,17 @@
 //! ```
 //!
 //! A process locks the directory while using it, because two nodes would corrupt a shared journal.
+//!
+//! Other modules keep these in the directory too:
+//!
+//! | File | Holds |
+//! |---|---|
+//! | `reserve` | Space that is released when the disk is full |
+//! | `peers.json` | With placement, the peers' addresses, so that a node finds the catalog after a restart |
+//! | `managed/` | The settings and keys of a self-managed node |
+//! | `clock-anchor` | The node's time at a reading of the monotonic clock, which reveals a jump between two runs |
+//! | `node-token` | A credential for the requests port, while access control is on |
+//! | `dev-clock` | The sum of a development node's clock advances |
 
 pub mod aligned;
 pub mod backend;

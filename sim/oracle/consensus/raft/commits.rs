@@ -1,4 +1,4 @@
-//! Checks the commit indexes of leaders and followers (rules 2, 4, 5 and 8): `OwnTermCommit` and
+//! Checks the commit indexes of leaders and followers (Raft rules 2, 4, 5 and 8): `OwnTermCommit` and
 //! `CommitWithinMatch`.
 
 use chronon_core::node::Role;

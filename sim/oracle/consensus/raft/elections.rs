@@ -1,4 +1,4 @@
-//! Checks votes and elections (rules 1, 6 and 7): `VoteOnce`, `VoteDurable`, `VoteUpToDate`,
+//! Checks votes and elections (Raft rules 1, 6 and 7): `VoteOnce`, `VoteDurable`, `VoteUpToDate`,
 //! `ElectedByQuorum`, `PreVoteChangesNothing`, and Raft's form of `Undisturbed`.
 
 use chronon_core::types::{NodeId, View};

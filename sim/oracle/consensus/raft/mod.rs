@@ -1,9 +1,22 @@
-//! Checks Raft's own rules, which `docs/internals/raft.md` numbers.
+//! Checks Raft's own rules, which `docs/internals/consensus.md` numbers.
 //!
 //! Most breaches of a rule lose data only if a rare sequence of faults follows. These checks
 //! therefore judge each act by the evidence that its replica had: the messages that reached it, and
 //! its disk. A message counts even if the replica discarded it, so a correct replica never has more
 //! evidence than the model.
+//!
+//! The other invariants hold for Raft groups too, with a term as the view. These differ:
+//!
+//! * `ViewChangeStable` and `NoStraddle` do not apply, and `NackSound` applies to `EntryAbsent`.
+//! * `Undisturbed`: a campaign needs the pre-votes of a majority, or `TimeoutNow`.
+//! * `SuspicionTimely` checks neither the age of pre-votes nor the length of an election.
+//! * `Bounded`: the no-op may exceed the pipeline limit.
+//! * `TimeBounded` exempts a no-op that is stamped one nanosecond after its parent, and an entry that was not sent
+//!   in the step that created it.
+//! * `OrdinalWins`: a replica may start in a later term than it stored, which is that of its last entry or of a
+//!   leader that it follows.
+//! * `RotNotTruncated` excludes acknowledged entries that the running replica has since replaced.
+//!   `CutOnlyAtConflict` and `NoCommittedTruncate` judge those.
 
 mod commits;
 mod elections;

@@ -1,4 +1,4 @@
-//! Checks that every truncation has a reason (rules 3, 4, 9 and 10): `CutOnlyAtConflict`, and
+//! Checks that every truncation has a reason (Raft rules 3, 4, 9 and 10): `CutOnlyAtConflict`, and
 //! Raft's form of `NackSound`.
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};

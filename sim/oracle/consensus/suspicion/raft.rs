@@ -1,4 +1,4 @@
-//! Checks Raft's own failure detectors (rules 6 and 7): a voter stays with a leader that it hears,
+//! Checks Raft's own failure detectors (Raft rules 6 and 7): a voter stays with a leader that it hears,
 //! and a leader that hears no quorum steps down.
 
 use chronon_core::consensus::internal::MessageView;

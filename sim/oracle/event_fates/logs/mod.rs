@@ -3,6 +3,9 @@
 //! It follows each `LogCommand`, checks the answer, and passes the effects on to the models of the
 //! topics. A staged event or acknowledgement reaches those only when its transaction commits, so every
 //! earlier effect, and every effect after an abort, breaks one of their invariants.
+//!
+//! The answer to a batch does not name its duplicates. If a topic may have forgotten a record's message id, the
+//! model reads that one fact from the state.
 
 mod batches;
 mod cleaning;

@@ -1,6 +1,6 @@
 //! Blind mutation testing: mechanical mutants, drawn at random from the core and the broker.
 //!
-//! The known bugs in `sim/mutants/` were written by people who knew the oracles. A random draw
+//! The known bugs in `sim/mutants/` were written with the oracles in mind. A random draw
 //! cannot be tuned to, so its score estimates how much of the code the simulator really checks.
 //!
 //! ```text
@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The baseline records which sites each seed and scenario reaches. Runs are deterministic, so only
-//! those can find the mutant. See `docs/internals/mutants.md`.
+//! those can find the mutant. See `docs/internals/simulator.md`.
 
 mod campaign;
 mod draw;

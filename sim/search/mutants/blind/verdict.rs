@@ -1,4 +1,11 @@
 //! Tests one mutant on the runs that reach it, and sums the verdicts up to a score.
+//!
+//! | Outcome | Meaning |
+//! |---|---|
+//! | `found` | An invariant, an assertion or a scenario's expectation failed. |
+//! | `limit` | A run exceeded its limit on memory or processor time. This counts as found. |
+//! | `survived` | All runs passed. |
+//! | `unreached` | No run reached a state in which the mutant makes a difference. |
 
 use std::cmp::Reverse;
 use std::fmt;

@@ -5,7 +5,7 @@
 //! Call -> reply: class, span, budget, content, rights;
 //! ```
 //!
-//! `docs/operations/access-control.md` lists the rights for users.
+//! `docs/operations/security.md` lists the rights for users.
 
 mod budget;
 mod content;

@@ -1,7 +1,14 @@
 //! Moves the old end of a group's archive to object storage, and deletes the objects that no event needs any more.
 //!
 //! The broker of the group's primary uploads entries, and then *releases* those that no unfinished event refers to.
-//! Compaction moves such events out of the way. See `docs/internals/history.md`.
+//! Compaction moves such events out of the way. See `events/history/mod.rs` in the core.
+//!
+//! Each step ends with a command, so a new primary continues where the old one stopped. Compaction does not see the
+//! settled events that are uploaded. That part of the archive thus looks sparse, and no settled event is copied
+//! back.
+//!
+//! Each object begins at an entry that an event refers to, and the nodes drop the entries between objects. The
+//! renewals of an idle group so stay out of the store.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,15 @@
-//! Decides when an archive is compacted, and up to where. See docs/internals/storage.md.
+//! Decides when an archive is compacted, and up to where.
 //!
 //! Compaction comes to rest because the copies take less than the prefix that they free.
+//!
+//! | Condition | Live share of the oldest chunks, at most |
+//! |---|---|
+//! | 8 chunks or more are pinned. | A quarter |
+//! | The archive's configured length is pinned. | Half |
+//! | The disk is full. | Seven eighths |
+//!
+//! If the disk stays full, the primary drops settled events of topics that have no retention setting of their own,
+//! the oldest first. It drops none while object storage works. Nothing else is ever dropped for space.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
 //! Lists the references of events to the log.
+//!
+//! It scans the state. An index by position would cost 40 bytes an event, while a reference count for each span of
+//! ops costs almost nothing.
 
 use std::sync::Arc;
 

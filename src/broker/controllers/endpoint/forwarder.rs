@@ -2,6 +2,8 @@
 //!
 //! The target partition remembers which events it has received from each source. It forgets an event
 //! once the source's watermark shows that it is settled.
+//!
+//! An event becomes a dead letter only if the target has refused it. After a lost reply, its fate is unknown.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,6 +2,9 @@
 //!
 //! The rate limiter is a token bucket. An attempt takes a token when it starts. A check may then delay
 //! it, so a second, slightly larger bucket keeps delayed attempts from being sent in a burst.
+//!
+//! A rest sets the credits to zero, so no attempts are used. Like the breaker, it is soft state of the posting
+//! node, and the next primary finds out for itself. A 410 instead pauses the consumer group, which is replicated.
 
 use std::time::Duration;
 

@@ -2,6 +2,9 @@
 //!
 //! A transaction returns with all its work, or the restore names it as left out. Open deliveries are in no backup, so
 //! the restore grants the transaction the events that it acknowledges.
+//!
+//! A restore stages the events in an unnamed transaction. The command that ends the restore names and prepares them
+//! all, so no client can commit one that a later attempt would restore again.
 
 mod restored_acks;
 

@@ -1,4 +1,12 @@
 //! Stores a new or changed schedule, so that no occurrence is lost between the two versions.
+//!
+//! An edit cannot rely on the ids of past occurrences, because a topic may have a short window, or a low limit of
+//! ids. If it takes the plan back, as a new count does, or has a jitter, it names the first instant that it could
+//! repeat. If that has fired before the commit, the partition refuses the edit, and the broker starts again.
+//!
+//! If the old jitter still holds back an occurrence that has no plan, the edit first stores the old schedule with
+//! that occurrence due at once, and waits for the planner. An edit that breaks off there leaves a schedule that
+//! fires it once.
 
 use std::sync::Arc;
 

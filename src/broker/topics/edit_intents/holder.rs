@@ -1,4 +1,7 @@
 //! Stores the intents of one edit as the events of a hidden topic, which older versions replicate like any other.
+//!
+//! Its name is `__chronon_edit.HASH.ID`. Upgraded nodes leave it out of listings and backups, and let only
+//! administrators use it. They delete it when the edit is finished, or after a minute if the edit never commits.
 
 use std::sync::Arc;
 

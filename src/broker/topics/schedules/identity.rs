@@ -2,6 +2,9 @@
 //!
 //! The template keeps it as its origin, through edits, moves and backups. An occurrence has the same origin with its instant
 //! as the offset, so its key does not depend on the cluster or the partition that plans it.
+//!
+//! A topic takes no schedule from a user while its restore runs, because the backup may hold the same occurrences
+//! in another partition.
 
 use chronon_core::events::internal::{EventData, EventOrigin};
 use chronon_core::types::{Hash, Nanos, Timestamp};

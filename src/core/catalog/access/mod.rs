@@ -1,7 +1,7 @@
 //! Access state: the identities that may call the cluster, their rights, quotas and tokens.
 //!
 //! It is part of the catalog from schema 2 on. Brokers copy it and check every call against it; see
-//! `docs/operations/access-control.md`.
+//! `docs/operations/security.md`.
 //!
 //! * Until the first [`AccessCommand`], snapshots are byte for byte those of schema 1.
 //! * Every token belongs to an existing identity.

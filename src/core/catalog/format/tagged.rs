@@ -4,6 +4,16 @@
 //! change   TOPIC_CHANGE u32 | length u64 | tagged field ... | positional command
 //! entry    length u64 | tagged field ... | name | positional topic | layout
 //! ```
+//!
+//! `TOPIC_CHANGE` is `0x70000`.
+//!
+//! | Tag | Value |
+//! |---|---|
+//! | 2 | Present for a Kafka log |
+//! | 4 | The headers of each endpoint |
+//! | 6 | The base of the fencing tokens |
+//! | 8 | The hash of the topic as the sender has read it |
+//! | 10 | The mark of an unfinished restore |
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;

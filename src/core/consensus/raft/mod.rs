@@ -1,4 +1,4 @@
-//! Raft's public types. [`super::Replica`] runs the protocol; see `docs/internals/raft.md`.
+//! Raft's public types. [`super::Replica`] runs the protocol; see `docs/internals/consensus.md`.
 
 mod hard_state;
 mod quorum;

@@ -11,6 +11,10 @@
 //! A replica cannot act on a message from a later epoch, because it does not know that epoch's
 //! members. It requests the missing entries and follows the log into the epoch. A joining node does
 //! the same, starting from the genesis.
+//!
+//! The epoch is the upper bits of the view number, so hard states, messages and fencing tokens compare correctly
+//! without knowing of epochs. One entry can promote a learner and remove a voter: both majorities hold it, so a
+//! replacement needs no intermediate step.
 
 use alloc::vec;
 use alloc::vec::Vec;

@@ -3,6 +3,13 @@
 //! Two kinds of entries are safe to accept. The first belong to the log that the replica has
 //! adopted: their hash is known, or the sender has the same log view. The second are those that the
 //! sender knows to be committed.
+//!
+//! A replica has one request open at a time. It thus catches up only while its group writes less than one answer in
+//! each round trip.
+//!
+//! A lagging replica fetches committed entries before it adopts a view's log, and its commit stops at the first
+//! missing payload. Apart from corruption, missing payloads therefore lie above the commit, where the hard state
+//! names them all. A restart never finds less than the replica has reported.
 
 use alloc::vec::Vec;
 

@@ -1,5 +1,9 @@
 //! Archive retention by length. An archive retains a configured number of chunks, plus any older
 //! ones that the application still refers to.
+//!
+//! The length is `CHUNKS` of `format --archive CHUNK_BYTES:CHUNKS`. An application whose `keeps_history` is false,
+//! such as the event database, keeps only the chunks from its `oldest_referenced_op` on. For it, the length only
+//! says when compaction copies more to free chunks. It ends no event's retention.
 
 use super::{ArchiveMeta, ChunkName};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};

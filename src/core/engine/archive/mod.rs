@@ -10,6 +10,13 @@
 //! The manifest links only to the newest chunk, which links to the earlier ones. Startup waits for no
 //! chunk. Chunks are dropped oldest first, once they are unreferenced and the archive is over its
 //! limit, or sooner (`release.rs`).
+//!
+//! Removing a chunk removes all older ones of its group. The manifest says only where an archive begins, so a boot
+//! cannot know which files a crash has left below that. It removes the chunk before the first, and the disk driver
+//! finds the rest.
+//!
+//! If a payload is corrupt before sealing, zeros take its place under the right name. Later chunks still match, and
+//! a peer repairs this one.
 
 mod chunk;
 mod inspection;

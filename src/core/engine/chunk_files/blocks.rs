@@ -1,4 +1,7 @@
 //! Reads byte ranges of files. It joins neighbours, and bounds the reads in flight.
+//!
+//! Short reads go through the kernel's page cache, because a block holds other events that may fall due soon. A
+//! stale page fails the slice's checksum, and the reader then asks for the whole entry.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;

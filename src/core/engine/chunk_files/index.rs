@@ -7,6 +7,7 @@
 //! ```
 //!
 //! A row's ranges are offsets in the chunk, so they hold wherever its bytes lie. Both checksums are CRC32C.
+//! That of a page also covers the chunk's hash and the page's number.
 
 use alloc::vec::Vec;
 use core::ops::Range;

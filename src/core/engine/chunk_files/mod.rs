@@ -1,4 +1,4 @@
-//! The files of archive chunks on this disk. See `docs/internals/storage.md`.
+//! The files of archive chunks on this disk.
 //!
 //! A chunk's bytes are equal on all replicas, but its file is local. A *mapped* file has an index of the
 //! chunk's items, and leaves large payloads in the journal segments that already hold them. The rest of

@@ -1,4 +1,16 @@
 //! The journal: a write-ahead log of segments that all groups of a node share.
+//!
+//! Recovery rests on these rules:
+//!
+//! * No written block is rewritten, so a torn write cannot damage acknowledged data.
+//! * A hard state is written twice, in different blocks, because no peer has a copy of it.
+//! * A truncation, the new entries and the hard state are records of the same journal. A view change thus needs no
+//!   ordering between files.
+//! * Every record has a node-wide *ordinal*, and the higher one wins. The newest record of an op is thus known
+//!   wherever it lies.
+//! * Each use of a segment has a new *generation*, stored in clear and under every flush's hash. A file is thus
+//!   recycled without zeroing. Only its first block is rewritten, because recovery must be able to read it to find
+//!   the journal's end.
 
 pub(super) mod findings;
 pub(super) mod flush;

@@ -14,6 +14,12 @@
 //!
 //! Recovery fails only if it cannot identify the lost records, or if a group's newest hard state is
 //! lost.
+//!
+//! An unreadable block after the end fails it too, because that may have held a complete flush.
+//!
+//! Recovery trusts a correct checksum of a large flush's body, but always hashes the possibly torn tail. The scrub
+//! and `chronon log verify` hash everything, so only they notice a payload that was damaged in memory before it was
+//! written.
 
 use alloc::collections::BTreeMap;
 use alloc::format;

@@ -1,5 +1,10 @@
 //! The engine's startup sequence: read the manifest, the snapshots and the journal, then record the
 //! result in a new manifest.
+//!
+//! It begins with a barrier, so that nothing is read which a crash could still lose.
+//!
+//! Writing resumes in the same file, after the recorded end and under a new generation, so a segment is a range of
+//! a file. A fresh file would slow every boot, and a node that keeps crashing on a full disk has no space for one.
 
 use alloc::boxed::Box;
 use alloc::format;

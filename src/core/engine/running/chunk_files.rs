@@ -1,4 +1,17 @@
 //! Puts the layer of chunk files between the running engine and its disk, and decides what chunks borrow.
+//!
+//! A large payload is written once: it stays in its journal segment, which *lends* it to the chunk. The segment
+//! leaves the journal as usual, but its file is not reused meanwhile.
+//!
+//! * A chunk of mostly small payloads copies them all, because their segments are mostly padding.
+//! * Only the maps record loans, so the manifest does not grow with the archive.
+//! * Once less than half of a segment is lent, its borrowers are rewritten with copies. Groups share segments, so
+//!   one group's backlog would otherwise keep another's garbage.
+//! * Those rewrites wait while the journal is over its limit for lack of new chunks. On a slow disk they would take
+//!   every other write, while groups refuse commands.
+//! * A full disk empties fuller segments too, but one at a time, because the released reserve must hold the copies.
+//! * After an allocation has failed, new chunks borrow nothing until the next restart. The journal must be able to
+//!   reuse its segments.
 
 use alloc::vec::Vec;
 

@@ -1,6 +1,13 @@
 //! Shortens what a restart reads of a resting journal: first its start, and then its end.
 //!
-//! See docs/internals/storage.md.
+//! A boot reads every listed segment whole. A node with runs therefore *trims* a journal that is nearly idle:
+//!
+//! 1. It *cuts* the open segment. The flushes so far count as a sealed segment, and all sealed ones are freed by
+//!    the usual rules. The manifest then lists the open segment from the cut on.
+//! 2. It zeroes the next blocks, the *window*, and records their end as the frontier (`journal/frontier.rs`). The
+//!    next flushes are likely to be small, and those are slow in blocks that are only reserved.
+//!
+//! The frontier is lifted once half of the window is used, so only a flush that is larger than the rest waits.
 
 use super::Running;
 use crate::engine::disk::{BLOCK_BYTES, DiskOpId, DiskOut};

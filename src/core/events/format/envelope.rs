@@ -5,6 +5,24 @@
 //! ```
 //!
 //! The positional part then holds nothing that the folded form would hide in it.
+//!
+//! `TAGGED` is `0x40000`. `codec::fields` has the layout of a field.
+//!
+//! | Tag | Value |
+//! |---|---|
+//! | 2 | The position of each partition that the command names |
+//! | 4 | Present for a Kafka log |
+//! | 6 | The optional fields of its events (`fields.rs`) |
+//! | 8 | The id that its topic must have |
+//! | 10 | The hash of a schedule's name, and the revision that the schedule must have |
+//! | 12 | The highest revision that its topic may have |
+//! | 14 | The name of the worker that claims or attaches |
+//! | 16 | The results and stack traces that go with settlements |
+//! | 17 | A count `u64`, and for each event of a publish, the hashes of its name `u128` and its key `u64` |
+//! | 18 | The Kafka records that cancel or move scheduled events |
+//!
+//! In a cluster, the broker computes the hashes of tag 17. They add 24 bytes to an event in the log, and save each
+//! replica two hashes. A lone node would save nothing, so its commands have none.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;

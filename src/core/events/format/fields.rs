@@ -4,6 +4,26 @@
 //! table  row count u64 | row ...
 //! row    item u32 | length u64 | tagged field ...
 //! ```
+//!
+//! Only an event with optional fields has a row, and the items ascend.
+//!
+//! | Tag | Value |
+//! |---|---|
+//! | 2 | The headers of a scheduled webhook |
+//! | 4 | The options and the period of a schedule |
+//! | 6 | The timestamp, key and headers of a Kafka record, and whether its value is null |
+//! | 8 | The origin of a restored event: partition id `i32`, offset `u64`, and time of acceptance `u64` |
+//! | 10 | The role of a schedule's record in a move between partitions |
+//! | 12 | The latest log time at which a schedule has left a partition, or from which a restore continues it |
+//! | 14 | The identity whose quotas pay for a schedule |
+//! | 16 | The options of a job (`jobs.rs`) |
+//! | 18 | The method and the signing secret of a scheduled webhook |
+//! | 20 | The last instant up to which a partition has copied the ids of a schedule from those that it has left |
+//! | 22 | The instant and the due time of the occurrence whose jitter an edit of its schedule has cut short |
+//! | 24 | The instant from which the interval of a schedule counts. Schema 4. |
+//! | 26 | Empty. The event belongs to another partition, so this one only answers whether it has the id. Schema 4. |
+//!
+//! All fields but the origin count towards the topic's retained bytes.
 
 use alloc::boxed::Box;
 use alloc::string::ToString;

@@ -2,6 +2,8 @@
 //!
 //! Invariant: an open delivery has a [`Running`] if its event has options, its group has limits, or its member
 //! had a name at its grant. Other deliveries pay nothing for this file.
+//!
+//! A timeout caps the lease when that is granted or renewed, so the agenda needs no second timer for a delivery.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;

@@ -4,6 +4,10 @@
 //! * A limit only delays a grant, so waiting uses no attempt.
 //! * A flow has state only while it has events, open deliveries or a pace. Each pace has an alarm that ends it.
 //! * No command visits all paces, because a group may have millions.
+//!
+//! A *pace* is the earliest time of the next grant under a rate. A flow keeps it after its last event, and so
+//! cannot escape its rate by running empty. An event with a flow and no key is routed by its flow, so the flow's
+//! limits are exact without any exchange between partitions.
 
 use alloc::vec::Vec;
 use core::ops::Bound;

@@ -11,6 +11,10 @@
 //! (`again` or `repeats`), waits for its ordering key (`held`) or for earlier steps (`steps.rs`), or waits in a lane
 //! (`flows.rs`). Every event below the floor is settled or dead, and the event at the floor is neither. `lifecycle.rs` describes deletion and seek,
 //! and `late.rs` the acknowledgement of an attempt that has timed out.
+//!
+//! A filter belongs to the group, because an event that one member filtered out would be lost to all. The broker
+//! applies it after the grant, and settles what does not match: an event's meta is in the log, and not in the
+//! state.
 
 mod attempts;
 mod cold;

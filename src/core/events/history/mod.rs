@@ -1,8 +1,27 @@
-//! The log entries that are in object storage. See `docs/internals/history.md`.
+//! The log entries that are in object storage.
 //!
 //! Invariants:
 //! * Each entry below `uploaded` that an event refers to is in an object.
 //! * `released` never passes `uploaded`, and neither falls.
+//!
+//! The state refers to each payload by its place in the log, and those places stay as they are. The engine knows
+//! nothing of objects: the state just asks for less of the log.
+//!
+//! ```text
+//! log   |-- objects only --|-- objects and nodes --|-- nodes only --|
+//!       first reference    released                uploaded         head
+//! ```
+//!
+//! | Command | Effect |
+//! |---|---|
+//! | `Record` | Raises `uploaded`, unless the object leaves out an entry that an event refers to |
+//! | `Release` | Lets the nodes drop the chunks before the first entry that an unfinished event refers to |
+//! | `Forget` | Removes deleted objects from the list |
+//!
+//! A release scans the schedule in pages. A reschedule could move an event behind the scan's cursor, so the state
+//! notes that event's entry, and stops the next release there. Events that a transaction has staged stop it too.
+//!
+//! A group has the only list of its objects, so it is retired only once the listed ones are deleted.
 
 pub(super) mod api;
 #[cfg(test)]

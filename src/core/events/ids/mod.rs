@@ -3,6 +3,10 @@
 //! An event's *name* is its partition key and message id. The table stores a 128-bit hash of the
 //! name. It keeps the name while the event is unfinished, and for the deduplication window after
 //! its end. Before schema 4, the window began at the event's acceptance.
+//!
+//! The window of a restored name begins at the restore, because a backup does not say when the event ended. At the
+//! limit on names, the finished one with the lowest offset is evicted, unless the topic is strict and refuses the
+//! publish.
 
 mod cold;
 mod duplicates;

@@ -4,6 +4,9 @@
 //!
 //! A note's *position* is the size of all notes before it, so its position alone says whether it is still kept. It is stored
 //! in *parts*, each of which can move to a run as one row.
+//!
+//! A dead letter keeps no note. A journal shrinks only from its start, so one dead letter would keep all later
+//! notes.
 
 use alloc::string::String;
 use alloc::vec::Vec;

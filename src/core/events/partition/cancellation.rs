@@ -2,6 +2,8 @@
 //!
 //! A cancelled event leaves the partition at once, with its deliveries and dead letters. Its id stays, and for a
 //! while a record of the cancel.
+//!
+//! The sequence numbers of open deliveries are kept, so that a renewal can tell a cancel from a lost lease.
 
 use alloc::vec::Vec;
 

@@ -2,6 +2,9 @@
 //! to disk.
 //!
 //! Invariant: no consumer and no listing sees such a record before its commit.
+//!
+//! The first open stretch is the *last stable offset*, at which fetches, grants and key compaction stop. An abort
+//! removes its records first. No fetch thus has an aborted record, and the log needs no markers.
 
 use super::Partition;
 use super::retention::EVENTS_AT_ONCE;

@@ -1,4 +1,7 @@
 //! Lists the events in the queues of consumer groups that one entry may take.
+//!
+//! A cancel, an expiry or an operator's command does not name the keys and flows that it frees. It therefore admits
+//! a group's queues whole, up to a limit. A larger queue takes a further wake-up.
 
 use alloc::vec::Vec;
 

@@ -2,6 +2,13 @@
 //!
 //! Each names the state that its primary built it for. If the table has gone on, as after a view change, the entry
 //! changes nothing.
+//!
+//! | Change | Effect |
+//! |---|---|
+//! | `Freeze` | Adds a piece to a new run. Each replica evicts those of its rows that have not changed meanwhile. |
+//! | `BeginMerge`, `Merged`, `FinishMerge` | Join runs of similar size, or copy one that is mostly dead |
+//! | `Move` | Appends a piece again, so that the archive can drop the old one |
+//! | `Seal` | Ends the freeze of an earlier primary |
 
 use alloc::vec::Vec;
 

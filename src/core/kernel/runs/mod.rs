@@ -15,7 +15,11 @@
 //! * The rows that an entry admits follow from the state and the entry, and never from a cache.
 //! * A run's head in a lane is its first live row there.
 //!
-//! See `docs/internals/runs.md`, and `docs/libraries/applications.md` for an example.
+//! Runs are entries of the log, so they are equal on all replicas and need no files or messages of their own. The
+//! archive already checks, scrubs, repairs and transfers them. The price is the network: the backups receive each
+//! run, and do not compute it.
+//!
+//! `docs/libraries/applications.md` shows how an application uses runs.
 
 mod block;
 mod builder;

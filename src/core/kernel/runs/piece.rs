@@ -8,6 +8,9 @@
 //! ```
 //!
 //! The archive has a checksum for each frame, and reads it alone.
+//!
+//! A frame is a length as `u32`, and its content. Frame 0 is an encoded value, which begins with the table's id. A
+//! change without a piece has only that frame. `block.rs` has the layout of a block.
 
 use alloc::vec::Vec;
 

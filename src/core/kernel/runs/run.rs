@@ -1,6 +1,10 @@
 //! The replicated state of one run: where its pieces lie, and which of its rows are still live.
 //!
 //! A row is live if its key is not below the head of its lane, and its id is not among the removed ones.
+//!
+//! The head serves rows that leave in order, such as timers. It has the row's value, so the application knows its
+//! next wake-up without a read. The removed ids serve rows that leave at random, as by a cancel. No row shadows
+//! another, so runs need no tombstones.
 
 use core::ops::Bound;
 

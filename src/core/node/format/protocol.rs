@@ -1,4 +1,15 @@
 //! The versions of the peer protocol, and the version that introduced each feature of a link.
+//!
+//! | Version | Adds |
+//! |---|---|
+//! | 2 | Heartbeats carry the newest supported schema. |
+//! | 3 | Nodes exchange the addresses on which they serve clients. |
+//! | 4 | Replicas compare digests. |
+//! | 5 | Nodes compare their groups' protocols in the handshake. Messages are as in 4, in frames of kind 2. |
+//! | 6 | Messages are as in `tagged.rs`. A frame of kind 22 has the sender's node token. |
+//!
+//! The frame header and the hello are the same in all versions. The dialler sends its newest version, and the
+//! answer uses the newest that both support.
 
 use crate::codec::frame::ProtocolVersion;
 

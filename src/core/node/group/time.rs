@@ -2,6 +2,9 @@
 //!
 //! New events would be due by the log's time, and so fire early. Beyond [`CLOCK_JUMP_MAX`], the primary therefore
 //! prepares no command and no wake-up, until the clocks return or an operator sets the log's time back.
+//!
+//! A timer is due by the timestamp that the next entry would get. If clocks jump back, timers that the log has
+//! already passed thus do not wait for them.
 
 use super::Group;
 use crate::consensus::{ClusterClock, Context, Timeouts};

@@ -2,6 +2,9 @@
 //!
 //! A read takes only its blocks. If it gets none, the node looks up the whole entry, which verifies it and starts a
 //! repair if necessary. If that fails too, the reader tries again at the next heartbeat.
+//!
+//! If a block that an entry needs stays unreadable, a primary steps down. A backup fetches a peer's later snapshot,
+//! since the peers may have merged that run away. On a lone node, the group stops at that entry.
 
 use alloc::vec::Vec;
 

@@ -2,6 +2,16 @@
 //!
 //! The node frees segments that are no longer needed, and copies the few live records of the oldest
 //! segment to the journal's end. A group that retains too much of the journal rejects new commands.
+//!
+//! * Segments are kept down to the members' floor. A peer's copy may yet become corrupt, and a slightly lagging
+//!   replica can catch up entry by entry. A replica that holds the floor back for long takes a snapshot for the
+//!   others.
+//! * An absent member must not fill the others' disks. Beyond `sealed_segments_max`, or on a full disk, only the
+//!   node's own snapshot counts. The absent member later receives a snapshot.
+//! * The target length grows with the total size of the snapshots, up to a cap. Below that, snapshot writes do not
+//!   exceed journal writes. In return, a boot replays more of the log.
+//! * An idle node copies records only if the copies fit in one segment or shorten the journal. It would otherwise
+//!   copy them without end.
 
 use alloc::vec::Vec;
 use core::num::NonZeroU64;

@@ -12,6 +12,8 @@
 //!   drops the gap, and ignores stalls for [`BACKOFF`].
 //! * A flush of [`UNPACED_BYTES`] never waits, so the gap does not limit throughput. A period of
 //!   mostly such flushes says nothing about the gap, and is ignored.
+//!
+//! The engine itself does not pace, so the log of the Raft library never waits for a timer.
 
 use crate::types::{Monotonic, Nanos};
 

@@ -1,4 +1,8 @@
 //! Node recovery: rebuilds each group from the snapshots and journal records found on disk.
+//!
+//! A corrupt snapshot is replaced under the same node id, because the journal still has the hard state. The group
+//! waits for a peer's snapshot that covers at least as much. The peers come from the journal's membership, because
+//! a group may have grown since its bootstrap. Only a node without peers stops.
 
 use alloc::boxed::Box;
 use alloc::format;

@@ -1,8 +1,17 @@
-//! Runs tables of Raft cases against the protocol code. `docs/internals/raft.md` has the format.
+//! Runs tables of Raft cases against the protocol code.
 //!
 //! ```sh
 //! cargo run -p chronon-raft --example conformance -- CASES.jsonl...
 //! ```
+//!
+//! A file has one JSON case a line, and `cases.rs` lists the kinds and their fields:
+//!
+//! ```text
+//! {"rule": "vote_log", "voter_log": [3, 5], "candidate_last_term": 4, "candidate_last_index": 9, "grant": false}
+//! ```
+//!
+//! Terms are shifted by one, because term 1 has no election. If a case gives a leader an entry of a later term,
+//! which no run can do, that entry gets the leader's term.
 
 mod cases;
 mod peer;

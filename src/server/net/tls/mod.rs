@@ -1,4 +1,4 @@
-//! Mutual TLS on peer links and the requests port. `docs/operations/tls.md` describes it for
+//! Mutual TLS on peer links and the requests port. `docs/operations/security.md` describes it for
 //! operators.
 //!
 //! A node presents one certificate as a server and as a client. The certificate names the node's id.

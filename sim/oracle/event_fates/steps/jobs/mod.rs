@@ -8,6 +8,9 @@
 //! | `overlaps` | A consumer group runs one event of a singleton key at a time, whatever other groups do. |
 //! | `stopping` | A cancelled job counts against the limits until its worker is told. |
 //! | `notices` | Each dead letter gets one notice, which stays until a command removes it. |
+//!
+//! No answer tells that an event was skipped. The model reads that one fact from the state, and then requires its
+//! cause. It judges skips and the choice of a cancel only in entries with one command.
 
 mod group;
 mod lanes;

@@ -119,7 +119,7 @@ impl Replica {
         for entry in entries.into_iter().filter(|entry| entry.op() >= base) {
             self.take_appended(ctx, entry)?;
         }
-        // Compacted entries are committed, so every leader that can still commit has them (rule 3).
+        // Compacted entries are committed, so every leader that can still commit has them (Raft rule 3).
         self.term.matched = self.term.matched.max(last).max(base);
         self.hear_commit(ctx, commit);
         // New entries are acknowledged when they are durable.
@@ -152,7 +152,7 @@ impl Replica {
         self.commit_announced(ctx);
     }
 
-    /// Returns the op up to which the leader's log is durable and intact here (rule 9).
+    /// Returns the op up to which the leader's log is durable and intact here (Raft rule 9).
     fn durable_match(&self) -> Op {
         self.term.matched.min(self.log.durable_to())
     }

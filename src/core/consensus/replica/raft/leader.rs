@@ -1,4 +1,13 @@
 //! The leader: pipelined replication, the commit rule (thesis, 3.6) and check-quorum (6.2).
+//!
+//! * The no-op ignores the pipeline limit. Without a clock quorum, it is stamped one nanosecond after the head.
+//! * A live follower that stays silent for `resend` gets an empty append. Entries are sent again only after a
+//!   rejection, so a slow disk causes no second copy.
+//! * A rejection carries a hint. Both sides skip the terms that cannot match, so finding the conflict costs a round
+//!   trip for each term, and not for each entry.
+//! * If the entries are compacted or corrupt here, the follower gets `CatchUp`, and fetches them or a snapshot as
+//!   under VSR.
+//! * Heartbeats between nodes replace periodic appends, so an idle group sends nothing.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -12,7 +21,7 @@ use crate::consensus::{Context, Discard, Limits};
 use crate::types::{Entry, EntryKind, Hash, Op, RaftMark, u64_of, usize_of};
 
 impl Replica {
-    /// Starts to lead after an election, with a no-op (rule 2).
+    /// Starts to lead after an election, with a no-op (Raft rule 2).
     pub(super) fn lead(&mut self, ctx: &mut Context<'_>) {
         assert!(self.term.vote == Some(self.members.node(self.members.me())), "a winner voted for itself");
         if self.ends_epoch() {
@@ -199,7 +208,7 @@ impl Replica {
     }
 
     /// Returns the highest op that a quorum holds. From a pending membership on, that takes a
-    /// majority of the next voters too (rule 4).
+    /// majority of the next voters too (Raft rule 4).
     fn replicated_to(&self) -> Op {
         let matched = |voter| self.members.index(voter).map_or(Op::GENESIS, |index| self.match_index(index));
         let voters = self.members.quorum_voters();
@@ -244,7 +253,7 @@ impl Replica {
         }
     }
 
-    /// Steps down if no quorum of the voters has been alive for an election timeout (rule 7).
+    /// Steps down if no quorum of the voters has been alive for an election timeout (Raft rule 7).
     pub(in crate::consensus::replica) fn check_quorum(&mut self, ctx: &mut Context<'_>) {
         let is_alive = |voter| Some(voter == self.members.me() || ctx.is_alive(self.members.node(voter)));
         if !self.leads() || self.count(is_alive) == Tally::Won {

@@ -1,10 +1,17 @@
-//! Raft (Ongaro, 2014). Comments cite the rules in `docs/internals/raft.md`.
+//! Raft (Ongaro, 2014). Comments cite the Raft rules of `docs/internals/consensus.md`.
 //!
 //! Invariants:
 //! * The log view equals the term, and the term is at least that of the last entry.
 //! * Only the answer to a pre-vote is sent before the term and the vote are durable.
 //! * An entry that a quorum acknowledged in its own term is never truncated. The exception is a
 //!   no-op after a committed membership, which belongs to no epoch's log.
+//!
+//! A leader answers a pre-vote with an empty append, and a replica rejects an append of an old term with its own
+//! term. A node that ran ahead thus rejoins an idle group. A voter that knows no leader says so in every heartbeat,
+//! in case a late append has misled a peer.
+//!
+//! The first term of an epoch has a named leader, no election and no no-op, because its log is all committed. The
+//! genesis hash differs from that of VSR, so the logs of the two protocols cannot mix.
 
 mod election;
 mod follower;
@@ -203,7 +210,7 @@ impl Replica {
         self.durable.0 == self.view && ctx.journal.durable() >= self.term.vote_record
     }
 
-    /// Sends an answer as soon as the term and the vote are durable (rule 1).
+    /// Sends an answer as soon as the term and the vote are durable (Raft rule 1).
     fn answer(&mut self, ctx: &mut Context<'_>, to: usize, message: RaftMessage) {
         if self.is_term_durable(ctx) {
             self.send_raft(ctx, to, message);
@@ -242,7 +249,7 @@ impl Replica {
         }
     }
 
-    /// Enters the term of the last entry, if it is later than the current one (rule 10).
+    /// Enters the term of the last entry, if it is later than the current one (Raft rule 10).
     pub(super) fn adopt_last_term(&mut self, ctx: &mut Context<'_>) {
         let (last_term, _) = self.log_end();
         if last_term > self.view && last_term.epoch() == self.view.epoch() {

@@ -6,7 +6,7 @@ use crate::consensus::replica::{Replica, Status};
 use crate::types::{Monotonic, NodeId, Op, RaftMark};
 
 impl Replica {
-    /// Restores the vote and chooses the status. A leader never resumes its term (rule 7), unless
+    /// Restores the vote and chooses the status. A leader never resumes its term (Raft rule 7), unless
     /// it has no hard state and so never sent a message.
     pub(in crate::consensus::replica) fn restart_raft(
         &mut self,
@@ -33,7 +33,7 @@ impl Replica {
         }
     }
 
-    /// Drops the no-ops that leaders of the previous epoch put after its last entry (rule 4).
+    /// Drops the no-ops that leaders of the previous epoch put after its last entry (Raft rule 4).
     /// Returns the op above which the journal must be truncated with the next hard state.
     pub(in crate::consensus::replica) fn drop_stale_noops(&mut self, ctx: &mut Context<'_>) -> Option<Op> {
         // Entries in a snapshot stay, even if a faulty peer gave them a term of the previous epoch.

@@ -1,4 +1,4 @@
-//! Answers requests for votes and pre-votes (rules 1 and 6).
+//! Answers requests for votes and pre-votes (Raft rules 1 and 6).
 
 use super::LogEnd;
 use crate::consensus::Context;
@@ -54,7 +54,7 @@ impl Replica {
         granted
     }
 
-    /// Compares a candidate's log with the headers here, which include corrupt entries (rule 9).
+    /// Compares a candidate's log with the headers here, which include corrupt entries (Raft rule 9).
     fn is_up_to_date(&self, ctx: &mut Context<'_>, log: LogEnd) -> bool {
         let is_up_to_date = log >= self.log_end();
         if !is_up_to_date {

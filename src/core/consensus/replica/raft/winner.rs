@@ -1,4 +1,4 @@
-//! The repair of an election winner's corrupt entries (rule 9; Alagappan et al., FAST'18).
+//! The repair of an election winner's corrupt entries (Raft rule 9; Alagappan et al., FAST'18).
 //!
 //! A committed entry stays in the logs of a majority, at least as a header. If a nack quorum lacks
 //! an entry, it is therefore not committed. Those voters are durably in the winner's term, so no

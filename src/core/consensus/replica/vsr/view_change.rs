@@ -1,4 +1,11 @@
 //! View changes (VRR 4.2): requesting a view, entering it, choosing its log and starting it.
+//!
+//! A view is entered only when a quorum asks for it, or when a peer is already in it. `StartViewChange` binds
+//! nobody and needs no disk write, like Raft's pre-vote. No replica gets more than one view ahead of a quorum, and
+//! one that hears nothing cannot depose a healthy primary.
+//!
+//! A replica that cannot repeat its `DoViewChange` is silent in that view, because rule 2 forbids a different
+//! message. Catch-up may have replaced its uncommitted tail before a restart.
 
 use alloc::vec::Vec;
 

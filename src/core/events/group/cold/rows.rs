@@ -1,4 +1,7 @@
 //! Moves all that a consumer group knows of one event into the event's row, and back.
+//!
+//! A row names the first group of a line of seeks, and the one that wrote it. A seek thus rewrites no row: its
+//! successor takes the dead letters and attempts when the row is admitted.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -11,6 +11,16 @@
 //! In the first two, a flag announces a delay of the id's window, which follows the acceptance.
 //! Hashes and times have a fixed size. The key of a row has the event's offset, and the due time of a scheduled one
 //! or the last sequence number of a retained row.
+//!
+//! | Lane | Row | Tags |
+//! |---|---|---|
+//! | By due time | A scheduled event | Its name, and its message id if it has a partition key |
+//! | By offset | The id of a finished event | Its name |
+//! | By sequence number | A ready event that has not ended, with its deliveries | Its name |
+//! | By sequence number | One that every consumer group has settled | Its name |
+//! | Two by arrival | A part of a result, or of the details of an attempt | The event's offset |
+//!
+//! Consecutive records of a Kafka batch share one row as *followers*, unless they have ids or wait in a queue.
 
 use alloc::vec::Vec;
 

@@ -1,4 +1,4 @@
-//! Native transactions. `docs/guides/transactions.md` is their manual.
+//! Native transactions. `docs/guides/publish.md` is their manual.
 
 mod named;
 mod one_call;
