@@ -14,7 +14,14 @@
 #
 # Then run `chronon auth enable` with the administrator's certificate. Until then, port 8080 answers only probes.
 #
-# A pod that waits again has lost its disk, and needs a new node id: see docs/operations/deploy.md#kubernetes.
+# All pods mount one secret, so each can read the other nodes' keys. Changing `replicas` adds and removes no node.
+#
+# A pod that waits again has lost its disk, and needs a new node id. If it is chronon-0, which was node 1:
+#
+#   chronon tls issue --node 4=chronon-0.chronon,4=chronon,4=chronon-client
+#   # Add the two files to the secret, and change 1= to 4= in `peers` below. Then, as an administrator:
+#   kubectl exec chronon-0 -c wait-for-format -- sh /etc/chronon/format.sh 4 --join
+#   chronon cluster replace 1 --by 4 --address chronon-0.chronon:9200
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -10,7 +10,7 @@ from pathlib import Path
 from machines import Machine, only_in_full
 from waiting import until
 
-GUIDE = (Path(__file__).resolve().parents[2] / "docs/operations/self-managed.md").read_text()
+GUIDE = (Path(__file__).resolve().parents[2] / "docs/operations/cluster.md").read_text()
 SERVE = "chronon serve --data-dir /var/lib/chronon"
 
 
@@ -29,7 +29,7 @@ class Guide(unittest.TestCase):
 
     def follow(self, heading):
         section = GUIDE.split(f"\n## {heading}\n")[1].split("\n## ")[0]
-        blocks = re.findall(r"```sh\n# On (.*?)\n(.*?)```", section, re.DOTALL)
+        blocks = re.findall(r"```bash\n# On (.*?)\n(.*?)```", section, re.DOTALL)
         self.assertTrue(blocks)
         for place, commands in blocks:
             for number in re.findall(r"\d", place):
