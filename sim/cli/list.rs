@@ -26,7 +26,7 @@ pub(super) fn print_keys(json: bool) -> u8 {
         println!("{table}");
         for Key { key, value, usual, meaning } in keys {
             let usual = if usual.is_empty() { "required" } else { usual };
-            println!("  {key:<22}{value:<24}{usual:<28}{meaning}");
+            println!("  {key:<21} {value:<23} {usual:<27} {meaning}");
         }
     }
     ALL_HELD

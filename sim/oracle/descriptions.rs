@@ -570,7 +570,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("GroupAlike", "a consumer group of a whole topic has the same mode and filter in all of its partitions"),
     (
         "GroupLimitsHold",
-        "a consumer group and each of its flows keep to their limits of concurrency and rate in each partition",
+        "a consumer group keeps to its limits of concurrency and rate, and each flow to its own in each partition",
     ),
     (
         "StepsWait",

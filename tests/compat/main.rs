@@ -1,5 +1,5 @@
 //! Tests both compatibility promises: stored data opens, and interfaces keep working. See
-//! docs/reference/stability.md.
+//! docs/operations/upgrades.md.
 //!
 //! Besides running the tests, this binary has two modes:
 //!

@@ -130,6 +130,7 @@ def run_steps(
     environment = {key: value for key, value in os.environ.items() if not key.startswith("CHRONON_")}
     environment["PATH"] = os.pathsep.join([str(bin_dir), str(shims), os.environ["PATH"]])
     environment["TMPDIR"] = str(scratch)
+    environment["CHRONON_CONTEXTS"] = str(scratch / "contexts.toml")
     shell = subprocess.Popen(
         ["bash", "../page.sh"], cwd=work, env=environment, stdin=subprocess.DEVNULL, start_new_session=True
     )

@@ -1,4 +1,4 @@
-//! Unstable: the `exec` command, which simulates programs that speak Maelstrom's protocol.
+//! The `exec` command, which simulates programs that speak Maelstrom's protocol. Its Rust items are unstable.
 //!
 //! ```text
 //! world <-> cluster <-> child <-> pipes <-> the program, below its supervisor

@@ -43,8 +43,8 @@ enum EndpointVerb {
     #[command(
         arg = Arg::new("timeout").long("timeout").hide(true).value_parser(fixed_span).conflicts_with("post_timeout"),
         arg = Timeout::wait_arg().hide(false).help(
-            "Time to wait for a node and for its answer. Other commands call this --timeout, which here is the \
-             older name of --post-timeout [default: 10s]"
+            "Time to wait for a node and for its answer. Other commands call this --timeout, which here means \
+             --post-timeout [default: 10s]"
         )
     )]
     #[command(after_help = "\

@@ -36,7 +36,7 @@ pub(crate) struct TopicArgs {
 
 #[derive(Debug, Subcommand)]
 enum TopicVerb {
-    /// Create a topic; an existing topic is left unchanged.
+    /// Create a topic; fails if it exists with other settings.
     #[command(after_help = "\
         chronon topic create orders\n\
         chronon topic create clicks --partitions 1 --retain-age 7d")]
@@ -230,7 +230,7 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
                 };
                 let made = create(&events, request.clone(), *dedicated, *consensus).await?;
                 check_applied(&request, &made)?;
-                Ok(Answer::line(format!("topic {} exists", made.topic), json!({ "topic": made.topic })))
+                Ok(Answer::line(format!("topic {} is ready", made.topic), json!({ "topic": made.topic })))
             }
             TopicVerb::List => {
                 let topics = lists::topics(&events).await?;

@@ -162,7 +162,7 @@ fn explained(error: &rustls::Error) -> String {
     remedy(error).map_or_else(|| error.to_string(), str::to_owned)
 }
 
-#[expect(deprecated, reason = "`ring` has no post-quantum key exchange; see docs/internals/dependencies.md")]
+#[expect(deprecated, reason = "`ring` has no post-quantum key exchange; see CONTRIBUTING.md")]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

@@ -8,7 +8,7 @@ use crate::http::api::route::{Nothing, Route};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::new("GET /v1/jobs/{id}", "getJob", "Show the progress or the result of a job", get),
+        Route::new("GET /v1/jobs/{id}", "getJob", "Show the progress or the result of a long call", get),
         Route::new("DELETE /v1/jobs/{id}", "cancelJob", "Stop a job; what it has done stays done", cancel),
     ]
 }

@@ -1,5 +1,5 @@
 //! The web console: static files inside the binary, which call the JSON API from the browser.
-//! `docs/guides/console.md` is its manual.
+//! `docs/guides/troubleshooting.md` is its manual.
 //!
 //! The files hold no data, so they need no credential. The content security policy lets a page load
 //! and call only this node, and forbids inline code and assignments of markup.

@@ -1,4 +1,4 @@
-// Mirrors the rights of docs/operations/access-control.md, to explain a refusal before it happens.
+// Mirrors the rights of docs/operations/security.md, to explain a refusal before it happens.
 // The node decides.
 
 import { me } from "./session.js";
