@@ -13,9 +13,8 @@ use std::str::FromStr;
 use bytes::BytesMut;
 use chronon_core::codec::frame::{ProtocolVersion, read_frame};
 use chronon_core::codec::{decode, encode, wire};
-use chronon_core::node::internal::{PeerProtocol, decode_frame, for_frame};
 use chronon_core::node::versions::{Worded, read_messages};
-use chronon_core::node::{Message, Reply, Request};
+use chronon_core::node::{PeerMessage, PeerProtocol, Reply, Request, decode_frame, for_frame};
 use chronon_core::types::{Entry, EntryHeader};
 pub use disk::{chunks, directories};
 pub use histories::histories;
@@ -39,7 +38,7 @@ pub fn frames(data: &[u8]) {
 /// Decodes a body as every message type. Each decoded value must encode to the same bytes, and its
 /// text must parse back.
 pub fn messages(data: &[u8]) {
-    is_canonical::<Message>(data);
+    is_canonical::<PeerMessage>(data);
     is_canonical::<Request>(data);
     is_canonical::<Reply>(data);
     is_canonical::<EntryHeader>(data);

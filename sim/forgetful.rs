@@ -8,7 +8,7 @@ use chronon_core::collections::sorted::Order as _;
 use chronon_core::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
 use chronon_core::types::{GroupInit, NodeId};
 
-use crate::config::{Ahead, Asks, Fork, RunConfig};
+use crate::config::{Ahead, Asks, Fork, Setup};
 use crate::faults::plan::kind::{Fault, FaultKind};
 use crate::random::Draw;
 use crate::run::Simulation;
@@ -71,7 +71,7 @@ impl Workload<Forgetful> for Counts {
 
 /// Returns the simulation and a run that exposes the bug amid noise. Only one late crash of its
 /// eleven faults is needed, and its fork is irrelevant.
-pub(crate) fn failing() -> (Simulation<Toy, ToyWorkload>, RunConfig) {
+pub(crate) fn failing() -> (Simulation<Toy, ToyWorkload>, Setup) {
     let mut config = quiet_run(&nodes_up_to(4), &["count", "count"]);
     config.engine.segment_bytes = 112 << 10;
     config.engine.flush_bytes_max = 32 << 10;

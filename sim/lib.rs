@@ -44,12 +44,10 @@ pub mod env;
 pub mod faults;
 #[cfg(test)]
 mod forgetful;
-mod former_paths;
 pub mod oracle;
 pub mod panics;
 pub mod record;
 mod recording;
-mod released;
 pub mod report;
 pub mod run;
 pub mod scenario;
@@ -64,4 +62,3 @@ pub mod world;
 use chronon_core::UnitTest;
 #[doc(inline)]
 pub use chronon_testbed::{checker, process, random, time};
-pub use former_paths::*;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chronon_core::kernel::{Command, Outcome};
-use chronon_core::node::{About, Answer, Effect, Input, QueryAnswer};
+use chronon_core::node::{About, Answer, NodeEffect, NodeInput, QueryAnswer};
 use chronon_core::types::{GroupId, GroupInit};
 
 /// Bytes that an application receives or returns.
@@ -66,10 +66,10 @@ impl Words {
         }
     }
 
-    pub(crate) fn input(&self, input: &Input) -> Option<String> {
+    pub(crate) fn input(&self, input: &NodeInput) -> Option<String> {
         match input {
-            Input::Client { request, .. } => self.command(request.group, &request.command),
-            Input::Query { query, .. } if query.about == About::State => {
+            NodeInput::Client { request, .. } => self.command(request.group, &request.command),
+            NodeInput::Query { query, .. } if query.about == About::State => {
                 self.body(query.group, Body::Query(query.body.as_slice()))
             }
             _ => None,
@@ -77,10 +77,11 @@ impl Words {
     }
 
     /// A query's result names no group, so it is described only if all groups are of one kind.
-    pub(crate) fn effect(&self, effect: &Effect) -> Option<String> {
+    pub(crate) fn effect(&self, effect: &NodeEffect) -> Option<String> {
         match effect {
-            Effect::Reply { reply, .. } => self.answer(reply.group, &reply.answer),
-            Effect::Answer { answer: QueryAnswer::State { body, .. }, .. } => {
+            NodeEffect::Reply { reply, .. } => self.answer(reply.group, &reply.answer),
+            NodeEffect::AdminReply { group, answer, .. } => self.answer(*group, answer),
+            NodeEffect::Answer { answer: QueryAnswer::State { body, .. }, .. } => {
                 let first = self.groups.first()?;
                 let is_one_kind = self.groups.iter().all(|init| init.kind == first.kind);
                 is_one_kind.then(|| self.body(first.group, Body::Answer(body.as_slice())))?

@@ -38,18 +38,10 @@ pub mod gateway {
     pub use chronon_server::broker::ClusterMap;
     pub use chronon_wire::proto;
 
-    /// The former name of [`NodeHandle`].
-    #[deprecated(note = "renamed to `NodeHandle`")]
-    pub type Beside = NodeHandle;
-
     /// TLS configuration of servers and clients.
     pub mod tls {
         pub use chronon_frontend::tls::ServerTls;
         pub use chronon_wire::tls::{HTTP_2, TlsError, authorities, client};
-
-        /// The former name of [`ServerTls`].
-        #[deprecated(note = "renamed to `ServerTls`")]
-        pub type Shown = ServerTls;
     }
 }
 
@@ -71,17 +63,5 @@ pub mod server {
     pub mod status {
         pub use chronon_server::status_cell::StatusCell;
         pub use chronon_wire::status::*;
-    }
-
-    /// The former name of [`bootstrap`].
-    #[deprecated(note = "renamed to `bootstrap`")]
-    pub mod founding {
-        pub use chronon_server::bootstrap::*;
-    }
-
-    /// The former name of [`peer_resolver`].
-    #[deprecated(note = "renamed to `peer_resolver`")]
-    pub mod whereabouts {
-        pub use chronon_server::net::peer_resolver::*;
     }
 }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Application, Applied, ApplyContext, Draw, Invariant, Nanos, Retry, SideEffect, Testbed, Timestamp,
 };
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::report::explain::explain_run;
 use crate::scenario::{nodes_up_to, quiet_run};
 use crate::time::SECOND;
@@ -69,7 +69,7 @@ fn testbed(invariant: Invariant<Pending>) -> Testbed<Reminders> {
     Testbed::new(Reminders, events, invariant).with_queries(|_| ())
 }
 
-fn quiet() -> RunConfig {
+fn quiet() -> Setup {
     let mut config = quiet_run(&nodes_up_to(3), &["app"]);
     config.faults_ns = SECOND;
     config
@@ -78,7 +78,7 @@ fn quiet() -> RunConfig {
 #[test]
 fn timers_side_effects_and_snapshots_work_under_faults() {
     let simulation = testbed(|_| Ok(())).simulation();
-    let report = simulation.execute(simulation.draw_run(1), None);
+    let report = simulation.run(simulation.setup_of_seed(1), None);
     assert_eq!(report.cause, None);
     assert!(report.tally.attempts["took_effect"] > 10, "{:?}", report.tally.attempts);
     assert!(report.counts.iter().any(|(name, count)| name == "RestoreKeepsState" && count > 0));
@@ -87,7 +87,7 @@ fn timers_side_effects_and_snapshots_work_under_faults() {
 #[test]
 fn the_trace_has_commands_replies_and_rejections_in_words() {
     let mut trace = String::new();
-    testbed(|_| Ok(())).simulation().execute(quiet(), Some(&mut |line| trace.push_str(line)));
+    testbed(|_| Ok(())).simulation().run(quiet(), Some(&mut |line| trace.push_str(line)));
     for words in ["body=`Set { name: 2 }`", "done(`1`)", "`rejected: 2 is set"] {
         assert!(trace.contains(words), "{words}");
     }

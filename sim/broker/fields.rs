@@ -1,6 +1,6 @@
 //! Reads the fields of deliveries and posts that several users and oracles need.
 
-use chronon_broker::api::internal::Delivered;
+use chronon_broker::api::Delivered;
 use chronon_broker::io::Post;
 use chronon_core::events::{Disposition, Settlement};
 use chronon_core::types::{GroupId, Op};

@@ -1,9 +1,7 @@
 //! One broker process. It tracks the broker's calls and posts as a driver does, and checks the
 //! promises that concern a single process.
 
-use chronon_broker::api::internal::{
-    CallId, Claimed, Item, Publish, Request, Response, WhenFull, event_bytes,
-};
+use chronon_broker::api::{CallId, Claimed, Item, Publish, Request, Response, WhenFull, event_bytes};
 use chronon_broker::config::Config;
 use chronon_broker::io::{Effect, Input, PostOutcome};
 use chronon_broker::report::{EndpointChange, Report};

@@ -1,7 +1,7 @@
 //! Checks the reports from which a node derives its metrics and its audit trail, against the calls and effects
 //! of the same broker.
 
-use chronon_broker::api::internal::{CallId, ClaimedRecords, Item, Refused, Request, Response};
+use chronon_broker::api::{CallId, ClaimedRecords, Item, Refused, Request, Response};
 use chronon_broker::io::{Effect, Input};
 use chronon_broker::report::{AuditOutcome, Report};
 use chronon_core::collections::sorted::SortedMap;

@@ -7,11 +7,11 @@ use chronon_broker::config::{Buffers, Config, KeyHash, Limits, Timeouts, TopicPo
 use chronon_core::types::NodeId;
 
 use super::pages::scheduled_rows;
-use crate::config::{BrokerSetup, RunConfig};
+use crate::config::{BrokerSetup, Setup};
 use crate::random::{Draw, Purpose, Randomness};
 
 /// Returns the configuration of the broker on `node`.
-pub(crate) fn config(setup: &BrokerSetup, world: &RunConfig, node: NodeId) -> Config {
+pub(crate) fn config(setup: &BrokerSetup, world: &Setup, node: NodeId) -> Config {
     let groups = world.groups.iter().filter(|init| setup.groups.contains(&init.group));
     let mut config = Config::new(node, groups.cloned().collect(), TopicPolicy::default());
     if setup.tuning != 0 {

@@ -52,7 +52,7 @@ pub(super) struct ExhaustArgs {
     /// The crash keeps exactly the durable data. Each flush and each manifest copy is then
     /// corrupted in turn, entirely and block by block. Needs consensus groups of at least three
     /// voters, so that peers can repair the damage.
-    #[arg(long = "corruption", alias = "rot")]
+    #[arg(long = "corruption")]
     rot: bool,
     /// Run only these crashes, as printed in a failure's replay command.
     #[arg(long, value_name = "CRASHES", value_parser = Crashes::parse)]
@@ -77,7 +77,7 @@ where
             let scenario = Scenario::load(file, simulation.kinds())?;
             // The scenario must pass without crashes. Its expectations do not apply to the runs
             // with crashes.
-            let report = scenario.judge(simulation.execute(scenario.run_config_under(args.consensus), None));
+            let report = scenario.judge(simulation.run(scenario.run_config_under(args.consensus), None));
             if report.cause.is_some() {
                 print_record(
                     &Record::of_scenario(&report, &scenario.name, &args.of()).under(args.consensus),

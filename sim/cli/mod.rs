@@ -99,7 +99,7 @@ enum SharedCommand {
         #[arg(conflicts_with_all = ["check_determinism", "save", "jobs", "profile"])]
         recording: Vec<PathBuf>,
         /// Run branches 1 to K from the fork point, and count their failures by cause.
-        #[arg(long, alias = "futures", value_name = "K", requires = "fork_at", group = "ways")]
+        #[arg(long, value_name = "K", requires = "fork_at", group = "ways")]
         #[arg(conflicts_with_all = ["trace", "check_determinism", "save", "html"])]
         #[arg(value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
         forks: Option<u64>,
@@ -301,7 +301,7 @@ fn replay<A: ChrApplication, W: Workload<A>>(
     } else if trace {
         let mut out = std::io::BufWriter::new(std::io::stdout().lock());
         let mut tell = |line: &str| print::line(&mut out, format_args!("{line}"));
-        let report = simulation.execute(config.clone(), Some(&mut tell));
+        let report = simulation.run(config.clone(), Some(&mut tell));
         print::exit_on_error(out.flush());
         simulation.confirm_failure(report, config)
     } else {

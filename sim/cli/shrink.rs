@@ -8,11 +8,9 @@ use std::time::{Duration, Instant};
 use chronon_core::kernel::ChrApplication;
 use clap::Args;
 
-use super::format::{self, FILE_OR_FORMAT};
 use super::interrupt;
 use super::progress::Progress;
 use super::subject::SubjectArgs;
-use crate::config::RunConfig;
 use crate::oracle::promise_of;
 use crate::run::{Cause, Simulation};
 use crate::scenario;
@@ -26,37 +24,15 @@ use crate::workload::Workload;
 pub(super) struct ShrinkArgs {
     #[command(flatten)]
     what: SubjectArgs,
-    /// The scenario file to write (required).
-    #[arg(long, value_name = "OUT.toml", required_unless_present = FILE_OR_FORMAT)]
-    out: Option<PathBuf>,
-    /// Short for `--output` if the value is a format, and for `--out` otherwise.
-    #[arg(short = 'o', id = FILE_OR_FORMAT, value_name = "FORMAT", hide = true)]
-    file_or_format: Vec<PathBuf>,
+    /// The scenario file to write.
+    #[arg(long, value_name = "OUT.toml")]
+    out: PathBuf,
     /// Stop after this time and write the smallest run found so far.
     #[arg(long = "for", value_name = "SPAN", value_parser = parse_span, default_value = "1m")]
     time: u64,
     /// Number of threads [default: one per core].
     #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=1024))]
     jobs: Option<u16>,
-}
-
-impl ShrinkArgs {
-    /// Returns the scenario file to write, which either `--out` or `-o` names.
-    pub(super) fn out(&self) -> Result<&Path, String> {
-        let short = self.file_or_format.iter().filter(|value| format::named_by(value).is_none());
-        let mut files = self.out.iter().chain(short);
-        match (files.next(), files.next()) {
-            (Some(file), None) => Ok(file),
-            (Some(one), Some(other)) => Err(format!(
-                "two output files are given, {} and {}; choose one",
-                one.display(),
-                other.display()
-            )),
-            (None, _) => Err("`-o json` and `-o text` select the output format; name the scenario file to \
-                              write with --out FILE"
-                .to_owned()),
-        }
-    }
 }
 
 /// Shrinks the run, writes the scenario, and returns the exit status of its failure.
@@ -66,7 +42,7 @@ where
     W: Workload<A>,
     Simulation<A, W>: Sync,
 {
-    let out = args.out()?;
+    let out = args.out.as_path();
     args.what.check_distinct_files(&[("--out", Some(out))])?;
     let stop = interrupt::flag()?;
     let is_stopped = || stop.load(Ordering::Relaxed);
@@ -120,14 +96,7 @@ where
     Ok(shrunk.cause.exit_code())
 }
 
-fn print_shrunk(
-    out: &Path,
-    name: &str,
-    before: Size,
-    shrunk: &Shrunk<RunConfig>,
-    took: Duration,
-    json: bool,
-) {
+fn print_shrunk(out: &Path, name: &str, before: Size, shrunk: &Shrunk, took: Duration, json: bool) {
     let Shrunk { config, cause, at, tried, finished } = shrunk;
     let after = Size::of_run(config);
     let file = out.display();
@@ -173,7 +142,7 @@ fn size_text(size: Size) -> String {
 }
 
 /// Returns the scenario file, headed by a comment that describes the failure.
-fn text_of(name: &str, before: Size, shrunk: &Shrunk<RunConfig>) -> String {
+fn text_of(name: &str, before: Size, shrunk: &Shrunk) -> String {
     let Shrunk { config, cause, at, .. } = shrunk;
     let promise =
         promise_of(cause.word()).map_or_else(String::new, |promise| format!("\n# The invariant: {promise}."));

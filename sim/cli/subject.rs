@@ -9,7 +9,7 @@ use chronon_core::kernel::ChrApplication;
 use chronon_core::types::Protocol;
 use clap::Args;
 
-use crate::config::{Ahead, Feature, RunConfig};
+use crate::config::{Ahead, Feature, Setup};
 use crate::run::{Cause, Future, Report, Simulation};
 use crate::scenario::Scenario;
 use crate::scenario::files::current_path;
@@ -66,7 +66,7 @@ impl ForkPoint {
     fn step<A: ChrApplication, W: Workload<A>>(
         self,
         simulation: &Simulation<A, W>,
-        config: &RunConfig,
+        config: &Setup,
     ) -> Result<u64, String> {
         let time = match self {
             Self::Step(step) => return Ok(step),
@@ -99,7 +99,7 @@ pub(super) struct Subject {
     /// Its name in messages.
     pub(super) name: String,
     /// Its configuration.
-    pub(super) config: RunConfig,
+    pub(super) config: Setup,
     /// The step of `--fork-at`.
     pub(super) fork_step: Option<u64>,
     what: String,
@@ -173,7 +173,7 @@ impl SubjectArgs {
         } else {
             let seed = parse_seed(what).map_err(|error| format!("{error}; there is no such file either"))?;
             let name = format!("seed {seed}");
-            let config = simulation.with_consensus(consensus).with_profile(profile)?.draw_run(seed);
+            let config = simulation.with_consensus(consensus).with_profile(profile)?.setup_of_seed(seed);
             Subject {
                 name,
                 config,

@@ -31,8 +31,8 @@ fn wrong_arguments_are_named_with_what_is_allowed() {
         (&["swarm", "--resume"], "--out <DIR>"),
         (&["merge"], "<DIR>..."),
         (&["replay", "3", "--fork-at", "9"], "--branch <B>|--forks <K>"),
-        (&["shrink", "3", "--fork-at", "9", "-o", "a.toml"], "--branch <B>"),
-        (&["replay", "3", "--fork-at", "9", "--futures", "9", "--trace"], "cannot be used with"),
+        (&["shrink", "3", "--fork-at", "9", "--out", "a.toml"], "--branch <B>"),
+        (&["replay", "3", "--fork-at", "9", "--forks", "9", "--trace"], "cannot be used with"),
         (&["replay", "3", "--fork-at", "soon", "--forks", "2"], "a step is a number without a unit"),
         (&["run"], "<FILE|DIR>..."),
     ];
@@ -139,7 +139,7 @@ fn every_help_page_fits_100_columns_and_ends_with_examples_that_parse() {
 #[test]
 fn every_spelling_selects_the_format_before_and_after_the_command() {
     let is_json = |line: String| parsed::<Cli>(&line).unwrap_or_else(|error| panic!("{line}: {error}")).1;
-    for command in ["swarm", "bench checker", "shrink 1 --out a.toml", "shrink 1 -o a.toml"] {
+    for command in ["swarm", "bench checker", "shrink 1 --out a.toml"] {
         for (option, json) in
             [("", false), ("-o text", false), ("-o json", true), ("--output json", true), ("--json", true)]
         {
@@ -148,35 +148,6 @@ fn every_spelling_selects_the_format_before_and_after_the_command() {
         }
         let error = parsed::<Cli>(&format!("chronon-sim --json {command} -o text")).expect_err("two formats");
         assert!(error.to_string().contains("both text and json"), "{error}");
-    }
-}
-
-#[test]
-fn shrink_writes_one_file_and_never_takes_a_format_for_its_name() {
-    let out = |options: &str| {
-        let (cli, _) = parsed::<Cli>(&format!("chronon-sim shrink 1 {options}")).expect("a shrink");
-        let Command::SharedCommand(SharedCommand::Shrink(args)) = cli.command else { panic!("a shrink") };
-        args.out().map(|path| path.display().to_string())
-    };
-    for (options, file) in
-        [("-o a.toml", "a.toml"), ("-o json --out a.toml", "a.toml"), ("--out json", "json")]
-    {
-        assert_eq!(out(options), Ok(file.to_owned()));
-    }
-    assert!(out("-o json").is_err_and(|error| error.contains("--out FILE")));
-    assert!(out("-o a.toml --out b.toml").is_err_and(|error| error.contains("two output files")));
-    assert!(refused(&["shrink", "1"]).contains("--out <OUT.toml>"));
-}
-
-#[test]
-fn former_option_names_are_hidden_aliases() {
-    for (command, old, new) in
-        [("replay 1 --fork-at 5", "--futures=2", "--forks=2"), ("exhaust", "--rot", "--corruption")]
-    {
-        let with = |option| {
-            format!("{:?}", parsed::<Cli>(&format!("chronon-sim {command} {option}")).expect(option))
-        };
-        assert_eq!(with(old), with(new));
     }
 }
 
@@ -201,8 +172,8 @@ fn the_replay_command_of_a_swarm_with_a_profile_repeats_its_run() {
     let folder = tempfile::tempdir().expect("a folder");
     let out = folder.path().to_str().expect("a plain path");
     let simulation = standard::simulation();
-    let is_small = |run: &crate::config::RunConfig| run.nodes.len() == 1 && run.broker.is_none();
-    let seed = (1..).find(|seed| is_small(&simulation.draw_run(*seed))).expect("a seed").to_string();
+    let is_small = |run: &crate::config::Setup| run.nodes.len() == 1 && run.broker.is_none();
+    let seed = (1..).find(|seed| is_small(&simulation.setup_of_seed(*seed))).expect("a seed").to_string();
     let swarm = |profile| {
         let words = [
             "sim",
@@ -239,7 +210,7 @@ fn the_replay_command_of_a_swarm_with_a_profile_repeats_its_run() {
     }
     let replay = Replay::try_parse_from(record.replay.split(' ').skip(1)).expect("a replay");
     let subject = replay.subject.find(&simulation).expect("a seed");
-    assert_eq!(simulation.execute(subject.config, None).hash.to_string(), record.trace);
+    assert_eq!(simulation.run(subject.config, None).hash.to_string(), record.trace);
 }
 
 #[test]
@@ -281,7 +252,7 @@ fn a_swarm_runs_a_scenario_under_each_seed_and_its_replay_commands_repeat_the_ru
         let (cli, _) = parsed::<CustomCli>(&record.replay).expect(&record.replay);
         let SharedCommand::Replay { what, .. } = cli.command else { panic!("a replay") };
         let setup = what.find(&simulation).expect("a scenario").config;
-        assert_eq!(simulation.execute(setup, None).hash.to_string(), record.trace);
+        assert_eq!(simulation.run(setup, None).hash.to_string(), record.trace);
     }
     std::fs::write(&file, scenario).expect("a file");
     for changed in [format!("'{file}'"), String::new()] {
@@ -324,7 +295,7 @@ fn shrink_keeps_a_missed_expectation_and_the_workload_of_a_missed_minimum() {
         let file = crash_scenario(folder.path(), "a.toml", expect);
         assert_eq!(status_of(&format!("shrink {file} --out {} --jobs 1", out.display())), Ok(14));
         let scenario = Scenario::load(&out, simulation.kinds()).expect("a scenario");
-        let report = scenario.judge(simulation.execute(scenario.run_config(), None));
+        let report = scenario.judge(simulation.run(scenario.run_config(), None));
         assert_eq!(report.cause.expect("a missed expectation").site(), key);
         scenario.run_config()
     };

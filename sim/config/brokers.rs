@@ -7,7 +7,7 @@ use chronon_core::types::{Archiving, GroupId, GroupInit};
 use super::cron::{Cron, SimZone};
 use super::features::{Feature, Features};
 use super::kafka::KafkaUser;
-use super::{CalmTrial, GeneratorSetup, LONG_COMMAND_BYTES, NodeStep, PlacementSetup, RunConfig};
+use super::{CalmTrial, GeneratorSetup, LONG_COMMAND_BYTES, NodeStep, PlacementSetup, Setup};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
@@ -113,7 +113,7 @@ pub struct TimedPublish {
 
 impl BrokerSetup {
     /// Draws the brokers and the users of `features`, and adds their groups to `world`.
-    pub(super) fn draw(world: &mut RunConfig, features: &Features) -> Self {
+    pub(super) fn draw(world: &mut Setup, features: &Features) -> Self {
         let mut draw = Randomness::new(world.seed, 0).draw(Purpose::Config, 0, &[BROKERS]);
         make_room(world);
         let groups = add_groups(world, &mut draw);
@@ -235,7 +235,7 @@ impl BrokerSetup {
 
     /// Returns the brokers that remain in a `world` with fewer groups, if they have the groups that
     /// they need.
-    pub(crate) fn within(&self, world: &RunConfig) -> Option<Self> {
+    pub(crate) fn within(&self, world: &Setup) -> Option<Self> {
         let own = || world.groups.iter().filter(|init| self.groups.contains(&init.group));
         let is_whole = ["catalog", "events"].iter().all(|kind| own().any(|init| init.kind == *kind));
         let (groups, remove_node) =
@@ -256,7 +256,7 @@ impl BrokerSetup {
     }
 }
 
-impl RunConfig {
+impl Setup {
     /// Gives a quarter of the seeds with brokers an event on each side of every limit.
     pub(super) fn draw_edge_events(&mut self) {
         let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[EDGE_EVENTS]);
@@ -269,7 +269,7 @@ impl RunConfig {
 }
 
 /// Drops groups beyond the first few, and raises the limits that a broker's commands would exceed.
-fn make_room(world: &mut RunConfig) {
+fn make_room(world: &mut Setup) {
     let before = world.groups.len() as u64;
     let dropped = world.groups.split_off(world.groups.len().min(CLIENT_GROUPS_MAX));
     dropped.iter().for_each(|init| world.forget_unused(&init.kind));
@@ -285,7 +285,7 @@ fn make_room(world: &mut RunConfig) {
     world.heal_ns = HEAL_NS;
 }
 
-impl RunConfig {
+impl Setup {
     /// A member that has lost its disk never reports its new build, so its groups may stay at schema 1. The editor and the
     /// customer need schema 2.
     pub(super) fn drop_users_of_a_blocked_schema(&mut self) {
@@ -297,7 +297,7 @@ impl RunConfig {
     }
 }
 
-fn add_groups(world: &mut RunConfig, draw: &mut Draw) -> Vec<GroupId> {
+fn add_groups(world: &mut Setup, draw: &mut Draw) -> Vec<GroupId> {
     let (first, cluster) = (world.groups.len() as u32 + 1, world.groups[0].cluster);
     let groups: Vec<GroupId> = (first..=first + draw.between(1, 3) as u32).map(GroupId::new).collect();
     for group in &groups {

@@ -1,6 +1,6 @@
 //! The trials of the calm phase, and the seeds that have them.
 
-use super::RunConfig;
+use super::Setup;
 use crate::random::{Purpose, Randomness};
 
 /// A part of the calm phase, which follows once the brokers owe their other users nothing.
@@ -44,7 +44,7 @@ impl CalmTrial {
     }
 }
 
-impl RunConfig {
+impl Setup {
     /// Gives a third of the seeds with brokers a rest, and those with few nodes a trial with tenants.
     pub(super) fn draw_calm(&mut self) {
         let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[CALM]);

@@ -3,10 +3,10 @@
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::{GroupId, GroupInit, Membership, MembershipChange, NodeId};
 
-use super::RunConfig;
+use super::Setup;
 use crate::faults::changes::{Change, Wanted};
 
-impl RunConfig {
+impl Setup {
     /// Returns the nodes that host a replica of the group, ascending: its initial voters and all
     /// nodes that join later.
     pub(crate) fn hosts(&self, init: &GroupInit) -> Vec<NodeId> {

@@ -4,14 +4,14 @@ use std::num::NonZeroU64;
 
 use chronon_core::types::Protocol;
 
-use super::RunConfig;
+use super::Setup;
 use crate::faults::plan::kind::FaultKind;
 use crate::random::{Purpose, Randomness};
 
-impl RunConfig {
+impl Setup {
     /// Returns this run with all its groups under `protocol`.
     #[must_use]
-    pub(crate) fn under(mut self, protocol: Protocol) -> Self {
+    pub fn under(mut self, protocol: Protocol) -> Self {
         self.consensus = self.groups.iter().map(|init| (init.group, protocol)).collect();
         self.forget_unused_consensus();
         self
@@ -54,11 +54,11 @@ mod tests {
 
     use chronon_core::collections::sorted::SortedSet;
 
-    use super::{Protocol, RunConfig};
+    use super::{Protocol, Setup};
 
     #[test]
     fn seeds_run_vsr_raft_or_both_and_some_have_a_threshold() {
-        let setups = (0..60).map(|seed| RunConfig::of_seed(seed, &["bank"]));
+        let setups = (0..60).map(|seed| Setup::of_seed(seed, &["bank"]));
         let drawn: SortedSet<_> =
             setups.map(|setup| (setup.common_consensus(), setup.snapshot_threshold.is_some())).collect();
         let (vsr, raft) = (Some(Protocol::Vsr), Some(Protocol::Raft));
@@ -68,13 +68,10 @@ mod tests {
     #[test]
     fn choosing_a_protocol_changes_nothing_else_of_a_seed() {
         for seed in 0..20 {
-            let mut setup = RunConfig::of_seed(seed, &["bank"]);
+            let mut setup = Setup::of_seed(seed, &["bank"]);
             setup.draw_consensus(Some(Protocol::Raft));
             assert_eq!(setup.common_consensus(), Some(Protocol::Raft));
-            assert_eq!(
-                RunConfig::drawn(RunConfig::base_of_seed(seed, &["bank"])),
-                setup.under(Protocol::Vsr)
-            );
+            assert_eq!(Setup::drawn(Setup::base_of_seed(seed, &["bank"])), setup.under(Protocol::Vsr));
         }
     }
 }

@@ -2,11 +2,11 @@
 
 use chronon_core::collections::sorted::Order as _;
 
-use super::{LARGE, PlacementStep, RunConfig};
+use super::{LARGE, PlacementStep, Setup};
 use crate::random::{Purpose, Randomness};
 use crate::time::WorldTime;
 
-impl RunConfig {
+impl Setup {
     /// Turns the additions of most placements into enrolments, and adds the steps that go with those.
     pub(super) fn draw_enrolments(&mut self) {
         let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[ENROLMENTS]);

@@ -2,7 +2,7 @@
 
 use super::kafka::suits_kafka;
 use super::staged::draw_staged;
-use super::{Fork, RunConfig};
+use super::{Fork, Setup};
 use crate::faults::plan::PlanShape;
 use crate::faults::plan::draw::draw_plan;
 use crate::faults::plan::kind::{Fault, sort_plan};
@@ -19,7 +19,7 @@ pub enum Ahead {
     Nothing,
 }
 
-impl RunConfig {
+impl Setup {
     /// Returns the timed faults that `branch` of the seed draws for this cluster.
     pub(crate) fn plan_of_branch(&self, branch: u64) -> Vec<Fault> {
         let (nodes, clients) = (self.nodes.len() as u32, self.client_ids().len() as u32);

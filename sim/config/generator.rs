@@ -2,7 +2,7 @@
 
 use chronon_core::codec::frame::ProtocolVersion;
 
-use super::RunConfig;
+use super::Setup;
 use super::features::{Feature, Features};
 use crate::env::net::NetModel;
 use crate::random::{Purpose, Randomness};
@@ -35,7 +35,7 @@ impl GeneratorSetup {
     }
 }
 
-impl RunConfig {
+impl Setup {
     /// Gives the generator to the seeds with brokers that reach the newest schema during their faults.
     pub(super) fn draw_generator(&mut self, features: &Features) {
         let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[GENERATOR]);

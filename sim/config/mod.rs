@@ -34,7 +34,6 @@ use crate::env::net::NetModel;
 use crate::env::sink::SinkModel;
 use crate::faults::changes::Change;
 use crate::faults::plan::kind::Fault;
-pub use crate::released::config::{Setup, WorldConfig};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 pub use brokers::{BrokerSetup, TimedPublish};
 pub use calm::CalmTrial;
@@ -71,7 +70,8 @@ pub const LARGE: Range<u64> = 0xb160_0000_0000_0000..0xb161_0000_0000_0000;
 /// A command limit large enough that some payloads are written without being copied.
 pub(crate) const LONG_COMMAND_BYTES: u32 = 13 << 10;
 
-/// The cluster, clients, environment and faults of one run.
+/// The cluster, clients, environment and faults of one run. [`Simulation`](crate::run::Simulation) draws one
+/// from a seed, and runs it.
 ///
 /// A new setting needs a line in each of these places:
 ///
@@ -82,10 +82,8 @@ pub(crate) const LONG_COMMAND_BYTES: u32 = 13 << 10;
 /// | `scenario`: `parse`, `save.rs`, `descriptions.rs` | Its key in scenario files |
 /// | `search/shrink/candidates.rs`: `resets` | Its removal from a failing run |
 /// | `search/edit.rs` | Its adjustment when a node, group or client is removed, if it names one |
-/// | `released/config.rs` | Its public field, so that programs can repeat a seed that draws it |
 #[derive(Clone, Debug, Eq, PartialEq)]
-#[non_exhaustive]
-pub(crate) struct RunConfig {
+pub struct Setup {
     /// The seed of all random draws.
     pub(crate) seed: u64,
     /// The nodes, ascending.
@@ -160,7 +158,7 @@ pub(crate) struct RunConfig {
     pub(crate) hot_rows: Option<NonZeroU32>,
 }
 
-impl RunConfig {
+impl Setup {
     /// Returns the configuration that `node` starts with.
     pub(crate) fn node(&self, node: NodeId) -> NodeConfig {
         NodeConfig {
@@ -219,7 +217,7 @@ impl RunConfig {
 }
 
 /// The defaults of a scenario file, without nodes, groups, sessions or a length.
-impl Default for RunConfig {
+impl Default for Setup {
     fn default() -> Self {
         Self {
             seed: 1,

@@ -6,7 +6,7 @@ use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::{GroupId, NodeId};
 
 use super::staged::aimed_at;
-use super::{PlacementSetup, PlacementStep, RunConfig};
+use super::{PlacementSetup, PlacementStep, Setup};
 use crate::faults::plan::kind::{Fault, FaultKind, sort_plan};
 use crate::faults::staged::Moment;
 use crate::random::{Draw, Purpose, Randomness};
@@ -54,7 +54,7 @@ impl NodeStep {
     }
 }
 
-impl RunConfig {
+impl Setup {
     /// Returns the changes that the operator asks the brokers for.
     pub(crate) fn node_changes(&self) -> &[(WorldTime, NodeStep)] {
         self.broker.as_ref().map_or(&[], |broker| &broker.node_changes)
@@ -162,7 +162,7 @@ fn possible(draw: &mut Draw, voters: &[NodeId], learners: &[NodeId], spares: &[N
 
 /// Turns the additions and decommissions of a placement into node changes, and one pair of them into a
 /// replacement. The placement's other steps go on beside them.
-fn take_from_placement(draw: &mut Draw, world: &RunConfig, placement: &mut PlacementSetup) -> Steps {
+fn take_from_placement(draw: &mut Draw, world: &Setup, placement: &mut PlacementSetup) -> Steps {
     let planned = placement.steps.clone();
     let has_step = |step| planned.iter().any(|(_, other)| *other == step);
     let departs = |node| {
@@ -204,7 +204,7 @@ fn take_from_placement(draw: &mut Draw, world: &RunConfig, placement: &mut Place
 }
 
 /// Adds changes that must be refused or need no step, and repeats some changes after their answer.
-fn add_futile_steps(draw: &mut Draw, world: &RunConfig, steps: &mut Steps) {
+fn add_futile_steps(draw: &mut Draw, world: &Setup, steps: &mut Steps) {
     let mut futile = Steps::new();
     for planned in steps.iter() {
         if draw.below(3) == 0 {

@@ -5,7 +5,7 @@ use std::ops::Range;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::NodeId;
 
-use super::{BrokerSetup, LARGE, PlacementSetup, PlacementStep, RunConfig};
+use super::{BrokerSetup, LARGE, PlacementSetup, PlacementStep, Setup};
 use crate::env::net::Endpoint;
 use crate::faults::plan::kind::{Fault, FaultKind};
 use crate::random::{Draw, Purpose, Randomness};
@@ -14,7 +14,7 @@ use crate::time::{MILLISECOND, SECOND, WorldTime};
 /// The seeds that always use placement.
 pub const PLACED: Range<u64> = 0x91ac_0000_0000_0000..0x91ad_0000_0000_0000;
 
-impl RunConfig {
+impl Setup {
     /// Returns the step limit of a run with placement, in which a node has many peers and groups.
     pub(crate) fn placed_steps_max(&self) -> u64 {
         self.nodes.len() as u64 * 1_000_000
@@ -43,7 +43,7 @@ impl RunConfig {
     }
 }
 
-fn draw_settings(draw: &mut Draw, world: &RunConfig, founders: usize) -> PlacementSetup {
+fn draw_settings(draw: &mut Draw, world: &Setup, founders: usize) -> PlacementSetup {
     let at = WorldTime::from_nanos(draw.below(world.faults_ns / 6));
     let add = |node: &NodeId| (at.after(draw.below(world.faults_ns / 3)), PlacementStep::Add(*node));
     let mut steps: Vec<_> = world.nodes[founders..].iter().map(add).collect();
@@ -69,7 +69,7 @@ fn draw_settings(draw: &mut Draw, world: &RunConfig, founders: usize) -> Placeme
 }
 
 /// Takes up to three nodes away, and leaves enough for every replication factor of the run.
-fn draw_departures(draw: &mut Draw, world: &RunConfig, placement: &mut PlacementSetup) {
+fn draw_departures(draw: &mut Draw, world: &Setup, placement: &mut PlacementSetup) {
     let spare = world.nodes.len() - placement.replicas_max() as usize;
     let earliest_ns = placement.users_at.as_nanos().max(world.faults_ns / 2);
     let mut nodes = world.nodes.clone();
@@ -97,7 +97,7 @@ fn draw_departures(draw: &mut Draw, world: &RunConfig, placement: &mut Placement
 }
 
 /// Lets the cluster grow before the faults and the users start, so that its topic uses all groups.
-fn enlarge(world: &mut RunConfig, broker: &mut BrokerSetup, placement: &mut PlacementSetup) {
+fn enlarge(world: &mut Setup, broker: &mut BrokerSetup, placement: &mut PlacementSetup) {
     world.faults_ns += GROWTH_NS;
     world.plan.iter_mut().for_each(|fault| fault.at = fault.at.after(GROWTH_NS));
     postpone_message_loss(world);
@@ -113,7 +113,7 @@ fn enlarge(world: &mut RunConfig, broker: &mut BrokerSetup, placement: &mut Plac
 
 /// Turns the network's steady loss into a fault that starts after the growth. Groups are founded only
 /// in a round in which every node answers, which is rare among 30 nodes that lose messages.
-fn postpone_message_loss(world: &mut RunConfig) {
+fn postpone_message_loss(world: &mut Setup) {
     let loss_ppm = std::mem::take(&mut world.net.loss_ppm);
     if loss_ppm == 0 {
         return;

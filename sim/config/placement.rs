@@ -2,7 +2,7 @@
 
 use chronon_core::types::NodeId;
 
-use super::RunConfig;
+use super::Setup;
 use crate::time::WorldTime;
 
 /// The placement of the brokers' groups. A node that is not their voter starts outside the cluster.
@@ -99,7 +99,7 @@ impl PlacementSetup {
     }
 
     /// Returns the placement for a `world` with fewer nodes.
-    pub(super) fn within(&self, world: &RunConfig) -> Self {
+    pub(super) fn within(&self, world: &Setup) -> Self {
         let mut smaller = self.clone();
         smaller.steps.retain(|(_, step)| step.node().is_none_or(|node| world.nodes.contains(&node)));
         smaller

@@ -9,10 +9,10 @@ use std::num::NonZeroU32;
 use chronon_core::kernel::runs::Tuning;
 use chronon_core::types::{Nanos, NodeId};
 
-use super::RunConfig;
+use super::Setup;
 use crate::random::{Purpose, Randomness};
 
-impl RunConfig {
+impl Setup {
     /// Gives two seeds in five so little memory that most rows are on disk, or any seed if `is_forced`.
     pub(super) fn draw_hot_rows(&mut self, is_forced: bool) {
         let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[RUNS]);

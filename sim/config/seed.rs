@@ -20,7 +20,7 @@ use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, Nanos, NodeI
 use super::staged::draw_staged;
 use super::{
     Asks, BEYOND_BUDGET, ClientModel, ClockModel, EventsModel, GROUPS_MAX, Habits, LONG_COMMAND_BYTES,
-    NODES_MAX, OPERATIONS_MIN, OperatorModel, RARE_KIND_EVERY, RunConfig, TopicModel,
+    NODES_MAX, OPERATIONS_MIN, OperatorModel, RARE_KIND_EVERY, Setup, TopicModel,
 };
 use crate::env::disk::DiskModel;
 use crate::env::net::NetModel;
@@ -32,11 +32,12 @@ use crate::faults::plan::{Damage, PlanShape};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MICROSECOND, MILLISECOND, SECOND, WorldTime};
 
-impl RunConfig {
+impl Setup {
     /// Draws the run of `seed`, for a workload that runs on groups of `kinds`.
     ///
     /// # Panics
     /// If `kinds` is empty.
+    #[cfg(test)]
     pub(crate) fn of_seed(seed: u64, kinds: &[&str]) -> Self {
         let mut setup = Self::drawn(Self::base_of_seed(seed, kinds));
         setup.draw_consensus(None);
@@ -226,7 +227,7 @@ fn draw_corruption_and_crash(draw: &mut Draw, node: NodeId, at: WorldTime) -> [F
 }
 
 /// In some runs, all machines boot with clocks that are far ahead. That looks like a long outage, so the logs follow.
-fn draw_wrong_boot(draw: &mut Draw, config: &RunConfig) -> Vec<Fault> {
+fn draw_wrong_boot(draw: &mut Draw, config: &Setup) -> Vec<Fault> {
     if draw.below(16) > 0 {
         return Vec::new();
     }
@@ -487,7 +488,7 @@ const LENGTH: u64 = 18;
 const RARE_KIND: u64 = 16;
 /// Draw key for a boot of all machines with wrong clocks.
 const WRONG_BOOT: u64 = 40;
-/// Draw key for the habits. Keys below 100 belong to [`RunConfig::base_of_seed`].
+/// Draw key for the habits. Keys below 100 belong to [`Setup::base_of_seed`].
 const HABITS: u64 = 100;
 /// Draw key for the configuration of topics.
 const TOPICS: u64 = 101;
@@ -500,12 +501,11 @@ const PACING: u64 = 123;
 
 #[cfg(test)]
 mod tests {
-    use crate::config::{CLIENTS_MAX, GROUPS_MAX, NODES_MAX, RunConfig};
+    use crate::config::{CLIENTS_MAX, GROUPS_MAX, NODES_MAX, Setup};
 
     #[test]
     fn seed_configurations_differ_and_stay_within_bounds() {
-        let configs: Vec<_> =
-            (0..400).map(|seed| RunConfig::base_of_seed(seed, &["bank", "register"])).collect();
+        let configs: Vec<_> = (0..400).map(|seed| Setup::base_of_seed(seed, &["bank", "register"])).collect();
         for config in &configs {
             assert!((1..=NODES_MAX as usize).contains(&config.nodes.len()));
             assert!((1..=GROUPS_MAX as usize).contains(&config.groups.len()));
@@ -526,7 +526,7 @@ mod tests {
 
     #[test]
     fn a_seed_draws_the_same_configuration_every_time() {
-        let config = || RunConfig::base_of_seed(42, &["bank", "register"]);
+        let config = || Setup::base_of_seed(42, &["bank", "register"]);
         assert_eq!(config(), config());
     }
 }

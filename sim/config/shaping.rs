@@ -5,14 +5,14 @@ use chronon_core::types::NodeId;
 
 use super::features::{Feature, Features};
 use super::kafka::suits_kafka;
-use super::{BrokerSetup, KAFKA, KafkaUser, LARGE, NODE_CHANGES, PLACED, PlacementStep, RunConfig, seed};
+use super::{BrokerSetup, KAFKA, KafkaUser, LARGE, NODE_CHANGES, PLACED, PlacementStep, Setup, seed};
 use crate::env::net::Endpoint;
 use crate::faults::plan::Damage;
 use crate::faults::plan::kind::{Fault, FaultKind, sort_plan};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
-impl RunConfig {
+impl Setup {
     /// Completes the base of a seed, except for its protocols. A seed that draws `profile` by itself stays
     /// as it is.
     pub(crate) fn with_features(self, profile: Option<Feature>) -> Self {

@@ -2,7 +2,7 @@
 
 use chronon_core::types::MembershipChange;
 
-use super::RunConfig;
+use super::Setup;
 use crate::faults::changes::Wanted;
 use crate::faults::plan::kind::{Fault, FaultKind};
 use crate::faults::staged::{Moment, Strike, Target};
@@ -10,7 +10,7 @@ use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
 /// Draws the staged faults of a seed, unsorted. Each kind occurs in about half of all seeds.
-pub(super) fn draw_staged(randomness: &Randomness, world: &RunConfig) -> Vec<Fault> {
+pub(super) fn draw_staged(randomness: &Randomness, world: &Setup) -> Vec<Fault> {
     let mut faults = Vec::new();
     for (key, draw_one) in (KINDS_KEY..).zip(KINDS) {
         let mut draw = randomness.draw(Purpose::Plan, key, &[]);
@@ -41,22 +41,22 @@ pub(super) fn draw_staged(randomness: &Randomness, world: &RunConfig) -> Vec<Fau
 }
 
 /// Draws a fault that is armed `left_ns` before the fault phase ends.
-type DrawOne = fn(&mut Draw, &RunConfig, u64) -> FaultKind;
+type DrawOne = fn(&mut Draw, &Setup, u64) -> FaultKind;
 
 /// Most power losses come before recovery has synced its own writes.
-fn kill(draw: &mut Draw, world: &RunConfig, _left_ns: u64) -> FaultKind {
+fn kill(draw: &mut Draw, world: &Setup, _left_ns: u64) -> FaultKind {
     let most = *draw.pick(&[4, 4, 4, 30]);
     let (node, nth) = (*draw.pick(&world.nodes), draw.between(1, most));
     FaultKind::Kill { node, down_ns: draw.tailed(100 * MILLISECOND), nth }
 }
 
-fn rerun(draw: &mut Draw, world: &RunConfig, left_ns: u64) -> FaultKind {
+fn rerun(draw: &mut Draw, world: &Setup, left_ns: u64) -> FaultKind {
     let node = (draw.below(4) > 0).then(|| *draw.pick(&world.nodes));
     let for_ns = draw.between(200 * MILLISECOND, 3 * SECOND);
     FaultKind::Rerun { node, for_ns, after_ns: draw.between(1, left_ns) }
 }
 
-fn aimed(draw: &mut Draw, _world: &RunConfig, _left_ns: u64) -> FaultKind {
+fn aimed(draw: &mut Draw, _world: &Setup, _left_ns: u64) -> FaultKind {
     use Moment::{Commit, Read, SideEffect, Snapshot, ViewChange, ViewStart};
     aimed_at(*draw.pick(&[Read, Read, Commit, ViewChange, ViewStart, Snapshot, SideEffect]), draw)
 }

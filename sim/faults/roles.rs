@@ -1,6 +1,6 @@
 //! Roles, by which a scenario's fault names whichever node leads or follows when it begins.
 //!
-//! The released `FaultKind` has no field for a role, and must carry one. A role is therefore stored as a
+//! A fault has no field for a role. A role is stored as a
 //! reserved [`NodeId`], far above the ids of a cluster. It stays in the plan while a run is edited
 //! and saved, and the world replaces it before injecting the fault.
 

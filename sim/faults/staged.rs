@@ -4,8 +4,6 @@
 //! of a read or of a promotion. These faults are armed at their start time and strike when the
 //! window opens.
 
-pub use crate::released::faults::{Staged, StagedFault};
-
 /// A moment of the protocol, at which one node, the actor, addresses another, its peer.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]

@@ -71,7 +71,9 @@ use std::panic::Location;
 use bytes::Bytes;
 use chronon_core::engine::{DiskDone, DiskOp, FileId};
 use chronon_core::kernel::{Attempt, AttemptResult, Command, DeadPage};
-use chronon_core::node::{Answer, Effect, Freshness, GroupStatus, Input, Limits, NodeStatus, Timeouts};
+use chronon_core::node::{
+    Answer, Freshness, GroupStatus, Limits, NodeEffect, NodeInput, NodeStatus, Timeouts,
+};
 use chronon_core::types::{
     Blob, Entry, GroupId, GroupInit, Membership, Monotonic, NodeId, Now, Op, Protocols, View,
 };
@@ -131,7 +133,7 @@ pub enum Observed<'a> {
         /// The node's clock readings.
         now: Now,
         /// The input.
-        input: &'a Input,
+        input: &'a NodeInput,
     },
     /// A node has processed an input, and none of the effects has happened yet. Each disk operation
     /// among them is then also observed as [`Observed::DiskSubmitted`].
@@ -139,7 +141,7 @@ pub enum Observed<'a> {
         /// The node.
         node: NodeId,
         /// The effects of the step, in order.
-        effects: &'a [Effect],
+        effects: &'a [NodeEffect],
         /// The node's full status after the step.
         status: &'a NodeStatus,
         /// The new status of each replica whose status changed in this step.

@@ -4,7 +4,7 @@
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{DiskOp, DiskOpId, DiskOutcome};
 use chronon_core::kernel::Outcome;
-use chronon_core::node::{Answer, Effect, GroupStatus, HaltReason, Input, Limits, Message, Role};
+use chronon_core::node::{Answer, GroupStatus, HaltReason, Limits, NodeEffect, NodeInput, PeerMessage, Role};
 use chronon_core::types::{GroupId, NodeId, Op, View};
 
 use super::small_map::SmallMap;
@@ -228,7 +228,7 @@ impl Oracle for FailStop {
             }
             // The failure counts from when the node receives it, which is late if the node is
             // paused.
-            Observed::Input { node, input: Input::Disk(done), .. } => {
+            Observed::Input { node, input: NodeInput::Disk(done), .. } => {
                 let reads = self.reads.or_default(*node);
                 let read = reads.iter().position(|id| *id == done.id).map(|place| reads.swap_remove(place));
                 if read.is_none() && done.outcome == DiskOutcome::Failed {
@@ -241,7 +241,7 @@ impl Oracle for FailStop {
             }
             Observed::Step { node, effects, .. } if self.failed.get(*node) == Some(&true) => {
                 self.compared += 1;
-                if let Some(effect) = effects.iter().find(|effect| !matches!(effect, Effect::Halt(_))) {
+                if let Some(effect) = effects.iter().find(|effect| !matches!(effect, NodeEffect::Halt(_))) {
                     let effect = summary::effect(*node, effect);
                     let what = format!(
                         "expected the node to halt after a failed disk operation, but it emitted \
@@ -251,11 +251,11 @@ impl Oracle for FailStop {
                 }
             }
             Observed::Step { node, effects, .. } if self.full.get(*node) == Some(&true) => {
-                let is_for_space = |effect: &&Effect| match effect {
-                    Effect::Halt(HaltReason::Storage { what }) if !what.contains("space") => {
+                let is_for_space = |effect: &&NodeEffect| match effect {
+                    NodeEffect::Halt(HaltReason::Storage { what }) if !what.contains("space") => {
                         self.rotted.get(*node) != Some(&true)
                     }
-                    effect => matches!(effect, Effect::Halt(_)),
+                    effect => matches!(effect, NodeEffect::Halt(_)),
                 };
                 if let Some(effect) = effects.iter().find(is_for_space) {
                     let effect = summary::effect(*node, effect);
@@ -296,8 +296,8 @@ const DISK_OPS_MAX: u64 = 1024;
 const EFFECTS_MAX: usize = 65_536;
 
 impl Bounded {
-    fn message(&mut self, message: &Message) -> Option<String> {
-        let Message::Group { body, .. } = message else { return None };
+    fn message(&mut self, message: &PeerMessage) -> Option<String> {
+        let PeerMessage::Group { body, .. } = message else { return None };
         let entries = match Act::of(body) {
             Act::Proposed { entries, .. } | Act::Supplied { entries } => entries,
             _ => return None,
@@ -332,7 +332,7 @@ impl Oracle for Bounded {
                     found.push(Violation::new("Bounded", what).at(*node));
                 }
                 for effect in *effects {
-                    if let Effect::Send { message, .. } = effect
+                    if let NodeEffect::Send { message, .. } = effect
                         && let Some(what) = self.message(message)
                     {
                         found.push(Violation::new("Bounded", what).at(*node));

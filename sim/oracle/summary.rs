@@ -4,33 +4,34 @@
 
 use chronon_core::engine::DiskOp;
 use chronon_core::kernel::{AttemptResult, Outcome};
-use chronon_core::node::{Effect, Message};
+use chronon_core::node::{NodeEffect, PeerMessage};
 use chronon_core::types::{Blob, Hash, NodeId};
 
 use crate::env::net::Label;
 
 /// Describes an effect of `node` by its kind, sender and receiver.
-pub(crate) fn effect(node: NodeId, effect: &Effect) -> String {
+pub(crate) fn effect(node: NodeId, effect: &NodeEffect) -> String {
     match effect {
-        Effect::Send { to, message: sent } => format!("{} from node {node} to node {to}", message(sent)),
-        Effect::Disk(op) => format!("{} from node {node} to its disk", disk_op(op)),
-        Effect::Reply { reply, .. } => format!("a reply from node {node} to client {}", reply.client),
-        Effect::Answer { .. } => format!("a query result from node {node} to a reader"),
-        Effect::Execute { attempt, .. } => {
+        NodeEffect::Send { to, message: sent } => format!("{} from node {node} to node {to}", message(sent)),
+        NodeEffect::Disk(op) => format!("{} from node {node} to its disk", disk_op(op)),
+        NodeEffect::Reply { reply, .. } => format!("a reply from node {node} to client {}", reply.client),
+        NodeEffect::AdminReply { .. } => format!("a reply from node {node} to an operator"),
+        NodeEffect::Answer { .. } => format!("a query result from node {node} to a reader"),
+        NodeEffect::Execute { attempt, .. } => {
             format!(
                 "attempt {} of side effect {} from node {node} to its receiver",
                 attempt.number, attempt.place
             )
         }
-        Effect::Worked { .. } => format!("a reply from node {node} to a worker"),
-        Effect::Found { .. } => format!("a log lookup result from node {node} to a reader"),
-        Effect::Meet { node: peer, .. } => format!("a request to connect node {node} to node {peer}"),
-        Effect::Halt(reason) => format!("a halt of node {node} ({reason})"),
+        NodeEffect::Worked { .. } => format!("a reply from node {node} to a worker"),
+        NodeEffect::Found { .. } => format!("a log lookup result from node {node} to a reader"),
+        NodeEffect::Meet { node: peer, .. } => format!("a request to connect node {node} to node {peer}"),
+        NodeEffect::Halt(reason) => format!("a halt of node {node} ({reason})"),
     }
 }
 
 /// Describes a message between nodes by its kind.
-pub(crate) fn message(message: &Message) -> String {
+pub(crate) fn message(message: &PeerMessage) -> String {
     let kind = Label::of(message).word();
     let article = if kind.starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" };
     format!("{article} {kind} message")
@@ -73,7 +74,7 @@ fn body(kind: &str, bytes: &Blob) -> String {
 
 #[cfg(test)]
 mod tests {
-    use chronon_core::consensus::VsrMessage;
+    use chronon_core::consensus::{GroupMessage, VsrMessage};
     use chronon_core::types::{CommitIndex, GroupId, View};
 
     use super::*;
@@ -82,8 +83,10 @@ mod tests {
     fn a_message_is_named_by_its_kind_sender_and_receiver() {
         let body =
             VsrMessage::Entries { log_view: View::new(1), commit: CommitIndex::None, entries: Vec::new() };
-        let send =
-            Effect::Send { to: NodeId::new(3), message: Message::Group { group: GroupId::new(1), body } };
+        let send = NodeEffect::Send {
+            to: NodeId::new(3),
+            message: PeerMessage::Group { group: GroupId::new(1), body: GroupMessage::Vsr(body) },
+        };
         assert_eq!(effect(NodeId::new(2), &send), "an entries message from node 2 to node 3");
     }
 

@@ -13,8 +13,8 @@ use std::ops::Range;
 use chronon_core::engine::{At, DiskOp, DiskOutcome, LogLookup, LookupResult};
 use chronon_core::kernel::{Attempt, AttemptDone, AttemptResult};
 use chronon_core::node::{
-    About, AdminOp, AdminRequest, Answer, Effect, Input, Message, QueryAnswer, Work, WorkAnswer,
-    WorkerRequest,
+    About, AdminOp, AdminRequest, Answer, NodeEffect, NodeInput, PeerMessage, QueryAnswer, Reply, Work,
+    WorkAnswer, WorkerRequest,
 };
 use chronon_core::types::{Hash, NodeId};
 
@@ -91,7 +91,7 @@ impl Trace {
     }
 
     /// Records an input of the node with index `place`.
-    pub fn input(&mut self, at: WorldTime, place: usize, input: &Input) {
+    pub fn input(&mut self, at: WorldTime, place: usize, input: &NodeInput) {
         let part = &mut self.parts[FIRST_NODE + place];
         part.begin(STEP, at);
         part.input(input);
@@ -103,7 +103,7 @@ impl Trace {
     }
 
     /// Records the effects of that node's last input.
-    pub fn effects(&mut self, place: usize, effects: &[Effect]) {
+    pub fn effects(&mut self, place: usize, effects: &[NodeEffect]) {
         let part = &mut self.parts[FIRST_NODE + place];
         effects.iter().for_each(|effect| part.effect(effect));
         part.trim();
@@ -229,12 +229,12 @@ impl Part {
         self.last = at;
     }
 
-    fn input(&mut self, input: &Input) {
+    fn input(&mut self, input: &NodeInput) {
         match input {
-            Input::Timeout => self.words([1]),
-            Input::Leave => self.words([25]),
-            Input::Message { from, message } => self.message(2, from.get(), message),
-            Input::Disk(done) => {
+            NodeInput::Timeout => self.words([1]),
+            NodeInput::Leave => self.words([25]),
+            NodeInput::Message { from, message } => self.message(2, from.get(), message),
+            NodeInput::Disk(done) => {
                 let outcome = match &done.outcome {
                     DiskOutcome::Done => 1,
                     // The bytes need no hashing: they follow from the writes and crashes, which are
@@ -246,8 +246,8 @@ impl Part {
                 };
                 self.words([3 | outcome << TAG_BITS, done.id.0]);
             }
-            Input::Client { route, request } => self.subject(4, route.0, Subject::of_request(request)),
-            Input::Query { route, query } => {
+            NodeInput::Client { route, request } => self.subject(4, route.0, Subject::of_request(request)),
+            NodeInput::Query { route, query } => {
                 let about = match query.about {
                     About::State => 0,
                     About::Dead => 1,
@@ -255,14 +255,14 @@ impl Part {
                 let (group, body) = (u64::from(query.group.get()), bytes_word(query.body.as_slice()));
                 self.words([17 | about << TAG_BITS, route.0, group, body]);
             }
-            Input::SideEffectDone { group, done } => {
+            NodeInput::SideEffectDone { group, done } => {
                 let AttemptDone { place, number, token, result } = done;
                 let (kind, told) = word_of(result);
                 let which = u64::from(place.index) << 32 | u64::from(*number);
                 let (group, told) = (u64::from(group.get()), bytes_word(told));
                 self.words([19 | kind << TAG_BITS, group, place.op.get(), which, token.0, told]);
             }
-            Input::Order { route, order: AdminRequest { group, deed } } => {
+            NodeInput::Order { route, order: AdminRequest { group, deed } } => {
                 let (kind, of) = match deed {
                     AdminOp::Skip(place) => (0, [place.op.get(), u64::from(place.index)]),
                     AdminOp::Activate(schema) => (1, [u64::from(schema.0), 0]),
@@ -273,7 +273,7 @@ impl Part {
                 };
                 self.words([21 | kind << TAG_BITS, route.0, u64::from(group.get()), of[0], of[1]]);
             }
-            Input::Work { route, work: Work { group, wish, .. } } => {
+            NodeInput::Work { route, work: Work { group, wish, .. } } => {
                 let (kind, of) = match wish {
                     WorkerRequest::Claim { queue, most, lease } => {
                         (0, [bytes_word(queue.as_bytes()), u64::from(*most), lease.as_nanos()])
@@ -288,7 +288,7 @@ impl Part {
                 };
                 self.words([23 | kind << TAG_BITS, route.0, u64::from(group.get()), of[0], of[1], of[2]]);
             }
-            Input::LookUp { route, group, sought: LogLookup { at, room } } => {
+            NodeInput::LookUp { route, group, sought: LogLookup { at, room } } => {
                 let (kind, at) = match at {
                     At::Op(op) => (0, op.get()),
                     At::Time(time) => (1, time.as_nanos()),
@@ -298,15 +298,19 @@ impl Part {
         }
     }
 
-    fn effect(&mut self, effect: &Effect) {
+    fn effect(&mut self, effect: &NodeEffect) {
         match effect {
-            Effect::Send { to, message } => self.message(5, to.get(), message),
-            Effect::Disk(op) => self.disk_op(op),
-            Effect::Reply { route, reply } => {
+            NodeEffect::Send { to, message } => self.message(5, to.get(), message),
+            NodeEffect::Disk(op) => self.disk_op(op),
+            NodeEffect::Reply { route, reply } => {
                 self.subject(7, route.0, Subject::of_reply(reply));
                 self.answer(&reply.answer);
             }
-            Effect::Answer { route, answer, .. } => {
+            NodeEffect::AdminReply { route, group, answer } => {
+                self.subject(7, route.0, Subject::of_reply(&Reply::for_operator(*group, answer.clone())));
+                self.answer(answer);
+            }
+            NodeEffect::Answer { route, answer, .. } => {
                 let (kind, op, body) = match answer {
                     QueryAnswer::State { op, body } => (0, op.get(), bytes_word(body.as_slice())),
                     QueryAnswer::Busy => (1, 0, 0),
@@ -318,12 +322,12 @@ impl Part {
                 };
                 self.words([18 | kind << TAG_BITS, route.0, op, body]);
             }
-            Effect::Execute { group, attempt } => {
+            NodeEffect::Execute { group, attempt } => {
                 let Attempt { place, number, token, .. } = attempt;
                 let which = u64::from(place.index) << 32 | u64::from(*number);
                 self.words([20, u64::from(group.get()), place.op.get(), which, token.0]);
             }
-            Effect::Worked { route, answer, .. } => {
+            NodeEffect::Worked { route, answer, .. } => {
                 let (kind, of) = match answer {
                     WorkAnswer::Granted(attempts) => {
                         let places = attempts.iter().map(|attempt| attempt.place.op.get());
@@ -340,7 +344,7 @@ impl Part {
                 };
                 self.words([24 | kind << TAG_BITS, route.0, of[0], of[1]]);
             }
-            Effect::Found { route, found } => {
+            NodeEffect::Found { route, found } => {
                 let (kind, [first, count]) = match found {
                     LookupResult::Entries(entries) => {
                         let first = entries.first().map_or(0, |entry| entry.op().get());
@@ -353,17 +357,17 @@ impl Part {
                 };
                 self.words([15 | kind << TAG_BITS, route.0, first, count]);
             }
-            Effect::Meet { node, address } => {
+            NodeEffect::Meet { node, address } => {
                 self.words([22, node.get(), bytes_word(address.as_bytes())]);
             }
-            Effect::Halt(reason) => self.words([8, bytes_word(reason.to_string().as_bytes())]),
+            NodeEffect::Halt(reason) => self.words([8, bytes_word(reason.to_string().as_bytes())]),
         }
     }
 
     /// Hashes only a message's subject. Its contents can differ only after an earlier difference:
     /// entries are identified by a hash that both sides compute, and disk contents are in the
     /// trace.
-    fn message(&mut self, tag: u64, peer: u64, message: &Message) {
+    fn message(&mut self, tag: u64, peer: u64, message: &PeerMessage) {
         self.subject(tag, peer, Subject::of_message(message));
     }
 
@@ -488,7 +492,7 @@ const FLUSH_HASH: Range<usize> = 16..48;
 #[cfg(test)]
 mod tests {
     use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, DiskOutcome};
-    use chronon_core::node::{Effect, Input};
+    use chronon_core::node::{NodeEffect, NodeInput};
 
     use chronon_core::types::{Blob, NodeId};
 
@@ -497,13 +501,13 @@ mod tests {
 
     const NODES: [NodeId; 2] = [NodeId::new(1), NodeId::new(2)];
 
-    const BARRIER: Effect = Effect::Disk(DiskOp::Barrier { id: DiskOpId(7) });
+    const BARRIER: NodeEffect = NodeEffect::Disk(DiskOp::Barrier { id: DiskOpId(7) });
 
     #[test]
     fn any_difference_changes_the_hash() {
-        let of = |at, place, effects: &[Effect]| {
+        let of = |at, place, effects: &[NodeEffect]| {
             let mut trace = Trace::new(&NODES, &[1], false);
-            trace.input(WorldTime::from_nanos(at), place, &Input::Timeout);
+            trace.input(WorldTime::from_nanos(at), place, &NodeInput::Timeout);
             trace.effects(place, effects);
             trace.hash()
         };
@@ -517,7 +521,7 @@ mod tests {
     fn events_of_one_entity_do_not_change_the_hashes_of_others() {
         let mut trace = Trace::new(&NODES, &[1], false);
         let before = trace.parts();
-        trace.input(WorldTime::from_nanos(5), 1, &Input::Timeout);
+        trace.input(WorldTime::from_nanos(5), 1, &NodeInput::Timeout);
         let changed: Vec<Entity> = before
             .iter()
             .zip(trace.parts())
@@ -534,7 +538,7 @@ mod tests {
             data[99_999] = last;
             let read = DiskDone { id: DiskOpId(7), outcome: DiskOutcome::Read(Blob::from(data)) };
             let mut trace = Trace::new(&NODES, &[1], true);
-            trace.input(WorldTime::from_nanos(5), 0, &Input::Disk(read));
+            trace.input(WorldTime::from_nanos(5), 0, &NodeInput::Disk(read));
             trace.effects(0, &[BARRIER]);
             trace.take_lines().concat()
         };
@@ -548,7 +552,7 @@ mod tests {
     fn lines_are_kept_only_when_asked_for_and_do_not_touch_the_hash() {
         let (mut silent, mut telling) = (Trace::new(&NODES, &[1], false), Trace::new(&NODES, &[1], true));
         for trace in [&mut silent, &mut telling] {
-            trace.input(WorldTime::from_nanos(5), 1, &Input::Timeout);
+            trace.input(WorldTime::from_nanos(5), 1, &NodeInput::Timeout);
             trace.effects(1, &[BARRIER]);
             trace.note(WorldTime::from_nanos(6), Entity::Node(NODES[1]), "crash", [2, 1], "node 2");
         }

@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronon_broker::api::internal::Request;
+use chronon_broker::api::Request;
 use serde::{Deserialize, Serialize};
 
 use crate::config::Feature;

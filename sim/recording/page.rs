@@ -6,7 +6,7 @@ use chronon_broker::io::{self as broker, NodeRequest, RequestId};
 use chronon_broker::recording::{Ending, Machine};
 use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
 use chronon_core::kernel::ChrApplication;
-use chronon_core::node::{Effect, GroupStatus, Input, Role};
+use chronon_core::node::{GroupStatus, NodeEffect, NodeInput, Role};
 use chronon_core::types::{ClientId, GroupId, NodeId, Protocol, RequestNumber};
 use chronon_testbed::page::render::{STEPS_MAX, STORY_MAX};
 use serde_json::{Value, json};
@@ -147,7 +147,7 @@ impl Painter<'_> {
         }
     }
 
-    fn draw_node(&mut self, event: &Event<'_>, input: &Input, effects: &[Effect]) {
+    fn draw_node(&mut self, event: &Event<'_>, input: &NodeInput, effects: &[NodeEffect]) {
         let (at, node) = (event.at, event.file.origin.node);
         let elected = self.sketch.node_step(at, node, input, effects, (event.status)().as_ref());
         for GroupStatus { group, view, .. } in
@@ -155,17 +155,17 @@ impl Painter<'_> {
         {
             self.tell(at, Some(group), format!("node {node} leads group {group} in view {}", in_words(view)));
         }
-        if let Input::Client { request, .. } = input {
+        if let NodeInput::Client { request, .. } = input {
             let command = CommandId::of(request.group, request.command.client, request.command.number);
             self.sketch.receive(("ask", command));
         }
         for effect in effects {
             match effect {
-                Effect::Reply { reply, .. } if let Some(to) = self.senders.get(&reply.client.get()) => {
+                NodeEffect::Reply { reply, .. } if let Some(to) = self.senders.get(&reply.client.get()) => {
                     let command = CommandId::of(reply.group, reply.client, reply.number);
                     self.sketch.send(Some(*to), "reply", command.group, ("answer", command));
                 }
-                Effect::Halt(reason) => self.tell(at, None, format!("node {node} halts: {reason}")),
+                NodeEffect::Halt(reason) => self.tell(at, None, format!("node {node} halts: {reason}")),
                 _ => {}
             }
         }

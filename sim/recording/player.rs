@@ -4,10 +4,10 @@ use std::panic::{self, AssertUnwindSafe};
 
 use chronon_broker::Broker;
 use chronon_broker::io::Input as BrokerIo;
-use chronon_broker::recording::{BrokerInput, EffectDigest, Ending, Machine, NodeInput, Record};
+use chronon_broker::recording::{self, BrokerInput, EffectDigest, Ending, Machine, Record};
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::kernel::{ChrApplication, Guard};
-use chronon_core::node::{GroupStatus, Input, Node, NodeStatus};
+use chronon_core::node::{GroupStatus, Node, NodeInput, NodeStatus};
 use chronon_core::types::{GroupInit, NodeId, Now, Protocol};
 
 use super::files::{Reader, RecordingFile};
@@ -99,7 +99,7 @@ impl<'a, A: ChrApplication> Player<'a, A> {
         let mut replayed = 0;
         let ran = panics::catch(|| match (step, &mut self.node, &mut self.broker) {
             (Step::Node(input, effects), Some(node), _) => {
-                node.step(now, (**input).clone(), effects);
+                node.handle(now, (**input).clone(), effects);
                 replayed = self.digest.add_node_step(effects);
             }
             (Step::Broker(input, effects), _, Some(broker)) => {
@@ -179,8 +179,8 @@ impl<'a, A: ChrApplication> Player<'a, A> {
             Record::ConnectionClosed(now, peer) if let Some(node) = &mut self.node => {
                 node.connection_closed(now, peer);
             }
-            Record::NodeInput(now, NodeInput(input)) if self.node.is_some() => {
-                if let Input::Message { from, .. } = &input {
+            Record::NodeInput(now, recording::NodeInput(input)) if self.node.is_some() => {
+                if let NodeInput::Message { from, .. } = &input {
                     self.report.peers.insert(*from);
                 }
                 return Ok(Some((now, Step::Node(Box::new(input), Vec::new()))));

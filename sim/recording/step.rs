@@ -25,7 +25,7 @@ pub(crate) struct Event<'a> {
 /// A recorded input and the effects that the replay computed.
 #[derive(Debug)]
 pub(crate) enum Step {
-    Node(Box<node::Input>, Vec<node::Effect>),
+    Node(Box<node::NodeInput>, Vec<node::NodeEffect>),
     Broker(Box<broker::Input>, Vec<broker::Effect>),
 }
 

@@ -2,14 +2,14 @@
 
 use chronon_core::collections::sorted::SortedSet;
 
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::env::net::Endpoint;
 use crate::faults::plan::kind::FaultKind;
 use crate::faults::roles::{Role, node_text};
 use crate::units::show_span;
 
 /// Returns the fault's trace text, or a sentence if the fault isolates exactly one node.
-pub(super) fn describe(fault: &FaultKind, config: &RunConfig) -> String {
+pub(super) fn describe(fault: &FaultKind, config: &Setup) -> String {
     let FaultKind::Cut { links, for_ns } = fault else { return fault.to_string() };
     let cut: SortedSet<(Endpoint, Endpoint)> = links.iter().copied().collect();
     let nodes: Vec<Endpoint> = config.nodes.iter().copied().map(Endpoint::Node).collect();

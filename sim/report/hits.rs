@@ -3,7 +3,7 @@
 use chronon_core::types::NodeId;
 
 use super::fault_text::describe;
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::faults::plan::kind::FaultKind;
 use crate::record::chronicle::{Chronicle, Hit, Source};
 use crate::time::MILLISECOND;
@@ -21,7 +21,7 @@ pub(super) struct HitText {
 }
 
 impl HitText {
-    pub(super) fn new(hit: &Hit, config: &RunConfig, chronicle: &Chronicle) -> Self {
+    pub(super) fn new(hit: &Hit, config: &Setup, chronicle: &Chronicle) -> Self {
         let nodes = nodes_text(&hit.nodes);
         match hit.source {
             Source::Plan { index, group } => {
@@ -70,7 +70,7 @@ impl HitText {
 }
 
 /// Describes the fault at `index` of the plan, with the nodes that held its roles.
-pub(super) fn planned_text(index: usize, config: &RunConfig, chronicle: &Chronicle) -> String {
+pub(super) fn planned_text(index: usize, config: &Setup, chronicle: &Chronicle) -> String {
     with_holders(describe(&config.plan[index].what, config), index, chronicle)
 }
 

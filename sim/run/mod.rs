@@ -7,7 +7,7 @@
 //!
 //! let simulation = Simulation::new(Builtin, BuiltinWorkload::default());
 //! let setup = simulation.setup_of_seed(17);
-//! assert_eq!(setup.seed, 17);
+//! assert_eq!(setup, simulation.setup_of_seed(17));
 //! ```
 
 use std::fmt;
@@ -22,7 +22,7 @@ pub use chronon_testbed::exit::{
     WRONG_USAGE, gravest,
 };
 
-use crate::config::{Feature, RunConfig};
+use crate::config::{Feature, Setup};
 use crate::oracle::{self, Counts, Oracle, Violation};
 use crate::panics::{self, Caught};
 use crate::record::chronicle::Chronicle;
@@ -314,21 +314,18 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     }
 
     /// Draws the run of `seed` for this workload, as `swarm` and `replay` do.
-    pub(crate) fn draw_run(&self, seed: u64) -> RunConfig {
-        let base = self.draw_base(seed);
-        let mut setup = if self.workload.has_brokers() {
-            base.with_features(self.profile)
-        } else {
-            RunConfig::drawn(base)
-        };
+    pub fn setup_of_seed(&self, seed: u64) -> Setup {
+        let base = self.config_of_seed(seed);
+        let mut setup =
+            if self.workload.has_brokers() { base.with_features(self.profile) } else { Setup::drawn(base) };
         setup.draw_consensus(self.consensus);
         setup
     }
 
     /// Draws the base of `seed`, which lacks the other settings and faults of
-    /// [`Self::draw_run`].
-    pub(crate) fn draw_base(&self, seed: u64) -> RunConfig {
-        let mut config = RunConfig::base_of_seed(seed, self.workload.kinds());
+    /// [`Self::setup_of_seed`].
+    pub fn config_of_seed(&self, seed: u64) -> Setup {
+        let mut config = Setup::base_of_seed(seed, self.workload.kinds());
         if let Some(kind) = self.workload.rare_kind() {
             config.draw_rare_kind(kind);
         }
@@ -339,28 +336,28 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     ///
     /// # Errors
     /// [`FormatError`] if the cluster's configuration is invalid.
-    pub(crate) fn new_world(&self, config: RunConfig, lines: bool) -> Result<World<A, W>, FormatError> {
+    pub(crate) fn new_world(&self, config: Setup, lines: bool) -> Result<World<A, W>, FormatError> {
         World::of_run(config, self.application.clone(), self.workload.clone(), (self.oracles)(), lines)
     }
 
     /// Runs `config` to its end, and passes each trace line to `tell`, if given.
-    pub(crate) fn execute(&self, config: RunConfig, tell: Option<&mut dyn FnMut(&str)>) -> Report {
+    pub fn run(&self, config: Setup, tell: Option<&mut dyn FnMut(&str)>) -> Report {
         self.execute_beside(config, Vec::new(), tell)
     }
 
     /// Runs without trace lines, and stops as soon as `is_over` returns true. The report covers the
     /// run up to that point.
-    pub(crate) fn execute_unless(&self, config: RunConfig, is_over: impl Fn() -> bool) -> Report {
+    pub(crate) fn execute_unless(&self, config: Setup, is_over: impl Fn() -> bool) -> Report {
         match self.begin(config, Vec::new(), false) {
             Ok(mut world) => world.run_while(Instant::now(), &mut None, |_| !is_over()),
             Err(report) => *report,
         }
     }
 
-    /// Like [`Self::execute`], with `watchers` as additional oracles.
+    /// Like [`Self::run`], with `watchers` as additional oracles.
     pub(crate) fn execute_beside(
         &self,
-        config: RunConfig,
+        config: Setup,
         watchers: Vec<Box<dyn Oracle>>,
         mut tell: Option<&mut dyn FnMut(&str)>,
     ) -> Report {
@@ -374,7 +371,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     /// Like [`Self::execute_beside`] without trace lines, and also returns the run's chronicle.
     pub(crate) fn execute_for_report(
         &self,
-        config: RunConfig,
+        config: Setup,
         watchers: Vec<Box<dyn Oracle>>,
     ) -> (Report, Chronicle) {
         let began = Instant::now();
@@ -390,7 +387,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     /// Creates the world, or returns the report of a run that cannot start.
     pub(crate) fn begin(
         &self,
-        config: RunConfig,
+        config: Setup,
         watchers: Vec<Box<dyn Oracle>>,
         lines: bool,
     ) -> Result<World<A, W>, Box<Report>> {
@@ -412,8 +409,8 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     }
 
     /// Runs `config`, and repeats a failed run to rule out nondeterminism ([`Self::confirm_failure`]).
-    pub(crate) fn execute_and_confirm(&self, config: RunConfig) -> Report {
-        let report = self.execute(config.clone(), None);
+    pub(crate) fn execute_and_confirm(&self, config: Setup) -> Report {
+        let report = self.run(config.clone(), None);
         self.confirm_failure(report, config)
     }
 
@@ -422,7 +419,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     ///
     /// An application that reads a clock makes replicas diverge and assertions fail. That must not
     /// be reported as a bug in replication.
-    pub(crate) fn confirm_failure(&self, report: Report, config: RunConfig) -> Report {
+    pub(crate) fn confirm_failure(&self, report: Report, config: Setup) -> Report {
         if report.cause.as_ref().is_some_and(Cause::may_be_nondeterminism) {
             self.compare_with_another(report, config)
         } else {
@@ -431,17 +428,17 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     }
 
     /// Runs `config` twice. If the runs differ, the report has the first differing trace line.
-    pub(crate) fn execute_twice(&self, config: RunConfig) -> Report {
-        let once = self.execute(config.clone(), None);
+    pub(crate) fn execute_twice(&self, config: Setup) -> Report {
+        let once = self.run(config.clone(), None);
         self.compare_with_another(once, config)
     }
 
     /// Reruns `config`. Returns `once` if the runs are equal, and a nondeterminism failure
     /// otherwise.
-    pub(crate) fn compare_with_another(&self, once: Report, config: RunConfig) -> Report {
+    pub(crate) fn compare_with_another(&self, once: Report, config: Setup) -> Report {
         let began = Instant::now();
         let (seed, nodes, groups) = (config.seed, config.nodes.len() as u32, config.groups.len());
-        let again = self.execute(config.clone(), None);
+        let again = self.run(config.clone(), None);
         let same = once.hash == again.hash && once.cause == again.cause;
         if same && once.counts == again.counts && once.marks == again.marks {
             return Report { wall: once.wall + began.elapsed(), ..once };

@@ -103,7 +103,7 @@ fn a_failure_that_does_not_repeat_is_reported_as_nondeterminism() {
     config.faults_ns = 5 * SECOND;
     // Skip runs in which the clock ticks during an oracle's own check, which detects the cause
     // directly.
-    let mut runs = (0..50).map(|_| simulation.execute(config.clone(), None));
+    let mut runs = (0..50).map(|_| simulation.run(config.clone(), None));
     let differs = |report: &Report| report.cause.as_ref().is_some_and(|cause| cause.word() == "StateSafety");
     let first = runs.find(differs).expect("the clock ticks between two replicas");
     let cause = simulation.confirm_failure(first, config.clone()).cause.expect("it fails");

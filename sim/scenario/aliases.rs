@@ -32,7 +32,7 @@ mod tests {
     use chronon_core::builtin::KINDS;
 
     use super::RENAMED;
-    use crate::scenario::{Scenario, keys, text_of};
+    use crate::scenario::{Scenario, keys};
 
     /// Sets every renamed key to a value other than its default.
     const CURRENT: &str = r#"
@@ -73,7 +73,7 @@ corruptions_min = 2
             assert!(CURRENT.contains(&current), "{current}");
             let read = parse(&CURRENT.replace(&current, &former));
             assert_eq!((&read.config, &read.expect), (&expected.config, &expected.expect), "{former}");
-            let saved = text_of(&read.name, &read.config) + &read.expectations();
+            let saved = read.saved_text() + &read.expectations();
             assert!(saved.contains(&current) && !saved.contains(&former), "{saved}");
         }
     }

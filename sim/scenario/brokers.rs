@@ -9,7 +9,7 @@ use super::error::Located;
 use super::value::{Ns, Number, Share, Spanned, Word};
 use crate::broker::generator::KINDS;
 use crate::config::{
-    BrokerSetup, CalmTrial, Cron, GeneratorSetup, KafkaUser, NodeStep, RunConfig, SimZone, TimedPublish,
+    BrokerSetup, CalmTrial, Cron, GeneratorSetup, KafkaUser, NodeStep, Setup, SimZone, TimedPublish,
 };
 use crate::time::WorldTime;
 use crate::units::show_span;
@@ -125,7 +125,7 @@ type Users = Number<0, 100>;
 
 impl BrokerShape {
     /// Validates the table against the run's groups and length.
-    pub(super) fn read(&self, world: &RunConfig, is_placed: bool) -> Result<BrokerSetup, Located> {
+    pub(super) fn read(&self, world: &Setup, is_placed: bool) -> Result<BrokerSetup, Located> {
         let count = |users: Option<Users>| users.map_or(0, Users::get);
         let span = |span: Option<Ns>| span.map_or(0, |span| span.0);
         let mut publishes = Vec::new();
@@ -206,7 +206,7 @@ impl BrokerShape {
         Ok(setup)
     }
 
-    fn groups(&self, world: &RunConfig, is_placed: bool) -> Result<Vec<GroupId>, Located> {
+    fn groups(&self, world: &Setup, is_placed: bool) -> Result<Vec<GroupId>, Located> {
         let ids = self.groups.get_ref();
         let own: Vec<_> = world.groups.iter().filter(|init| ids.contains(&init.group.get())).collect();
         let catalogs = own.iter().filter(|init| init.kind == "catalog").count();
@@ -248,7 +248,7 @@ impl GeneratorShape {
 }
 
 impl NodeChangeShape {
-    fn read(&self, world: &RunConfig) -> Result<(WorldTime, NodeStep), Located> {
+    fn read(&self, world: &Setup) -> Result<(WorldTime, NodeStep), Located> {
         let refusal = |what: String| Err(Located::at(self.at.span(), what));
         let numbers = [self.add, self.add_learner, self.replace, self.by, self.remove];
         let step = match numbers.map(|number| Some(NodeId::new(number?.get().into()))) {
@@ -278,7 +278,7 @@ impl NodeChangeShape {
 }
 
 /// Refuses a `[[change]]` of the members that the brokers change.
-pub(super) fn check_one_operator(config: &RunConfig) -> Result<(), Located> {
+pub(super) fn check_one_operator(config: &Setup) -> Result<(), Located> {
     let mut groups = config.groups.iter().map(|init| init.group);
     match groups.find(|group| config.has_node_changes_in(*group) && config.changes_members_of(*group)) {
         Some(group) => Err(Located::nowhere(format!(

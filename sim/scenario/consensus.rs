@@ -7,13 +7,13 @@ use chronon_core::types::Protocol;
 use super::error::Located;
 use super::expect::Expect;
 use super::shape::File;
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::env::net::MessageKind;
 use crate::faults::plan::kind::FaultKind;
 
 /// Sets the protocols and the snapshot threshold of `setup`, whose groups and faults are complete.
 /// Returns true if the scenario is meant for both protocols; `setup` then runs VSR.
-pub(super) fn apply(file: &File, expect: &Expect, setup: &mut RunConfig) -> Result<bool, Located> {
+pub(super) fn apply(file: &File, expect: &Expect, setup: &mut Setup) -> Result<bool, Located> {
     setup.snapshot_threshold =
         file.cluster.snapshot_threshold.and_then(|entries| NonZeroU64::new(entries.get().into()));
     let first_of_group = file.group.iter().find_map(|group| group.consensus.as_ref());
@@ -51,7 +51,7 @@ pub(super) fn apply(file: &File, expect: &Expect, setup: &mut RunConfig) -> Resu
 }
 
 /// Returns the protocol whose messages, marks or settings the scenario names, if any.
-fn implied(expect: &Expect, setup: &RunConfig) -> Option<Protocol> {
+fn implied(expect: &Expect, setup: &Setup) -> Option<Protocol> {
     if raft_setting(setup).is_some() || expect.names_marks_of(Protocol::Raft) {
         return Some(Protocol::Raft);
     }
@@ -63,7 +63,7 @@ fn implied(expect: &Expect, setup: &RunConfig) -> Option<Protocol> {
 }
 
 /// Returns the name of a setting or dropped message that has no effect without a Raft group.
-fn raft_setting(setup: &RunConfig) -> Option<&'static str> {
+fn raft_setting(setup: &Setup) -> Option<&'static str> {
     let dropped = setup.plan.iter().find_map(|fault| match fault.what {
         FaultKind::DropRaft { kind, .. } => Some(kind.word()),
         _ => None,

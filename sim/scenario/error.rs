@@ -22,8 +22,7 @@ impl Located {
 
     /// Converts a TOML syntax or schema error. Adds a hint if an unknown key resembles a known one.
     pub(crate) fn of_toml(error: &toml::de::Error, text: &str) -> Self {
-        let lookalike =
-            error.span().and_then(|span| chronon_text::internal::toml_lookalike(text, span.start));
+        let lookalike = error.span().and_then(|span| chronon_text::toml_lookalike(text, span.start));
         if let Some((offset, what)) = lookalike {
             return Self { span: Some(offset..offset), what };
         }

@@ -9,7 +9,7 @@ use super::error::Located;
 use super::shape::ExpectShape;
 use super::strikes::never_struck;
 use super::value::Spanned;
-use crate::config::{BrokerSetup, RunConfig};
+use crate::config::{BrokerSetup, Setup};
 use crate::env::sink::Verdict;
 use crate::oracle::{EventFate, OF_THE_WORLD};
 use crate::record::marks::AnyMark;
@@ -104,7 +104,7 @@ impl Expect {
     ///
     /// The keys become the failure's `site`, which lists of known failures match on. So
     /// `corruptions_min` is reported under its former name.
-    pub(super) fn unmet(&self, config: &RunConfig, report: &Report) -> Vec<Unmet> {
+    pub(super) fn unmet(&self, config: &Setup, report: &Report) -> Vec<Unmet> {
         let (tally, mut unmet) = (&report.tally, Vec::new());
         // That oracle checks each delivery and post once.
         let checks = report.counts.iter().find(|(invariant, _)| *invariant == "PayloadIntact");

@@ -10,7 +10,7 @@ use super::error::Located;
 use super::fault_shape::{CrashAtDiskOpShape, FaultShape, LinksShape};
 use super::value::{Dropped, EndpointShape, NodeShape, Ns, Spanned};
 use super::within;
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::env::net::{DropRule, Endpoint};
 use crate::faults::plan::Aim;
 use crate::faults::plan::kind::{Fault, FaultKind};
@@ -32,7 +32,7 @@ impl FaultScope {
     pub(super) fn add_faults(
         &self,
         shapes: &[Spanned<FaultShape>],
-        setup: &mut RunConfig,
+        setup: &mut Setup,
     ) -> Result<(), Located> {
         let mut link_count = 0;
         for shape in shapes {

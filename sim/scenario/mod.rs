@@ -56,9 +56,8 @@ use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, NodeId, PLAC
 use chronon_testbed::input::{Limit, is_saved_scenario};
 use chronon_testbed::toml_reader::from_toml;
 
-use crate::config::{Asks, CLIENTS_MAX, Fork, GROUPS_MAX, NODES_MAX, RunConfig, WorldConfig};
+use crate::config::{Asks, CLIENTS_MAX, Fork, GROUPS_MAX, NODES_MAX, Setup};
 use crate::faults::plan::kind::sort_plan;
-pub use crate::released::scenario::{quiet_config, text_of, text_of_setup};
 use crate::run::{Cause, Report, Unmet};
 use crate::time::{SECOND, WorldTime};
 use changes::changes;
@@ -76,10 +75,7 @@ use value::{Count, NodesShape, Spanned};
 pub struct Scenario {
     /// The scenario's title. It does not affect the run.
     pub name: String,
-    /// The [`WorldConfig`] of the run. [`Self::setup`] returns all that the file describes.
-    pub config: WorldConfig,
-    /// The run as it was parsed. `config` overrides the parts that it holds.
-    parsed: RunConfig,
+    config: Setup,
     expect: Expect,
     is_for_both: bool,
     has_consensus_key: bool,
@@ -156,32 +152,30 @@ impl Scenario {
         let expect = Expect::read(std::mem::take(&mut file.expect), file.beyond_budget)?;
         let is_for_both = consensus::apply(&file, &expect, &mut config)?;
         let has_consensus_key = file.consensus.is_some();
-        Ok(Self {
-            name: file.name,
-            config: WorldConfig::of(&config),
-            parsed: config,
-            expect,
-            is_for_both,
-            has_consensus_key,
-        })
+        Ok(Self { name: file.name, config, expect, is_for_both, has_consensus_key })
     }
 
-    /// Returns the run that the file describes, with any changes made to [`Self::config`].
-    pub(crate) fn run_config(&self) -> RunConfig {
+    /// Returns the run that the file describes.
+    pub(crate) fn run_config(&self) -> Setup {
         self.run_config_under(None)
     }
 
     /// Like [`Self::run_config`], with all groups under `consensus` if that is given.
-    pub(crate) fn run_config_under(&self, consensus: Option<Protocol>) -> RunConfig {
-        let setup = self.config.overlay(self.parsed.clone());
+    pub(crate) fn run_config_under(&self, consensus: Option<Protocol>) -> Setup {
+        let setup = self.config.clone();
         match consensus.or(self.is_for_both.then_some(Protocol::Vsr)) {
             Some(protocol) => setup.under(protocol),
             None => setup,
         }
     }
 
+    /// Returns the run in the form in which `replay --save` writes it.
+    pub fn saved_text(&self) -> String {
+        text_of_run(&self.name, &self.config)
+    }
+
     /// Returns true if the scenario is meant for both protocols: it says so, or it names no protocol
-    /// and none of a protocol's messages or marks. [`Self::setup`] then runs VSR.
+    /// and none of a protocol's messages or marks. Its own run then uses VSR.
     pub fn is_for_both_protocols(&self) -> bool {
         self.is_for_both
     }
@@ -192,7 +186,7 @@ impl Scenario {
         consensus != Some(Protocol::Raft) || !self.is_for_both || self.has_consensus_key
     }
 
-    /// Returns the scenario's `[expect]` table as TOML, to append to the output of [`text_of`].
+    /// Returns the scenario's `[expect]` table as TOML, to append to a saved run.
     pub fn expectations(&self) -> String {
         self.expect.to_string()
     }
@@ -249,7 +243,7 @@ fn forks(shapes: &[ForkShape]) -> Result<Vec<Fork>, Located> {
 }
 
 /// Checks that `requests_max` lets the clients reach `operations_min`.
-fn check_requests_suffice(config: &RunConfig) -> Result<(), Located> {
+fn check_requests_suffice(config: &Setup) -> Result<(), Located> {
     let most = config.clients.requests_max.saturating_mul(config.asking.len() as u64);
     if config.operations_min <= most {
         return Ok(());
@@ -261,14 +255,14 @@ fn check_requests_suffice(config: &RunConfig) -> Result<(), Located> {
 }
 
 /// Checks that the node and storage limits are consistent with each other.
-fn check_limits(config: &RunConfig) -> Result<(), Located> {
+fn check_limits(config: &Setup) -> Result<(), Located> {
     config.node(config.nodes[0]).validate().map_err(|error| Located::nowhere(error.to_string()))?;
     config.engine.validate(config.groups.len()).map_err(|error| Located::nowhere(error.to_string()))
 }
 
 /// Returns the default configuration of a scenario: no faults, and one group per kind with all
 /// nodes as voters.
-pub(crate) fn quiet_run(nodes: &[NodeId], kinds: &[&str]) -> RunConfig {
+pub(crate) fn quiet_run(nodes: &[NodeId], kinds: &[&str]) -> Setup {
     let cluster = ClusterId::new(1);
     let kinds = if kinds.is_empty() { &["register"] } else { kinds };
     let groups: Vec<GroupInit> = (1..)
@@ -282,13 +276,13 @@ pub(crate) fn quiet_run(nodes: &[NodeId], kinds: &[&str]) -> RunConfig {
             archive: None,
         })
         .collect();
-    RunConfig {
+    Setup {
         nodes: nodes.to_vec(),
         asking: Asks::everything(CLIENTS_DEFAULT, &groups),
         groups,
         // A file states its length. Programs that set none get that of the default seed.
-        faults_ns: RunConfig::base_of_seed(1, &["register"]).faults_ns,
-        ..RunConfig::default()
+        faults_ns: Setup::base_of_seed(1, &["register"]).faults_ns,
+        ..Setup::default()
     }
 }
 

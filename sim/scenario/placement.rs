@@ -9,7 +9,7 @@ use chronon_core::types::{NODE_REPLICAS_MAX, VOTERS_MAX};
 use super::error::Located;
 use super::fault_scope::FaultScope;
 use super::value::{Ns, Number, Spanned};
-use crate::config::{PlacementSetup, PlacementStep, RunConfig};
+use crate::config::{PlacementSetup, PlacementStep, Setup};
 use crate::time::{SECOND, WorldTime};
 use crate::units::show_span;
 
@@ -57,7 +57,7 @@ type Replicas = Number<1, { VOTERS_MAX as u32 }>;
 
 impl PlacementShape {
     /// Validates the table, and adds it to the run's brokers.
-    pub(super) fn apply(&self, scope: &FaultScope, config: &mut RunConfig) -> Result<(), Located> {
+    pub(super) fn apply(&self, scope: &FaultScope, config: &mut Setup) -> Result<(), Located> {
         let (usual, time) =
             (Settings::default(), |at: Option<Ns>| WorldTime::from_nanos(at.map_or(0, |at| at.0)));
         let mut placement = PlacementSetup {

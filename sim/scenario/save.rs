@@ -11,7 +11,7 @@ use chronon_core::types::{Archiving, GroupId, GroupInit, MembershipChange};
 use super::aliases::current_name;
 use super::quiet_run;
 use super::value::span;
-use crate::config::{Asks, EventsModel, Fork, Habits, OperatorModel, RunConfig, TopicModel};
+use crate::config::{Asks, EventsModel, Fork, Habits, OperatorModel, Setup, TopicModel};
 use crate::env::net::{DropRule, Endpoint};
 use crate::env::sink::SinkModel;
 use crate::faults::changes::{Change, Wanted};
@@ -21,13 +21,13 @@ use crate::faults::staged::{Moment, Strike, Target, word_of};
 use crate::units::show_span;
 
 /// Returns the text of the scenario file that reproduces `config`.
-pub(crate) fn text_of_run(name: &str, config: &RunConfig) -> String {
+pub(crate) fn text_of_run(name: &str, config: &Setup) -> String {
     ScenarioText { name, config }.to_string()
 }
 
 struct ScenarioText<'a> {
     name: &'a str,
-    config: &'a RunConfig,
+    config: &'a Setup,
 }
 
 impl fmt::Display for ScenarioText<'_> {
@@ -74,7 +74,7 @@ fn put<T: PartialEq>(
     if value == usual { Ok(()) } else { writeln!(f, "{key} = {}", show(value)) }
 }
 
-fn write_cluster(f: &mut fmt::Formatter<'_>, config: &RunConfig, usual: &RunConfig) -> fmt::Result {
+fn write_cluster(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> fmt::Result {
     let count = config.nodes.len();
     match config.nodes.last() {
         Some(last) if last.get() != count as u64 => {
@@ -82,7 +82,7 @@ fn write_cluster(f: &mut fmt::Formatter<'_>, config: &RunConfig, usual: &RunConf
         }
         _ => writeln!(f, "\n[cluster]\nnodes = {count}")?,
     }
-    let cluster = |config: &RunConfig| config.groups.first().map(|group| group.cluster.get());
+    let cluster = |config: &Setup| config.groups.first().map(|group| group.cluster.get());
     put(f, "id", cluster(config), cluster(usual), |id| format!("\"{:#x}\"", id.unwrap_or_default()))?;
     put(f, "bytes_on_the_wire", config.bytes_on_the_wire, usual.bytes_on_the_wire, plain)?;
     put(f, "protocol", config.protocol.number(), usual.protocol.number(), plain)?;
@@ -107,7 +107,7 @@ fn write_cluster(f: &mut fmt::Formatter<'_>, config: &RunConfig, usual: &RunConf
 }
 
 /// Writes the limits and timeouts, which all nodes share.
-fn write_node(f: &mut fmt::Formatter<'_>, config: &RunConfig, usual: &RunConfig) -> fmt::Result {
+fn write_node(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> fmt::Result {
     let (engine, u) = (&config.engine, &usual.engine);
     put(f, "segment_bytes", engine.segment_bytes, u.segment_bytes, plain)?;
     put(
@@ -160,7 +160,7 @@ fn write_node(f: &mut fmt::Formatter<'_>, config: &RunConfig, usual: &RunConfig)
     timers.into_iter().try_for_each(|(word, ns, usual)| put(f, word, ns.as_nanos(), usual.as_nanos(), span))
 }
 
-fn write_groups(f: &mut fmt::Formatter<'_>, config: &RunConfig, usual: &RunConfig) -> fmt::Result {
+fn write_groups(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> fmt::Result {
     let GroupInit { sessions_max, .. } = &usual.groups[0];
     let mut next = 1;
     for group in &config.groups {
@@ -179,7 +179,7 @@ fn write_groups(f: &mut fmt::Formatter<'_>, config: &RunConfig, usual: &RunConfi
     Ok(())
 }
 
-fn write_clients(f: &mut fmt::Formatter<'_>, config: &RunConfig, usual: &RunConfig) -> fmt::Result {
+fn write_clients(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> fmt::Result {
     writeln!(f, "\n[clients]")?;
     let ids = config.client_ids();
     if config.asking == Asks::everything(ids.len() as u32, &config.groups) {
@@ -284,7 +284,7 @@ fn write_habits(f: &mut fmt::Formatter<'_>, habits: Habits, u: Habits) -> fmt::R
     put(f, "unusual", habits.unusual_ppm, u.unusual_ppm, share)
 }
 
-fn write_change(f: &mut fmt::Formatter<'_>, change: &Change, config: &RunConfig) -> fmt::Result {
+fn write_change(f: &mut fmt::Formatter<'_>, change: &Change, config: &Setup) -> fmt::Result {
     let (word, node, by) = match &change.what {
         Wanted::Members(MembershipChange::AddLearner { node, .. }) => ("add", node, None),
         Wanted::Members(MembershipChange::Promote { node }) => ("promote", node, None),

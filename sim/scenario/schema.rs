@@ -4,7 +4,7 @@
 //! and the relations between values. A test compares it with the schema that schemars derives from
 //! the parser's types, so the simulator itself builds without that crate.
 
-use chronon_broker::api::internal::Request;
+use chronon_broker::api::Request;
 use serde_json::{Map, Value, json};
 
 use super::aliases::{RENAMED, former_name};

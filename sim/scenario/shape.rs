@@ -14,7 +14,7 @@ use super::value::{
     Spanned, Timer, Word, seed,
 };
 use super::within;
-use crate::config::{ClientModel, EventsModel, Habits, OperatorModel, RunConfig, TopicModel};
+use crate::config::{ClientModel, EventsModel, Habits, OperatorModel, Setup, TopicModel};
 use crate::env::sink::{SinkModel, Verdict};
 use crate::oracle::EventFate;
 
@@ -282,7 +282,7 @@ pub(super) struct ExpectShape {
 
 impl ClusterShape {
     /// Overrides the defaults with the values in the file.
-    pub(super) fn apply(&self, config: &mut RunConfig) -> Result<(), Located> {
+    pub(super) fn apply(&self, config: &mut Setup) -> Result<(), Located> {
         if let Some(unit) = &self.atomic_unit {
             config.disk.atomic_unit = match unit.get_ref() {
                 512 => 512,

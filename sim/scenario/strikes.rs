@@ -2,12 +2,12 @@
 
 use chronon_core::collections::sorted::SortedMap;
 
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::faults::plan::kind::{FaultKind, STAGED_WORDS};
 use crate::run::Report;
 
 /// Describes each fault of `config` that struck at none of its times.
-pub(super) fn never_struck(config: &RunConfig, report: &Report) -> Vec<String> {
+pub(super) fn never_struck(config: &Setup, report: &Report) -> Vec<String> {
     let mut missed = timed_misses(config, report);
     // A report only counts the staged faults.
     for (word, _) in STAGED_WORDS.iter().filter(|(word, _)| report.tally.spared.contains_key(*word)) {
@@ -29,7 +29,7 @@ pub(super) fn never_struck(config: &RunConfig, report: &Report) -> Vec<String> {
     missed
 }
 
-fn timed_misses(config: &RunConfig, report: &Report) -> Vec<String> {
+fn timed_misses(config: &Setup, report: &Report) -> Vec<String> {
     let spared = report.deviations.iter().filter(|deviation| deviation.is_spared);
     let spared: SortedMap<usize, &str> = spared.map(|deviation| (deviation.place, &*deviation.why)).collect();
     // The repetitions of a fault have one text. It keeps the first reason, until one of them strikes.

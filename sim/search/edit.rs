@@ -4,12 +4,12 @@
 
 use chronon_core::types::{GroupId, NodeId};
 
-use crate::config::{Asks, RunConfig, TopicModel};
+use crate::config::{Asks, Setup, TopicModel};
 use crate::env::net::Endpoint;
 use crate::faults::plan::kind::FaultKind;
 use crate::faults::roles::role_at;
 
-impl RunConfig {
+impl Setup {
     /// Returns the run with only the faults whose index in the plan `keeps` accepts.
     #[must_use]
     pub(crate) fn with_faults(&self, keeps: impl Fn(usize) -> bool) -> Self {

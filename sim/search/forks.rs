@@ -16,7 +16,7 @@ use std::time::Instant;
 use chronon_core::kernel::ChrApplication;
 use chronon_testbed::search::forks::run_branches;
 
-use crate::config::{Ahead, RunConfig};
+use crate::config::{Ahead, Setup};
 use crate::run::{Cause, Future, Report, Simulation};
 use crate::workload::Workload;
 use crate::world::World;
@@ -26,7 +26,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     ///
     /// # Errors
     /// The report of the run, if it ends earlier.
-    pub(crate) fn execute_to(&self, config: RunConfig, step: u64) -> Result<World<A, W>, Box<Report>> {
+    pub(crate) fn execute_to(&self, config: Setup, step: u64) -> Result<World<A, W>, Box<Report>> {
         let began = Instant::now();
         let mut world = self.begin(config, Vec::new(), false)?;
         let is_before = |world: &World<A, W>| world.steps() < step || !world.is_between_moments();
@@ -41,10 +41,10 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     /// The report of the run, if it ends before the fork's step.
     pub(crate) fn run_of_fork(
         &self,
-        setup: RunConfig,
+        setup: Setup,
         Future { step, branch }: Future,
         ahead: Ahead,
-    ) -> Result<RunConfig, Box<Report>> {
+    ) -> Result<Setup, Box<Report>> {
         let mut world = self.execute_to(setup, step)?;
         world.fork(branch, ahead);
         Ok(world.run_config().clone())
@@ -66,7 +66,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     /// The report of the run, if it ends before `step`.
     pub(crate) fn execute_forks(
         &self,
-        config: &RunConfig,
+        config: &Setup,
         (step, count): (u64, u64),
         ahead: Ahead,
         jobs: usize,
@@ -91,7 +91,7 @@ mod tests {
     #[test]
     fn a_fork_is_reproduced_from_its_seed_step_and_branch() {
         let simulation = standard::simulation();
-        let config = simulation.draw_run(10);
+        let config = simulation.setup_of_seed(10);
         let all = simulation
             .execute_forks(&config, (3_000, 4), Ahead::Drawn, 2, &|_| false)
             .expect("the run reaches the fork step");
@@ -101,14 +101,14 @@ mod tests {
         let future = all[2].future.expect("the run is a fork");
         let again =
             simulation.run_of_fork(config, future, Ahead::Drawn).expect("the run reaches the fork step");
-        let again = simulation.execute(again, None);
+        let again = simulation.run(again, None);
         assert_eq!((again.hash, &again.cause), (all[2].hash, &None));
     }
 
     #[test]
     fn a_run_that_ends_before_the_fork_step_has_no_forks() {
         let (simulation, config) = failing();
-        let end = simulation.execute(config.clone(), None);
+        let end = simulation.run(config.clone(), None);
         let over = simulation
             .execute_forks(&config, (end.steps + 1, 2), Ahead::Drawn, 2, &|_| false)
             .expect_err("it fails");

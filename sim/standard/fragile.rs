@@ -10,7 +10,7 @@ use chronon_core::kernel::{
 };
 use chronon_core::types::{Blob, Nanos, Timestamp};
 
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::env::sink::REFUSES;
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND};
@@ -128,7 +128,7 @@ pub(super) struct Handling {
 }
 
 impl Handling {
-    pub(super) fn of(config: &RunConfig) -> Self {
+    pub(super) fn of(config: &Setup) -> Self {
         let mut draw = Randomness::new(config.seed, 0).draw(Purpose::Operator, 0, &[]);
         // With other settings, a flood would not drain before the convergence deadline.
         let drains = config.limits.side_effects_max >= 64 && config.sinks.delay_ns <= MILLISECOND;

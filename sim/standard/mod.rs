@@ -8,19 +8,18 @@ mod tests;
 use bytes::Bytes;
 use chronon_core::builtin::{Builtin, BuiltinError, BuiltinQuery, BuiltinState, BuiltinView};
 use chronon_core::codec;
-use chronon_core::kernel::internal::FreezeRequest;
 use chronon_core::kernel::runs::{Needs, Tiered, Upcoming};
 use chronon_core::kernel::{
-    ApplyContext, ChrApplication, Chunk, Cursor, Event, Outcome, QueryContext, Schema, SideEffect,
-    SideEffectId,
+    ApplyContext, ChrApplication, Chunk, Cursor, Event, FreezeRequest, Outcome, QueryContext, Schema,
+    SideEffect, SideEffectId,
 };
 use chronon_core::types::slices::{ExcerptRequest, Slicer};
 use chronon_core::types::{Blob, GroupInit, Op, TimeReset, Timestamp};
 
-use crate::config::{Setup, WorldConfig};
+use crate::config::Setup;
 use crate::random::Draw;
 use crate::run::Simulation;
-use crate::workload::{Asking, BuiltinWorkload, Starting, Workload};
+use crate::workload::{Asking, BuiltinWorkload, Workload};
 use fragile::{Fragile, Handling};
 
 /// Returns the simulation that runs seeds, scenarios and the regression corpus.
@@ -125,10 +124,6 @@ impl ChrApplication for Standard {
         Builtin.freeze_request(state.builtin()?, request)
     }
 
-    fn has_news(&self, state: &Self::State, request: &Self::QueryRequest) -> bool {
-        self.is_query_ready(state, request)
-    }
-
     fn snapshot(&self, state: &StandardState, from: Cursor, out: &mut Chunk) -> Option<Cursor> {
         match state {
             StandardState::Builtin(state) => Builtin.snapshot(state, from, out),
@@ -167,10 +162,6 @@ impl ChrApplication for Standard {
         Builtin.oldest_referenced_op(state.builtin()?)
     }
 
-    fn refers_from(&self, state: &Self::State) -> Option<Op> {
-        self.oldest_referenced_op(state)
-    }
-
     fn keeps_history(&self, state: &StandardState) -> bool {
         state.builtin().is_none_or(|state| Builtin.keeps_history(state))
     }
@@ -187,10 +178,6 @@ impl ChrApplication for Standard {
 
     fn allowed_when_disk_full(&self, state: &StandardState, command: &[u8]) -> bool {
         state.builtin().is_some_and(|state| Builtin.allowed_when_disk_full(state, command))
-    }
-
-    fn relieves(&self, state: &Self::State, command: &[u8]) -> bool {
-        self.allowed_when_disk_full(state, command)
     }
 
     fn next_wakeup(&self, state: &StandardState) -> Option<Timestamp> {
@@ -231,16 +218,8 @@ impl Workload<Standard> for StandardWorkload {
         true
     }
 
-    fn begin(&mut self, config: &WorldConfig) {
-        self.begin_run(Starting(&config.to_run()));
-    }
-
-    fn begin_setup(&mut self, setup: &Setup) {
-        self.begin_run(Starting(&setup.to_run()));
-    }
-
-    fn begin_run(&mut self, Starting(config): Starting<'_>) {
-        self.builtin.begin_run(Starting(config));
+    fn begin(&mut self, config: &Setup) {
+        self.builtin.begin(config);
         self.fragile = Handling::of(config);
     }
 

@@ -10,14 +10,14 @@ use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::EventsCommand;
 
 use super::{StandardWorkload, simulation};
-use crate::config::{Feature, KAFKA, NODE_CHANGES, PLACED, RunConfig};
+use crate::config::{Feature, KAFKA, NODE_CHANGES, PLACED, Setup};
 use crate::faults::plan::kind::{FaultKind, STAGED_WORDS};
 use crate::faults::staged::{Moment, Strike, Target};
 use crate::random::{Purpose, Randomness};
 use crate::scenario::{nodes_up_to, quiet_run};
 use crate::time::SECOND;
 use crate::workload::scripted::Scripted;
-use crate::workload::{Asking, Starting, Workload, variant_name};
+use crate::workload::{Asking, Workload, variant_name};
 
 /// The values that each field has had, by its path.
 #[derive(Default)]
@@ -44,9 +44,9 @@ impl Values {
     }
 }
 
-fn setups(count: u64) -> impl Iterator<Item = RunConfig> {
+fn setups(count: u64) -> impl Iterator<Item = Setup> {
     let simulation = simulation();
-    (1..=count).map(move |seed| simulation.draw_run(seed))
+    (1..=count).map(move |seed| simulation.setup_of_seed(seed))
 }
 
 #[test]
@@ -94,9 +94,9 @@ const APART: &[(Feature, Feature, &str)] = &[];
 
 #[test]
 fn every_pair_of_features_meets_in_the_first_300_seeds() {
-    let all: Vec<RunConfig> = setups(300).collect();
+    let all: Vec<Setup> = setups(300).collect();
     for first in Feature::all() {
-        let with_first: Vec<&RunConfig> = all.iter().filter(|setup| setup.has(first)).collect();
+        let with_first: Vec<&Setup> = all.iter().filter(|setup| setup.has(first)).collect();
         assert!(with_first.len() >= 50, "only {} seeds have {first}", with_first.len());
         for second in Feature::all().filter(|second| first < *second) {
             let meetings = with_first.iter().filter(|setup| setup.has(second)).count();
@@ -113,7 +113,7 @@ fn a_profile_adds_its_feature_and_leaves_the_seeds_that_have_it() {
     for feature in Feature::all() {
         let forcing = simulation().with_profile(Some(feature)).expect("the workload has brokers");
         for usual in setups(30) {
-            let forced = forcing.draw_run(usual.seed);
+            let forced = forcing.setup_of_seed(usual.seed);
             assert!(forced.has(feature), "seed {} lacks {feature}", usual.seed);
             assert_eq!(forced == usual, usual.has(feature), "seed {} with {feature}", usual.seed);
             assert_eq!(forced.check_changes(), Ok(()));
@@ -132,7 +132,7 @@ fn the_ranges_of_seeds_keep_their_features() {
     ];
     for (range, feature) in ranges {
         for seed in range.take(30) {
-            assert!(simulation().draw_run(seed).has(feature), "seed {seed:#x} lacks {feature}");
+            assert!(simulation().setup_of_seed(seed).has(feature), "seed {seed:#x} lacks {feature}");
         }
     }
 }
@@ -143,7 +143,7 @@ fn the_smoke_swarm_has_every_feature() {
         std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../.ci/steps.sh")).expect("a file");
     let list = steps.lines().find_map(|line| line.strip_prefix("readonly SMOKE_SEEDS=")).expect("the seeds");
     let seeds = list.trim_matches(['(', ')']).split(' ').map(|seed| seed.parse().expect("a seed"));
-    let runs: Vec<RunConfig> = seeds.map(|seed| simulation().draw_run(seed)).collect();
+    let runs: Vec<Setup> = seeds.map(|seed| simulation().setup_of_seed(seed)).collect();
     let missing: Vec<Feature> =
         Feature::all().filter(|feature| !runs.iter().any(|run| run.has(*feature))).collect();
     assert_eq!(missing, [], "choose other seeds for SMOKE_SEEDS in .ci/steps.sh");
@@ -179,7 +179,7 @@ fn event_commands() -> Vec<EventsCommand> {
         (setup.seed, setup.events, setup.topics, setup.habits) =
             (drawn.seed, drawn.events, drawn.topics, drawn.habits);
         let (mut workload, init) = (StandardWorkload::default(), &setup.groups[0]);
-        workload.begin_run(Starting(&setup));
+        workload.begin(&setup);
         let mut partition = Scripted::new(init);
         for number in 0..400 {
             let asking = Asking { client: 1 + (number % 8) as u32, life: 1, number: 1 + number / 8 };

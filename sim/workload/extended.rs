@@ -1,9 +1,8 @@
 //! Converts event commands between their schema 1 and schema 2 forms.
 
-use chronon_core::events::internal::Declaration;
 use chronon_core::events::{
-    Disposition, EventStatus, EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand, InheritedGroup,
-    PastEnd, Published,
+    Declaration, Disposition, EventStatus, EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand,
+    InheritedGroup, PastEnd, Published,
 };
 use chronon_core::types::Op;
 

@@ -14,7 +14,7 @@ use chronon_core::types::GroupId;
 use super::Asking;
 use super::events::EventClients;
 use super::extended::{as_base, base_command, extend};
-use crate::config::{RunConfig, TopicModel};
+use crate::config::{Setup, TopicModel};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND};
 
@@ -33,7 +33,7 @@ pub(super) struct FateClients {
 }
 
 impl FateClients {
-    pub(super) fn begin(&mut self, config: &RunConfig) {
+    pub(super) fn begin(&mut self, config: &Setup) {
         self.base.begin(config);
         let mut draw = Randomness::new(config.seed, 0).draw(Purpose::Operator, 0, &[SCHEMA_DRAW]);
         self.activates_at_ns = match draw.below(4) {

@@ -27,7 +27,7 @@
 //! }
 //!
 //! let simulation = Simulation::new(Registers, Writes);
-//! let report = simulation.run_setup(simulation.setup_of_seed(1), None);
+//! let report = simulation.run(simulation.setup_of_seed(1), None);
 //! assert_eq!(report.cause, None);
 //! ```
 
@@ -54,7 +54,7 @@ use chronon_core::kernel::{
 };
 use chronon_core::types::{Blob, GroupId, GroupInit, Nanos, Op};
 
-use crate::config::{LONG_COMMAND_BYTES, RunConfig, Setup, WorldConfig};
+use crate::config::{LONG_COMMAND_BYTES, Setup};
 use crate::env::sink::REFUSES;
 use crate::random::Draw;
 use fates::FateClients;
@@ -63,10 +63,6 @@ pub use crate::words::Body;
 
 /// A check of an application's state. The error is a sentence that says what is wrong.
 pub type StateCheck<State> = Arc<dyn Fn(&State) -> Result<(), String> + Send + Sync>;
-
-/// Unstable: the run that is about to begin, which only the built-in workloads can read.
-#[doc(hidden)]
-pub struct Starting<'a>(pub(crate) &'a RunConfig);
 
 /// The commands that simulated clients send to the application `A`, and the checks on its replies.
 pub trait Workload<A: ChrApplication>: Clone {
@@ -86,20 +82,8 @@ pub trait Workload<A: ChrApplication>: Clone {
     }
 
     /// Receives the run's configuration before the run begins.
-    fn begin(&mut self, config: &WorldConfig) {
+    fn begin(&mut self, config: &Setup) {
         let _ = config;
-    }
-
-    /// Receives the run's complete description before the run begins. The default calls
-    /// [`Self::begin`].
-    fn begin_setup(&mut self, setup: &Setup) {
-        self.begin(setup);
-    }
-
-    /// Unstable: receives the run in the simulator's own form. The default calls [`Self::begin_setup`].
-    #[doc(hidden)]
-    fn begin_run(&mut self, run: Starting<'_>) {
-        self.begin_setup(&Setup::of(run.0));
     }
 
     /// Returns the body of a session's next command to `group`.
@@ -220,15 +204,7 @@ impl Workload<Builtin> for BuiltinWorkload {
         &KINDS
     }
 
-    fn begin(&mut self, config: &WorldConfig) {
-        self.begin_run(Starting(&config.to_run()));
-    }
-
-    fn begin_setup(&mut self, setup: &Setup) {
-        self.begin_run(Starting(&setup.to_run()));
-    }
-
-    fn begin_run(&mut self, Starting(config): Starting<'_>) {
+    fn begin(&mut self, config: &Setup) {
         self.events.begin(config);
         self.unusual_ppm = config.habits.unusual_ppm;
         self.has_long_values = config.limits.command_bytes_max >= LONG_COMMAND_BYTES;

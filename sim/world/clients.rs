@@ -4,7 +4,7 @@
 use std::fmt;
 
 use chronon_core::kernel::ChrApplication;
-use chronon_core::node::{Answer, Input, Reply, Request, Route};
+use chronon_core::node::{Answer, NodeInput, Reply, Request, Route};
 
 use super::{Item, World};
 use crate::config::Asks;
@@ -59,7 +59,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     pub(super) fn request_arrives(&mut self, session: usize, to: usize, route: Route, request: Request) {
         let client = Endpoint::Client(self.sessions[session].asks.client);
         if !self.net.is_cut(client, Endpoint::Node(self.nodes[to])) {
-            self.step_node(to, Input::Client { route, request });
+            self.step_node(to, NodeInput::Client { route, request });
         }
     }
 

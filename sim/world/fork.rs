@@ -31,7 +31,6 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let config = Arc::make_mut(&mut self.config);
         config.fork(Fork { at: self.now, branch }, ahead);
         self.forked = config.forks.len() - 1;
-        self.released_config = Arc::default();
     }
 
     /// Takes each fork whose moment has passed.
@@ -81,21 +80,21 @@ mod tests {
 
     use chronon_core::collections::sorted::Order as _;
 
-    use crate::config::{Ahead, RunConfig};
+    use crate::config::{Ahead, Setup};
     use crate::oracle;
     use crate::random::Randomness;
     use crate::standard::{Standard, StandardWorkload};
     use crate::time::{SECOND, WorldTime};
     use crate::world::World;
 
-    fn world(config: RunConfig) -> World<Standard, StandardWorkload> {
+    fn world(config: Setup) -> World<Standard, StandardWorkload> {
         World::of_run(config, Standard, StandardWorkload::default(), oracle::all(), false)
             .expect("the cluster configuration is valid")
     }
 
     /// Returns the world of a seed after 20 seconds.
     fn moment(seed: u64) -> World<Standard, StandardWorkload> {
-        let mut world = world(RunConfig::of_seed(seed, &["bank", "register"]));
+        let mut world = world(Setup::of_seed(seed, &["bank", "register"]));
         world.run_until(WorldTime::from_nanos(20 * SECOND));
         world
     }

@@ -4,8 +4,7 @@
 use bytes::Bytes;
 use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::kernel::ChrApplication;
-use chronon_core::node::internal::{PeerProtocol, decode_packet, encode_packet};
-use chronon_core::node::{Input, Message};
+use chronon_core::node::{NodeInput, PeerMessage, PeerProtocol, decode_packet, encode_packet};
 use chronon_core::types::NodeId;
 
 use super::{Item, Packet, World};
@@ -16,7 +15,7 @@ use crate::workload::Workload;
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Sends a message from one node to another.
-    pub(super) fn send(&mut self, from: usize, to: NodeId, message: Message) {
+    pub(super) fn send(&mut self, from: usize, to: NodeId, message: PeerMessage) {
         let Some(to_index) = self.nodes.iter().position(|&node| node == to) else {
             let what = format!(
                 "expected messages to go to existing nodes, but the node sent {} to node {to}, which \
@@ -104,6 +103,6 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 }
             },
         };
-        self.step_node(to, Input::Message { from, message });
+        self.step_node(to, NodeInput::Message { from, message });
     }
 }

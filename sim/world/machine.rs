@@ -4,11 +4,10 @@ use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, FileId, Zeroing};
 use chronon_core::kernel::ChrApplication;
-use chronon_core::node::internal::RepairRequest;
-use chronon_core::node::{GroupStatus, Input, Message, Node, NodeStatus, Phase};
+use chronon_core::node::{GroupStatus, Node, NodeInput, NodeStatus, PeerMessage, Phase, RepairRequest};
 use chronon_core::types::{GroupId, Nanos, NodeId, Op};
 
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::env::clock::SimClock;
 use crate::env::disk::{DiskImage, SimDisk, WriteLimit};
 use crate::faults::plan::{Aim, Misread};
@@ -50,7 +49,7 @@ pub(super) struct Machine<A: ChrApplication> {
     /// The time from which the messages of a killed process no longer arrive, until the next boot.
     pub(super) closed_at: Option<WorldTime>,
     paused: bool,
-    held: Vec<Input>,
+    held: Vec<NodeInput>,
     /// The latest protocol version that the installed build supports.
     pub(super) speaks: ProtocolVersion,
     /// A crash at a future disk operation, with the downtime in nanoseconds.
@@ -115,7 +114,7 @@ pub(super) struct Process<A: ChrApplication> {
 const HELD_MAX: usize = 10_000;
 
 impl<A: ChrApplication> Machine<A> {
-    pub(super) fn new(config: &RunConfig, node: NodeId, randomness: Randomness) -> Self {
+    pub(super) fn new(config: &Setup, node: NodeId, randomness: Randomness) -> Self {
         let mut draw = randomness.draw(Purpose::Clock, node.get(), &[]);
         let (drift_max, offset_max) = (u64::from(config.clocks.drift_ppm), config.clocks.offset_ns);
         let drift = draw.between(0, 2 * drift_max) as i64 - drift_max as i64;
@@ -187,14 +186,14 @@ impl<A: ChrApplication> Machine<A> {
     }
 
     /// Ends a pause. Returns the held inputs, which the caller must deliver.
-    pub(super) fn resume(&mut self) -> Vec<Input> {
+    pub(super) fn resume(&mut self) -> Vec<NodeInput> {
         self.paused = false;
         std::mem::take(&mut self.held)
     }
 
     /// Holds an input for a paused process.
-    pub(super) fn hold(&mut self, input: Input) {
-        if self.held.len() < HELD_MAX || matches!(input, Input::Disk(_)) {
+    pub(super) fn hold(&mut self, input: NodeInput) {
+        if self.held.len() < HELD_MAX || matches!(input, NodeInput::Disk(_)) {
             self.held.push(input);
         }
     }
@@ -300,21 +299,21 @@ impl<A: ChrApplication> Machine<A> {
 }
 
 /// Returns the group that `input` concerns, if it concerns only one.
-pub(super) fn concerned(input: &Input) -> Option<GroupId> {
+pub(super) fn concerned(input: &NodeInput) -> Option<GroupId> {
     match input {
-        Input::Message { message: Message::Group { group, .. }, .. } => Some(*group),
-        Input::Client { request, .. } => Some(request.group),
-        Input::Query { query, .. } if RepairRequest::from_query(query).is_some() => None,
-        Input::Query { query, .. } => Some(query.group),
-        Input::Order { order, .. } => Some(order.group),
-        Input::Work { work, .. } => Some(work.group),
-        Input::SideEffectDone { group, .. } | Input::LookUp { group, .. } => Some(*group),
-        Input::Timeout | Input::Leave | Input::Message { .. } | Input::Disk(_) => None,
+        NodeInput::Message { message: PeerMessage::Group { group, .. }, .. } => Some(*group),
+        NodeInput::Client { request, .. } => Some(request.group),
+        NodeInput::Query { query, .. } if RepairRequest::from_query(query).is_some() => None,
+        NodeInput::Query { query, .. } => Some(query.group),
+        NodeInput::Order { order, .. } => Some(order.group),
+        NodeInput::Work { work, .. } => Some(work.group),
+        NodeInput::SideEffectDone { group, .. } | NodeInput::LookUp { group, .. } => Some(*group),
+        NodeInput::Timeout | NodeInput::Leave | NodeInput::Message { .. } | NodeInput::Disk(_) => None,
     }
 }
 
 impl<A: ChrApplication> Process<A> {
-    pub(super) fn new(config: &RunConfig, application: A, node: NodeId, entropy: [u8; 32]) -> Self {
+    pub(super) fn new(config: &Setup, application: A, node: NodeId, entropy: [u8; 32]) -> Self {
         let tuning = config.run_tuning(node);
         let mut node = Node::with_marks(config.node(node), application, entropy, MarkCounts::default());
         node.set_run_tuning(tuning);

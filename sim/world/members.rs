@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use chronon_core::node::{AdminRequest, ArchiveRot, GroupStatus, Input, Role};
+use chronon_core::node::{AdminRequest, ArchiveRot, GroupStatus, NodeInput, Role};
 use chronon_core::types::{GroupId, GroupInit, Membership, MembershipChange, NodeId, View};
 
 use super::nodes::OPERATOR;
@@ -176,7 +176,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             if self.is_asked(group, index, &change.what) {
                 self.memberships[group].asked = Some(done);
                 let order = AdminRequest { group: id, deed: change.what.deed() };
-                self.step_node(index, Input::Order { route: OPERATOR, order });
+                self.step_node(index, NodeInput::Order { route: OPERATOR, order });
             }
         }
     }

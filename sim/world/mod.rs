@@ -32,14 +32,13 @@ mod sinks;
 mod taping;
 mod workers;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::engine::{DiskOpId, FormatError, Identity, format_with};
 use chronon_core::kernel::ChrApplication;
-use chronon_core::node::internal::PeerProtocol;
-use chronon_core::node::{Effects, GroupStatus, Message, Reply, Request, Route};
+use chronon_core::node::{GroupStatus, NodeEffects, PeerMessage, PeerProtocol, Reply, Request, Route};
 use chronon_core::types::{GroupId, GroupInit, Hash, NodeId, Protocols, View};
 
 use brokers::{BrokerEvent, Brokers};
@@ -61,7 +60,7 @@ use settle::Stage;
 use sinks::{InboundResult, OutboundAttempt};
 use workers::{WorkerStep, Workers};
 
-use crate::config::{Asks, RunConfig};
+use crate::config::{Asks, Setup};
 use crate::env::net::SimNet;
 use crate::env::sink::Sinks;
 use crate::faults::message_replay::Echoes;
@@ -71,11 +70,10 @@ use crate::record::chronicle::Chronicle;
 use crate::record::marks::MarkCounts;
 use crate::record::tally::Tally;
 use crate::record::trace::{Entity, Trace};
-use crate::released;
 use crate::time::{MILLISECOND, WorldTime};
 use crate::words::Words;
+use crate::workload::Workload;
 use crate::workload::client::{Note, Session};
-use crate::workload::{Starting, Workload};
 
 /// A node or broker that takes more steps than this at one instant is considered to be in a loop.
 const STEPS_AT_ONE_MOMENT_MAX: u32 = 100_000;
@@ -83,9 +81,7 @@ const STEPS_AT_ONE_MOMENT_MAX: u32 = 100_000;
 /// The complete state of a simulated run.
 #[derive(Clone)]
 pub struct World<A: ChrApplication, W> {
-    config: Arc<RunConfig>,
-    /// `config` in its released form, which is made on demand. Reset whenever `config` changes.
-    pub(crate) released_config: Arc<OnceLock<released::config::Setup>>,
+    config: Arc<Setup>,
     nodes: Arc<[NodeId]>,
     /// The configuration's groups, then those that placement has founded, ascending.
     groups: Arc<Vec<GroupInit>>,
@@ -147,7 +143,7 @@ pub struct World<A: ChrApplication, W> {
     fault_order: u64,
     failure: Option<Failure>,
     // Buffers that steps reuse.
-    effects: Effects,
+    effects: NodeEffects,
     changed: Vec<GroupStatus>,
     notes: Vec<Note>,
 }
@@ -213,7 +209,7 @@ enum Item {
 #[derive(Clone, Debug)]
 enum Packet {
     /// An unencoded message of the latest protocol version.
-    Value(Box<Message>),
+    Value(Box<PeerMessage>),
     Bytes(PeerProtocol, Bytes),
 }
 
@@ -257,13 +253,13 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// # Errors
     /// [`FormatError`] if the configuration describes an invalid cluster.
     pub(crate) fn of_run(
-        config: RunConfig,
+        config: Setup,
         application: A,
         mut workload: W,
         oracles: Vec<Box<dyn Oracle>>,
         lines: bool,
     ) -> Result<Self, FormatError> {
-        workload.begin_run(Starting(&config));
+        workload.begin(&config);
         let randomness = Randomness::new(config.seed, 0);
         let nodes = config.nodes.last().map_or(0, |node| node.get() as usize);
         let clients = config.asking.last().map_or(0, |asks| asks.client as usize);
@@ -290,7 +286,6 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             groups: Arc::new(config.groups.clone()),
             protocols: config.consensus.clone(),
             config: Arc::new(config),
-            released_config: Arc::default(),
             application,
             workload,
             randomness,
@@ -400,7 +395,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     /// Returns the run's complete description.
-    pub(crate) fn run_config(&self) -> &RunConfig {
+    pub(crate) fn run_config(&self) -> &Setup {
         &self.config
     }
 

@@ -5,9 +5,9 @@ use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::engine::{DiskOp, DiskOpId, DiskOutcome};
 use chronon_core::kernel::{ChrApplication, Halt, Schema};
 use chronon_core::node::{
-    AdminOp, AdminRequest, Answer, Effect, HaltReason, Input, Message, Phase, Reply, Role, Route,
+    AdminOp, AdminRequest, Answer, HaltReason, NodeEffect, NodeInput, PeerMessage, Phase, Reply, Role, Route,
 };
-use chronon_core::types::{EntryKind, NodeId};
+use chronon_core::types::{EntryKind, GroupId, NodeId};
 
 use super::brokers::Asker;
 use super::faults::skipped::Injection;
@@ -46,7 +46,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     pub(super) fn timeout(&mut self, index: usize) {
         if self.machines[index].takes_timeout(self.now) {
-            self.step_node(index, Input::Timeout);
+            self.step_node(index, NodeInput::Timeout);
         } else {
             self.put_timeout(index);
         }
@@ -76,7 +76,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             self.note_fault(fault, Injection::Done);
         }
         self.oracles.see(self.now, &Observed::DiskCompleted { node, done: &done });
-        self.step_node(index, Input::Disk(done));
+        self.step_node(index, NodeInput::Disk(done));
     }
 
     /// Ends a disk stall, unless a longer one is active. Completes the held operations in order, so
@@ -94,7 +94,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Delivers `input` to the running process, if any. A paused process receives it when it
     /// resumes.
-    pub(super) fn step_node(&mut self, index: usize, input: Input) {
+    pub(super) fn step_node(&mut self, index: usize, input: NodeInput) {
         let is_steady = self.is_steady();
         let machine = &mut self.machines[index];
         let (node, boot, paused) = (machine.node, machine.boot, machine.is_paused());
@@ -108,10 +108,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.trace.input(self.now, index, &input);
         self.oracles.see(self.now, &Observed::Input { node, boot, now, input: &input });
         let concerned = machine::concerned(&input);
-        let found_no_space = matches!(&input, Input::Disk(done) if done.outcome == DiskOutcome::Full);
+        let found_no_space = matches!(&input, NodeInput::Disk(done) if done.outcome == DiskOutcome::Full);
         let mut effects = std::mem::take(&mut self.effects);
         let (now, input) = if is_steady { taped_for_node(now, &input) } else { (now, input) };
-        process.node.step(now, input, &mut effects);
+        process.node.handle(now, input, &mut effects);
         let entered = process.entered_epochs(concerned);
         self.steps += 1;
         self.steps_now += 1;
@@ -149,10 +149,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.schedule_timeout(index);
     }
 
-    fn carry_out(&mut self, index: usize, effect: Effect) {
+    fn carry_out(&mut self, index: usize, effect: NodeEffect) {
         match effect {
-            Effect::Send { to, message } => {
-                if let Message::Group { body, .. } = &message
+            NodeEffect::Send { to, message } => {
+                if let PeerMessage::Group { body, .. } = &message
                     && let Act::Proposed { entries, .. } = Act::of(body)
                 {
                     let batches = entries.iter().filter(|entry| entry.header().kind() == EntryKind::Commands);
@@ -162,7 +162,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 }
                 self.send(index, to, message);
             }
-            Effect::Disk(op) => {
+            NodeEffect::Disk(op) => {
                 self.count_disk_op(index, &op);
                 let plain = self.check_loans(index, &op);
                 let machine = &mut self.machines[index];
@@ -182,41 +182,44 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 }
                 self.stage_disk_op(index, kind);
             }
-            Effect::Reply { route, reply } if let Some(asker) = Asker::on(route) => {
-                self.check_activation(route, &reply.answer);
-                self.note_if_busy(&reply.answer);
-                self.answer_broker(index, asker, Ok(NodeReply::Answer(reply.answer)));
+            NodeEffect::Reply { route, reply: Reply { answer, .. } }
+            | NodeEffect::AdminReply { route, answer, .. }
+                if let Some(asker) = Asker::on(route) =>
+            {
+                self.check_activation(route, &answer);
+                self.note_if_busy(&answer);
+                self.answer_broker(index, asker, Ok(NodeReply::Answer(answer)));
             }
-            Effect::Answer { route, answer, .. } if let Some(asker) = Asker::on(route) => {
+            NodeEffect::Answer { route, answer, .. } if let Some(asker) = Asker::on(route) => {
                 self.count_excerpts(&answer);
                 let answer = self.with_short_page(route, answer);
                 self.answer_broker(index, asker, Ok(NodeReply::Query(answer)));
             }
-            Effect::Found { route, found } if let Some(asker) = Asker::on(route) => {
+            NodeEffect::Found { route, found } if let Some(asker) = Asker::on(route) => {
                 self.count_lookup(&found);
                 self.answer_broker(index, asker, Ok(NodeReply::LookUp(found)));
             }
-            Effect::Reply { route: OPERATOR, reply } => self.check_admin_reply(index, &reply),
-            Effect::Reply { route, reply } => self.reply(index, route, reply),
+            NodeEffect::AdminReply { group, answer, .. } => self.check_admin_reply(index, group, &answer),
+            NodeEffect::Reply { route, reply } => self.reply(index, route, reply),
             // The operator watches the status instead.
-            Effect::Answer { route: OPERATOR, .. } => {}
-            Effect::Answer { route, answer, .. } => self.told(self.machines[index].node, route, answer),
-            Effect::Execute { group, attempt } => self.execute(index, group, attempt),
-            Effect::Worked { number, answer, .. } => self.worked(index, number, answer),
-            Effect::Found { route, found } => self.found(self.machines[index].node, route, &found),
+            NodeEffect::Answer { route: OPERATOR, .. } => {}
+            NodeEffect::Answer { route, answer, .. } => self.told(self.machines[index].node, route, answer),
+            NodeEffect::Execute { group, attempt } => self.execute(index, group, attempt),
+            NodeEffect::Worked { number, answer, .. } => self.worked(index, number, answer),
+            NodeEffect::Found { route, found } => self.found(self.machines[index].node, route, &found),
             // The simulated network needs no addresses.
-            Effect::Meet { .. } => {}
-            Effect::Halt(reason) if let Some(down_ns) = self.machines[index].stops_for() => {
+            NodeEffect::Meet { .. } => {}
+            NodeEffect::Halt(reason) if let Some(down_ns) = self.machines[index].stops_for() => {
                 let (node, line) = (self.machines[index].node, format_args!("{reason}"));
                 self.trace.note(self.now, Entity::Node(node), "halt", [node.get(), 1], line);
                 self.crash_process(index, down_ns);
             }
-            Effect::Halt(HaltReason::Storage { what }) if self.may_halt(index, &what) => {
+            NodeEffect::Halt(HaltReason::Storage { what }) if self.may_halt(index, &what) => {
                 let (node, line) = (self.machines[index].node, format_args!("{what}"));
                 self.trace.note(self.now, Entity::Node(node), "halt", [node.get(), 0], line);
                 self.tally.halts += 1;
             }
-            Effect::Halt(reason) => {
+            NodeEffect::Halt(reason) => {
                 let (node, reason) = (self.machines[index].node, reason.to_string());
                 self.failure.get_or_insert(Failure::Halt { node, reason });
             }
@@ -296,9 +299,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Checks the reply to an admin request. The operator ignores it otherwise and watches the
     /// group instead.
-    fn check_admin_reply(&mut self, index: usize, reply: &Reply) {
-        let (node, group) = (self.machines[index].node, self.group_index(reply.group));
-        if let (Answer::Committed { op, .. }, Some(group)) = (&reply.answer, group)
+    fn check_admin_reply(&mut self, index: usize, group: GroupId, answer: &Answer) {
+        let node = self.machines[index].node;
+        if let (Answer::Committed { op, .. }, Some(group)) = (answer, self.group_index(group))
             && let Some(violation) = self.executions[group].told(node, *op)
         {
             self.oracles.report(violation);
@@ -319,7 +322,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         for (index, place, role) in found {
             if role == Role::Primary {
                 let order = AdminRequest { group: id, deed: AdminOp::Skip(place) };
-                self.step_node(index, Input::Order { route: OPERATOR, order });
+                self.step_node(index, NodeInput::Order { route: OPERATOR, order });
             }
         }
         let after_ns = self.workload.skips_after(&self.groups[group]);
@@ -349,7 +352,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             let wants = process.node.group_status(id).is_some_and(|status| status.schema < A::SCHEMA);
             if wants && self.machines[index].speaks > ProtocolVersion::V1 && self.leads(index, id) {
                 let order = AdminRequest { group: id, deed: AdminOp::Activate(A::SCHEMA) };
-                self.step_node(index, Input::Order { route: OPERATOR, order });
+                self.step_node(index, NodeInput::Order { route: OPERATOR, order });
             }
         }
     }

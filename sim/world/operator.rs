@@ -5,8 +5,7 @@
 
 use chronon_core::codec;
 use chronon_core::kernel::{ChrApplication, DeadPage, DeadView};
-use chronon_core::node::internal::RepairRequest;
-use chronon_core::node::{AdminOp, AdminRequest, Freshness, Input, Role};
+use chronon_core::node::{AdminOp, AdminRequest, Freshness, NodeInput, RepairRequest, Role};
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
 
 use super::machine::Machine;
@@ -99,7 +98,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             if self.machines[index].process.is_some() && !self.is_lost(self.machines[index].node) {
                 self.step_node(
                     index,
-                    Input::Query { route: OPERATOR, query: RepairRequest::AcceptClock.to_query(0) },
+                    NodeInput::Query { route: OPERATOR, query: RepairRequest::AcceptClock.to_query(0) },
                 );
             }
         }
@@ -119,7 +118,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             for index in 0..self.machines.len() {
                 if self.leads(index, group) {
                     let order = AdminRequest { group, deed: deed.clone() };
-                    self.step_node(index, Input::Order { route: OPERATOR, order });
+                    self.step_node(index, NodeInput::Order { route: OPERATOR, order });
                 }
             }
         }

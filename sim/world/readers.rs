@@ -6,7 +6,7 @@ use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{At, LogLookup, LookupResult};
 use chronon_core::kernel::{ChrApplication, DeadQuery};
-use chronon_core::node::{About, Freshness, Input, Phase, Query, QueryAnswer, Route};
+use chronon_core::node::{About, Freshness, NodeInput, Phase, Query, QueryAnswer, Route};
 use chronon_core::types::{Blob, GroupId, Nanos, NodeId, Op, Timestamp};
 
 use super::{Item, World};
@@ -73,7 +73,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             let mut draw = key.draw(&[]);
             let at = self.place(index, applied.get() + 2, &mut draw);
             let room = if draw.coin() { 0 } else { draw.below(LOOKUP_BYTES_MAX) as u32 };
-            self.step_node(index, Input::LookUp { route, group, sought: LogLookup { at, room } });
+            self.step_node(index, NodeInput::LookUp { route, group, sought: LogLookup { at, room } });
             let questions = draw.below(QUESTIONS);
             for _ in 0..questions {
                 let route = self.readers.route(node);
@@ -122,7 +122,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.readers.open.insert((node, route), (group, About::State));
         self.oracles.see(self.now, &Observed::Asked { node, read: number, group, body: &body, freshness });
         let query = Query { number, group, about: About::State, body, freshness };
-        self.step_node(index, Input::Query { route, query });
+        self.step_node(index, NodeInput::Query { route, query });
     }
 
     /// Queries the dead letters of a replica, unless its node is down. Uses the given route, or a
@@ -142,7 +142,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.readers.open.insert((node, route), (group, About::Dead));
         let body = Blob::from(codec::encode(&DeadQuery::List { after: None }));
         let query = Query { number: read_of(node, route), group, about: About::Dead, body, freshness };
-        self.step_node(index, Input::Query { route, query });
+        self.step_node(index, NodeInput::Query { route, query });
     }
 
     /// Handles the result of a query.
@@ -209,7 +209,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             }
             match reading {
                 Reading::Entry(at) => {
-                    self.step_node(index, Input::LookUp { route, group, sought: at.into() });
+                    self.step_node(index, NodeInput::LookUp { route, group, sought: at.into() });
                 }
                 Reading::State(_) | Reading::Dead if self.readers.open.contains_key(&(node, route)) => {}
                 Reading::Dead => self.query_dead_letters((node, Some(route)), group, Freshness::Linearizable),

@@ -6,7 +6,7 @@ use chronon_core::kernel::ChrApplication;
 
 use super::fork::FAULT_PLACES;
 use super::{Item, World};
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::time::WorldTime;
 use crate::workload::Workload;
 
@@ -19,9 +19,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Returns the world that a run of `setup` has at this moment. Returns `None` unless `setup`
     /// differs only in faults that have not begun.
-    pub(crate) fn replan(&self, setup: &RunConfig) -> Option<Self> {
+    pub(crate) fn replan(&self, setup: &Setup) -> Option<Self> {
         let now = self.now;
-        let past = |setup: &RunConfig| {
+        let past = |setup: &Setup| {
             let mut past = setup.clone();
             // A fault that has begun is known by its index, so it must keep that too.
             let begun = past.plan.iter().rposition(|fault| fault.at <= now);
@@ -36,7 +36,6 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             return None;
         }
         world.config = Arc::new(setup.clone());
-        world.released_config = Arc::default();
         world.agenda.retain(0, |item| !matches!(item, Item::Fault(_)));
         world.put_faults(|at| at > now);
         Some(world)

@@ -1,7 +1,7 @@
 //! Carries side effect attempts from nodes to the simulated sinks, and their results back.
 
 use chronon_core::kernel::{Attempt, AttemptDone, ChrApplication};
-use chronon_core::node::Input;
+use chronon_core::node::NodeInput;
 use chronon_core::types::GroupId;
 
 use super::{Item, World};
@@ -64,7 +64,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     pub(super) fn attempt_ended(&mut self, coming: InboundResult) {
         let InboundResult { machine, boot, group, done } = coming;
         if self.machines[machine].boot == boot {
-            self.step_node(machine, Input::SideEffectDone { group, done });
+            self.step_node(machine, NodeInput::SideEffectDone { group, done });
         }
     }
 }

@@ -7,7 +7,7 @@ use chronon_broker::recording::{
 use chronon_core::node;
 use chronon_core::types::Now;
 
-pub(super) fn taped_for_node(now: Now, input: &node::Input) -> (Now, node::Input) {
+pub(super) fn taped_for_node(now: Now, input: &node::NodeInput) -> (Now, node::NodeInput) {
     match written_and_read(&RecordRef::NodeInput(now, NodeInput(input))) {
         Record::NodeInput(now, NodeInput(input)) => (now, input),
         other => panic!("the input of a node is read as {other:?}"),

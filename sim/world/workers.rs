@@ -10,7 +10,7 @@
 
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::kernel::{Attempt, AttemptResult, ChrApplication, Held};
-use chronon_core::node::{Input, Route, Work, WorkAnswer, WorkerRequest};
+use chronon_core::node::{NodeInput, Route, Work, WorkAnswer, WorkerRequest};
 use chronon_core::types::{GroupId, Nanos};
 
 use super::{Item, World};
@@ -93,7 +93,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let number = u64::from(group.get()) << GROUP_BITS | *asked_so_far;
         self.workers.open.insert(number, (group, asked));
         let work = Work { number, group, wish };
-        self.step_node(machine, Input::Work { route: Route(WORKERS | number), work });
+        self.step_node(machine, NodeInput::Work { route: Route(WORKERS | number), work });
     }
 
     /// Handles a node's reply to a worker.

@@ -8,7 +8,7 @@ use chronon_core::placement::Map;
 use chronon_core::types::{Monotonic, Now};
 
 use crate::access::{Guard, Lapsed, Reserve, Viewer, check_monitor};
-use crate::api::internal::{CallId, Credential, Item, Refused, Request, Response};
+use crate::api::{CallId, Credential, Item, Refused, Request, Response};
 use crate::calls::Calls;
 use crate::config::Config;
 use crate::consumer::Subscriptions;
@@ -88,14 +88,13 @@ impl Broker {
     }
 
     /// Returns true if the broker knows that access control is off. A front end may then leave out
-    /// [`Authorize`](crate::api::internal::Authorize).
+    /// [`Authorize`](crate::api::Authorize).
     pub fn is_unrestricted(&self) -> bool {
         let Shared { access, config, .. } = &self.shared;
         !access.state.is_enabled() && access.is_usable(self.shared.now(), config.timeouts.access_age_max)
     }
 
     /// Returns the placement map, which is empty without placement, or `None` while it is unknown.
-    #[doc(hidden)]
     pub fn placement_map(&self) -> Option<&Arc<Map>> {
         let map = &self.shared.placed.map;
         let is_unplaced = self.shared.status.report.is_running() && !self.shared.is_placed();
@@ -103,7 +102,6 @@ impl Broker {
     }
 
     /// Returns true if the broker accepts calls, can check their rights, and reaches a group that serves them.
-    #[doc(hidden)]
     pub fn can_route(&self) -> bool {
         let shared = &self.shared;
         *self.drain.state() == ServingState::Open
@@ -116,20 +114,17 @@ impl Broker {
     ///
     /// # Errors
     /// The credential lacks the right, access control is off, or the broker has never read its state.
-    #[doc(hidden)]
     pub fn check_monitor(&self, credential: &Credential) -> Result<(), Refused> {
         check_monitor(&self.shared, credential)
     }
 
     /// Returns the broker's copy of the access state, however old it is.
-    #[doc(hidden)]
     pub fn access_state(&self) -> &Arc<AccessState> {
         &self.shared.access.state
     }
 
     /// Returns the name and the amount of each resource that it holds for calls, consumers and endpoints. One
     /// that never returns to zero in a cluster without calls and topics has leaked.
-    #[doc(hidden)]
     pub fn holdings(&self) -> Vec<(&'static str, usize)> {
         [
             self.shared.holdings(),

@@ -3,8 +3,7 @@
 use chronon_core::collections::sorted::SortedMap;
 
 use crate::access::{ADMIN_RESERVE, Viewer};
-use crate::api::internal::EventFilter;
-use crate::api::internal::{CallId, Refused, Request, Response, Span};
+use crate::api::{CallId, EventFilter, Refused, Request, Response, Span};
 use crate::operations::endpoints::Intake;
 use crate::operations::webhook_ids;
 use crate::operations::{cancel, group_limits, outcomes, tasks};

@@ -38,7 +38,7 @@ pub struct TopicPolicy {
     pub creates_topics: bool,
     /// The limits of a topic that is created that way.
     pub config: TopicConfig,
-    /// Clients see ChronosDB's partition ids; see [`crate::api::internal::Partition`].
+    /// Clients see ChronosDB's partition ids; see [`crate::api::Partition`].
     pub numbers_from_zero: bool,
     pub key_hash: KeyHash,
 }

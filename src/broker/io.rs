@@ -12,7 +12,7 @@ use chronon_core::types::{Assignment, Blob, Epoch, GroupId, NodeId, Protocols};
 use chronon_status::{AHEAD_TOLD, GroupReport, StatusReport};
 use jiff::tz::TimeZone;
 
-use crate::api::internal::{CallId, ConnectionId, Credential, Item, Refused, Request, Response};
+use crate::api::{CallId, ConnectionId, Credential, Item, Refused, Request, Response};
 use crate::drain::ServingState;
 use crate::report::Report;
 
@@ -30,7 +30,7 @@ pub enum Input {
     Call { call: CallId, credential: Credential, request: Request },
     /// The client of an unanswered call has gone. The driver drops any further effects of the call.
     Cancel { call: CallId },
-    /// A connection that an [`Authorize`](crate::api::internal::Authorize) named has closed.
+    /// A connection that an [`Authorize`](crate::api::Authorize) named has closed.
     Disconnected(ConnectionId),
     /// The driver has written or dropped this many of the bytes that the call's effects carried. It
     /// must return all of them, also after the call has ended.

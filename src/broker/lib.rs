@@ -52,7 +52,6 @@ pub mod recording;
 pub mod records;
 mod recurrence;
 mod redaction;
-mod released;
 pub mod report;
 mod router;
 mod scheduler;

@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::internal::{EventData, Notice, NoticeSubject, WrittenNotice};
-use chronon_core::events::{Due, EventName, Stored};
+use chronon_core::events::{Due, EventData, EventName, Notice, NoticeSubject, Stored, WrittenNotice};
 use serde_json::json;
 
-use crate::api::internal::Partition;
+use crate::api::Partition;
 use crate::recurrence::label;
 use crate::task::{Context, Step};
 use crate::units::millis;

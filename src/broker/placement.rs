@@ -11,7 +11,7 @@ use chronon_core::types::{Blob, GroupId, NodeId, Op};
 use chronon_status::StatusReport;
 use chronon_status::placement::PlacementReport;
 
-use crate::api::internal::Refused;
+use crate::api::Refused;
 use crate::io::{NodeReply, NodeRequest};
 use crate::membership::{PlanError, map_command};
 use crate::scheduler::Statuses;

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::{EventData, PackedEvents};
+use chronon_core::events::{EventData, PackedEvents};
 use chronon_core::types::GroupId;
 
-use crate::api::internal::{
+use crate::api::{
     CallId, KnownTopic, Partition, Publish, PublishBatch, Receipt, Refused, Response, TopicRun, WhenFull,
     event_bytes, packed_bytes,
 };

@@ -1,8 +1,8 @@
 //! Prepares stored events for users. The headers and the key of a webhook are secrets, so only a backup shows them.
 
-use chronon_core::events::internal::EventData;
+use chronon_core::events::EventData;
 
-use crate::api::internal::{Item, Response};
+use crate::api::{Item, Response};
 use crate::records;
 
 /// Removes the headers from the events of a stream's item.

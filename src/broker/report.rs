@@ -5,15 +5,13 @@ use std::time::Duration;
 
 use chronon_core::catalog::access::TokenId;
 use chronon_core::codec::wire::EncodeDerive as Encode;
-use chronon_core::events::internal::HistoryCommand;
-use chronon_core::events::internal::Workload;
-use chronon_core::events::{PartitionView, Published};
+use chronon_core::events::{HistoryCommand, PartitionView, Published, Workload};
 use chronon_core::kernel::Schema;
 use chronon_core::placement::PlacementCommand;
 use chronon_core::types::{GroupId, NodeId, Op, Timestamp};
 use chronon_status::EndpointReport;
 
-use crate::api::internal::{Partition, Refused};
+use crate::api::{Partition, Refused};
 use crate::trace_context::Traced;
 
 /// The name and the amount of each resource that a part of the broker holds.
@@ -139,7 +137,7 @@ pub struct GroupSurvey {
     pub group: GroupId,
     /// The time of the group's next timer.
     pub next_alarm: Option<Timestamp>,
-    /// The partitions, by their names in the group. [`topic_of`](crate::api::internal::topic_of) gives the topic.
+    /// The partitions, by their names in the group. [`topic_of`](crate::api::topic_of) gives the topic.
     pub partitions: Arc<Vec<(String, PartitionView)>>,
     /// The message ids that each partition has forgotten within their window, if any.
     pub forgotten_ids: Arc<Vec<(String, u64)>>,

@@ -16,7 +16,7 @@ use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
 use crate::contexts::{Contexts, Profile};
 use crate::secret::{Secret, given_token};
-use crate::times::{fixed_span, up_to_an_hour};
+use crate::times::up_to_an_hour;
 
 /// The consensus groups of a program, each with its kind.
 pub(crate) type Groups = &'static [(u32, &'static str)];
@@ -84,8 +84,7 @@ impl FromArgMatches for NodesArgs {
 impl NodesArgs {
     /// Returns the options with which a node reaches others.
     pub(crate) fn of(nodes: Vec<SocketAddr>, connector: Connector) -> Self {
-        let timeout =
-            Timeout { timeout_flag: None, wait_flag: None, wait_variable: None, fallback: TIMEOUT_DEFAULT };
+        let timeout = Timeout(TIMEOUT_DEFAULT);
         NodesFlags { nodes, timeout, tls: Tls { connector, authorities: None } }.into()
     }
 
@@ -127,7 +126,7 @@ impl NodesArgs {
     }
 
     pub(crate) fn timeout(&self) -> Duration {
-        self.timeout.for_requests()
+        self.timeout.0
     }
 
     pub(crate) fn client(&self) -> ClientConfig {
@@ -236,60 +235,27 @@ impl FreshnessArgs {
     }
 }
 
-/// The time to wait for a node: `--timeout`, or the older `--wait` of the gRPC commands.
+/// The time to wait for a node.
 ///
-/// A flag overrides a variable. If both flags or both variables are given, each applies to the port
-/// that it has always applied to. `Args` is implemented by hand, because the precedence needs each
-/// value's source, and because `effect` includes this type once for each port.
+/// `Args` is implemented by hand, because `effect` includes this type once for each port.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Timeout {
-    timeout_flag: Option<Duration>,
-    wait_flag: Option<Duration>,
-    wait_variable: Option<Duration>,
-    /// `CHRONON_TIMEOUT`, or else the default.
-    fallback: Duration,
-}
-
-impl Timeout {
-    pub(crate) fn for_requests(self) -> Duration {
-        self.timeout_flag.or(self.wait_flag).unwrap_or(self.fallback)
-    }
-
-    pub(crate) fn for_grpc(self) -> Duration {
-        self.wait_flag.or(self.timeout_flag).or(self.wait_variable).unwrap_or(self.fallback)
-    }
-
-    /// Returns a timeout whose value for gRPC is longer by `extra`.
-    pub(crate) fn extended(self, extra: Duration) -> Self {
-        Self { wait_flag: Some(self.for_grpc().saturating_add(extra)), ..self }
-    }
-
-    /// Removes the `--timeout` flag and returns it, for a command that gives it another meaning.
-    pub(crate) fn take_flag(&mut self) -> Option<Duration> {
-        self.timeout_flag.take()
-    }
-
-    /// Returns the `--wait` argument, which is hidden wherever `--timeout` replaces it.
-    pub(crate) fn wait_arg() -> Arg {
-        let parse = |text: &str| text.parse().map(Duration::from_secs).or_else(|_| fixed_span(text));
-        Self::arg("wait", "CHRONON_WAIT").value_parser(parse).hide(true)
-    }
-
-    fn arg(name: &'static str, variable: &'static str) -> Arg {
-        Arg::new(name).long(name).env(variable).global(true).value_name("SPAN").help_heading(CONNECTION)
-    }
-}
+pub(crate) struct Timeout(pub Duration);
 
 impl Args for Timeout {
     fn augment_args(command: Command) -> Command {
         if command.get_arguments().any(|arg| arg.get_id() == "timeout") {
             return command;
         }
-        let timeout = Self::arg("timeout", "CHRONON_TIMEOUT")
+        let timeout = Arg::new("timeout")
+            .long("timeout")
+            .env("CHRONON_TIMEOUT")
+            .global(true)
+            .value_name("SPAN")
+            .help_heading(CONNECTION)
             .help("Time to wait for a node and for each answer, as in 30s; a bare number is seconds")
             .default_value(chronon_text::format_span(TIMEOUT_DEFAULT))
             .value_parser(up_to_an_hour(Duration::from_millis(1)));
-        command.arg(timeout).arg(Self::wait_arg())
+        command.arg(timeout)
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -299,13 +265,7 @@ impl Args for Timeout {
 
 impl FromArgMatches for Timeout {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let flag_and_other = |id| {
-            let value = matches.get_one::<Duration>(id).copied();
-            if is_flag_given(matches, id) { (value, None) } else { (None, value) }
-        };
-        let (timeout_flag, fallback) = flag_and_other("timeout");
-        let (wait_flag, wait_variable) = flag_and_other("wait");
-        Ok(Self { timeout_flag, wait_flag, wait_variable, fallback: fallback.unwrap_or(TIMEOUT_DEFAULT) })
+        Ok(Self(matches.get_one("timeout").copied().unwrap_or(TIMEOUT_DEFAULT)))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -360,20 +320,16 @@ mod tests {
 
     use super::Timeout;
 
-    /// Returns the seconds to wait on the requests port and on the gRPC port.
-    fn seconds(flags: &str) -> (u64, u64) {
+    fn seconds(flags: &str) -> u64 {
         let command = Timeout::augment_args(Timeout::augment_args(Command::new("x").no_binary_name(true)));
         let command = command.mut_args(|arg| arg.env(None::<&str>));
-        let timeout = Timeout::from_arg_matches(&command.get_matches_from(flags.split_whitespace())).unwrap();
-        (timeout.for_requests().as_secs(), timeout.for_grpc().as_secs())
+        Timeout::from_arg_matches(&command.get_matches_from(flags.split_whitespace())).unwrap().0.as_secs()
     }
 
     #[test]
-    fn either_flag_sets_both_timeouts_and_together_each_keeps_its_port() {
-        assert_eq!(seconds(""), (10, 10));
-        for flags in ["--timeout 30s", "--timeout 30", "--wait 30s", "--wait 30"] {
-            assert_eq!(seconds(flags), (30, 30), "{flags}");
-        }
-        assert_eq!(seconds("--timeout 5 --wait 2h"), (5, 7200));
+    fn a_timeout_is_a_span_or_a_number_of_seconds() {
+        assert_eq!(seconds(""), 10);
+        assert_eq!(seconds("--timeout 30s"), 30);
+        assert_eq!(seconds("--timeout 30"), 30);
     }
 }

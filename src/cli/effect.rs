@@ -10,7 +10,7 @@ use chronon_text::escape_line;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::events::{self, EndpointArgs, ServerArgs, effect};
+use super::events::{ServerArgs, effect};
 use super::work::{self, WorkArgs};
 use crate::args::is_flag_given;
 use crate::args::{FreshnessArgs, NodesArgs, NodesFlags, Tls, parse_group};
@@ -34,12 +34,11 @@ pub(super) struct EffectArgs {
     #[command(flatten)]
     nodes: NodesFlags,
     /// The number of the consensus group that runs the application (side effects only).
-    #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER", global = true, default_value = "2", value_parser = parse_group)]
+    #[arg(long = "consensus-group", value_name = "NUMBER", global = true, default_value = "2", value_parser = parse_group)]
     group: GroupId,
 }
 
 #[derive(Debug, Subcommand)]
-#[expect(clippy::large_enum_variant, reason = "one value exists per process")]
 enum EffectVerb {
     /// Lease events of a topic; complete, fail or renew each before its lease expires.
     #[command(after_help = "chronon effect claim orders workers --count 10 --within 30s --lease 5m")]
@@ -55,17 +54,6 @@ enum EffectVerb {
         chronon effect fail DELIVERY_ID \"upstream is busy\" --retry-in 1m\n\
         chronon effect fail DELIVERY_ID \"invalid order\" --give-up")]
     Fail(effect::FailArgs),
-    /// Deliver dead letters of a consumer group again; the older form of `dlq redrive`.
-    #[command(hide = true)]
-    #[command(after_help = "chronon effect retry jobs workers 1000:7")]
-    Retry(effect::RetryArgs),
-    /// Delete dead letters of a consumer group; the older form of `dlq discard`.
-    #[command(hide = true)]
-    #[command(after_help = "chronon effect abandon jobs workers 1000:7")]
-    Abandon(effect::AbandonArgs),
-    /// The older form of `chronon endpoint`.
-    #[command(hide = true)]
-    Endpoint(EndpointArgs),
     /// List a consumer group's unfinished deliveries, or an application's dead side effects.
     ///
     /// With a topic and a consumer group, lists the deliveries that are open, in backoff or dead.
@@ -123,9 +111,6 @@ pub(super) fn run(args: &EffectArgs, given: &clap::ArgMatches) -> anyhow::Result
         EffectVerb::Renew(delivery) => effect::renew(delivery, &args.server),
         EffectVerb::Complete(delivery) => effect::complete(delivery, &args.server),
         EffectVerb::Fail(fail) => effect::fail(fail, &args.server),
-        EffectVerb::Retry(retry) => effect::retry(retry, &args.server),
-        EffectVerb::Abandon(abandon) => effect::abandon(abandon, &args.server),
-        EffectVerb::Endpoint(endpoint) => events::endpoint(endpoint),
         EffectVerb::List { topic: Some(topic), consumer_group: Some(group), .. } => {
             effect::list_unfinished((topic, group), &args.server)
         }

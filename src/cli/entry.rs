@@ -25,7 +25,7 @@ use chronon_wire::protocol::LookUp;
     chronon log entry --consensus-group 4 --time \"2027-01-05 09:00Z\"")]
 pub(super) struct EntryArgs {
     /// The number of the consensus group.
-    #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER", value_parser = parse_group)]
+    #[arg(long = "consensus-group", value_name = "NUMBER", value_parser = parse_group)]
     group: GroupId,
     #[command(flatten)]
     at: AtArgs,

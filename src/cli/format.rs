@@ -54,7 +54,7 @@ pub(super) struct FormatArgs {
     /// A consensus group, its application and optionally its protocol, as in 4:events or
     /// 3:catalog:raft. Repeat it for each one: it replaces the default list. New topics take
     /// the `events` groups in turn.
-    #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER:KIND[:PROTOCOL]", default_values = texts(GROUPS), value_parser = parser(GROUPS))]
+    #[arg(long = "consensus-group", value_name = "NUMBER:KIND[:PROTOCOL]", default_values = texts(GROUPS), value_parser = parser(GROUPS))]
     groups: Vec<GroupArg>,
     /// Keep at most this many client sessions per consensus group. Beyond that, or beyond 256 MiB of
     /// cached replies, the session that has been idle longest is evicted.
@@ -140,8 +140,9 @@ impl FormatArgs {
             return format!("--consensus {}", self.consensus);
         }
         let protocols = self.protocols();
-        let flag =
-            |GroupArg { id, kind, .. }: &GroupArg| format!("--group {id}:{kind}:{}", protocols.of(*id));
+        let flag = |GroupArg { id, kind, .. }: &GroupArg| {
+            format!("--consensus-group {id}:{kind}:{}", protocols.of(*id))
+        };
         Vec::from_iter(self.groups.iter().map(flag)).join(" ")
     }
 
@@ -276,14 +277,14 @@ mod tests {
         for (flags, raft) in [
             ("", &[][..]),
             ("--consensus Raft", &[0, 3]),
-            ("--group 1:seats --group 2:halls:RAFT", &[2]),
-            ("--consensus raft --group 1:seats --group 2:halls:vsr", &[1]),
+            ("--consensus-group 1:seats --consensus-group 2:halls:RAFT", &[2]),
+            ("--consensus raft --consensus-group 1:seats --consensus-group 2:halls:vsr", &[1]),
         ] {
             let args = parse(flags).unwrap();
             assert_eq!(Vec::from_iter(args.protocols().raft_groups().map(|group| group.get())), raft);
             assert_eq!(parse(&args.consensus_flags()).unwrap().protocols(), args.protocols());
         }
-        for flags in ["--consensus paxos", "--group 1:seats:paxos", "--group 1:seats:"] {
+        for flags in ["--consensus paxos", "--consensus-group 1:seats:paxos", "--consensus-group 1:seats:"] {
             assert!(parse(flags).unwrap_err().contains("use vsr or raft"), "{flags}");
         }
     }
@@ -308,8 +309,8 @@ mod tests {
     #[test]
     fn a_custom_application_formats_only_groups_of_its_own_kinds() {
         assert_eq!(groups(&[]), Ok(vec![(0, "seats".to_owned()), (3, "halls".to_owned())]));
-        assert_eq!(groups(&["--group", "7:halls"]), Ok(vec![(7, "halls".to_owned())]));
-        let refused = groups(&["--group", "0:bank"]).expect_err("the application has no bank kind");
+        assert_eq!(groups(&["--consensus-group", "7:halls"]), Ok(vec![(7, "halls".to_owned())]));
+        let refused = groups(&["--consensus-group", "0:bank"]).expect_err("the application has no bank kind");
         assert!(refused.contains("one of halls, seats, as in 0:seats"), "{refused}");
     }
 }

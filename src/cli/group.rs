@@ -26,7 +26,7 @@ pub(super) enum GroupVerb {
 #[derive(Args, Debug)]
 pub(super) struct SkipArgs {
     /// The number of the consensus group.
-    #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER", value_parser = parse_group)]
+    #[arg(long = "consensus-group", value_name = "NUMBER", value_parser = parse_group)]
     group: GroupId,
     /// The op of the log entry at which the consensus group halted, as `chronon status` shows it.
     #[arg(long, value_name = "N")]
@@ -41,7 +41,7 @@ pub(super) struct SkipArgs {
 #[derive(Args, Debug)]
 pub(super) struct ActivateArgs {
     /// The number of the consensus group.
-    #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER", value_parser = parse_group)]
+    #[arg(long = "consensus-group", value_name = "NUMBER", value_parser = parse_group)]
     group: GroupId,
     /// The schema version, which must be newer than the active one.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]

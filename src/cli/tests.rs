@@ -46,8 +46,7 @@ fn every_command_has_examples_that_parse() {
     for (path, command) in commands("chronon", &Cli::command()) {
         let examples = help::examples(&command).join("\n").replace("\\\n", " ");
         let lines: Vec<&str> = examples.lines().filter(|line| !line.starts_with('#')).collect();
-        // The hidden `effect endpoint` shows the examples of `endpoint`.
-        let own = format!("{} ", path.replace("effect endpoint", "endpoint"));
+        let own = format!("{path} ");
         assert!(lines.iter().any(|line| format!("{line} ").starts_with(&own)), "`{path}` has no example");
         for line in lines {
             if let Err(error) = parse(line) {
@@ -104,28 +103,6 @@ fn topic_create_shows_the_defaults_of_the_cluster() {
 }
 
 #[test]
-fn old_spellings_mean_the_same_as_new_ones() {
-    for (line, new, old) in [
-        ("consumers create t g $ 3", "--max-attempts", "--max-deliver"),
-        ("consumers alter t g $ 3", "--max-attempts", "--max-deliver"),
-        ("subscribe t --group g $ 3", "--max-attempts", "--max-deliver"),
-        ("effect claim t g $ 3", "--max-attempts", "--attempts"),
-        ("endpoint set t e topic:u $ 3", "--max-attempts", "--attempts"),
-        ("post send worker:q x $ 3", "--max-attempts", "--attempts"),
-        ("cluster remove 3 $ 90", "--catch-up-timeout", "--patience"),
-        ("dlq redrive t g $ 503", "--reason", "--why"),
-        ("topic alter t $ 5", "--retained", "--kept"),
-        ("event list t --group g --state $", "backoff", "resting"),
-        ("kv get k $ 7", "--consensus-group", "--group"),
-        ("log entry --op 1 $ 7", "--consensus-group", "--group"),
-        ("schedule $ t nightly", "trigger", "run"),
-    ] {
-        let parsed = |word| format!("{:?}", parse(&format!("chronon {}", line.replace('$', word))).unwrap());
-        assert_eq!(parsed(new), parsed(old), "{line}");
-    }
-}
-
-#[test]
 fn a_confused_port_or_group_gets_a_tip() {
     for (line, tip) in [
         ("chronon topic list --nodes 127.0.0.1:9100", "use --server"),
@@ -134,7 +111,7 @@ fn a_confused_port_or_group_gets_a_tip() {
         ("chronon status --nodes http://127.0.0.1:9000", "requests port"),
         ("chronon group list", "chronon consumers list"),
         ("chronon webhooks list", "chronon endpoint"),
-        ("chronon effect list --group billing", "not the name of a consumer group"),
+        ("chronon effect list --consensus-group billing", "not the name of a consumer group"),
     ] {
         let error = parse(line).unwrap_err();
         assert!(error.exit_code() == 2 && error.to_string().contains(tip), "{line}: {error}");

@@ -8,8 +8,9 @@ use chronon_core::codec;
 use chronon_core::codec::wire::{Decode, Encode};
 use chronon_core::engine::LookupResult;
 use chronon_core::kernel::{DeadQuery, DeadView};
-use chronon_core::node::internal::{NodeFacts, RepairRequest};
-use chronon_core::node::{About, AdminRequest, Answer, Freshness, Query, QueryAnswer, Reply, Role};
+use chronon_core::node::{
+    About, AdminRequest, Answer, Freshness, NodeFacts, Query, QueryAnswer, RepairRequest, Reply, Role,
+};
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
 
 use super::connector::Connector;

@@ -1,16 +1,15 @@
 //! A complete Chronon node as deterministic state machines that perform no I/O.
 //!
 //! This crate uses no clock, thread, socket, file or system randomness. Everything enters through
-//! [`node::Node::step`] as a [`node::Input`] and leaves as a [`node::Effect`]. Two drivers run it:
-//! the production server and the simulator. To write an application, start at
+//! [`node::Node::handle`] as a [`node::NodeInput`] and leaves as a [`node::NodeEffect`]. Two drivers
+//! run it: the production server and the simulator. To write an application, start at
 //! [`kernel::ChrApplication`].
 //!
 //! The modules form layers, and each imports only from lower layers. The test in `tests/structure/`
 //! enforces this.
 //!
 //! ```text
-//! 8  released     functions of earlier versions that a node no longer calls
-//!    session      the client's side of a session, for the broker and the Rust client
+//! 8  session      the client's side of a session, for the broker and the Rust client
 //! 7  node         one node: composes storage, consensus and kernel for any application
 //!    builtin      the applications that the binaries ship
 //! 6  catalog      the registry of topics
@@ -44,17 +43,13 @@ pub mod demos;
 pub mod engine;
 pub mod events;
 mod format;
-mod former_paths;
 pub mod kernel;
 #[doc(hidden)]
 pub mod model;
 pub mod node;
 pub mod placement;
-mod released;
 #[doc(hidden)]
 pub mod session;
-
-pub use former_paths::*;
 
 /// A unit test that `chronon-units` has registered.
 #[cfg(feature = "unit-tests")]

@@ -1,6 +1,6 @@
 //! The reasons for closing a connection, and the error fields of answers.
 
-use chronon_broker::api::internal::Refused;
+use chronon_broker::api::Refused;
 pub(crate) use chronon_broker::kafka::{Code, Failure, Family, each};
 use kafka_protocol::protocol::StrBytes;
 

@@ -3,7 +3,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use chronon_broker::api::internal::KnownTopic;
+use chronon_broker::api::KnownTopic;
 use chronon_core::coordinator::TopicPartition;
 use chronon_core::types::{ClusterId, Hash, NodeId};
 use kafka_protocol::messages::BrokerId;

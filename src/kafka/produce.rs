@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use chronon_broker::api::internal::Refused;
+use chronon_broker::api::Refused;
 use chronon_broker::kafka::{Lane, NeedsKeys, Outcome, QueuedBatch};
 use chronon_broker::records::{ProducedBatch, Records};
 use chronon_core::coordinator::TopicPartition;

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use chronon_broker::api::internal::{Claims, Credential, GetScramKeys};
+use chronon_broker::api::{Claims, Credential, GetScramKeys};
 use chronon_frontend::shared::host::{SCRAM_ITERATIONS, ScramHash, ScramKeys, now_ms};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::{

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::thread;
 use std::time::Instant;
 
-use chronon_broker::api::internal::{AdvertiseKafka, Credential};
+use chronon_broker::api::{AdvertiseKafka, Credential};
 use chronon_core::types::ClusterId;
 use chronon_frontend::shared::Serving;
 use chronon_frontend::shared::host::{Client, Host};

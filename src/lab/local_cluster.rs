@@ -475,6 +475,15 @@ const PORTS: Range<u16> = 10_000..20_000;
 /// The cluster id of every local cluster, in hex.
 pub const CLUSTER: &str = "10ca1";
 /// The groups of the demo applications, without the event database.
-const PLAIN: [&str; 6] = ["--group", "0:bank", "--group", "1:register", "--group", "2:post"];
-const EVENTS: [&str; 8] =
-    ["--group", "0:catalog", "--group", "1:events", "--group", "2:events", "--group", "3:events"];
+const PLAIN: [&str; 6] =
+    ["--consensus-group", "0:bank", "--consensus-group", "1:register", "--consensus-group", "2:post"];
+const EVENTS: [&str; 8] = [
+    "--consensus-group",
+    "0:catalog",
+    "--consensus-group",
+    "1:events",
+    "--consensus-group",
+    "2:events",
+    "--consensus-group",
+    "3:events",
+];

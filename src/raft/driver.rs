@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use chronon_core::node::internal::PeerMessage;
+use chronon_core::node::PeerMessage;
 use chronon_core::types::{Epoch, NodeId};
 
 use crate::error::RaftError;
@@ -42,12 +42,13 @@ impl<S: RaftLogStorage> Driver<S> {
         self.replica.tick(elapsed);
         let mut dropped = Vec::new();
         for (from, message) in messages.take(INBOX_MESSAGES_MAX) {
-            match self.replica.receive(from, message) {
+            match self.replica.step(from.get(), message) {
                 Err(RaftError::Invalid(cause)) => dropped.push(cause),
                 result => result?,
             }
         }
-        let (ready, outgoing) = self.replica.take_ready()?;
+        let mut ready = self.replica.ready()?;
+        let outgoing = ready.messages.drain(..).map(|(to, message)| (NodeId::new(to), message)).collect();
         Ok(Turn { addresses: self.take_addresses(), outgoing, dropped, ready })
     }
 

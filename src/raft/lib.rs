@@ -8,20 +8,20 @@
 mod config;
 mod driver;
 mod error;
+mod format;
 mod node;
-mod released;
 mod replica;
 mod storage;
 #[cfg(test)]
 mod tests;
 
 pub use chronon_core::consensus::raft::HardState;
-pub use chronon_core::node::Message;
+pub use chronon_core::node::PeerMessage as Message;
 pub use chronon_server::config::TlsFiles;
 pub use config::{ENTRY_BYTES_MAX, RaftConfig, SNAPSHOT_BYTES_MAX};
 pub use error::RaftError;
+pub use format::{decode_message, encode_message};
 pub use node::RaftNode;
-pub use released::{decode_message, encode_message};
 pub use replica::{Committed, PartitionInfo, PartitionReplica, Proposal, RaftRole, Ready};
 pub use storage::{MemoryLogStorage, RaftEntry, RaftLogStorage, RaftSnapshot, WalLogStorage};
 

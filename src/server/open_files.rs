@@ -51,10 +51,6 @@ const LEAST: u64 = 8;
 /// A gRPC limit below this causes a warning.
 const GRPC_FEW: usize = 1000;
 
-/// The former name of [`ConnectionLimits`].
-#[deprecated(note = "renamed to `ConnectionLimits`")]
-pub type Room = ConnectionLimits;
-
 #[cfg(test)]
 mod tests {
     use super::{ConnectionLimits, OWN};

@@ -22,8 +22,10 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use chronon_broker::io::{LocalStatus, NodeReply, RequestId};
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, VirtualDisk};
 use chronon_core::kernel::{AttemptDone, ChrApplication};
-use chronon_core::node::internal::{NodeEffect, NodeEffects, NodeInput, PeerMessage};
-use chronon_core::node::{AdminRequest, HaltReason, Node, NodeConfig, Reply, Role, Route};
+use chronon_core::node::{
+    AdminRequest, HaltReason, Node, NodeConfig, NodeEffect, NodeEffects, NodeInput, PeerMessage, Reply, Role,
+    Route,
+};
 use chronon_core::types::{Epoch, GroupId, NodeId, Now, Protocol};
 use mio::net::TcpListener;
 use mio::unix::SourceFd;

@@ -58,7 +58,6 @@ type Assigned = (Assignment, BTreeMap<NodeId, String>);
 
 impl StatusCell {
     /// Returns a cell whose node and broker are recorded by `recorder`. It serves one of each.
-    #[doc(hidden)]
     pub fn recorded_by(recorder: &Recorder) -> Self {
         Self { recording: Some(recorder.queues()), ..Self::default() }
     }
@@ -68,13 +67,11 @@ impl StatusCell {
     }
 
     /// Returns the advance of the clock that the node and its broker share.
-    #[doc(hidden)]
     pub fn dev_clock(&self) -> &Arc<DevClock> {
         &self.dev_clock
     }
 
-    /// Unstable: returns the machine's time, without a jump that waits for an operator.
-    #[doc(hidden)]
+    /// Returns the machine's time, without a jump that waits for an operator.
     pub fn wall_time(&self) -> SystemTime {
         let held = *self.held_boot_time.lock().unwrap_or_else(PoisonError::into_inner);
         held.map_or_else(SystemTime::now, |booted_at| SystemTime::UNIX_EPOCH + booted_at + since_boot())
@@ -106,8 +103,7 @@ impl StatusCell {
         &self.rights
     }
 
-    /// Unstable: gives the broker object storage for settled events. Call it before the broker starts.
-    #[doc(hidden)]
+    /// Gives the broker object storage for settled events. Call it before the broker starts.
     pub fn keep_history_in(&self, store: ObjectStore, settings: HistorySettings) {
         self.history.get_or_init(|| (store, settings));
     }
@@ -124,24 +120,21 @@ impl StatusCell {
         self.history_warning.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Unstable: returns true if access control is on, or was when the node last knew.
-    #[doc(hidden)]
+    /// Returns true if access control is on, or was when the node last knew.
     pub fn is_protected(&self) -> bool {
         self.rights.is_protected()
     }
 
-    /// Unstable: checks the holder of a node's certificate.
+    /// Checks the holder of a node's certificate.
     ///
     /// # Errors
     /// The reason, if that node is no member of the cluster.
-    #[doc(hidden)]
     pub fn check_member(&self, node: NodeId) -> Result<(), String> {
         self.rights.members.check(node)
     }
 
-    /// Unstable: returns the warnings about the node's ports while access control is on. The report may be older
+    /// Returns the warnings about the node's ports while access control is on. The report may be older
     /// than that, so it is not enough.
-    #[doc(hidden)]
     pub fn security_warnings(&self) -> Vec<String> {
         let (_, consensus) = self.get_with_consensus();
         let mut warnings = consensus.security().warnings.clone();
@@ -176,7 +169,6 @@ impl StatusCell {
     }
 
     /// Has the broker queue its spans. A node has at most one exporter.
-    #[doc(hidden)]
     pub fn export_spans_to(&self, queue: SpanQueue) {
         self.spans.get_or_init(|| queue);
     }
@@ -185,8 +177,7 @@ impl StatusCell {
         self.spans.get()
     }
 
-    /// Returns true if a load balancer should send clients to the node. Unstable.
-    #[doc(hidden)]
+    /// Returns true if a load balancer should send clients to the node.
     pub fn is_ready(&self) -> bool {
         self.probe.lock().unwrap_or_else(PoisonError::into_inner).readiness.is_ready()
     }

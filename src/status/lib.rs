@@ -4,7 +4,6 @@
 //! reordered. [`ConsensusReport`] holds the later additions.
 
 mod consensus;
-mod json;
 pub mod members;
 mod of_node;
 pub mod placement;
@@ -23,7 +22,7 @@ use of_node::{phase, role};
 pub use security::SecurityReport;
 
 /// The status of a node, its replicas and its peer links.
-#[derive(Clone, Debug, Default, Eq, PartialEq, EncodeDerive, DecodeDerive)]
+#[derive(Clone, Debug, Default, Eq, PartialEq, EncodeDerive, DecodeDerive, Serialize)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct StatusReport {
     /// The cluster id, in hex.
@@ -44,6 +43,7 @@ pub struct StatusReport {
     pub clock_leaps: bool,
     /// The explanation of a disk rollback: a peer has proved that the disk was wiped or restored
     /// from an older copy, so the node no longer sends messages. Also `disk_rollback` in JSON.
+    #[serde(rename = "disk_rollback")]
     pub amnesia: Option<String>,
     /// The node's replicas.
     pub groups: Vec<GroupReport>,
@@ -89,7 +89,7 @@ pub enum BreakerReport {
 }
 
 /// The status of one replica of a consensus group.
-#[derive(Clone, Debug, Default, Eq, PartialEq, EncodeDerive, DecodeDerive)]
+#[derive(Clone, Debug, Default, Eq, PartialEq, EncodeDerive, DecodeDerive, Serialize)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct GroupReport {
     /// The group.
@@ -118,14 +118,17 @@ pub struct GroupReport {
     pub archived: u64,
     /// The part of the archive beyond its size limit, retained because old events are still
     /// pending. Also `archive_excess` in JSON.
+    #[serde(rename = "archive_excess")]
     pub overlong: Option<OverlongReport>,
     /// True if the group retains too much of the journal and rejects new commands until it retains
     /// less. Also `journal_limit_reached` in JSON.
+    #[serde(rename = "journal_limit_reached")]
     pub keeps_too_much: bool,
     /// An op at or before which another voter's state diverged from this replica's.
     pub differs_at: Option<u64>,
     /// True if this node sees no majority of voters whose clocks agree. The group then rejects new
     /// commands. Also `no_clock_quorum` in JSON.
+    #[serde(rename = "no_clock_quorum")]
     pub lacks_clock: bool,
     /// True if this node's clock disagrees with a majority of the others.
     pub is_outvoted: bool,

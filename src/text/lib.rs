@@ -5,8 +5,7 @@
 //! here. No function reads a clock. `docs/reference/time-syntax.md` lists the accepted forms.
 
 mod escape;
-#[doc(hidden)]
-pub mod internal;
+mod lookalikes;
 mod printed;
 pub mod rate;
 mod span;
@@ -20,6 +19,7 @@ use std::fmt;
 
 pub use escape::{escape_block, escape_line, shell_word};
 pub use jiff::tz::TimeZone;
+pub use lookalikes::toml_lookalike;
 pub use span::{Span, format_span, format_span_ms, parse_seconds, parse_span, parse_span_or_number};
 pub use time::{Time, format_time_ms, format_time_seconds, is_empty_date};
 pub use version::{has_overflow_checks, version_text};

@@ -18,6 +18,10 @@ use crate::protocol::{HELLO, Hello, write_one};
 
 /// Frame kind of [`Profile`].
 pub const PROFILE: u16 = 16;
+/// Frame kind of a batch of peer messages since version 6.
+pub const TAGGED_MESSAGES: u16 = 20;
+/// Frame kind of a peer's node token, since version 6.
+pub const NODE_TOKEN: u16 = 22;
 /// The first version of the handshake that has profiles, and of the nodes that know Raft.
 pub const PROFILE_VERSION: u16 = 5;
 
@@ -42,7 +46,7 @@ pub enum Incompatible {
     NoRaft { peer: NodeId, version: u16, group: GroupId },
     #[error(
         "node {peer} was formatted with {theirs} for group {group}, and this node with {own}; format the \
-         newer of the two again, with the --consensus and --group flags of the cluster"
+         newer of the two again, with the --consensus and --consensus-group flags of the cluster"
     )]
     Protocols { peer: NodeId, group: GroupId, own: Protocol, theirs: Protocol },
 }
@@ -69,37 +73,26 @@ impl Profile {
 
 /// Appends a hello that offers to exchange profiles.
 pub fn write_hello(hello: &Hello, out: &mut Vec<u8>) {
-    internal::write_offer(PROFILE_VERSION, hello, out);
+    write_offer(PROFILE_VERSION, hello, out);
 }
 
 /// Returns true if the hello at the start of `stream` offers to exchange profiles.
 pub fn offers_profile(stream: &[u8]) -> bool {
-    internal::offered_version(stream).is_some_and(|version| version >= PROFILE_VERSION)
+    offered_version(stream).is_some_and(|version| version >= PROFILE_VERSION)
 }
 
-/// Unstable: the handshake of any version, for Chronon's own crates.
-#[doc(hidden)]
-pub mod internal {
-    use super::{CHECKSUM_AT, FRAME_HEADER_BYTES, HELLO, Hello, ProtocolVersion, VERSION_AT, write_one};
+/// Appends a hello that offers the versions up to `version`.
+pub fn write_offer(version: u16, hello: &Hello, out: &mut Vec<u8>) {
+    let start = out.len();
+    write_one(ProtocolVersion::LATEST, HELLO, hello, out);
+    let (fields, checksum) = out[start..][..FRAME_HEADER_BYTES].split_at_mut(CHECKSUM_AT);
+    fields[VERSION_AT..][..2].copy_from_slice(&version.to_le_bytes());
+    checksum.copy_from_slice(&crc32c::crc32c(fields).to_le_bytes());
+}
 
-    /// Frame kind of a batch of peer messages since version 6.
-    pub const TAGGED_MESSAGES: u16 = 20;
-    /// Frame kind of a peer's node token, since version 6.
-    pub const NODE_TOKEN: u16 = 22;
-
-    /// Appends a hello that offers the versions up to `version`.
-    pub fn write_offer(version: u16, hello: &Hello, out: &mut Vec<u8>) {
-        let start = out.len();
-        write_one(ProtocolVersion::LATEST, HELLO, hello, out);
-        let (fields, checksum) = out[start..][..FRAME_HEADER_BYTES].split_at_mut(CHECKSUM_AT);
-        fields[VERSION_AT..][..2].copy_from_slice(&version.to_le_bytes());
-        checksum.copy_from_slice(&crc32c::crc32c(fields).to_le_bytes());
-    }
-
-    /// Returns the version of the hello at the start of `stream`, without verifying the frame.
-    pub fn offered_version(stream: &[u8]) -> Option<u16> {
-        stream.get(VERSION_AT..)?.first_chunk().copied().map(u16::from_le_bytes)
-    }
+/// Returns the version of the hello at the start of `stream`, without verifying the frame.
+pub fn offered_version(stream: &[u8]) -> Option<u16> {
+    stream.get(VERSION_AT..)?.first_chunk().copied().map(u16::from_le_bytes)
 }
 
 /// Offsets in a frame's header.

@@ -5,12 +5,9 @@ pub mod batches;
 pub mod causes;
 mod grpc_codec;
 pub mod handshake;
-#[doc(hidden)]
-pub mod internal;
 pub mod limits;
 pub mod proto;
 pub mod protocol;
-mod released;
 pub mod tls;
 
 pub use chronon_status as status;

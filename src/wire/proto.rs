@@ -1,4 +1,4 @@
-//! The gRPC messages and services, generated from `proto/`. The structs lack the fields numbered from 200 on.
+//! The gRPC messages and services, generated from `proto/`.
 
 /// Package `cronos_db`.
 pub mod cronos_db {
@@ -28,6 +28,10 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/cronos_
 pub const TOKEN_PREFIX: &str = "chronon_";
 /// The number of hexadecimal digits after [`TOKEN_PREFIX`].
 pub const TOKEN_DIGITS: usize = 64;
+/// The response header that lists the partitions that a reply leaves out, because they are down.
+pub const UNAVAILABLE_PARTITIONS: &str = "chronon-unavailable-partitions";
+/// The request header that asks for such a reply with `true`. With `false`, even a call about one event needs all.
+pub const ALLOW_PARTIAL: &str = "chronon-allow-partial";
 
 impl From<ext::backup_record::What> for ext::BackupRecord {
     fn from(what: ext::backup_record::What) -> Self {

@@ -89,11 +89,9 @@ pub const CREDENTIAL: u16 = 18;
 /// Frame kind of an epoch and an admin request, which is declined unless its group is in that epoch.
 pub const ORDER_IN_EPOCH: u16 = 19;
 /// Frame kind of an empty request for the cluster's authority, and of the answer: an optional [`AuthorityFiles`].
-#[doc(hidden)]
 pub const AUTHORITY: u16 = 21;
 
-/// Unstable: the authority of a self-managed cluster, in PEM.
-#[doc(hidden)]
+/// The authority of a self-managed cluster, in PEM.
 #[derive(Clone, EncodeDerive, DecodeDerive)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct AuthorityFiles {
@@ -218,8 +216,7 @@ impl Packer {
         true
     }
 
-    /// Unstable: like [`Self::push`], but the item gets a frame of its own.
-    #[doc(hidden)]
+    /// Like [`Self::push`], but the item gets a frame of its own.
     pub fn push_alone<T: Encode>(&mut self, item: &T, out: &mut Vec<u8>) -> bool {
         self.finish(out);
         let start = out.len();

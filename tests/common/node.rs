@@ -133,7 +133,7 @@ impl Node {
         let mut command = Command::new(CHRONON);
         command.args(line.split(separator)).current_dir(self.folder.path());
         command.env("CHRONON_SERVER", self.server()).env("CHRONON_NODES", self.requests.to_string());
-        command.env("CHRONON_WAIT", "1m").env("CHRONON_TIMEOUT", "PT1M");
+        command.env("CHRONON_TIMEOUT", "PT1M");
         // The contexts that the user has saved must not apply.
         command.env("CHRONON_CONTEXTS", "contexts.toml");
         command

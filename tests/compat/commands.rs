@@ -1,7 +1,7 @@
 //! Checks commands, flags, their possible values, and environment variables.
 //!
 //! Help pages are read only to record a release. The tests of a release check that a spelling is
-//! accepted, so a hidden alias passes. No probe gets as far as starting a node or opening a
+//! accepted. No probe gets as far as starting a node or opening a
 //! connection.
 
 use std::collections::BTreeMap;

@@ -49,7 +49,8 @@ pub fn record(programs: &Programs, release: Release) {
 }
 
 fn check_node() {
-    assert_kept(&node_outputs::observe(&Programs::current(), Some(&read("metrics"))));
+    let metrics = Lines::from_iter(breaks::undeclared("metrics", Vec::from_iter(read("metrics"))));
+    assert_kept(&node_outputs::observe(&Programs::current(), Some(&metrics)));
 }
 
 /// Tries each recorded line on the current build. `holding` returns the lines that are still true.

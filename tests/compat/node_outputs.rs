@@ -99,11 +99,13 @@ impl Tour<'_> {
         self.ask("bank transfer", "1 2 3");
         self.ask("bank balance", "1");
         self.ask("bank audit", "");
-        self.ask("log entry", "--group=1 --op=2");
+        self.ask("log entry", "--consensus-group=1 --op=2");
 
         let mut letters = Vec::new();
         for _ in 0..2 {
-            letters.push(text(&self.ask("post send", "worker:queue body --attempts=1")["letter"]).to_owned());
+            letters.push(
+                text(&self.ask("post send", "worker:queue body --max-attempts=1")["letter"]).to_owned(),
+            );
             self.ask("effect work", "queue --count=1 --exec=false");
         }
         self.ask("post show", &letters[0]);
@@ -122,11 +124,11 @@ impl Tour<'_> {
 
     fn events(&mut self) {
         self.ask("topic create", "orders --partitions=1");
-        self.ask("topic alter", "orders --kept=100");
+        self.ask("topic alter", "orders --retained=100");
         self.ask("topic pause", "orders");
         self.ask("topic resume", "orders");
         self.ask("consumers create", "orders billing");
-        self.ask("consumers alter", "orders billing --max-deliver=9");
+        self.ask("consumers alter", "orders billing --max-attempts=9");
         self.ask("consumers pause", "orders billing");
         self.ask("consumers resume", "orders billing");
         self.ask("publish", "orders text --id=first");
@@ -165,8 +167,6 @@ impl Tour<'_> {
         self.ask("dlq redrive --dry-run", "jobs workers");
         self.ask("dlq redrive", &letter(0));
         self.ask("dlq discard", &letter(1));
-        self.ask("effect retry", &letter(2));
-        self.ask("effect abandon", &letter(3));
     }
 
     fn jobs(&mut self) {
@@ -202,7 +202,7 @@ impl Tour<'_> {
         self.ask("schedule recurring", "orders");
         self.ask("schedule pause", "orders hourly");
         self.ask("schedule resume", "orders hourly");
-        self.ask("schedule run", "orders hourly");
+        self.ask("schedule trigger", "orders hourly");
         let now = Timestamp::now();
         let from = now - SignedDuration::from_hours(2);
         self.ask("schedule backfill", &format!("orders hourly --from={from:.0} --to={now:.0}"));
@@ -219,7 +219,6 @@ impl Tour<'_> {
         wait_until("the breaker is known", || client.ask("endpoint list")[0]["breaker"].is_object());
         wait_until("the status has the endpoint", || client.ask("status")[0]["endpoints"][0].is_object());
         self.ask("endpoint list", "");
-        self.ask("effect endpoint list", "");
     }
 
     fn webhooks(&mut self, http: SocketAddr) {

@@ -62,7 +62,7 @@ pub fn of_simulator(programs: &Programs, releases: &[Release]) -> Lines {
         "run missing.toml",
         "replay 5",
         "explain stalls.toml",
-        "shrink stalls.toml -o shrunk.toml",
+        "shrink stalls.toml --out shrunk.toml",
         "swarm --start 5 --seeds 1",
         "example",
         "exhaust --requests 1 --crashes 1",
@@ -93,7 +93,9 @@ pub fn of_benchmarks(programs: &Programs) -> Lines {
 fn shapes(programs: &Programs, folder: &Folder, program: &str, commands: &[&str]) -> Lines {
     let mut shapes = Shapes::default();
     for command in commands {
-        shapes.note(command, &programs.run(&format!("{program} {command}"), folder));
+        // The record of 0.3.0 lists the keys of `shrink` under the flag that it was run with.
+        let label = command.replace("--out shrunk", "-o shrunk");
+        shapes.note(&label, &programs.run(&format!("{program} {command}"), folder));
     }
     shapes.0
 }

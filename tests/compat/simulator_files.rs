@@ -2,6 +2,7 @@
 
 use chronon_sim::scenario::{Scenario, files_of};
 use chronon_sim::standard::simulation;
+use chronon_sim::units::show_span;
 use serde_json::{Value, json};
 
 use crate::programs::{Programs, Release, ReleaseTest, assert_has, json_lines, stderr};
@@ -12,7 +13,6 @@ pub const TESTS: [ReleaseTest; 2] =
 /// The values that differ by release.
 struct Stated {
     files: usize,
-    /// The plan of a saved run has all its faults but the staged ones, such as `kill` and `aimed`.
     faults_of_seed_3: usize,
     faults_of_seed_5: usize,
     groups_of_seed_5: usize,
@@ -43,8 +43,8 @@ impl Stated {
             },
             Release::V0_2 => Self {
                 files: 289,
-                faults_of_seed_3: 98,
-                faults_of_seed_5: 64,
+                faults_of_seed_3: 100,
+                faults_of_seed_5: 70,
                 groups_of_seed_5: 8,
                 length_of_seed_5_ns: 72_635_941_779,
                 swarm_seeds: [4, 5],
@@ -58,8 +58,8 @@ impl Stated {
             },
             Release::V0_3 => Self {
                 files: 438,
-                faults_of_seed_3: 98,
-                faults_of_seed_5: 37,
+                faults_of_seed_3: 100,
+                faults_of_seed_5: 43,
                 groups_of_seed_5: 7,
                 length_of_seed_5_ns: 40_317_970_889,
                 swarm_seeds: [4, 5],
@@ -91,31 +91,47 @@ fn read_scenarios(release: Release) {
 
     let name =
         if release >= Release::V0_3 { "consensus/dueling-primaries" } else { "04-duel-of-two-primaries" };
-    let duel = load(&folder.path().join(format!("scenarios/{name}.toml"))).config;
-    assert_eq!((duel.seed, duel.nodes.len(), duel.faults_ns), (4, 3, 45_000_000_000));
-    assert_eq!(duel.timeouts.abdicate.as_nanos(), 3_000_000_000);
-    let times: Vec<u64> = duel.plan.iter().map(|fault| fault.at.as_nanos() / 1_000_000).collect();
-    assert_eq!(times, [5000, 6500, 20_000, 22_000]);
+    let duel = load(&folder.path().join(format!("scenarios/{name}.toml"))).saved_text();
+    assert_lines(&duel, &["seed = \"0x4\"", "nodes = 3"]);
+    assert_lines(&duel, &[&span("length", 45_000_000_000), &span("abdicate", 3_000_000_000)]);
+    let faults = tables(&duel, "fault");
+    assert_eq!(faults.len(), 4, "{duel}");
+    for (fault, at_ms) in faults.iter().zip([5000, 6500, 20_000, 22_000]) {
+        assert!(fault.contains(&span("at", at_ms * 1_000_000)), "{fault}");
+    }
 
     // `replay --save` writes durations with nanosecond precision.
-    let saved = load(&folder.path().join("saved/5.toml")).config;
-    assert_eq!(
-        (saved.seed, saved.nodes.len(), saved.groups.len(), saved.plan.len()),
-        (5, 1, stated.groups_of_seed_5, stated.faults_of_seed_5)
-    );
-    assert_eq!(
-        (saved.faults_ns, saved.timeouts.heartbeat.as_nanos()),
-        (stated.length_of_seed_5_ns, 176_073_912)
-    );
-    assert_eq!((saved.engine.segment_bytes, saved.groups[2].archive.unwrap().chunk_bytes), (327_680, 65_536));
-    let saved = load(&folder.path().join("saved/3.toml")).config;
-    assert_eq!(
-        (saved.seed, saved.nodes.len(), saved.groups.len(), saved.plan.len()),
-        (3, 3, 8, stated.faults_of_seed_3)
-    );
+    let saved = load(&folder.path().join("saved/5.toml")).saved_text();
+    assert_lines(&saved, &["seed = \"0x5\"", "nodes = 1", "segment_bytes = 327680"]);
+    assert_lines(&saved, &[&span("length", stated.length_of_seed_5_ns), &span("heartbeat", 176_073_912)]);
+    let groups = tables(&saved, "group");
+    assert_eq!(groups.len(), stated.groups_of_seed_5);
+    assert!(groups[2].contains("chunk_bytes = 65536,"), "{}", groups[2]);
+    assert_eq!(tables(&saved, "fault").len(), stated.faults_of_seed_5);
+
+    let saved = load(&folder.path().join("saved/3.toml")).saved_text();
+    assert_lines(&saved, &["seed = \"0x3\"", "nodes = 3"]);
+    assert_eq!(tables(&saved, "group").len(), 8);
+    assert_eq!(tables(&saved, "fault").len(), stated.faults_of_seed_3);
 
     let ran = Programs::current().run("chronon-sim run saved/5.toml", &folder);
     assert!(ran.status.success(), "{ran:?}");
+}
+
+#[track_caller]
+fn assert_lines(text: &str, expected: &[&str]) {
+    for line in expected {
+        assert!(text.lines().any(|found| found == *line), "`{line}` is not in:\n{text}");
+    }
+}
+
+fn span(key: &str, ns: u64) -> String {
+    format!("{key} = \"{}\"", show_span(ns))
+}
+
+/// Returns the text after each header `[[name]]`.
+fn tables<'a>(text: &'a str, name: &str) -> Vec<&'a str> {
+    text.split(&format!("[[{name}]]")).skip(1).collect()
 }
 
 fn merge_results(release: Release) {

@@ -38,7 +38,8 @@ JSON_LOGS = launcher.ENVIRONMENT | {"CHRONON_LOG_FORMAT": "json"}
 PAYLOAD_MAX = 4 * 1024 * 1024 - 2048
 # What a client takes in one message is less than that, unless it says so.
 OPTIONS = [("grpc.max_receive_message_length", 16 * 1024 * 1024)]
-GROUPS = ["--group", "0:catalog", "--group", "1:events", "--group", "2:events", "--archive", "4194304:64"]
+GROUPS = [f"--consensus-group={group}" for group in ("0:catalog", "1:events", "2:events")]
+GROUPS += ["--archive", "4194304:64"]
 
 
 def main(binary, protos):

@@ -494,7 +494,7 @@ def of_metrics(http):
         assert int(values[f"chronon_{counter}_total"]) >= 0
     for what in ("entry", "chunk", "manifest", "snapshot"):
         assert int(values[f'chronon_disk_faults_repaired_total{{what="{what}"}}']) >= 0
-    assert 0 <= float(values['chronon_group_alarm_overdue_seconds{group="4"}']) < 5
+    assert 0 <= float(values['chronon_group_timer_overdue_seconds{group="4"}']) < 5
     assert float(values['chronon_group_side_effects_oldest_seconds{group="2"}']) == 0
     is_clean(text)
 

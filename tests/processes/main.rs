@@ -7,7 +7,6 @@ mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
 mod events;
-mod released_broker;
 mod storage;
 mod support;
 mod tls;

@@ -2,7 +2,7 @@
 //!
 //! An import by a submodule counts for its parent. A name that the siblings' parent imports or
 //! re-exports counts for the module that it comes from. Test code and the names of macros are
-//! exempt. So are imports from `released`, whose adapters the other modules re-export at their old paths.
+//! exempt.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -42,7 +42,7 @@ fn graph(files: &[SourceFile]) -> Graph {
         {
             to.clone_from(origin);
         }
-        if fork(from, &to) == Some(depth) && modules.contains(&to[..=depth]) && to[depth] != "released" {
+        if fork(from, &to) == Some(depth) && modules.contains(&to[..=depth]) {
             graph.entry(from[..=depth].to_vec()).or_default().insert(to[..=depth].to_vec());
         }
     }

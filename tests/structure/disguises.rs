@@ -1,4 +1,4 @@
-//! Only `format/` and `released/` folders know the forms in which earlier versions store newer data.
+//! Only `format/` folders know the forms in which earlier versions store newer data.
 //!
 //! Tests, comments and re-exports from those folders are exempt.
 
@@ -20,15 +20,10 @@ const DISGUISES: &[Disguise] = &[
         signs: &[".role == \"", ".role != \"", ".phase == \"", ".phase != \""],
         exempt: &[],
     },
-    Disguise {
-        model: "`GroupMessage::Raft`",
-        signs: &["RaftMessage::open", "::envelope("],
-        // This program uses the released API.
-        exempt: &["src/raft/examples/"],
-    },
+    Disguise { model: "`GroupMessage::Raft`", signs: &["RaftMessage::open", "::envelope("], exempt: &[] },
     Disguise {
         model: "the typed queries of `builtin`",
-        signs: &["BuiltinQuery::Value", "BuiltinView::Value", "MapQuery::read"],
+        signs: &["BuiltinQuery::Value", "BuiltinView::Value"],
         // These use the register demo itself, except the first, which rewrites encoded answers.
         exempt: &[
             "sim/broker/pages.rs",
@@ -66,7 +61,7 @@ const DISGUISES: &[Disguise] = &[
     Disguise { model: "`PartitionName`", signs: &["\\0partition-", "POSITION_MARK"], exempt: &[] },
     Disguise {
         model: "`EndpointSecrets`",
-        signs: &["\"header:", "header_secret", "header_in(", "signing_secrets(", "endpoint.headers()"],
+        signs: &["\"header:", "encode_header(", "decode_header("],
         exempt: &[],
     },
     Disguise {
@@ -91,7 +86,7 @@ const DISGUISES: &[Disguise] = &[
     },
     Disguise {
         model: "`Schema::has`",
-        signs: &["FATES_SCHEMA", "ACCESS_SCHEMA", "Schema(2)", "tracks_fates", "has_access"],
+        signs: &["Schema(2)", "tracks_fates", "has_access"],
         // An application with schemas of its own.
         exempt: &["sim/run/toy.rs"],
     },
@@ -113,7 +108,7 @@ fn a_planted_disguise_is_caught_only_in_working_code() {
             !findings("src/broker/a.rs", &format!("#[cfg(test)]\nmod tests;\n{sign}")).is_empty(),
             "{sign}"
         );
-        for path in ["src/core/format/a.rs", "src/core/events/released/a.rs", "sim/a/tests.rs"] {
+        for path in ["src/core/format/a.rs", "src/core/events/format/a.rs", "sim/a/tests.rs"] {
             assert!(findings(path, sign).is_empty(), "{path}: {sign}");
         }
         let exempt = format!("// {sign}\n#[cfg(test)]\nmod tests {{\n{sign}\n}}");
@@ -123,8 +118,7 @@ fn a_planted_disguise_is_caught_only_in_working_code() {
 
 fn findings(path: &str, source: &str) -> Vec<String> {
     let is_product = path.starts_with("src/") || path.starts_with("sim/");
-    if !is_product || path.split('/').any(|part| ["format", "released", "tests", "tests.rs"].contains(&part))
-    {
+    if !is_product || path.split('/').any(|part| ["format", "tests", "tests.rs"].contains(&part)) {
         return Vec::new();
     }
     let code = source.split_once("#[cfg(test)]\nmod tests {").map_or(source, |(code, _)| code);
@@ -135,7 +129,7 @@ fn findings(path: &str, source: &str) -> Vec<String> {
         }
         for sign in signs.iter().filter(|sign| code.contains(**sign)) {
             for (number, line) in (1..).zip(code.lines().map(str::trim)) {
-                if line.contains(sign) && !line.starts_with("//") && !line.starts_with("pub use released::") {
+                if line.contains(sign) && !line.starts_with("//") && !line.starts_with("pub use format::") {
                     found.push(format!("{path}:{number}: `{sign}` belongs to a stored form; use {model}"));
                 }
             }

@@ -6,13 +6,11 @@
 
 use std::collections::BTreeSet;
 
-use syn::{Item, Visibility};
-
-use crate::module::{Kind, Mention, SourceFile, attributes};
-use crate::sources::{product_files, read, root};
+use crate::module::{Kind, Mention, SourceFile};
+use crate::sources::product_files;
 
 /// The top-level modules of the core and their layers.
-const LAYERS: [(&str, u8); 18] = [
+const LAYERS: [(&str, u8); 16] = [
     ("codec", 0),
     ("collections", 0),
     ("model", 1),
@@ -28,8 +26,6 @@ const LAYERS: [(&str, u8); 18] = [
     ("catalog", 7),
     ("builtin", 8),
     ("node", 8),
-    ("former_paths", 9),
-    ("released", 9),
     ("session", 9),
 ];
 
@@ -57,14 +53,6 @@ fn the_table_lists_exactly_the_modules_that_exist() {
         .filter(|name| *name != "build")
         .collect();
     assert_eq!(modules, LAYERS.iter().map(|(module, _)| *module).collect());
-}
-
-#[test]
-fn former_paths_holds_only_deprecated_re_exports() {
-    for folder in [CORE, "sim"] {
-        let source = read(&root().join(folder).join("former_paths.rs"));
-        assert!(has_only_deprecated_re_exports(&source), "{folder}/former_paths.rs has another kind of item");
-    }
 }
 
 fn layer_violations(files: &[SourceFile]) -> Vec<String> {
@@ -125,24 +113,10 @@ fn std_violations(files: &[SourceFile]) -> Vec<String> {
     found
 }
 
-/// Returns true if `source` consists of deprecated modules that hold only `pub use` items and
-/// aliases.
-fn has_only_deprecated_re_exports(source: &str) -> bool {
-    let is_re_export = |item: &Item| match item {
-        Item::Use(import) => matches!(import.vis, Visibility::Public(_)),
-        _ => matches!(item, Item::Type(_)),
-    };
-    syn::parse_file(source).expect("the file is valid Rust").items.iter().all(|item| {
-        let Item::Mod(syn::ItemMod { content: Some((_, items)), .. }) = item else { return false };
-        attributes(item).iter().any(|attribute| attribute.path().is_ident("deprecated"))
-            && items.iter().all(is_re_export)
-    })
-}
-
 mod planted {
     //! Checks the rules against deliberate violations.
 
-    use super::{has_only_deprecated_re_exports, layer_violations, std_violations};
+    use super::{layer_violations, std_violations};
     use crate::module::SourceFile;
     use crate::sources::without_tests;
 
@@ -173,13 +147,6 @@ mod planted {
             violations("node/mod.rs", "use crate::demos::bank::Bank;"),
             ["node/mod.rs: crate::demos::bank::Bank: `node` may not import from `demos`"]
         );
-    }
-
-    #[test]
-    fn a_former_path_is_caught() {
-        for source in ["use crate::bank::Bank;", "use crate::former_paths::bank::Bank;"] {
-            assert_eq!(violations("builtin/mod.rs", source).len(), 1, "{source}");
-        }
     }
 
     #[test]
@@ -251,15 +218,5 @@ mod planted {
         assert_eq!(count("codec/mod.rs", "#[cfg(test)] extern crate std;"), 0);
         assert_eq!(count("codec/tests.rs", "use std::vec;"), 0);
         assert_eq!(count("codec/tests/frames.rs", "use std::vec;"), 0);
-    }
-
-    #[test]
-    fn code_in_former_paths_is_caught() {
-        assert!(has_only_deprecated_re_exports("#[deprecated] pub mod a { pub use crate::b::*; }"));
-        for source in
-            ["pub mod a { pub use crate::b::*; }", "#[deprecated] pub mod a { fn f() {} }", "fn f() {}"]
-        {
-            assert!(!has_only_deprecated_re_exports(source), "{source}");
-        }
     }
 }

@@ -7,10 +7,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
 
-use chronon_core::consensus::{Limits, Timeouts, VsrMessage};
+use chronon_core::consensus::{GroupMessage, Limits, Timeouts, VsrMessage};
 use chronon_core::engine::{DiskDone, DiskOp, DiskOutcome, EngineConfig, FileId, Identity, format};
 use chronon_core::kernel::{Command, Outcome};
-use chronon_core::node::{Answer, Effect, Input, Message, Node, NodeConfig, Reply, Request, Role, Route};
+use chronon_core::node::{
+    Answer, Node, NodeConfig, NodeEffect, NodeInput, PeerMessage, Reply, Request, Role, Route,
+};
 use chronon_core::types::{Blob, NodeId};
 
 use crate::system::{Load, NS_A_COMMAND, System};
@@ -21,12 +23,12 @@ pub struct Chronon {
     load: Load,
     nodes: Vec<Node<Tally>>,
     disks: Vec<InstantDisk>,
-    inboxes: Vec<VecDeque<Input>>,
+    inboxes: Vec<VecDeque<NodeInput>>,
     now_ns: u64,
     primary: usize,
     clients: Vec<Client>,
     replies: Vec<Reply>,
-    effects: Vec<Effect>,
+    effects: Vec<NodeEffect>,
     sent: u64,
     messages: u64,
     /// The profiler, if enabled. It is off while throughput is measured.
@@ -122,7 +124,7 @@ impl Chronon {
     fn ask(&mut self, command: Command) {
         self.sent += 1;
         let (route, request) = (Route(self.sent), Request { group: GROUP, command });
-        self.inboxes[self.primary].push_back(Input::Client { route, request });
+        self.inboxes[self.primary].push_back(NodeInput::Client { route, request });
     }
 
     /// Steps the nodes until no input is left and no timer is due.
@@ -142,19 +144,19 @@ impl Chronon {
             if self.nodes[index].deadline().is_none_or(|at| at.as_nanos() > self.now_ns) {
                 return busy;
             }
-            self.step(index, Input::Timeout);
+            self.step(index, NodeInput::Timeout);
             busy = true;
         }
     }
 
-    fn step(&mut self, index: usize, input: Input) {
+    fn step(&mut self, index: usize, input: NodeInput) {
         let (now, mut effects) = (at(self.now_ns), std::mem::take(&mut self.effects));
         match &mut self.probe {
-            None => self.nodes[index].step(now, input, &mut effects),
+            None => self.nodes[index].handle(now, input, &mut effects),
             Some(probe) => {
                 let about = about(index == self.primary, &input);
                 let began = Instant::now();
-                self.nodes[index].step(now, input, &mut effects);
+                self.nodes[index].handle(now, input, &mut effects);
                 let took = began.elapsed().as_nanos() as u64;
                 probe.took(about, took);
                 probe.look_at(&effects);
@@ -166,26 +168,27 @@ impl Chronon {
         self.effects = effects;
     }
 
-    fn take_effect(&mut self, index: usize, effect: Effect) {
+    fn take_effect(&mut self, index: usize, effect: NodeEffect) {
         match effect {
-            Effect::Send { to, message } => {
+            NodeEffect::Send { to, message } => {
                 self.messages += 1;
                 let from = NodeId::new(index as u64 + 1);
-                self.inboxes[to.get() as usize - 1].push_back(Input::Message { from, message });
+                self.inboxes[to.get() as usize - 1].push_back(NodeInput::Message { from, message });
             }
-            Effect::Disk(op) => {
+            NodeEffect::Disk(op) => {
                 let done = self.disks[index].run(op);
-                self.inboxes[index].push_back(Input::Disk(done));
+                self.inboxes[index].push_back(NodeInput::Disk(done));
             }
-            Effect::Reply { reply, .. } => self.replies.push(reply),
-            Effect::Answer { .. }
-            | Effect::Execute { .. }
-            | Effect::Worked { .. }
-            | Effect::Found { .. }
-            | Effect::Meet { .. } => {
+            NodeEffect::Reply { reply, .. } => self.replies.push(reply),
+            NodeEffect::AdminReply { .. }
+            | NodeEffect::Answer { .. }
+            | NodeEffect::Execute { .. }
+            | NodeEffect::Worked { .. }
+            | NodeEffect::Found { .. }
+            | NodeEffect::Meet { .. } => {
                 panic!("unexpected effect: {effect}")
             }
-            Effect::Halt(reason) => panic!("node {} halted: {reason}", index + 1),
+            NodeEffect::Halt(reason) => panic!("node {} halted: {reason}", index + 1),
         }
     }
 }
@@ -221,16 +224,17 @@ impl Probe {
         (about.0, about.1) = (about.0 + ns, about.1 + 1);
     }
 
-    fn look_at(&mut self, effects: &[Effect]) {
+    fn look_at(&mut self, effects: &[NodeEffect]) {
         for effect in effects {
             match effect {
-                Effect::Disk(op) => {
+                NodeEffect::Disk(op) => {
                     self.disk_ops += 1;
                     self.look_at_write(op);
                 }
-                Effect::Send {
+                NodeEffect::Send {
                     to,
-                    message: Message::Group { body: VsrMessage::Prepare { entry, .. }, .. },
+                    message:
+                        PeerMessage::Group { body: GroupMessage::Vsr(VsrMessage::Prepare { entry, .. }), .. },
                 } => {
                     self.hashed.push(self.digest_bytes);
                     // Both backups receive the entry, but it is hashed only once.
@@ -262,14 +266,14 @@ impl Probe {
 }
 
 /// Returns the label of a step in the profile.
-fn about(is_primary: bool, input: &Input) -> &'static str {
+fn about(is_primary: bool, input: &NodeInput) -> &'static str {
     match (is_primary, input) {
-        (true, Input::Client { .. }) => "primary: receive a request",
-        (true, Input::Timeout) => "primary: build an entry, encode it for disk",
-        (true, Input::Disk(_)) => "primary: disk completion",
+        (true, NodeInput::Client { .. }) => "primary: receive a request",
+        (true, NodeInput::Timeout) => "primary: build an entry, encode it for disk",
+        (true, NodeInput::Disk(_)) => "primary: disk completion",
         (true, _) => "primary: receive an ack; commit, apply, reply",
-        (false, Input::Timeout) => "backups: encode entries for disk",
-        (false, Input::Disk(_)) => "backups: disk completion, acknowledge",
+        (false, NodeInput::Timeout) => "backups: encode entries for disk",
+        (false, NodeInput::Disk(_)) => "backups: disk completion, acknowledge",
         (false, _) => "backups: receive an entry; apply the previous one",
     }
 }

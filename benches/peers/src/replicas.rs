@@ -7,8 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use chronon_core::consensus::vsr::{Beat, VsrNode};
-use chronon_core::consensus::{ClockSample, ClusterClock, Limits, Timeouts, StepContext, VsrMessage};
+use chronon_core::consensus::{
+    self, Beat, ClockSample, ClusterClock, Context, GroupMessage, Limits, Timeouts,
+};
 use chronon_core::engine::{LogWriter, RecoveredLog};
 use chronon_core::kernel::{Batch, COMMAND_OVERHEAD_BYTES, Command, Executed, Executor, Outcome};
 use chronon_core::types::{EntryKind, Membership, Monotonic, Nanos, NoMarks, NodeId, Now, Ordinal, Prng};
@@ -20,7 +21,7 @@ use crate::tally::{Client, Tally, at, founding};
 pub struct Replicas {
     load: Load,
     replicas: Vec<Replica>,
-    inboxes: Vec<Vec<(NodeId, VsrMessage)>>,
+    inboxes: Vec<Vec<(NodeId, GroupMessage)>>,
     clients: Vec<Client>,
     queue: Vec<Command>,
     now_ns: u64,
@@ -32,7 +33,7 @@ pub struct Replicas {
 
 struct Replica {
     id: NodeId,
-    vsr: VsrNode,
+    vsr: consensus::Replica,
     executor: Executor<Tally>,
     executed: Vec<Executed>,
     lent: Lent,
@@ -46,7 +47,7 @@ struct Lent {
     clock: ClusterClock,
     limits: Limits,
     timeouts: Timeouts,
-    out: Vec<(NodeId, VsrMessage)>,
+    out: Vec<(NodeId, GroupMessage)>,
     marks: NoMarks,
 }
 
@@ -97,15 +98,15 @@ impl Replicas {
         let Replica { id, vsr, executor, executed, lent } = &mut self.replicas[index];
         let turn = &mut lent.turn(at(self.now_ns));
         for (from, message) in self.inboxes[index].drain(..) {
-            vsr.on_message(turn, from, message).expect("no message is late");
+            vsr.receive(turn, from, message).expect("no message is late");
         }
         if vsr.deadline().is_some_and(|due| due <= turn.now.monotonic) {
-            vsr.on_timeout(turn);
+            vsr.fire_timers(turn);
         }
         if turn.journal.durable() < turn.journal.last() {
             turn.journal.take(turn.journal.staged()).for_each(drop);
             turn.journal.mark_durable(turn.journal.last());
-            vsr.on_durable(turn);
+            vsr.advance_durable(turn);
         }
         while let Some(entry) = vsr.next_to_apply() {
             executor.apply(&entry, executed, turn.marks).expect("a tally never panics");
@@ -131,7 +132,7 @@ impl Replicas {
                     ClockSample { taken: now.monotonic, wall: now.wall, round_trip: Nanos::default() };
                 lent.clock.hear(from, sample, lent.timeouts.trust());
                 lent.heard.insert(from, now.monotonic);
-                vsr.on_beat(&mut lent.turn(now), from, beat);
+                vsr.receive_beat(&mut lent.turn(now), from, beat);
                 self.messages += 1;
             }
         }
@@ -182,7 +183,7 @@ impl Replica {
     fn begin(id: NodeId) -> Self {
         let init = founding();
         let base = (init.genesis(), Membership::founding(&init));
-        let vsr = VsrNode::recover(init.clone(), id, base, &RecoveredLog::default(), &mut NoMarks);
+        let vsr = consensus::Replica::recover(init.clone(), id, base, &RecoveredLog::default(), &mut NoMarks);
         let mut vsr = vsr.expect("an empty journal can be read");
         let mut lent = Lent {
             journal: LogWriter::after(Ordinal::default()),
@@ -194,7 +195,7 @@ impl Replica {
             out: Vec::new(),
             marks: NoMarks,
         };
-        vsr.begin(&mut lent.turn(at(0)));
+        vsr.start(&mut lent.turn(at(0)));
         Self { id, vsr, executor: Executor::new(Tally, init), executed: Vec::new(), lent }
     }
 
@@ -207,7 +208,7 @@ impl Replica {
         }
         let turn = &mut self.lent.turn(now);
         let time = self.vsr.next_timestamp(now, turn.clock, turn.timeouts).expect("all clocks agree");
-        self.vsr.propose(turn, time, EntryKind::Commands, batch.finish());
+        self.vsr.propose_entry(turn, time, EntryKind::Commands, batch.finish());
     }
 
     fn beat(&self) -> Beat {
@@ -218,8 +219,8 @@ impl Replica {
 }
 
 impl Lent {
-    fn turn(&mut self, now: Now) -> StepContext<'_> {
+    fn turn(&mut self, now: Now) -> Context<'_> {
         let Self { journal, prng, heard, clock, limits, timeouts, out, marks } = self;
-        StepContext { now, journal, prng, heard, clock, limits, timeouts, out, marks }
+        Context { now, journal, prng, heard, clock, limits, timeouts, out, marks }
     }
 }

@@ -3,7 +3,7 @@
 //! Each call and each good event of a tenant has a deadline. It follows from the tenant's own trouble, as the
 //! manual bounds that, and never from another tenant's. A silent group excuses only the work that needs it.
 
-use chronon_broker::api::internal::{CatchUp, Refused, Request};
+use chronon_broker::api::{CatchUp, Refused, Request};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::types::GroupId;
 

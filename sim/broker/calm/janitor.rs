@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     CreateGroup, CreateLog, DeleteSchedule, DeleteTopic, GroupRequest, KnownTopic, ListSchedules, ListTopics,
     Publish, Refused, RemoveEndpoint, Request, Response, WEBHOOK_TOPIC_PREFIX, WhenFull,
 };
 use chronon_core::catalog::Endpoint;
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Due, EventName};
+use chronon_core::events::{Due, EventData, EventName};
 
 use super::super::names::CALM_PREFIX;
 use super::line::{Aim, Turn};

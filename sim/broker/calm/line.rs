@@ -1,6 +1,6 @@
 //! The open calls of the calm phase.
 
-use chronon_broker::api::internal::{CallId, Credential, Refused, Request, Response};
+use chronon_broker::api::{CallId, Credential, Refused, Request, Response};
 use chronon_broker::io::Input;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::GroupId;

@@ -25,7 +25,7 @@ mod tenant;
 
 use std::collections::VecDeque;
 
-use chronon_broker::api::internal::{CallId, ChangePlacement, Item, Refused, Request, Response};
+use chronon_broker::api::{CallId, ChangePlacement, Item, Refused, Request, Response};
 use chronon_broker::config::Config;
 use chronon_broker::io::{Input, NodeRequest, Post};
 use chronon_broker::report::Report;

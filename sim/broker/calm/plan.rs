@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chronon_broker::api::internal::CatchUp;
+use chronon_broker::api::CatchUp;
 use chronon_broker::config::{Buffers, Config, Limits, Timeouts};
 
 use crate::config::CalmTrial;

@@ -1,6 +1,6 @@
 //! Runs the tenants of one trial: all prepare, all start together, and the trial ends when all are served.
 
-use chronon_broker::api::internal::Refused;
+use chronon_broker::api::Refused;
 use chronon_broker::io::NodeRequest;
 use chronon_broker::report::Report;
 use chronon_core::node::Freshness;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Administer, Authorize, Claims, ConnectionId, CreateToken, Credential, DeleteIdentity, DescribeAccess,
     DisableAccess, EnableAccess, GetJwtIssuer, GetScramKeys, KeySource, ListIdentities, ListTokens,
     RevokeToken, SetIdentity, SetJwtIssuer, SetScramKeys, WatchCredential,

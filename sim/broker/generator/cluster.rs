@@ -5,14 +5,13 @@
 
 use std::time::Duration;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     AdvanceClock, Backup, BackupRecord, ChangeNodes, ChangePlacement, ClusterStatus, Coverage, CreateGroup,
     DescribePlacement, GetClock, KafkaRecord, NodeChange, Restore, RestoreProgress, SavedAck, TokenMark,
     TransactionRecord, TransferLeader,
 };
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
-use chronon_core::events::Mode;
-use chronon_core::events::internal::EventData;
+use chronon_core::events::{EventData, Mode};
 use chronon_core::placement::Change;
 use chronon_core::types::{NodeId, Protocol};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Acknowledgement, AlterGroup, BeginTransaction, Claim, ClaimRecords, ClaimTopics, CreateGroup,
     DeleteGroup, Delivered, EndTransaction, GetDead, GroupRequest, LetterId, LetterOrder, ListDead,
     ListPrepared, PauseGroup, RedriveMatching, Resolution, ResolveDead, SeekGroup, SetCredits, Settle, Stage,

@@ -1,11 +1,10 @@
 //! Draws the calls that publish, change and read events.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     CancelEvents, DescribeEvents, FindEvents, GetScheduled, InspectEvent, ListDue, ListEvents, ListScheduled,
     Publish, PublishBatch, ReplaceEvent, Replay, RescheduleEvents, SyncPartition, Tail, WatchEvent, WhenFull,
 };
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Due, EventStatus, KeptFrom};
+use chronon_core::events::{Due, EventData, EventStatus, KeptFrom};
 
 use super::scene::Scene;
 

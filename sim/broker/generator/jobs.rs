@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     AttemptReport, AwaitOutcome, CancelMatching, CancelUnfinished, CompareEvent, DescribeGroupJobs,
     DescribeTasks, EventFilter, GroupLimits, ListRuns, Rate, SearchEvents, SetGroupLimits,
 };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     AddToTransaction, AdvertiseKafka, CommitOffsets, ConfigureKafka, ConfigureLog, CreateLog,
     DeleteKafkaGroup, DeleteOffsets, DescribeKafkaGroup, DescribeLogs, DescribeProducers,
     EndKafkaTransaction, Fetch, FetchFrom, GetKafkaSettings, GrowLog, Handshake, InitProducer,

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     BackupRecord, CallId, Claimed, ClaimedRecords, Delivered, Item, Publish, Request, Response, Restore,
     SetGroupLimits, TransactionEnd, TransactionRecord,
 };

@@ -25,7 +25,7 @@ mod webhooks;
 
 use std::collections::VecDeque;
 
-use chronon_broker::api::internal::{CallId, Credential, Item, Refused, Request, Response, Settle};
+use chronon_broker::api::{CallId, Credential, Item, Refused, Request, Response, Settle};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::Disposition;
 use chronon_core::types::NodeId;

@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 
-use chronon_broker::api::internal::{CallId, Delivered, GroupRequest, Request, Settle, Subscribe};
+use chronon_broker::api::{CallId, Delivered, GroupRequest, Request, Settle, Subscribe};
 use chronon_core::events::Disposition;
 
 use super::super::fields::settlement;

@@ -1,12 +1,11 @@
 //! Draws the calls about recurring schedules and scheduled webhooks.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Backfill, CatchUp, DeleteSchedule, GetSchedule, Header, IfKnown, ListSchedules, OptionChanges,
     PauseSchedule, ScheduleOptions, ScheduleWebhook, SetSchedule, TriggerSchedule, UpdateSchedule,
     WebhookTiming,
 };
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{EventName, Expires};
+use chronon_core::events::{EventData, EventName, Expires};
 
 use super::super::names::{BAD_RULES, DISTANT_RULES, MIX_HEADER, MIX_ORIGIN};
 use super::scene::{Scene, job_options};

@@ -1,6 +1,6 @@
 //! The table of all calls, each with its weight and the function that draws it.
 
-use chronon_broker::api::internal::Request;
+use chronon_broker::api::Request;
 
 use super::scene::Scene;
 use super::{access, cluster, consumers, events, jobs, kafka, schedules, topics, webhooks};

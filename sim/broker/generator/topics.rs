@@ -1,6 +1,6 @@
 //! Draws the calls about topics, partitions and endpoints.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     AlterTopic, CreateTopic, Dedicated, DeleteTopic, DescribePartitions, DescribeTopics, Header,
     ListEndpoints, ListTopics, PauseTopic, RemoveEndpoint, RunRetention, SelectPartition, SetEndpoint,
     SplitTopic,

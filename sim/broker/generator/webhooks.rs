@@ -1,6 +1,6 @@
 //! Draws the webhooks that have options of their own or a tenant, and the endpoints that have a filter.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     IfKnown, SendWebhook, SetFilteredEndpoint, WEBHOOK_METHODS, WebhookTerms, WebhookTiming,
 };
 

@@ -4,7 +4,7 @@
 //! A change takes effect at some moment between the officer's first attempt and its confirmation.
 //! After that, a broker may use its older copy for the stated time.
 
-use chronon_broker::api::internal::{CallId, Credential, Refused, Request, Response};
+use chronon_broker::api::{CallId, Credential, Refused, Request, Response};
 use chronon_core::catalog::access::{Action, Right, TokenId};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::Hash;

@@ -1,6 +1,6 @@
 //! Checks the leader balancer and the removal of a node against the actual state of the cluster.
 
-use chronon_broker::api::internal::{Refused, Request, Response};
+use chronon_broker::api::{Refused, Request, Response};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::NodeId;
 

@@ -1,14 +1,13 @@
 //! Checks the customer's webhooks, their recorded attempts, and its schedules with options.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     CatchUp, Delivered, Fate, Fault, Refused, Request, Response, ScheduleOptions, ScheduleWebhook,
     WebhookTiming,
 };
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{AttemptOutcome, DeliveryAttempt, Due, EventStatus, EventsCommand};
+use chronon_core::events::{AttemptOutcome, DeliveryAttempt, Due, EventData, EventStatus, EventsCommand};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, GroupId, Timestamp};
 

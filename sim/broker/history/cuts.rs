@@ -13,7 +13,7 @@
 use std::collections::VecDeque;
 use std::fmt::Debug;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     BackupRecord, CallId, INTENT_TOPIC_PREFIX, Item, KafkaRecord, Refused, Request, Response,
 };
 use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinView};
@@ -24,9 +24,9 @@ use chronon_core::coordinator::{
     Coordinated, CoordinatorAnswer, CoordinatorCommand, CoordinatorQuery, GroupStep, TopicPartition,
     TransactionStep,
 };
-use chronon_core::events::internal::{Command, FamilyAnswer};
 use chronon_core::events::{
-    Ending, EventsAnswer, EventsCommand, EventsQuery, EventsView, LogCommand, NameHash, Published,
+    Command, Ending, EventsAnswer, EventsCommand, EventsQuery, EventsView, FamilyAnswer, LogCommand,
+    NameHash, Published,
 };
 use chronon_core::kernel::{Executor, Outcome, commands};
 use chronon_core::model::{Feature, PartitionName};

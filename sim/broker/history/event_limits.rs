@@ -1,10 +1,9 @@
 //! Checks events at and beyond the limits of `docs/reference/limits.md`. The limits are written out here,
 //! so that a change of the product's constants does not change the oracle.
 
-use chronon_broker::api::internal::{Refused, Request, Response};
+use chronon_broker::api::{Refused, Request, Response};
 use chronon_broker::validate::InvalidEvent;
-use chronon_core::events::Published;
-use chronon_core::events::internal::EventData;
+use chronon_core::events::{EventData, Published};
 
 use super::findings::Findings;
 use crate::config::BrokerSetup;

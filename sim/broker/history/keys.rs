@@ -1,6 +1,6 @@
 //! Checks that the events of one ordering key share a partition, in every topic and whatever published them.
 
-use chronon_broker::api::internal::{Delivered, Partition, Request};
+use chronon_broker::api::{Delivered, Partition, Request};
 use chronon_broker::records::Records;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 

@@ -3,12 +3,9 @@
 
 use std::fmt::Debug;
 
-use chronon_broker::api::internal::{
-    Backfill, Claimed, Item, Receipt, Refused, Request, Response, StoredEvent,
-};
+use chronon_broker::api::{Backfill, Claimed, Item, Receipt, Refused, Request, Response, StoredEvent};
 use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Disposition, Due, EventStatus, Published, Rule, Settled};
+use chronon_core::events::{Disposition, Due, EventData, EventStatus, Published, Rule, Settled};
 
 use super::super::names::{HOUR_MS, NEVER_MS};
 use super::findings::Findings;

@@ -27,7 +27,7 @@ mod vault;
 
 use std::sync::Arc;
 
-use chronon_broker::api::internal::{CallId, Delivered, Fate, Item, Refused, Request, Response};
+use chronon_broker::api::{CallId, Delivered, Fate, Item, Refused, Request, Response};
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_broker::report::{EndpointChange, Report};
 use chronon_core::events::EventName;

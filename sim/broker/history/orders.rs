@@ -1,10 +1,9 @@
 //! Follows each event of [`ORDERS`] through its publishes, edits, deliveries and reported fates.
 
-use chronon_broker::api::internal::{CallId, Delivered, Fate, Receipt, Refused, Request, Response};
+use chronon_broker::api::{CallId, Delivered, Fate, Receipt, Refused, Request, Response};
 use chronon_broker::io::Post;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Due, EventName, EventStatus, Published, Refusal};
+use chronon_core::events::{Due, EventData, EventName, EventStatus, Published, Refusal};
 use chronon_core::types::GroupId;
 
 use super::super::names::{

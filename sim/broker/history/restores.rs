@@ -3,7 +3,7 @@
 //!
 //! [`VAULT`]: super::super::names::VAULT
 
-use chronon_broker::api::internal::{BackupRecord, Delivered, Item, Refused, Request, Response};
+use chronon_broker::api::{BackupRecord, Delivered, Item, Refused, Request, Response};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 
 use super::findings::Findings;

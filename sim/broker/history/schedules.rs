@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use chronon_broker::api::internal::{Backfill, Delivered, PauseSchedule, Refused, Request, Response};
+use chronon_broker::api::{Backfill, Delivered, PauseSchedule, Refused, Request, Response};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::{GroupId, Op};
 

@@ -1,6 +1,6 @@
 //! Checks that partitions keep their groups, and that each split takes effect once and is finished.
 
-use chronon_broker::api::internal::{Partition, Refused, Request, Response, TopicState};
+use chronon_broker::api::{Partition, Refused, Request, Response, TopicState};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::types::GroupId;
 

@@ -1,6 +1,6 @@
 //! Checks pauses, and the operator's view of topics, partitions and consumer groups.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     PartitionState, PauseGroup, PauseTopic, Refused, Request, Response, TopicState, WEBHOOK_TOPIC_PREFIX,
     topic_of,
 };

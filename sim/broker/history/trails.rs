@@ -1,12 +1,11 @@
 //! Adds the steps of the generator's events to the journeys of the HTML report.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     ClaimedRecords, Delivered, Receipt, Refused, Request, Response, Settle, Settlements,
 };
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Published, Settled};
+use chronon_core::events::{EventData, Published, Settled};
 
 use super::super::fields::header;
 use super::deliveries::{Slot, slot, verb};

@@ -3,12 +3,11 @@
 //!
 //! [`VAULT`]: super::super::names::VAULT
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     BackedUpEvent, BackupRecord, Fault, Item, Refused, Request, Response, StoredEvent,
 };
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Due, Expires};
+use chronon_core::events::{Due, EventData, Expires};
 
 use super::super::names::NEVER_MS;
 use super::findings::Findings;

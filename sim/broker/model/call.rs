@@ -1,6 +1,6 @@
 //! A call of the generator, with all that the model needs to judge its end.
 
-use chronon_broker::api::internal::{BackupRecord, CallId, Credential, Item, Request};
+use chronon_broker::api::{BackupRecord, CallId, Credential, Item, Request};
 
 use crate::time::WorldTime;
 

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     CallId, ClaimedRecords, Delivered, Item, Refused, Request, Response, ScheduleOptions,
 };
 use chronon_core::catalog::TopicEntry;

@@ -1,6 +1,6 @@
 //! Checks that a consumer group has one mode and one filter in all partitions of its topic (`GroupAlike`).
 
-use chronon_broker::api::internal::Request;
+use chronon_broker::api::Request;
 use chronon_core::events::GroupView;
 
 use super::super::history::Findings;

@@ -1,7 +1,7 @@
 //! The calls that add partitions or consensus groups, and the allotments that permit or refuse them. The
 //! calm trials check the exact count.
 
-use chronon_broker::api::internal::Request;
+use chronon_broker::api::Request;
 use chronon_core::catalog::access::Allotment;
 
 use super::rights::Viewer;

@@ -1,12 +1,11 @@
 //! The calls that may still change something: those that are open, and those whose outcome is unknown.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     BackupRecord, CallId, ConfigureLog, CreateTopic, KafkaRecord, Refused, Request, Response, Restore,
     SplitTopic, Stage, Transact, TransactionRecord, TruncateLog, WebhookTiming,
 };
 use chronon_core::catalog::access::SavedAccess;
-use chronon_core::events::internal::{EventData, JobOptions};
-use chronon_core::events::{NewEvent, TopicConfig};
+use chronon_core::events::{EventData, JobOptions, NewEvent, TopicConfig};
 use chronon_core::model::Form;
 use chronon_core::types::Blob;
 

@@ -1,6 +1,6 @@
 //! The documented ranges of the options of jobs, and the meaning of a filter. They share no code with the broker.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     EventFilter, IfKnown, JobOptions, Rate, Request, SendWebhook, SetGroupLimits, Settle,
 };
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;

@@ -1,14 +1,11 @@
 //! The commands that partitions have executed on the generator's topics, in the forms that replies and
 //! posts are compared with.
 
-use chronon_broker::api::internal::{BackupRecord, CallId, Restore, ScheduleOptions};
+use chronon_broker::api::{BackupRecord, CallId, Restore, ScheduleOptions};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::{
-    AttemptReport, CancelledEvent, EventData, GroupLimits, JobOptions, Notice, Share,
-};
 use chronon_core::events::{
-    AppendError, Delivery, EventName, EventsAnswer, EventsCommand, MemberId, NameHash, NewEvent, Published,
-    Rule, Settlement,
+    AppendError, AttemptReport, CancelledEvent, Delivery, EventData, EventName, EventsAnswer, EventsCommand,
+    GroupLimits, JobOptions, MemberId, NameHash, NewEvent, Notice, Published, Rule, Settlement, Share,
 };
 use chronon_core::types::GroupId;
 

@@ -6,15 +6,15 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use chronon_broker::api::internal::INTENT_TOPIC_PREFIX;
+use chronon_broker::api::INTENT_TOPIC_PREFIX;
 use chronon_broker::records::{DELAY_HEADER, DUE_HEADER, Record, Records};
 use chronon_core::builtin::{Builtin, BuiltinState};
 use chronon_core::catalog::access::{AccessQuery, AccessState, TokenId};
 use chronon_core::catalog::{PARTITIONS_MAX, TopicChange, TopicEntry};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::{Command, EventData, JobQuery, JobView, NoticePage};
 use chronon_core::events::{
-    EventsState, FateQuery, FateView, LogCommand, PublishedEvents, RecurringView, Stored,
+    Command, EventData, EventsState, FateQuery, FateView, JobQuery, JobView, LogCommand, NoticePage,
+    PublishedEvents, RecurringView, Stored,
 };
 use chronon_core::kernel::{Executor, Outcome, commands};
 use chronon_core::model::{Feature, PartitionName};

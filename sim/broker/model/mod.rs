@@ -35,14 +35,12 @@ mod window;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use chronon_broker::api::internal::{
-    BackupRecord, CallId, Credential, Item, Refused, Request, Response, SendWebhook,
-};
+use chronon_broker::api::{BackupRecord, CallId, Credential, Item, Refused, Request, Response, SendWebhook};
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_core::catalog::Endpoint;
 use chronon_core::catalog::access::Quota;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::Compressed;
+use chronon_core::events::Compressed;
 use chronon_core::model::Form;
 use chronon_core::types::{Entry, GroupId, GroupInit};
 

@@ -1,6 +1,6 @@
 //! Compares every field of a post with its endpoint, its event, and the call that scheduled it.
 
-use chronon_broker::api::internal::SendWebhook;
+use chronon_broker::api::SendWebhook;
 use chronon_broker::io::Post;
 use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint, TopicEntry};
 use chronon_core::events::NewEvent;

@@ -1,15 +1,14 @@
 //! The causes for which a call may be refused as invalid, or because something does not exist.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     BackupRecord, GroupRequest, KafkaRecord, Membership, Request, SetEndpoint, WebhookTiming,
 };
 use chronon_core::catalog::access::{Action, Allotment, TokenId};
 use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint, PARTITIONS_MAX, TOPIC_SCHEME};
 use chronon_core::coordinator::{Phase, TopicPartition, TransactionKey};
-use chronon_core::events::internal::{CatchUp, ScheduleOptions};
 use chronon_core::events::{
-    EventName, EventStatus, EventsCommand, EventsQuery, EventsView, FateReport, GrantId, GroupOptions, Mode,
-    Start,
+    CatchUp, EventName, EventStatus, EventsCommand, EventsQuery, EventsView, FateReport, GrantId,
+    GroupOptions, Mode, ScheduleOptions, Start,
 };
 use chronon_core::types::Nanos;
 

@@ -1,7 +1,7 @@
 //! The rights that each call needs, and the verdicts that the access state allows. This follows
 //! `docs/operations/security.md`, and shares no code with the broker's check.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     CommitOffsets, Credential, DescribePartitions, KeySource, Membership, Request, SearchEvents, SendWebhook,
     SetFilteredEndpoint, SetJwtIssuer, Transact, WebhookTiming,
 };

@@ -2,9 +2,7 @@
 //!
 //! A change that puts back an old value has no such call, so this also finds lost updates.
 
-use chronon_broker::api::internal::{
-    AlterTopic, BackupRecord, KeySource, Request, SetEndpoint, WEBHOOK_ENDPOINT,
-};
+use chronon_broker::api::{AlterTopic, BackupRecord, KeySource, Request, SetEndpoint, WEBHOOK_ENDPOINT};
 use chronon_core::catalog::access::{AccessState, SavedAccess};
 use chronon_core::catalog::{Endpoint, PARTITIONS_MAX, TopicEntry};
 use chronon_core::events::{Mode, TopicConfig};

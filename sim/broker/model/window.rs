@@ -5,11 +5,10 @@ use chronon_core::catalog::{Endpoint, TopicEntry};
 use chronon_core::coordinator::{
     CoordinatorAnswer, CoordinatorQuery, KafkaGroup, PreparedTransaction, TransactionKey, TransactionView,
 };
-use chronon_core::events::internal::{GroupLimits, JobQuery, JobView, ScheduleRole, StablePage};
 use chronon_core::events::{
     DeadView, EventName, EventStatus, Events, EventsQuery, EventsState, EventsView, FateQuery, FateReport,
-    FateView, GroupView, KeptFrom, KeptView, LogId, LogRead, NamedEvents, PartitionView, RecurringView,
-    ScheduledView, Statuses,
+    FateView, GroupLimits, GroupView, JobQuery, JobView, KeptFrom, KeptView, LogId, LogRead, NamedEvents,
+    PartitionView, RecurringView, ScheduleRole, ScheduledView, StablePage, Statuses,
 };
 use chronon_core::kernel::{ChrApplication, QueryContext};
 use chronon_core::types::Op;

@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Backfill, Claim, Claimed, ClusterStatus, Coverage, CreateGroup, DeleteGroup, DeleteSchedule, Delivered,
     DescribeEvents, GetDead, GetScheduled, GroupRequest, LetterId, LetterOrder, ListDead, ListEvents,
     ListSchedules, Publish, PublishBatch, RedriveMatching, Refused, Request, Resolution, ResolveDead,

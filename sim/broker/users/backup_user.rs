@@ -1,6 +1,6 @@
 //! A user who backs up other users' topics during the faults, and reads the start of each backup slowly.
 
-use chronon_broker::api::internal::{Backup, Coverage};
+use chronon_broker::api::{Backup, Coverage};
 
 use super::super::names::{INPUT, MIRROR, ORDERS, OUTPUT};
 use super::calls::{Caller, Turn};

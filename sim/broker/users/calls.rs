@@ -1,7 +1,7 @@
 //! The connections between users and brokers: it numbers calls, picks their nodes, and shows them to
 //! the history.
 
-use chronon_broker::api::internal::{CallId, Credential, Item, Request};
+use chronon_broker::api::{CallId, Credential, Item, Request};
 use chronon_broker::io::Input;
 use chronon_core::collections::sorted::SortedMap;
 

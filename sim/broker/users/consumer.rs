@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Claim, Claimed, Delivered, GroupRequest, Refused, Response, Settle, Subscribe, WatchEvent,
 };
 use chronon_core::events::{Disposition, Settlement};

@@ -3,13 +3,12 @@
 
 use std::time::Duration;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     AdvanceClock, CatchUp, Delivered, DescribeEvents, GroupRequest, Header, LetterOrder, ListDead,
     ListScheduled, Publish, Refused, Request, Response, ScheduleOptions, ScheduleWebhook, SetEndpoint,
     SetSchedule, Settle, SubscribeTopics, WEBHOOK_ENDPOINT, WEBHOOK_URL_KEY, WebhookTiming, WhenFull,
 };
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Disposition, Due, EventName, Settlement};
+use chronon_core::events::{Disposition, Due, EventData, EventName, Settlement};
 use chronon_core::types::Nanos;
 
 use super::super::names::{

@@ -1,6 +1,6 @@
 //! A user who creates a topic with groups of its own, publishes to it, deletes it, and starts again.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     CreateTopic, Dedicated, DeleteTopic, Publish, Refused, Request, Response, WhenFull,
 };
 use chronon_core::events::TopicConfig;

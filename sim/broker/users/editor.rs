@@ -2,12 +2,11 @@
 //! pauses and backfills schedules. It changes each id at most once, and repeats a change until it gets
 //! a definite answer.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Backfill, CancelEvents, Coverage, DescribeEvents, PauseSchedule, Publish, Refused, ReplaceEvent, Request,
     RescheduleEvents, Response, UpdateSchedule, WatchEvent, WhenFull,
 };
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Due, EventName, Published};
+use chronon_core::events::{Due, EventData, EventName, Published};
 
 use super::super::names::{self, BY_HAND, NEVER_MS, ORDERS, START_MS, TICK_KEYS, TICKS};
 use super::calls::{Caller, Turn};

@@ -1,6 +1,6 @@
 //! Connects the generator to the brokers, and shows its calls to the reference model.
 
-use chronon_broker::api::internal::{CallId, Item, Refused, Request, Response};
+use chronon_broker::api::{CallId, Item, Refused, Request, Response};
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_core::types::{GroupInit, NodeId};
 

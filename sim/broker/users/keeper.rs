@@ -6,14 +6,13 @@ use std::collections::VecDeque;
 use std::error::Error;
 use std::time::Duration;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Backup, BackupRecord, CancelEvents, Claim, Claimed, Coverage, DeleteTopic, GroupRequest, Item,
     ListScheduled, PauseTopic, Publish, Refused, ReplaceEvent, Replay, Request, RescheduleEvents, Response,
     Restore, RestoreProgress, Settle, WhenFull,
 };
 use chronon_broker::format::backup::{FileReader, FileWriter, decode, encode};
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Disposition, Due, Expires, KeptFrom, Settlement};
+use chronon_core::events::{Disposition, Due, EventData, Expires, KeptFrom, Settlement};
 
 use super::super::names::{NEVER_MS, VAULT, WORKERS};
 use super::calls::{Caller, Turn};

@@ -1,7 +1,7 @@
 //! Publishers that saturate the cluster: each sends its next event as soon as the last is answered.
 //! The count of `LoadKept` is the number of events that the cluster accepted during the fault phase.
 
-use chronon_broker::api::internal::{DescribeTopics, Publish, Refused, Response, WhenFull};
+use chronon_broker::api::{DescribeTopics, Publish, Refused, Response, WhenFull};
 
 use super::calls::{Caller, Turn};
 use super::setup::{create, event};

@@ -24,7 +24,7 @@ mod setup;
 mod splitter;
 mod tenants;
 
-use chronon_broker::api::internal::{CallId, ClaimedRecords, Item, Refused, Request, Response};
+use chronon_broker::api::{CallId, ClaimedRecords, Item, Refused, Request, Response};
 use chronon_broker::io::{Input, Post, PostOutcome};
 use chronon_core::types::{GroupInit, NodeId};
 

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use chronon_broker::api::internal::{ChangeNodes, NodeChange, Refused, Response};
+use chronon_broker::api::{ChangeNodes, NodeChange, Refused, Response};
 
 use super::super::history::is_definite;
 use super::super::names;

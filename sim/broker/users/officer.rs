@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     CreateToken, DeleteIdentity, EnableAccess, Refused, Request, Response, RevokeToken, SetIdentity,
 };
 use chronon_core::catalog::access::{Action, Allotment, Identity, Pattern, Right, TokenId};

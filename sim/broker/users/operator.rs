@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     AlterTopic, ChangeNodes, DeleteTopic, DescribeTopics, NodeChange, PauseGroup, PauseTopic,
     RedriveMatching, Refused, Request, Resolution, ResolveDead, Response, SetEndpoint, TopicState,
 };

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use chronon_broker::api::internal::{ChangePlacement, Refused, Response};
+use chronon_broker::api::{ChangePlacement, Refused, Response};
 use chronon_core::placement::Change;
 use chronon_core::types::{Nanos, NodeId};
 

@@ -1,11 +1,10 @@
 //! The calls that create a run's topics, consumer groups, endpoints and schedules, and its plain events.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     AlterTopic, CatchUp, CreateGroup, CreateTopic, GroupRequest, Header, PauseGroup, PauseSchedule, Request,
     ScheduleOptions, SetEndpoint, SetSchedule,
 };
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Due, EventName, Mode, TopicConfig};
+use chronon_core::events::{Due, EventData, EventName, Mode, TopicConfig};
 use chronon_core::types::{Blob, Nanos};
 
 use super::super::names::{

@@ -1,7 +1,7 @@
 //! A user who splits partitions during the fault phase. Around each split of [`ORDERS`], it has new and
 //! old events published through several brokers at once, so that duplicates race the fence.
 
-use chronon_broker::api::internal::{Refused, Request, Response, SplitTopic};
+use chronon_broker::api::{Refused, Request, Response, SplitTopic};
 
 use super::super::names::{MIRROR, ORDERS, TICKS, VAULT};
 use super::calls::{Caller, Turn};

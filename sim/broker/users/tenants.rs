@@ -3,13 +3,12 @@
 
 use std::time::Duration;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Administer, AlterTopic, Authorize, Claim, ConnectionId, Credential, Delivered, GroupRequest, LetterOrder,
     ListDead, ListScheduled, ListTokens, ListTopics, Publish, PublishBatch, Request, SetEndpoint, Settle,
     Subscribe, WhenFull,
 };
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Disposition, Settlement};
+use chronon_core::events::{Disposition, EventData, Settlement};
 
 use super::super::names::{self, TENANT_GROUPS, TENANT_TOPICS};
 use super::calls::{Caller, Turn};

@@ -12,10 +12,10 @@ use bytes::Bytes;
 use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::codec::{decode, encode};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::node::{Effect, Input, Node};
+use chronon_core::node::{Node, NodeEffect, NodeInput};
 use chronon_core::types::{NodeId, Now};
 
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::oracle::{self, Counts, Observed, Oracle, Violation};
 use crate::panics::GUARD;
 use crate::random::{Purpose, Randomness};
@@ -46,7 +46,7 @@ impl CoreShare {
     ///
     /// # Errors
     /// If the replayed nodes behave differently than in the world.
-    pub(super) fn add(&mut self, config: &RunConfig, rounds: u64) -> Result<(), String> {
+    pub(super) fn add(&mut self, config: &Setup, rounds: u64) -> Result<(), String> {
         let (mut whole, mut core) = (Duration::MAX, Duration::MAX);
         for _ in 0..rounds {
             let mut world = world(config, oracle::all())?;
@@ -63,7 +63,7 @@ impl CoreShare {
 }
 
 /// Runs `config` and returns the inputs of its nodes.
-fn record(config: &RunConfig) -> Result<Vec<Recorded>, String> {
+fn record(config: &Setup) -> Result<Vec<Recorded>, String> {
     let recorder = Recorder { in_bytes: config.bytes_on_the_wire, ..Recorder::default() };
     let mut oracles = oracle::all();
     oracles.push(Box::new(recorder.clone()));
@@ -71,16 +71,13 @@ fn record(config: &RunConfig) -> Result<Vec<Recorded>, String> {
     Ok(recorder.take())
 }
 
-fn world(
-    config: &RunConfig,
-    oracles: Vec<Box<dyn Oracle>>,
-) -> Result<World<Standard, StandardWorkload>, String> {
+fn world(config: &Setup, oracles: Vec<Box<dyn Oracle>>) -> Result<World<Standard, StandardWorkload>, String> {
     let world = World::of_run(config.clone(), Standard, StandardWorkload::default(), oracles, false);
     world.map_err(|error| error.to_string())
 }
 
 /// Feeds the recorded inputs to new nodes and returns the CPU time that they take.
-fn replay(config: &RunConfig, recorded: Vec<Recorded>) -> Result<Duration, String> {
+fn replay(config: &Setup, recorded: Vec<Recorded>) -> Result<Duration, String> {
     let randomness = Randomness::new(config.seed, 0);
     let mut nodes: SortedMap<NodeId, Node<Standard, MarkCounts>> = SortedMap::new();
     let mut effects = Vec::new();
@@ -100,15 +97,15 @@ fn replay(config: &RunConfig, recorded: Vec<Recorded>) -> Result<Duration, Strin
                 let message = decode(&bytes).map_err(|error| {
                     format!("cannot replay a message of node {from} for the benchmark: {error}")
                 })?;
-                Input::Message { from, message }
+                NodeInput::Message { from, message }
             }
         };
         if let Some(node) = nodes.get_mut(&node) {
-            node.step(now, input, &mut effects);
+            node.handle(now, input, &mut effects);
             black_box(node.deadline());
         }
         for effect in effects.iter().filter(|_| config.bytes_on_the_wire) {
-            if let Effect::Send { message, .. } = effect {
+            if let NodeEffect::Send { message, .. } = effect {
                 black_box(encode(message));
             }
         }
@@ -152,7 +149,7 @@ struct Step {
 }
 
 enum Given {
-    Input(Input),
+    Input(NodeInput),
     /// An encoded message.
     Bytes {
         from: NodeId,
@@ -190,10 +187,10 @@ impl Oracle for Recorder {
             Observed::Start { node, boot } => self.push(*node, *boot, None),
             Observed::Input { node, boot, now, input } => {
                 let given = match input {
-                    Input::Message { from, message } if self.in_bytes => {
+                    NodeInput::Message { from, message } if self.in_bytes => {
                         Given::Bytes { from: *from, bytes: Bytes::from(encode(message)) }
                     }
-                    input => Given::Input(Input::clone(input)),
+                    input => Given::Input(NodeInput::clone(input)),
                 };
                 self.push(*node, *boot, Some(Step { now: *now, given, effects: 0 }));
             }
@@ -227,7 +224,7 @@ mod tests {
     fn replayed_nodes_match_the_simulation_and_take_part_of_its_time() {
         let mut share = CoreShare::default();
         for in_bytes in [false, true] {
-            let mut config = simulation().draw_base(1);
+            let mut config = simulation().config_of_seed(1);
             config.bytes_on_the_wire = in_bytes;
             config.faults_ns = config.faults_ns.min(5 * SECOND);
             share.add(&config, 2).expect("the replay matches the recording");
@@ -240,7 +237,7 @@ mod tests {
         let mut config = quiet_run(&nodes_up_to(1), &["fragile"]);
         config.asking = Asks::everything(8, &config.groups);
         config.faults_ns = 10 * SECOND;
-        let report = simulation().execute(config.clone(), None);
+        let report = simulation().run(config.clone(), None);
         assert!(report.marks.of(Mark::RefusedHalted) > 0, "the application never panicked");
         replay(&config, record(&config).expect("a run")).expect("the replay matches the recording");
     }

@@ -12,7 +12,7 @@ use clap::{Args, Subcommand};
 use self::core_share::CoreShare;
 use self::memory::peak_memory_mib;
 use super::progress::Progress;
-use crate::config::{Ahead, Asks, RunConfig};
+use crate::config::{Ahead, Asks, Setup};
 use crate::run::{ALL_HELD, NOT_DETERMINISTIC, Report, Simulation};
 use crate::scenario::{nodes_up_to, quiet_run};
 use crate::standard::{Standard, StandardWorkload, simulation};
@@ -52,7 +52,7 @@ pub(super) fn run(args: &BenchArgs, json: bool) -> Result<u8, String> {
 fn run_simulator(seconds: u64, json: bool) -> Result<u8, String> {
     let config = bench_config(seconds);
     let simulation = simulation();
-    let report = simulation.execute(config, None);
+    let report = simulation.run(config, None);
     // A fork draws the faults of the rest of the run, so the run must be long enough to have some.
     let forks = forks_a_second(&bench_config(seconds.max(2 * FORK_AT_SECONDS)))?;
     let Report { steps, simulated, tally, wall, .. } = &report;
@@ -128,7 +128,7 @@ fn shares(
     quiet.add(&bench_config(seconds.min(SHARE_SECONDS_MAX)), rounds)?;
     let mut progress = Progress::new("seeds", Some(last_seed));
     let measured = (1..=last_seed).try_for_each(|seed| {
-        seeds.add(&simulation.draw_base(seed), rounds).map_err(|what| format!("seed {seed}: {what}"))?;
+        seeds.add(&simulation.config_of_seed(seed), rounds).map_err(|what| format!("seed {seed}: {what}"))?;
         progress.advance("measuring how much of the run time the nodes' own code takes".to_owned());
         Ok::<(), String>(())
     });
@@ -137,7 +137,7 @@ fn shares(
     Ok((quiet, seeds))
 }
 
-fn bench_config(seconds: u64) -> RunConfig {
+fn bench_config(seconds: u64) -> Setup {
     let mut config = quiet_run(&nodes_up_to(3), &["register"]);
     config.faults_ns = seconds * SECOND;
     config.asking = Asks::everything(8, &config.groups);
@@ -147,7 +147,7 @@ fn bench_config(seconds: u64) -> RunConfig {
 }
 
 /// Measures how many times per second a running world can be cloned and forked.
-fn forks_a_second(config: &RunConfig) -> Result<f64, String> {
+fn forks_a_second(config: &Setup) -> Result<f64, String> {
     let mut world = simulation().new_world(config.clone(), false).map_err(|error| error.to_string())?;
     world.run_until(WorldTime::from_nanos(FORK_AT_SECONDS * SECOND));
     let began = Instant::now();

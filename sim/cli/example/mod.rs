@@ -26,7 +26,7 @@ mod tests {
         let simulation = standard::simulation();
         let failure = |text: &str| {
             let scenario = Scenario::parse(text, simulation.kinds()).expect("a scenario");
-            simulation.execute(scenario.run_config(), None).cause.as_ref().map(Cause::word)
+            simulation.run(scenario.run_config(), None).cause.as_ref().map(Cause::word)
         };
         assert_eq!(failure(SCENARIO), Some("Heals"));
         assert_eq!(failure(&SCENARIO.replace("view_change = \"20ms\"", "")), None);

@@ -6,8 +6,8 @@ mod raft;
 
 use std::fmt;
 
-use chronon_core::consensus::VsrMessage;
-use chronon_core::node::{Message, Reply, Request};
+use chronon_core::consensus::{GroupMessage, VsrMessage};
+use chronon_core::node::{PeerMessage, Reply, Request};
 use chronon_core::types::NodeId;
 pub use chronon_testbed::env::net::{Fate, NetModel};
 use chronon_testbed::env::net::{Identity, Network};
@@ -162,45 +162,46 @@ pub struct Subject {
 impl Subject {
     /// Returns the identity of a message between nodes. A Raft message has the kind of its
     /// [counterpart](RaftKind::counterpart).
-    pub fn of_message(message: &Message) -> Self {
-        Label::of(message).subject
-    }
-
-    fn of_plain(message: &Message) -> Self {
+    pub fn of_message(message: &PeerMessage) -> Self {
         match message {
-            Message::Heartbeat(beat) => {
+            PeerMessage::Heartbeat(beat) => {
                 let view = beat.boot.incarnation.get();
                 Self { kind: MessageKind::Heartbeat, group: 0, view, op: beat.sequence, bytes: 0 }
             }
-            Message::RequestSnapshot(request) => {
+            PeerMessage::RequestSnapshot(request) => {
                 let view = request.chunks.first().copied().map_or(0, u64::from);
                 let (group, op) = (request.group.get(), request.at_least.get());
                 Self { kind: MessageKind::RequestSnapshot, group, view, op, bytes: 0 }
             }
-            Message::SnapshotChunk(chunk) => {
+            PeerMessage::SnapshotChunk(chunk) => {
                 let (group, view, op) = (chunk.group.get(), u64::from(chunk.index), chunk.name.op.get());
                 let bytes = chunk.bytes.as_slice().len() as u64;
                 Self { kind: MessageKind::SnapshotChunk, group, view, op, bytes }
             }
-            Message::RequestChunk(request) => {
+            PeerMessage::RequestChunk(request) => {
                 let (group, view, op) = (request.group.get(), request.offset, request.number);
                 Self { kind: MessageKind::RequestChunk, group, view, op, bytes: 0 }
             }
-            Message::ChunkPiece(piece) => {
+            PeerMessage::ChunkPiece(piece) => {
                 let (group, view, op) = (piece.group.get(), piece.offset, piece.number);
                 let bytes = piece.bytes.as_slice().len() as u64;
                 Self { kind: MessageKind::ChunkPiece, group, view, op, bytes }
             }
-            Message::ChunkGone(gone) => {
+            PeerMessage::ChunkGone(gone) => {
                 let (group, op) = (gone.group.get(), gone.first);
                 Self { kind: MessageKind::ChunkGone, group, view: 0, op, bytes: 0 }
             }
-            Message::Digests(digests) => {
+            PeerMessage::Digests(digests) => {
                 let op = digests.checkpoints.last().map_or(0, |newest| newest.op.get());
                 let (group, view) = (digests.group.get(), u64::from(digests.asks));
                 Self { kind: MessageKind::Digests, group, view, op, bytes: 0 }
             }
-            Message::Group { group, body } => Self { group: group.get(), ..Self::of_body(body) },
+            PeerMessage::Group { group, body: GroupMessage::Vsr(body) } => {
+                Self { group: group.get(), ..Self::of_body(body) }
+            }
+            PeerMessage::Group { group, body: GroupMessage::Raft(body) } => {
+                Label::of_raft(group.get(), body).subject
+            }
         }
     }
 

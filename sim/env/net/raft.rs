@@ -3,9 +3,9 @@
 //! Each has a counterpart among the [`MessageKind`]s. A fault that names the counterpart hits both,
 //! so one fault plan serves both protocols.
 
-use chronon_core::consensus::internal::MessageView;
+use chronon_core::consensus::GroupMessage;
 use chronon_core::consensus::raft::RaftMessage;
-use chronon_core::node::Message;
+use chronon_core::node::PeerMessage;
 
 use super::{MessageKind, Subject};
 
@@ -89,12 +89,10 @@ impl From<Subject> for Label {
 }
 
 impl Label {
-    pub(crate) fn of(message: &Message) -> Self {
+    pub(crate) fn of(message: &PeerMessage) -> Self {
         match message {
-            Message::Group { group, body } if let MessageView::Raft(raft, _) = MessageView::of(body) => {
-                Self::of_raft(group.get(), &raft)
-            }
-            _ => Subject::of_plain(message).into(),
+            PeerMessage::Group { group, body: GroupMessage::Raft(raft) } => Self::of_raft(group.get(), raft),
+            _ => Subject::of_message(message).into(),
         }
     }
 
@@ -103,7 +101,7 @@ impl Label {
         self.raft.map_or_else(|| self.subject.kind.word(), RaftKind::word)
     }
 
-    fn of_raft(group: u32, message: &RaftMessage) -> Self {
+    pub(super) fn of_raft(group: u32, message: &RaftMessage) -> Self {
         let mut bytes = 0;
         let (kind, op) = match message {
             RaftMessage::AppendEntries { prev_op, entries, .. } => {

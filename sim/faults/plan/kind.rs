@@ -1,7 +1,7 @@
 //! A planned fault: its kinds, their properties and their text.
 //!
 //! A *timed* fault takes effect at its start time. A [*staged*](crate::faults::staged) one may unfold
-//! later. The released API lists the timed kinds exhaustively, so a new kind counts as staged.
+//! later.
 
 use std::fmt;
 

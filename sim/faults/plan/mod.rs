@@ -9,7 +9,6 @@ use chronon_core::engine::{BLOCK_BYTES, DiskOp, FileId};
 pub use draw::PlanShape;
 
 pub use crate::env::disk::Misread;
-pub use crate::released::faults::{Fault, FaultKind, draw_excess, draw_plan};
 
 /// The way in which stored data is corrupted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

@@ -5,7 +5,7 @@
 //! leads the old one. Such heartbeats would keep the backups from changing views.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::node::{Effect, Message};
+use chronon_core::node::{NodeEffect, PeerMessage};
 use chronon_core::types::{GroupId, NodeId, View};
 
 use crate::oracle::decode::messages::Act;
@@ -26,7 +26,7 @@ impl Oracle for AbdicateQuiet {
         let Observed::Step { node, effects, .. } = seen else { return };
         for effect in *effects {
             match effect {
-                Effect::Send { message: Message::Heartbeat(beat), .. } => {
+                NodeEffect::Send { message: PeerMessage::Heartbeat(beat), .. } => {
                     for said in beat.groups.iter().filter(|said| said.leads) {
                         self.compared += 1;
                         if self.led.insert((*node, said.group), (said.view, false)) == Some((said.view, true))
@@ -41,7 +41,7 @@ impl Oracle for AbdicateQuiet {
                         }
                     }
                 }
-                Effect::Send { message: Message::Group { group, body }, .. }
+                NodeEffect::Send { message: PeerMessage::Group { group, body }, .. }
                     if let Act::Suspected { view } = Act::of(body) =>
                 {
                     if let Some((led, is_given_up)) = self.led.get_mut(&(*node, *group)) {

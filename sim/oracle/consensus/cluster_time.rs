@@ -10,8 +10,7 @@
 use std::collections::VecDeque;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::node::internal::RepairRequest;
-use chronon_core::node::{AdminOp, AdminRequest, Effect, Input, Message, Phase};
+use chronon_core::node::{AdminOp, AdminRequest, NodeEffect, NodeInput, PeerMessage, Phase, RepairRequest};
 use chronon_core::types::{
     CLOCK_JUMP_MAX, Entry, GroupId, GroupInit, Hash, Membership, MembershipChange, Nanos, NodeId, Now, Op,
     Protocol, Protocols, View,
@@ -121,13 +120,14 @@ impl Oracle for ClusterTime {
                 self.reading_lifetime_ns = READING_LIFETIME_TIMEOUTS * timeouts.abdicate.as_nanos();
             }
             Observed::Input { node, now, input, .. } => {
-                let accepts = matches!(input, Input::Query { query, .. } if RepairRequest::from_query(query) == Some(RepairRequest::AcceptClock));
+                let accepts = matches!(input, NodeInput::Query { query, .. } if RepairRequest::from_query(query) == Some(RepairRequest::AcceptClock));
                 self.may_reset |= accepts;
                 self.acceptance = accepts.then_some(*now);
-                self.timeout = matches!(input, Input::Timeout).then_some(*now);
+                self.timeout = matches!(input, NodeInput::Timeout).then_some(*now);
                 self.note_clock(at, *node, now);
-                if let Input::Order { order: AdminRequest { group, deed: AdminOp::Change(change) }, .. } =
-                    input
+                if let NodeInput::Order {
+                    order: AdminRequest { group, deed: AdminOp::Change(change) }, ..
+                } = input
                     && let MembershipChange::Outlive { node: lost } = change
                 {
                     self.survivors.push((*group, [*node, *lost]));
@@ -166,7 +166,7 @@ impl Oracle for ClusterTime {
                     self.note_clock(at, *node, &now);
                 }
                 for effect in *effects {
-                    if let Effect::Send { message: Message::Group { group, body }, .. } = effect
+                    if let NodeEffect::Send { message: PeerMessage::Group { group, body }, .. } = effect
                         && let Act::Proposed { entries, .. } = Act::of(body)
                     {
                         entries.iter().for_each(|entry| self.judge(at, (*node, *group), entry, found));

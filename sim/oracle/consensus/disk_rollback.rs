@@ -5,7 +5,7 @@
 //! Once a peer has reported the rollback, the node must send nothing at all. Once one process has
 //! found the rollback recorded on its disk, every later process must find it too.
 
-use chronon_core::node::{Answer, Effect, Message, Phase, QueryAnswer, WorkAnswer};
+use chronon_core::node::{Answer, NodeEffect, PeerMessage, Phase, QueryAnswer, Reply, WorkAnswer};
 use chronon_core::types::NodeId;
 
 use crate::oracle::small_map::SmallMap;
@@ -32,36 +32,38 @@ struct Lost {
 }
 
 impl AmnesiacMute {
-    fn judge(&mut self, node: NodeId, effects: &[Effect], found: &mut Vec<Violation>) {
+    fn judge(&mut self, node: NodeId, effects: &[NodeEffect], found: &mut Vec<Violation>) {
         let has_learned = self.lost.or_default(node).has_learned;
         for effect in effects {
             // A forbidden effect yields `Some`, with any detail that its kind does not convey.
             let what = match effect {
-                Effect::Send { message: Message::Heartbeat(beat), .. } if beat.groups.is_empty() => {
+                NodeEffect::Send { message: PeerMessage::Heartbeat(beat), .. } if beat.groups.is_empty() => {
                     has_learned.then_some(" after it had detected the loss of its data")
                 }
-                Effect::Send { message: Message::Heartbeat(_), .. } => {
+                NodeEffect::Send { message: PeerMessage::Heartbeat(_), .. } => {
                     Some(" that reports the status of its replicas")
                 }
-                Effect::Send { .. } => Some(""),
-                Effect::Reply { reply, .. } if matches!(reply.answer, Answer::Committed { .. }) => {
+                NodeEffect::Send { .. } => Some(""),
+                NodeEffect::Reply { reply: Reply { answer: Answer::Committed { .. }, .. }, .. }
+                | NodeEffect::AdminReply { answer: Answer::Committed { .. }, .. } => {
                     Some(" that confirms a commit")
                 }
-                Effect::Answer { answer: QueryAnswer::State { .. }, .. } => Some(""),
-                Effect::Execute { .. } => Some(""),
-                Effect::Worked {
+                NodeEffect::Answer { answer: QueryAnswer::State { .. }, .. } => Some(""),
+                NodeEffect::Execute { .. } => Some(""),
+                NodeEffect::Worked {
                     answer: WorkAnswer::Granted(_) | WorkAnswer::Renewed | WorkAnswer::Recorded,
                     ..
                 } => Some(" that grants, renews or records a side-effect attempt"),
-                Effect::Reply { .. }
-                | Effect::Answer { .. }
-                | Effect::Disk(_)
-                | Effect::Worked { .. }
-                | Effect::Found { .. }
-                | Effect::Meet { .. }
-                | Effect::Halt(_) => None,
+                NodeEffect::Reply { .. }
+                | NodeEffect::AdminReply { .. }
+                | NodeEffect::Answer { .. }
+                | NodeEffect::Disk(_)
+                | NodeEffect::Worked { .. }
+                | NodeEffect::Found { .. }
+                | NodeEffect::Meet { .. }
+                | NodeEffect::Halt(_) => None,
             };
-            self.compared += u64::from(!matches!(effect, Effect::Disk(_)));
+            self.compared += u64::from(!matches!(effect, NodeEffect::Disk(_)));
             found.extend(what.map(|what| {
                 let effect = summary::effect(node, effect);
                 let what = format!(

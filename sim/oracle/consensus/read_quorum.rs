@@ -7,8 +7,8 @@
 use std::collections::VecDeque;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::consensus::VsrMessage;
-use chronon_core::node::{AdminOp, AdminRequest, Effect, Freshness, Input, Message};
+use chronon_core::consensus::{GroupMessage, VsrMessage};
+use chronon_core::node::{AdminOp, AdminRequest, Freshness, NodeEffect, NodeInput, PeerMessage};
 use chronon_core::types::{GroupId, MembershipChange, NodeId, View};
 
 use crate::oracle::small_map::SmallMap;
@@ -49,13 +49,19 @@ impl Oracle for ReadConfirmed {
             Observed::Epoch { group, membership, .. } => {
                 self.groups.or_default(*group).voters.push(membership.voters.clone());
             }
-            Observed::Input { input: Input::Order { order: AdminRequest { group, deed }, .. }, .. } => {
+            Observed::Input {
+                input: NodeInput::Order { order: AdminRequest { group, deed }, .. }, ..
+            } => {
                 let is_forced = matches!(deed, AdminOp::Change(MembershipChange::Outlive { .. }));
                 self.groups.or_default(*group).is_forced |= is_forced;
             }
             Observed::Step { node, effects, .. } => {
                 for effect in *effects {
-                    if let Effect::Send { message: Message::Group { group, body }, .. } = effect {
+                    if let NodeEffect::Send {
+                        message: PeerMessage::Group { group, body: GroupMessage::Vsr(body) },
+                        ..
+                    } = effect
+                    {
                         self.sent(*node, *group, body);
                     }
                 }

@@ -3,8 +3,7 @@
 use std::borrow::Cow;
 
 use chronon_core::codec;
-use chronon_core::events::internal::{AttemptReport, Compressed, JobOptions};
-use chronon_core::events::{EventsCommand, LogCommand, LogId};
+use chronon_core::events::{AttemptReport, Compressed, EventsCommand, JobOptions, LogCommand, LogId};
 use chronon_core::model::{PartitionName, Retention};
 
 /// The index of each event that has optional fields, with their size. That of an origin does not count.

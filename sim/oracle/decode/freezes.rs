@@ -2,7 +2,7 @@
 
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::codec;
-use chronon_core::kernel::internal::FreezeRequest;
+use chronon_core::kernel::FreezeRequest;
 use chronon_core::node::{About, Query};
 
 pub(in crate::oracle) fn freeze_request(query: &Query) -> Option<FreezeRequest> {

@@ -1,8 +1,7 @@
 //! An account of consensus messages that is the same for VSR and Raft.
 
-use chronon_core::consensus::VsrMessage;
-use chronon_core::consensus::internal::MessageView;
 use chronon_core::consensus::raft::RaftMessage;
+use chronon_core::consensus::{GroupMessage, VsrMessage};
 use chronon_core::types::{Entry, Op, View};
 
 /// The act of a message's sender. A Raft term is a view.
@@ -37,11 +36,11 @@ pub(crate) enum Act<'a> {
 }
 
 impl<'a> Act<'a> {
-    pub(crate) fn of(message: &'a VsrMessage) -> Self {
-        match MessageView::of(message) {
-            MessageView::Vsr(message) => Self::of_vsr(message),
-            MessageView::Raft(message, entries) => match message {
-                RaftMessage::AppendEntries { term, commit, .. } => {
+    pub(crate) fn of(message: &'a GroupMessage) -> Self {
+        match message {
+            GroupMessage::Vsr(message) => Self::of_vsr(message),
+            GroupMessage::Raft(message) => match *message {
+                RaftMessage::AppendEntries { term, commit, ref entries, .. } => {
                     Self::Proposed { view: term, commit, entries }
                 }
                 RaftMessage::AppendAccepted { term, op, .. } => Self::Acknowledged { view: term, op },

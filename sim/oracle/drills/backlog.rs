@@ -3,13 +3,12 @@
 
 use std::time::Duration;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     AlterTopic, CancelMatching, Claim, Coverage, CreateGroup, DeleteTopic, Delivered, EventFilter,
     GroupLimits, Publish, Rate, Restore, RestoreProgress, SeekGroup, SetGroupLimits, Settle, WhenFull,
 };
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Disposition, Settlement, Start};
+use chronon_core::events::{Disposition, EventData, Settlement, Start};
 use chronon_core::types::Nanos;
 
 use super::cluster::{RECOVERY_NS, TICK_NS};

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     BackupRecord, CatchUp, CreateTopic, Delivered, INTENT_TOPIC_PREFIX, ListTopics, PauseSchedule,
     ScheduleOptions, SetSchedule,
 };

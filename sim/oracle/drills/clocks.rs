@@ -2,8 +2,7 @@
 
 use chronon_core::builtin::Builtin;
 use chronon_core::kernel::ChrApplication;
-use chronon_core::node::internal::{NodeInput, RepairRequest};
-use chronon_core::node::{AdminOp, AdminRequest, Route};
+use chronon_core::node::{AdminOp, AdminRequest, NodeInput, RepairRequest, Route};
 
 use super::cluster::{Cluster, LEAP_NS, RECOVERY_NS};
 use crate::time::SECOND;

@@ -6,8 +6,10 @@ use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::engine::perfect_disk::PerfectDisk;
 use chronon_core::engine::{self, EngineConfig, Identity};
 use chronon_core::kernel::Command;
-use chronon_core::node::internal::{NodeEffect, NodeInput, PeerMessage, RepairAnswer, RepairRequest};
-use chronon_core::node::{Answer, Limits, Node, NodeConfig, Reply, Request, Route, Timeouts};
+use chronon_core::node::{
+    Answer, Limits, Node, NodeConfig, NodeEffect, NodeInput, PeerMessage, RepairAnswer, RepairRequest, Reply,
+    Request, Route, Timeouts,
+};
 use chronon_core::types::{
     ClientId, EntryHeader, GroupId, GroupInit, Monotonic, Nanos, NodeId, Now, Op, Protocol, RequestNumber,
     SessionId, Wall,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chronon_broker::api::internal::{AdvanceClock, Item};
+use chronon_broker::api::{AdvanceClock, Item};
 
 use super::site::{GROUP, Site, event, has_text, subscription};
 use crate::time::MILLISECOND;

@@ -3,12 +3,11 @@
 //! After each of its steps the worker claims all that it can get. It must then hold no call that should wait, and no call
 //! may wait without a cause.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     CancelUnfinished, CompareEvent, CreateGroup, Delivered, DescribeTasks, GroupLimits, GroupRequest,
     NamedLimit, Restore, RestoreProgress, SetGroupLimits,
 };
-use chronon_core::events::internal::{EventData, Step, TASK_KEY};
-use chronon_core::events::{Disposition, EventName};
+use chronon_core::events::{Disposition, EventData, EventName, Step, TASK_KEY};
 use chronon_core::types::Nanos;
 
 use super::backlog::{TOPIC, claim, settle};

@@ -1,8 +1,7 @@
 //! Plans that meet the limits of their topic, under each schema. They delay occurrences, and lose none (`CronOnce`).
 
-use chronon_broker::api::internal::{AlterTopic, CreateTopic, ScheduleOptions};
-use chronon_core::events::internal::Command;
-use chronon_core::events::{EventsCommand, TopicConfig};
+use chronon_broker::api::{AlterTopic, CreateTopic, ScheduleOptions};
+use chronon_core::events::{Command, EventsCommand, TopicConfig};
 use chronon_core::kernel::Schema;
 use chronon_core::types::Nanos;
 

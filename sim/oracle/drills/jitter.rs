@@ -1,8 +1,6 @@
 //! Edits of a schedule whose jitter is longer than its topic remembers ids (`CronOnce`).
 
-use chronon_broker::api::internal::{
-    CatchUp, CreateTopic, Delivered, PauseSchedule, ScheduleOptions, SetSchedule,
-};
+use chronon_broker::api::{CatchUp, CreateTopic, Delivered, PauseSchedule, ScheduleOptions, SetSchedule};
 use chronon_core::events::{EventName, TopicConfig};
 use chronon_core::types::Nanos;
 

@@ -1,6 +1,6 @@
 //! A consumer group is created at `latest` through any broker, just after a split (`ReplyTrue`).
 
-use chronon_broker::api::internal::{CreateGroup, DescribeTopics, GroupRequest, SplitTopic};
+use chronon_broker::api::{CreateGroup, DescribeTopics, GroupRequest, SplitTopic};
 use chronon_core::events::Start;
 
 use super::site::{GROUP, Site, event};

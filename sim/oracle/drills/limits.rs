@@ -6,14 +6,13 @@
 
 use std::time::Duration;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     CancelMatching, Claim, CreateGroup, CreateToken, Credential, DescribeTopics, EnableAccess, EventFilter,
     GroupLimits, Header, Publish, Rate, Request, ScheduleOptions, ScheduleWebhook, SendWebhook, SetEndpoint,
     SetFilteredEndpoint, SetGroupLimits, SetSchedule, WebhookTiming, WhenFull,
 };
 use chronon_core::catalog::access::{Action, Allotment, Identity, Pattern, Right};
-use chronon_core::events::Due;
-use chronon_core::events::internal::{EventData, JobOptions};
+use chronon_core::events::{Due, EventData, JobOptions};
 use chronon_core::types::{Hash, Nanos};
 
 use super::site::{GROUP, Site, creation, event, group_options};

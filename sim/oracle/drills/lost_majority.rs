@@ -6,7 +6,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Acknowledgement, AlterTopic, BeginTransaction, CancelEvents, Claim, CreateGroup, DeleteTopic,
     DescribeTopics, InitProducer, ListTopics, PauseTopic, Publish, RedriveMatching, Response, Retry,
     SetEndpoint, SplitTopic, Stage, Transact, WhenFull,
@@ -15,7 +15,7 @@ use chronon_core::catalog::TopicChange;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::coordinator::ProducerEpoch;
 use chronon_core::events::Published;
-use chronon_core::node::internal::RepairRequest;
+use chronon_core::node::RepairRequest;
 use chronon_core::placement::Map;
 use chronon_core::types::{GroupId, Nanos, NodeId};
 

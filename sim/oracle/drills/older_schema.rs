@@ -1,10 +1,7 @@
 //! Edits of a schedule during an upgrade, while its group is under schema 2 (`CronOnce`).
 
-use chronon_broker::api::internal::{
-    CatchUp, CreateTopic, RescheduleEvents, Retry, ScheduleOptions, SetSchedule,
-};
-use chronon_core::events::internal::Command;
-use chronon_core::events::{Due, EventsCommand, ExtendedCommand, TopicConfig};
+use chronon_broker::api::{CatchUp, CreateTopic, RescheduleEvents, Retry, ScheduleOptions, SetSchedule};
+use chronon_core::events::{Command, Due, EventsCommand, ExtendedCommand, TopicConfig};
 use chronon_core::kernel::Schema;
 use chronon_core::model::Feature;
 use chronon_core::types::Nanos;

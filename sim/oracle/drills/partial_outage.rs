@@ -3,14 +3,13 @@
 //! Each call that spans a topic's partitions is made with each coverage. It must either serve exactly the partitions
 //! that are up and name the others, or be refused without an effect.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Backup, BackupRecord, BeginTransaction, CallId, CommitOffsets, Coverage, CreateGroup, DescribeTopics,
     EndTransaction, GroupRequest, Item, KafkaRecord, ListScheduled, Publish, Refused, ReplaceEvent, Replay,
     Request, SeekGroup, Stage, Subscribe, Tail, Transact, TransactionEnd, TransactionRecord, WhenFull,
 };
 use chronon_core::coordinator::{CommittedOffset, MemberRef};
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{KeptFrom, Mode, Start};
+use chronon_core::events::{EventData, KeptFrom, Mode, Start};
 use chronon_core::types::{Nanos, NodeId, Timestamp};
 
 use super::site::{GROUP, Site, event, group_options, subscription};

@@ -1,8 +1,7 @@
 //! A group loses its majority in the middle of faults, and an operator rebuilds it (`RebuildKeeps`).
 
 use chronon_broker::membership::{GroupRebuild, plan_rebuild};
-use chronon_core::node::internal::{NodeInput, RepairRequest};
-use chronon_core::node::{AdminOp, AdminRequest, Route};
+use chronon_core::node::{AdminOp, AdminRequest, NodeInput, RepairRequest, Route};
 use chronon_core::placement::Members;
 use chronon_core::types::{EntryHeader, Epoch, GroupId, MembershipChange, NodeId};
 

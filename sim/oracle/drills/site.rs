@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_broker::Broker;
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Backup, BackupRecord, Call, CallId, ChangePlacement, Coverage, CreateTopic, Credential, Delivered,
     GroupRequest, Item, Publish, Refused, Request, Response, Retry, Settle, Subscribe, WhenFull,
 };
@@ -15,11 +15,13 @@ use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinView};
 use chronon_core::catalog::CatalogQuery;
 use chronon_core::codec;
 use chronon_core::collections::sorted::{Order as _, SortedMap};
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Disposition, Due, EventName, Published, Settlement, Start, TopicConfig};
+use chronon_core::events::{
+    Disposition, Due, EventData, EventName, Published, Settlement, Start, TopicConfig,
+};
 use chronon_core::kernel::{ChrApplication, Schema};
-use chronon_core::node::internal::NodeInput;
-use chronon_core::node::{About, AdminOp, AdminRequest, Answer, Freshness, Query, QueryAnswer, Route};
+use chronon_core::node::{
+    About, AdminOp, AdminRequest, Answer, Freshness, NodeInput, Query, QueryAnswer, Route,
+};
 use chronon_core::placement::{Change, Map};
 use chronon_core::types::{GroupId, NodeId, Wall};
 use chronon_status::{PeerReport, StatusReport};

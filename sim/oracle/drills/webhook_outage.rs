@@ -1,6 +1,6 @@
 //! A tenant sends webhooks while the child partition of its split topic is down (`OutageNamed`).
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Coverage, DescribeTopics, IfKnown, Refused, Response, ScheduleWebhook, SendWebhook, SentWebhook,
     SplitTopic, WebhookOutcome, WebhookTiming,
 };

@@ -3,7 +3,7 @@
 //! Every webhook waits until the end, and its owner then makes it due. The posts must be exactly those of the
 //! first call for each id that nobody has cancelled.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     CancelEvents, CreateToken, Credential, DeleteTopic, EnableAccess, GetScheduled, IfKnown, Refused,
     RescheduleEvents, ScheduleWebhook, SendWebhook, SetEndpoint, WebhookTiming,
 };

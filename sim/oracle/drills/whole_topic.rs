@@ -1,12 +1,11 @@
 //! The promises that hold for a whole topic, however many partitions it has.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     CancelEvents, Coverage, CreateGroup, Delivered, GroupLimits, GroupRequest, IfKnown, ListScheduled,
     Refused, ReplaceEvent, ScheduleWebhook, SendWebhook, SetEndpoint, SetFilteredEndpoint, SetGroupLimits,
     SplitTopic, WebhookTiming,
 };
-use chronon_core::events::internal::{EventData, Rate};
-use chronon_core::events::{Disposition, Due, Published};
+use chronon_core::events::{Disposition, Due, EventData, Published, Rate};
 use chronon_core::types::Nanos;
 
 use super::backlog::{TOPIC, claim, settle};

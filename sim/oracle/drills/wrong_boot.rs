@@ -1,11 +1,9 @@
 //! The clocks of a cluster with brokers jump while it runs, and are wrong again at a boot (`JumpWaits`).
 
-use chronon_broker::api::internal::{
-    CatchUp, DescribeTopics, Publish, ScheduleOptions, SetSchedule, WhenFull,
-};
+use chronon_broker::api::{CatchUp, DescribeTopics, Publish, ScheduleOptions, SetSchedule, WhenFull};
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::internal::EventData;
-use chronon_core::node::internal::RepairRequest;
+use chronon_core::events::EventData;
+use chronon_core::node::RepairRequest;
 
 use super::clocks::SETTLING_NS;
 use super::site::{Site, event};

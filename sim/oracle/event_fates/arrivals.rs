@@ -1,10 +1,9 @@
 //! Checks the acceptance of events: their offsets, due times, expiry times and message ids.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::JobOptions;
 use chronon_core::events::{
-    Due, EventName, EventsAnswer, EventsCommand, Expires, NameHash, NewEvent, PastName, Published,
-    RestoredEvent, Stored, ordering_hash,
+    Due, EventName, EventsAnswer, EventsCommand, Expires, JobOptions, NameHash, NewEvent, PastName,
+    Published, RestoredEvent, Stored, ordering_hash,
 };
 
 use super::Compared;

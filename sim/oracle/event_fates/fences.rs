@@ -1,10 +1,9 @@
 //! Checks that the parent of a split passes on exactly the events whose keys it has given away.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::JobOptions;
 use chronon_core::events::{
     EventName, EventStatus, EventsAnswer, EventsCommand, EventsState, ExtendedCommand, FateQuery, FateView,
-    KeyHalf, MovedEvent, NameHash, NewEvent, Published,
+    JobOptions, KeyHalf, MovedEvent, NameHash, NewEvent, Published,
 };
 use chronon_core::model::PublishOutcome;
 use chronon_core::types::Hash;

@@ -41,10 +41,9 @@ use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{DiskOp, FileId};
-use chronon_core::events::internal::{FamilyAnswer, StablePage};
 use chronon_core::events::{
     ALARMS_MAX, EventName, Events, EventsAnswer, EventsQuery, EventsState, EventsView, ExtendedAnswer,
-    FateQuery, FateView, KeptFrom, LogCommand, LogId, LogRead,
+    FamilyAnswer, FateQuery, FateView, KeptFrom, LogCommand, LogId, LogRead, StablePage,
 };
 use chronon_core::kernel::{
     Batch, ChrApplication, Command, Executor, Outcome, QueryContext, Schema, commands,

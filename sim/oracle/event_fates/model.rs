@@ -8,20 +8,18 @@ use std::sync::Arc;
 use chronon_core::builtin::BuiltinError;
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::{Declaration, StablePage};
 use chronon_core::events::{
-    Carried, EventName, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, ExtendedAnswer,
-    ExtendedCommand, FateQuery, FateView, Forwarded, Holder, KeptFrom, LogId, Settlement, Stored,
+    Carried, Declaration, EventName, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView,
+    ExtendedAnswer, ExtendedCommand, FateQuery, FateView, Forwarded, Holder, KeptFrom, LogId, Settlement,
+    StablePage, Stored,
 };
 use chronon_core::kernel::{Outcome, Schema};
 use chronon_core::model::Feature;
 use chronon_core::types::{Nanos, Op, Timestamp};
 
-use super::Compared;
 use super::broken::Broken;
 use super::consumers::{Consumers, count};
 use super::fate::EventFate;
-use super::fences;
 use super::job_state::States;
 use super::logs::{Execution, Logged, Logs};
 use super::plans::Plans;
@@ -30,6 +28,7 @@ use super::sources::Rewinds;
 use super::steps::Act;
 use super::times::{OpTimes, Times};
 use super::topic::{Topic, check_due, nanos};
+use super::{Compared, fences};
 use crate::oracle::decode::events::JobFields;
 use crate::oracle::time_step::StepBack;
 use crate::workload::extended::as_base;

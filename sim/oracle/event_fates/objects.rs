@@ -1,8 +1,7 @@
 //! The entries of a group that are in object storage, by the commands in its log.
 
 use chronon_core::codec;
-use chronon_core::events::internal::{HistoryCommand, HistoryObject};
-use chronon_core::events::{ExtendedAnswer, ExtendedCommand};
+use chronon_core::events::{ExtendedAnswer, ExtendedCommand, HistoryCommand, HistoryObject};
 use chronon_core::kernel::Outcome;
 use chronon_core::types::Op;
 

@@ -5,9 +5,8 @@
 //! the time up to which each schedule has occurrences, and when it must request the next batch.
 
 use chronon_core::collections::sorted::{Order as _, SortedMap};
-use chronon_core::events::internal::Declaration;
 use chronon_core::events::{
-    EventName, EventsAnswer, EventsCommand, ExtendedAnswer, NewEvent, Published, RecurringView,
+    Declaration, EventName, EventsAnswer, EventsCommand, ExtendedAnswer, NewEvent, Published, RecurringView,
 };
 use chronon_core::types::Op;
 

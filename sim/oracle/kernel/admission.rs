@@ -4,13 +4,11 @@
 
 use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::consensus::VsrMessage;
-use chronon_core::kernel::internal::{FREEZE_PAUSE_MAX, FreezeId, FreezeRequest};
-use chronon_core::kernel::{Attempt, Place, Report};
-use chronon_core::node::internal::RepairRequest;
+use chronon_core::consensus::GroupMessage;
+use chronon_core::kernel::{Attempt, FREEZE_PAUSE_MAX, FreezeId, FreezeRequest, Place, Report};
 use chronon_core::node::{
-    AdminRequest, Answer, Effect, Freshness, GroupStatus, Input, Limits, Message, NodeStatus, Phase,
-    QueryAnswer, Reply, Role, Route, Timeouts, WorkAnswer,
+    AdminRequest, Answer, Freshness, GroupStatus, Limits, NodeEffect, NodeInput, NodeStatus, PeerMessage,
+    Phase, QueryAnswer, RepairRequest, Reply, Role, Route, Timeouts, WorkAnswer,
 };
 use chronon_core::types::{CLOCK_JUMP_MAX, ClientId, Entry, EntryKind, GroupId, NodeId, Op, RequestNumber};
 
@@ -103,15 +101,18 @@ impl Oracle for Admission {
             Observed::Input { node, now, input, .. } => {
                 let pending = self.nodes.or_default(*node);
                 match input {
-                    Input::Disk(_) => pending.disk_ops = pending.disk_ops.saturating_sub(1),
+                    NodeInput::Disk(_) => pending.disk_ops = pending.disk_ops.saturating_sub(1),
                     // A repeated order does not extend the leadership transfer that holds the queue back.
-                    Input::Order { order, .. } if pending.order.as_ref() == Some(order) => {}
-                    Input::Order { .. } | Input::Leave => {
-                        pending.order =
-                            if let Input::Order { order, .. } = input { Some(order.clone()) } else { None };
+                    NodeInput::Order { order, .. } if pending.order.as_ref() == Some(order) => {}
+                    NodeInput::Order { .. } | NodeInput::Leave => {
+                        pending.order = if let NodeInput::Order { order, .. } = input {
+                            Some(order.clone())
+                        } else {
+                            None
+                        };
                         pending.commands.iter_mut().for_each(|(_, admitted)| admitted.idle_since = None);
                     }
-                    Input::Query { query, .. } => match freeze_request(query) {
+                    NodeInput::Query { query, .. } => match freeze_request(query) {
                         Some(FreezeRequest::Take { id, pause }) => {
                             let until = now.monotonic.after(pause.min(FREEZE_PAUSE_MAX));
                             pending.pauses.push((query.group, id, until.as_nanos()));
@@ -125,7 +126,7 @@ impl Oracle for Admission {
                 self.input = self.handled(input);
             }
             Observed::Step { node, effects, status, changed } => {
-                let disk_ops = effects.iter().filter(|effect| matches!(effect, Effect::Disk(_))).count();
+                let disk_ops = effects.iter().filter(|effect| matches!(effect, NodeEffect::Disk(_))).count();
                 self.nodes.or_default(*node).disk_ops += disk_ops;
                 if status.phase != Phase::Running {
                     return;
@@ -176,22 +177,22 @@ impl Pending {
 }
 
 impl Admission {
-    fn handled(&self, input: &Input) -> Handled {
+    fn handled(&self, input: &NodeInput) -> Handled {
         match input {
-            Input::Timeout => Handled::Timeout,
-            Input::Client { request, .. } => Handled::Command(Command {
+            NodeInput::Timeout => Handled::Timeout,
+            NodeInput::Client { request, .. } => Handled::Command(Command {
                 group: request.group,
                 client: request.command.client,
                 number: request.command.number,
                 bytes: request.command.body.as_slice().len(),
             }),
             // It waits for the disk, as a lookup does, and takes no place in the queue of queries.
-            Input::Query { query, .. }
+            NodeInput::Query { query, .. }
                 if asks_for_excerpts(query) || RepairRequest::from_query(query).is_some() =>
             {
                 Handled::Other
             }
-            Input::Query { route, query } => {
+            NodeInput::Query { route, query } => {
                 let (is_long_poll, lasts) = match query.freshness {
                     Freshness::Awaited { patience } => (true, patience),
                     Freshness::Linearizable | Freshness::Stale => (false, self.timeouts.abdicate),
@@ -213,26 +214,28 @@ impl Admission {
         }
     }
 
-    fn step(&mut self, node: NodeId, effects: &[Effect], status: &NodeStatus) -> Result<(), Violation> {
+    fn step(&mut self, node: NodeId, effects: &[NodeEffect], status: &NodeStatus) -> Result<(), Violation> {
         if let Handled::Command(command) = self.input {
             let Some(own) = status.groups.iter().find(|own| own.group == command.group) else {
                 return Ok(());
             };
             let answer = effects.iter().find_map(|effect| match effect {
-                Effect::Reply { reply, .. } => Some(&reply.answer),
+                NodeEffect::Reply { reply, .. } => Some(&reply.answer),
                 _ => None,
             });
             return self.command(node, command, answer, own).map_err(|broken| broken.of(own.group));
         }
         for effect in effects {
             match effect {
-                Effect::Reply { reply, .. } => self.replied(node, reply),
-                Effect::Execute { group, attempt } => self.started(node, *group, attempt),
-                Effect::Worked { group, answer: WorkAnswer::Granted(attempts), .. } => {
+                NodeEffect::Reply { reply, .. } => self.replied(node, reply),
+                NodeEffect::Execute { group, attempt } => self.started(node, *group, attempt),
+                NodeEffect::Worked { group, answer: WorkAnswer::Granted(attempts), .. } => {
                     attempts.iter().for_each(|attempt| self.started(node, *group, attempt));
                 }
-                Effect::Answer { route, number, answer } => self.answered(node, (*route, *number), answer)?,
-                Effect::Send { message: Message::Group { group, body }, .. } => {
+                NodeEffect::Answer { route, number, answer } => {
+                    self.answered(node, (*route, *number), answer)?
+                }
+                NodeEffect::Send { message: PeerMessage::Group { group, body }, .. } => {
                     self.check_pipeline(body).map_err(|broken| broken.of(*group))?;
                 }
                 _ => {}
@@ -240,8 +243,8 @@ impl Admission {
         }
         match self.input {
             Handled::Query(query) => {
-                let is_its = |effect: &Effect| match effect {
-                    Effect::Answer { route, number, .. } => (*route, *number) == query.id,
+                let is_its = |effect: &NodeEffect| match effect {
+                    NodeEffect::Answer { route, number, .. } => (*route, *number) == query.id,
                     _ => false,
                 };
                 if effects.iter().any(is_its) { Ok(()) } else { self.hold(node, query) }
@@ -432,7 +435,7 @@ impl Admission {
         Err(Violation::new("QueryTimely", what).of(query.group))
     }
 
-    fn check_pipeline(&self, message: &VsrMessage) -> Result<(), Violation> {
+    fn check_pipeline(&self, message: &GroupMessage) -> Result<(), Violation> {
         let Act::Proposed { view, commit, entries: [.., entry] } = Act::of(message) else { return Ok(()) };
         let (ahead, most) = (entry.op().above(commit), self.limits.pipeline_entries_max);
         // A new view may start with a longer tail, which includes Raft's no-op.

@@ -11,7 +11,9 @@
 use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::kernel::{Attempt, AttemptDone, AttemptResult, Held, Place, Report, Retry};
-use chronon_core::node::{Effect, GroupStatus, Input, Limits, Phase, Role, Work, WorkAnswer, WorkerRequest};
+use chronon_core::node::{
+    GroupStatus, Limits, NodeEffect, NodeInput, Phase, Role, Work, WorkAnswer, WorkerRequest,
+};
 use chronon_core::types::{Blob, Entry, EntryKind, GroupId, Nanos, NodeId, Op};
 
 use crate::oracle::small_map::SmallMap;
@@ -91,15 +93,15 @@ impl Oracle for Attempts {
             }
             Observed::Input { node, now, input, .. } => {
                 context.clocks.insert(*node, now.monotonic.as_nanos());
-                self.is_timeout = matches!(input, Input::Timeout);
-                self.work = if let Input::Work { work, .. } = input { Some(work.clone()) } else { None };
-                if let Input::SideEffectDone { group, done } = input {
+                self.is_timeout = matches!(input, NodeInput::Timeout);
+                self.work = if let NodeInput::Work { work, .. } = input { Some(work.clone()) } else { None };
+                if let NodeInput::SideEffectDone { group, done } = input {
                     self.groups.or_default(*group).executor_ended(*node, done, context);
                 }
             }
             Observed::Step { node, effects, status, .. } if status.phase == Phase::Running => {
                 for effect in *effects {
-                    if let Effect::Execute { group, .. } | Effect::Worked { group, .. } = effect {
+                    if let NodeEffect::Execute { group, .. } | NodeEffect::Worked { group, .. } = effect {
                         self.groups.or_default(*group);
                     }
                 }
@@ -163,19 +165,19 @@ impl GroupModel {
     fn step(
         &mut self,
         step: &mut Step<'_>,
-        effects: &[Effect],
+        effects: &[NodeEffect],
         work: Option<&Work>,
         is_timeout: bool,
     ) -> Result<(), Violation> {
         if let Some(work) = work {
             let answer = effects.iter().find_map(|effect| match effect {
-                Effect::Worked { number, answer, .. } if *number == work.number => Some(answer),
+                NodeEffect::Worked { number, answer, .. } if *number == work.number => Some(answer),
                 _ => None,
             });
             self.worker_asked(step, &work.wish, answer)?;
         }
         for effect in effects {
-            if let Effect::Execute { group, attempt } = effect
+            if let NodeEffect::Execute { group, attempt } = effect
                 && *group == step.own.group
             {
                 self.start(step, attempt, None)?;

@@ -15,7 +15,7 @@ use chronon_core::demos::post::{Letter, PostAnswer, PostCommand};
 use chronon_core::kernel::{
     Attempt, AttemptResult, DeadPage, DeadRow, FencingToken, Outcome, Place, Report, SideEffectId,
 };
-use chronon_core::node::{Answer, Effect, Limits, NodeStatus, Role, WorkAnswer};
+use chronon_core::node::{Answer, Limits, NodeEffect, NodeStatus, Role, WorkAnswer};
 use chronon_core::types::{Blob, GroupId, GroupInit, Hash, NodeId, Op};
 
 use super::attempts::truncated;
@@ -193,17 +193,17 @@ impl Oracle for SideEffects {
 }
 
 impl SideEffects {
-    fn step(&mut self, node: NodeId, effect: &Effect, status: &NodeStatus, found: &mut Vec<Violation>) {
+    fn step(&mut self, node: NodeId, effect: &NodeEffect, status: &NodeStatus, found: &mut Vec<Violation>) {
         let (group, attempts) = match effect {
-            Effect::Execute { group, attempt } => (*group, std::slice::from_ref(attempt)),
-            Effect::Worked { group, answer: WorkAnswer::Granted(attempts), .. } => {
+            NodeEffect::Execute { group, attempt } => (*group, std::slice::from_ref(attempt)),
+            NodeEffect::Worked { group, answer: WorkAnswer::Granted(attempts), .. } => {
                 (*group, attempts.as_slice())
             }
             _ => return,
         };
         let boot = self.boots.get(&node).copied().unwrap_or_default();
         let Some(model) = self.groups.get_mut(&group) else { return };
-        let is_grant = matches!(effect, Effect::Worked { .. });
+        let is_grant = matches!(effect, NodeEffect::Worked { .. });
         for attempt in attempts {
             let judged = model
                 .begins((node, boot), attempt, status, &mut self.compared)

@@ -6,7 +6,7 @@
 
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{DiskOp, DiskOpId, DiskOutcome, FileId};
-use chronon_core::node::{Input, Message};
+use chronon_core::node::{NodeInput, PeerMessage};
 use chronon_core::types::{GroupId, NodeId};
 
 use crate::oracle::decode::archive;
@@ -48,7 +48,9 @@ impl Oracle for ArchiveDurable {
                 self.puts.retain(|(other, _), _| other != node);
             }
             Observed::Input {
-                node, input: Input::Message { message: Message::ChunkGone(gone), .. }, ..
+                node,
+                input: NodeInput::Message { message: PeerMessage::ChunkGone(gone), .. },
+                ..
             } => {
                 let archive = self.archives.entry((*node, gone.group)).or_default();
                 archive.gone_below = archive.gone_below.max(gone.first);

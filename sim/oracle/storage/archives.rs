@@ -8,7 +8,7 @@
 
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{At, DiskOp, FileId, LogLookup, LookupResult, archived_bytes};
-use chronon_core::node::{Effect, Input, Route};
+use chronon_core::node::{NodeEffect, NodeInput, Route};
 use chronon_core::types::{Archiving, Blob, CommitIndex, Entry, GroupId, Hash, NodeId, Op};
 
 use crate::oracle::decode::archive::{self, Archived, Chunk};
@@ -293,7 +293,7 @@ impl Oracle for Archives {
             Observed::Applied { group, entry } if entry.header().resets_time() => {
                 self.logs.entry(*group).or_default().resets.push(entry.op().get());
             }
-            Observed::Input { node, input: Input::LookUp { route, group, sought }, .. } => {
+            Observed::Input { node, input: NodeInput::LookUp { route, group, sought }, .. } => {
                 let progress = self.progress.get(&(*node, *group)).copied().unwrap_or_default();
                 self.looks.insert((*node, *route), Look { group: *group, sought: *sought, progress });
             }
@@ -308,7 +308,7 @@ impl Oracle for Archives {
                     }
                 }
                 for effect in *effects {
-                    let Effect::Found { route, found } = effect else { continue };
+                    let NodeEffect::Found { route, found } = effect else { continue };
                     if let Err((group, what)) = self.found(*node, *route, found) {
                         broken.push(Violation::new("RetainedReadable", what).at(*node).of(group));
                     }

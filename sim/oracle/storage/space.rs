@@ -13,8 +13,8 @@
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId};
-use chronon_core::kernel::internal::{FREEZE_LEASE, FreezeId, FreezeRequest};
-use chronon_core::node::{GroupStatus, Input, NodeStatus};
+use chronon_core::kernel::{FREEZE_LEASE, FreezeId, FreezeRequest};
+use chronon_core::node::{GroupStatus, NodeInput, NodeStatus};
 use chronon_core::types::{GroupId, NodeId, Op};
 
 use crate::oracle::decode::archive;
@@ -199,7 +199,7 @@ impl Oracle for SpaceReturned {
             Observed::DiskCompleted { node, done } => {
                 self.disks.entry(*node).or_default().completed(at, done)
             }
-            Observed::Input { node, input: Input::Query { query, .. }, .. } => {
+            Observed::Input { node, input: NodeInput::Query { query, .. }, .. } => {
                 if let Some(request) = freeze_request(query) {
                     self.disks.entry(*node).or_default().asked(at, query.group, &request);
                 }

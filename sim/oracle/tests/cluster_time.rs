@@ -1,8 +1,8 @@
 //! Tests of the timestamp oracle on constructed entries.
 
 use bytes::Bytes;
-use chronon_core::consensus::VsrMessage;
-use chronon_core::node::{Effect, Input, Limits, Message, NodeStatus, Timeouts};
+use chronon_core::consensus::{GroupMessage, VsrMessage};
+use chronon_core::node::{Limits, NodeEffect, NodeInput, NodeStatus, PeerMessage, Timeouts};
 use chronon_core::types::{
     ClusterId, CommitIndex, Entry, EntryHeader, EntryKind, GroupId, GroupInit, Monotonic, Nanos, NodeId, Now,
     Timestamp, View, Wall,
@@ -58,7 +58,7 @@ impl Stage {
             monotonic: Monotonic::from_nanos(self.at.as_nanos()),
             wall: Wall::from_nanos(wall.saturating_add_signed(offset_ms * MILLISECOND as i64)),
         };
-        let input = Observed::Input { node: NodeId::new(node), boot: 1, now, input: &Input::Timeout };
+        let input = Observed::Input { node: NodeId::new(node), boot: 1, now, input: &NodeInput::Timeout };
         self.oracle.observe(self.at, &input, &mut Vec::new());
     }
 
@@ -75,8 +75,8 @@ impl Stage {
             Entry::next(&self.head, EntryKind::Commands, view, Timestamp::from_nanos(ns), Bytes::new());
         self.head = *entry.header();
         let body = VsrMessage::Prepare { view, commit: CommitIndex::None, entry };
-        let message = Message::Group { group: GroupId::new(1), body };
-        let effects = [Effect::Send { to: NodeId::new(2), message }];
+        let message = PeerMessage::Group { group: GroupId::new(1), body: GroupMessage::Vsr(body) };
+        let effects = [NodeEffect::Send { to: NodeId::new(2), message }];
         let status = NodeStatus::default();
         let step = Observed::Step { node: NodeId::new(1), effects: &effects, status: &status, changed: &[] };
         let mut found = Vec::new();

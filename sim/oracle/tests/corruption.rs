@@ -2,10 +2,11 @@
 //! histories.
 
 use bytes::Bytes;
-use chronon_core::consensus::{DoViewChange, SuffixEntry, VsrMessage};
+use chronon_core::consensus::{DoViewChange, GroupMessage, SuffixEntry, VsrMessage};
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, DiskOutcome, EngineConfig, FileId};
 use chronon_core::node::{
-    Effect, GroupStatus, HaltReason, Input, Limits, Message, Node, NodeConfig, NodeStatus, Timeouts,
+    GroupStatus, HaltReason, Limits, Node, NodeConfig, NodeEffect, NodeInput, NodeStatus, PeerMessage,
+    Timeouts,
 };
 use chronon_core::types::{Blob, EntryHeader, GroupId, NodeId, Now, Op, View};
 
@@ -78,7 +79,10 @@ fn rot(oracle: &mut Replication, writes: &[(u64, Bytes)]) -> EntryRecord {
 
 /// Returns the invariants that the node violates by sending `body`.
 fn say(oracle: &mut Replication, body: VsrMessage) -> Vec<&'static str> {
-    let effects = [Effect::Send { to: NodeId::new(2), message: Message::Group { group: GROUP, body } }];
+    let effects = [NodeEffect::Send {
+        to: NodeId::new(2),
+        message: PeerMessage::Group { group: GROUP, body: GroupMessage::Vsr(body) },
+    }];
     see(oracle, &Observed::Step { node: NODE, effects: &effects, status: &idle(), changed: &[] })
 }
 
@@ -223,10 +227,10 @@ fn corruption_read_twice_and_not_repaired_is_reported() {
 #[test]
 fn halting_on_a_full_disk_is_reported() {
     let status = idle();
-    let halts = [Effect::Halt(HaltReason::Storage { what: "no space is left".into() })];
+    let halts = [NodeEffect::Halt(HaltReason::Storage { what: "no space is left".into() })];
     let after = |outcome| {
         let mut oracle = FailStop::default();
-        let input = Input::Disk(DiskDone { id: DiskOpId(1), outcome });
+        let input = NodeInput::Disk(DiskDone { id: DiskOpId(1), outcome });
         see(&mut oracle, &Observed::Input { node: NODE, boot: 1, now: Now::default(), input: &input });
         see(&mut oracle, &Observed::Step { node: NODE, effects: &halts, status: &status, changed: &[] })
     };
@@ -245,9 +249,9 @@ fn a_node_with_a_full_disk_may_halt_only_on_corruption() {
                 &Observed::Rot { node: NODE, what: "a flush", file: FILE, offset: 0, flush, harmed: 0..1 },
             );
         }
-        let input = Input::Disk(DiskDone { id: DiskOpId(1), outcome: DiskOutcome::Full });
+        let input = NodeInput::Disk(DiskDone { id: DiskOpId(1), outcome: DiskOutcome::Full });
         see(&mut oracle, &Observed::Input { node: NODE, boot: 1, now: Now::default(), input: &input });
-        let effects = &[Effect::Halt(HaltReason::Storage { what: what.into() })];
+        let effects = &[NodeEffect::Halt(HaltReason::Storage { what: what.into() })];
         see(&mut oracle, &Observed::Step { node: NODE, effects, status: &idle(), changed: &[] })
     };
     assert_eq!(told("flush 3 is rotten", true), [""; 0]);
@@ -258,12 +262,12 @@ fn a_node_with_a_full_disk_may_halt_only_on_corruption() {
 #[test]
 fn a_node_that_goes_on_after_a_disk_operation_failed_is_reported() {
     let status = idle();
-    let go_on = [Effect::Disk(DiskOp::Barrier { id: DiskOpId(9) })];
-    let after = |failed: &DiskOp, effects: &[Effect]| {
+    let go_on = [NodeEffect::Disk(DiskOp::Barrier { id: DiskOpId(9) })];
+    let after = |failed: &DiskOp, effects: &[NodeEffect]| {
         let mut oracle = FailStop::default();
         see(&mut oracle, &Observed::DiskSubmitted { node: NODE, op: failed });
         let done = DiskDone { id: failed.id(), outcome: DiskOutcome::Failed };
-        let (now, input) = (Now::default(), Input::Disk(done));
+        let (now, input) = (Now::default(), NodeInput::Disk(done));
         see(&mut oracle, &Observed::Input { node: NODE, boot: 1, now, input: &input });
         let step = Observed::Step { node: NODE, effects, status: &status, changed: &[] };
         let told = see(&mut oracle, &step);
@@ -274,7 +278,10 @@ fn a_node_that_goes_on_after_a_disk_operation_failed_is_reported() {
     let id = DiskOpId(1);
     assert_eq!(after(&DiskOp::Barrier { id }, &go_on), ["FailStop"]);
     assert_eq!(
-        after(&DiskOp::Barrier { id }, &[Effect::Halt(HaltReason::Disk { what: "a barrier failed".into() })]),
+        after(
+            &DiskOp::Barrier { id },
+            &[NodeEffect::Halt(HaltReason::Disk { what: "a barrier failed".into() })]
+        ),
         [""; 0]
     );
     let read = DiskOp::Read { id, file: FileId::Segment(0), offset: 0, bytes: 4096 };

@@ -1,7 +1,7 @@
 //! Tests of the oracle for wiped and rolled-back disks.
 
 use chronon_core::engine::Amnesia;
-use chronon_core::node::{Effect, GroupBeat, Heartbeat, Message, NodeStatus, Phase};
+use chronon_core::node::{GroupBeat, Heartbeat, NodeEffect, NodeStatus, PeerMessage, Phase};
 use chronon_core::types::{CommitIndex, GroupId, NodeId, Op, View};
 
 use crate::oracle::{AmnesiacMute, Observed, Oracle};
@@ -9,7 +9,7 @@ use crate::time::WorldTime;
 
 const NODE: NodeId = NodeId::new(2);
 
-fn beat(groups: Vec<GroupBeat>) -> Effect {
+fn beat(groups: Vec<GroupBeat>) -> NodeEffect {
     let beat = Heartbeat {
         boot: Default::default(),
         sequence: 1,
@@ -22,10 +22,10 @@ fn beat(groups: Vec<GroupBeat>) -> Effect {
         clock: Default::default(),
         groups,
     };
-    Effect::Send { to: NodeId::new(1), message: Message::Heartbeat(beat) }
+    NodeEffect::Send { to: NodeId::new(1), message: PeerMessage::Heartbeat(beat) }
 }
 
-fn says_something() -> Effect {
+fn says_something() -> NodeEffect {
     let (group, view) = (GroupId::new(0), View::new(1));
     beat(vec![GroupBeat {
         group,
@@ -40,7 +40,7 @@ fn says_something() -> Effect {
 
 /// Returns true if a node whose disk was lost violates the invariant with these effects, one per
 /// step.
-fn breaks(steps: &[(Effect, bool)]) -> bool {
+fn breaks(steps: &[(NodeEffect, bool)]) -> bool {
     let mut oracle = AmnesiacMute::default();
     let mut found = Vec::new();
     let mut see = |seen: &Observed<'_>| oracle.observe(WorldTime::ZERO, seen, &mut found);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use chronon_core::engine::{DiskDone, DiskOp, EngineConfig, FileId, Identity, format};
 use chronon_core::kernel::Command;
-use chronon_core::node::{Effect, Input, Limits, Node, NodeConfig, Phase, Request, Route, Timeouts};
+use chronon_core::node::{Limits, Node, NodeConfig, NodeEffect, NodeInput, Phase, Request, Route, Timeouts};
 use chronon_core::types::{
     Blob, ClientId, ClusterId, Entry, EntryKind, GroupId, GroupInit, Monotonic, NodeId, Now, Timestamp, View,
     Wall,
@@ -43,22 +43,22 @@ pub(super) fn real_writes() -> Vec<(u64, Bytes)> {
             monotonic: Monotonic::from_nanos(ms * 1_000_000),
             wall: Wall::from_nanos(ms * 1_000_000 + 5),
         };
-        let mut inputs = vec![Input::Timeout];
+        let mut inputs = vec![NodeInput::Timeout];
         if node.status().phase == Phase::Running && asked < 6 && ms % 20 == 0 {
             let command =
                 Command { body: Blob::from(vec![1; 300]), ..Command::register(ClientId::new(asked)) };
             asked += 1;
-            inputs.push(Input::Client {
+            inputs.push(NodeInput::Client {
                 route: Route(ms),
                 request: Request { group: GroupId::new(0), command },
             });
         }
         while let Some(input) = inputs.pop() {
             let mut effects = Vec::new();
-            node.step(now, input, &mut effects);
+            node.handle(now, input, &mut effects);
             for effect in effects {
-                if let Effect::Disk(op) = effect {
-                    inputs.insert(0, Input::Disk(run(&mut disk, op, &mut writes)));
+                if let NodeEffect::Disk(op) = effect {
+                    inputs.insert(0, NodeInput::Disk(run(&mut disk, op, &mut writes)));
                 }
             }
         }

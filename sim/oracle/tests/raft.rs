@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use chronon_core::codec;
+use chronon_core::consensus::GroupMessage;
 use chronon_core::consensus::raft::{HardState, RaftMessage};
 use chronon_core::node::{GroupStatus, Role};
 use chronon_core::types::{
@@ -76,7 +77,7 @@ impl Cluster {
         if let RaftMessage::VoteReply { term, granted: true } = message {
             self.group.leave(ends.0, term.get());
         }
-        self.trigger = self.model.receive(ends, &message.into(), &self.group, disk);
+        self.trigger = self.model.receive(ends, &GroupMessage::Raft(message), &self.group, disk);
     }
 
     fn send(&mut self, from: u64, to: u64, message: &RaftMessage) -> &'static str {

@@ -7,7 +7,7 @@ use chronon_core::kernel::{
     Attempt, AttemptResult, Command, DeadPage, DeadRow, FencingToken, Outcome, Place, Report, Retry,
     SideEffect, SideEffectId,
 };
-use chronon_core::node::{Answer, Effect, GroupStatus, Limits, NodeStatus, Role, Timeouts};
+use chronon_core::node::{Answer, GroupStatus, Limits, NodeEffect, NodeStatus, Role, Timeouts};
 use chronon_core::types::{
     Blob, ClientId, ClusterId, CommitIndex, Entry, EntryHeader, EntryKind, GroupId, GroupInit, Hash, Nanos,
     NodeId, Op, RequestNumber, SessionId, View,
@@ -99,7 +99,7 @@ impl Script {
     fn begins(&mut self, node: u64, commit: u64, attempt: Attempt) -> Vec<&'static str> {
         let status = GroupStatus { side_effects: 1, ..primary(GROUP, Op::new(commit)) };
         let status = NodeStatus { groups: vec![status], ..NodeStatus::default() };
-        let effects = [Effect::Execute { group: GROUP, attempt }];
+        let effects = [NodeEffect::Execute { group: GROUP, attempt }];
         let node = NodeId::new(node);
         self.see(&Observed::Step { node, effects: &effects, status: &status, changed: &[] })
     }

@@ -3,7 +3,7 @@
 //! It sees only the broker's API, and so covers every simulated user. A call without wording of its
 //! own is listed by its name.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     CallId, ClaimedRecords, Delivered, Item, Membership, Receipt, Refused, Request, Response, Transact,
     TransactionEnd,
 };

@@ -15,10 +15,9 @@ use chronon_core::kernel::ChrApplication;
 use chronon_core::types::Protocol;
 
 use super::hits::nodes_text;
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::oracle::promise_of;
 use crate::record::chronicle::Chronicle;
-pub use crate::released::report::{explain, explain_setup, point_of_no_return, point_of_no_return_setup};
 use crate::run::{Cause, Report, Simulation};
 use crate::search::shrink::is_shrinkable;
 use crate::time::WorldTime;
@@ -57,7 +56,7 @@ pub struct Explanation {
 /// `tell` is called with the purpose of each finished run, for progress output.
 pub(crate) fn explain_run<A, W>(
     simulation: &Simulation<A, W>,
-    config: &RunConfig,
+    config: &Setup,
     judge: &(dyn Fn(Report) -> Report + Sync),
     jobs: usize,
     tell: &(dyn Fn(&'static str) + Sync),
@@ -98,7 +97,7 @@ where
 /// Returns the last trace line of a run that takes `steps` steps.
 fn last_step<A: ChrApplication, W: Workload<A>>(
     simulation: &Simulation<A, W>,
-    config: &RunConfig,
+    config: &Setup,
     steps: u64,
 ) -> String {
     let Ok(mut world) = simulation.begin(config.clone(), Vec::new(), false) else { return String::new() };
@@ -119,7 +118,7 @@ const STEPS_NEAR: u64 = 1_000;
 /// passed or its failure cannot be shrunk, such as an unmet expectation.
 pub(crate) fn find_no_return<A, W>(
     simulation: &Simulation<A, W>,
-    config: &RunConfig,
+    config: &Setup,
     report: &Report,
     jobs: usize,
 ) -> Option<NoReturn>
@@ -149,7 +148,7 @@ fn shortened(step: &str) -> String {
 }
 
 /// Describes the groups, the clients and the number of faults.
-pub(crate) fn setup(config: &RunConfig, chronicle: &Chronicle) -> String {
+pub(crate) fn setup(config: &Setup, chronicle: &Chronicle) -> String {
     let mut groups: Vec<String> = config
         .groups
         .iter()

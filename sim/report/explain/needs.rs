@@ -3,7 +3,7 @@
 use chronon_core::kernel::ChrApplication;
 use chronon_testbed::search::needs::{self, remove_each};
 
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::report::fault_text::describe;
 use crate::run::{Cause, Report, Simulation, Unmet};
 use crate::search::shrink::{Cluster, Goal, Runner, Scope};
@@ -47,7 +47,7 @@ impl Need {
 /// through `judge` and is compared with `cause`.
 pub(super) fn parts<A, W>(
     simulation: &Simulation<A, W>,
-    config: &RunConfig,
+    config: &Setup,
     (judge, cause): (&(dyn Fn(Report) -> Report + Sync), &Cause),
     jobs: usize,
     tell: &(dyn Fn(&'static str) + Sync),
@@ -59,14 +59,14 @@ where
 {
     let new_runner = || -> Runner<'_> {
         Box::new(|smaller, _| {
-            let report = simulation.execute(smaller.clone(), None);
+            let report = simulation.run(smaller.clone(), None);
             tell("a run with one part removed");
             report
         })
     };
     let cluster = Cluster { new_runner: &new_runner, goal: Goal { judge, scope: Scope::Everything } };
-    let removal = |(what, smaller): (String, RunConfig)| {
-        needs::Part::new(what, move |config: &mut RunConfig| config.clone_from(&smaller))
+    let removal = |(what, smaller): (String, Setup)| {
+        needs::Part::new(what, move |config: &mut Setup| config.clone_from(&smaller))
     };
     let parts: Vec<_> = without_each(config).into_iter().map(removal).collect();
     let failures = remove_each(&cluster, config, &parts, jobs);
@@ -85,7 +85,7 @@ fn need(cause: &Cause, other: Option<&Cause>) -> Need {
     if other.is_like(cause) { Need::Not } else { Need::Otherwise(other.word()) }
 }
 
-fn without_each(config: &RunConfig) -> Vec<(String, RunConfig)> {
+fn without_each(config: &Setup) -> Vec<(String, Setup)> {
     let mut tries = Vec::new();
     for (place, fault) in config.listed_faults() {
         let what = format!("the fault at {}: {}", fault.at, describe(&fault.what, config));
@@ -98,7 +98,7 @@ fn without_each(config: &RunConfig) -> Vec<(String, RunConfig)> {
         let what = format!("group {}", init.group);
         tries.extend(config.without_group(init.group).map(|smaller| (what, smaller)));
     }
-    let mut quiet = |what: &str, change: fn(&mut RunConfig)| {
+    let mut quiet = |what: &str, change: fn(&mut Setup)| {
         let mut smaller = config.clone();
         change(&mut smaller);
         if smaller != *config {

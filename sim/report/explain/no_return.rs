@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use chronon_core::kernel::ChrApplication;
 
-use crate::config::{Ahead, RunConfig};
+use crate::config::{Ahead, Setup};
 use crate::run::{Report, Simulation};
 use crate::time::WorldTime;
 use crate::workload::Workload;
@@ -60,7 +60,7 @@ impl fmt::Display for NoReturn {
 /// Bisects the steps of the failed run in `report`, for at most `time`.
 pub(super) fn find<A, W>(
     simulation: &Simulation<A, W>,
-    config: &RunConfig,
+    config: &Setup,
     report: &Report,
     jobs: usize,
     time: Duration,
@@ -95,7 +95,7 @@ where
 /// Returns the time of step `until`, and the trace from the end of step `after` up to it.
 fn between<A: ChrApplication, W: Workload<A>>(
     simulation: &Simulation<A, W>,
-    config: &RunConfig,
+    config: &Setup,
     [after, until]: [u64; 2],
 ) -> (WorldTime, String) {
     let Ok(mut world) = simulation.begin(config.clone(), Vec::new(), false) else {

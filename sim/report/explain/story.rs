@@ -4,9 +4,9 @@
 use std::sync::mpsc;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::consensus::internal::MessageView;
+use chronon_core::consensus::GroupMessage;
 use chronon_core::consensus::raft::RaftMessage;
-use chronon_core::node::{Answer, Effect, GroupStatus, Message, Role, Route};
+use chronon_core::node::{Answer, GroupStatus, NodeEffect, PeerMessage, Role, Route};
 use chronon_core::types::{GroupId, NodeId, Op, Protocol, Protocols, View};
 
 use crate::env::sink::Verdict;
@@ -90,7 +90,7 @@ impl Narrator {
         let _ = self.listener.send(told);
     }
 
-    fn step(&mut self, at: WorldTime, node: NodeId, changed: &[GroupStatus], effects: &[Effect]) {
+    fn step(&mut self, at: WorldTime, node: NodeId, changed: &[GroupStatus], effects: &[NodeEffect]) {
         for status in changed {
             let before = self.replicas.insert((status.group, node), *status);
             if let Some(what) = change(node, before.as_ref(), status, self.protocols.of(status.group)) {
@@ -98,15 +98,15 @@ impl Narrator {
             }
         }
         for effect in effects {
-            if let Effect::Halt(reason) = effect {
+            if let NodeEffect::Halt(reason) = effect {
                 self.emit_planned(at, None, format!("node {node} halts: {reason}"));
             }
-            if let Effect::Send { to, message: Message::Group { group, body } } = effect {
-                let (term, does) = match MessageView::of(body) {
-                    MessageView::Raft(RaftMessage::RequestVote { term, .. }, _) => {
+            if let NodeEffect::Send { to, message: PeerMessage::Group { group, body } } = effect {
+                let (term, does) = match *body {
+                    GroupMessage::Raft(RaftMessage::RequestVote { term, .. }) => {
                         (term, "stands for election".to_owned())
                     }
-                    MessageView::Raft(RaftMessage::VoteReply { term, granted: true }, _) => {
+                    GroupMessage::Raft(RaftMessage::VoteReply { term, granted: true }) => {
                         (term, format!("votes for node {to}"))
                     }
                     _ => continue,

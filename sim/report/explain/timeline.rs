@@ -4,7 +4,7 @@ use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
 use chronon_core::types::GroupId;
 
 use super::Told;
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::record::chronicle::{Chronicle, Founded, Source};
 use crate::report::hits::{HitText, is_armed, nodes_text, planned_text, with_holders};
 use crate::run::{Cause, Report};
@@ -13,7 +13,7 @@ use crate::world::{Deviation, Failure};
 
 /// Returns the timeline of a run. `told` are the narrator's lines.
 pub(crate) fn story_of(
-    config: &RunConfig,
+    config: &Setup,
     told: impl IntoIterator<Item = Told>,
     chronicle: &Chronicle,
     report: &Report,
@@ -45,13 +45,13 @@ pub(super) fn group_of(cause: Option<&Cause>) -> Option<GroupId> {
     }
 }
 
-fn is_of_brokers(group: GroupId, config: &RunConfig, chronicle: &Chronicle) -> bool {
+fn is_of_brokers(group: GroupId, config: &Setup, chronicle: &Chronicle) -> bool {
     config.broker.as_ref().is_some_and(|setup| setup.groups.contains(&group))
         || chronicle.founded.iter().any(|founded| founded.init.group == group)
 }
 
 /// Returns the changes that were due before the end, with the reason if one had no effect.
-fn changes(config: &RunConfig, report: &Report) -> Vec<Told> {
+fn changes(config: &Setup, report: &Report) -> Vec<Told> {
     let due = config.changes.iter().filter(|change| change.at <= report.simulated);
     due.map(|change| {
         let idle = report.idle_changes.iter().find(|idle| idle.change == *change);
@@ -63,7 +63,7 @@ fn changes(config: &RunConfig, report: &Report) -> Vec<Told> {
 }
 
 /// Returns a line at the start time of each fault of the plan, with the reason if it did not run as planned.
-fn planned_faults(config: &RunConfig, chronicle: &Chronicle, report: &Report) -> Vec<Told> {
+fn planned_faults(config: &Setup, chronicle: &Chronicle, report: &Report) -> Vec<Told> {
     let deviations = deviations(config, report);
     let mut struck = SortedSet::new();
     for hit in &chronicle.hits {
@@ -89,7 +89,7 @@ fn planned_faults(config: &RunConfig, chronicle: &Chronicle, report: &Report) ->
 
 /// Returns the lines for the faults that struck at a time that the plan does not give, and for the ends
 /// of all faults.
-fn hits(config: &RunConfig, chronicle: &Chronicle, report: &Report) -> Vec<Told> {
+fn hits(config: &Setup, chronicle: &Chronicle, report: &Report) -> Vec<Told> {
     let mut story = Vec::new();
     for hit in &chronicle.hits {
         let HitText { text, for_ns, .. } = HitText::new(hit, config, chronicle);
@@ -120,7 +120,7 @@ fn hits(config: &RunConfig, chronicle: &Chronicle, report: &Report) -> Vec<Told>
 }
 
 /// Returns the deviation of each fault that has one, by the fault's index in the plan.
-fn deviations<'a>(config: &RunConfig, report: &'a Report) -> SortedMap<usize, &'a Deviation> {
+fn deviations<'a>(config: &Setup, report: &'a Report) -> SortedMap<usize, &'a Deviation> {
     let indexes: Vec<usize> = config.timed_faults().map(|(index, _)| index).collect();
     report
         .deviations

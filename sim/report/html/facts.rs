@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::recorder::Record;
 use crate::broker::history::Journeys;
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::faults::plan::kind::Fault;
 use crate::oracle::promise_of;
 use crate::record::chronicle::{Chronicle, Hit};
@@ -23,7 +23,7 @@ use crate::world::Failure;
 pub(super) struct Facts<'a> {
     pub(super) name: &'a str,
     pub(super) replay: &'a str,
-    pub(super) config: &'a RunConfig,
+    pub(super) config: &'a Setup,
     pub(super) report: &'a Report,
     pub(super) no_return: Option<&'a NoReturn>,
     pub(super) record: &'a Record,

@@ -22,9 +22,8 @@ use chronon_core::kernel::ChrApplication;
 use chronon_testbed::page::render::{STEPS_MAX, columns_of, rendered};
 
 use crate::broker::history::Journeys;
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::record::chronicle::Chronicle;
-pub use crate::released::report::{watch, watch_setup};
 use crate::report::explain::{Narrator, NoReturn, Told, story_of};
 use crate::run::{Report, Simulation};
 use crate::words::Words;
@@ -35,7 +34,7 @@ use recorder::Recorder;
 /// The recording of a run, from which [`Picture::page`] renders the HTML report.
 #[derive(Debug)]
 pub struct Picture {
-    config: RunConfig,
+    config: Setup,
     recorder: Recorder,
     told: mpsc::Receiver<Told>,
     left_out: u64,
@@ -44,7 +43,7 @@ pub struct Picture {
 }
 
 /// Runs `config` to its end and records it for an HTML report.
-pub(crate) fn watch_run<A, W>(simulation: &Simulation<A, W>, config: RunConfig) -> (Report, Picture)
+pub(crate) fn watch_run<A, W>(simulation: &Simulation<A, W>, config: Setup) -> (Report, Picture)
 where
     A: ChrApplication,
     W: Workload<A>,
@@ -53,7 +52,7 @@ where
 }
 
 /// Like [`watch_run`], but keeps only the last `steps_max` steps.
-fn watch_last<A, W>(simulation: &Simulation<A, W>, config: RunConfig, steps_max: u64) -> (Report, Picture)
+fn watch_last<A, W>(simulation: &Simulation<A, W>, config: Setup, steps_max: u64) -> (Report, Picture)
 where
     A: ChrApplication,
     W: Workload<A>,

@@ -4,11 +4,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use chronon_core::collections::sorted::{Order as _, SortedMap};
-use chronon_core::consensus::VsrMessage;
-use chronon_core::consensus::internal::MessageView;
 use chronon_core::consensus::raft::RaftMessage;
+use chronon_core::consensus::{GroupMessage, VsrMessage};
 use chronon_core::engine::{DiskOp, DiskOpId};
-use chronon_core::node::{Answer, Effect, GroupStatus, Input, Message, NodeStatus, Route};
+use chronon_core::node::{Answer, GroupStatus, NodeEffect, NodeInput, NodeStatus, PeerMessage, Route};
 use chronon_core::types::{EntryHeader, GroupId, Hash, NodeId, Op};
 use chronon_testbed::page::bands::{BandKind, Bands};
 use chronon_testbed::page::columns::NONE;
@@ -16,7 +15,7 @@ use chronon_testbed::page::tape::{About, Step, Tape};
 
 use super::abridged::abridged;
 use super::states::{record_step, record_submission, replica};
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::env::net::{Label, MessageKind, Subject};
 use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
 use crate::time::WorldTime;
@@ -52,7 +51,7 @@ pub(super) struct Recorder(Arc<Mutex<Record>>);
 
 impl Recorder {
     /// Creates a recorder for `config` that skips the first `steps_to_skip` node steps.
-    pub(super) fn new(config: &RunConfig, steps_to_skip: u64, words: Words) -> Self {
+    pub(super) fn new(config: &Setup, steps_to_skip: u64, words: Words) -> Self {
         let (nodes, clients) = (config.nodes.clone(), config.client_ids());
         let (tape, bands) = (Tape::default(), Bands::default());
         let known = SortedMap::new();
@@ -197,30 +196,30 @@ impl Record {
         }
     }
 
-    fn input(&mut self, at: u64, lane: u32, input: &Input) {
+    fn input(&mut self, at: u64, lane: u32, input: &NodeInput) {
         let mut text = with_words(abridged(input), self.words.input(input));
         let (word, about, came) = match input {
-            Input::Message { from, message } => {
+            NodeInput::Message { from, message } => {
                 let came = self.tape.sending_of((self.lane(*from), lane, said(&text)));
                 (Label::of(message).word(), self.about(message), came)
             }
-            Input::Client { route, request } => {
+            NodeInput::Client { route, request } => {
                 let came = self.tape.sending_of(("ask", route.0, request.command.number.get()));
                 let about = About { group: request.group.get(), ..About::default() };
                 (MessageKind::Request.word(), about, came)
             }
-            Input::Query { query, .. } => (first_word(&text), about_group(query.group.get()), NONE),
-            Input::Order { order, .. } => (first_word(&text), about_group(order.group.get()), NONE),
-            Input::Work { work, .. } => (first_word(&text), about_group(work.group.get()), NONE),
-            Input::SideEffectDone { group, .. } | Input::LookUp { group, .. } => {
+            NodeInput::Query { query, .. } => (first_word(&text), about_group(query.group.get()), NONE),
+            NodeInput::Order { order, .. } => (first_word(&text), about_group(order.group.get()), NONE),
+            NodeInput::Work { work, .. } => (first_word(&text), about_group(work.group.get()), NONE),
+            NodeInput::SideEffectDone { group, .. } | NodeInput::LookUp { group, .. } => {
                 (first_word(&text), about_group(group.get()), NONE)
             }
-            Input::Disk(done) => {
+            NodeInput::Disk(done) => {
                 let (word, op) = self.disk_ops.remove(&(lane, done.id)).unwrap_or(("disk", String::new()));
                 text = format!("{text} {op}");
                 (word, About::default(), NONE)
             }
-            Input::Timeout | Input::Leave => (first_word(&text), About::default(), NONE),
+            NodeInput::Timeout | NodeInput::Leave => (first_word(&text), About::default(), NONE),
         };
         self.add(at, lane, word, about, came, &text);
         self.stepping = Some(lane);
@@ -230,7 +229,7 @@ impl Record {
         &mut self,
         at: u64,
         lane: u32,
-        effects: &[Effect],
+        effects: &[NodeEffect],
         status: &NodeStatus,
         changed: &[GroupStatus],
     ) {
@@ -241,7 +240,7 @@ impl Record {
             let text = with_words(abridged(effect), self.words.effect(effect));
             self.tape.add_line(&text);
             match effect {
-                Effect::Send { to, message } => {
+                NodeEffect::Send { to, message } => {
                     // A message to an unknown node is a failure that the report must be able to
                     // show.
                     let to = self.nodes.binary_search(to).map_or(NONE, |place| place as u32);
@@ -249,7 +248,7 @@ impl Record {
                     let about = self.about(message);
                     self.tape.send(to, word, about, (lane, to, said(&text)));
                 }
-                Effect::Reply { route, reply } => {
+                NodeEffect::Reply { route, reply } => {
                     let Some(to) = self.lane_of_client(route.0) else { continue };
                     let about = About { ops: ops_of(&reply.answer), ..about_group(reply.group.get()) };
                     let identity = ("answer", route.0, reply.number.get());
@@ -261,8 +260,8 @@ impl Record {
     }
 
     /// Returns the group and the range of ops that a message concerns.
-    fn about(&mut self, message: &Message) -> About {
-        let Message::Group { group, body } = message else {
+    fn about(&mut self, message: &PeerMessage) -> About {
+        let PeerMessage::Group { group, body } = message else {
             return about_group(Subject::of_message(message).group);
         };
         let named = |header: &EntryHeader| (header.op().get(), Some(header.hash()));
@@ -271,7 +270,7 @@ impl Record {
             [first, last].map(|header| header.map_or((0, None), named))
         };
         let mut ends = match body {
-            _ if let MessageView::Raft(raft, _) = MessageView::of(body) => match &raft {
+            GroupMessage::Raft(message) => match message {
                 RaftMessage::AppendEntries { entries, .. } => between(
                     entries.first().map(|entry| entry.header()),
                     entries.last().map(|entry| entry.header()),
@@ -284,25 +283,27 @@ impl Record {
                 }
                 _ => [(0, None); 2],
             },
-            VsrMessage::Prepare { entry, .. } => [named(entry.header()); 2],
-            VsrMessage::PrepareOk { from, to, hash, .. } => [unnamed(from), (to.get(), Some(*hash))],
-            VsrMessage::RequestEntries { from, to } => [from, to].map(unnamed),
-            VsrMessage::Entries { entries, .. } => between(
-                entries.first().map(|entry| entry.header()),
-                entries.last().map(|entry| entry.header()),
-            ),
-            VsrMessage::StartView { headers, .. } => between(headers.first(), headers.last()),
-            VsrMessage::DoViewChange(message) => {
-                let (first, last) = (message.suffix.first(), message.suffix.last());
-                between(first.map(|entry| &entry.header), last.map(|entry| &entry.header))
-            }
-            VsrMessage::Covered { to } => [unnamed(to); 2],
-            VsrMessage::ReadIndex { index, .. } => [unnamed(index); 2],
-            VsrMessage::StartViewChange { .. }
-            | VsrMessage::RequestReadIndex { .. }
-            | VsrMessage::ConfirmView { .. }
-            | VsrMessage::ViewConfirmed { .. }
-            | VsrMessage::HandOver { .. } => [(0, None); 2],
+            GroupMessage::Vsr(message) => match message {
+                VsrMessage::Prepare { entry, .. } => [named(entry.header()); 2],
+                VsrMessage::PrepareOk { from, to, hash, .. } => [unnamed(from), (to.get(), Some(*hash))],
+                VsrMessage::RequestEntries { from, to } => [from, to].map(unnamed),
+                VsrMessage::Entries { entries, .. } => between(
+                    entries.first().map(|entry| entry.header()),
+                    entries.last().map(|entry| entry.header()),
+                ),
+                VsrMessage::StartView { headers, .. } => between(headers.first(), headers.last()),
+                VsrMessage::DoViewChange(message) => {
+                    let (first, last) = (message.suffix.first(), message.suffix.last());
+                    between(first.map(|entry| &entry.header), last.map(|entry| &entry.header))
+                }
+                VsrMessage::Covered { to } => [unnamed(to); 2],
+                VsrMessage::ReadIndex { index, .. } => [unnamed(index); 2],
+                VsrMessage::StartViewChange { .. }
+                | VsrMessage::RequestReadIndex { .. }
+                | VsrMessage::ConfirmView { .. }
+                | VsrMessage::ViewConfirmed { .. }
+                | VsrMessage::HandOver { .. } => [(0, None); 2],
+            },
         };
         ends.order_by_key(|(op, _)| *op);
         let [(first, _), (last, hash)] = ends;

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::hash::Hash;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::node::{Effect, GroupStatus, Input, Message, NodeStatus};
+use chronon_core::node::{GroupStatus, NodeEffect, NodeInput, NodeStatus, PeerMessage};
 use chronon_core::types::{GroupId, NodeId, Now};
 use chronon_testbed::page::bands::BandKind;
 use chronon_testbed::page::columns::NONE;
@@ -12,7 +12,7 @@ use chronon_testbed::page::render::{columns_of, rendered};
 use chronon_testbed::page::tape::{About, Step};
 use serde_json::{Value, json};
 
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::oracle::{Observed, Oracle as _};
 use crate::report::html::abridged::abridged;
 use crate::report::html::recorder::Recorder;
@@ -46,7 +46,7 @@ impl ClusterSketch {
     /// `nodes` must ascend and include every sender of a message. They get the first lanes.
     pub(crate) fn new(nodes: Vec<NodeId>) -> Self {
         // The recorder reads only the nodes and the clients of a configuration.
-        let config = RunConfig { nodes, ..RunConfig::default() };
+        let config = Setup { nodes, ..Setup::default() };
         let (recorder, replicas, waiting) =
             (Recorder::new(&config, 0, Words::none()), SortedMap::new(), SortedMap::new());
         Self { is_skipping: false, recorder, replicas, has_node_steps: false, waiting }
@@ -79,8 +79,8 @@ impl ClusterSketch {
         &mut self,
         at: u64,
         node: NodeId,
-        input: &Input,
-        effects: &[Effect],
+        input: &NodeInput,
+        effects: &[NodeEffect],
         status: Option<&NodeStatus>,
     ) -> Vec<GroupStatus> {
         let lane = self.recorder.record().lane(node);
@@ -91,7 +91,7 @@ impl ClusterSketch {
                 .for_each(|((lane, _), status)| record.tape.change(*lane, replica(&drawn(status))));
         }
         if !self.is_skipping {
-            if let Input::Disk(done) = input {
+            if let NodeInput::Disk(done) = input {
                 self.observe(at, &Observed::DiskCompleted { node, done });
             }
             self.observe(at, &Observed::Input { node, boot: 0, now: Now::default(), input });
@@ -113,15 +113,15 @@ impl ClusterSketch {
             return entered;
         }
         self.observe(at, &Observed::Step { node, effects, status, changed: &changed });
-        let is_sent = |effect: &&Effect| matches!(effect, Effect::Send { .. });
+        let is_sent = |effect: &&NodeEffect| matches!(effect, NodeEffect::Send { .. });
         let sent = effects.iter().rev().filter(is_sent);
         for (effect, sending) in sent.zip(self.recorder.record().tape.sendings.iter_mut().rev()) {
-            if let Effect::Send { message: Message::Group { group, .. }, .. } = effect {
+            if let NodeEffect::Send { message: PeerMessage::Group { group, .. }, .. } = effect {
                 sending.about.group = Self::id_of(*group);
             }
         }
         for effect in effects {
-            if let Effect::Disk(op) = effect {
+            if let NodeEffect::Disk(op) = effect {
                 self.observe(at, &Observed::DiskSubmitted { node, op });
             }
         }
@@ -203,16 +203,16 @@ fn drawn(status: &GroupStatus) -> GroupStatus {
     GroupStatus { group: GroupId::new(ClusterSketch::id_of(status.group)), ..*status }
 }
 
-fn group_of(input: &Input) -> Option<GroupId> {
+fn group_of(input: &NodeInput) -> Option<GroupId> {
     match input {
-        Input::Message { message: Message::Group { group, .. }, .. }
-        | Input::SideEffectDone { group, .. }
-        | Input::LookUp { group, .. } => Some(*group),
-        Input::Client { request, .. } => Some(request.group),
-        Input::Query { query, .. } => Some(query.group),
-        Input::Work { work, .. } => Some(work.group),
-        Input::Order { order, .. } => Some(order.group),
-        Input::Message { .. } | Input::Disk(_) | Input::Timeout | Input::Leave => None,
+        NodeInput::Message { message: PeerMessage::Group { group, .. }, .. }
+        | NodeInput::SideEffectDone { group, .. }
+        | NodeInput::LookUp { group, .. } => Some(*group),
+        NodeInput::Client { request, .. } => Some(request.group),
+        NodeInput::Query { query, .. } => Some(query.group),
+        NodeInput::Work { work, .. } => Some(work.group),
+        NodeInput::Order { order, .. } => Some(order.group),
+        NodeInput::Message { .. } | NodeInput::Disk(_) | NodeInput::Timeout | NodeInput::Leave => None,
     }
 }
 

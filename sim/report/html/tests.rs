@@ -27,7 +27,7 @@ fn count(facts: &Value, column: &str) -> u64 {
 #[test]
 fn recording_does_not_change_a_run_and_the_page_names_the_violation() {
     let (simulation, config) = failing();
-    let unwatched = simulation.execute(config.clone(), None);
+    let unwatched = simulation.run(config.clone(), None);
     let (report, picture) = watch_run(&simulation, config.clone());
     assert_eq!((report.hash, &report.cause), (unwatched.hash, &unwatched.cause));
     assert_ne!(report.exit_code(), ALL_HELD);

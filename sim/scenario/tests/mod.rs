@@ -5,9 +5,9 @@ mod roles;
 use chronon_core::collections::sorted::Order as _;
 
 use super::{Scenario, text_of_run};
-use crate::config::{Ahead, Fork, RunConfig};
+use crate::config::{Ahead, Fork, Setup};
 use crate::env::net::{Endpoint, MessageKind};
-use crate::released::faults::FaultKind;
+use crate::faults::plan::kind::FaultKind;
 use crate::report::explain::explain_run;
 use crate::run::NOTHING_COMPARED;
 use crate::standard;
@@ -91,7 +91,7 @@ fn small_bounds_can_be_asked_for() {
 #[test]
 fn a_seed_that_is_saved_is_read_back_as_it_was_drawn() {
     for seed in 0..200 {
-        let mut drawn = RunConfig::of_seed(seed, &["bank", "register"]);
+        let mut drawn = Setup::of_seed(seed, &["bank", "register"]);
         if seed % 2 == 1 {
             drawn.fork(Fork { at: WorldTime::from_nanos(30 * SECOND), branch: seed }, Ahead::Drawn);
         }
@@ -106,10 +106,10 @@ fn a_seed_that_is_saved_is_read_back_as_it_was_drawn() {
 #[test]
 fn half_of_the_seeds_have_brokers_and_are_saved_with_them() {
     let simulation = standard::simulation();
-    let all = (0..200).map(|seed| simulation.draw_run(seed));
-    let with_brokers: Vec<RunConfig> = all.filter(|drawn| drawn.broker.is_some()).collect();
+    let all = (0..200).map(|seed| simulation.setup_of_seed(seed));
+    let with_brokers: Vec<Setup> = all.filter(|drawn| drawn.broker.is_some()).collect();
     assert!((90..=130).contains(&with_brokers.len()), "{} of 200 seeds have brokers", with_brokers.len());
-    let changing = crate::config::NODE_CHANGES.take(40).map(|seed| simulation.draw_run(seed));
+    let changing = crate::config::NODE_CHANGES.take(40).map(|seed| simulation.setup_of_seed(seed));
     for drawn in with_brokers.into_iter().chain(changing) {
         let text = text_of_run("brokers", &drawn);
         let read = Scenario::parse(&text, simulation.kinds())
@@ -143,7 +143,7 @@ fn an_unreached_mark_fails_the_run_and_an_unknown_mark_is_refused() {
     let expecting = |mark: &str| format!("[[group]]\nkind = \"register\"\n[expect]\nmarks = [\"{mark}\"]\n");
     let run = |mark| {
         let scenario = parse(&expecting(mark));
-        let report = standard::simulation().execute(scenario.run_config(), None);
+        let report = standard::simulation().run(scenario.run_config(), None);
         scenario.judge(report).cause.map(|cause| cause.to_string())
     };
     assert_eq!(run("engine: idle journal notes its last barrier"), None);
@@ -161,7 +161,7 @@ fn a_missing_event_fate_fails_the_run() {
     };
     let run = |fates| {
         let scenario = parse(&expecting(fates));
-        let report = standard::simulation().execute(scenario.run_config(), None);
+        let report = standard::simulation().run(scenario.run_config(), None);
         scenario.judge(report).cause.map(|cause| cause.to_string())
     };
     assert_eq!(run("accepted = 10, duplicate = 3"), None);
@@ -175,7 +175,7 @@ fn a_missing_event_fate_fails_the_run() {
 fn a_mark_that_a_scenario_rules_out_fails_a_run() {
     let ruling_out = |mark: &str| {
         let scenario = parse(&format!("[[group]]\nkind = \"register\"\n[expect]\nnever = [\"{mark}\"]\n"));
-        let report = standard::simulation().execute(scenario.run_config(), None);
+        let report = standard::simulation().run(scenario.run_config(), None);
         scenario.judge(report).cause.map(|cause| cause.to_string())
     };
     assert_eq!(ruling_out("engine: no space is left"), None);
@@ -196,7 +196,7 @@ fn the_longest_entry_is_measured_in_commands() {
             "disk_barrier = \"50ms\"\n[[group]]\nkind = \"register\"\n[clients]\ncount = {count}\n\
              [expect]\nentry_commands_min = 2\n"
         ));
-        let report = standard::simulation().execute(scenario.run_config(), None);
+        let report = standard::simulation().run(scenario.run_config(), None);
         let held = report.tally.entry_commands_max;
         (held, scenario.judge(report).cause.map(|cause| cause.to_string()))
     };
@@ -341,7 +341,7 @@ fn every_saved_seed_documents_its_failure_cause_and_fix() {
 fn a_skipped_fault_is_reported_with_its_reason_and_counted_separately() {
     let run = |faults: &[&str]| {
         let faults: Vec<String> = faults.iter().map(|fault| format!("[[fault]]\n{fault}\n")).collect();
-        let report = standard::simulation().execute(parse(&faults.concat()).run_config(), None);
+        let report = standard::simulation().run(parse(&faults.concat()).run_config(), None);
         assert_eq!(report.cause, None);
         let deviations: Vec<String> = report.deviations.iter().map(ToString::to_string).collect();
         let count = |counts: &std::collections::BTreeMap<_, u64>| counts.values().sum::<u64>();
@@ -383,10 +383,8 @@ fn a_skipped_fault_is_reported_with_its_reason_and_counted_separately() {
 }
 
 fn run(text: &str) -> crate::run::Report {
-    standard::simulation().execute(
-        Scenario::parse(text, standard::simulation().kinds()).expect("a scenario").run_config(),
-        None,
-    )
+    standard::simulation()
+        .run(Scenario::parse(text, standard::simulation().kinds()).expect("a scenario").run_config(), None)
 }
 
 #[test]
@@ -463,7 +461,7 @@ fn a_stall_beyond_the_budget_passes_and_names_its_cause() {
     let wipe = |at, node| format!("[[fault]]\nwipe = {{ at = \"{at}s\", node = {node}, down = \"1s\" }}\n");
     let text = format!("beyond_budget = true\ndisks_lost_max = 2\n{HEAD}{}{}", wipe(5, 1), wipe(6, 2));
     let scenario = Scenario::parse(&text, standard::simulation().kinds()).expect("a scenario");
-    let report = scenario.judge(standard::simulation().execute(scenario.run_config(), None));
+    let report = scenario.judge(standard::simulation().run(scenario.run_config(), None));
     assert_eq!(report.cause, None);
     let stall = report.stall.expect("one of three voters is left");
     assert_eq!(stall, "group 1: quorum: too many of the group's nodes have halted or lost their disks");
@@ -493,7 +491,7 @@ fn every_unmet_expectation_is_reported_and_explained_separately() {
 fn running_out_of_time_for_operations_is_not_a_stall() {
     let text = format!("operations_min = 100000\nheal = \"5s\"\n{HEAD}[clients]\nthink = \"50ms\"\n");
     let config = Scenario::parse(&text, standard::simulation().kinds()).expect("a scenario").run_config();
-    let report = standard::simulation().execute(config, None);
+    let report = standard::simulation().run(config, None);
     let cause = report.cause.expect("clients take their time").to_string();
     let expected = "Heals: too few operations 5 s after all faults and changes ended, although the cluster \
                     still makes progress: ";
@@ -561,7 +559,7 @@ fn site_of(rest: &str) -> String {
     let text =
         format!("name = 'a'\nlength = '3s'\ncluster = {{ nodes = 1 }}\nclients = {{ think = '1s' }}\n{rest}");
     let scenario = Scenario::parse(&text, standard::simulation().kinds()).expect("a scenario");
-    let report = scenario.judge(standard::simulation().execute(scenario.run_config(), None));
+    let report = scenario.judge(standard::simulation().run(scenario.run_config(), None));
     report.cause.map(|cause| cause.site()).unwrap_or_default()
 }
 

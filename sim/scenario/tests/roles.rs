@@ -24,7 +24,7 @@ fn run(faults: &[&str], protocol: Protocol) -> (Report, Vec<String>) {
         hit.extend(rest.and_then(|rest| rest.split(' ').next()).map(str::to_owned));
     };
     let setup = parse(faults).expect("a scenario").run_config_under(Some(protocol));
-    let report = standard::simulation().execute(setup, Some(&mut note));
+    let report = standard::simulation().run(setup, Some(&mut note));
     assert!(report.cause.is_none(), "{:?}", report.cause);
     (report, hit)
 }

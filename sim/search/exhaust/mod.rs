@@ -25,8 +25,7 @@ use chronon_core::kernel::ChrApplication;
 use chronon_core::node::flush_bytes_least;
 use chronon_core::types::{Archiving, Nanos};
 
-use crate::config::{Asks, RunConfig, WorldConfig};
-pub use crate::released::search::{explore, explore_setup, little_to_do, run_with, run_with_setup};
+use crate::config::{Asks, Setup};
 use crate::run::{Cause, Report, Simulation};
 use crate::scenario::{nodes_up_to, quiet_run};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
@@ -37,9 +36,9 @@ pub use crash::{Crash, Crashes, Left, Who};
 
 /// The bounds of a search.
 #[derive(Clone, Debug)]
-pub struct Scope<C = WorldConfig> {
-    /// The run into which crashes are injected: a [`WorldConfig`] or a [`crate::config::Setup`].
-    pub config: C,
+pub struct Scope {
+    /// The run into which crashes are injected.
+    pub config: Setup,
     /// The earliest time of a crash.
     pub from: WorldTime,
     /// Maximum number of crashes per run.
@@ -61,7 +60,7 @@ pub struct Explored {
 }
 
 /// Returns a short run with one client that still exercises every use of the disk.
-pub(crate) fn small_run(nodes: u32, requests: u64, kinds: &[&str]) -> RunConfig {
+pub(crate) fn small_run(nodes: u32, requests: u64, kinds: &[&str]) -> Setup {
     let mut config = quiet_run(&nodes_up_to(nodes), &kinds[..1]);
     config.asking = Asks::everything(1, &config.groups);
     config.clients.think_ns = MILLISECOND;
@@ -87,7 +86,7 @@ pub(crate) fn small_run(nodes: u32, requests: u64, kinds: &[&str]) -> RunConfig 
 /// Tries every crash within `scope`, on `jobs` threads.
 pub(crate) fn explore_scope<A, W>(
     simulation: &Simulation<A, W>,
-    scope: &Scope<RunConfig>,
+    scope: &Scope,
     jobs: usize,
     stop: &AtomicBool,
 ) -> Explored
@@ -123,7 +122,7 @@ where
 /// Runs with exactly these crashes, and passes each trace line to `tell`, if given.
 pub(crate) fn run_with_crashes<A: ChrApplication, W: Workload<A>>(
     simulation: &Simulation<A, W>,
-    scope: &Scope<RunConfig>,
+    scope: &Scope,
     crashes: &Crashes,
     mut tell: Option<&mut dyn FnMut(&str)>,
 ) -> Report {
@@ -158,7 +157,7 @@ pub(crate) fn run_with_crashes<A: ChrApplication, W: Workload<A>>(
 type Seen = Mutex<HashMap<u128, usize>>;
 
 struct Explorer<'a> {
-    scope: &'a Scope<RunConfig>,
+    scope: &'a Scope,
     seen: &'a Seen,
     over: [&'a AtomicBool; 2],
     found: Explored,

@@ -10,7 +10,7 @@ use super::process::{Ended, Running};
 use super::programs::Program;
 use super::trial::{SearchResult, Trial, record_of};
 use super::verdict::{Exposed, Finding};
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::run::{ALL_HELD, NOTHING_COMPARED};
 use crate::scenario::{self, Scenario};
 use crate::standard;
@@ -32,8 +32,9 @@ impl Trial<'_> {
         let mut finding = finding.clone();
         let mut tried = 0;
         loop {
-            let config =
-                standard::simulation().with_consensus(Some(program.seed_consensus())).draw_run(finding.seed);
+            let config = standard::simulation()
+                .with_consensus(Some(program.seed_consensus()))
+                .setup_of_seed(finding.seed);
             // A run that ends without a result proves nothing.
             match self.passes_without(program, fault, &config, until) {
                 Ok(true) => return Ok(Exposed::Shown(finding.seed)),
@@ -81,7 +82,7 @@ impl Trial<'_> {
         &self,
         program: &Program,
         fault: &str,
-        config: &RunConfig,
+        config: &Setup,
         until: Instant,
     ) -> Result<bool, Ended> {
         let Some(less) = without(config, fault) else { return Ok(false) };
@@ -106,7 +107,7 @@ fn is_removable(fault: &str) -> bool {
 }
 
 /// Removes one kind of fault from a run. Returns `None` if the run has no such fault.
-fn without(config: &RunConfig, fault: &str) -> Option<RunConfig> {
+fn without(config: &Setup, fault: &str) -> Option<Setup> {
     let mut less = config.clone();
     less.plan.retain(|other| !is_named(&other.what, fault));
     match fault {
@@ -134,13 +135,13 @@ mod tests {
     fn a_fault_is_removed_from_a_run_that_has_it() {
         let simulation = standard::simulation();
         let has = |seed: &u64| {
-            let plan = simulation.draw_run(*seed).plan;
+            let plan = simulation.setup_of_seed(*seed).plan;
             plan.iter().any(|fault| fault.what.word() == "crash")
         };
-        let with = simulation.draw_run((1..100).find(has).expect("a seed with crashes"));
+        let with = simulation.setup_of_seed((1..100).find(has).expect("a seed with crashes"));
         let less = without(&with, "crash").expect("a smaller run");
         assert!(!less.plan.is_empty() && less.plan.iter().all(|fault| fault.what.word() != "crash"));
-        let none = simulation.draw_run((1..100).find(|seed| !has(seed)).expect("a seed without"));
+        let none = simulation.setup_of_seed((1..100).find(|seed| !has(seed)).expect("a seed without"));
         assert!(without(&none, "crash").is_none());
     }
 }

@@ -34,7 +34,7 @@ impl Shrinking<'_> {
         let (scenario, out) = (self.dir.join(format!("{name}.toml")), tree.work().join("shrink.log"));
         let failed = |error| Ended::Failed(format!("{}: {error}", out.display()));
         let mut command = program.command();
-        command.args(["--json", "shrink", &finding.seed.to_string(), "-o"]).arg(scenario);
+        command.args(["--json", "shrink", &finding.seed.to_string(), "--out"]).arg(scenario);
         command.args(["--for", &format!("{}ms", self.time.as_millis())]);
         command.args(["--consensus", program.seed_consensus().name()]);
         command.stdin(Stdio::null()).stderr(Stdio::null()).stdout(File::create(&out).map_err(failed)?);

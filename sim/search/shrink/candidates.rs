@@ -1,13 +1,13 @@
 //! Generators of smaller runs for the shrinker to try. Each returns its smallest candidate first.
 
 use crate::broker::generator::kinds_of;
-use crate::config::{Asks, BrokerSetup, ClientModel, RunConfig};
+use crate::config::{Asks, BrokerSetup, ClientModel, Setup};
 use crate::faults::plan::kind::{FaultKind, sort_plan};
 use crate::scenario::quiet_run;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
 /// Returns runs whose fault phase ends at the failure, or right after the last fault starts.
-pub(super) fn ends_at(config: &RunConfig, at: WorldTime) -> Vec<RunConfig> {
+pub(super) fn ends_at(config: &Setup, at: WorldTime) -> Vec<Setup> {
     let mut ended = config.clone();
     ended.plan.retain(|fault| fault.at <= at);
     let after = round_up(at.as_nanos() + 1);
@@ -22,13 +22,13 @@ pub(super) fn ends_at(config: &RunConfig, at: WorldTime) -> Vec<RunConfig> {
 }
 
 /// Returns the start time of the last fault, in nanoseconds.
-fn last_start(config: &RunConfig) -> u64 {
+fn last_start(config: &Setup) -> u64 {
     config.plan.last().map_or(0, |fault| fault.at.as_nanos())
 }
 
 /// Ends the fault phase by `ns`, and moves later changes before that end, as scenario files
 /// require.
-fn end_by(config: &mut RunConfig, ns: u64) {
+fn end_by(config: &mut Setup, ns: u64) {
     config.faults_ns = config.faults_ns.min(ns);
     let last = WorldTime::from_nanos(config.faults_ns.saturating_sub(1));
     config.changes.iter_mut().for_each(|change| change.at = change.at.min(last));
@@ -47,13 +47,13 @@ fn end_by(config: &mut RunConfig, ns: u64) {
 }
 
 /// Returns runs with a single group, and then runs with one group removed.
-pub(super) fn fewer_groups(config: &RunConfig) -> Vec<RunConfig> {
+pub(super) fn fewer_groups(config: &Setup) -> Vec<Setup> {
     let ids: Vec<_> = config.groups.iter().map(|init| init.group).collect();
     let alone = ids.iter().filter_map(|id| {
         let others = ids.iter().filter(|other| *other != id);
         others.into_iter().try_fold(config.clone(), |smaller, other| smaller.without_group(*other))
     });
-    let mut tries: Vec<RunConfig> = alone.collect();
+    let mut tries: Vec<Setup> = alone.collect();
     if ids.len() > 2 {
         tries.extend(ids.iter().filter_map(|id| config.without_group(*id)));
     }
@@ -62,7 +62,7 @@ pub(super) fn fewer_groups(config: &RunConfig) -> Vec<RunConfig> {
 }
 
 /// Returns runs with a single client, with one client removed, and with one session removed.
-pub(super) fn fewer_clients(config: &RunConfig) -> Vec<RunConfig> {
+pub(super) fn fewer_clients(config: &Setup) -> Vec<Setup> {
     let ids = config.client_ids();
     let mut tries = Vec::new();
     if ids.len() > 1 {
@@ -77,7 +77,7 @@ pub(super) fn fewer_clients(config: &RunConfig) -> Vec<RunConfig> {
 }
 
 /// Returns runs with one node removed.
-pub(super) fn fewer_nodes(config: &RunConfig) -> Vec<RunConfig> {
+pub(super) fn fewer_nodes(config: &Setup) -> Vec<Setup> {
     if config.nodes.len() < 2 {
         return Vec::new();
     }
@@ -85,7 +85,7 @@ pub(super) fn fewer_nodes(config: &RunConfig) -> Vec<RunConfig> {
 }
 
 /// Returns runs with a prefix of the membership changes, and then runs with one change removed.
-pub(super) fn fewer_changes(config: &RunConfig) -> Vec<RunConfig> {
+pub(super) fn fewer_changes(config: &Setup) -> Vec<Setup> {
     let with = |keeps: &dyn Fn(usize) -> bool| {
         let mut smaller = config.clone();
         let mut place = 0..;
@@ -98,7 +98,7 @@ pub(super) fn fewer_changes(config: &RunConfig) -> Vec<RunConfig> {
 }
 
 /// Returns runs in which the generator leaves out a family of calls, and then runs without one call.
-pub(super) fn fewer_calls(config: &RunConfig) -> Vec<RunConfig> {
+pub(super) fn fewer_calls(config: &Setup) -> Vec<Setup> {
     let Some(setup) = config.broker.as_ref().and_then(|broker| broker.generator.as_ref()) else {
         return Vec::new();
     };
@@ -116,10 +116,10 @@ pub(super) fn fewer_calls(config: &RunConfig) -> Vec<RunConfig> {
 }
 
 /// A function that resets one setting of a run to its default.
-type Reset = fn(&RunConfig) -> RunConfig;
+type Reset = fn(&Setup) -> Setup;
 
 /// Returns the simplifications that change `config`. Each resets a setting or rounds its numbers.
-pub(super) fn resets(config: &RunConfig) -> Vec<Reset> {
+pub(super) fn resets(config: &Setup) -> Vec<Reset> {
     let all: &[Reset] = &[
         |config| with(config, |own, _| own.broker = None),
         |config| {
@@ -227,13 +227,13 @@ pub(super) fn resets(config: &RunConfig) -> Vec<Reset> {
     all.iter().copied().filter(|usual| usual(config) != *config).collect()
 }
 
-fn with(config: &RunConfig, change: fn(&mut RunConfig, &RunConfig)) -> RunConfig {
+fn with(config: &Setup, change: fn(&mut Setup, &Setup)) -> Setup {
     let mut changed = config.clone();
     change(&mut changed, &quiet_run(&config.nodes, &[]));
     changed
 }
 
-fn with_brokers(config: &RunConfig, change: fn(&mut BrokerSetup)) -> RunConfig {
+fn with_brokers(config: &Setup, change: fn(&mut BrokerSetup)) -> Setup {
     let mut changed = config.clone();
     changed.broker.iter_mut().for_each(change);
     changed
@@ -245,11 +245,11 @@ fn round_all<const N: usize>(spans: [&mut u64; N]) {
 }
 
 /// Keeps `requests_max`: [`fewer_requests`] lowers it, and a reset would undo that in every round.
-fn reset_clients(own: &mut RunConfig, usual: &RunConfig) {
+fn reset_clients(own: &mut Setup, usual: &Setup) {
     own.clients = ClientModel { requests_max: own.clients.requests_max, ..usual.clients };
 }
 
-fn reset_groups(own: &mut RunConfig, usual: &RunConfig) {
+fn reset_groups(own: &mut Setup, usual: &Setup) {
     for init in &mut own.groups {
         init.voters.clone_from(&own.nodes);
         init.sessions_max = usual.groups[0].sessions_max;
@@ -258,7 +258,7 @@ fn reset_groups(own: &mut RunConfig, usual: &RunConfig) {
 }
 
 /// Returns runs with a lower limit of requests per session.
-pub(super) fn fewer_requests(config: &RunConfig) -> Vec<RunConfig> {
+pub(super) fn fewer_requests(config: &Setup) -> Vec<Setup> {
     let bounds = [1, 2, 3, 5, 10, 20, 50, 100, 200, 500, 1000];
     let fewer = bounds.into_iter().filter(|bound| *bound < config.clients.requests_max);
     fewer
@@ -272,7 +272,7 @@ pub(super) fn fewer_requests(config: &RunConfig) -> Vec<RunConfig> {
 }
 
 /// Returns runs with a shorter gap before one timed fault. All later faults move with it.
-pub(super) fn earlier(config: &RunConfig) -> Vec<RunConfig> {
+pub(super) fn earlier(config: &Setup) -> Vec<Setup> {
     let mut tries = Vec::new();
     for (place, fault) in config.timed_faults() {
         let before = previous_start(config, place);
@@ -288,12 +288,12 @@ pub(super) fn earlier(config: &RunConfig) -> Vec<RunConfig> {
 }
 
 /// Returns the start time of the last timed fault before index `place`, in nanoseconds.
-pub(super) fn previous_start(config: &RunConfig, place: usize) -> Option<u64> {
+pub(super) fn previous_start(config: &Setup, place: usize) -> Option<u64> {
     config.plan[..place].iter().rfind(|fault| !fault.what.is_staged()).map(|fault| fault.at.as_nanos())
 }
 
 /// Moves the faults from index `place` on, and the end of the fault phase, earlier by `by`.
-fn sooner(config: &RunConfig, place: usize, by: u64) -> RunConfig {
+fn sooner(config: &Setup, place: usize, by: u64) -> Setup {
     let mut changed = config.clone();
     for fault in &mut changed.plan[place..] {
         fault.at = WorldTime::from_nanos(fault.at.as_nanos() - by);

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use chronon_core::kernel::ChrApplication;
 
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::run::{Report, Simulation};
 use crate::time::WorldTime;
 use crate::workload::Workload;
@@ -27,7 +27,7 @@ impl<'a, A: ChrApplication, W: Workload<A>> Checkpoints<'a, A, W> {
     }
 
     /// Runs `setup` until it ends or `is_over` returns true.
-    pub(super) fn run(&mut self, setup: &RunConfig, is_over: &dyn Fn() -> bool) -> Report {
+    pub(super) fn run(&mut self, setup: &Setup, is_over: &dyn Fn() -> bool) -> Report {
         let mut world = match self.resume(setup) {
             Some(world) => world,
             None => match self.simulation.begin(setup.clone(), Vec::new(), false) {
@@ -48,7 +48,7 @@ impl<'a, A: ChrApplication, W: Workload<A>> Checkpoints<'a, A, W> {
     }
 
     /// Returns the latest saved world from which `setup` can continue, and drops the later ones.
-    fn resume(&mut self, setup: &RunConfig) -> Option<World<A, W>> {
+    fn resume(&mut self, setup: &Setup) -> Option<World<A, W>> {
         loop {
             match self.saved.last()?.replan(setup) {
                 Some(world) => return Some(world),
@@ -71,7 +71,7 @@ mod tests {
     fn a_resumed_run_equals_a_run_from_the_start() {
         let simulation = standard::simulation();
         for seed in 1..=4 {
-            let mut whole = simulation.draw_run(seed);
+            let mut whole = simulation.setup_of_seed(seed);
             whole.faults_ns = 12 * SECOND;
             whole.operations_min = 0;
             whole.changes.clear();
@@ -86,7 +86,7 @@ mod tests {
             // The first removes a fault, and the second brings it back.
             for setup in [without, whole] {
                 assert!(runner.resume(&setup).is_some(), "seed {seed}");
-                let (resumed, fresh) = (runner.run(&setup, &|| false), simulation.execute(setup, None));
+                let (resumed, fresh) = (runner.run(&setup, &|| false), simulation.run(setup, None));
                 assert_eq!((resumed.hash, resumed.counts), (fresh.hash, fresh.counts), "seed {seed}");
             }
         }

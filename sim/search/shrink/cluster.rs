@@ -4,12 +4,12 @@ use chronon_core::collections::sorted::Order as _;
 use chronon_testbed::search::shrink::{self, Shrinker, Subject};
 
 use super::{candidates, weaken};
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::run::{Cause, Report};
 use crate::time::WorldTime;
 
 /// Runs a candidate on one thread. It may stop early once the function returns true.
-pub(crate) type Runner<'a> = Box<dyn FnMut(&RunConfig, &dyn Fn() -> bool) -> Report + 'a>;
+pub(crate) type Runner<'a> = Box<dyn FnMut(&Setup, &dyn Fn() -> bool) -> Report + 'a>;
 
 /// A simulated cluster of any application.
 pub(crate) struct Cluster<'a> {
@@ -39,12 +39,12 @@ pub(crate) enum Scope {
 }
 
 impl Subject for Cluster<'_> {
-    type Plan = RunConfig;
+    type Plan = Setup;
     type Failure = (Cause, WorldTime);
 
     const KEEPS_REJECTED: bool = true;
 
-    fn runner(&self) -> shrink::Runner<'_, RunConfig, Self::Failure> {
+    fn runner(&self) -> shrink::Runner<'_, Setup, Self::Failure> {
         let mut runner = (self.new_runner)();
         Box::new(move |config, is_abandoned| {
             let report = runner(config, is_abandoned);
@@ -62,7 +62,7 @@ impl Subject for Cluster<'_> {
         shrinker.repeat(round);
     }
 
-    fn admits(&self, config: &RunConfig, candidate: &RunConfig) -> bool {
+    fn admits(&self, config: &Setup, candidate: &Setup) -> bool {
         let is_in_scope = match self.goal.scope {
             Scope::Everything => true,
             Scope::Faults => candidate.with_faults(|_| false) == config.with_faults(|_| false),
@@ -71,7 +71,7 @@ impl Subject for Cluster<'_> {
         is_in_scope && candidate.check_changes().is_ok()
     }
 
-    fn seed_mut(config: &mut RunConfig) -> &mut u64 {
+    fn seed_mut(config: &mut Setup) -> &mut u64 {
         &mut config.seed
     }
 }
@@ -110,7 +110,7 @@ fn cut_the_end(shrinker: &mut Shrinker<'_, Cluster<'_>>) {
 }
 
 /// Returns the indexes of the faults, from the one that starts last to the one that starts first.
-fn latest_first(config: &RunConfig) -> impl Iterator<Item = usize> + use<> {
+fn latest_first(config: &Setup) -> impl Iterator<Item = usize> + use<> {
     let mut indexes: Vec<usize> = config.listed_faults().map(|(index, _)| index).collect();
     indexes.order_by_key(|index| config.plan[*index].at);
     indexes.into_iter().rev()

@@ -24,9 +24,8 @@ use std::time::{Duration, Instant};
 use chronon_core::kernel::ChrApplication;
 use chronon_testbed::search::shrink as engine;
 
-use crate::config::{RunConfig, WorldConfig};
-pub use crate::released::search::{shrink, shrink_setup};
-use crate::run::{Cause, Report, Simulation};
+use crate::config::Setup;
+use crate::run::{Cause, Simulation};
 use crate::time::WorldTime;
 use crate::workload::Workload;
 use checkpoints::Checkpoints;
@@ -43,9 +42,9 @@ pub struct Effort {
 
 /// The result of shrinking.
 #[derive(Clone, Debug)]
-pub struct Shrunk<C = WorldConfig> {
+pub struct Shrunk {
     /// The smallest failing run that was found.
-    pub config: C,
+    pub config: Setup,
     /// Its failure.
     pub cause: Cause,
     /// The simulated time of the failure.
@@ -71,7 +70,7 @@ pub struct Size {
 
 impl Size {
     /// Returns the size of `config`.
-    pub(crate) fn of_run(config: &RunConfig) -> Self {
+    pub(crate) fn of_run(config: &Setup) -> Self {
         Self {
             faults: config.plan.len(),
             nodes: config.nodes.len(),
@@ -96,36 +95,23 @@ pub fn is_shrinkable(cause: &Cause) -> bool {
     matches!(cause, Cause::World(_) | Cause::Panic { .. })
 }
 
-/// Shrinks `config`, whose failure and failure time are `first`.
-///
-/// `run` runs a candidate. `tell` is called after each successful reduction. Setting `stop` ends
-/// the search.
-pub(crate) fn shrink_with(
-    run: &(dyn Fn(RunConfig) -> Report + Sync),
-    config: RunConfig,
-    first: (Cause, WorldTime),
-    effort: Effort,
-    stop: &AtomicBool,
-    tell: &mut dyn FnMut(Standing),
-) -> Shrunk<RunConfig> {
-    search(&|| Box::new(|setup, _| run(setup.clone())), config, first, Goal::OWN_FAILURE, effort, stop, tell)
-}
-
 impl<A: ChrApplication, W: Workload<A>> Simulation<A, W>
 where
     Self: Sync,
 {
-    /// Like [`shrink_with`], but faster: candidates resume from saved worlds, and stop as soon as
-    /// their result no longer matters.
+    /// Shrinks `config`, whose failure and failure time are `first`. Candidates resume from saved worlds, and stop
+    /// as soon as their result no longer matters.
+    ///
+    /// `tell` is called after each successful reduction. Setting `stop` ends the search.
     pub(crate) fn shrink_run(
         &self,
-        config: RunConfig,
+        config: Setup,
         first: (Cause, WorldTime),
         goal: Goal<'_>,
         effort: Effort,
         stop: &AtomicBool,
         tell: &mut dyn FnMut(Standing),
-    ) -> Shrunk<RunConfig> {
+    ) -> Shrunk {
         let new_runner = || -> Runner<'_> {
             let mut checkpoints = Checkpoints::new(self);
             Box::new(move |setup, is_over| checkpoints.run(setup, is_over))
@@ -145,17 +131,17 @@ where
 
 fn search<'a>(
     new_runner: &'a (dyn Fn() -> Runner<'a> + Sync),
-    config: RunConfig,
+    config: Setup,
     first: (Cause, WorldTime),
     goal: Goal<'a>,
     effort: Effort,
     stop: &AtomicBool,
     tell: &mut dyn FnMut(Standing),
-) -> Shrunk<RunConfig> {
+) -> Shrunk {
     let deadline = effort.time.map(|time| Instant::now() + time);
     let is_over =
         || stop.load(Ordering::Relaxed) || deadline.is_some_and(|deadline| Instant::now() >= deadline);
-    let mut tell = |config: &RunConfig, tried| tell(Standing { size: Size::of_run(config), tried });
+    let mut tell = |config: &Setup, tried| tell(Standing { size: Size::of_run(config), tried });
     let engine::Smallest { plan, failure: (cause, at), tried, finished } =
         engine::shrink(&Cluster { new_runner, goal }, config, first, effort.jobs, &is_over, &mut tell);
     Shrunk { config: plan, cause, at, tried, finished }

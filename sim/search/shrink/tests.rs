@@ -2,8 +2,8 @@ use std::sync::atomic::AtomicBool;
 
 use chronon_core::types::{GroupId, MembershipChange};
 
-use super::{Effort, Shrunk, Size, shrink_with};
-use crate::config::RunConfig;
+use super::{Effort, Goal, Runner, Shrunk, Size, search};
+use crate::config::Setup;
 use crate::faults::changes::{Change, Wanted};
 use crate::faults::plan::kind::FaultKind;
 use crate::forgetful::failing;
@@ -13,15 +13,21 @@ use crate::time::WorldTime;
 
 const EFFORT: Effort = Effort { jobs: 2, time: None };
 
-fn shrunk(effort: Effort, stop: bool) -> (Cause, Shrunk<RunConfig>, Vec<usize>) {
+fn shrunk(effort: Effort, stop: bool) -> (Cause, Shrunk, Vec<usize>) {
     let (simulation, config) = failing();
-    let first = simulation.execute(config.clone(), None);
+    let first = simulation.run(config.clone(), None);
     let cause = first.cause.expect("the buggy application fails");
-    let run = |config| simulation.execute(config, None);
     let mut sizes = Vec::new();
     let tell = &mut |standing: super::Standing| sizes.push(standing.size.faults);
     let stop = AtomicBool::new(stop);
-    let shrunk = shrink_with(&run, config, (cause.clone(), first.simulated), effort, &stop, tell);
+    let shrunk = simulation.shrink_run(
+        config,
+        (cause.clone(), first.simulated),
+        Goal::OWN_FAILURE,
+        effort,
+        &stop,
+        tell,
+    );
     (cause, shrunk, sizes)
 }
 
@@ -37,7 +43,7 @@ fn shrinking_removes_irrelevant_parts_and_keeps_the_failure() {
     assert_eq!((config.net.loss_ppm, config.clients.repeat_ppm), (0, 0));
     assert!(sizes.is_sorted_by(|before, after| before >= after), "{sizes:?}");
     // The shrunk run reproduces the same failure at the same time.
-    let again = failing().0.execute(config.clone(), None);
+    let again = failing().0.run(config.clone(), None);
     assert_eq!((again.cause, again.simulated), (Some(shrunk.cause.clone()), shrunk.at));
     let text = text_of_run("shrunk", config);
     assert!(text.lines().count() < 35, "the shrunk scenario is short:\n{text}");
@@ -46,19 +52,21 @@ fn shrinking_removes_irrelevant_parts_and_keeps_the_failure() {
 #[test]
 fn runs_with_impossible_membership_changes_are_not_tried() {
     let (simulation, mut config) = failing();
-    let failed = simulation.execute(config.clone(), None);
+    let failed = simulation.run(config.clone(), None);
     config.groups[0].voters.truncate(2);
     let what = Wanted::Members(MembershipChange::Outlive { node: config.nodes[0] });
     let at = WorldTime::from_nanos(config.faults_ns - 1);
     config.changes = vec![Change { at, group: config.groups[0].group, what }];
     let nodes = config.nodes.clone();
-    let run = |config: RunConfig| {
+    let run = |config: &Setup| {
         assert_eq!(config.check_changes(), Ok(()));
         let fails = config.nodes == nodes && !config.changes.is_empty();
         Report { cause: failed.cause.clone().filter(|_| fails), ..failed.clone() }
     };
     let first = (failed.cause.clone().expect("the buggy application fails"), failed.simulated);
-    let shrunk = shrink_with(&run, config, first, EFFORT, &AtomicBool::new(false), &mut |_| {});
+    let new_runner = || -> Runner<'_> { Box::new(|config, _| run(config)) };
+    let stop = AtomicBool::new(false);
+    let shrunk = search(&new_runner, config, first, Goal::OWN_FAILURE, EFFORT, &stop, &mut |_| {});
     assert_eq!(shrunk.config.groups[0].voters.len(), 2);
     assert!(shrunk.config.changes[0].at.as_nanos() < shrunk.config.faults_ns);
 }
@@ -71,7 +79,7 @@ fn a_group_is_removed_with_its_only_voter() {
     lonely.group = GroupId::new(77);
     lonely.voters = vec![last];
     config.groups.push(lonely);
-    let holds = |config: &RunConfig| config.groups.iter().any(|init| init.group == GroupId::new(77));
+    let holds = |config: &Setup| config.groups.iter().any(|init| init.group == GroupId::new(77));
     assert!(holds(&config.without_node(first).expect("other nodes remain")));
     assert!(!holds(&config.without_node(last).expect("other nodes remain")));
 }

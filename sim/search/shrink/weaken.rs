@@ -2,13 +2,13 @@
 //! time.
 
 use super::candidates::{previous_start, round_up};
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::faults::plan::kind::{FaultKind, sort_plan};
 use crate::time::{MICROSECOND, MILLISECOND, SECOND, WorldTime};
 use crate::units::show_span;
 
 /// Returns runs in which the fault at index `place` is weaker, the weakest first.
-pub(super) fn weaker(config: &RunConfig, place: usize) -> Vec<RunConfig> {
+pub(super) fn weaker(config: &Setup, place: usize) -> Vec<Setup> {
     let what = &config.plan[place].what;
     let mut kinds = simpler(config, what);
     kinds.extend(on_fewer_links(what));
@@ -18,7 +18,7 @@ pub(super) fn weaker(config: &RunConfig, place: usize) -> Vec<RunConfig> {
         changed.plan[place].what = what;
         changed
     };
-    let mut tries: Vec<RunConfig> = kinds.into_iter().map(replaced).collect();
+    let mut tries: Vec<Setup> = kinds.into_iter().map(replaced).collect();
     if !what.is_staged() {
         tries.extend(at_round_moments(config, place));
     }
@@ -27,7 +27,7 @@ pub(super) fn weaker(config: &RunConfig, place: usize) -> Vec<RunConfig> {
 
 /// Returns simpler faults: one crash for a power loss, a plain or earlier crash for a crash at a
 /// disk operation, and a clock jump for a clock freeze.
-fn simpler(config: &RunConfig, what: &FaultKind) -> Vec<FaultKind> {
+fn simpler(config: &Setup, what: &FaultKind) -> Vec<FaultKind> {
     match what {
         FaultKind::PowerLoss { down_ns, .. } => {
             let down_ns = *down_ns;
@@ -137,7 +137,7 @@ fn spans_below(ns: u64) -> impl Iterator<Item = u64> {
 
 /// Returns runs in which the fault starts slightly earlier, at a round time. It never moves later,
 /// because [`super::candidates::earlier`] would undo that.
-fn at_round_moments(config: &RunConfig, place: usize) -> Vec<RunConfig> {
+fn at_round_moments(config: &Setup, place: usize) -> Vec<Setup> {
     let at = config.plan[place].at.as_nanos();
     let earliest = previous_start(config, place).unwrap_or(0);
     let units = [SECOND, 100 * MILLISECOND, 10 * MILLISECOND, MILLISECOND, 10 * MICROSECOND];

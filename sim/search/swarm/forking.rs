@@ -44,7 +44,7 @@ impl Forking {
         W: Workload<A>,
     {
         let began = Instant::now();
-        let mut world = match simulation.begin(simulation.draw_run(seed), Vec::new(), false) {
+        let mut world = match simulation.begin(simulation.setup_of_seed(seed), Vec::new(), false) {
             Ok(world) => world,
             Err(report) => return *report,
         };
@@ -132,11 +132,11 @@ mod tests {
         let reports = (1..=100).map(|seed| forking.run(&simulation, seed));
         let report = reports.into_iter().find(|report| report.cause.is_some() && report.future.is_some());
         let report = report.expect("some seed fails only in a fork");
-        let config = simulation.draw_run(report.seed);
+        let config = simulation.setup_of_seed(report.seed);
         let future = report.future.expect("the run is a fork");
         let config =
             simulation.run_of_fork(config, future, Ahead::Drawn).expect("the run reaches the fork step");
-        let again = simulation.execute(config, None);
+        let again = simulation.run(config, None);
         assert_eq!((again.hash, again.cause), (report.hash, report.cause));
     }
 }

@@ -26,7 +26,7 @@ use chronon_core::kernel::ChrApplication;
 use chronon_testbed::search::swarm::{Event, Schedule, run_seeds};
 pub use chronon_testbed::search::swarm::{KnownFailure, Ranges, Seeds};
 
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::run::{Report, Simulation};
 use crate::scenario::Scenario;
 use crate::workload::Workload;
@@ -109,10 +109,11 @@ impl SeedRunner {
             false => simulation.execute_and_confirm(config),
         };
         match (&self.scenario, &self.forking) {
-            (Some(scenario), _) => scenario
-                .judge(execute(RunConfig { seed, ..scenario.run_config_under(simulation.consensus()) })),
+            (Some(scenario), _) => {
+                scenario.judge(execute(Setup { seed, ..scenario.run_config_under(simulation.consensus()) }))
+            }
             (None, Some(forking)) => forking.run(simulation, seed),
-            (None, None) => execute(simulation.draw_run(seed)),
+            (None, None) => execute(simulation.setup_of_seed(seed)),
         }
     }
 }

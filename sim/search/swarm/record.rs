@@ -268,9 +268,9 @@ mod tests {
     #[test]
     fn a_line_that_is_written_is_read_back() {
         let simulation = standard::simulation();
-        let mut config = simulation.draw_base(3);
+        let mut config = simulation.config_of_seed(3);
         config.steps_max = 2_000;
-        let report = simulation.execute(config, None);
+        let report = simulation.run(config, None);
         assert!(report.cause.is_some(), "out of steps");
         for record in [
             Record::of_seed(&report),
@@ -287,9 +287,9 @@ mod tests {
     #[test]
     fn a_line_with_a_mistake_is_refused_with_its_column() {
         let simulation = standard::simulation();
-        let mut config = simulation.draw_base(3);
+        let mut config = simulation.config_of_seed(3);
         config.steps_max = 100;
-        let line = Record::of_seed(&simulation.execute(config, None)).to_line();
+        let line = Record::of_seed(&simulation.run(config, None)).to_line();
         let refused = |from: &str, to: &str| {
             let changed = line.replacen(from, to, 1);
             assert_ne!(changed, line);

@@ -18,7 +18,7 @@ use chronon_core::types::{GroupId, Op};
 
 use super::Asking;
 use super::member::Known;
-use crate::config::{EventsModel, RunConfig, TopicModel};
+use crate::config::{EventsModel, Setup, TopicModel};
 use crate::random::Draw;
 
 /// The shared knowledge of the clients of all partitions.
@@ -147,7 +147,7 @@ impl EventClients {
     }
 
     /// Sets the mix of commands for the run.
-    pub(super) fn begin(&mut self, setup: &RunConfig) {
+    pub(super) fn begin(&mut self, setup: &Setup) {
         (self.model, self.limits, self.unusual_ppm) = (setup.events, setup.topics, setup.habits.unusual_ppm);
     }
 

@@ -1,6 +1,6 @@
 //! Begins the calm phase, and passes it the replies of the brokers and the traffic of the nodes.
 
-use chronon_broker::api::internal::{CallId, Refused, Request};
+use chronon_broker::api::{CallId, Refused, Request};
 use chronon_broker::io::Input;
 use chronon_core::engine::{DiskOp, FileId, LookupResult};
 use chronon_core::kernel::ChrApplication;

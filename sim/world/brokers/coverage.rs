@@ -3,14 +3,13 @@
 
 use std::borrow::Cow;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     ClaimedRecords, Delivered, Item, LogError, Receipt, Refused, Request, Response, TransactionEnd,
 };
 use chronon_broker::io::{Effect, ObjectRequest};
 use chronon_broker::report::{EndpointChange, Report, ScheduleNotice};
 use chronon_core::coordinator::CoordinatorError;
-use chronon_core::events::Published;
-use chronon_core::events::internal::HistoryCommand;
+use chronon_core::events::{HistoryCommand, Published};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::placement::PlacementCommand;
 use chronon_core::types::GroupId;

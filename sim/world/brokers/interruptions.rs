@@ -1,7 +1,7 @@
 //! Kills a broker between two steps of a call. Such a call takes a few milliseconds, so a crash at a random
 //! time seldom meets one.
 
-use chronon_broker::api::internal::Request;
+use chronon_broker::api::Request;
 use chronon_broker::io::{Input, NodeRequest};
 use chronon_core::kernel::ChrApplication;
 

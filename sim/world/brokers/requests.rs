@@ -104,15 +104,15 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let Some(asker) = self.asker_during_outage(asker, &request) else { return };
         let (route, is_old) = (asker.route(), self.machines[to].speaks == ProtocolVersion::V1);
         let input = match request {
-            NodeRequest::Command(request) => node::Input::Client { route, request },
+            NodeRequest::Command(request) => node::NodeInput::Client { route, request },
             NodeRequest::Query(query) => {
                 let has_short_pages = self.config.broker.as_ref().is_some_and(|setup| setup.page_rows > 0);
                 if let Some(brokers) = self.brokers.as_mut().filter(|_| has_short_pages) {
                     brokers.listings.insert(route.0, Listing::of(&query.body));
                 }
-                node::Input::Query { route, query }
+                node::NodeInput::Query { route, query }
             }
-            NodeRequest::LookUp { group, sought } => node::Input::LookUp { route, group, sought },
+            NodeRequest::LookUp { group, sought } => node::NodeInput::LookUp { route, group, sought },
             // An old build runs the current code here, so the simulator refuses in its place.
             NodeRequest::Admin(order) if is_old && matches!(order.deed, AdminOp::Activate(_)) => {
                 let why = "this build knows only the first schema".to_owned();
@@ -138,7 +138,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                         .iter_mut()
                         .for_each(|brokers| _ = brokers.activations.insert(route.0, order.group));
                 }
-                node::Input::Order { route, order }
+                node::NodeInput::Order { route, order }
             }
             NodeRequest::AdminIn(epoch, order) => {
                 // A paused node would check the epoch only later, so its request is lost instead.
@@ -147,7 +147,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 if let Some(answer) = process.node.refusal_of(&order, Some(epoch)) {
                     return self.answer_broker(to, asker, Ok(NodeReply::Answer(answer)));
                 }
-                node::Input::Order { route, order }
+                node::NodeInput::Order { route, order }
             }
             NodeRequest::Status => {
                 if let Some(status) = self.local_status(to) {

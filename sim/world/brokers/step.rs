@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_broker::api::internal::Refused;
+use chronon_broker::api::Refused;
 use chronon_broker::drain::ServingState;
 use chronon_broker::io::{Effect, Input, NodeRequest};
 use chronon_broker::report::Report;

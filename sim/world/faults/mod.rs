@@ -13,7 +13,7 @@ pub(super) mod staged;
 use std::sync::Arc;
 
 use chronon_core::kernel::ChrApplication;
-use chronon_core::node::{Input, Role};
+use chronon_core::node::{NodeInput, Role};
 
 use super::faults::skipped::Injection;
 use super::machine::Process;
@@ -207,7 +207,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     pub(super) fn install(&mut self, fault: usize, ends_by: WorldTime) {
         let FaultKind::Install { node, protocol, down_ns } = self.begun_fault(fault) else { return };
         let index = self.machine_of(node);
-        self.step_node(index, Input::Leave);
+        self.step_node(index, NodeInput::Leave);
         let leads =
             |process: &Process<A>| process.status.groups.iter().any(|group| group.role == Role::Primary);
         if self.now < ends_by && self.machines[index].process.as_ref().is_some_and(leads) {

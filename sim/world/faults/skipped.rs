@@ -11,8 +11,7 @@ use chronon_core::collections::sorted::SortedSet;
 use chronon_core::kernel::ChrApplication;
 
 use crate::config::Feature;
-use crate::faults::plan::kind::FaultKind;
-use crate::released;
+use crate::faults::plan::kind::{Fault, FaultKind};
 use crate::workload::Workload;
 use crate::world::World;
 use crate::world::execution::Execution;
@@ -23,7 +22,7 @@ pub struct Deviation {
     /// The fault's index in the plan.
     pub place: usize,
     /// The planned fault.
-    pub fault: released::faults::Fault,
+    pub(crate) fault: Fault,
     /// True if the fault was skipped, false if it hit another target or was cut short.
     pub is_spared: bool,
     /// The reason, or a description of what happened instead.
@@ -85,7 +84,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let spared = if is_spared { "spared, " } else { "" };
         self.trace.remark(self.now, format_args!("{}: {spared}{why}", fault.what));
         // A report lists only timed faults. Its tally counts the staged ones that were skipped.
-        if let Some(fault) = released::faults::Fault::of(fault) {
+        if !fault.what.is_staged() {
+            let fault = fault.clone();
             self.deviations.push(Deviation { place: self.config.fault_number(index), fault, is_spared, why });
         }
     }

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::consensus::VsrMessage;
+use chronon_core::consensus::{GroupMessage, VsrMessage};
 use chronon_core::engine::DiskOp;
 use chronon_core::kernel::ChrApplication;
-use chronon_core::node::{Answer, Effect, Message, Phase, Reply};
+use chronon_core::node::{Answer, NodeEffect, PeerMessage, Phase, Reply};
 use chronon_core::types::{Entry, EntryKind, GroupId, Membership, NodeId};
 
 use crate::env::net::Endpoint;
@@ -134,7 +134,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     /// Schedules the strikes of the aimed faults whose moment is among the `effects` of a step.
-    pub(in crate::world) fn watch_for_moments(&mut self, machine: usize, effects: &[Effect]) {
+    pub(in crate::world) fn watch_for_moments(&mut self, machine: usize, effects: &[NodeEffect]) {
         if self.staging.armed.is_empty() {
             return;
         }
@@ -153,22 +153,23 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     /// Returns the moment that an effect of `actor` marks, with its group and its peer.
-    fn moment_of(&self, actor: NodeId, effect: &Effect) -> Option<(Moment, GroupId, NodeId)> {
+    fn moment_of(&self, actor: NodeId, effect: &NodeEffect) -> Option<(Moment, GroupId, NodeId)> {
         let (to, group, body) = match effect {
-            Effect::Send { to, message: Message::Group { group, body } } => (*to, *group, body),
-            Effect::Send { to, message: Message::SnapshotChunk(chunk) } => {
+            NodeEffect::Send { to, message: PeerMessage::Group { group, body } } => (*to, *group, body),
+            NodeEffect::Send { to, message: PeerMessage::SnapshotChunk(chunk) } => {
                 return Some((Moment::Snapshot, chunk.group, *to));
             }
-            Effect::Reply { reply: Reply { group, answer: Answer::Committed { .. }, .. }, .. } => {
+            NodeEffect::Reply { reply: Reply { group, answer: Answer::Committed { .. }, .. }, .. }
+            | NodeEffect::AdminReply { group, answer: Answer::Committed { .. }, .. } => {
                 return Some((Moment::Commit, *group, actor));
             }
-            Effect::Execute { group, .. } => return Some((Moment::SideEffect, *group, actor)),
+            NodeEffect::Execute { group, .. } => return Some((Moment::SideEffect, *group, actor)),
             _ => return None,
         };
         let (moment, peer) = match (body, Act::of(body)) {
-            (VsrMessage::ConfirmView { .. }, _) => (Moment::Read, to),
-            (VsrMessage::StartView { .. }, _) => (Moment::ViewStart, to),
-            (VsrMessage::HandOver { view }, _) => {
+            (GroupMessage::Vsr(VsrMessage::ConfirmView { .. }), _) => (Moment::Read, to),
+            (GroupMessage::Vsr(VsrMessage::StartView { .. }), _) => (Moment::ViewStart, to),
+            (GroupMessage::Vsr(VsrMessage::HandOver { view }), _) => {
                 (Moment::Transfer, self.membership_of(group)?.primary_of(*view))
             }
             (_, Act::Transferred) => (Moment::Transfer, to),

@@ -9,7 +9,7 @@ use chronon_core::kernel::{
 };
 use chronon_core::types::{GroupId, GroupInit, Mark};
 
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::random::Draw;
 use crate::record::marks::MarkCounts;
 use crate::run::toy::toy;
@@ -118,13 +118,13 @@ impl Workload<Counter> for Counting {
 #[test]
 fn a_schema_waits_until_every_build_knows_it() {
     let simulation = toy(Counter, Counting::default());
-    let upgraded = (1..).map(|seed| simulation.draw_base(seed));
+    let upgraded = (1..).map(|seed| simulation.config_of_seed(seed));
     let mut activated = 0;
     // A node that joins later with an old build correctly halts, so leave those seeds out.
-    let stays = |config: &RunConfig| config.protocol == ProtocolVersion::V1 && config.changes.is_empty();
+    let stays = |config: &Setup| config.protocol == ProtocolVersion::V1 && config.changes.is_empty();
     for config in upgraded.filter(stays).take(8) {
         let seed = config.seed;
-        let report = simulation.execute(config, None);
+        let report = simulation.run(config, None);
         assert_eq!(report.cause, None, "seed {seed}");
         activated += report.marks.of(Mark::SchemaActivated);
     }
@@ -136,7 +136,7 @@ fn a_schema_activates_at_one_op_despite_faults() {
     let simulation = toy(Counter, Counting::default());
     let mut marks = MarkCounts::default();
     for seed in 1..=12 {
-        let report = simulation.execute(simulation.draw_base(seed), None);
+        let report = simulation.run(simulation.config_of_seed(seed), None);
         assert_eq!(report.cause, None, "seed {seed}");
         marks.merge(&report.marks);
     }

@@ -115,7 +115,7 @@ impl Workload<Sums> for Numbers {
 fn found(bug: Bug) -> (Option<Cause>, u64) {
     let mut config = quiet_run(&nodes_up_to(3), &["sums"]);
     config.faults_ns = 5 * SECOND;
-    let report = toy(Sums(bug), Numbers(None)).execute(config, None);
+    let report = toy(Sums(bug), Numbers(None)).run(config, None);
     let kept = report.counts.iter().find(|(name, _)| *name == "ErrorKeepsState");
     (report.cause, kept.map_or(0, |(_, count)| count))
 }
@@ -197,7 +197,7 @@ fn a_group_goes_on_after_a_skip_whatever_else_goes_wrong() {
     let simulation = toy(Sums(Bug::Panics), Numbers(Some(300 * MILLISECOND)));
     let mut marks = MarkCounts::default();
     for seed in 1..=12 {
-        let report = simulation.execute(simulation.draw_base(seed), None);
+        let report = simulation.run(simulation.config_of_seed(seed), None);
         assert_eq!(report.cause, None, "seed {seed}");
         marks.merge(&report.marks);
     }

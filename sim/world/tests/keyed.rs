@@ -7,7 +7,7 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::{Hash, NodeId};
 use proptest::prelude::*;
 
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::env::net::Endpoint;
 use crate::faults::plan::kind::{Fault, FaultKind};
 use crate::oracle;
@@ -17,7 +17,7 @@ use crate::time::{MILLISECOND, SECOND, WorldTime};
 use crate::world::World;
 
 /// Returns each party's trace hash at the end of the fault phase.
-fn parts(config: &RunConfig) -> SortedMap<Entity, Hash> {
+fn parts(config: &Setup) -> SortedMap<Entity, Hash> {
     let end = WorldTime::from_nanos(config.faults_ns);
     let mut world =
         World::of_run(config.clone(), Standard, StandardWorkload::default(), oracle::all(), false)
@@ -36,9 +36,9 @@ fn is_odd(end: Endpoint) -> bool {
 }
 
 /// Returns a short run of `seed` on four to seven nodes, split into two halves.
-fn halves(seed: u64) -> RunConfig {
+fn halves(seed: u64) -> Setup {
     let mut config = (0..)
-        .map(|more| RunConfig::base_of_seed(seed.wrapping_add(more << 32), &["bank", "register"]))
+        .map(|more| Setup::base_of_seed(seed.wrapping_add(more << 32), &["bank", "register"]))
         .find(|config| config.nodes.len() >= 4 && config.groups.len() >= 2 && config.client_ids().len() >= 4)
         .expect("some seed has enough groups and clients");
     for init in &mut config.groups {
@@ -86,7 +86,7 @@ fn noticed(before: &SortedMap<Entity, Hash>, after: &SortedMap<Entity, Hash>) ->
 
 /// Returns the faults that affect only the odd half. A power loss affects all nodes, and so may a
 /// drop rule.
-fn of_the_odd_half(config: &RunConfig) -> Vec<Fault> {
+fn of_the_odd_half(config: &Setup) -> Vec<Fault> {
     let spares_the_even = |fault: &&Fault| match &fault.what {
         FaultKind::PowerLoss { .. } | FaultKind::Drop { .. } => false,
         what => {
@@ -99,7 +99,7 @@ fn of_the_odd_half(config: &RunConfig) -> Vec<Fault> {
 
 /// Checks that the difference between `config` and `without` affects the odd half and not the even
 /// half.
-fn concerns_one_half(config: &RunConfig, without: &RunConfig, what: &str) -> Result<(), TestCaseError> {
+fn concerns_one_half(config: &Setup, without: &Setup, what: &str) -> Result<(), TestCaseError> {
     let (before, after) = (parts(config), parts(without));
     prop_assert_eq!(disturbed(&before, &after), [], "without {}", what);
     // Occasionally all of a client's few requests are lost. Such a case proves nothing and must

@@ -1,8 +1,8 @@
 //! Tests that the oracles of timeouts and limits check both directions. Real nodes run with one
 //! setting, and the oracles are told another.
 
-use chronon_core::consensus::VsrMessage;
-use chronon_core::node::{Effect, Limits, Message, Timeouts};
+use chronon_core::consensus::{GroupMessage, VsrMessage};
+use chronon_core::node::{Limits, NodeEffect, PeerMessage, Timeouts};
 use chronon_core::types::Nanos;
 
 use crate::oracle::{self, Counts, Kind, Observed, Oracle, Violation};
@@ -16,7 +16,7 @@ use crate::world::{Failure, World};
 enum Lie {
     Settings(fn(&mut Limits, &mut Timeouts)),
     /// Hides the steps with such an effect.
-    Hides(fn(&Effect) -> bool),
+    Hides(fn(&NodeEffect) -> bool),
 }
 
 struct Misled(Box<dyn Oracle>, Lie);
@@ -172,7 +172,10 @@ fn a_read_without_confirmations_is_reported() {
     let unconfirmed = Lie::Hides(|effect| {
         matches!(
             effect,
-            Effect::Send { message: Message::Group { body: VsrMessage::ViewConfirmed { .. }, .. }, .. }
+            NodeEffect::Send {
+                message: PeerMessage::Group { body: GroupMessage::Vsr(VsrMessage::ViewConfirmed { .. }), .. },
+                ..
+            }
         )
     });
     assert_reported(QUIET, unconfirmed, ("ReadConfirmed", "majority"));

@@ -11,20 +11,20 @@ mod timers;
 use chronon_core::types::{NodeId, Protocol};
 
 use super::{Failure, World};
-use crate::config::RunConfig;
+use crate::config::Setup;
 use crate::faults::plan::kind::{Fault, FaultKind};
 use crate::oracle;
 use crate::scenario::{nodes_up_to, quiet_run};
 use crate::standard::{Standard, StandardWorkload};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
-fn world(config: RunConfig) -> World<Standard, StandardWorkload> {
+fn world(config: Setup) -> World<Standard, StandardWorkload> {
     World::of_run(config, Standard, StandardWorkload::default(), oracle::all(), false)
         .expect("the cluster configuration is valid")
 }
 
 fn seed(seed: u64) -> World<Standard, StandardWorkload> {
-    world(RunConfig::base_of_seed(seed, &["bank", "register"]))
+    world(Setup::base_of_seed(seed, &["bank", "register"]))
 }
 
 #[test]

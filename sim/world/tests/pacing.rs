@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{DiskOp, DiskOpId, FileId};
-use chronon_core::node::Input;
+use chronon_core::node::NodeInput;
 use chronon_core::types::NodeId;
 
 use crate::oracle::{Counts, Observed, Oracle, Violation};
@@ -29,7 +29,7 @@ impl Oracle for Recorder {
     fn observe(&mut self, at: WorldTime, seen: &Observed<'_>, _: &mut Vec<Violation>) {
         let mut timeline = self.0.lock().expect("no test has panicked");
         match seen {
-            Observed::Input { input: Input::Client { .. }, .. } => timeline.requests.push(at),
+            Observed::Input { input: NodeInput::Client { .. }, .. } => timeline.requests.push(at),
             Observed::DiskSubmitted { node, op: DiskOp::Write { id, file: FileId::Segment(_), .. } } => {
                 timeline.in_flight.insert((*node, *id), at);
             }

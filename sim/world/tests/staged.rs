@@ -14,8 +14,7 @@ fn run(fault: &str) -> (Report, Vec<String>) {
     let scenario = Scenario::parse(&text, simulation.kinds())
         .unwrap_or_else(|error| panic!("{}", error.show("a.toml", &text)));
     let mut lines = Vec::new();
-    let report =
-        simulation.execute(scenario.run_config(), Some(&mut |line: &str| lines.push(line.to_owned())));
+    let report = simulation.run(scenario.run_config(), Some(&mut |line: &str| lines.push(line.to_owned())));
     assert_eq!(report.cause, None);
     (report, lines)
 }

@@ -174,7 +174,7 @@ impl Workload<Clocks> for Listener {
 fn broken(bug: Bug) -> (&'static str, String) {
     let mut config = quiet_run(&nodes_up_to(3), &["clocks"]);
     (config.faults_ns, config.heal_ns) = (5 * SECOND, 10 * SECOND);
-    match toy(Clocks(bug), Listener(3000, SortedSet::new())).execute(config, None).cause {
+    match toy(Clocks(bug), Listener(3000, SortedSet::new())).run(config, None).cause {
         Some(Cause::World(Failure::Violation(violation))) => (violation.invariant, violation.what),
         other => panic!("{other:?}"),
     }
@@ -185,7 +185,7 @@ fn broken(bug: Bug) -> (&'static str, String) {
 fn final_checks_run_on_quiescent_replicas() {
     let simulation = toy(Clocks(Bug::None), Listener(30_000, SortedSet::new()));
     for seed in 1..=12 {
-        let report = simulation.execute(simulation.draw_base(seed), None);
+        let report = simulation.run(simulation.config_of_seed(seed), None);
         assert_eq!(report.cause, None, "seed {seed}");
         let compared = |invariant| report.counts.iter().any(|(name, count)| name == invariant && count > 0);
         assert!(compared("WakeupMovesOn") && compared("RestoreKeepsState"), "seed {seed}");

@@ -4,7 +4,7 @@ use chronon_core::catalog::access::{Action, TokenId};
 use chronon_core::collections::sorted::SortedMap;
 
 use super::check::{Principal, authenticate};
-use crate::api::internal::{CallId, Credential, Need, Refused, Request};
+use crate::api::{CallId, Credential, Need, Refused, Request};
 use crate::io::Effect;
 use crate::report::{AuditOutcome, AuditRecord, Holdings, Report};
 use crate::scheduler::Scheduler;

@@ -8,8 +8,10 @@ use chronon_core::catalog::PARTITIONS_MAX;
 use chronon_core::catalog::access::{AccessState, Action, Identity};
 use chronon_core::types::{Nanos, Timestamp};
 
-use crate::api::internal::{Claims, Credential, Need, OVERVIEW, Refused, Request, Target, WebhookUrl};
-use crate::api::internal::{INTENT_TOPIC_PREFIX, WEBHOOK_TENANT_PREFIX};
+use crate::api::{
+    Claims, Credential, INTENT_TOPIC_PREFIX, Need, OVERVIEW, Refused, Request, Target, WEBHOOK_TENANT_PREFIX,
+    WebhookUrl,
+};
 use crate::shared::Shared;
 use crate::units::{nanos, usize_of};
 

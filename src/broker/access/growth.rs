@@ -11,7 +11,7 @@ use chronon_core::events::NAME_BYTES_MAX;
 
 use super::check::{Principal, Viewer};
 use super::refresh::refresh;
-use crate::api::internal::{Field, Need, Refused, Request, Target};
+use crate::api::{Field, Need, Refused, Request, Target};
 use crate::report::Report;
 use crate::shared::{Footprint, Shared};
 use crate::task::{Context, Step};

@@ -22,7 +22,7 @@ mod tests;
 use std::borrow::Cow;
 use std::time::Duration;
 
-use crate::api::internal::{CallId, Credential, Refused, Request};
+use crate::api::{CallId, Credential, Refused, Request};
 use crate::io::Effect;
 use crate::report::Holdings;
 use crate::scheduler::{Outcome, Owner, Waiter};

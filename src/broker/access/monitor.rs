@@ -6,7 +6,7 @@
 use chronon_core::catalog::access::Action;
 
 use super::check::{authenticate, authorize, stale};
-use crate::api::internal::{Credential, Need, OVERVIEW, Refused, Target};
+use crate::api::{Credential, Need, OVERVIEW, Refused, Target};
 use crate::shared::Shared;
 
 pub(crate) fn check_monitor(shared: &Shared, credential: &Credential) -> Result<(), Refused> {

@@ -8,7 +8,7 @@ use chronon_core::events::RecurringView;
 use chronon_core::model::Retention;
 
 use super::check::{Principal, Viewer};
-use crate::api::internal::{Budget, Refused, Request, topic_of};
+use crate::api::{Budget, Refused, Request, topic_of};
 use crate::records::ProducedBatch;
 use crate::report::Report;
 use crate::shared::{Shared, Usage, Usages};

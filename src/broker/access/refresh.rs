@@ -11,7 +11,7 @@ use chronon_core::catalog::access::{AccessPage, AccessQuery, AccessState};
 use chronon_core::node::Freshness;
 use chronon_core::types::Op;
 
-use crate::api::internal::Refused;
+use crate::api::Refused;
 use crate::shared::AccessCopy;
 use crate::task::{Context, Next, Step};
 

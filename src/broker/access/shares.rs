@@ -4,7 +4,7 @@
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 
 use super::check::Principal;
-use crate::api::internal::{CallId, Refused};
+use crate::api::{CallId, Refused};
 use crate::shared::Shared;
 
 /// The open calls of each identity. Calls that have ended count until the guard's next review.

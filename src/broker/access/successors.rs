@@ -11,7 +11,7 @@ use std::sync::Arc;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::Timestamp;
 
-use crate::api::internal::{Claims, Credential};
+use crate::api::{Claims, Credential};
 
 /// The time that each subject has covered with valid JWTs without a gap.
 #[derive(Clone, Default)]

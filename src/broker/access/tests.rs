@@ -9,9 +9,7 @@ use chronon_core::types::{ClusterId, GroupId, GroupInit, Hash, NodeId, Timestamp
 
 use super::Guard;
 use super::check::{Principal, authorize};
-use crate::api::internal::{
-    Administer, CallId, Credential, ListTopics, Need, Refused, Target, WatchCredential,
-};
+use crate::api::{Administer, CallId, Credential, ListTopics, Need, Refused, Target, WatchCredential};
 use crate::config::{Config, TopicPolicy};
 use crate::io::Effect;
 use crate::shared::{Bucket, Shared};

@@ -5,11 +5,9 @@ use std::time::Duration;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::events::Disposition;
-use chronon_core::events::internal::EventOrigin;
-use chronon_core::events::internal::{AttemptReport, PRIORITY_LOWEST, RESULT_BYTES_MAX, TRACE_BYTES_MAX};
 use chronon_core::events::{
-    DeadLetter, Delivery, GroupChange, GroupOptions, MemberId, Mode, Settled, Settlement, Start,
+    AttemptReport, DeadLetter, Delivery, Disposition, EventOrigin, GroupChange, GroupOptions, MemberId, Mode,
+    PRIORITY_LOWEST, RESULT_BYTES_MAX, Settled, Settlement, Start, TRACE_BYTES_MAX,
 };
 use chronon_core::types::{Blob, Nanos, Timestamp};
 

@@ -164,7 +164,7 @@ mod tests {
     use base64::engine::general_purpose::STANDARD;
 
     use super::{SetEndpoint, signing_key};
-    use crate::api::internal::GroupRequest;
+    use crate::api::GroupRequest;
 
     #[test]
     fn the_retries_of_a_new_group_or_endpoint_end_after_three_days() {

@@ -98,7 +98,7 @@ mod tests {
     use chronon_core::events::{EventsError, Refusal};
 
     use super::of_refusal;
-    use crate::api::internal::{ErrorCode, Field, Refused, Retry};
+    use crate::api::{ErrorCode, Field, Refused, Retry};
     use crate::scheduler::Failure;
     use crate::task::{encoded, refused};
 

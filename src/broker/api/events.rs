@@ -1,8 +1,10 @@
 //! Calls that publish, change and read events.
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::events::internal::{EventData, EventRef, OptionalFields, PackedEvents};
-use chronon_core::events::{DeliveryState, Due, EventName, EventStatus, FateReport, KeptFrom, Published};
+use chronon_core::events::{
+    DeliveryState, Due, EventData, EventName, EventRef, EventStatus, FateReport, KeptFrom, OptionalFields,
+    PackedEvents, Published,
+};
 use chronon_core::types::Timestamp;
 
 use super::packed::{DeliveredEvent, EventBatch};

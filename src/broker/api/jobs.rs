@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-pub use chronon_core::events::internal::{
+pub use chronon_core::events::{
     AttemptDetail, AttemptReport, Cancellation, EventOutcome, GroupJobs, GroupLimits, JobOptions, NamedLimit,
     RUN_TIME_BOUNDS, Rate, TaskRuns,
 };
-use chronon_core::events::internal::{BadOption, CancelledEvent, CancelledStage, EventData};
-use chronon_core::events::{EventName, EventStatus};
+use chronon_core::events::{BadOption, CancelledEvent, CancelledStage, EventData, EventName, EventStatus};
 use chronon_core::types::{Blob, Timestamp};
 
 use super::error::Refused;

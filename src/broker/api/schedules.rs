@@ -3,10 +3,8 @@
 use super::events::Fate;
 use super::topics::KnownTopic;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::events::Rule;
-use chronon_core::events::internal::EventData;
-use chronon_core::events::internal::JobOptions;
-pub use chronon_core::events::internal::{CatchUp, ScheduleOptions};
+pub use chronon_core::events::{CatchUp, ScheduleOptions};
+use chronon_core::events::{EventData, JobOptions, Rule};
 use chronon_core::types::Blob;
 
 /// Creates or changes a schedule. An unchanged declaration changes nothing, and a pause stays.

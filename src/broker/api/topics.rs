@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use chronon_core::catalog::{Layout, PARTITIONS_MAX, RestoreMark, Topic};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::events::internal::{EventData, EventOrigin, OptionalFields};
-use chronon_core::events::{PartitionView, TopicConfig};
+use chronon_core::events::{EventData, EventOrigin, OptionalFields, PartitionView, TopicConfig};
 use chronon_core::model::PartitionName;
 use chronon_core::types::{GroupId, Nanos, Op, Protocol, Timestamp};
 use chronon_status::GroupReport;
@@ -281,7 +280,6 @@ impl AlterTopic {
     ///
     /// # Errors
     /// [`Refused::Invalid`] for a limit outside its range.
-    #[doc(hidden)]
     pub fn applied_to(&self, config: &TopicConfig) -> Result<TopicConfig, Refused> {
         let most = TopicConfig::default().payload_bytes_max;
         if let Some(max) = self.payload_bytes_max.filter(|max| !(1..=most).contains(max)) {

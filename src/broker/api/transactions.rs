@@ -5,8 +5,7 @@
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::coordinator::{Link, ProducerEpoch, TopicPartition};
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{GrantId, Published, Settled};
+use chronon_core::events::{EventData, GrantId, Published, Settled};
 use chronon_core::types::Nanos;
 
 use super::consumers::Membership;

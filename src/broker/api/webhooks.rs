@@ -2,14 +2,13 @@
 
 use chronon_core::catalog::ORIGIN_SCHEME;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::events::internal::JobOptions;
-pub use chronon_core::events::internal::WebhookTerms;
-use chronon_core::events::{Due, Expires, NAME_BYTES_MAX};
+pub use chronon_core::events::WebhookTerms;
+use chronon_core::events::{Due, Expires, JobOptions, NAME_BYTES_MAX};
 use chronon_core::types::Blob;
 use chronon_core::types::Nanos;
 use http::Uri;
 
-use super::internal::{Coverage, Field, Header, KnownTopic, Refused, Replaced, Schedule, ScheduleOptions};
+use super::{Coverage, Field, Header, KnownTopic, Refused, Replaced, Schedule, ScheduleOptions};
 
 /// Schedules a POST to a URL, once or repeatedly. It becomes an event or a schedule of the topic of
 /// the URL's origin, which is created with its endpoint on first use.
@@ -209,7 +208,6 @@ impl WebhookUrl {
     ///
     /// # Errors
     /// [`Refused::Invalid`].
-    #[doc(hidden)]
     pub fn read(url: &str) -> Result<Self, Refused> {
         let invalid = |why: &str| Refused::invalid_field(Field::Url, format!("invalid url: {why}"));
         if url.len() > URL_BYTES_MAX {
@@ -248,8 +246,7 @@ impl WebhookUrl {
     }
 
     /// Returns the port that a request to `uri` goes to, or `None` if anything but a port follows
-    /// the host. [`Uri`] itself takes a malformed port for an absent one. Unstable.
-    #[doc(hidden)]
+    /// the host. [`Uri`] itself takes a malformed port for an absent one.
     pub fn port_of(uri: &Uri) -> Option<u16> {
         match uri.authority()?.as_str().strip_prefix(uri.host()?)? {
             "" => Some(default_port(uri)),

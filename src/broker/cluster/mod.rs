@@ -10,7 +10,7 @@ use chronon_core::placement::Usage;
 use chronon_core::types::{GroupId, NodeId};
 use chronon_status::GroupReport;
 
-use crate::api::internal::{ClusterState, Refused};
+use crate::api::{ClusterState, Refused};
 use crate::scheduler::Statuses;
 use crate::task::{Context, Next, Step};
 

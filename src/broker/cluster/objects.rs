@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use chronon_core::builtin::BuiltinQuery;
-use chronon_core::events::internal::{HistoryCommand, HistoryObject, UnusedObjects};
-use chronon_core::events::{ExtendedAnswer, ExtendedCommand, FateQuery, FateView};
+use chronon_core::events::{
+    ExtendedAnswer, ExtendedCommand, FateQuery, FateView, HistoryCommand, HistoryObject, UnusedObjects,
+};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 
-use crate::api::internal::Refused;
+use crate::api::Refused;
 use crate::io::ObjectRequest;
 use crate::report::Report;
 use crate::task::{Context, Next, Step, refused};

@@ -11,10 +11,9 @@ use std::time::Duration;
 
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::events::internal::Encoding;
 use chronon_core::events::{
-    CLAIM_MAX, Delivery, Disposition, EventsAnswer, EventsCommand, EventsQuery, EventsView, GroupOptions,
-    Settlement, Start,
+    CLAIM_MAX, Delivery, Disposition, Encoding, EventsAnswer, EventsCommand, EventsQuery, EventsView,
+    GroupOptions, Settlement, Start,
 };
 use chronon_core::types::Nanos;
 
@@ -24,7 +23,7 @@ use super::handover::{Leased, hand_over};
 use super::joining::{Join, Lookup, member_id, whole_topic_joins};
 use super::settler::{settle, settlement};
 use super::{topic_set, trim_order};
-use crate::api::internal::{
+use crate::api::{
     CallId, Claim, ClaimTopics, Claimed, Delivered, Field, Membership, Refused, WORKER_LEASE_MAX,
     delivery_bytes,
 };

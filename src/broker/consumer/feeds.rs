@@ -15,7 +15,7 @@ use chronon_core::types::{Op, Timestamp};
 
 use super::check::Check;
 use super::joining::Join;
-use crate::api::internal::{DeliveredEvent, Refused};
+use crate::api::{DeliveredEvent, Refused};
 use crate::report::{Holdings, Report};
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::{CachedEntry, Shared, UPCOMING_MAX};

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use chronon_core::catalog::{ChangeAnswer, TopicChange};
 use chronon_core::events::{EventsCommand, EventsQuery, EventsView, GroupOptions};
 
-use crate::api::internal::{GroupRequest, KnownTopic, Partition, Refused};
+use crate::api::{GroupRequest, KnownTopic, Partition, Refused};
 use crate::task::{Catch, Context, Step, refused};
 use crate::topics;
 

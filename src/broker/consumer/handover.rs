@@ -8,7 +8,7 @@ use std::time::Duration;
 use chronon_core::events::{Disposition, EventsAnswer, Settled};
 
 use super::settler::{settle, settlement};
-use crate::api::internal::{Delivered, Refused};
+use crate::api::{Delivered, Refused};
 use crate::task::{Context, Next, Patience, Step};
 use crate::units::{duration, nanos};
 
@@ -96,14 +96,13 @@ mod tests {
     use std::sync::Arc;
 
     use chronon_core::catalog::{Layout, Topic};
-    use chronon_core::events::internal::EventData;
     use chronon_core::events::{
-        Deliveries, Delivery, Due, EventName, GrantId, MemberId, Stored, TopicConfig,
+        Deliveries, Delivery, Due, EventData, EventName, GrantId, MemberId, Stored, TopicConfig,
     };
     use chronon_core::types::{Blob, Op, Timestamp};
 
     use super::{Delivered, Duration, EventsAnswer, Leased, Patience, Settled, hand_over, nanos};
-    use crate::api::internal::Membership;
+    use crate::api::Membership;
     use crate::scheduler::{Answered, Failure, Outcome, Owner, Waiter};
     use crate::shared::Shared;
     use crate::task::{Tasks, encoded, tests::shared};

@@ -9,7 +9,7 @@ use chronon_core::events::{
 use chronon_core::types::{Hash, Nanos, Op};
 
 use super::founding;
-use crate::api::internal::{GroupRequest, KnownTopic, Membership, Partition, Refused};
+use crate::api::{GroupRequest, KnownTopic, Membership, Partition, Refused};
 use crate::scheduler::id_of;
 use crate::task::{Catch, Context, Step};
 use crate::topics;

@@ -1,13 +1,11 @@
 //! Validates the request of a subscription, and finds the partitions that it joins.
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::internal::WORKER_BYTES_MAX;
-use chronon_core::events::{CREDITS_MAX, MemberId, Start};
+use chronon_core::events::{CREDITS_MAX, MemberId, Start, WORKER_BYTES_MAX};
 
-use super::founding;
 use super::joining::{Join, Lookup, member_id, whole_topic_joins};
-use super::topic_set;
-use crate::api::internal::{Field, GroupRequest, Refused, Subscribe, SubscribeTopics};
+use super::{founding, topic_set};
+use crate::api::{Field, GroupRequest, Refused, Subscribe, SubscribeTopics};
 use crate::report::Report;
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;

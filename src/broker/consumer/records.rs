@@ -8,9 +8,7 @@ use super::claims::{Extent, check, claim_until};
 use super::founding::{self, Holder};
 use super::joining::{Lookup, member_id};
 use super::topic_set;
-use crate::api::internal::{
-    CallId, Claim, ClaimRecords, ClaimedRecords, Delivered, GroupRequest, KnownTopic,
-};
+use crate::api::{CallId, Claim, ClaimRecords, ClaimedRecords, Delivered, GroupRequest, KnownTopic};
 use crate::records::{BatchWriter, with_record};
 use crate::task::{Catch, Context, Step};
 use crate::topics;

@@ -4,16 +4,15 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::ExtendedAnswer;
-use chronon_core::events::internal::{AttemptReport, JobQuery, JobView};
 use chronon_core::events::{
-    Delivery, Disposition, EventsAnswer, EventsCommand, ExtendedCommand, GrantId, Settled, Settlement,
+    AttemptReport, Delivery, Disposition, EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand,
+    GrantId, JobQuery, JobView, Settled, Settlement,
 };
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::Nanos;
 
-use crate::api::internal::{Membership, Refused};
+use crate::api::{Membership, Refused};
 use crate::batches::Batches;
 use crate::report::Holdings;
 use crate::scheduler::{Outcome, Owner, Waiter};

@@ -6,7 +6,7 @@ use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{MemberId, NAME_BYTES_MAX};
 
 use super::joining::{Join, Lookup, whole_topic_joins};
-use crate::api::internal::{Field, GroupRequest, KnownTopic, Refused};
+use crate::api::{Field, GroupRequest, KnownTopic, Refused};
 use crate::task::{Context, Step};
 use crate::topics;
 use crate::units::usize_of;

@@ -10,11 +10,10 @@ use std::sync::Arc;
 
 use chronon_core::collections::PersistentMap;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::StablePage;
-use chronon_core::events::{Grace, LogAnswer, LogCommand, PartitionView};
+use chronon_core::events::{Grace, LogAnswer, LogCommand, PartitionView, StablePage};
 use chronon_core::types::{GroupId, Hash, Nanos, Timestamp};
 
-use crate::api::internal::{LogSettings, Partition, Refused};
+use crate::api::{LogSettings, Partition, Refused};
 use crate::records::Record;
 use crate::scheduler::id_of;
 use crate::task::{Context, Next, Step};

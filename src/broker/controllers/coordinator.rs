@@ -3,7 +3,7 @@
 use chronon_core::coordinator::{CoordinatorCommand, Listeners};
 use chronon_core::node::Freshness;
 
-use crate::api::internal::Refused;
+use crate::api::Refused;
 use crate::coordination;
 use crate::task::{Context, Next, Step};
 

@@ -9,7 +9,7 @@ use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
-use crate::api::internal::Refused;
+use crate::api::Refused;
 use crate::coordination::holds::{self, Floors};
 use crate::report::{KafkaLag, Report};
 use crate::task::{Context, Next, Step};

@@ -1,13 +1,12 @@
 //! Keeps the limits of consumer groups with the partitions that have work.
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::FateQuery;
-use chronon_core::events::internal::{JobQuery, JobView};
+use chronon_core::events::{FateQuery, JobQuery, JobView};
 use chronon_core::model::Feature;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
-use crate::api::internal::{Refused, topic_of};
+use crate::api::{Refused, topic_of};
 use crate::portions::{ACTION, Survey, Turn};
 use crate::task::{Context, Next, Step};
 use crate::topics;

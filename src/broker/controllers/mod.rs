@@ -20,7 +20,7 @@ mod topic;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::GroupId;
 
-use crate::api::internal::Refused;
+use crate::api::Refused;
 use crate::logs;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;

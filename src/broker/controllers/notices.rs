@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::{EventData, JobCommand, JobQuery, JobView, NoticePage};
-use chronon_core::events::{FateQuery, Published, Refusal, TopicConfig};
+use chronon_core::events::{
+    EventData, FateQuery, JobCommand, JobQuery, JobView, NoticePage, Published, Refusal, TopicConfig,
+};
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
-use crate::api::internal::{Partition, Refused, error_text, topic_of};
+use crate::api::{Partition, Refused, error_text, topic_of};
 use crate::notices::{self, Row};
 use crate::report::Report;
 use crate::task::{Catch, Context, Next, Step};

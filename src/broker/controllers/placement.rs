@@ -10,7 +10,7 @@ use chronon_core::types::{Monotonic, NodeId};
 use chronon_status::placement::observe;
 
 use super::compaction::history;
-use crate::api::internal::Refused;
+use crate::api::Refused;
 use crate::io::{NodeReply, NodeRequest};
 use crate::placement::{self, query};
 use crate::report::Report;

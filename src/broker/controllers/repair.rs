@@ -17,15 +17,14 @@ use std::sync::Arc;
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::catalog::{LayoutCommand, Split};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::PartitionFacts;
 use chronon_core::events::{
-    EventsAnswer, EventsCommand, FateQuery, FateView, KeyHalf, LogAnswer, LogCommand,
+    EventsAnswer, EventsCommand, FateQuery, FateView, KeyHalf, LogAnswer, LogCommand, PartitionFacts,
 };
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
-use crate::api::internal::{KnownTopic, Partition, Refused, topic_of};
+use crate::api::{KnownTopic, Partition, Refused, topic_of};
 use crate::coordination;
 use crate::report::{Repair, Report};
 use crate::shared::{Placement, Shared};

@@ -11,7 +11,7 @@ use chronon_core::model::{Feature, Form};
 use chronon_core::node::{About, Answer, Freshness, Query, QueryAnswer};
 use chronon_core::types::{GroupId, NodeId};
 
-use crate::api::internal::Refused;
+use crate::api::Refused;
 use crate::io::{NodeReply, NodeRequest};
 use crate::task::{Context, Next, Step, encoded};
 use crate::topics;

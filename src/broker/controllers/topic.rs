@@ -16,7 +16,7 @@ use chronon_core::model::Feature;
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 
-use crate::api::internal::{KnownTopic, Refused, topic_of};
+use crate::api::{KnownTopic, Refused, topic_of};
 use crate::report::{GroupSurvey, Report};
 use crate::task::{Context, Next, Step};
 use crate::topics;

@@ -11,7 +11,7 @@ use chronon_core::node::Freshness;
 use chronon_core::types::NodeId;
 
 use crate::access::Viewer;
-use crate::api::internal::{Refused, Verdict};
+use crate::api::{Refused, Verdict};
 use crate::operations::access::activate_for;
 use crate::task::{Catch, Context, Step, refused};
 use crate::topics;

@@ -17,7 +17,7 @@ use chronon_core::node::Freshness;
 use super::client::{ask, ask_if_known, execute, execute_newest, summary, unwrap_answer};
 use super::holds;
 use crate::access::Viewer;
-use crate::api::internal::{
+use crate::api::{
     CommitOffsets, DeleteKafkaGroup, DeleteOffsets, DescribeKafkaGroup, JoinKafkaGroup, KafkaGroupState,
     KafkaHeartbeat, LeaveKafkaGroup, Refused, SyncKafkaGroup, Verdict,
 };

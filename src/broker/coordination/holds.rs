@@ -13,13 +13,12 @@ use std::sync::Arc;
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::coordinator::TopicPartition;
-use chronon_core::events::internal::{Hold, HoldChange};
-use chronon_core::events::{FateQuery, FateView, LogAnswer, LogCommand, LogId};
+use chronon_core::events::{FateQuery, FateView, Hold, HoldChange, LogAnswer, LogCommand, LogId};
 use chronon_core::model::{Form, Retention};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
-use crate::api::internal::{KnownTopic, Partition, Refused, topic_of};
+use crate::api::{KnownTopic, Partition, Refused, topic_of};
 use crate::shared::Shared;
 use crate::task::{Context, Step, refused};
 use crate::topics;

@@ -16,7 +16,7 @@ use super::client::{
 use super::groups;
 use super::resolution::complete;
 use crate::access::Viewer;
-use crate::api::internal::{
+use crate::api::{
     AddToTransaction, CommitOffsets, EndKafkaTransaction, InitProducer, ListKafkaTransactions, Refused,
     StageOffsets, Verdict,
 };

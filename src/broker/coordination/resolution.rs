@@ -10,7 +10,7 @@ use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
 use super::client::{ask, execute};
-use crate::api::internal::Refused;
+use crate::api::Refused;
 use crate::scheduler::Failure;
 use crate::task::{Catch, Context, Step, refused};
 

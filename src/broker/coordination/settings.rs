@@ -6,7 +6,7 @@ use chronon_core::coordinator::{
 use chronon_core::node::Freshness;
 
 use super::client::{ask_if_known, execute_newest};
-use crate::api::internal::{ConfigureKafka, LogError, Refused, kafka_setting_texts};
+use crate::api::{ConfigureKafka, LogError, Refused, kafka_setting_texts};
 use crate::task::{Context, Step};
 
 pub(crate) fn get(cx: &mut Context<'_>) -> Step<KafkaSettings> {

@@ -10,9 +10,7 @@ use chronon_core::events::{
 use chronon_core::model::PublishOutcome;
 use chronon_core::types::GroupId;
 
-use crate::api::internal::{
-    Acknowledgement, Partition, Receipt, Refused, Staged, TRANSACT_BYTES_MAX, Transact,
-};
+use crate::api::{Acknowledgement, Partition, Receipt, Refused, Staged, TRANSACT_BYTES_MAX, Transact};
 use crate::format::{Packer, packed};
 use crate::task::{Context, Step};
 use crate::topics::{self, Routed};

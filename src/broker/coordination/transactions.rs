@@ -7,8 +7,7 @@ use chronon_core::coordinator::{
     CoordinatorAnswer, CoordinatorCommand, CoordinatorError, CoordinatorQuery, Phase, PreparedTransaction,
     TransactionKey, TransactionStep, TransactionView,
 };
-use chronon_core::events::Settled;
-use chronon_core::events::{LogAnswer, LogCommand, Published};
+use chronon_core::events::{LogAnswer, LogCommand, Published, Settled};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Hash};
 
@@ -17,7 +16,7 @@ use super::resolution::complete;
 use super::staging::{self, Share};
 
 use crate::access::Viewer;
-use crate::api::internal::{
+use crate::api::{
     BeginTransaction, EndTransaction, Refused, Stage, Staged, Transact, TransactionEnd, error_text,
 };
 use crate::task::{Catch, Context, Next, Step, refused};

@@ -5,8 +5,9 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use chronon_core::catalog::HEADERS_MAX;
-use chronon_core::events::RECORD_META_KEY;
-use chronon_core::events::internal::{CatchUp, EventData, RecordParts, ScheduleOptions, ScheduleTerms};
+use chronon_core::events::{
+    CatchUp, EventData, RECORD_META_KEY, RecordParts, ScheduleOptions, ScheduleTerms,
+};
 
 use crate::records::Record;
 use crate::units::signed;

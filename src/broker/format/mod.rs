@@ -11,8 +11,7 @@ mod secrets;
 #[cfg(test)]
 mod tests;
 
-use chronon_core::events::internal::{Encoding, EventData, Family, FieldTable, OptionalFields};
-use chronon_core::events::{EventName, NewEvent};
+use chronon_core::events::{Encoding, EventData, EventName, Family, FieldTable, NewEvent, OptionalFields};
 use chronon_core::model::Form;
 use chronon_core::types::Blob;
 

@@ -1,7 +1,7 @@
 //! Hides the headers of scheduled webhooks in an encoded command.
 
 use chronon_core::codec;
-use chronon_core::events::internal::{Command, Envelope};
+use chronon_core::events::{Command, Envelope};
 use chronon_core::model::Form;
 use chronon_core::types::Blob;
 

@@ -1,14 +1,16 @@
 //! Tests of both forms of optional fields.
 
 use chronon_core::codec;
-use chronon_core::events::internal::{CatchUp, Command, EventData, ScheduleOptions, ScheduleTerms};
-use chronon_core::events::{Due, EventName, EventsCommand, LogCommand, LogId, StagedPart};
+use chronon_core::events::{
+    CatchUp, Command, Due, EventData, EventName, EventsCommand, LogCommand, LogId, ScheduleOptions,
+    ScheduleTerms, StagedPart,
+};
 use chronon_core::model::PartitionName;
 use chronon_core::types::Prng;
 
 use super::meta::HEADERS_KEY;
 use super::{Form, fold, hide_headers_in, packed, unfold, unpack, unreadable_terms};
-use crate::api::internal::event_bytes;
+use crate::api::event_bytes;
 use crate::records::{Headers, Record};
 use crate::units::{u64_of, usize_of};
 
@@ -71,7 +73,7 @@ fn each_event_keeps_its_own_fields_in_both_forms() {
         let body = staged(form, &events);
         assert_eq!(read(&body).unwrap(), events);
         assert_eq!(has(&body, "chronon-schedule"), form == Form::Folded);
-        assert!(matches!(LogCommand::read(&body), Some(Ok(LogCommand::Stage { .. }))));
+        assert!(matches!(Command::decode(&body), Ok(Command::Log(LogCommand::Stage { .. }))));
     }
 }
 

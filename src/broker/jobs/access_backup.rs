@@ -8,7 +8,7 @@ use chronon_core::catalog::access::{AccessAnswer, AccessCommand, AccessState, Sa
 
 use super::restored_schema::await_catalog;
 use crate::access::refresh;
-use crate::api::internal::{BackupRecord, Refused, RestoreProgress};
+use crate::api::{BackupRecord, Refused, RestoreProgress};
 use crate::membership::JOIN_IDENTITY;
 use crate::operations::access::enable_by;
 use crate::task::{Catch, Context, Step, refused};

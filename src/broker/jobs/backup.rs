@@ -20,11 +20,9 @@ use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::catalog::Endpoint;
 use chronon_core::collections::PersistentMap;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::Command;
-use chronon_core::events::internal::{JobQuery, JobView};
 use chronon_core::events::{
-    Ending, EventName, EventStatus, EventsCommand, EventsQuery, EventsView, Expires, ExtendedCommand,
-    FateQuery, FateView, KeptView, NameHash, Rule, Source, Stored,
+    Command, Ending, EventName, EventStatus, EventsCommand, EventsQuery, EventsView, Expires,
+    ExtendedCommand, FateQuery, FateView, JobQuery, JobView, KeptView, NameHash, Rule, Source, Stored,
 };
 use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, Op};
@@ -34,12 +32,11 @@ use super::edit_backup::between_edits;
 use super::emit::{RECORD_BYTES, emit, item, write};
 use super::result_backup::{self, ResultReader, Results};
 use super::{access_backup, kafka_backup, notice_backup, transaction_backup};
-use crate::api::internal::{
-    AlterTopic, BackedUpEvent, Backup, BackupRecord, CallId, Coverage, CreateGroup, GroupRequest,
-    KafkaRecord, KnownTopic, Partition, PauseGroup, PauseSchedule, PauseTopic, Refused, ScheduleOptions,
-    SetEndpoint, SetSchedule, TokenMark, event_bytes,
+use crate::api::{
+    AlterTopic, BackedUpEvent, Backup, BackupRecord, CallId, Coverage, CreateGroup, GroupLimits,
+    GroupRequest, KafkaRecord, KnownTopic, Partition, PauseGroup, PauseSchedule, PauseTopic, Refused,
+    ScheduleOptions, SetEndpoint, SetGroupLimits, SetSchedule, TokenMark, event_bytes,
 };
-use crate::api::internal::{GroupLimits, SetGroupLimits};
 use crate::operations::ids::is_scheduled;
 use crate::task::{Context, Next, Step};
 use crate::topics::{self, ScheduleRecord};

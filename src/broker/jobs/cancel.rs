@@ -6,12 +6,12 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::internal::{EventData, EventPlace, JobAnswer, JobCommand};
-use chronon_core::events::{EventName, EventsQuery, EventsView, FateQuery, FateView, KeptFrom, Stored};
-
-use crate::api::internal::{
-    CallId, CancelMatching, CancelProgress, EventFilter, Field, Item, Partition, Refused,
+use chronon_core::events::{
+    EventData, EventName, EventPlace, EventsQuery, EventsView, FateQuery, FateView, JobAnswer, JobCommand,
+    KeptFrom, Stored,
 };
+
+use crate::api::{CallId, CancelMatching, CancelProgress, EventFilter, Field, Item, Partition, Refused};
 use crate::operations::page::judge_events;
 use crate::task::{Context, Next, Step};
 use crate::topics::{self, Outage};

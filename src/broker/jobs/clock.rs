@@ -17,7 +17,7 @@ use chronon_core::events::{Activity, FateQuery, FateView};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Timestamp};
 
-use crate::api::internal::{AdvanceClock, ClusterTime, Field, Refused, topic_of};
+use crate::api::{AdvanceClock, ClusterTime, Field, Refused, topic_of};
 use crate::shared::Shared;
 use crate::task::{Context, Next, Step};
 use crate::units::duration;

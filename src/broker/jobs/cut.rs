@@ -12,15 +12,15 @@ use chronon_core::catalog::CatalogQuery;
 use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery};
-use chronon_core::events::internal::StagedPage;
-use chronon_core::events::internal::{JobQuery, JobView, StagedAckRow};
-use chronon_core::events::{EventsQuery, EventsView, FateQuery, FateView};
-use chronon_core::kernel::internal::{FREEZES_MAX, FreezeAnswer, FreezeId, FreezeRequest};
+use chronon_core::events::{
+    EventsQuery, EventsView, FateQuery, FateView, JobQuery, JobView, StagedAckRow, StagedPage,
+};
+use chronon_core::kernel::{FREEZES_MAX, FreezeAnswer, FreezeId, FreezeRequest};
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, NodeId, Op, Timestamp};
 
-use crate::api::internal::{
+use crate::api::{
     Backup, CallId, Coverage, INTENT_TOPIC_PREFIX, KnownTopic, LeftOutPartitions, Partition, Refused,
 };
 use crate::shared::{Placement, Shared};

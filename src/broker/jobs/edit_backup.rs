@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use chronon_core::events::RecurringView;
 
-use crate::api::internal::{Coverage, Partition, Refused};
+use crate::api::{Coverage, Partition, Refused};
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
 

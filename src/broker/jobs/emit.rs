@@ -1,6 +1,6 @@
 //! Sends the records of a backup to its client.
 
-use crate::api::internal::{BackupRecord, CallId, Item};
+use crate::api::{BackupRecord, CallId, Item};
 use crate::task::{Context, Step};
 
 pub(super) fn write(cx: &mut Context<'_>, call: CallId, record: BackupRecord) -> Step<()> {

@@ -9,15 +9,14 @@ use chronon_core::collections::sorted::SortedSet;
 use chronon_core::coordinator::{
     CoordinatorAnswer, CoordinatorQuery, KafkaSettings, MemberRef, TopicPartition,
 };
-use chronon_core::events::internal::{EventData, Saving};
-use chronon_core::events::{FateQuery, FateView, LogCommand};
+use chronon_core::events::{EventData, FateQuery, FateView, LogCommand, Saving};
 use chronon_core::model::{Form, Retention};
 use chronon_core::node::Freshness;
 
 use super::cut::States;
 use super::{restored_schema, resume};
 use crate::access::Viewer;
-use crate::api::internal::{
+use crate::api::{
     BackupRecord, CommitOffsets, ConfigureLog, DescribeKafkaGroup, KafkaRecord, KnownTopic, Partition,
     Refused, RestoreProgress, TruncateLog,
 };

@@ -9,7 +9,7 @@ use chronon_core::node::{Answer, Freshness, Role};
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
 use chronon_status::{GroupReport, members};
 
-use crate::api::internal::{CallId, ChangeNodes, Item, MembershipStep, Refused};
+use crate::api::{CallId, ChangeNodes, Item, MembershipStep, Refused};
 use crate::cluster::{PAUSE, latest_report};
 use crate::io::{NodeReply, NodeRequest};
 use crate::membership::{self, GroupChange, Progress, Setback};

@@ -3,8 +3,7 @@
 //! A restored notice keeps its message id. The cut may lie between its publish and its removal, so the restore queues it
 //! only after the failure topic has its events and ids.
 
-use chronon_core::events::FateQuery;
-use chronon_core::events::internal::{JobCommand, JobQuery, JobView, WrittenNotice};
+use chronon_core::events::{FateQuery, JobCommand, JobQuery, JobView, WrittenNotice};
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 
@@ -12,7 +11,7 @@ use super::cut::States;
 use super::emit::{RECORD_BYTES, emit, item};
 use super::restored_schema::with_newest_schema;
 use super::resume;
-use crate::api::internal::{BackupRecord, CallId, Partition, Refused, RestoreProgress, SavedNotice};
+use crate::api::{BackupRecord, CallId, Partition, Refused, RestoreProgress, SavedNotice};
 use crate::task::{Context, Next, Step};
 use crate::{notices, topics};
 

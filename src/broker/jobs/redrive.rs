@@ -9,9 +9,7 @@ use std::time::Duration;
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::DeadView;
 
-use crate::api::internal::{
-    CallId, Item, LetterId, Partition, RedriveMatching, RedriveProgress, Refused, Resolution,
-};
+use crate::api::{CallId, Item, LetterId, Partition, RedriveMatching, RedriveProgress, Refused, Resolution};
 use crate::operations::dead_letters::{resolve_in, scan};
 use crate::task::{Context, Next, Step};
 use crate::topics;

@@ -12,7 +12,7 @@ use chronon_core::events::{EventsQuery, EventsView, FateQuery, FateView, KeptFro
 use chronon_core::model::Retention;
 use chronon_core::types::Timestamp;
 
-use crate::api::internal::{
+use crate::api::{
     CallId, Coverage, Item, Partition, Refused, Replay, StoredEvent, SyncPartition, Tail, delivery_bytes,
 };
 use crate::operations::page::{Found, PageSize};

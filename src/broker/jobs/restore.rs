@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use chronon_core::catalog::PARTITIONS_MAX;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::{Compressed, Encoding, EventData};
 use chronon_core::events::{
-    Due, Ending, EventStatus, EventsAnswer, EventsCommand, Expires, ExtendedAnswer, ExtendedCommand,
-    LogAnswer, LogCommand, PastName, PlacedEvent, Published, Refusal, RestoredEvent, TopicConfig,
+    Compressed, Due, Encoding, Ending, EventData, EventStatus, EventsAnswer, EventsCommand, Expires,
+    ExtendedAnswer, ExtendedCommand, LogAnswer, LogCommand, PastName, PlacedEvent, Published, Refusal,
+    RestoredEvent, TopicConfig,
 };
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
@@ -20,7 +20,7 @@ use super::restored_limits::{Demand, with_room};
 use super::restored_schema::with_newest_schema;
 use super::result_backup::{self, Results};
 use super::{access_backup, kafka_backup, notice_backup, restored_schedules, resume, transaction_backup};
-use crate::api::internal::{
+use crate::api::{
     BackedUpEvent, BackupRecord, CreateGroup, KnownTopic, Partition, Refused, Restore, RestoreProgress,
     SplitTopic, error_text, event_bytes, token_base,
 };
@@ -83,12 +83,6 @@ pub(crate) fn restore(
             BackupRecord::PausedGroup(pause) => groups::pause(cx, pause)?,
             BackupRecord::GroupLimits(limits) => operations::group_limits::store(cx, limits)?,
             BackupRecord::Endpoint(endpoint) => drop(endpoints::store(cx, endpoint)?),
-            BackupRecord::Schedule(schedule) if progress.starts_schedules_at_once => {
-                restored_schedules::declare(cx, schedule, None)?;
-            }
-            BackupRecord::PausedSchedule(pause) if progress.starts_schedules_at_once => {
-                operations::schedules::pause(cx, pause)?;
-            }
             BackupRecord::Schedule(schedule) => restored_schedules::hold(progress, schedule),
             BackupRecord::PausedSchedule(pause) => {
                 restored_schedules::held(progress, &pause.topic, &pause.name)?.is_paused = pause.pauses;

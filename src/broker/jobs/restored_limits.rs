@@ -5,7 +5,7 @@
 
 use chronon_core::events::{PartitionView, TopicConfig};
 
-use crate::api::internal::{AlterTopic, KnownTopic, Partition};
+use crate::api::{AlterTopic, KnownTopic, Partition};
 use crate::operations::topics::alter;
 use crate::task::{Catch, Context, Step};
 use crate::topics;

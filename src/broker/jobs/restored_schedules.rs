@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::restored_limits::{Demand, with_room};
-use crate::api::internal::{
+use crate::api::{
     BackedUpEvent, CatchUp, HeldSchedule, PauseSchedule, Refused, RestoreProgress, Schedule, SetSchedule,
 };
 use crate::operations::schedules::{self, Declared};
@@ -71,7 +71,7 @@ pub(super) fn start_all(cx: &mut Context<'_>, progress: &mut RestoreProgress) ->
 }
 
 /// Declares a schedule whose plan starts after `after_ms`, or else now.
-pub(super) fn declare(
+fn declare(
     cx: &mut Context<'_>,
     declaration: &SetSchedule,
     after_ms: Option<i64>,

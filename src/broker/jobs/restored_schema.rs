@@ -4,7 +4,7 @@ use chronon_core::catalog::RestoreMark;
 use chronon_core::node::Answer;
 use chronon_core::types::GroupId;
 
-use crate::api::internal::RestoreProgress;
+use crate::api::RestoreProgress;
 use crate::task::{Context, Next, Step};
 use crate::topics;
 

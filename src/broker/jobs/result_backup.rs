@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::internal::{JobCommand, JobQuery, JobView};
-use chronon_core::events::{FateQuery, FateView};
+use chronon_core::events::{FateQuery, FateView, JobCommand, JobQuery, JobView};
 use chronon_core::kernel::Schema;
 use chronon_core::model::Feature;
 use chronon_core::types::Blob;
 
 use super::cut::States;
 use super::resume;
-use crate::api::internal::{BackedUpEvent, Partition, Refused, RestoreProgress};
+use crate::api::{BackedUpEvent, Partition, Refused, RestoreProgress};
 use crate::task::{Context, Step};
 use crate::topics;
 

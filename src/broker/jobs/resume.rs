@@ -10,11 +10,10 @@
 use std::sync::Arc;
 
 use chronon_core::catalog::RestoreMark;
-use chronon_core::events::internal::{EventData, EventOrigin};
-use chronon_core::events::{EventsQuery, EventsView, Published, Stored};
+use chronon_core::events::{EventData, EventOrigin, EventsQuery, EventsView, Published, Stored};
 use chronon_core::types::Timestamp;
 
-use crate::api::internal::{BackedUpEvent, KnownTopic, Partition, Refused, RestoreProgress, ResumedTopic};
+use crate::api::{BackedUpEvent, KnownTopic, Partition, Refused, RestoreProgress, ResumedTopic};
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
 
@@ -24,8 +23,7 @@ type DeliveryKey = (i32, u64, Timestamp);
 /// Chooses the attempt's mark at the first topic. A backup without an id gets a random one, which no other attempt
 /// can match: the mark also keeps the holds of queues until their Kafka groups have their offsets.
 pub(super) fn begin(cx: &mut Context<'_>, progress: &mut RestoreProgress, backup: Option<u128>) -> Step<()> {
-    // A caller that does not name its last call would leave the mark for ever.
-    if progress.topics == 0 && !progress.starts_schedules_at_once {
+    if progress.topics == 0 {
         let attempt = cx.once(|shared| shared.scheduler.random_id())?;
         progress.mark = Some(RestoreMark { backup: backup.unwrap_or(attempt), attempt });
         progress.is_resumable = backup.is_some();

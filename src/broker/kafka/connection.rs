@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use chronon_core::coordinator::Link;
 
-use crate::api::internal::{ErrorCode, Refused, Retry};
+use crate::api::{ErrorCode, Refused, Retry};
 
 /// The state that all calls of one connection share.
 #[derive(Clone)]

@@ -10,7 +10,7 @@ use chronon_core::events::{AppendError, Refusal};
 use chronon_core::model::Rejection;
 
 use super::codes::Code;
-use crate::api::internal::{ErrorCode, LogError, Refused, Retry, error_text};
+use crate::api::{ErrorCode, LogError, Refused, Retry, error_text};
 use crate::records::BatchError;
 
 /// An error in a response.

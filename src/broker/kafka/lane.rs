@@ -11,7 +11,7 @@ use chronon_core::events::{ProducerSequence, RECORDS_MAX};
 
 use super::codes::Code;
 use super::errors::{Failure, Family, each};
-use crate::api::internal::{LogError, Produce, Refused};
+use crate::api::{LogError, Produce, Refused};
 use crate::records::{BATCH_BYTES_MAX, EXPANDED_BYTES_MAX, ProducedBatch};
 
 /// The waiting batches. The driver bounds them by the requests and bytes that it reads ahead.

@@ -12,7 +12,7 @@ use chronon_core::events::{BATCH_MAX, Disposition, Settlement};
 use chronon_core::types::Nanos;
 
 use super::codes::Code;
-use crate::api::internal::{Delivered, Membership, Settle, SharePartition, WORKER_LEASE_MAX};
+use crate::api::{Delivered, Membership, Settle, SharePartition, WORKER_LEASE_MAX};
 use crate::units::{u64_of, usize_of};
 
 #[derive(Debug, Default)]

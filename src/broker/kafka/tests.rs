@@ -6,7 +6,7 @@ use chronon_core::coordinator::{CoordinatorError, Link};
 use chronon_core::events::{AppendError, MarkedRecord, ProducerSequence, RECORDS_MAX, RecordBatch, Refusal};
 
 use super::{Code, ConnectionState, Family, Flight, Lane, QueuedBatch, Reaction, TransactionApi};
-use crate::api::internal::{LogError, Refused};
+use crate::api::{LogError, Refused};
 use crate::records::{BATCH_BYTES_MAX, EXPANDED_BYTES_MAX, ProducedBatch};
 
 type Reply = Result<Vec<Result<Option<u64>, LogError>>, Refused>;

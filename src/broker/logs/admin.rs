@@ -2,12 +2,11 @@
 
 use chronon_core::catalog::{LayoutCommand, PARTITIONS_MAX};
 use chronon_core::coordinator::KafkaSettings;
-use chronon_core::events::internal::ProducerView;
-use chronon_core::events::{FateQuery, FateView, LogAnswer, LogCommand};
+use chronon_core::events::{FateQuery, FateView, LogAnswer, LogCommand, ProducerView};
 use chronon_core::node::Freshness;
 
 use crate::access::{Viewer, check_growth, reserve_growth};
-use crate::api::internal::{
+use crate::api::{
     ConfigureLog, CreateLog, CreatedLog, DescribeProducers, GrowLog, LogError, LogSettings, Refused,
     SplitTopic, TruncateLog,
 };

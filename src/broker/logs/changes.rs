@@ -8,10 +8,9 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::internal::RecordChange;
-use chronon_core::events::{FateQuery, FateView, LogAnswer, LogCommand, MovedEvent, NameHash};
+use chronon_core::events::{FateQuery, FateView, LogAnswer, LogCommand, MovedEvent, NameHash, RecordChange};
 
-use crate::api::internal::{LogError, Partition, Refused};
+use crate::api::{LogError, Partition, Refused};
 use crate::records::ProducedBatch;
 use crate::report::Report;
 use crate::task::{Context, Step};

@@ -11,7 +11,7 @@ use chronon_core::types::{GroupId, NodeId};
 
 use super::admin::{create, is_kafka_name};
 use crate::access::Viewer;
-use crate::api::internal::{CreateLog, DescribeLogs, KnownTopic, LogDirectory, LogError, LogRoutes, Refused};
+use crate::api::{CreateLog, DescribeLogs, KnownTopic, LogDirectory, LogError, LogRoutes, Refused};
 use crate::shared::Shared;
 use crate::task::{Catch, Context, Step};
 use crate::units::u32_of;

@@ -6,13 +6,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::events::LogRun;
-use chronon_core::events::internal::StablePage;
+use chronon_core::events::{LogRun, StablePage};
 use chronon_core::types::{Blob, GroupId};
 
 use super::scan::{Cursor, Piece, nth};
 use crate::access::Viewer;
-use crate::api::internal::{CallId, Fetch, FetchFrom, Fetched, LogError, Partition, Refused};
+use crate::api::{CallId, Fetch, FetchFrom, Fetched, LogError, Partition, Refused};
 use crate::records::{BatchWriter, copy_batch};
 use crate::router::stall_reason;
 use crate::task::{Catch, Context, Next, Patience, Step};

@@ -3,7 +3,7 @@
 use chronon_core::events::LogRead;
 
 use super::scan::map_records;
-use crate::api::internal::{ListOffset, Partition, SoughtOffset};
+use crate::api::{ListOffset, Partition, SoughtOffset};
 use crate::task::{Context, Next, Patience, Step};
 use crate::topics;
 use crate::units::u32_of;

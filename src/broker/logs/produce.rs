@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorError, CoordinatorQuery, ProducerEpoch};
-use chronon_core::events::internal::RecordChange;
-use chronon_core::events::{AppendError, LogAnswer, LogCommand, RecordBatch};
+use chronon_core::events::{AppendError, LogAnswer, LogCommand, RecordBatch, RecordChange};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
 use super::changes::change_elsewhere;
 use crate::access::Viewer;
-use crate::api::internal::{LogError, LogSettings, Partition, Produce, Refused, Verdict};
+use crate::api::{LogError, LogSettings, Partition, Produce, Refused, Verdict};
 use crate::coordination::producers::open_in;
 use crate::records::{BatchError, ProducedBatch};
 use crate::report::Report;

@@ -5,7 +5,7 @@ use chronon_core::types::{GroupId, MembershipChange, NodeId};
 use chronon_status::{GroupReport, members};
 
 use super::PlanError;
-use crate::api::internal::NodeChange;
+use crate::api::NodeChange;
 
 /// One step of a plan. It starts once the step before it is done.
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use chronon_status::StatusReport;
 use chronon_status::placement::extent;
 
 use super::PlanError;
-use crate::api::internal::NodeChange;
+use crate::api::NodeChange;
 use crate::units::u64_of;
 
 /// Plans a change in a cluster with placement. A joining node gets `zone`, and a replacement inherits one.

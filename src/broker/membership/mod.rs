@@ -13,7 +13,7 @@ mod tests;
 use chronon_core::placement::PlacementError;
 use chronon_core::types::{GroupId, NodeId};
 
-use crate::api::internal::Refused;
+use crate::api::Refused;
 pub(crate) use enrolment::JOIN_IDENTITY;
 pub use enrolment::{Applicant, founding_access, founding_placement, join_token_command};
 pub use groups::{GroupChange, Progress, Setback, needs_force, plan, plan_after_loss, plan_forced};

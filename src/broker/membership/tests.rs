@@ -8,7 +8,7 @@ use super::{
     Applicant, GroupChange, PlanError, Progress, Setback, needs_force, plan, plan_after_loss, plan_forced,
     plan_map,
 };
-use crate::api::internal::{NodeChange, Refused};
+use crate::api::{NodeChange, Refused};
 
 const STAYING: NodeId = NodeId::new(1);
 const OLD: NodeId = NodeId::new(2);

@@ -12,7 +12,7 @@ use chronon_core::placement::Change;
 use chronon_core::types::NodeId;
 
 use crate::access::{Viewer, refresh};
-use crate::api::internal::{
+use crate::api::{
     AccessDescription, ChangePlacement, CreateToken, DeleteIdentity, EnableAccess, GetScramKeys, KeySource,
     ListIdentities, Page, Refused, RevokeToken, SetIdentity, SetJwtIssuer, SetScramKeys,
 };

@@ -1,12 +1,11 @@
 //! Cancels the events of a message id in any unfinished state.
 
-use chronon_core::events::BATCH_MAX;
-use chronon_core::events::internal::{CancelledEvent, CancelledStage, JobAnswer, JobCommand};
+use chronon_core::events::{BATCH_MAX, CancelledEvent, CancelledStage, JobAnswer, JobCommand};
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 
 use super::ids;
-use crate::api::internal::{CallId, CancelUnfinished, Cancelled, Refused};
+use crate::api::{CallId, CancelUnfinished, Cancelled, Refused};
 use crate::task::{Context, Next, Step};
 use crate::topics;
 use crate::units::u64_of;

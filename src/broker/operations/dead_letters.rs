@@ -7,7 +7,7 @@ use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::events::{BATCH_MAX, DeadView, EventsAnswer, EventsCommand, EventsQuery, EventsView};
 
 use super::page::{Found, PageSize, ROWS_MAX, row_limit};
-use crate::api::internal::{
+use crate::api::{
     CallId, GetDead, KnownTopic, Letter, LetterOrder, ListDead, Page, Partition, Refused, Resolution,
     ResolveDead,
 };

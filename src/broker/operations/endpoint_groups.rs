@@ -10,7 +10,7 @@ use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{GroupOptions, Start};
 
 use super::groups;
-use crate::api::internal::{Field, GroupLimits, Hosts, KnownTopic, Refused, SetFilteredEndpoint};
+use crate::api::{Field, GroupLimits, Hosts, KnownTopic, Refused, SetFilteredEndpoint};
 use crate::task::{Context, Step};
 use crate::topics;
 

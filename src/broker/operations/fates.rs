@@ -6,7 +6,7 @@ use chronon_core::events::{EventName, EventStatus, FateQuery, FateReport, FateVi
 use chronon_core::node::Freshness;
 
 use super::ids::{self, DESCRIBED_MAX};
-use crate::api::internal::{CallId, DescribeEvents, Described, Fate, Item, Obstacle, Partition, WatchEvent};
+use crate::api::{CallId, DescribeEvents, Described, Fate, Item, Obstacle, Partition, WatchEvent};
 use crate::task::{Context, Next, Step};
 use crate::topics;
 use crate::units::nanos;

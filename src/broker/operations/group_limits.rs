@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::{JobQuery, JobView};
+use chronon_core::events::{JobQuery, JobView};
 
 use super::groups;
-use crate::api::internal::{CallId, DescribeGroupJobs, Field, GroupJobs, Refused, SetGroupLimits};
+use crate::api::{CallId, DescribeGroupJobs, Field, GroupJobs, Refused, SetGroupLimits};
 use crate::portions::{Survey, Turn};
 use crate::task::{Context, Next, Step};
 use crate::topics::{self, Outage};
@@ -81,7 +81,7 @@ fn check(SetGroupLimits { topic, group, limits }: &SetGroupLimits) -> Result<(),
     let (name, why) = if limits.failure_topic == *topic {
         ("failure_topic", "failure_topic must be another topic than the consumer group's own")
     } else if is_endpoint && limits.timeout.is_some() {
-        ("timeout", "an endpoint has a timeout of its own; set it with `chronon endpoint set --timeout`")
+        ("timeout", "an endpoint has a timeout of its own; set it with `chronon endpoint set --post-timeout`")
     } else if is_endpoint && limits.lost_leases_max.is_some() {
         ("max_lost_leases", "max_lost_leases is for workers, and an endpoint has none; leave it out")
     } else {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint};
 use chronon_core::events::{EventsAnswer, EventsCommand, EventsError, GroupOptions, GroupView, Start};
 
-use crate::api::internal::{
+use crate::api::{
     AlterGroup, CallId, CreateGroup, DeleteGroup, DeletedGroup, KnownTopic, Partition, PauseGroup, Refused,
     SeekGroup, Sought, WEBHOOK_ENDPOINT, WEBHOOK_TOPIC_PREFIX, error_text,
 };

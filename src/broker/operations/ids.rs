@@ -7,16 +7,16 @@ use std::iter::successors;
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::{Order as _, SortedSet};
-use chronon_core::events::internal::{EventData, JobQuery, JobView};
 use chronon_core::events::{
-    BATCH_MAX, Due, EventName, EventState, EventStatus, EventsAnswer, EventsCommand, EventsError, Expires,
-    ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, Published, SplitKey, Stored,
+    BATCH_MAX, Due, EventData, EventName, EventState, EventStatus, EventsAnswer, EventsCommand, EventsError,
+    Expires, ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, JobQuery, JobView, Published,
+    SplitKey, Stored,
 };
 use chronon_core::model::PublishOutcome;
 use chronon_core::types::Timestamp;
 
 use super::page::Found;
-use crate::api::internal::{
+use crate::api::{
     CallId, CancelEvents, Coverage, GetScheduled, KnownTopic, Partition, Receipt, Refused, ReplaceEvent,
     Replaced, RescheduleEvents, Rescheduled, StoredEvent, error_text,
 };

@@ -11,9 +11,9 @@ use chronon_core::events::{
 
 use super::page::judge_events;
 use super::page::{Found, PageSize, ROWS_MAX, row_limit};
-use crate::api::internal::EventFilter;
-use crate::api::internal::{
-    CallId, KnownTopic, ListEvents, ListScheduled, ListedEvent, Page, Partition, Refused, StoredEvent,
+use crate::api::{
+    CallId, EventFilter, KnownTopic, ListEvents, ListScheduled, ListedEvent, Page, Partition, Refused,
+    StoredEvent,
 };
 use crate::task::{Context, Next, Step};
 use crate::topics;

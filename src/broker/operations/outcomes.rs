@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::internal::{JobQuery, JobView};
-use chronon_core::events::{EventName, EventStatus, FateQuery};
+use chronon_core::events::{EventName, EventStatus, FateQuery, JobQuery, JobView};
 
 use super::{fates, ids, search};
-use crate::api::internal::{
+use crate::api::{
     AwaitOutcome, CallId, EventOutcome, Fate, Field, ListRuns, Outcome, Partition, Refused, Run,
 };
 use crate::recurrence::{instant_of, occurrence_name};

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::Stored;
-use chronon_core::events::internal::EventData;
+use chronon_core::events::{EventData, Stored};
 
-use crate::api::internal::{CallId, Partition, StoredEvent, delivery_bytes};
+use crate::api::{CallId, Partition, StoredEvent, delivery_bytes};
 use crate::task::Next;
 use crate::task::{Context, Step};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chronon_core::events::{BATCH_MAX, EventsAnswer, EventsCommand};
 
 use crate::access::Viewer;
-use crate::api::internal::{
+use crate::api::{
     DescribePartitions, Refused, Retained, RunRetention, SelectPartition, Selected, SelectedState,
 };
 use crate::task::{Context, Next, Step};

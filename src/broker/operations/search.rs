@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::internal::{Cancellation, EventTrail, JobQuery, JobView};
-use chronon_core::events::{EventName, EventState, FateReport};
+use chronon_core::events::{Cancellation, EventName, EventState, EventTrail, FateReport, JobQuery, JobView};
 
 use super::ids::{self, DESCRIBED_MAX, Named};
 use super::page::Found;
 use super::{fates, listing};
 use crate::access::Viewer;
-use crate::api::internal::{
+use crate::api::{
     CallId, FindEvents, FoundEvent, InspectEvent, Inspected, KnownTopic, ListDue, Page, Partition, Refused,
     StoredEvent,
 };

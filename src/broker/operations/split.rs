@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use chronon_core::catalog::{LayoutCommand, LayoutError, PARTITIONS_MAX};
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::internal::{JobQuery, JobView};
+use chronon_core::events::{JobQuery, JobView};
 
 use super::access;
 use super::topics::prepare_partitions;
 use crate::access::{Viewer, reserve_growth};
-use crate::api::internal::{KnownTopic, Refused, SplitTopic, TopicSplit};
+use crate::api::{KnownTopic, Refused, SplitTopic, TopicSplit};
 use crate::shared::Footprint;
 use crate::task::{Catch, Context, Step};
 use crate::topics;

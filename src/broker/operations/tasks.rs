@@ -1,11 +1,11 @@
 //! The calls that only tasks need: a comparison with an earlier call, and the counts of runs.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::{TASK_KEY, TaskRuns};
+use chronon_core::events::{TASK_KEY, TaskRuns};
 use chronon_core::node::Freshness;
 
 use super::{fates, ids};
-use crate::api::internal::{CallId, CompareEvent, Comparison, DescribeTasks, GroupTasks, Refused};
+use crate::api::{CallId, CompareEvent, Comparison, DescribeTasks, GroupTasks, Refused};
 use crate::task::{Context, Step};
 use crate::topics::{self, Outage};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chronon_core::catalog::{CatalogCommand, LayoutCommand};
 
 use crate::access::{Viewer, reserve_growth};
-use crate::api::internal::{
+use crate::api::{
     AlterTopic, CallId, CreateTopic, Dedicated, DeleteTopic, DeletedCounts, DescribeTopics, Field,
     KnownTopic, PartitionState, PauseTopic, Refused, TopicState,
 };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chronon_core::events::{EventName, FateQuery, FateView, MovedEvent, NameHash};
 
 use crate::access::Viewer;
-use crate::api::internal::{Field, Refused, Request, WebhookUrl};
+use crate::api::{Field, Refused, Request, WebhookUrl};
 use crate::task::{Context, Step};
 use crate::topics;
 

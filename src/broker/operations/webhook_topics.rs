@@ -10,7 +10,7 @@ use chronon_text::shell_word;
 
 use super::{access, endpoints, ids};
 use crate::access::Viewer;
-use crate::api::internal::{
+use crate::api::{
     Hosts, KnownTopic, Refused, SendWebhook, SetEndpoint, WEBHOOK_ENDPOINT, WEBHOOK_OVERFLOW_TOPIC,
     WEBHOOK_TENANT_PREFIX, WEBHOOK_URL_KEY, WebhookTiming, WebhookUrl,
 };

@@ -6,14 +6,13 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Due, EventName, MESSAGE_ID_BYTES_MAX};
+use chronon_core::events::{Due, EventData, EventName, MESSAGE_ID_BYTES_MAX};
 
 use super::ids::Consent;
 use super::webhook_topics::{self, Home};
 use super::{endpoints, ids, schedules};
 use crate::access::Viewer;
-use crate::api::internal::{
+use crate::api::{
     CallId, Field, Header, Hosts, IfKnown, KnownTopic, POST_TIMEOUT_MAX, Partition, Receipt, Refused,
     Replaced, ScheduleWebhook, ScheduledWebhook, SendWebhook, SentWebhook, SetSchedule, WEBHOOK_METHODS,
     WEBHOOK_URL_KEY, WebhookOutcome, WebhookTerms, WebhookTiming, WebhookUrl,

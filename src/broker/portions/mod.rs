@@ -12,13 +12,12 @@ mod division;
 use std::time::Duration;
 
 use chronon_core::builtin::BuiltinQuery;
-use chronon_core::events::FateQuery;
-use chronon_core::events::internal::{
-    Direction, Holding, JobAnswer, JobCommand, JobQuery, JobView, Moved, PortionChange,
+use chronon_core::events::{
+    Direction, FateQuery, Holding, JobAnswer, JobCommand, JobQuery, JobView, Moved, PortionChange,
 };
 use chronon_core::types::Nanos;
 
-use crate::api::internal::{Partition, Refused};
+use crate::api::{Partition, Refused};
 use crate::task::{Catch, Context, Patience, Step};
 use crate::topics;
 use crate::units::{duration, u32_of};

@@ -18,7 +18,7 @@ pub struct EffectDigest {
 
 impl EffectDigest {
     /// Adds the effects of one step of a node, and returns the new digest.
-    pub fn add_node_step(&mut self, effects: &[node::Effect]) -> u64 {
+    pub fn add_node_step(&mut self, effects: &[node::NodeEffect]) -> u64 {
         self.add(effects)
     }
 

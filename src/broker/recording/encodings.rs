@@ -6,7 +6,7 @@ use chronon_core::collections::PersistentMap;
 use chronon_core::engine::{BLOCK_BYTES, DiskDone, DiskOutcome};
 use chronon_core::node;
 
-use crate::api::internal::RestoreProgress;
+use crate::api::RestoreProgress;
 use crate::drain::ServingState;
 use crate::io::{Input, Post};
 
@@ -26,9 +26,9 @@ pub enum BrokerInput {
     },
 }
 
-impl Encode for NodeInput<&node::Input> {
+impl Encode for NodeInput<&node::NodeInput> {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        let node::Input::Disk(DiskDone { id, outcome: DiskOutcome::Read(data) }) = self.0 else {
+        let node::NodeInput::Disk(DiskDone { id, outcome: DiskOutcome::Read(data) }) = self.0 else {
             return (false, self.0).encode(encoder);
         };
         (true, id, data.as_slice().len()).encode(encoder)?;
@@ -43,7 +43,7 @@ impl Encode for NodeInput<&node::Input> {
     }
 }
 
-impl<C> Decode<C> for NodeInput<node::Input> {
+impl<C> Decode<C> for NodeInput<node::NodeInput> {
     fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
         if !bool::decode(decoder)? {
             return Decode::decode(decoder).map(Self);
@@ -58,7 +58,7 @@ impl<C> Decode<C> for NodeInput<node::Input> {
                 decoder.reader().read(&mut data[start..])?;
             }
         }
-        Ok(Self(node::Input::Disk(DiskDone { id, outcome: DiskOutcome::Read(data.into()) })))
+        Ok(Self(node::NodeInput::Disk(DiskDone { id, outcome: DiskOutcome::Read(data.into()) })))
     }
 }
 
@@ -157,7 +157,6 @@ impl Encode for RestoreProgress {
             schedules,
             schedules_from_now,
             has_old_schema,
-            starts_schedules_at_once,
             mark,
             resumed,
             present,
@@ -174,18 +173,7 @@ impl Encode for RestoreProgress {
         } = self;
         let schedules = Vec::from_iter(schedules.iter());
         let (repartitioned, origins) = (Vec::from_iter(repartitioned.iter()), Vec::from_iter(origins.iter()));
-        (
-            topics,
-            events,
-            expired,
-            ids,
-            repartitioned,
-            origins,
-            schedules,
-            schedules_from_now,
-            has_old_schema,
-            starts_schedules_at_once,
-        )
+        (topics, events, expired, ids, repartitioned, origins, schedules, schedules_from_now, has_old_schema)
             .encode(encoder)?;
         (
             mark,
@@ -221,7 +209,6 @@ impl<C> Decode<C> for RestoreProgress {
             schedules,
             schedules_from_now,
             has_old_schema,
-            starts_schedules_at_once,
         ) = Decode::decode(decoder)?;
         let (mark, resumed, present, removals, foreign_offsets, namesakes) = Decode::decode(decoder)?;
         let (staged, prepared, staged_bytes, enables_access, notices, displaced, is_resumable) =
@@ -237,7 +224,6 @@ impl<C> Decode<C> for RestoreProgress {
             schedules: map_of(schedules),
             schedules_from_now,
             has_old_schema,
-            starts_schedules_at_once,
             mark,
             resumed: map_of(resumed),
             present: map_of(present),

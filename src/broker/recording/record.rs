@@ -11,9 +11,9 @@ use crate::config::Config;
 use crate::io::Input;
 
 /// A record as it is read.
-pub type Record = RecordOf<NodeInput<node::Input>, BrokerInput>;
+pub type Record = RecordOf<NodeInput<node::NodeInput>, BrokerInput>;
 /// A record as it is written.
-pub type RecordRef<'a> = RecordOf<NodeInput<&'a node::Input>, &'a Input>;
+pub type RecordRef<'a> = RecordOf<NodeInput<&'a node::NodeInput>, &'a Input>;
 
 /// A record. The types of its inputs are parameters, so that a writer can borrow them.
 #[derive(Clone, Debug, Encode, Decode)]

@@ -11,7 +11,7 @@ use super::{
     Batch, BrokerInput, Decoder, EffectDigest, FormatError, NodeInput, Record, RecordRef, frame_header,
     preamble,
 };
-use crate::api::internal::{CallId, ConnectionId, Credential, Restore, RestoreProgress};
+use crate::api::{CallId, ConnectionId, Credential, Restore, RestoreProgress};
 use crate::io::{Input, PostId, PostOutcome, RequestId};
 
 /// A file, the text of each of its records, and the end of each frame with the records up to it.
@@ -52,14 +52,14 @@ fn sample(prng: &mut Prng) -> Sample {
     sample
 }
 
-fn node_input(prng: &mut Prng) -> node::Input {
+fn node_input(prng: &mut Prng) -> node::NodeInput {
     let mut data = vec![0; below(prng, 10_000)];
     if !data.is_empty() && prng.chance(2, 3) {
         let place = below(prng, data.len());
         data[place] = 1;
     }
     let outcome = if prng.chance(1, 4) { DiskOutcome::Read(data.into()) } else { DiskOutcome::Done };
-    node::Input::Disk(DiskDone { id: DiskOpId(prng.next_u64()), outcome })
+    node::NodeInput::Disk(DiskDone { id: DiskOpId(prng.next_u64()), outcome })
 }
 
 fn broker_input(prng: &mut Prng) -> Input {
@@ -196,7 +196,7 @@ fn the_digest_covers_every_bit_of_a_write_and_all_earlier_steps() {
     let write = |data: &[u8]| {
         let op =
             DiskOp::Write { id: DiskOpId(1), file: FileId::Manifest, offset: 0, data: data.to_vec().into() };
-        [node::Effect::Disk(op)]
+        [node::NodeEffect::Disk(op)]
     };
     for (seed, mut prng) in seeds() {
         let mut data = vec![seed; 1 + below(&mut prng, 1000)];

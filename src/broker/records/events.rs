@@ -6,8 +6,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::{EventData, OptionalFields};
-use chronon_core::events::{Due, EventName, KEY_BYTES_MAX, MarkedRecord};
+use chronon_core::events::{Due, EventData, EventName, KEY_BYTES_MAX, MarkedRecord, OptionalFields};
 
 use super::UNNAMED_PREFIX;
 use super::produced::{DELAY_HEADER, DUE_HEADER, ID_HEADER, header_text, is_change_header, is_header};

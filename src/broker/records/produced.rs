@@ -4,8 +4,7 @@ use bytes::Bytes;
 use chronon_core::codec;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::consensus::Limits;
-use chronon_core::events::internal::RecordChange;
-use chronon_core::events::{Due, EventName, MarkedRecord, RecordBatch, ordering_hash};
+use chronon_core::events::{Due, EventName, MarkedRecord, RecordBatch, RecordChange, ordering_hash};
 
 use super::batch::{
     APPEND_TIME, BatchWriter, CODEC, CONTROL, HEADER_BYTES, Header, Records, TRANSACTIONAL, split_batch,
@@ -185,8 +184,7 @@ impl ProducedBatch {
 }
 
 impl Record<'_> {
-    /// Unstable: returns the reason why the scheduling headers are invalid, if they are.
-    #[doc(hidden)]
+    /// Returns the reason why the scheduling headers are invalid, if they are.
     pub fn header_error(&self) -> Option<&'static str> {
         purpose_of(self).err()
     }

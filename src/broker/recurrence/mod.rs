@@ -15,14 +15,13 @@ mod terms;
 mod tests;
 mod timetable;
 
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Due, EventName, NAME_BYTES_MAX, RecurringView, Rule};
+use chronon_core::events::{Due, EventData, EventName, NAME_BYTES_MAX, RecurringView, Rule};
 use jiff::Timestamp;
 
 use self::calendar::Calendar;
 pub(crate) use self::terms::{Series, Terms, without_terms};
 pub use self::timetable::Timetable;
-use crate::api::internal::event_bytes;
+use crate::api::event_bytes;
 use crate::io::Zone;
 use crate::units::usize_of;
 

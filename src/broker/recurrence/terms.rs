@@ -3,12 +3,11 @@
 //! All times are milliseconds since the Unix epoch.
 
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::events::Rule;
-use chronon_core::events::internal::{EarlyDue, EventData, ScheduleTerms};
+use chronon_core::events::{EarlyDue, EventData, Rule, ScheduleTerms};
 use chronon_core::types::{CLOCK_JUMP_MAX, Hash};
 
 use super::{instants, label};
-use crate::api::internal::{CatchUp, Field, Refused, ScheduleOptions};
+use crate::api::{CatchUp, Field, Refused, ScheduleOptions};
 use crate::format;
 use crate::io::Zone;
 use crate::report::Skipped;

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::codec;
-use chronon_core::kernel::internal::{FreezeId, FreezeRequest};
+use chronon_core::kernel::{FreezeId, FreezeRequest};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, NodeId};
 
 use super::Router;
-use crate::api::internal::CallId;
+use crate::api::CallId;
 use crate::scheduler::{Scheduler, Waiter};
 
 /// The frozen states of one call.

@@ -20,7 +20,7 @@ use chronon_core::node::AdminRequest;
 use chronon_core::types::{GroupId, NodeId};
 use chronon_status::StatusReport;
 
-use crate::api::internal::CallId;
+use crate::api::CallId;
 use crate::config::Config;
 use crate::io::{Effect, NodeReply, NodeRequest, RequestId};
 use crate::report::Holdings;

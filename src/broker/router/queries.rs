@@ -8,7 +8,7 @@ use chronon_core::node::{About, Freshness, Query, QueryAnswer};
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
 
 use super::{Job, Router, Silence, describe};
-use crate::api::internal::Refused;
+use crate::api::Refused;
 use crate::io::{NodeReply, NodeRequest};
 use crate::scheduler::{Failure, Outcome, Scheduler, Waiter};
 use crate::units::{duration, nanos};

@@ -4,7 +4,7 @@
 //! held its names the longest therefore always goes on, and another one waits while the rest are beyond the
 //! limit. A node thus holds the names of two partitions, and at most the limit for each further backup.
 
-use crate::api::internal::CallId;
+use crate::api::CallId;
 
 /// The number of names of each backup that is reading a partition, in the order in which they began.
 #[derive(Clone, Debug, Default)]

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use chronon_core::catalog::{PARTITIONS_MAX, Topic, TopicEntry};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::{EventData, EventRef};
+use chronon_core::events::{EventData, EventRef};
 use chronon_core::model::PartitionName;
 use chronon_core::types::{GroupId, Op};
 
-use crate::api::internal::{KnownTopic, Partition, routing_key};
+use crate::api::{KnownTopic, Partition, routing_key};
 use crate::config::{Config, KeyHash};
 use crate::units::{u32_of, usize_of};
 
@@ -240,7 +240,7 @@ mod tests {
     use chronon_core::types::{GroupId, Op};
 
     use super::{Catalog, KeyHash, KnownTopic, Placement};
-    use crate::api::internal::topic_of;
+    use crate::api::topic_of;
 
     fn topic(name: &str, number: u32) -> Arc<KnownTopic> {
         topic_with(name, number, 1)

@@ -24,7 +24,7 @@ use chronon_core::kernel::Schema;
 use chronon_core::model::{Feature, Form};
 use chronon_core::types::{GroupId, Nanos, NodeId, Timestamp};
 
-use crate::api::internal::{Acknowledgement, CallId, Partition, Refused};
+use crate::api::{Acknowledgement, CallId, Partition, Refused};
 use crate::config::Config;
 use crate::io::{Effect, LocalStatus, Zone};
 use crate::report::{GroupSurvey, Holdings, Report};

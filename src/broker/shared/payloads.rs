@@ -5,13 +5,15 @@ use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::{Command, Compressed, EventData, ExcerptContent, FieldTable};
-use chronon_core::events::{EventsCommand, LogCommand, PublishedEvents, RecordBatch, Stored};
+use chronon_core::events::{
+    Command, Compressed, EventData, EventsCommand, ExcerptContent, FieldTable, LogCommand, PublishedEvents,
+    RecordBatch, Stored,
+};
 use chronon_core::kernel::commands;
 use chronon_core::types::slices::{EXCERPT_RUNS_MAX, Excerpt, ItemPlace, ItemRun};
 use chronon_core::types::{Blob, Entry, GroupId, Op, Timestamp};
 
-use crate::api::internal::{DeliveredEvent, Refused};
+use crate::api::{DeliveredEvent, Refused};
 use crate::format;
 use crate::records::{self, Record, Records, UNNAMED_PREFIX};
 use crate::scheduler::LogData;

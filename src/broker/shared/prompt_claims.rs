@@ -5,11 +5,10 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::FamilyAnswer as _;
-use chronon_core::events::{Delivery, EventsAnswer};
+use chronon_core::events::{Delivery, EventsAnswer, FamilyAnswer as _};
 use chronon_core::types::GroupId;
 
-use crate::api::internal::Membership;
+use crate::api::Membership;
 use crate::scheduler::{Outcome, Waiter};
 
 #[derive(Clone, Debug, Default)]

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
 
-use crate::api::internal::{CallId, Item, Refused, Response};
+use crate::api::{CallId, Item, Refused, Response};
 use crate::config::Config;
 use crate::io::Effect;
 use crate::redaction;

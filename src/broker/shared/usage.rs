@@ -7,7 +7,7 @@ use chronon_core::catalog::access::Quota;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 
 use super::bucket::Bucket;
-use crate::api::internal::{ConnectionId, KnownTopic};
+use crate::api::{ConnectionId, KnownTopic};
 
 /// The usage of each identity that has a quota or a schedule.
 pub(crate) type Usages = SortedMap<String, Usage>;

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
-use chronon_core::events::internal::{Encoding, FamilyAnswer};
-use chronon_core::kernel::internal::{FreezeAnswer, FreezeRequest};
+use chronon_core::events::{Encoding, FamilyAnswer};
+use chronon_core::kernel::{FreezeAnswer, FreezeRequest};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
 
 use super::journal::{Context, Next, Patience, Step, Value};
 use super::requests::{WRONG_OUTCOME, decoded_answer, encoded, refused};
-use crate::api::internal::Refused;
+use crate::api::Refused;
 use crate::router::stall_reason;
 use crate::scheduler::{Answered, Failure, Outcome, Waiter};
 use crate::shared::Shared;

@@ -8,7 +8,7 @@ use std::panic::Location;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::internal::Refused;
+use crate::api::Refused;
 use crate::config::Config;
 use crate::scheduler::{Outcome, Scheduler, Waiter};
 use crate::shared::{Placement, Shared};

@@ -27,7 +27,7 @@ pub(crate) mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::internal::Refused;
+use crate::api::Refused;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
 use chronon_core::collections::sorted::SortedMap;

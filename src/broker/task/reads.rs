@@ -3,8 +3,7 @@
 use std::iter;
 use std::sync::Arc;
 
-use chronon_core::events::Stored;
-use chronon_core::events::internal::EventData;
+use chronon_core::events::{EventData, Stored};
 use chronon_core::model::{Feature, Form};
 use chronon_core::types::slices::ItemRun;
 use chronon_core::types::{Entry, GroupId, Op, Timestamp};
@@ -12,7 +11,7 @@ use chronon_core::types::{Entry, GroupId, Op, Timestamp};
 use super::journal::Value;
 use super::requests::{WRONG_OUTCOME, refused};
 use super::{Context, Patience, Step};
-use crate::api::internal::Refused;
+use crate::api::Refused;
 use crate::router::stall_reason;
 use crate::scheduler::{LogData, Outcome};
 use crate::shared::{CachedEntry, Shared};

@@ -7,13 +7,12 @@ use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::catalog::CatalogError;
 use chronon_core::codec::wire::{Decode, Encode};
 use chronon_core::codec::{self, CodecError};
-use chronon_core::events::internal::{Encoding, FamilyAnswer};
-use chronon_core::events::{EventsAnswer, EventsError};
+use chronon_core::events::{Encoding, EventsAnswer, EventsError, FamilyAnswer};
 use chronon_core::node::{AdminRequest, Answer, Freshness};
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
 
 use super::journal::{Catch, Context, Next, Patience, Step, Value};
-use crate::api::internal::{CallId, Item, Membership, Refused, error_text};
+use crate::api::{CallId, Item, Membership, Refused, error_text};
 use crate::format::blamed_field;
 use crate::io::{NodeReply, NodeRequest, ObjectRequest, Zone};
 use crate::report::Report;

@@ -7,7 +7,7 @@ use chronon_core::events::EventsAnswer;
 use chronon_core::types::{Blob, ClusterId, GroupId, GroupInit, NodeId};
 
 use super::{Catch, Context, Next, Patience, Step, Tasks};
-use crate::api::internal::Refused;
+use crate::api::Refused;
 use crate::config::{Config, TopicPolicy};
 use crate::scheduler::Owner;
 use crate::shared::Shared;

@@ -14,14 +14,13 @@
 use std::sync::Arc;
 
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{FateQuery, FateView};
+use chronon_core::events::{EventData, FateQuery, FateView};
 use chronon_core::kernel::Schema;
 use chronon_core::model::{Feature, Form};
 use chronon_core::node::{AdminOp, AdminRequest, Answer, Freshness};
 use chronon_core::types::GroupId;
 
-use crate::api::internal::Refused;
+use crate::api::Refused;
 use crate::io::{NodeReply, NodeRequest};
 use crate::report::Report;
 use crate::task::{Context, Next, Patience, Step};

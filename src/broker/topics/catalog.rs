@@ -9,15 +9,14 @@ use chronon_core::catalog::{
 };
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::Encoding;
-use chronon_core::events::{EventsAnswer, EventsCommand, NAME_BYTES_MAX, TopicConfig};
+use chronon_core::events::{Encoding, EventsAnswer, EventsCommand, NAME_BYTES_MAX, TopicConfig};
 use chronon_core::model::{Form, PartitionName};
 use chronon_core::node::Freshness;
 use chronon_core::placement::PlacementError;
 use chronon_core::types::{GroupId, NODE_REPLICAS_MAX, Op};
 
 use super::activation::ask_form;
-use crate::api::internal::{DeletedCounts, Field, KnownTopic, Partition, Refused, error_text};
+use crate::api::{DeletedCounts, Field, KnownTopic, Partition, Refused, error_text};
 use crate::cluster::objects;
 use crate::format::blamed_field;
 use crate::scheduler::Failure;

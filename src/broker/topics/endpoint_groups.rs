@@ -5,7 +5,7 @@ use chronon_core::events::{EventsCommand, GroupChange, GroupOptions};
 
 use super::catalog::existing;
 use super::partition::try_commands;
-use crate::api::internal::{Partition, Refused};
+use crate::api::{Partition, Refused};
 use crate::task::{Context, Step};
 
 /// Returns true if [`alter_endpoint_groups`] would change a group with these options.

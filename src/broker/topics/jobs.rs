@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::internal::{
-    GroupLimits, JobAnswer, JobCommand, JobQuery, JobView, Share, WORKLOAD_PARTITIONS_MAX, Workload,
+use chronon_core::events::{
+    ExtendedAnswer, ExtendedCommand, FateQuery, FateView, GroupLimits, JobAnswer, JobCommand, JobQuery,
+    JobView, Share, WORKLOAD_PARTITIONS_MAX, Workload,
 };
-use chronon_core::events::{ExtendedAnswer, ExtendedCommand, FateQuery, FateView};
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
@@ -13,7 +13,7 @@ use chronon_core::types::GroupId;
 use super::activation::{ask_form, fates_as, has_newest_schema, require_jobs, require_newest_schema};
 use super::partition::execute;
 use super::schema::{fates, fates_of_all};
-use crate::api::internal::{Partition, Refused};
+use crate::api::{Partition, Refused};
 use crate::task::{Catch, Context, Step};
 
 pub(crate) fn job_command(

@@ -6,15 +6,15 @@ use chronon_core::builtin::{BuiltinError, BuiltinQuery};
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::TopicPartition;
-use chronon_core::events::internal::HoldChange;
-use chronon_core::events::internal::{Encoding, StablePage};
-use chronon_core::events::{EventsError, FateQuery, FateView, LogAnswer, LogCommand, LogId, LogRead};
+use chronon_core::events::{
+    Encoding, EventsError, FateQuery, FateView, HoldChange, LogAnswer, LogCommand, LogId, LogRead, StablePage,
+};
 use chronon_core::types::{Blob, GroupId};
 
 use super::activation::activate_schema;
 use super::catalog::{existing, find};
 use super::partition::{current, open_all};
-use crate::api::internal::{Partition, Refused, topic_of};
+use crate::api::{Partition, Refused, topic_of};
 use crate::scheduler::Failure;
 use crate::task::{Context, Patience, Step, refused};
 

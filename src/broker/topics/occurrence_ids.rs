@@ -16,7 +16,7 @@ use super::partition::{command, log_time_ms, view};
 use super::schedule_records::partition_of_schedule;
 use super::schedules::Definition;
 use super::schema::fates_of_all;
-use crate::api::internal::{Partition, Refused};
+use crate::api::{Partition, Refused};
 use crate::recurrence::{Series, label, occurrence_name};
 use crate::task::{Context, Next, Patience, Step};
 use crate::units::{duration, signed, span_ms};

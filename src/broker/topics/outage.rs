@@ -10,7 +10,7 @@ use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::EventsQuery;
 use chronon_core::types::GroupId;
 
-use crate::api::internal::{CallId, Coverage, KnownTopic, Partition, Refused};
+use crate::api::{CallId, Coverage, KnownTopic, Partition, Refused};
 use crate::task::{Context, Patience, Step};
 
 /// The part of a call's partitions that is down. The default has none.

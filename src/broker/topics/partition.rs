@@ -6,16 +6,16 @@ use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::catalog::Topic;
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::internal::{Encoding, FamilyAnswer};
 use chronon_core::events::{
-    EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, GroupView, PartitionView,
+    Encoding, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, FamilyAnswer, GroupView,
+    PartitionView,
 };
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, Op};
 
 use super::activation::{activate_schema, confirm_form};
 use super::catalog::existing;
-use crate::api::internal::{KnownTopic, Membership, Partition, Refused};
+use crate::api::{KnownTopic, Membership, Partition, Refused};
 use crate::scheduler::Failure;
 use crate::task::{Context, Patience, Step, Value, refused};
 use crate::units::{millis, nanos};

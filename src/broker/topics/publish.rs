@@ -4,12 +4,10 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::{
-    Encoding, Envelope, EventData, OptionalFields, PackedEvents, ScheduleGuard,
-};
 use chronon_core::events::{
-    BATCH_MAX, EventName, EventsAnswer, EventsCommand, FateQuery, FateView, MovedEvent, NAME_BYTES_MAX,
-    NameHash, Published, PublishedEvents, RestoredEvent, SplitKey,
+    BATCH_MAX, Encoding, Envelope, EventData, EventName, EventsAnswer, EventsCommand, FateQuery, FateView,
+    MovedEvent, NAME_BYTES_MAX, NameHash, OptionalFields, PackedEvents, Published, PublishedEvents,
+    RestoredEvent, ScheduleGuard, SplitKey,
 };
 use chronon_core::model::{Form, PublishOutcome};
 use chronon_core::node::Freshness;
@@ -19,7 +17,7 @@ use super::activation::{ask_form, form_for, has_newest_schema, require_jobs, req
 use super::partition::{addressed_to, execute};
 use super::routing::{Routed, may_know, partly_stored, route};
 use super::schema::{fates, fates_of_all};
-use crate::api::internal::{Partition, Receipt, Refused, packed_bytes};
+use crate::api::{Partition, Receipt, Refused, packed_bytes};
 use crate::format;
 use crate::shared::Shared;
 use crate::task::{Catch, Context, Step};
@@ -394,7 +392,7 @@ mod tests {
     use chronon_core::model::{Form, PartitionName};
 
     use super::{Encoding, EventData, NAME_BYTES_MAX, PackedEvents, events_bytes_max, split, usize_of};
-    use crate::api::internal::event_bytes;
+    use crate::api::event_bytes;
 
     fn lengths(events: Vec<EventData>) -> Vec<usize> {
         split(&PackedEvents::of(&events), &Vec::from_iter(0..events.len()), events_bytes_max())

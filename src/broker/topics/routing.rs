@@ -15,7 +15,7 @@ use chronon_core::events::{FateQuery, FateView, MovedEvent, Source, SplitKey};
 
 use super::schema::fates;
 use super::split::settled;
-use crate::api::internal::{KnownTopic, Partition, Refused};
+use crate::api::{KnownTopic, Partition, Refused};
 use crate::task::{Catch, Context, Next, Step, Value};
 
 /// The events of one command. A subset is given by its indexes, in ascending order.

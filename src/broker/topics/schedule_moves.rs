@@ -19,8 +19,9 @@
 //! * No call changes a schedule before its move has ended.
 //! * A `Leaving` or `Standby` record asks for a plan, which makes the planner finish an interrupted move.
 
-use chronon_core::events::internal::{Declaration, EarlyDue, EventData, ScheduleRole, Transfer};
-use chronon_core::events::{EventsCommand, RecurringView, Rule};
+use chronon_core::events::{
+    Declaration, EarlyDue, EventData, EventsCommand, RecurringView, Rule, ScheduleRole, Transfer,
+};
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::Op;
@@ -30,7 +31,7 @@ use super::occurrence_ids::{IdCopy, answering_siblings, event_view};
 use super::partition::log_time_ms;
 use super::schedule_records::{Records, ScheduleRecord, check_patience, records};
 use super::schedules::{Definition, Revised, command_if, revise};
-use crate::api::internal::{Partition, Refused};
+use crate::api::{Partition, Refused};
 use crate::format::Packer;
 use crate::recurrence::{Series, instant_of};
 use crate::report::{Report, ScheduleNotice};

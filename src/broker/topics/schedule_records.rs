@@ -7,8 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::{Order as _, SortedMap};
-use chronon_core::events::internal::{EventData, ScheduleGuard, ScheduleRole};
-use chronon_core::events::{FateQuery, NameHash, RecurringView};
+use chronon_core::events::{EventData, FateQuery, NameHash, RecurringView, ScheduleGuard, ScheduleRole};
 use chronon_core::types::GroupId;
 
 use super::catalog::existing;
@@ -17,7 +16,7 @@ use super::partition::current;
 use super::schedules::identity::identify;
 use super::schedules::{find_schedule, schedule_page};
 use super::schema::fates;
-use crate::api::internal::{KnownTopic, Partition, Refused, topic_of};
+use crate::api::{KnownTopic, Partition, Refused, topic_of};
 use crate::task::{Context, Next, Step};
 use crate::units::usize_of;
 

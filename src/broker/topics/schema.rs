@@ -11,7 +11,7 @@ use chronon_core::node::Freshness;
 
 use super::activation::{decide_schema, fates_as, least_schema};
 use super::partition::execute;
-use crate::api::internal::{Partition, Refused};
+use crate::api::{Partition, Refused};
 use crate::task::{Context, Step};
 
 /// Executes a command of schema 2. Returns `None` if the partition's group is still at schema 1.

@@ -6,7 +6,7 @@ use chronon_core::catalog::PARTITIONS_MAX;
 use chronon_core::types::GroupId;
 
 use super::catalog::{list, named_or_all};
-use crate::api::internal::{KnownTopic, Partition, Refused, Selected};
+use crate::api::{KnownTopic, Partition, Refused, Selected};
 use crate::config::Config;
 use crate::shared::Shared;
 use crate::task::{Context, Step};

@@ -15,8 +15,7 @@ use std::sync::Arc;
 
 use chronon_core::catalog::{LayoutCommand, Split};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::{JobQuery, JobView};
-use chronon_core::events::{ExtendedAnswer, ExtendedCommand, GroupView, InheritedGroup};
+use chronon_core::events::{ExtendedAnswer, ExtendedCommand, GroupView, InheritedGroup, JobQuery, JobView};
 use chronon_core::model::{Form, Retention};
 use chronon_core::node::Freshness;
 
@@ -25,7 +24,7 @@ use super::catalog::change_layout;
 use super::jobs::{divide_limits, job_views};
 use super::logs::hold_all;
 use super::partition::{current, open_all, partition_views};
-use crate::api::internal::{KnownTopic, Partition, Refused};
+use crate::api::{KnownTopic, Partition, Refused};
 use crate::task::{Context, Next, Step, refused};
 
 /// Opens the children of the pending splits, fences their parents, and puts the splits in force.

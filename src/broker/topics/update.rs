@@ -7,7 +7,7 @@ use chronon_core::model::Form;
 
 use super::activation::request_activation;
 use super::catalog::{after_change, catalog_form, change, changed_entry, existing, is_malformed, submit};
-use crate::api::internal::{KnownTopic, Refused};
+use crate::api::{KnownTopic, Refused};
 use crate::scheduler::Failure;
 use crate::task::{Context, Next, Step, Value, refused};
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::catalog;
-use crate::api::internal::{
+use crate::api::{
     Field, Hosts, KnownTopic, Refused, WEBHOOK_OVERFLOW_TOPIC, WEBHOOK_TENANT_PREFIX, WEBHOOK_TOPIC_PREFIX,
 };
 use crate::task::{Context, Step};

@@ -9,9 +9,9 @@ mod tests;
 
 use std::ops::Deref;
 
-use chronon_core::events::internal::EventData;
-use chronon_core::events::internal::{BadOption, JobOptions};
-use chronon_core::events::{Due, KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX};
+use chronon_core::events::{
+    BadOption, Due, EventData, JobOptions, KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX,
+};
 
 use crate::units::usize_of;
 pub use field::Field;

@@ -3,7 +3,7 @@
 use chronon_core::events::{Due, EventName};
 
 use super::*;
-use crate::api::internal::{
+use crate::api::{
     Publish, PublishBatch, ReplaceEvent, Request, ScheduleOptions, SetSchedule, Stage, Transact,
     UpdateSchedule, WhenFull,
 };
@@ -90,7 +90,7 @@ fn every_call_that_writes_meta_is_checked() {
                 topic: name(),
                 event: event(),
                 rearms: false,
-                coverage: crate::api::internal::Coverage::Safe,
+                coverage: crate::api::Coverage::Safe,
             }
             .into(),
             work().into(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use chronon_core::node::internal::{NodeFacts, RepairRequest};
+use chronon_core::node::{NodeFacts, RepairRequest};
 use chronon_core::types::{Nanos, NodeId};
 use chronon_text::format_span;
 use chronon_wire::status::{AHEAD_TOLD, StatusReport};

@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use crate::status::map::Catalog;
-use chronon_broker::api::internal::NodeChange;
+use chronon_broker::api::NodeChange;
 use chronon_broker::membership::{self, GroupChange, PlanError, Progress, Setback};
 use chronon_core::node::{AdminOp, AdminRequest, Freshness};
 use chronon_core::placement::{Change, Map, PlacementError};
@@ -188,7 +188,7 @@ pub(super) struct ReplaceArgs {
 #[derive(Args, Clone, Copy, Debug)]
 struct CatchUpArgs {
     /// Time that a node may take to catch up with the log of one consensus group.
-    #[arg(long = "catch-up-timeout", alias = "patience", value_name = "SPAN", default_value = "10m", value_parser = |text: &str| chronon_text::parse_seconds(text, 86_400))]
+    #[arg(long = "catch-up-timeout", value_name = "SPAN", default_value = "10m", value_parser = |text: &str| chronon_text::parse_seconds(text, 86_400))]
     seconds: u64,
 }
 

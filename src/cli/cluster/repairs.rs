@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use anyhow::Context;
-use chronon_core::node::internal::{NodeFacts, RepairRequest};
+use chronon_core::node::{NodeFacts, RepairRequest};
 use chronon_core::types::NodeId;
 
 use crate::args::NodesArgs;

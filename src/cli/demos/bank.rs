@@ -23,7 +23,7 @@ pub(crate) struct BankArgs {
     #[command(flatten)]
     nodes: NodesArgs,
     /// The number of the consensus group that runs the bank.
-    #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER", global = true, default_value = "0", value_parser = parse_group)]
+    #[arg(long = "consensus-group", value_name = "NUMBER", global = true, default_value = "0", value_parser = parse_group)]
     group: GroupId,
 }
 

@@ -21,7 +21,7 @@ pub(crate) struct KvArgs {
     #[command(flatten)]
     nodes: NodesArgs,
     /// The number of the consensus group that runs the store.
-    #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER", global = true, default_value = "1", value_parser = parse_group)]
+    #[arg(long = "consensus-group", value_name = "NUMBER", global = true, default_value = "1", value_parser = parse_group)]
     group: GroupId,
 }
 

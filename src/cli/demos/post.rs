@@ -20,7 +20,7 @@ pub(crate) struct PostArgs {
     #[command(flatten)]
     nodes: NodesArgs,
     /// The number of the consensus group that runs the post office.
-    #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER", global = true, default_value = "2", value_parser = parse_group)]
+    #[arg(long = "consensus-group", value_name = "NUMBER", global = true, default_value = "2", value_parser = parse_group)]
     group: GroupId,
 }
 
@@ -34,7 +34,7 @@ enum PostVerb {
         /// The request body.
         body: String,
         /// Dead-letter the letter after this many failed attempts.
-        #[arg(long = "max-attempts", aliases = ["attempts", "max-deliver"], value_name = "N", default_value_t = Retry::default().attempts_max, value_parser = clap::value_parser!(u32).range(1..=i64::from(ATTEMPTS_MAX)))]
+        #[arg(long = "max-attempts", value_name = "N", default_value_t = Retry::default().attempts_max, value_parser = clap::value_parser!(u32).range(1..=i64::from(ATTEMPTS_MAX)))]
         attempts: u32,
     },
     /// Show the delivery state of a letter.

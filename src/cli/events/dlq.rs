@@ -11,10 +11,9 @@ use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, contents, pages, pu
 use crate::output::Answer;
 use crate::output::counted;
 use crate::output::rows;
-use chronon_client::events::{Events, internal};
-use chronon_wire::internal::cronos_db as pb;
-use chronon_wire::internal::ext;
-use chronon_wire::internal::ext::dead_letter_service_client::DeadLetterServiceClient;
+use chronon_client::events::Events;
+use chronon_wire::proto::ext::dead_letter_service_client::DeadLetterServiceClient;
+use chronon_wire::proto::{cronos_db as pb, ext};
 
 /// Inspect, redrive and discard dead letters (deliveries that failed for good).
 ///
@@ -87,10 +86,6 @@ fn run(args: &DlqArgs) -> anyhow::Result<Answer> {
         let events = connect(&args.server).await?;
         match &args.verb {
             DlqVerb::List { topic, group, limit, newest_first } => {
-                if *newest_first {
-                    // A node from before jobs would ignore the order.
-                    internal::require_jobs(&events).await?;
-                }
                 let letters =
                     list(&events, (topic, group), limit.unwrap_or(usize::MAX), *newest_first).await?;
                 let text = rows(letters.iter().map(line));
@@ -150,10 +145,7 @@ async fn show(events: &Events, (topic, group): (&str, &str), letter: &str) -> an
     let request = ext::GetDeadRequest { topic, consumer_group, letter: Some(letter_name(letter)?) };
     let letter = events.call(request, get).await?;
     let (_, event) = name(&letter);
-    Ok(Answer {
-        text: format!("{}\n{}", escape_line(&line(&letter)), contents(&event.into())),
-        json: row(&letter),
-    })
+    Ok(Answer { text: format!("{}\n{}", escape_line(&line(&letter)), contents(&event)), json: row(&letter) })
 }
 
 /// Returns the dead letter's `PARTITION:SEQUENCE` name, and its event.

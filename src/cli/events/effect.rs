@@ -8,15 +8,13 @@ use serde_json::json;
 
 use super::hint::{warn_of_new_group, with_endpoint_hint};
 use super::jobs::options;
-use super::letters::{check_found, letter_name};
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, pages, put_payload, text, time};
+use crate::args::Timeout;
 use crate::output::Answer;
-use crate::output::counted;
 use crate::output::{hanging, rows, warn};
 use crate::times::{fixed_span, span_ms, span_ms_or_unset};
-use chronon_wire::internal::cronos_db as pb;
-use chronon_wire::internal::ext;
-use chronon_wire::internal::ext::effect_service_client::EffectServiceClient;
+use chronon_wire::proto::ext::effect_service_client::EffectServiceClient;
+use chronon_wire::proto::{cronos_db as pb, ext};
 
 /// The arguments of `effect claim`.
 #[derive(Args, Debug)]
@@ -40,7 +38,7 @@ pub(crate) struct ClaimArgs {
     lease: Option<Duration>,
     /// For a new consumer group: dead-letter an event after this many attempts; 0 is unlimited
     /// [default: 85, which take three days].
-    #[arg(long = "max-attempts", aliases = ["attempts", "max-deliver"], value_name = "N")]
+    #[arg(long = "max-attempts", value_name = "N")]
     attempts: Option<u32>,
 }
 
@@ -80,29 +78,6 @@ pub(crate) struct FailArgs {
     stack: Option<String>,
 }
 
-/// The arguments of `effect retry`.
-#[derive(Args, Debug)]
-pub(crate) struct RetryArgs {
-    /// The topic.
-    topic: String,
-    /// The consumer group; an endpoint's is `endpoint:NAME`.
-    consumer_group: String,
-    /// Dead letters, as PARTITION:SEQUENCE [default: all].
-    letters: Vec<String>,
-}
-
-/// The arguments of `effect abandon`.
-#[derive(Args, Debug)]
-pub(crate) struct AbandonArgs {
-    /// The topic.
-    topic: String,
-    /// The consumer group; an endpoint's is `endpoint:NAME`.
-    consumer_group: String,
-    /// Dead letters, as PARTITION:SEQUENCE.
-    #[arg(required = true)]
-    letters: Vec<String>,
-}
-
 pub(crate) fn claim(args: &ClaimArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
     let within = args.within.unwrap_or_default();
     let request = ext::ClaimRequest {
@@ -117,7 +92,7 @@ pub(crate) fn claim(args: &ClaimArgs, server: &ServerArgs) -> anyhow::Result<Ans
         ..ext::ClaimRequest::default()
     };
     // The server may hold the request for `--within`, so the timeout must cover that too.
-    let server = ServerArgs { timeout: server.timeout.extended(within), ..server.clone() };
+    let server = ServerArgs { timeout: Timeout(server.timeout.0.saturating_add(within)), ..server.clone() };
     let claimed = block_on(async {
         let events = connect(&server).await?;
         warn_of_new_group(&events, &args.topic, &args.consumer_group).await;
@@ -229,43 +204,6 @@ pub(crate) fn list_unfinished(
     };
     let text = rows(listed.iter().map(line));
     Ok(Answer { text, json: listed.iter().map(row).collect() })
-}
-
-pub(crate) fn retry(args: &RetryArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
-    let RetryArgs { topic, consumer_group, letters } = args;
-    let request = revive(topic, consumer_group, letters)?;
-    let revived = block_on(async {
-        let ask = |channel, request| async move { EffectServiceClient::new(channel).retry(request).await };
-        Ok(connect(server).await?.call(request, ask).await?)
-    });
-    let revived = with_endpoint_hint(server, Some((topic, consumer_group)), revived)?;
-    check_found(letters, revived.count)?;
-    let text = format!("{} redriven", counted(revived.count, "dead letter"));
-    Ok(Answer { text, json: json!({ "retried": revived.count }) })
-}
-
-pub(crate) fn abandon(args: &AbandonArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
-    let AbandonArgs { topic, consumer_group, letters } = args;
-    let request = revive(topic, consumer_group, letters)?;
-    let revived = block_on(async {
-        let ask = |channel, request| async move { EffectServiceClient::new(channel).abandon(request).await };
-        Ok(connect(server).await?.call(request, ask).await?)
-    });
-    let revived = with_endpoint_hint(server, Some((topic, consumer_group)), revived)?;
-    check_found(letters, revived.count)?;
-    let text = format!("{} discarded", counted(revived.count, "dead letter"));
-    Ok(Answer { text, json: json!({ "abandoned": revived.count }) })
-}
-
-fn revive(topic: &str, consumer_group: &str, letters: &[String]) -> anyhow::Result<ext::ReviveRequest> {
-    let all = letters.is_empty();
-    let letters = letters.iter().map(|letter| letter_name(letter)).collect::<anyhow::Result<_>>()?;
-    Ok(ext::ReviveRequest {
-        topic: topic.to_owned(),
-        consumer_group: consumer_group.to_owned(),
-        letters,
-        all,
-    })
 }
 
 fn settled(delivery: &str, how: &str, answer: ext::SettleResponse) -> anyhow::Result<Answer> {

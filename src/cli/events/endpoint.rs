@@ -7,23 +7,22 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use chronon_text::{format_span, shell_word};
 use clap::builder::NonEmptyStringValueParser;
-use clap::{Arg, Args, Subcommand};
+use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::pairs::{self, pair};
 use super::webhook::{HeaderArg, read_headers};
 use super::{ServerArgs, block_on, connect, lists};
-use crate::args::Timeout;
 use crate::output::Answer;
 use crate::output::{counted, table, warn};
 use crate::times::{fixed_span, span_ms_or_unset};
-use chronon_client::events::{Coverage, Events, EventsError, internal};
-use chronon_wire::internal::ext::EndpointDefinition;
-use chronon_wire::internal::ext::webhook_service_client::WebhookServiceClient;
+use chronon_client::events::{Coverage, Events, EventsError};
 use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::EndpointDefinition;
 use chronon_wire::proto::ext::effect_service_client::EffectServiceClient;
 use chronon_wire::proto::ext::endpoint_breaker::State;
 use chronon_wire::proto::ext::group_service_client::GroupServiceClient;
+use chronon_wire::proto::ext::webhook_service_client::WebhookServiceClient;
 
 /// Post a topic's events to a webhook URL, or forward them to another topic.
 #[derive(Args, Debug)]
@@ -40,13 +39,6 @@ pub(crate) struct EndpointArgs {
 #[derive(Debug, Subcommand)]
 enum EndpointVerb {
     /// Create or change an endpoint; omitted settings keep their values.
-    #[command(
-        arg = Arg::new("timeout").long("timeout").hide(true).value_parser(fixed_span).conflicts_with("post_timeout"),
-        arg = Timeout::wait_arg().hide(false).help(
-            "Time to wait for a node and for its answer. Other commands call this --timeout, which here means \
-             --post-timeout [default: 10s]"
-        )
-    )]
     #[command(after_help = "\
         chronon endpoint set orders shop https://shop.example.com/hooks/orders\n\
         # Change it: at most 50 posts a second, and 5 attempts for each event\n\
@@ -73,7 +65,7 @@ enum EndpointVerb {
         #[arg(long)]
         ordered: bool,
         /// Dead-letter an event after this many attempts; 0 is unlimited [default: 85, which take three days].
-        #[arg(long = "max-attempts", aliases = ["attempts", "max-deliver"], value_name = "N")]
+        #[arg(long = "max-attempts", value_name = "N")]
         attempts: Option<u32>,
         /// The delay before the first retry; it doubles after each further failure [default: 1s].
         #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
@@ -145,16 +137,8 @@ struct EndpointName {
 }
 
 pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
-    // On `set`, `--timeout` has always been the post timeout. clap copies its value to the global
-    // argument with the same id, so it is taken out of the connection timeout here.
-    let mut server = args.server.clone();
-    let timeout_flag =
-        if matches!(args.verb, EndpointVerb::Set { .. }) { server.timeout.take_flag() } else { None };
-    if timeout_flag.is_some() {
-        warn(format_args!("--timeout means --post-timeout here; --wait sets the time to wait for the node"));
-    }
     block_on(async {
-        let events = connect(&server);
+        let events = connect(&args.server);
         match &args.verb {
             EndpointVerb::Secret => secret(),
             EndpointVerb::Set {
@@ -181,7 +165,7 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                     name: name.clone(),
                     target: target.clone().unwrap_or_default(),
                     concurrency: *concurrency,
-                    timeout_ms: span_ms_or_unset("--post-timeout", post_timeout.or(timeout_flag))?,
+                    timeout_ms: span_ms_or_unset("--post-timeout", *post_timeout)?,
                     ordered: ordered.then_some(true),
                     attempts_max: attempts.unwrap_or_default(),
                     backoff_ms: span_ms_or_unset("--backoff", *backoff)?,
@@ -227,9 +211,6 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
 }
 
 async fn set(events: &Events, request: EndpointDefinition) -> Result<ext::Endpoint, EventsError> {
-    if !request.filter.is_empty() {
-        internal::require_jobs(events).await?;
-    }
     let ask =
         |channel, request| async move { WebhookServiceClient::new(channel).set_endpoint(request).await };
     Ok(events.call(request, ask).await?.endpoint.unwrap_or_default())
@@ -294,13 +275,8 @@ async fn list(events: &Events, topic: &str) -> anyhow::Result<Answer> {
 
 /// Returns each endpoint with the names of its headers.
 async fn endpoints(events: &Events, topic: &str) -> anyhow::Result<Vec<(ext::Endpoint, Vec<String>)>> {
-    if let Some(details) = lists::endpoint_details(events, topic).await? {
-        return Ok(details
-            .into_iter()
-            .map(|detail| (detail.endpoint.unwrap_or_default(), detail.header_names))
-            .collect());
-    }
-    Ok(lists::endpoints(events, topic).await?.into_iter().map(|endpoint| (endpoint, Vec::new())).collect())
+    let details = lists::endpoint_details(events, topic).await?;
+    Ok(details.into_iter().map(|detail| (detail.endpoint.unwrap_or_default(), detail.header_names)).collect())
 }
 
 /// Returns the topics and names of the paused consumer groups. Only the partitions know them, and

@@ -1,5 +1,6 @@
 //! `chronon event`: shows, watches, lists and cancels events.
 
+use anyhow::Context as _;
 use chronon_text::escape_line;
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
@@ -12,15 +13,14 @@ use super::jobs::filter::FilterArgs;
 use super::jobs::options;
 use super::jobs::outcome::{WaitArgs, wait};
 use super::name::NameArgs;
-use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, if_implemented, pages, time};
+use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, pages, time};
 use crate::output::counted;
 use crate::output::rows;
 use crate::output::{Answer, Format, print};
 use chronon_client::events::Events;
-use chronon_client::events::internal::{explained, for_one_event};
-use chronon_wire::internal::ext;
-use chronon_wire::internal::ext::job_service_client::JobServiceClient;
-use chronon_wire::internal::ext::lifecycle_service_client::LifecycleServiceClient;
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::job_service_client::JobServiceClient;
+use chronon_wire::proto::ext::lifecycle_service_client::LifecycleServiceClient;
 
 /// Show an event's state and result, list events by state, or cancel them.
 #[derive(Args, Debug)]
@@ -127,10 +127,10 @@ fn show(name: &NameArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
         let events = connect(server).await?;
         let unknown =
             format!("no event {} is known in topic {}", escape_line(&name.id), escape_line(&name.topic));
-        let Some(description) = events.describe(&name.topic, name.event()).await? else {
-            let found = events.fate(&name.topic, name.event()).await?;
-            return found.map(|found| fate::of_event(&found)).ok_or_else(|| anyhow::anyhow!(unknown));
-        };
+        let description = events
+            .describe(&name.topic, name.event())
+            .await?
+            .context("the node is older than version 0.3.0; upgrade it")?;
         match (description.events.is_empty(), description.other_partition_keys.as_slice()) {
             (false, _) => Ok(fate::of_id(&description, outcome(&events, name, &description).await?.as_ref())),
             (true, []) if name.partition_key.is_some() => anyhow::bail!(unknown),
@@ -142,8 +142,8 @@ fn show(name: &NameArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
     })
 }
 
-/// Returns the outcome of the first event of a description. Returns `None` if the node is of an earlier version, or
-/// if another event of the id has become the first meanwhile.
+/// Returns the outcome of the first event of a description. Returns `None` if another
+/// event of the id has become the first meanwhile.
 async fn outcome(
     events: &Events,
     name: &NameArgs,
@@ -151,14 +151,15 @@ async fn outcome(
 ) -> anyhow::Result<Option<ext::EventOutcome>> {
     let ask = |channel, request| async move {
         let mut client = JobServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
-        if_implemented(client.await_outcome(request).await)
+        client.await_outcome(request).await
     };
     let request = ext::AwaitOutcomeRequest { event: Some(name.request()), ..Default::default() };
     let place = |event: Option<&ext::DescribedEvent>| {
         event?.fate.as_ref().map(|fate| (fate.partition_id, fate.offset))
     };
-    let outcome = for_one_event(events).call(request, ask).await?;
-    Ok(outcome.filter(|outcome| place(outcome.event.as_ref()) == place(description.events.first())))
+    let outcome = events.for_one_event().call(request, ask).await?;
+    let is_first = place(outcome.event.as_ref()) == place(description.events.first());
+    Ok(is_first.then_some(outcome))
 }
 
 fn watch(name: &NameArgs, server: &ServerArgs, output: Format) -> anyhow::Result<Answer> {
@@ -209,7 +210,7 @@ fn list(
     let filter = filter.resolve()?;
     let search = |channel, request| async move {
         let mut client = JobServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
-        explained(client.search(request).await)
+        client.search(request).await
     };
     let list = |channel, request| async move {
         LifecycleServiceClient::new(channel)

@@ -36,7 +36,6 @@ use base64::prelude::BASE64_STANDARD;
 use chronon_text::{escape_line, format_span, format_time_ms as time};
 use clap::Args;
 use serde_json::Value;
-use tonic::{Code, Response, Status};
 
 use crate::args::{CONNECTION, Timeout};
 use crate::contexts::{Contexts, Profile};
@@ -180,7 +179,7 @@ fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<
 
 /// Connects to a node. Retries until the timeout, because the node may still be starting.
 async fn connect(args: &ServerArgs) -> anyhow::Result<Events> {
-    let (start, timeout, profile) = (Instant::now(), args.timeout.for_grpc(), args.profile()?);
+    let (start, timeout, profile) = (Instant::now(), args.timeout.0, args.profile()?);
     let mut is_announced = !std::io::stderr().is_terminal();
     loop {
         let error = match connect_once(&profile, timeout).await {
@@ -230,14 +229,6 @@ async fn pages<T>(
         }
     }
     Ok(rows)
-}
-
-/// Turns the answer of a release that lacks a method into `None`.
-fn if_implemented<T>(answer: Result<Response<T>, Status>) -> Result<Response<Option<T>>, Status> {
-    match answer {
-        Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
-        answer => answer.map(|response| response.map(Some)),
-    }
 }
 
 /// Formats an event for display: one line per metadata pair, then the payload.

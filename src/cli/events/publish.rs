@@ -16,7 +16,7 @@ use super::recurring::{self, OptionsArgs};
 use super::{ServerArgs, block_on, connect, dev, time};
 use crate::output::{Answer, Format};
 use crate::times::{ZoneArgs, fixed_length, span_ms, span_ms_or_unset};
-use chronon_client::events::{Due, EventId, Events, NewEvent, draw_name, internal};
+use chronon_client::events::{Due, EventId, Events, NewEvent, draw_name};
 
 /// Publish an event now, after a delay, at a time, or on a cron schedule; or import a file.
 #[derive(Args, Debug)]
@@ -105,7 +105,7 @@ pub(crate) fn publish(args: &PublishArgs, output: Format) -> anyhow::Result<Answ
     let options = args.options.resolve(is_recurring, args.cron.as_deref(), &args.zone)?;
     let is_empty = payload.is_empty();
     let event = NewEvent::new(&args.topic, payload).named(&message_id).key(&args.key);
-    let event = internal::with_job(event, job);
+    let event = event.job_options(job);
     check_meta(&args.meta)?;
     let event = args.meta.iter().fold(event, |event, (key, value)| event.meta(key, value));
     let now = SystemTime::now();

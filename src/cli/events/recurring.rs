@@ -13,10 +13,10 @@ use super::{connect, lists, time};
 use crate::output::Answer;
 use crate::output::counted;
 use crate::times::{ZoneArgs, fixed_span, span_ms};
-use chronon_client::events::{Events, NewEvent, internal};
-use chronon_wire::internal::ext;
-use chronon_wire::internal::ext::recurring_service_client::RecurringServiceClient;
-use chronon_wire::internal::ext::schedule_service_client::ScheduleServiceClient;
+use chronon_client::events::{Events, NewEvent};
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::recurring_service_client::RecurringServiceClient;
+use chronon_wire::proto::ext::schedule_service_client::ScheduleServiceClient;
 
 /// The `schedule` subcommands that act on recurring schedules.
 #[derive(Debug, Subcommand)]
@@ -55,7 +55,7 @@ pub(super) enum RecurringVerb {
     ///
     /// The planned occurrences do not change. To deliver an event that is already scheduled early,
     /// use `schedule run-now`.
-    #[command(name = "trigger", alias = "run")]
+    #[command(name = "trigger")]
     #[command(after_help = "chronon schedule trigger reports nightly")]
     Run {
         /// The topic.
@@ -163,8 +163,7 @@ pub(super) struct Wanted {
 /// Creates or updates a recurring schedule.
 pub(super) async fn set(events: &Events, event: NewEvent, wanted: Wanted) -> anyhow::Result<Answer> {
     let (cron, zone) = wanted.cron.unwrap_or_default();
-    let event = Some(internal::into_message(event.named(&wanted.name))?);
-    internal::check_options(events, event.as_slice()).await?;
+    let event = Some(event.named(&wanted.name).into_message()?);
     let request =
         ext::SetRecurringRequest { event, name: wanted.name, cron, zone, every_ms: wanted.every_ms };
     if wanted.options.is_some() {
@@ -183,7 +182,7 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
         |topic: &String, name: &String| ext::RecurringRequest { topic: topic.clone(), name: name.clone() };
     match verb {
         RecurringVerb::Recurring { topic } => {
-            let schedules = list(&events, topic).await?;
+            let schedules = lists::schedule_details(&events, topic).await?;
             let text = schedules.iter().map(line).collect::<Vec<String>>().join("\n");
             Ok(Answer { text, json: schedules.iter().map(row).collect() })
         }
@@ -234,13 +233,6 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
             Ok(Answer { text, json: json!({ "topic": topic, "name": name }) })
         }
     }
-}
-
-async fn list(events: &Events, topic: &str) -> anyhow::Result<Vec<ext::ScheduleDetail>> {
-    if let Some(details) = lists::schedule_details(events, topic).await? {
-        return Ok(details);
-    }
-    Ok(lists::schedules(events, topic).await?.into_iter().map(without_options).collect())
 }
 
 /// Returns the zone of a schedule's cron expression. An interval has none.

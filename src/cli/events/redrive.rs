@@ -27,7 +27,7 @@ pub(super) struct RedriveArgs {
     #[arg(long = "filter", value_name = "KEY=VALUE", value_parser = pair)]
     filters: Vec<(String, String)>,
     /// Select only dead letters whose last error contains this text.
-    #[arg(long = "reason", alias = "why", value_name = "TEXT")]
+    #[arg(long = "reason", value_name = "TEXT")]
     why: Option<String>,
     /// Select only events dead-lettered at or after this time, as in 2026-12-24T18:00:00Z.
     #[arg(long, value_name = "TIME")]

@@ -12,8 +12,7 @@ use crate::output::counted;
 use crate::output::hanging;
 use crate::output::{Answer, Format, print};
 use crate::times::ZoneArgs;
-use chronon_client::events::Coverage;
-use chronon_client::events::internal::request_with;
+use chronon_client::events::{Coverage, request_with};
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 

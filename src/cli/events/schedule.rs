@@ -13,10 +13,9 @@ use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, contents, pages, pu
 use crate::output::Answer;
 use crate::output::rows;
 use crate::times::ZoneArgs;
-use chronon_client::events::{Changed, Events, internal};
-use chronon_wire::internal::cronos_db as pb;
-use chronon_wire::internal::ext;
-use chronon_wire::internal::ext::schedule_service_client::ScheduleServiceClient;
+use chronon_client::events::{Changed, Events};
+use chronon_wire::proto::ext::schedule_service_client::ScheduleServiceClient;
+use chronon_wire::proto::{cronos_db as pb, ext};
 
 /// List, move and cancel scheduled events; manage cron and interval schedules.
 ///
@@ -132,7 +131,7 @@ async fn show(events: &Events, name: &NameArgs) -> anyhow::Result<Answer> {
     let get = |channel, request| async move {
         ScheduleServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX).get(request).await
     };
-    let event = internal::for_one_event(events).call(name.request(), get).await?;
+    let event = events.for_one_event().call(name.request(), get).await?;
     let mut json = json!({
         "id": event.message_id, "due": event.schedule_ts, "partition": event.partition_id, "offset": event.offset,
         "meta": event.meta,
@@ -141,7 +140,7 @@ async fn show(events: &Events, name: &NameArgs) -> anyhow::Result<Answer> {
     options::put(event.job.as_deref(), &mut json);
     let job = event.job.as_deref().map(|job| format!("; {}", options::line(job))).unwrap_or_default();
     let head = format!("{} is due {}{job}", escape_line(&name.id), time(event.schedule_ts));
-    Ok(Answer { text: format!("{head}\n{}", contents(&event.into())), json })
+    Ok(Answer { text: format!("{head}\n{}", contents(&event)), json })
 }
 
 /// Builds the answer. Adds the number of affected events if the id names more than one.

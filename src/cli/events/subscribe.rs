@@ -14,7 +14,7 @@ use super::{ServerArgs, block_on, connect, put_payload, text, time};
 use crate::output::counted;
 use crate::output::{Answer, Format, print};
 use crate::output::{hanging, note};
-use chronon_client::events::{Subscribe, internal};
+use chronon_client::events::Subscribe;
 use chronon_wire::proto::cronos_db as pb;
 
 /// Receive and print a topic's events as a member of a consumer group.
@@ -54,7 +54,7 @@ pub(crate) struct SubscribeArgs {
     latest: bool,
     /// For a new consumer group: dead-letter an event after this many attempts; 0 is unlimited
     /// [default: 85, which take three days].
-    #[arg(long = "max-attempts", aliases = ["attempts", "max-deliver"], value_name = "N")]
+    #[arg(long = "max-attempts", value_name = "N")]
     max_deliver: Option<u32>,
     /// Deliver only events with this metadata to the consumer group; may be repeated, and all must match.
     #[arg(long = "filter", value_name = "KEY=VALUE", value_parser = pair)]
@@ -106,7 +106,7 @@ pub(crate) fn subscribe(args: &SubscribeArgs, output: Format) -> anyhow::Result<
         while args.count.is_none_or(|most| count < most) {
             let delivered = deliveries.next().await.context("the subscription has ended")??;
             let mut line = shown(delivered.message(), is_one);
-            options::put(internal::job_of(&delivered), &mut line.json);
+            options::put(delivered.job(), &mut line.json);
             // A slow reader blocks the write, which must not keep the runtime from renewing.
             tokio::task::spawn_blocking(move || print(output, &line)).await?;
             count += 1;

@@ -17,10 +17,9 @@ use crate::output::rows;
 use crate::output::{counted, table};
 use crate::times::{fixed_span, span_ms, span_ms_or_unset};
 use chronon_client::events::{Events, EventsError};
-use chronon_wire::internal::ext;
-use chronon_wire::internal::ext::layout_service_client::LayoutServiceClient;
-use chronon_wire::internal::ext::topic_service_client::TopicServiceClient;
-use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::ext::layout_service_client::LayoutServiceClient;
+use chronon_wire::proto::ext::topic_service_client::TopicServiceClient;
+use chronon_wire::proto::{cronos_db as pb, ext};
 
 /// Create, inspect, change, split, pause and delete topics.
 #[derive(Args, Debug)]
@@ -124,7 +123,7 @@ enum TopicVerb {
         pending: Option<u64>,
         /// Retain this many events per partition, for future consumer groups, after every existing
         /// group has acknowledged them.
-        #[arg(long = "retained", alias = "kept", group = "change", value_name = "N")]
+        #[arg(long = "retained", group = "change", value_name = "N")]
         kept: Option<u64>,
         /// Keep at most this many dead letters per consumer group and partition.
         #[arg(long, group = "change", value_name = "N")]

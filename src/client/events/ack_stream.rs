@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use chronon_wire::internal::cronos_db as pb;
-use chronon_wire::internal::cronos_db::event_service_client::EventServiceClient;
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 use tokio::sync::Notify;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;

@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use chronon_wire::internal::cronos_db as internal;
-use chronon_wire::internal::cronos_db::{AckRequest, AckResponse, Disposition};
-use chronon_wire::internal::ext::batch_service_client::BatchServiceClient;
-use chronon_wire::internal::ext::{AckFailure, AckRange, AckRangesRequest, BatchedEvent, DeliveryRun};
 use chronon_wire::limits::ACKS_MAX;
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::cronos_db::{AckRequest, AckResponse, Disposition};
+use chronon_wire::proto::ext::batch_service_client::BatchServiceClient;
+use chronon_wire::proto::ext::{AckFailure, AckRange, AckRangesRequest, BatchedEvent, DeliveryRun};
 use tokio::sync::{Semaphore, mpsc, oneshot};
-use tonic::{Code, Response};
 
 use super::ack_stream::{Acks, Cancellation, outcome};
 use super::connection::Gateways;
@@ -55,9 +54,8 @@ impl RangeAcks {
                     && let Ok(permit) = Arc::clone(&calls).try_acquire_owned()
                 {
                     let gateways = gateways.clone();
-                    let stream = stream.clone();
                     tokio::spawn(async move {
-                        send(&gateways, &stream, burst).await;
+                        send(&gateways, burst).await;
                         drop(permit);
                     });
                 } else {
@@ -69,10 +67,7 @@ impl RangeAcks {
     }
 
     /// Returns the deliveries of a run as `EventService.Subscribe` gives them.
-    pub(super) fn unpack(
-        &self,
-        run: DeliveryRun,
-    ) -> impl Iterator<Item = (internal::Delivery, RunPlace)> + use<> {
+    pub(super) fn unpack(&self, run: DeliveryRun) -> impl Iterator<Item = (pb::Delivery, RunPlace)> + use<> {
         let DeliveryRun { topic, id_prefix, id_suffix, key_prefix, key_suffix, events, .. } = run;
         let shared = Arc::new(Run { id_prefix, id_suffix, acks: self.clone() });
         events.into_iter().zip(run.first_ready_seq..).map(move |(event, seq)| {
@@ -88,7 +83,7 @@ impl RangeAcks {
                 job,
             } = event;
             let place = RunPlace { run: Arc::clone(&shared), seq };
-            let event = internal::Event {
+            let event = pb::Event {
                 message_id,
                 schedule_ts,
                 payload,
@@ -99,9 +94,9 @@ impl RangeAcks {
                 job,
                 topic: topic.clone(),
                 partition_id: run.partition_id,
-                ..internal::Event::default()
+                ..pb::Event::default()
             };
-            let delivery = internal::Delivery {
+            let delivery = pb::Delivery {
                 event: Some(event),
                 delivery_id: place.delivery_id(),
                 attempt: run.attempt,
@@ -163,7 +158,7 @@ async fn send_singly(stream: &Requester<Acks>, burst: Vec<Waiting>) {
     }
 }
 
-async fn send(gateways: &Gateways, stream: &Requester<Acks>, mut burst: Vec<Waiting>) {
+async fn send(gateways: &Gateways, mut burst: Vec<Waiting>) {
     burst.sort_by_key(|(place, _)| place.order());
     let runs =
         burst.chunk_by(|(one, _), (next, _)| Arc::ptr_eq(&one.run, &next.run) && one.seq + 1 == next.seq);
@@ -172,16 +167,8 @@ async fn send(gateways: &Gateways, stream: &Requester<Acks>, mut burst: Vec<Wait
         count: u32::try_from(run.len()).expect("a burst is short"),
     };
     let request = AckRangesRequest { ranges: runs.map(range).collect() };
-    let ask = |channel, request| async move {
-        match BatchServiceClient::new(channel).ack_ranges(request).await {
-            // The client has moved to a node of version 0.2.0.
-            Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
-            answer => answer.map(|response| response.map(Some)),
-        }
-    };
-    let Some(answer) = gateways.call(request, ask).await.transpose() else {
-        return send_singly(stream, burst).await;
-    };
+    let ask = |channel, request| async move { BatchServiceClient::new(channel).ack_ranges(request).await };
+    let answer = gateways.call(request, ask).await;
     let mut failures = answer.map(|answer| answer.failures.into_iter().peekable());
     for (index, (_, reply)) in (0..).zip(burst) {
         let result = match &mut failures {

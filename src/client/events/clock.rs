@@ -5,9 +5,9 @@ use std::time::Duration;
 use tonic::{Code, Response};
 
 use super::{Events, EventsError};
-use chronon_wire::internal::ext::AdvanceClockRequest;
-use chronon_wire::internal::ext::clock_service_client::ClockServiceClient;
 use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::AdvanceClockRequest;
+use chronon_wire::proto::ext::clock_service_client::ClockServiceClient;
 
 impl Events {
     /// Returns the time from which a delay counts, or `None` if the node runs a release without this
@@ -43,7 +43,6 @@ impl Events {
         by: Duration,
         patience: Duration,
     ) -> Result<ext::ClusterTime, EventsError> {
-        self.gateways.require_jobs().await?;
         self.advance(by, Some(patience)).await
     }
 

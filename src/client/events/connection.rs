@@ -2,22 +2,19 @@
 //! when it fails.
 
 use std::convert::Infallible;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use rustls::ClientConfig;
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
 use super::credentials::login::{Login, Relogin};
 use super::error::{EventsError, is_transient};
 use super::gateway::{Gateway, public_authorities};
-use chronon_wire::internal::cronos_db::Event;
+use chronon_wire::proto::ext::DescribeAccessRequest;
 use chronon_wire::proto::ext::access_service_client::AccessServiceClient;
-use chronon_wire::proto::ext::batch_service_client::BatchServiceClient;
-use chronon_wire::proto::ext::{AckRangesRequest, DescribeAccessRequest};
 use chronon_wire::tls::{self, HTTP_2};
 
 /// The gateways and the current connection. Clones share both.
@@ -30,8 +27,6 @@ struct Inner {
     login: Option<Arc<Login>>,
     patience: Duration,
     current: Mutex<Current>,
-    /// True once a node has shown that it knows the options of jobs.
-    knows_jobs: AtomicBool,
     allowing_partial: OnceLock<Gateways>,
 }
 
@@ -77,7 +72,6 @@ impl Gateways {
             login,
             patience,
             current: Mutex::default(),
-            knows_jobs: AtomicBool::new(false),
             allowing_partial: OnceLock::new(),
         }))
     }
@@ -98,31 +92,6 @@ impl Gateways {
     pub(super) fn attempt_timeout(&self) -> Duration {
         let turns = u32::try_from(self.0.gateways.len()).unwrap_or(u32::MAX);
         (self.0.patience / turns).max(ATTEMPT_TIMEOUT_MIN).min(self.0.patience)
-    }
-
-    /// Fails if an event has options of a job and the node is older than they are, so that it would drop them.
-    pub(super) async fn check_options(&self, events: &[Event]) -> Result<(), EventsError> {
-        if events.iter().all(|event| event.job.is_none()) {
-            return Ok(());
-        }
-        self.require_jobs().await
-    }
-
-    /// Fails if the node is older than the features for jobs.
-    pub(super) async fn require_jobs(&self) -> Result<(), EventsError> {
-        if self.0.knows_jobs.load(Ordering::Relaxed) {
-            return Ok(());
-        }
-        // This method is as old as the options, and an empty call needs no right and changes nothing.
-        let ask = |channel, request| async move {
-            match BatchServiceClient::new(channel).ack_ranges(request).await {
-                Err(status) if status.code() == Code::Unimplemented => Err(Status::unimplemented(NO_JOBS)),
-                answer => answer,
-            }
-        };
-        self.call(AckRangesRequest::default(), ask).await?;
-        self.0.knows_jobs.store(true, Ordering::Relaxed);
-        Ok(())
     }
 
     pub(super) fn relogin(&self) -> Relogin<'_> {
@@ -287,8 +256,6 @@ impl Gateways {
     }
 }
 
-pub(super) const NO_JOBS: &str =
-    "the node runs a version before 0.3.0, which has no features for jobs; upgrade it";
 /// The delay before a retry.
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
 /// The minimum time that one gateway gets to answer.

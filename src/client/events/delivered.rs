@@ -3,8 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use chronon_core::events::WHY_BYTES_MAX;
-use chronon_core::events::internal::{RESULT_BYTES_MAX, TRACE_BYTES_MAX};
+use chronon_core::events::{RESULT_BYTES_MAX, TRACE_BYTES_MAX, WHY_BYTES_MAX};
 use tokio::sync::watch;
 
 use super::ack_stream::{Acks, Cancellation, outcome};
@@ -12,7 +11,6 @@ use super::batches::RunPlace;
 use super::error::EventsError;
 use super::event::millis;
 use super::exchange::Requester;
-use chronon_wire::internal::cronos_db as internal;
 use chronon_wire::proto::cronos_db as pb;
 
 /// A delivered event. Unless it is settled within the ack timeout, it is delivered again, to any
@@ -20,11 +18,8 @@ use chronon_wire::proto::cronos_db as pb;
 #[derive(Debug)]
 pub struct Delivered {
     delivery: pb::Delivery,
-    delivery_key: String,
-    job: Option<Box<internal::JobOptions>>,
     acks: Requester<Acks>,
-    /// `None` for a delivery from a node of version 0.2.0 or earlier.
-    place: Option<RunPlace>,
+    place: RunPlace,
     /// Tells the renewal task, if there is one, that the delivery was settled or dropped.
     settled: Option<watch::Sender<()>>,
     /// The only strong reference, so that a weak one tells whether the delivery was dropped.
@@ -39,22 +34,8 @@ pub(super) struct Receipt {
 }
 
 impl Delivered {
-    pub(super) fn new(
-        mut delivery: internal::Delivery,
-        place: Option<RunPlace>,
-        acks: Requester<Acks>,
-    ) -> Self {
-        let delivery_key = std::mem::take(&mut delivery.delivery_key);
-        let job = delivery.event.as_mut().and_then(|event| event.job.take());
-        Self {
-            delivery: delivery.into(),
-            delivery_key,
-            job,
-            acks,
-            place,
-            settled: None,
-            cancellation: Arc::default(),
-        }
+    pub(super) fn new(delivery: pb::Delivery, place: RunPlace, acks: Requester<Acks>) -> Self {
+        Self { delivery, acks, place, settled: None, cancellation: Arc::default() }
     }
 
     /// Returns a reference that dies when the delivery is dropped.
@@ -95,7 +76,7 @@ impl Delivered {
     /// Returns the text that names the event in all its attempts, also after a restore. Deduplicate by it.
     /// Nodes before version 0.3.0 send none.
     pub fn delivery_key(&self) -> Option<&str> {
-        Some(self.delivery_key.as_str()).filter(|key| !key.is_empty())
+        Some(self.delivery.delivery_key.as_str()).filter(|key| !key.is_empty())
     }
 
     /// Returns the attempt number, from 1.
@@ -131,12 +112,10 @@ impl Delivered {
     /// retry after a lost response can also cause this.
     pub async fn ack(&self) -> Result<(), EventsError> {
         self.stop_renewal();
-        if let Some(place) = &self.place
-            && let Some(result) = place.ack(&self.cancellation).await
-        {
+        if let Some(result) = self.place.ack(&self.cancellation).await {
             return result;
         }
-        self.settle(pb::Disposition::Ack, internal::AckRequest::default()).await
+        self.settle(pb::Disposition::Ack, pb::AckRequest::default()).await
     }
 
     /// Like [`Delivered::ack`], with a result of at most 64 KiB for [`Events::outcome`](super::Events::outcome).
@@ -154,7 +133,7 @@ impl Delivered {
             );
             return Err(EventsError::Refused { why });
         }
-        let ack = internal::AckRequest { result: Some(result), ..internal::AckRequest::default() };
+        let ack = pb::AckRequest { result: Some(result), ..pb::AckRequest::default() };
         self.settle(pb::Disposition::Ack, ack).await
     }
 
@@ -200,7 +179,7 @@ impl Delivered {
     /// # Errors
     /// As for [`Delivered::ack`].
     pub async fn release(&self) -> Result<(), EventsError> {
-        self.settle(pb::Disposition::Release, internal::AckRequest::default()).await
+        self.settle(pb::Disposition::Release, pb::AckRequest::default()).await
     }
 
     /// Restarts the ack timeout of a delivery that is still being processed.
@@ -208,7 +187,7 @@ impl Delivered {
     /// # Errors
     /// As for [`Delivered::ack`].
     pub async fn extend(&self) -> Result<(), EventsError> {
-        self.send(pb::Disposition::InProgress, internal::AckRequest::default()).await
+        self.send(pb::Disposition::InProgress, pb::AckRequest::default()).await
     }
 
     /// Returns true if a renewal or a settlement was refused because the event is cancelled.
@@ -222,16 +201,17 @@ impl Delivered {
         self.cancellation.wait().await;
     }
 
-    pub(super) fn job(&self) -> Option<&internal::JobOptions> {
-        self.job.as_deref()
+    /// Returns the event's options, if its publisher has set any.
+    pub fn job(&self) -> Option<&pb::JobOptions> {
+        self.event()?.job.as_deref()
     }
 
-    async fn settle(&self, how: pb::Disposition, ack: internal::AckRequest) -> Result<(), EventsError> {
+    async fn settle(&self, how: pb::Disposition, ack: pb::AckRequest) -> Result<(), EventsError> {
         self.stop_renewal();
         self.send(how, ack).await
     }
 
-    async fn send(&self, how: pb::Disposition, mut ack: internal::AckRequest) -> Result<(), EventsError> {
+    async fn send(&self, how: pb::Disposition, mut ack: pb::AckRequest) -> Result<(), EventsError> {
         ack.delivery_id.clone_from(&self.delivery.delivery_id);
         ack.success = how == pb::Disposition::Ack;
         ack.set_disposition(how);
@@ -256,12 +236,12 @@ impl Receipt {
 }
 
 /// Returns the account of a failed attempt.
-fn failure(why: &str, stack: &str, after: Option<Duration>) -> internal::AckRequest {
-    internal::AckRequest {
+fn failure(why: &str, stack: &str, after: Option<Duration>) -> pb::AckRequest {
+    pb::AckRequest {
         // The server stores no more, and an oversized request would end the stream of all acks.
         error: why[..why.floor_char_boundary(WHY_BYTES_MAX)].to_owned(),
         stack: stack[..stack.floor_char_boundary(TRACE_BYTES_MAX)].to_owned(),
         retry_delay_ms: after.map(millis).unwrap_or_default(),
-        ..internal::AckRequest::default()
+        ..pb::AckRequest::default()
     }
 }

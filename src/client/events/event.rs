@@ -3,13 +3,12 @@
 use std::time::{Duration, SystemTime};
 
 use super::error::EventsError;
-use chronon_wire::internal::cronos_db as internal;
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::ext;
 
 /// A builder for an event to publish. By default the event is due at once.
 #[derive(Clone, Debug)]
-pub struct NewEvent(internal::Event);
+pub struct NewEvent(pb::Event);
 
 /// Identifies an event within a topic. Create it from a message id with `From<&str>`.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -90,12 +89,8 @@ impl NewEvent {
     /// Creates an event for a topic.
     pub fn new(topic: impl Into<String>, payload: impl Into<bytes::Bytes>) -> Self {
         // A time in the past means now.
-        let event = internal::Event {
-            topic: topic.into(),
-            payload: payload.into(),
-            schedule_ts: 1,
-            ..Default::default()
-        };
+        let event =
+            pb::Event { topic: topic.into(), payload: payload.into(), schedule_ts: 1, ..Default::default() };
         Self(event)
     }
 
@@ -190,7 +185,13 @@ impl NewEvent {
         self
     }
 
-    pub(super) fn job(&mut self) -> &mut internal::JobOptions {
+    /// Replaces all options of the job.
+    pub fn job_options(mut self, options: Option<pb::JobOptions>) -> Self {
+        self.0.job = options.map(Box::new);
+        self
+    }
+
+    fn job(&mut self) -> &mut pb::JobOptions {
         self.0.job.get_or_insert_default()
     }
 
@@ -198,16 +199,8 @@ impl NewEvent {
     /// retries are safe.
     ///
     /// # Errors
-    /// [`EventsError::Refused`] if the event has a priority or another option of a job, which that struct lacks.
-    pub fn into_message(self) -> Result<pb::Event, EventsError> {
-        if self.0.job.is_some() {
-            let why = "the exported protobuf struct cannot hold the options of a job; publish with `Events::publish`";
-            return Err(EventsError::Refused { why: why.to_owned() });
-        }
-        self.into_whole_message().map(Into::into)
-    }
-
-    pub(super) fn into_whole_message(mut self) -> Result<internal::Event, EventsError> {
+    /// [`EventsError::Refused`] if the time to live is zero.
+    pub fn into_message(mut self) -> Result<pb::Event, EventsError> {
         if self.0.ttl_ms == ZERO_TTL {
             let why = "the time to live is zero; give 1ms or more, or leave it out";
             return Err(EventsError::Refused { why: why.to_owned() });

@@ -67,10 +67,6 @@ impl<E: Exchange> Requester<E> {
         Self { queue, gateways: gateways.clone() }
     }
 
-    pub(super) fn gateways(&self) -> &Gateways {
-        &self.gateways
-    }
-
     /// Queues a request, waiting if the queue is full.
     pub(super) async fn ask(&self, question: E::Question) -> PendingResponse<E::Answer> {
         let (reply, answer) = oneshot::channel();

@@ -4,8 +4,8 @@ use tonic::{Code, Response};
 
 use super::partial::request_with;
 use super::{Coverage, EventId, Events, EventsError, NewEvent, Published};
-use chronon_wire::internal::ext;
-use chronon_wire::internal::ext::event_id_service_client::EventIdServiceClient;
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::event_id_service_client::EventIdServiceClient;
 
 /// The result of [`Events::replace`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -57,8 +57,7 @@ impl Events {
         rearm: bool,
         wish: Option<Coverage>,
     ) -> Result<Replaced, EventsError> {
-        let event = Some(event.into_whole_message()?);
-        self.gateways.check_options(event.as_slice()).await?;
+        let event = Some(event.into_message()?);
         let request = ext::ReplaceRequest { event, rearm };
         // The node must refuse for a client that needs whole answers, because it is too late once the answer arrives.
         let wish = wish.or(self.coverage.filter(|coverage| *coverage == Coverage::Whole));

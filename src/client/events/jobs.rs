@@ -3,9 +3,7 @@
 use std::time::{Duration, Instant};
 
 use tonic::transport::Channel;
-use tonic::{Code, Response, Status};
 
-use super::connection::NO_JOBS;
 use super::{EventId, Events, EventsError};
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::job_service_client::JobServiceClient;
@@ -24,7 +22,7 @@ impl Events {
     ) -> Result<ext::CancelledEvents, EventsError> {
         let EventId { message_id, partition_key } = event.into();
         let request = ext::CancelRequest { topic: topic.to_owned(), message_id, partition_key };
-        let ask = |channel, request| async move { explained(client(channel).cancel(request).await) };
+        let ask = |channel, request| async move { client(channel).cancel(request).await };
         self.for_one_event().call(request, ask).await
     }
 
@@ -39,7 +37,7 @@ impl Events {
         mut on_progress: impl FnMut(&ext::CancelProgress),
     ) -> Result<ext::CancelProgress, EventsError> {
         let start = Instant::now();
-        let ask = |channel, request| async move { explained(client(channel).cancel_matching(request).await) };
+        let ask = |channel, request| async move { client(channel).cancel_matching(request).await };
         let mut reports = self.call_once(request, ask).await?;
         let mut totals = ext::CancelProgress::default();
         loop {
@@ -67,7 +65,7 @@ impl Events {
         filter: ext::EventFilter,
     ) -> Result<ext::ListByStateResponse, EventsError> {
         let request = ext::SearchRequest { listing: Some(listing), filter: Some(filter) };
-        let ask = |channel, request| async move { explained(client(channel).search(request).await) };
+        let ask = |channel, request| async move { client(channel).search(request).await };
         self.call(request, ask).await
     }
 
@@ -77,7 +75,7 @@ impl Events {
     /// [`EventsError::NotFound`] if there is no such topic or group.
     pub async fn group_jobs(&self, topic: &str, group: &str) -> Result<ext::GroupJobs, EventsError> {
         let request = ext::GroupRequest { topic: topic.to_owned(), consumer_group: group.to_owned() };
-        let ask = |channel, request| async move { explained(client(channel).describe_group(request).await) };
+        let ask = |channel, request| async move { client(channel).describe_group(request).await };
         self.call(request, ask).await
     }
 
@@ -96,7 +94,7 @@ impl Events {
             consumer_group: group.to_owned(),
             limits: Some(limits),
         };
-        let ask = |channel, request| async move { explained(client(channel).set_limits(request).await) };
+        let ask = |channel, request| async move { client(channel).set_limits(request).await };
         self.call(request, ask).await.map(drop)
     }
 
@@ -114,7 +112,7 @@ impl Events {
     ) -> Result<ext::EventOutcome, EventsError> {
         let EventId { message_id, partition_key } = event.into();
         let event = ext::GetEventRequest { topic: topic.to_owned(), message_id, partition_key };
-        let ask = |channel, request| async move { explained(client(channel).await_outcome(request).await) };
+        let ask = |channel, request| async move { client(channel).await_outcome(request).await };
         // Each poll ends well before its gateway would count as hung.
         let poll_max = (self.gateways.attempt_timeout() / 2).min(POLL_MAX);
         let start = Instant::now();
@@ -138,20 +136,13 @@ impl Events {
     /// [`EventsError::NotFound`] if there is no such topic or schedule.
     pub async fn runs(&self, topic: &str, schedule: &str) -> Result<Vec<ext::ScheduleRun>, EventsError> {
         let request = ext::RecurringRequest { topic: topic.to_owned(), name: schedule.to_owned() };
-        let ask = |channel, request| async move { explained(client(channel).list_runs(request).await) };
+        let ask = |channel, request| async move { client(channel).list_runs(request).await };
         Ok(self.call(request, ask).await?.runs)
     }
 }
 
 fn client(channel: Channel) -> JobServiceClient<Channel> {
     JobServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
-}
-
-/// Gives a cause to the answer of a node that lacks `JobService`.
-pub fn explained<T>(answer: Result<Response<T>, Status>) -> Result<Response<T>, Status> {
-    answer.map_err(
-        |status| if status.code() == Code::Unimplemented { Status::unimplemented(NO_JOBS) } else { status },
-    )
 }
 
 /// The longest wait of one `AwaitOutcome`.

@@ -18,8 +18,6 @@ mod exchange;
 mod gateway;
 mod held;
 mod ids;
-#[doc(hidden)]
-pub mod internal;
 mod jobs;
 mod layout;
 mod partial;
@@ -34,11 +32,10 @@ use rustls::ClientConfig;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
-use chronon_wire::internal::cronos_db as pb;
-use chronon_wire::internal::cronos_db::event_service_client::EventServiceClient;
-use chronon_wire::proto::ext;
+use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 use chronon_wire::proto::ext::lifecycle_service_client::LifecycleServiceClient;
 use chronon_wire::proto::ext::schedule_service_client::ScheduleServiceClient;
+use chronon_wire::proto::{cronos_db as pb, ext};
 use connection::Gateways;
 use credentials::login::Login;
 pub use credentials::token::{Token, TokenSource};
@@ -48,7 +45,7 @@ pub use event::{Changed, Due, EventId, NewEvent, Published, draw_name};
 pub use gateway::public_authorities;
 pub use ids::Replaced;
 pub use layout::SplitOptions;
-pub use partial::{Coverage, Partial};
+pub use partial::{Coverage, Partial, request_with};
 pub use publisher::{Pending, Publisher};
 pub use subscription::{Subscribe, Subscription};
 pub use transaction::TransactError;
@@ -130,8 +127,7 @@ impl Events {
     /// # Errors
     /// [`EventsError::Refused`] if the event is invalid or exceeds a limit.
     pub async fn publish(&self, event: NewEvent) -> Result<Published, EventsError> {
-        let event = Some(event.into_whole_message()?);
-        self.gateways.check_options(event.as_slice()).await?;
+        let event = Some(event.into_message()?);
         let request = pb::PublishRequest { event, allow_duplicate: false };
         let ask = |channel, request| async move { client(channel).publish(request).await };
         Published::of(self.call(request, ask).await?)
@@ -146,9 +142,7 @@ impl Events {
         &self,
         events: impl IntoIterator<Item = NewEvent>,
     ) -> Result<Vec<Result<Published, EventsError>>, EventsError> {
-        let events: Vec<_> =
-            events.into_iter().map(NewEvent::into_whole_message).collect::<Result<_, _>>()?;
-        self.gateways.check_options(&events).await?;
+        let events: Vec<_> = events.into_iter().map(NewEvent::into_message).collect::<Result<_, _>>()?;
         let request = pb::PublishBatchRequest { events, allow_duplicate: false };
         let ask = |channel, request| async move { client(channel).publish_batch(request).await };
         Ok(self.call(request, ask).await?.results.into_iter().map(Published::of).collect())

@@ -9,7 +9,7 @@ use tonic::{Request, Response, Status};
 
 use super::connection::Gateways;
 use super::{Events, EventsError};
-use chronon_wire::internal::{ALLOW_PARTIAL, UNAVAILABLE_PARTITIONS};
+use chronon_wire::proto::{ALLOW_PARTIAL, UNAVAILABLE_PARTITIONS};
 
 /// An answer that may leave out partitions.
 #[derive(Clone, Debug)]
@@ -61,7 +61,8 @@ impl Events {
     }
 
     /// Returns the client for a call about one event, which needs only the partition that has it.
-    pub(super) fn for_one_event(&self) -> Self {
+    #[must_use]
+    pub fn for_one_event(&self) -> Self {
         Self { coverage: self.coverage.or(Some(Coverage::Partial)), ..self.clone() }
     }
 

@@ -9,9 +9,9 @@ use super::connection::Gateways;
 use super::error::EventsError;
 use super::event::{NewEvent, Published};
 use super::exchange::{Exchange, PendingResponse, Requester};
-use chronon_wire::internal::ext;
-use chronon_wire::internal::ext::event_stream_client::EventStreamClient;
 use chronon_wire::limits::{MAP_ENTRIES_MAX, REQUEST_BYTES_MAX};
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::event_stream_client::EventStreamClient;
 
 /// A stream for publishing events without waiting for each result. Clones share the stream.
 #[derive(Clone, Debug)]
@@ -32,11 +32,7 @@ impl Publisher {
     /// [`EventsError::Entropy`] if no message id can be generated, and [`EventsError::Refused`] if
     /// the event is too large for a request.
     pub async fn publish(&self, event: NewEvent) -> Result<Pending, EventsError> {
-        let event = event.into_whole_message()?;
-        if event.job.is_some() {
-            // The box keeps the future of every other publish small.
-            Box::pin(self.0.gateways().check_options(std::slice::from_ref(&event))).await?;
-        }
+        let event = event.into_message()?;
         let entries = event.meta.len();
         let question = ext::StreamedEvent { id: u64::MAX, event: Some(event), allow_duplicate: false };
         let bytes = question.encoded_len();

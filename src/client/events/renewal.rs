@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep_until};
 use super::connection::Gateways;
 use super::delivered::{Delivered, Receipt};
 use super::error::EventsError;
-use chronon_wire::internal::ext::RenewRequest;
-use chronon_wire::internal::ext::effect_service_client::EffectServiceClient;
+use chronon_wire::proto::ext::RenewRequest;
+use chronon_wire::proto::ext::effect_service_client::EffectServiceClient;
 
 /// A delivery in a subscription's buffer. It is empty once the delivery was taken or released.
 #[derive(Debug)]

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_stream::Stream;
+use tonic::Status;
 use tonic::transport::Channel;
-use tonic::{Code, Status, Streaming};
 
 use super::ack_stream::Acks;
 use super::batches::RangeAcks;
@@ -23,12 +23,9 @@ use super::event::draw_name;
 use super::exchange::Requester;
 use super::held::Held;
 use super::renewal::{Buffered, Renewal};
-use chronon_wire::internal::cronos_db as pb;
-use chronon_wire::internal::cronos_db::Delivery;
-use chronon_wire::internal::cronos_db::event_service_client::EventServiceClient;
-use chronon_wire::internal::ext::batch_service_client::BatchServiceClient;
-use chronon_wire::internal::ext::multi_topic_service_client::MultiTopicServiceClient;
-use chronon_wire::internal::ext::{DeliveryBatch, SubscribeTopicsRequest};
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::ext::SubscribeTopicsRequest;
+use chronon_wire::proto::ext::batch_service_client::BatchServiceClient;
 
 /// A builder for a subscription. The consumer group is created if it does not exist.
 #[derive(Clone, Debug)]
@@ -279,11 +276,14 @@ async fn take(
         // The gateway counts repeats against the limit.
         request.max_events = request.max_events.saturating_add(held.expected_repeats());
     }
-    let mut deliveries = Deliveries::open(channel, request, topics).await?;
+    let request = SubscribeTopicsRequest { topics: topics.unwrap_or_default(), subscription: Some(request) };
+    let mut client = BatchServiceClient::new(channel).max_decoding_message_size(DELIVERY_BYTES_MAX);
+    let mut batches = client.subscribe(request).await?.into_inner();
     outage.ends();
     relogin.accepted();
-    while let Some(batch) = deliveries.next(acks, ranges).await? {
-        for delivered in batch {
+    while let Some(batch) = batches.message().await? {
+        for (delivery, place) in batch.runs.into_iter().flat_map(|run| ranges.unpack(run)) {
+            let delivered = Delivered::new(delivery, place, acks.clone());
             if !held.admit(&delivered) {
                 continue;
             }
@@ -301,63 +301,6 @@ async fn take(
         }
     }
     Ok(())
-}
-
-/// The stream of a subscription at one node.
-enum Deliveries {
-    Batched(Streaming<DeliveryBatch>),
-    /// A node of version 0.2.0 or earlier has no `BatchService`.
-    Single(Streaming<Delivery>),
-}
-
-impl Deliveries {
-    async fn open(
-        channel: Channel,
-        wanted: pb::SubscribeRequest,
-        topics: Option<Vec<String>>,
-    ) -> Result<Self, Status> {
-        let request = SubscribeTopicsRequest {
-            topics: topics.clone().unwrap_or_default(),
-            subscription: Some(wanted.clone()),
-        };
-        let mut client =
-            BatchServiceClient::new(channel.clone()).max_decoding_message_size(DELIVERY_BYTES_MAX);
-        match client.subscribe(request.clone()).await {
-            Err(status) if status.code() == Code::Unimplemented => {}
-            opened => return Ok(Self::Batched(opened?.into_inner())),
-        }
-        let opened = if topics.is_some() {
-            MultiTopicServiceClient::new(channel)
-                .max_decoding_message_size(DELIVERY_BYTES_MAX)
-                .subscribe(request)
-                .await
-        } else {
-            let requests = tokio_stream::once(wanted);
-            EventServiceClient::new(channel)
-                .max_decoding_message_size(DELIVERY_BYTES_MAX)
-                .subscribe(requests)
-                .await
-        };
-        Ok(Self::Single(opened?.into_inner()))
-    }
-
-    async fn next(
-        &mut self,
-        acks: &Requester<Acks>,
-        ranges: &RangeAcks,
-    ) -> Result<Option<Vec<Delivered>>, Status> {
-        Ok(match self {
-            Self::Single(stream) => {
-                stream.message().await?.map(|delivery| vec![Delivered::new(delivery, None, acks.clone())])
-            }
-            Self::Batched(stream) => stream.message().await?.map(|batch| {
-                let deliveries = batch.runs.into_iter().flat_map(|run| ranges.unpack(run));
-                deliveries
-                    .map(|(delivery, place)| Delivered::new(delivery, Some(place), acks.clone()))
-                    .collect()
-            }),
-        })
-    }
 }
 
 /// The maximum message size: an event with the largest payload, plus overhead.

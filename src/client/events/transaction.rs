@@ -3,8 +3,8 @@
 use tonic::{Code, Response};
 
 use super::{Delivered, Events, EventsError, NewEvent, Published};
-use chronon_wire::internal::ext::TransactRequest;
-use chronon_wire::internal::ext::transact_service_client::TransactServiceClient;
+use chronon_wire::proto::ext::TransactRequest;
+use chronon_wire::proto::ext::transact_service_client::TransactServiceClient;
 
 /// The reason that [`Events::transact`] could not confirm a commit.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -40,8 +40,7 @@ impl Events {
             delivered.stop_renewal();
             request.acks.push(delivered.message().delivery_id.clone());
         }
-        request.events = events.into_iter().map(NewEvent::into_whole_message).collect::<Result<_, _>>()?;
-        self.gateways.check_options(&request.events).await?;
+        request.events = events.into_iter().map(NewEvent::into_message).collect::<Result<_, _>>()?;
         let ask = |channel, request| async move {
             match TransactServiceClient::new(channel).transact(request).await {
                 Err(status) if status.code() == Code::FailedPrecondition => {

@@ -2,7 +2,6 @@
 
 mod format;
 mod model;
-mod released;
 
 use alloc::vec::Vec;
 
@@ -14,14 +13,15 @@ use crate::demos::bank::{Bank, BankError, BankState};
 use crate::demos::post::{Post, PostError, PostState};
 use crate::demos::register::{RegisterError, RegisterState, Registers};
 use crate::events::{Events, EventsError, EventsState};
-use crate::kernel::internal::FreezeRequest;
 use crate::kernel::runs::{Needs, Tiered, Upcoming};
-use crate::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
+use crate::kernel::{
+    ApplyContext, ChrApplication, Chunk, Cursor, Event, FreezeRequest, QueryContext, Schema,
+};
 use crate::model::Feature;
 use crate::types::slices::{ExcerptRequest, Slicer};
 use crate::types::{Blob, GroupInit, Op, TimeReset, Timestamp};
+pub use format::{BuiltinQuery, BuiltinView};
 use model::{Query, View};
-pub use released::{BuiltinQuery, BuiltinView};
 
 /// The valid values of [`GroupInit::kind`].
 pub const KINDS: [&str; 5] = ["bank", "catalog", "events", "post", "register"];
@@ -219,10 +219,6 @@ impl ChrApplication for Builtin {
         }
     }
 
-    fn relieves(&self, state: &Self::State, command: &[u8]) -> bool {
-        self.allowed_when_disk_full(state, command)
-    }
-
     fn keeps_history(&self, state: &BuiltinState) -> bool {
         match state {
             BuiltinState::Events(state) => Events.keeps_history(state),
@@ -243,10 +239,6 @@ impl ChrApplication for Builtin {
             | BuiltinState::Register(_)
             | BuiltinState::Unknown => None,
         }
-    }
-
-    fn refers_from(&self, state: &Self::State) -> Option<Op> {
-        self.oldest_referenced_op(state)
     }
 
     fn is_query_ready(&self, state: &BuiltinState, request: &BuiltinQuery) -> bool {
@@ -314,9 +306,5 @@ impl ChrApplication for Builtin {
 
     fn parts_changed_after(&self, state: &BuiltinState, op: Op) -> Option<Vec<u32>> {
         state.events()?.partitions_touched_after(op)
-    }
-
-    fn has_news(&self, state: &Self::State, request: &Self::QueryRequest) -> bool {
-        self.is_query_ready(state, request)
     }
 }

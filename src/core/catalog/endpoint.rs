@@ -77,11 +77,10 @@ impl Endpoint {
         }
     }
 
-    /// Unstable: checks that the catalog would add the endpoint to a topic that has these others.
+    /// Checks that the catalog would add the endpoint to a topic that has these others.
     ///
     /// # Errors
     /// [`CatalogError::BadEndpoint`] or [`CatalogError::TooManyEndpoints`].
-    #[doc(hidden)]
     pub fn check_addition(&self, others: &[Self]) -> Result<(), CatalogError> {
         super::set_endpoint(&mut others.to_vec(), self.clone(), Schema::introducing(Feature::NEWEST))
     }

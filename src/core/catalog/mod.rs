@@ -366,10 +366,6 @@ impl ChrApplication for Catalog {
         Command::decode(command).is_ok_and(|command| command.is_urgent())
     }
 
-    fn relieves(&self, state: &Self::State, command: &[u8]) -> bool {
-        self.allowed_when_disk_full(state, command)
-    }
-
     fn restore(&self, state: &mut CatalogState, from: Schema, chunk: &[u8]) -> Result<(), CatalogError> {
         state.schema = from;
         let rows: Vec<Row> = read_rows(chunk).map_err(|NoRows| CatalogError::Malformed)?;

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use super::{Catalog, CatalogCommand, CatalogError, CatalogState, Endpoint, Topic};
 use crate::events::TopicConfig;
+use crate::format::fields::encode_header;
 use crate::kernel::{ChrApplication, Cursor, Schema};
 use crate::types::Nanos;
 
@@ -30,7 +31,7 @@ fn set_endpoint(endpoints: &mut Vec<Endpoint>, endpoint: Endpoint) -> Result<(),
 #[test]
 fn headers_have_their_own_limits_only_under_schema_2() {
     let with = |count, bytes| {
-        let secrets = alloc::vec![Endpoint::header_secret("A", &"v".repeat(bytes)); count];
+        let secrets = alloc::vec![encode_header("A", &"v".repeat(bytes)); count];
         Endpoint { secrets, ..endpoint("a") }
     };
     let is_accepted =

@@ -153,8 +153,7 @@ pub fn read_timeless_frame(stream: &mut BytesMut) -> Result<Option<Frame>, Frame
     cut_frame(stream, ProtocolVersion::shared)
 }
 
-/// Unstable: returns the size of the frame that `stream` begins with, if its header is there and valid.
-#[doc(hidden)]
+/// Returns the size of the frame that `stream` begins with, if its header is there and valid.
 pub fn frame_bytes(stream: &[u8]) -> Option<usize> {
     let (_, _, length, _) = parse_header(stream.first_chunk()?).ok()?;
     Some(FRAME_HEADER_BYTES + usize::try_from(length).ok().filter(|length| *length <= BODY_BYTES_MAX)?)

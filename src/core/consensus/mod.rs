@@ -2,22 +2,22 @@
 //! the [`Replica`], whose methods are the same under both protocols.
 //!
 //! A replica is a state machine that does no I/O and reads no clock. Each input comes with a
-//! [`StepContext`], which holds the time, the journal writer, a random generator and a buffer for
+//! [`Context`], which holds the time, the journal writer, a random generator and a buffer for
 //! outgoing messages. There are six inputs:
 //!
 //! | Input | Meaning |
 //! |---|---|
-//! | `on_message` | a message from another replica |
-//! | `on_beat` | this group's part of a peer's heartbeat |
-//! | `on_durable` | more journal records have become durable |
-//! | `on_timeout` | the replica's deadline has passed |
-//! | `propose` | a payload for the next entry (primary only) |
-//! | `ask_read_index` | the start of a linearizable read that bypasses the log |
+//! | `receive` | a message from another replica |
+//! | `receive_beat` | this group's part of a peer's heartbeat |
+//! | `advance_durable` | more journal records have become durable |
+//! | `fire_timers` | the replica's deadline has passed |
+//! | `propose_entry` | a payload for the next entry (primary only) |
+//! | `start_read` | the start of a linearizable read that bypasses the log |
 //!
 //! The replica stages records with the journal writer. It sends messages that claim durability only
-//! after `on_durable` has reported those records. The node takes committed entries in order from
+//! after `advance_durable` has reported those records. The node takes committed entries in order from
 //! `next_to_apply`. If peers have the missing entries only in a snapshot, `needs_snapshot` says so,
-//! and the node fetches the snapshot and calls `install`.
+//! and the node fetches the snapshot and calls `install_snapshot`.
 //!
 //! The interface uses VSR's terms. Raft calls a view a term, an op an index, the primary the leader,
 //! and a backup a follower.
@@ -28,31 +28,16 @@ mod context;
 mod format;
 mod message;
 pub mod raft;
-mod released;
 mod replica;
 mod steady_clock;
-pub mod vsr;
-
-/// Unstable: the typed interface, for Chronon's own crates.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::context::Context;
-    pub use super::format::MessageView;
-    pub use super::message::GroupMessage;
-}
 
 pub use clock::{ClockSample, ClusterClock, Interval, Trust};
 pub use config::{Limits, Timeouts};
-pub(crate) use context::Context;
-pub(crate) use message::GroupMessage;
-pub use message::{DoViewChange, SuffixEntry, VsrMessage};
-pub use released::StepContext;
+pub use context::Context;
+pub use message::{DoViewChange, GroupMessage, SuffixEntry, VsrMessage};
 pub(crate) use replica::Rebuild;
-pub use replica::{Beat, NoHandOver, NoOutliving, NotNow, ReadTicket, Replica};
+pub use replica::{Beat, NoHandOver, NoOutliving, NotNow, QuorumTracker, ReadTicket, Replica};
 pub use steady_clock::{Patience, SteadyClock};
-
-/// The former name of [`StepContext`].
-pub use self::StepContext as Turn;
 
 /// The reason a replica dropped a message. None is an error on this node: networks duplicate, delay
 /// and reorder messages.

@@ -31,31 +31,27 @@ pub enum CoordinatorCommand {
     },
     /// Records the transactions that each group has resolved.
     Resolved(Vec<(GroupId, Vec<u64>)>),
-    /// Unstable: turns open, unnamed transactions into prepared, named ones, and ends a restore. It does all of
+    /// Turns open, unnamed transactions into prepared, named ones, and ends a restore. It does all of
     /// that or nothing, so no client can end a transaction that a resumed restore would prepare again. It needs
     /// schema 3.
-    #[doc(hidden)]
     Adopt {
         /// The number and the new owner of each transaction, by its new name, which must be free.
         transactions: BTreeMap<String, (u64, Option<String>)>,
         /// The attempt whose marks the topics lose.
         restore: Option<u128>,
     },
-    /// Unstable: replaces the settings. It needs schema 3.
-    #[doc(hidden)]
+    /// Replaces the settings. It needs schema 3.
     Configure {
         /// The settings as the sender has read them. The command is refused if they have changed.
         expected: KafkaSettings,
         /// The new settings.
         settings: KafkaSettings,
     },
-    /// Unstable: replaces the further listeners of a node. It needs schema 3.
-    #[doc(hidden)]
+    /// Replaces the further listeners of a node. It needs schema 3.
     AdvertiseListeners(NodeId, Listeners),
 }
 
-/// Unstable: the advertised host and port of each further listener of a node, by the listener's name.
-#[doc(hidden)]
+/// The advertised host and port of each further listener of a node, by the listener's name.
 pub type Listeners = alloc::collections::BTreeMap<String, (String, u16)>;
 
 /// An action on a Kafka group.
@@ -75,11 +71,9 @@ pub enum GroupStep {
     Commit(MemberRef, Vec<(TopicPartition, CommittedOffset)>),
     /// Deletes a group without members, and its offsets.
     Delete,
-    /// Unstable: deletes offsets in topics to which no member subscribes. It needs schema 3.
-    #[doc(hidden)]
+    /// Deletes offsets in topics to which no member subscribes. It needs schema 3.
     DeleteOffsets(Vec<TopicPartition>),
-    /// Unstable: renews the sessions of the members with these ids, as of heartbeats so long ago. It needs schema 3.
-    #[doc(hidden)]
+    /// Renews the sessions of the members with these ids, as of heartbeats so long ago. It needs schema 3.
     Heard(Vec<(String, Nanos)>),
 }
 

@@ -121,8 +121,7 @@ impl Coordinator {
 }
 
 impl Decisions {
-    /// Unstable: returns true if later decisions may be missing, because the answer has reached its limit.
-    #[doc(hidden)]
+    /// Returns true if later decisions may be missing, because the answer has reached its limit.
     pub fn may_be_partial(&self) -> bool {
         self.groups.values().map(Vec::len).sum::<usize>() >= DECISIONS_MAX
     }

@@ -31,28 +31,20 @@ pub enum CoordinatorQuery {
     PreparedAfter(u64),
     /// Reads the offsets of the first group whose name sorts after this one, as they will be once the decided
     /// transactions are complete. Only builds that support schema 3 know this query.
-    #[doc(hidden)]
     DecidedOffsetsAfter(String),
     /// Selects the transactions that are not complete. Only builds that support schema 3 know this query.
-    #[doc(hidden)]
     UnfinishedAmong(Vec<u64>),
     /// Reads the settings. Only builds that support schema 3 know this query and the following ones.
-    #[doc(hidden)]
     Settings,
     /// Lists a page of the offsets of the groups whose names sort after this one.
-    #[doc(hidden)]
     PositionsAfter(String),
     /// Lists up to this many transactional ids of Kafka, from this one on. A page may have fewer.
-    #[doc(hidden)]
     KafkaTransactionsFrom(String, u32),
     /// Asks for the id of the last producer at the latest deletion of a topic with this name.
-    #[doc(hidden)]
     ProducerAtDeletion(String),
-    /// Unstable: asks whether a heartbeat of this member of a group would only renew its session.
-    #[doc(hidden)]
+    /// Asks whether a heartbeat of this member of a group would only renew its session.
     Session(String, MemberRef),
-    /// Unstable: lists the further listeners of all nodes.
-    #[doc(hidden)]
+    /// Lists the further listeners of all nodes.
     Listeners,
 }
 
@@ -86,28 +78,20 @@ pub enum CoordinatorAnswer {
     /// Prepared transactions, oldest first. An empty page is the last.
     Prepared(Vec<PreparedTransaction>),
     /// A group's name and offsets, or `None` after the last group.
-    #[doc(hidden)]
     Offsets(Option<(String, Vec<(TopicPartition, CommittedOffset)>)>),
     /// The selected transaction numbers.
-    #[doc(hidden)]
     Unfinished(Vec<u64>),
     /// The settings.
-    #[doc(hidden)]
     Settings(KafkaSettings),
     /// Offsets. An empty page is the last.
-    #[doc(hidden)]
     Positions(Positions),
     /// Transactional ids, ascending. An empty page is the last.
-    #[doc(hidden)]
     KafkaTransactions(Vec<KafkaTransaction>),
     /// The producer's id, unless no such deletion is known.
-    #[doc(hidden)]
     ProducerAtDeletion(Option<i64>),
-    /// Unstable: the member's session timeout, if its heartbeat may be recorded later.
-    #[doc(hidden)]
+    /// The member's session timeout, if its heartbeat may be recorded later.
     Session(Option<Nanos>),
-    /// Unstable: the nodes that have further listeners.
-    #[doc(hidden)]
+    /// The nodes that have further listeners.
     Listeners(BTreeMap<NodeId, Listeners>),
 }
 

@@ -43,7 +43,7 @@ notation_enum!(FileId {
 });
 
 /// A disk operation that frees space.
-#[doc(hidden)] // Unstable.
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Removal {
     /// Truncates a file other than an archive chunk.

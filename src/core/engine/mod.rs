@@ -37,7 +37,7 @@ mod payloads;
 pub mod perfect_disk;
 mod reclaiming;
 pub(crate) mod recovery;
-mod released;
+mod removal;
 mod running;
 mod scrub;
 mod snapshot;
@@ -79,11 +79,6 @@ use bytes::Bytes;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::{Blob, BootId, ClusterId, GroupId, Monotonic, NodeId, Op, Ordinal, Protocol};
-
-/// The former name of [`LogLookup`].
-pub use self::LogLookup as Sought;
-/// The former name of [`LookupResult`].
-pub use self::LookupResult as Found;
 
 /// A node's storage engine.
 #[derive(Clone, Debug)]

@@ -51,7 +51,6 @@ mod query;
 mod rebuild;
 mod recurring;
 mod references;
-mod released;
 mod schedule;
 mod seqs;
 mod snapshot;
@@ -81,77 +80,63 @@ pub use api::command::{
     Source, Start, Stored,
 };
 pub use api::error::{EventsError, Refusal, check_name};
-pub use api::log_command::{
-    AppendError, Grace, LogAnswer, LogCommand, LogId, MarkedRecord, PlacedEvent, ProducerSequence,
-    RECORDS_MAX, RecordBatch, STAGED_MAX, StagedAck, StagedPart,
+pub use api::job_calls::{
+    AttemptDetail, CancelledEvent, CancelledStage, EventOutcome, EventPlace, GroupJobs, JobAnswer,
+    JobCommand, JobQuery, JobView, Notice, NoticePage, NoticeSubject, StagedAckRow, WrittenNotice,
 };
-pub use api::log_view::{Cleaning, LogPage, LogRead, LogRun};
-pub use api::trail::{AttemptOutcome, DeliveryAttempt};
+pub use api::jobs::{
+    AttemptReport, BadOption, Direction, GroupLimits, Holding, JobOptions, Moved, PRIORITY_LOWEST, Portion,
+    PortionChange, RESULT_BYTES_MAX, Rate, Share, TRACE_BYTES_MAX, WORKER_BYTES_MAX,
+};
+pub use api::log_command::{
+    AppendError, Grace, HoldChange, LogAnswer, LogCommand, LogId, MarkedRecord, PlacedEvent,
+    ProducerSequence, RECORDS_MAX, RecordBatch, RecordChange, STAGED_MAX, Saving, StagedAck, StagedPart,
+};
+pub use api::log_view::{Cleaning, Hold, LogPage, LogRead, LogRun, ProducerView, StablePage};
+pub use api::planning::{
+    CatchUp, Declaration, EarlyDue, PlanCursor, Room, ScheduleGuard, ScheduleOptions, SchedulePage,
+    ScheduleRole, ScheduleTerms, Transfer, UnplannedPage,
+};
+pub use api::tasks::{
+    NamedLimit, RUN_TIME_BOUNDS, Step, TASK_KEY, TaskRuns, WORKLOAD_PARTITIONS_MAX, Workload,
+};
+pub use api::trail::{AttemptOutcome, Cancellation, DeliveryAttempt, EventTrail, Redrive};
 pub use api::view::{
     DeadView, DeliveryState, EventState, EventView, EventsQuery, EventsView, GroupView, Held, HeldPlace,
     KeptFrom, KeptView, PartitionView, RecurringView, ScheduledView,
 };
 use bounds::Bounds;
+pub use event::{
+    EventData, EventOrigin, EventRef, FieldRow, FieldTable, OptionalFields, RecordParts, WebhookTerms,
+};
 pub use fates::{
     Activity, ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, GroupActivity, NamedEvents,
-    Statuses,
+    StagedPage, StagedRow, Statuses,
 };
-pub use format::PublishedEvents;
+pub use format::RECORD_META_KEY;
+pub use format::{
+    Carriers, Compressed, Encoding, Envelope, ExcerptContent, Family, FamilyAnswer, PackedEvent,
+    PackedEvents, PublishedEvents,
+};
 use group::Moment;
 pub use group::{ATTEMPT_REASON_BYTES_MAX, ATTEMPTS_KEPT};
 use history::History;
+pub use history::api::{HistoryCommand, HistoryObject, HistoryView, UnusedObjects};
 use log_state::Participants;
-use model::Command;
+pub use model::{AppendOutcome, Command, CommandAnswer};
 pub use name::{EventName, NameHash, ordering_hash};
 use partition::Partition;
 use partition::table::Partitions;
 use rebuild::Rebuilds;
+pub use rebuild::{Inventory, PartitionFacts};
 pub use recurring::RECURRING_PAYLOAD_BYTES_MAX;
-pub use released::{FATES_SCHEMA, LOG_KEPT_MAX, RECORD_META_BYTES_MAX, RECORD_META_KEY};
+pub use references::Payloads;
 pub use split::{InheritedGroup, KeyHalf, MovedEvent, SPLIT_DEPTH_MAX, SplitKey};
 pub use status::EventStatus;
 pub use timers::Timers;
 pub use topic::{
     KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, NAME_BYTES_MAX, TopicConfig, WHY_BYTES_MAX,
 };
-
-/// Unstable items for the other crates of Chronon. They may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::api::job_calls::{
-        AttemptDetail, CancelledEvent, CancelledStage, EventOutcome, EventPlace, GroupJobs, JobAnswer,
-        JobCommand, JobQuery, JobView, Notice, NoticePage, NoticeSubject, StagedAckRow, WrittenNotice,
-    };
-    pub use super::api::jobs::{
-        AttemptReport, BadOption, Direction, GroupLimits, Holding, JobOptions, Moved, PRIORITY_LOWEST,
-        Portion, PortionChange, RESULT_BYTES_MAX, Rate, Share, TRACE_BYTES_MAX, WORKER_BYTES_MAX,
-    };
-    pub use super::api::log_command::{HoldChange, RecordChange, Saving};
-    pub use super::api::log_view::{Hold, ProducerView, StablePage};
-    pub use super::api::planning::{
-        CatchUp, Declaration, EarlyDue, PlanCursor, Room, ScheduleGuard, ScheduleOptions, SchedulePage,
-        ScheduleRole, ScheduleTerms, Transfer, UnplannedPage,
-    };
-    pub use super::api::tasks::{
-        NamedLimit, RUN_TIME_BOUNDS, Step, TASK_KEY, TaskRuns, WORKLOAD_PARTITIONS_MAX, Workload,
-    };
-    pub use super::api::trail::{Cancellation, EventTrail, Redrive};
-    pub use super::event::{
-        EventData, EventOrigin, EventRef, FieldRow, FieldTable, OptionalFields, RecordParts, WebhookTerms,
-    };
-    pub use super::fates::{StagedPage, StagedRow};
-    pub use super::format::{
-        Carriers, Compressed, Encoding, Envelope, ExcerptContent, Family, FamilyAnswer, PackedEvent,
-        PackedEvents,
-    };
-    pub use super::history::api::{HistoryCommand, HistoryObject, HistoryView, UnusedObjects};
-    pub use super::model::{AppendOutcome, Command, CommandAnswer};
-    pub use super::rebuild::{Inventory, PartitionFacts};
-    pub use super::references::Payloads;
-}
-
-/// The former name of [`GrantId`].
-pub use self::GrantId as GrantPlace;
 
 /// The events application. All of its state is in [`EventsState`].
 #[derive(Clone, Copy, Debug, Default)]
@@ -212,10 +197,6 @@ impl ChrApplication for Events {
         state.is_query_ready(request)
     }
 
-    fn has_news(&self, state: &Self::State, request: &Self::QueryRequest) -> bool {
-        self.is_query_ready(state, request)
-    }
-
     fn snapshot(&self, state: &EventsState, from: Cursor, out: &mut Chunk) -> Option<Cursor> {
         snapshot::write(state, &from, out)
     }
@@ -242,16 +223,8 @@ impl ChrApplication for Events {
         Command::decode(command).is_ok_and(|command| command.frees_space())
     }
 
-    fn relieves(&self, state: &Self::State, command: &[u8]) -> bool {
-        self.allowed_when_disk_full(state, command)
-    }
-
     fn oldest_referenced_op(&self, state: &EventsState) -> Option<Op> {
         state.oldest_referenced_op()
-    }
-
-    fn refers_from(&self, state: &Self::State) -> Option<Op> {
-        self.oldest_referenced_op(state)
     }
 
     fn tiered<'a>(&self, state: &'a EventsState) -> Option<&'a dyn Tiered> {

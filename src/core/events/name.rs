@@ -48,7 +48,6 @@ impl NameHash {
     }
 
     /// Hashes the name of a recurring schedule.
-    #[doc(hidden)]
     pub fn of_schedule(name: &str) -> Self {
         Self::new("", name)
     }

@@ -20,8 +20,7 @@ use crate::events::schedule::{Record, Slot};
 use crate::types::{Op, u64_of};
 
 impl EventsState {
-    /// Unstable: like [`EventsQuery::Kept`], with the records of open transactions. Returns `None` if the topic has none.
-    #[doc(hidden)]
+    /// Like [`EventsQuery::Kept`], with the records of open transactions. Returns `None` if the topic has none.
     pub fn kept_with_uncommitted(&self, topic: &str, group: &str, from: KeptFrom) -> Option<EventsView> {
         let mut copy =
             self.partition_of(topic).filter(|partition| partition.log.uncommitted.first().is_some())?.clone();

@@ -99,7 +99,7 @@ pub(crate) fn decode_header(entry: &str) -> Option<(&str, &str)> {
 }
 
 /// The highest integer that JSON readers keep exactly.
-const LOG_KEPT_MAX: u64 = (1 << 53) - 1;
+pub(crate) const LOG_KEPT_MAX: u64 = (1 << 53) - 1;
 const POSITION_MARK: &str = "\0partition-";
 /// No signing secret has a colon.
 const HEADER_PREFIX: &str = "header:";

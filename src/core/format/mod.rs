@@ -21,3 +21,5 @@
 pub(crate) mod fields;
 mod schemas;
 pub(crate) mod tags;
+#[cfg(test)]
+mod tests;

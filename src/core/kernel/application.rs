@@ -247,14 +247,7 @@ pub trait ChrApplication: Clone {
 
     /// Returns true if a long-polled query ([`crate::node`]'s `Freshness::Awaited`) has a result.
     /// The node holds the query until then. By default every query is ready.
-    fn is_query_ready(&self, state: &Self::State, request: &Self::QueryRequest) -> bool {
-        #[expect(deprecated, reason = "applications may still implement the former name")]
-        self.has_news(state, request)
-    }
-
-    /// The former name of [`ChrApplication::is_query_ready`].
-    #[deprecated(note = "renamed to `is_query_ready`")]
-    fn has_news(&self, _state: &Self::State, _request: &Self::QueryRequest) -> bool {
+    fn is_query_ready(&self, _state: &Self::State, _request: &Self::QueryRequest) -> bool {
         true
     }
 
@@ -348,27 +341,13 @@ pub trait ChrApplication: Clone {
     ///
     /// Implement this if the state stores log positions instead of copies of payloads. The archive
     /// retains every entry from that op on, even beyond its length limit.
-    fn oldest_referenced_op(&self, state: &Self::State) -> Option<Op> {
-        #[expect(deprecated, reason = "applications may still implement the former name")]
-        self.refers_from(state)
-    }
-
-    /// The former name of [`ChrApplication::oldest_referenced_op`].
-    #[deprecated(note = "renamed to `oldest_referenced_op`")]
-    fn refers_from(&self, _state: &Self::State) -> Option<Op> {
+    fn oldest_referenced_op(&self, _state: &Self::State) -> Option<Op> {
         None
     }
 
     /// Returns true if the command is accepted while a quorum's disks are full. Allow only small
     /// commands that free space or let consumers progress. The default allows none.
-    fn allowed_when_disk_full(&self, state: &Self::State, command: &[u8]) -> bool {
-        #[expect(deprecated, reason = "applications may still implement the former name")]
-        self.relieves(state, command)
-    }
-
-    /// The former name of [`ChrApplication::allowed_when_disk_full`].
-    #[deprecated(note = "renamed to `allowed_when_disk_full`")]
-    fn relieves(&self, _state: &Self::State, _command: &[u8]) -> bool {
+    fn allowed_when_disk_full(&self, _state: &Self::State, _command: &[u8]) -> bool {
         false
     }
 

@@ -347,12 +347,6 @@ impl<A: ChrApplication> Executor<A> {
         ran.map(|()| is_query_ready)
     }
 
-    /// The former name of [`Self::is_query_ready`].
-    #[deprecated(note = "renamed to `is_query_ready`")]
-    pub fn has_news(&self, request: &A::QueryRequest) -> Result<bool, String> {
-        self.is_query_ready(request)
-    }
-
     pub(crate) fn tiered(&self) -> Option<&dyn Tiered> {
         self.application.tiered(&self.state)
     }
@@ -407,12 +401,6 @@ impl<A: ChrApplication> Executor<A> {
         self.application.oldest_referenced_op(&self.state)
     }
 
-    /// The former name of [`Self::oldest_referenced_op`].
-    #[deprecated(note = "renamed to `oldest_referenced_op`")]
-    pub fn refers_from(&self) -> Option<Op> {
-        self.oldest_referenced_op()
-    }
-
     /// Returns the op below which the application will never need an entry, or `None` if it retains
     /// its history. Entries that are not applied yet count as needed.
     pub fn releases_below(&self) -> Option<Op> {
@@ -442,12 +430,6 @@ impl<A: ChrApplication> Executor<A> {
             &mut Vec::from_iter(executed.map(|command| &mut command.body)),
             now,
         );
-    }
-
-    /// The former name of [`Self::allowed_when_disk_full`].
-    #[deprecated(note = "renamed to `allowed_when_disk_full`")]
-    pub fn relieves(&self, command: &Command) -> bool {
-        self.allowed_when_disk_full(command)
     }
 
     /// Returns the active schema.

@@ -27,21 +27,12 @@ mod tests;
 mod tiering;
 mod turns;
 
-/// Unstable items for the other crates of Chronon. They may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::freeze::{
-        FREEZE_LEASE, FREEZE_PAUSE_MAX, FREEZES_MAX, FreezeAnswer, FreezeId, FreezeRequest,
-    };
-}
-
 pub use application::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
-/// The former name of [`Authority`].
-pub use authority::Authority as VsrAuthority;
 pub use authority::{Authority, FencingToken};
 pub use command::{Batch, COMMAND_OVERHEAD_BYTES, Command, Outcome, commands};
 pub use dead::{DEAD_BYTES_MAX, DEAD_MAX, Dead, DeadPage, DeadQuery, DeadRow, DeadSideEffects, DeadView};
 pub use executor::{ANSWER_BYTES_MAX, Executed, Executor};
+pub use freeze::{FREEZE_LEASE, FREEZE_PAUSE_MAX, FREEZES_MAX, FreezeAnswer, FreezeId, FreezeRequest};
 pub use halt::{EventPlace, Guard, Halt};
 pub use leases::{Caller, Held, LEASE_MAX, LEASE_MIN};
 pub use manager::{Attempt, AttemptDone, Pace, Recorded, SideEffectManager};

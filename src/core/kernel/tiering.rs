@@ -25,8 +25,7 @@ pub(crate) enum Applied {
     AfterReads,
 }
 
-/// Unstable: writes runs as a primary does, for an executor without a cluster.
-#[doc(hidden)]
+/// Writes runs as a primary does, for an executor without a cluster.
 #[derive(Clone, Debug, Default)]
 pub struct RunWriter(Builder);
 
@@ -49,6 +48,7 @@ impl RunWriter {
         Some(entry)
     }
 
+    /// Moves the pieces below `op` into later entries, so that the archive can drop theirs.
     pub fn move_pieces_below(&mut self, op: Op) {
         self.0.move_below = op;
     }
@@ -91,11 +91,10 @@ impl Applier {
 }
 
 impl<A: ChrApplication> Executor<A> {
-    /// Unstable: applies an entry as a node does. `log` returns the payload of each earlier change of a run.
+    /// Applies an entry as a node does. `log` returns the payload of each earlier change of a run.
     ///
     /// # Errors
     /// As [`Self::apply`].
-    #[doc(hidden)]
     pub fn apply_with_runs(&mut self, entry: &Entry, log: &dyn Fn(Op) -> Option<Bytes>) -> Result<(), Halt> {
         let source = &mut Source { cache: &mut BlockCache::default(), log };
         let applied = Applier::default().apply(self, entry, source, &mut Vec::new(), &mut NoMarks)?;
@@ -103,11 +102,10 @@ impl<A: ChrApplication> Executor<A> {
         Ok(())
     }
 
-    /// Unstable: answers a query as a node does. `log` is that of [`Self::apply_with_runs`].
+    /// Answers a query as a node does. `log` is that of [`Self::apply_with_runs`].
     ///
     /// # Errors
     /// As [`Self::query`].
-    #[doc(hidden)]
     pub fn query_with_runs(
         &self,
         request: A::QueryRequest,
@@ -123,8 +121,7 @@ impl<A: ChrApplication> Executor<A> {
         self.query_state(&state, self.applied(), request)
     }
 
-    /// Unstable: returns the op of the oldest entry that holds a part of a run.
-    #[doc(hidden)]
+    /// Returns the op of the oldest entry that holds a part of a run.
     pub fn oldest_piece(&self) -> Option<Op> {
         runs::oldest_piece(self.tiered()?)
     }

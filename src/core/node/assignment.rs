@@ -61,8 +61,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         Some(Answer::Declined { why })
     }
 
-    /// Unstable: the part of [`Self::refusal_of`] that keeps an operator from adding a node that has left.
-    #[doc(hidden)]
+    /// The part of [`Self::refusal_of`] that keeps an operator from adding a node that has left.
     pub fn refusal_of_return(&self, request: &AdminRequest) -> Option<Answer> {
         let AdminOp::Change(MembershipChange::AddLearner { node, .. }) = request.deed else { return None };
         let replica = &self.group(request.group)?.replica;

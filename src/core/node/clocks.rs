@@ -9,14 +9,12 @@ use crate::kernel::ChrApplication;
 use crate::types::{CLOCK_JUMP_MAX, Marks, Nanos, Now, Timestamp};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
-    /// Unstable: returns the size of a jump forward that waits for an operator.
-    #[doc(hidden)]
+    /// Returns the size of a jump forward that waits for an operator.
     pub fn held_jump(&self) -> Option<Nanos> {
         A::TIME_RESET.map(|_| self.clock.lead()).filter(|lead| *lead > CLOCK_JUMP_MAX)
     }
 
-    /// Unstable: returns the time of the last step, without a jump that the node has not followed.
-    #[doc(hidden)]
+    /// Returns the time of the last step, without a jump that the node has not followed.
     pub fn followed_time(&self) -> Now {
         self.now
     }

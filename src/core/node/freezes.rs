@@ -9,10 +9,10 @@ use alloc::vec::Vec;
 
 use crate::codec;
 use crate::consensus::Replica;
-use crate::kernel::internal::{
-    FREEZE_LEASE, FREEZE_PAUSE_MAX, FREEZES_MAX, FreezeAnswer, FreezeId, FreezeRequest,
+use crate::kernel::{
+    ChrApplication, Executor, FREEZE_LEASE, FREEZE_PAUSE_MAX, FREEZES_MAX, FreezeAnswer, FreezeId,
+    FreezeRequest,
 };
-use crate::kernel::{ChrApplication, Executor};
 use crate::node::io::QueryAnswer;
 use crate::types::{Blob, Monotonic, Op, Timestamp};
 

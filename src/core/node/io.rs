@@ -1,5 +1,4 @@
-//! The node's interface to its driver, as plain data. [`NodeInput`], [`NodeEffect`] and
-//! [`PeerMessage`] are unstable and have no encoding of their own, so they may grow.
+//! The node's interface to its driver, as plain data.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -20,8 +19,9 @@ use crate::types::{
 };
 
 /// An input to a node.
-#[derive(Clone, Debug)]
-#[allow(missing_docs, reason = "the fields are those of the released type")]
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum NodeInput {
     /// The node's deadline has passed.
     Timeout,
@@ -47,10 +47,24 @@ pub enum NodeInput {
     Leave,
 }
 
+notation_enum!(NodeInput {
+    "timeout" => Timeout,
+    "leave" => Leave,
+    "message" => Message { from, message },
+    "disk" => Disk(done),
+    "client" => Client { route, request },
+    "query" => Query { route, query },
+    "side-effect-done" => SideEffectDone { group, done },
+    "look-up" => LookUp { route, group, sought },
+    "work" => Work { route, work },
+    "order" => Order { route, order },
+});
+
 /// An action that a node asks its driver to perform. A driver should match it without a wildcard
 /// arm.
-#[derive(Clone, Debug)]
-#[allow(missing_docs, reason = "the fields are those of the released type")]
+#[derive(Clone, Debug, Eq, PartialEq, Encode)]
+#[bincode(crate = "crate::codec::wire")]
+#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum NodeEffect {
     /// Send a message. The network may lose, duplicate or reorder it. Anything that it claims to be
     /// durable is already durable.
@@ -76,6 +90,19 @@ pub enum NodeEffect {
     Halt(HaltReason),
 }
 
+notation_enum!(NodeEffect {
+    "send" => Send { to, message },
+    "disk" => Disk(op),
+    "reply" => Reply { route, reply },
+    "admin-reply" => AdminReply { route, group, answer },
+    "answer" => Answer { route, number, answer },
+    "execute" => Execute { group, attempt },
+    "worked" => Worked { route, group, number, answer },
+    "found" => Found { route, found },
+    "meet" => Meet { node, address },
+    "halt" => Halt(reason),
+});
+
 /// The driver's id for a client connection. It must not be reused within one boot of the node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
@@ -83,9 +110,10 @@ pub struct Route(pub u64);
 
 notation_newtype!(Route);
 
-/// A message between nodes.
-#[derive(Clone, Debug)]
-#[allow(missing_docs, reason = "the fields are those of the released type")]
+/// A message between nodes. Its own encoding is that of peer protocols 4 and 5, and of the Raft library.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum PeerMessage {
     /// A heartbeat, covering all groups that the two nodes share.
     Heartbeat(Heartbeat),
@@ -104,6 +132,17 @@ pub enum PeerMessage {
     /// The sender's state digests, for divergence detection.
     Digests(Digests),
 }
+
+notation_enum!(PeerMessage {
+    "heartbeat" => Heartbeat(beat),
+    "group" => Group { group, body },
+    "request-snapshot" => RequestSnapshot(request),
+    "snapshot-chunk" => SnapshotChunk(chunk),
+    "request-chunk" => RequestChunk(request),
+    "chunk-piece" => ChunkPiece(piece),
+    "chunk-gone" => ChunkGone(gone),
+    "digests" => Digests(digests),
+});
 
 /// A client's request.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]

@@ -1,9 +1,9 @@
-//! A complete node as a pure state machine. [`Node::step`] takes an [`Input`], routes it to the
-//! storage engine or a consensus group, and returns [`Effect`]s for the driver to perform.
+//! A complete node as a pure state machine. [`Node::handle`] takes a [`NodeInput`], routes it to the
+//! storage engine or a consensus group, and returns [`NodeEffect`]s for the driver to perform.
 //!
 //! A step does all the work that its input causes, with two exceptions that are batched: preparing
 //! entries and flushing the journal. For these the node sets its deadline to the current time, and
-//! does both at the next [`Input::Timeout`]. A driver that delivers all pending inputs before a due
+//! does both at the next [`NodeInput::Timeout`]. A driver that delivers all pending inputs before a due
 //! timeout gets one flush for all of them. Any other order gives the same answers, only later.
 //! On a disk that limits operations a second, the pacer postpones that deadline.
 
@@ -25,7 +25,6 @@ mod io;
 mod long_polls;
 mod options;
 mod queries;
-mod released;
 mod repairs;
 mod status;
 mod storage;
@@ -34,15 +33,6 @@ mod tests;
 mod transfer;
 mod work;
 
-/// Unstable: the typed interface, for Chronon's own crates.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::format::{LinkFeature, LoneEntry, PeerProtocol, decode_frame, for_frame};
-    pub use super::format::{decode_packet, decode_single, encode_packet, encode_single};
-    pub use super::io::{NodeEffect, NodeEffects, NodeInput, PeerMessage};
-    pub use super::io::{NodeFacts, RepairAnswer, RepairRequest, ReplicaFacts};
-}
-
 use alloc::boxed::Box;
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -50,16 +40,18 @@ use core::num::NonZeroU64;
 
 pub use config::{NodeConfig, NodeConfigError, flush_bytes_least};
 pub use digests::{Checkpoint, Digests};
-pub use format::versions;
+pub use format::{
+    LinkFeature, LoneEntry, PeerProtocol, decode_frame, decode_packet, decode_single, encode_packet,
+    encode_single, for_frame, versions,
+};
 use group::Group;
 use heartbeat::Heartbeats;
 pub use heartbeat::{ClockBeat, GroupBeat, Heartbeat};
 pub use io::{
-    About, AdminOp, AdminRequest, Answer, Freshness, HaltReason, Query, QueryAnswer, Reply, Request, Route,
-    Work, WorkAnswer, WorkerRequest,
+    About, AdminOp, AdminRequest, Answer, Freshness, HaltReason, NodeEffect, NodeEffects, NodeFacts,
+    NodeInput, PeerMessage, Query, QueryAnswer, RepairAnswer, RepairRequest, ReplicaFacts, Reply, Request,
+    Route, Work, WorkAnswer, WorkerRequest,
 };
-use io::{NodeEffect, NodeEffects, NodeInput, PeerMessage, RepairRequest};
-pub use released::{Effect, Effects, Input, Message};
 pub use status::{ArchiveRot, GroupStatus, NodeStatus, Phase, Role};
 use storage::block_reads::BlockReads;
 use storage::eviction::Eviction;
@@ -88,13 +80,6 @@ use crate::types::{
     NodeId, Now, Op, Prng, Timestamp,
 };
 
-/// The former name of [`AdminOp`].
-pub use self::AdminOp as Deed;
-/// The former name of [`AdminRequest`].
-pub use self::AdminRequest as Order;
-/// The former name of [`WorkerRequest`].
-pub use self::WorkerRequest as Wish;
-
 /// A node that hosts replicas of application `A`. `M` records coverage marks.
 #[derive(Clone)]
 pub struct Node<A: ChrApplication, M = NoMarks> {
@@ -113,8 +98,6 @@ pub struct Node<A: ChrApplication, M = NoMarks> {
     now: Now,
     disk_ops: Vec<DiskOp>,
     outgoing: Vec<(NodeId, GroupMessage)>,
-    /// The buffer from which [`Node::step`] converts effects.
-    unconverted: NodeEffects,
     /// True while a long read, such as a backup, needs unreferenced archive chunks retained.
     holds_archives: bool,
     /// Number of applied entries after which a Raft group takes a snapshot.
@@ -218,7 +201,6 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             now: Now::default(),
             disk_ops: Vec::new(),
             outgoing: Vec::new(),
-            unconverted: Vec::new(),
             holds_archives: false,
             snapshot_threshold: None,
             trusts_founders: false,
@@ -228,7 +210,6 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     /// Processes `input` at time `now` and appends the resulting effects to `effects`.
-    #[doc(hidden)] // Unstable.
     pub fn handle(&mut self, now: Now, input: NodeInput, effects: &mut NodeEffects) {
         self.now = self.clock.read_within(
             now,
@@ -289,7 +270,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    /// Returns the time at which `step(Input::Timeout)` is due. The driver must not deliver it
+    /// Returns the time at which [`NodeInput::Timeout`] is due. The driver must not deliver it
     /// early, but may be arbitrarily late.
     pub fn deadline(&self) -> Option<Monotonic> {
         match &self.lifecycle {

@@ -49,8 +49,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.set_run_tuning(Tuning::of_memory(bytes));
     }
 
-    /// Unstable: like [`Self::set_memory`], with each size given.
-    #[doc(hidden)]
+    /// Like [`Self::set_memory`], with each size given.
     pub fn set_run_tuning(&mut self, tuning: Tuning) {
         self.run_tuning = tuning;
     }

@@ -12,9 +12,10 @@ use super::long_polls::LongPolls;
 use super::{Lifecycle, Node, NodeEffects};
 use crate::codec;
 use crate::consensus::{ReadTicket, Replica};
-use crate::kernel::internal::{FreezeAnswer, FreezeRequest};
 use crate::kernel::runs::{BlockCache, Search, Source};
-use crate::kernel::{ANSWER_BYTES_MAX, ChrApplication, DeadQuery, Executor, Halt};
+use crate::kernel::{
+    ANSWER_BYTES_MAX, ChrApplication, DeadQuery, Executor, FreezeAnswer, FreezeRequest, Halt,
+};
 use crate::node::freezes::Freezes;
 use crate::node::io::{About, Freshness, NodeEffect, Query, QueryAnswer, Route};
 use crate::types::slices::ExcerptRequest;

@@ -49,14 +49,12 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         Ok(self.facts())
     }
 
-    /// Unstable: counts the [`RepairRequest::ResetBroker`] since the node's start.
-    #[doc(hidden)]
+    /// Counts the [`RepairRequest::ResetBroker`] since the node's start.
     pub fn broker_resets(&self) -> u64 {
         self.broker_resets
     }
 
-    /// Unstable: returns the answer to [`RepairRequest::Inspect`].
-    #[doc(hidden)]
+    /// Returns the answer to [`RepairRequest::Inspect`].
     pub fn facts(&self) -> NodeFacts {
         let replicas = self.groups().iter().map(|Group { replica, .. }| ReplicaFacts {
             group: replica.group(),

@@ -71,8 +71,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// Unstable: returns the feature that the catalog needs for the change.
-    #[doc(hidden)]
+    /// Returns the feature that the catalog needs for the change.
     pub fn feature(&self) -> Feature {
         match self {
             Self::Configure { .. }

@@ -232,8 +232,7 @@ impl EntryHeader {
         self.kind() == EntryKind::Commands && self.payload_bytes == 0
     }
 
-    /// Unstable: returns true for a wake-up that sets the log's time back. Its payload is the earlier timestamp.
-    #[doc(hidden)]
+    /// Returns true for a wake-up that sets the log's time back. Its payload is the earlier timestamp.
     pub fn resets_time(&self) -> bool {
         self.kind == StoredKind::Released(EntryKind::Wakeup) && self.payload_bytes > 0
     }

@@ -292,16 +292,11 @@ macro_rules! notation_newtype {
 }
 
 /// Derives the notation of an enum whose variants are units, records or wrappers of one value.
-///
-/// With `carries T`, a value for which `T::open` returns a `T` is written as that `T`.
 #[macro_export]
 macro_rules! notation_enum {
-    ($type:ident { $($word:literal => $variant:ident $({ $($field:ident),* $(,)? })? $(( $inner:ident ))?),+ $(,)? } $(carries $carried:ty)?) => {
+    ($type:ident { $($word:literal => $variant:ident $({ $($field:ident),* $(,)? })? $(( $inner:ident ))?),+ $(,)? }) => {
         impl $crate::types::Notation for $type {
             fn show(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-                $(if let Some(carried) = <$carried>::open(self) {
-                    return $crate::types::Notation::show(&carried, f);
-                })?
                 match self {
                     $(Self::$variant $({ $($field),* })? $(($inner))? => {
                         f.write_str($word)?;
@@ -315,10 +310,6 @@ macro_rules! notation_enum {
             }
             fn scan(scanner: &mut $crate::types::Scanner<'_>) -> Result<Self, $crate::types::NotationError> {
                 let here = scanner.clone();
-                $(match <$carried as $crate::types::Notation>::scan(scanner) {
-                    Ok(carried) => return Ok(carried.into()),
-                    Err(_) => *scanner = here.clone(),
-                })?
                 match scanner.word() {
                     $($word => {
                         $(scanner.expect("{")?;

@@ -8,13 +8,13 @@ use serde::Serialize;
 use super::file::Decoder;
 use super::first::loss_warning;
 use super::records::read_into;
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     BackupRecord, KafkaRecord, LeftOutPartitions, RestoreBatch, RestoreProgress, SavedNotice,
     TransactionRecord,
 };
 use chronon_broker::format::backup::{FileError, Format};
 use chronon_core::catalog::access::SavedAccess;
-use chronon_wire::internal::ext::backup_record::What;
+use chronon_wire::proto::ext::backup_record::What;
 
 /// The contents of a whole backup.
 #[derive(Debug, Default)]

@@ -5,10 +5,10 @@
 
 use std::io::Read;
 
-use chronon_broker::api::internal::Refused;
+use chronon_broker::api::Refused;
 use chronon_broker::format::backup::{FileError, FileReader, FileWriter, Format};
-use chronon_wire::internal::ext::backup_record::What;
-use chronon_wire::internal::ext::{BackupEnd, BackupHeader, BackupRecord};
+use chronon_wire::proto::ext::backup_record::What;
+use chronon_wire::proto::ext::{BackupEnd, BackupHeader, BackupRecord};
 use prost::Message as _;
 
 /// Turns messages into the bytes of a file of format 2.

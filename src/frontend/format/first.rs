@@ -6,10 +6,10 @@ use chronon_core::codec;
 use chronon_core::model::EndpointSecrets;
 
 use crate::shared::settings;
-use chronon_broker::api::internal::{BackupRecord, Header, PauseGroup, Refused};
+use chronon_broker::api::{BackupRecord, Header, PauseGroup, Refused};
 use chronon_broker::config::KeyHash;
-use chronon_wire::internal::cronos_db::Event;
-use chronon_wire::internal::ext::{BackupEnd, CreateTopicRequest, GroupRequest, SetEndpointRequest};
+use chronon_wire::proto::cronos_db::Event;
+use chronon_wire::proto::ext::{BackupEnd, CreateTopicRequest, GroupRequest, SetEndpointRequest};
 
 pub(super) fn read_topic_or_split(record: CreateTopicRequest) -> BackupRecord {
     let CreateTopicRequest { topic, partitions, dedup_window_ms, strict, .. } = record;

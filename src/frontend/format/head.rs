@@ -5,9 +5,9 @@ use std::io::Read;
 
 use super::file::Decoder;
 use super::restoring::outline;
-use chronon_broker::api::internal::RecordOutline;
+use chronon_broker::api::RecordOutline;
 use chronon_broker::format::backup::{self, FileError, Source};
-use chronon_wire::internal::ext::backup_record::What;
+use chronon_wire::proto::ext::backup_record::What;
 
 /// The facts before a backup's first event. All topics come before it.
 #[derive(Clone, Debug, Default)]

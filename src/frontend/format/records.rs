@@ -4,14 +4,12 @@
 use super::first;
 use super::statuses::{read_ending, read_name};
 use crate::shared::{convert, settings};
-use chronon_broker::api::internal::{
-    BackedUpEvent, BackupRecord, PauseSchedule, PauseTopic, Refused, RestoreBatch,
-};
+use chronon_broker::api::{BackedUpEvent, BackupRecord, PauseSchedule, PauseTopic, Refused, RestoreBatch};
 use chronon_broker::format::backup::{self, Format};
 use chronon_broker::format::unfold;
 use chronon_broker::validate::Origin;
-use chronon_wire::internal::ext::backup_record::What;
-use chronon_wire::internal::ext::{self, BackedUpNames, PauseTopicRequest, RecurringRequest};
+use chronon_wire::proto::ext::backup_record::What;
+use chronon_wire::proto::ext::{self, BackedUpNames, PauseTopicRequest, RecurringRequest};
 
 /// Decodes a record into a restore's batch. The header and the end of a backup add nothing.
 pub(crate) fn read_into(batch: &mut RestoreBatch, what: What) -> Result<(), Refused> {

@@ -1,12 +1,12 @@
 //! Applies the broker's selection to the records of a file, which stay in their format.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     self as api, LatestRecords, PauseTopic, RecordChoice, RecordOutline, RecordSelection,
 };
 use chronon_broker::format::backup;
 use chronon_core::catalog::access::SavedAccess;
-use chronon_wire::internal::ext::backup_record::What;
-use chronon_wire::internal::ext::{BackedUpEvent, BackupEnd, BackupRecord, PauseTopicRequest};
+use chronon_wire::proto::ext::backup_record::What;
+use chronon_wire::proto::ext::{BackedUpEvent, BackupEnd, BackupRecord, PauseTopicRequest};
 
 /// The first pass over a file.
 #[derive(Debug, Default)]
@@ -114,7 +114,7 @@ pub(super) fn outline(record: &BackupRecord) -> RecordOutline<'_> {
 #[cfg(test)]
 mod tests {
     use super::{BackedUpEvent, BackupEnd, BackupRecord, Latest, Restoring, What};
-    use chronon_wire::internal::cronos_db::Event;
+    use chronon_wire::proto::cronos_db::Event;
 
     #[test]
     fn the_last_record_of_an_event_counts() {

@@ -7,8 +7,8 @@ use chronon_core::events::{DeadLetter, Ending, EventStatus, NameHash, PastEnd, P
 
 use crate::shared::convert::at_ms;
 use crate::shared::fates::read_status;
-use chronon_broker::api::internal::Refused;
-use chronon_wire::internal::ext::{BackedUpEnd, BackedUpEnding, BackedUpName};
+use chronon_broker::api::Refused;
+use chronon_wire::proto::ext::{BackedUpEnd, BackedUpEnding, BackedUpName};
 
 pub(super) fn read_ending(ending: BackedUpEnding) -> (Ending, EventStatus) {
     let BackedUpEnding { consumer_group: group, attempts, died_ts, why } = ending;

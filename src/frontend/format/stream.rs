@@ -1,11 +1,11 @@
 //! Encodes the items of a backup call, and adds the header and the last record, which counts the others.
 
-use chronon_broker::api::internal::{self as api, Backup, Item, Refused};
+use chronon_broker::api::{self as api, Backup, Item, Refused};
 use chronon_broker::format::backup::{self, Format, Source};
-use chronon_server::broker::internal::Items;
+use chronon_server::broker::Items;
 use chronon_server::status_cell::StatusCell;
-use chronon_wire::internal::ext::backup_record::What;
-use chronon_wire::internal::ext::{BackupEnd, BackupHeader, BackupRecord};
+use chronon_wire::proto::ext::backup_record::What;
+use chronon_wire::proto::ext::{BackupEnd, BackupHeader, BackupRecord};
 
 pub(crate) struct RecordStream {
     /// `None` after the last record or an error.

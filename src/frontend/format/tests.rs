@@ -1,12 +1,14 @@
 //! Tests that the messages of a backup give back the broker's records, also through a file.
 
 use chronon_core::coordinator::CommittedOffset;
-use chronon_core::events::internal::{EventData, EventOrigin, ScheduleTerms};
-use chronon_core::events::{DeadLetter, Due, Ending, EventName, EventStatus, NameHash, PastEnd, PastName};
+use chronon_core::events::{
+    DeadLetter, Due, Ending, EventData, EventName, EventOrigin, EventStatus, NameHash, PastEnd, PastName,
+    ScheduleTerms,
+};
 
 use super::{Contents, Decoder, Encoder, Latest, Restoring, loss_warning, read_into};
 use crate::shared::convert::at_ms;
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     BackedUpEvent, BackupRecord, GroupLimits, Header, KafkaRecord, PauseTopic, Refused, RestoreBatch,
     RestoreProgress, SavedAck, ScheduleOptions, SetEndpoint, SetGroupLimits, SetSchedule, TokenMark,
     TransactionRecord,
@@ -15,8 +17,8 @@ use chronon_broker::config::KeyHash;
 use chronon_broker::format::backup;
 use chronon_core::catalog::access::SavedAccess;
 use chronon_core::types::Protocol;
-use chronon_wire::internal::ext::backup_record::What;
-use chronon_wire::internal::ext::{self, BackupEnd, BackupHeader};
+use chronon_wire::proto::ext::backup_record::What;
+use chronon_wire::proto::ext::{self, BackupEnd, BackupHeader};
 
 fn event() -> EventData {
     let mut event = EventData {

@@ -12,7 +12,7 @@ use tonic_health::pb::health_server::{self, HealthServer};
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use chronon_broker::drain::ServingState;
-use chronon_server::broker::internal::BrokerHandle;
+use chronon_server::broker::BrokerHandle;
 use chronon_server::status_cell::StatusCell;
 
 /// Reads the node's status at each call, so that it never lags behind `/readyz`.

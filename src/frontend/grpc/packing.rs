@@ -1,8 +1,8 @@
 //! Turns the bytes of a `PublishBatchRequest` into the broker's batch, without an object for each event.
 
-use chronon_broker::api::internal::{EventBatch, JobOptions, Refused};
+use chronon_broker::api::{EventBatch, JobOptions, Refused};
 use chronon_broker::validate::{Draft, Origin};
-use chronon_core::events::internal::{EventRef, OptionalFields};
+use chronon_core::events::{EventRef, OptionalFields};
 use chronon_wire::batches::{Encoded, IncomingBatch, IncomingEvent};
 use tonic::Status;
 

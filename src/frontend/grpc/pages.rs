@@ -1,6 +1,6 @@
 //! Reads the `limit` and `page` of a list, and keeps its response within a client's default receive limit.
 
-use chronon_broker::api::internal::{ListSchedules, Page};
+use chronon_broker::api::{ListSchedules, Page};
 use prost::Message;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

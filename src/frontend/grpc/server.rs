@@ -68,7 +68,6 @@ pub fn start_with(
     let poster = Arc::new(poster);
     let (driver, broker) =
         Driver::new(config.clone(), nodes, Arc::clone(&poster), status.clone(), metrics.clone())?;
-    let broker = broker.into_working();
     let streamed_kib = Arc::new(Semaphore::new(config.buffers.publishes >> 10));
     let (requests, http_calls) = (Budget::new(config.buffers.requests), watch::Sender::new(()));
     let schema = Schema::new(&[proto::DESCRIPTORS, tonic_health::pb::FILE_DESCRIPTOR_SET]);

@@ -59,7 +59,6 @@ pub fn start_with(
 }
 
 /// Like [`start_with`], with the JSON API if the node has a broker.
-#[doc(hidden)]
 pub fn start_with_api(
     listener: TcpListener,
     tls: Option<ServerTls>,

@@ -21,7 +21,6 @@ mod convert;
 mod dial;
 mod open_calls;
 mod peer;
-mod released;
 mod roster;
 mod service;
 mod state;

@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronon_core::consensus::internal::GroupMessage;
+use chronon_core::consensus::GroupMessage;
 use chronon_core::engine::SnapshotChunk;
-use chronon_core::node::internal::{PeerMessage, encode_single};
+use chronon_core::node::{PeerMessage, encode_single};
 use chronon_core::types::GroupId;
 use chronon_server::metrics::Direction;
 use chronon_server::net::listening::is_warning_due;
@@ -162,7 +162,7 @@ impl Session {
             return self.stream(chunk, permit);
         }
         let mut client = self.client.clone();
-        let request = self.route.step(encode_single(message).into());
+        let request = self.route.step(encode_single(&message).into());
         self.spawn("Step", Some(permit), async move { bounded(client.step(request)).await.map(|_| None) });
     }
 

@@ -20,9 +20,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chronon_core::consensus::internal::GroupMessage;
+use chronon_core::consensus::GroupMessage;
 use chronon_core::consensus::raft::RaftMessage;
-use chronon_core::node::internal::{PeerMessage, decode_single};
+use chronon_core::node::{PeerMessage, decode_single};
 use chronon_core::types::{GroupId, NodeId};
 use chronon_server::metrics::Direction;
 use chronon_wire::proto::raft::raft_service_server::RaftService;

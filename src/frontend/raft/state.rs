@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use chronon_core::node::internal::PeerMessage;
+use chronon_core::node::PeerMessage;
 use chronon_core::types::{GroupId, NodeId};
 use chronon_server::config::TlsFiles;
 use chronon_server::metrics::{Direction, RaftServiceMetrics};

@@ -7,14 +7,15 @@ use std::thread::{self, JoinHandle};
 use std::time::Instant;
 use std::{fmt, io};
 
-use chronon_core::consensus::internal::GroupMessage;
+use chronon_core::consensus::GroupMessage;
 use chronon_core::consensus::raft::RaftMessage;
-use chronon_core::node::internal::PeerMessage;
+use chronon_core::node::PeerMessage;
 use chronon_core::types::{ClusterId, GroupId, Membership, NodeId, View};
 use chronon_server::config::TlsFiles;
 use chronon_server::metrics::{GatewayMetrics, Metrics};
 use chronon_server::net::listening::{Accepted, Listening};
 use chronon_server::net::peer_resolver::Place;
+use chronon_server::net::raft_carrier::RaftCarrier;
 use chronon_server::net::tls::{NodeTls, NodeTlsError, NodeTlsFiles, TlsMode};
 use chronon_wire::limits::REQUEST_BYTES_MAX;
 use chronon_wire::proto::raft::DESCRIPTORS;
@@ -103,8 +104,13 @@ impl TransportConfig {
 }
 
 impl RaftTransport {
-    /// Like [`Self::start`], for typed messages.
-    #[doc(hidden)] // Unstable.
+    /// Starts serving on `listener`.
+    ///
+    /// `deliver` receives each incoming message with its sender. It runs on the transport's thread
+    /// and must not block. It returns false if it has no room, and the message is then lost.
+    ///
+    /// # Errors
+    /// [`TransportError`] if the TLS files are unusable, or the thread cannot be started.
     pub fn spawn(
         listener: TcpListener,
         config: TransportConfig,
@@ -163,8 +169,11 @@ impl RaftTransport {
         lock(&self.state.roster).set_membership(group, membership, term);
     }
 
-    /// Like [`Self::send`], for a typed message.
-    #[doc(hidden)] // Unstable.
+    /// Sends a message, or returns it if the transport does not carry it. Offer every message of the
+    /// replica, because the transport also watches those that it returns.
+    ///
+    /// With [`TransportConfig::carries_all`], only messages to an unknown, unreachable or congested
+    /// peer are returned. They can be dropped.
     pub fn carry(&self, to: NodeId, message: PeerMessage) -> Option<PeerMessage> {
         let has_own_call = match &message {
             PeerMessage::Group { body: GroupMessage::Raft(request), .. } if convert::is_request(request) => {
@@ -203,6 +212,20 @@ impl fmt::Debug for RaftTransport {
             .field("node", &self.node)
             .field("address", &self.address)
             .finish_non_exhaustive()
+    }
+}
+
+impl RaftCarrier for RaftTransport {
+    fn carry(&self, to: NodeId, message: PeerMessage) -> Option<PeerMessage> {
+        Self::carry(self, to, message)
+    }
+
+    fn set_peer(&self, node: NodeId, address: Option<Place>) {
+        Self::set_peer(self, node, address);
+    }
+
+    fn set_membership(&self, group: GroupId, membership: &Membership, term: View) {
+        Self::set_membership(self, group, membership, term);
     }
 }
 

@@ -3,20 +3,19 @@
 use std::collections::HashMap;
 use std::ops::Deref;
 
-use chronon_core::events::internal::EventData;
 use chronon_core::events::{
-    Due, EventName, Expires, KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, Mode, Published, Refusal, Start,
+    Due, EventData, EventName, Expires, KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, Mode, Published, Refusal, Start,
 };
 use chronon_core::types::{Blob, Nanos, Timestamp};
 
 use super::delivery_ids::delivery_id;
 use super::job_options::{self, Role};
 use super::timestamps::check_event;
-use chronon_broker::api::internal::{Delivered, GroupRequest, Receipt, Refused, StoredEvent, error_text};
+use chronon_broker::api::{Delivered, GroupRequest, Receipt, Refused, StoredEvent, error_text};
 use chronon_broker::validate::{Code, Draft, Field, InvalidEvent, Origin};
 use chronon_wire::batches::Timing;
-use chronon_wire::internal::cronos_db::{Delivery, Event, GroupMode, PublishResponse, PublishStatus};
 use chronon_wire::limits::PAYLOAD_BYTES_MAX;
+use chronon_wire::proto::cronos_db::{Delivery, Event, GroupMode, PublishResponse, PublishStatus};
 
 /// Validates and converts the event of a publish, and returns it with its topic.
 pub(crate) fn published(
@@ -293,10 +292,10 @@ mod tests {
     use prost::Message as _;
 
     use super::{Origin, delivery_id, read_event};
-    use chronon_broker::api::internal::{Membership, delivery_bytes};
-    use chronon_wire::internal::cronos_db::{Delivery, Event};
-    use chronon_wire::internal::ext;
+    use chronon_broker::api::{Membership, delivery_bytes};
     use chronon_wire::limits::{ANSWER_BYTES_MAX, CONTENT_BYTES_MAX, content_bytes};
+    use chronon_wire::proto::cronos_db::{Delivery, Event};
+    use chronon_wire::proto::ext;
 
     /// An event with the longest names and numbers.
     fn event_of(payload: usize) -> Event {

@@ -1,6 +1,6 @@
 //! The broker reads an empty selection as all dead letters, which a request must ask for by name.
 
-use chronon_broker::api::internal::{Field, RedriveMatching, Refused};
+use chronon_broker::api::{Field, RedriveMatching, Refused};
 
 /// Requires either `all` or a selection.
 pub(crate) fn check_all(all: bool, has_selection: bool) -> Result<(), Refused> {

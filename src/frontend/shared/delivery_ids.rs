@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use chronon_broker::api::internal::Membership;
+use chronon_broker::api::Membership;
 use chronon_core::events::{GrantId, MemberId};
 use chronon_core::types::Op;
 

@@ -7,8 +7,8 @@
 use chronon_core::events::{DeliveryAttempt, DeliveryState, EventStatus, FateReport};
 
 use super::convert::{millis, signed};
-use chronon_broker::api::internal::{Cancellation, Fate, Obstacle};
-use chronon_wire::internal::ext::{self, AttemptHistory, DeliveryFate, DescribedEvent, EventFate};
+use chronon_broker::api::{Cancellation, Fate, Obstacle};
+use chronon_wire::proto::ext::{self, AttemptHistory, DeliveryFate, DescribedEvent, EventFate};
 
 pub(crate) fn described(fate: &Fate) -> DescribedEvent {
     let statuses = &fate.report.statuses;

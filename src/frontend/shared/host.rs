@@ -15,9 +15,9 @@ use crate::shared::budget::Charge;
 pub use crate::shared::timestamps::now_ms;
 use crate::shared::tls::{self, ServerTls};
 use crate::shared::{Gateway, Serving};
-use chronon_broker::api::internal::{Credential, Refused};
+use chronon_broker::api::{Credential, Refused};
 use chronon_broker::config::Config;
-use chronon_server::broker::internal::BrokerHandle;
+use chronon_server::broker::BrokerHandle;
 use chronon_server::net::listening::{Activity, Listening};
 
 /// A node's broker, memory budget and checks of credentials.

@@ -1,10 +1,9 @@
 //! Converts the protobuf message of an event's options as a job.
 
-use chronon_broker::api::internal::{Field, JobOptions, Refused};
-use chronon_core::events::internal::Step;
-use chronon_core::events::internal::{BadOption, EventData};
+use chronon_broker::api::{Field, JobOptions, Refused};
+use chronon_core::events::{BadOption, EventData, Step};
 use chronon_core::types::Nanos;
-use chronon_wire::internal::cronos_db as pb;
+use chronon_wire::proto::cronos_db as pb;
 
 /// The role of an event in its request. Some options apply to only one role.
 #[derive(Clone, Copy, Eq, PartialEq)]

@@ -1,8 +1,8 @@
 //! Describes the consumer groups of Kafka clients, for gRPC and HTTP alike.
 
-use chronon_broker::api::internal::{KafkaGroupState, Refused};
+use chronon_broker::api::{KafkaGroupState, Refused};
 use chronon_core::coordinator::{KafkaGroup, KafkaMember, TopicPartition};
-use chronon_wire::internal::ext;
+use chronon_wire::proto::ext;
 
 pub(crate) fn outline(group: KafkaGroup) -> ext::KafkaGroup {
     ext::KafkaGroup {

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderValue};
-use chronon_broker::api::internal::Refused;
+use chronon_broker::api::Refused;
 use chronon_server::broker::Caller;
-use chronon_wire::internal::{ALLOW_PARTIAL, UNAVAILABLE_PARTITIONS};
+use chronon_wire::proto::{ALLOW_PARTIAL, UNAVAILABLE_PARTITIONS};
 use tokio::sync::Notify;
 
 /// Returns the caller for a request with these headers. Its lists and counters are whole unless it asks for a part.

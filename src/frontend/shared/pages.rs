@@ -5,7 +5,7 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use chronon_broker::api::internal::{ListSchedules, Page};
+use chronon_broker::api::{ListSchedules, Page};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -6,13 +6,13 @@ use chronon_core::types::Nanos;
 
 use super::convert::{self, Wanted, given_span, span, span_ms};
 use super::job_options::{self, Role};
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     AlterTopic, CreateGroup, Field, Refused, ScheduleOptions, SetEndpoint, SetSchedule,
 };
 use chronon_broker::validate::Origin;
 use chronon_server::allowed::Allowed;
-use chronon_wire::internal::cronos_db::{CreateConsumerGroupRequest, Event, GroupMode};
-use chronon_wire::internal::ext::{self, AlterTopicRequest, SetEndpointRequest, SetRecurringRequest};
+use chronon_wire::proto::cronos_db::{CreateConsumerGroupRequest, Event, GroupMode};
+use chronon_wire::proto::ext::{self, AlterTopicRequest, SetEndpointRequest, SetRecurringRequest};
 
 pub(crate) fn read_limits(wanted: AlterTopicRequest) -> Result<AlterTopic, Refused> {
     let dedup_window = |ms: i64| match u64::try_from(ms) {

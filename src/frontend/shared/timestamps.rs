@@ -2,10 +2,10 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use chronon_broker::api::internal::{Field, Refused};
+use chronon_broker::api::{Field, Refused};
 use chronon_broker::validate;
 use chronon_wire::batches::Timing;
-use chronon_wire::internal::cronos_db::Event;
+use chronon_wire::proto::cronos_db::Event;
 
 /// Returns this machine's time in milliseconds since the Unix epoch.
 pub fn now_ms() -> i64 {

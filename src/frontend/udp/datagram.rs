@@ -10,14 +10,13 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Due, EventName, Expires};
+use chronon_core::events::{Due, EventData, EventName, Expires};
 use chronon_core::types::{Blob, Hash};
 use chronon_text::{Span, Time, TimeZone};
 use percent_encoding::percent_decode_str;
 
 use crate::shared::timestamps::unix_ms;
-use chronon_broker::api::internal::Credential;
+use chronon_broker::api::Credential;
 use chronon_broker::validate::{Draft, Origin};
 use chronon_server::metrics::DatagramDrop;
 

@@ -23,7 +23,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::shared::{Gateway, Serving};
-use chronon_broker::api::internal::{ErrorCode, Publish, Receipt, Refused, WhenFull};
+use chronon_broker::api::{ErrorCode, Publish, Receipt, Refused, WhenFull};
 use chronon_broker::drain::CallClass;
 use chronon_server::metrics::{DatagramDrop, UdpMetrics};
 use datagram::{DATAGRAM_BYTES_MAX, Datagram, Tag};

@@ -1,6 +1,6 @@
 //! The settings of the broker resource. Those that can be changed hold for the whole cluster.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     ConfigureKafka, GetKafkaSettings, LogSetting, LogSettings, Refused, kafka_setting_texts,
 };
 use chronon_core::coordinator::KafkaSettings;

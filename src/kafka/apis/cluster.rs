@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::time::Instant;
 
-use chronon_broker::api::internal::{DescribeLogs, LogDirectory, LogRoutes, Refused};
+use chronon_broker::api::{DescribeLogs, LogDirectory, LogRoutes, Refused};
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 
-use chronon_broker::api::internal::CommitOffsets;
+use chronon_broker::api::CommitOffsets;
 use chronon_core::coordinator::CommittedOffset;
 use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,

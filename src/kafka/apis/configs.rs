@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use chronon_broker::api::internal::{ConfigureKafka, ConfigureLog, LogSetting, LogSettings, SettingType};
+use chronon_broker::api::{ConfigureKafka, ConfigureLog, LogSetting, LogSettings, SettingType};
 use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };

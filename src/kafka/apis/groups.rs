@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use chronon_broker::api::internal::{DeleteKafkaGroup, DescribeKafkaGroup, ListKafkaGroups};
+use chronon_broker::api::{DeleteKafkaGroup, DescribeKafkaGroup, ListKafkaGroups};
 use chronon_core::coordinator::KafkaGroup;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};

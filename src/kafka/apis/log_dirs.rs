@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronon_broker::api::internal::{DescribeLogs, DescribeTopics};
+use chronon_broker::api::{DescribeLogs, DescribeTopics};
 use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };

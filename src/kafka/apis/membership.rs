@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use chronon_broker::api::internal::{JoinKafkaGroup, KafkaHeartbeat, LeaveKafkaGroup, SyncKafkaGroup};
+use chronon_broker::api::{JoinKafkaGroup, KafkaHeartbeat, LeaveKafkaGroup, SyncKafkaGroup};
 use chronon_core::coordinator::{CoordinatorError, Join, MemberRef};
 use chronon_core::types::{Blob, Nanos};
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;

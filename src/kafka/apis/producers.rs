@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use chronon_broker::api::internal::{DescribeProducers, ListKafkaTransactions};
+use chronon_broker::api::{DescribeProducers, ListKafkaTransactions};
 use chronon_core::coordinator::{KafkaTransaction, Phase};
 use chronon_core::types::Timestamp;
 use chronon_frontend::shared::host::now_ms;

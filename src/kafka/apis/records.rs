@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chronon_broker::api::internal::{Fetch, FetchFrom, ListOffset, SoughtOffset, TruncateLog};
+use chronon_broker::api::{Fetch, FetchFrom, ListOffset, SoughtOffset, TruncateLog};
 use chronon_broker::records::{cover_hole, mark_hole};
 use futures_util::{StreamExt as _, stream};
 use kafka_protocol::messages::delete_records_response::{

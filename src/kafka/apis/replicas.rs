@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
-use chronon_broker::api::internal::{DescribeLogs, LogDirectory, LogRoutes};
+use chronon_broker::api::{DescribeLogs, LogDirectory, LogRoutes};
 use kafka_protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
 };

@@ -1,6 +1,6 @@
 //! ShareGroupHeartbeat. Each member gets all partitions of its topics, so a share group needs no coordination.
 
-use chronon_broker::api::internal::{DescribeLogs, LogError, Refused};
+use chronon_broker::api::{DescribeLogs, LogError, Refused};
 use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 

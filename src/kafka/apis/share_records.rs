@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use chronon_broker::api::internal::{ClaimRecords, ClaimedRecords, SharePartition};
+use chronon_broker::api::{ClaimRecords, ClaimedRecords, SharePartition};
 use chronon_broker::kafka::{Acknowledged, ShareSession};
 use chronon_core::events::{CLAIM_MAX, Settled};
 use futures_util::{StreamExt as _, stream};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronon_broker::api::internal::{DescribeLogs, Refused};
+use chronon_broker::api::{DescribeLogs, Refused};
 use uuid::Uuid;
 
 use crate::ids;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronon_broker::api::internal::{CreateLog, DeleteTopic, GrowLog};
+use chronon_broker::api::{CreateLog, DeleteTopic, GrowLog};
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};

@@ -1,6 +1,6 @@
 //! InitProducerId, AddPartitionsToTxn, AddOffsetsToTxn, TxnOffsetCommit and EndTxn.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     AddToTransaction, CommitOffsets, EndKafkaTransaction, InitProducer, Refused, StageOffsets, Verdict,
 };
 use chronon_broker::kafka::TransactionApi;

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chronon_broker::api::internal::{Authorize, Call, Credential, Handshake, Refused};
+use chronon_broker::api::{Authorize, Call, Credential, Handshake, Refused};
 use chronon_broker::kafka::{ConnectionState, Reaction, ShareSession};
 use chronon_core::types::ClusterId;
 use chronon_frontend::host::Host;

@@ -60,7 +60,6 @@ pub enum BenchVerb {
 }
 
 /// Run a benchmark on this machine.
-#[doc(hidden)] // Unstable.
 #[derive(Debug, Subcommand)]
 #[non_exhaustive]
 pub enum BenchCommand {
@@ -99,7 +98,7 @@ pub struct ClusterArgs {
     /// A program to compare with. For each window it runs as two backups (`PATH b PORT FILE`), a
     /// primary (`PATH p PORT FILE`) and a client (`PATH c PORT WINDOW SECONDS`). The client must
     /// print a line such as `w=16 40000/s p50 0.40 ms p99 0.80 ms`.
-    #[arg(long = "baseline", alias = "yardstick", value_name = "PATH")]
+    #[arg(long = "baseline", value_name = "PATH")]
     yardstick: Option<PathBuf>,
 }
 

@@ -62,7 +62,7 @@ pub struct PublishArgs {
     pub(super) consensus: ConsensusArgs,
     /// A program to compare with, as for `chronon bench cluster`; it gets --window writes in
     /// flight.
-    #[arg(long = "baseline", alias = "yardstick", value_name = "PATH")]
+    #[arg(long = "baseline", value_name = "PATH")]
     yardstick: Option<PathBuf>,
     /// Run the nodes with `serve --record`, to measure its cost. The recording is deleted
     /// afterwards.

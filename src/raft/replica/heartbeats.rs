@@ -2,8 +2,7 @@
 //! sequence numbers or acknowledgements.
 
 use chronon_core::consensus::Beat;
-use chronon_core::node::internal::PeerMessage;
-use chronon_core::node::{GroupBeat, Heartbeat};
+use chronon_core::node::{GroupBeat, Heartbeat, PeerMessage};
 use chronon_core::types::NodeId;
 
 use super::PartitionReplica;

@@ -14,10 +14,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronon_core::codec;
-use chronon_core::consensus::internal::Context;
-use chronon_core::consensus::{ClusterClock, Discard, ReadTicket, Replica};
+use chronon_core::consensus::{ClusterClock, Context, Discard, ReadTicket, Replica};
 use chronon_core::engine::LogWriter;
-use chronon_core::node::internal::PeerMessage;
+use chronon_core::node::PeerMessage;
 use chronon_core::types::{
     EntryKind, GroupId, Membership, Monotonic, NoMarks, NodeId, Now, Op, Ordinal, Prng, Timestamp,
 };
@@ -54,11 +53,8 @@ pub struct PartitionReplica<S = MemoryLogStorage> {
     reads: VecDeque<(u64, ReadTicket)>,
     indexed_reads: VecDeque<(u64, Op)>,
     pending: Ready,
-    outgoing: Outgoing,
+    outgoing: Vec<(NodeId, PeerMessage)>,
 }
-
-/// Messages to send, each with its receiver.
-type Outgoing = Vec<(NodeId, PeerMessage)>;
 
 impl PartitionReplica {
     /// Creates a replica on a [`MemoryLogStorage`].
@@ -193,8 +189,14 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
         Ok(())
     }
 
-    /// Like [`Self::step`], for a typed message.
-    pub(crate) fn receive(&mut self, from: NodeId, message: PeerMessage) -> Result<(), RaftError> {
+    /// Handles a message from the replica of this partition on node `from`. Outdated and repeated
+    /// messages are dropped without an error.
+    ///
+    /// # Errors
+    /// [`RaftError::Invalid`] for a message of another partition, or one that no replica sends. The
+    /// replica stays usable.
+    pub fn step(&mut self, from: u64, message: PeerMessage) -> Result<(), RaftError> {
+        let from = NodeId::new(from);
         self.check_running()?;
         let own = self.core.group();
         let is_own = |group: GroupId| group == own && from.get() != self.config.node_id;
@@ -251,8 +253,11 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
         Duration::from_nanos(due.since(self.now).as_nanos())
     }
 
-    /// Like [`Self::ready`], with the messages beside the result.
-    pub(crate) fn take_ready(&mut self) -> Result<(Ready, Outgoing), RaftError> {
+    /// Makes the replica's changes durable, and returns what follows from them.
+    ///
+    /// # Errors
+    /// [`RaftError::Io`] if the storage fails, and [`RaftError::Stopped`] from then on.
+    pub fn ready(&mut self) -> Result<Ready, RaftError> {
         self.persist()?;
         self.install_download()?;
         while let Some(entry) = self.core.next_to_apply() {
@@ -276,7 +281,8 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
             self.pending.reads.push(id);
         }
         self.pending.wants_snapshot = applied.above(self.snapshot_op()) >= self.config.snapshot_threshold;
-        Ok((std::mem::take(&mut self.pending), std::mem::take(&mut self.outgoing)))
+        self.pending.messages = self.outgoing.drain(..).map(|(to, message)| (to.get(), message)).collect();
+        Ok(std::mem::take(&mut self.pending))
     }
 
     /// Returns the storage.

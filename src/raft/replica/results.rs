@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use chronon_core::node::Message;
+use chronon_core::node::PeerMessage;
 
 use crate::storage::RaftSnapshot;
 
@@ -13,7 +13,7 @@ use crate::storage::RaftSnapshot;
 #[must_use = "messages and committed entries are returned only once"]
 pub struct Ready {
     /// Messages to send, each with its receiver. They may be lost, repeated or reordered.
-    pub messages: Vec<(u64, Message)>,
+    pub messages: Vec<(u64, PeerMessage)>,
     /// A snapshot that replaces the application's state, after a restart or from a peer.
     pub snapshot: Option<RaftSnapshot>,
     /// The proposals to apply, in order. Indexes skip no-ops and membership changes.

@@ -1,8 +1,7 @@
 //! Log compaction, and the transfer of a snapshot one chunk at a time.
 
 use chronon_core::engine::{SnapshotChunk, SnapshotName};
-use chronon_core::node::RequestSnapshot;
-use chronon_core::node::internal::PeerMessage;
+use chronon_core::node::{PeerMessage, RequestSnapshot};
 use chronon_core::types::{Hash, Monotonic, NoMarks, NodeId, Op, Protocol};
 
 use super::PartitionReplica;

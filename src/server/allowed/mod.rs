@@ -6,7 +6,7 @@ mod proxy;
 
 use std::net::IpAddr;
 
-use chronon_broker::api::internal::WebhookUrl;
+use chronon_broker::api::WebhookUrl;
 use chronon_core::catalog::{ORIGIN_SCHEME, TOPIC_SCHEME};
 use http::Uri;
 use percent_encoding::percent_decode;
@@ -102,8 +102,7 @@ impl Allowed {
     }
 
     /// Checks the target of an endpoint, and returns the form to store: a URL gets a scheme in lower
-    /// case and a path. Unstable.
-    #[doc(hidden)]
+    /// case and a path.
     pub fn endpoint_target(target: &str) -> Result<String, String> {
         if [TOPIC_SCHEME, ORIGIN_SCHEME].iter().any(|scheme| target.starts_with(scheme)) {
             return Ok(target.to_owned());

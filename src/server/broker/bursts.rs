@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use chronon_broker::api::internal::{CallId, Refused, Response};
+use chronon_broker::api::{CallId, Refused, Response};
 use tokio::sync::mpsc;
 
 /// Results, each with the index of its call in the burst.

@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Administer, Call, CallId, ConnectionId, Coverage, Credential, Item, Publish, Receipt, Refused, Request,
     Response,
 };
@@ -138,15 +138,7 @@ impl BrokerHandle {
 
     /// Sends a call. The broker takes calls in the order in which they were sent.
     pub fn begin<C: Call>(&self, credential: Credential, caller: Option<Caller>, call: C) -> Pending<C> {
-        self.begin_request(credential, caller, call.into())
-    }
-
-    pub(super) fn begin_request<C>(
-        &self,
-        credential: Credential,
-        caller: Option<Caller>,
-        request: Request,
-    ) -> Pending<C> {
+        let request = call.into();
         let (sink, end) = oneshot::channel();
         let takes_parts = caller.as_ref().is_some_and(|caller| caller.takes_parts_of(&request));
         let open = self.send(credential, caller, request, Sink::Unary(sink));
@@ -165,17 +157,8 @@ impl BrokerHandle {
 
     /// Sends a streaming call.
     pub fn stream(&self, credential: Credential, caller: Option<Caller>, call: impl Call) -> Items {
-        self.stream_request(credential, caller, call.into())
-    }
-
-    pub(super) fn stream_request(
-        &self,
-        credential: Credential,
-        caller: Option<Caller>,
-        request: Request,
-    ) -> Items {
         let (sink, outputs) = mpsc::unbounded_channel();
-        Items { open: self.send(credential, caller, request, Sink::Stream(sink)), outputs }
+        Items { open: self.send(credential, caller, call.into(), Sink::Stream(sink)), outputs }
     }
 
     /// Returns true if the broker knows that access control is off. It checks each call in any case.
@@ -272,16 +255,14 @@ impl Caller {
         Self { held: Arc::default(), left_out: None, coverage: Coverage::Whole, hangup }
     }
 
-    /// Unstable: lets a reply about one event leave out the partitions that are down. The front end must pass
+    /// Lets a reply about one event leave out the partitions that are down. The front end must pass
     /// [`Self::left_out`] on.
-    #[doc(hidden)]
     #[must_use]
     pub fn taking_parts(self) -> Self {
         Self { left_out: Some(Arc::default()), coverage: Coverage::Safe, ..self }
     }
 
-    /// Unstable: like [`Self::taking_parts`] for every reply, for a client that has asked for partial answers.
-    #[doc(hidden)]
+    /// Like [`Self::taking_parts`] for every reply, for a client that has asked for partial answers.
     #[must_use]
     pub fn asking_for_parts(self) -> Self {
         Self { coverage: Coverage::Partial, ..self.taking_parts() }
@@ -306,14 +287,12 @@ impl Caller {
         self.coverage == Coverage::Partial || (self.coverage == Coverage::Safe && is_about_one_event)
     }
 
-    /// Unstable: returns the client's wish for an outage.
-    #[doc(hidden)]
+    /// Returns the client's wish for an outage.
     pub fn coverage(&self) -> Coverage {
         self.coverage
     }
 
-    /// Unstable: returns the partitions that the replies so far have left out, in ascending order.
-    #[doc(hidden)]
+    /// Returns the partitions that the replies so far have left out, in ascending order.
     pub fn left_out(&self) -> Vec<i32> {
         self.left_out
             .iter()
@@ -356,13 +335,7 @@ impl<C: Call> Pending<C> {
     ///
     /// # Errors
     /// The broker has refused the call, or has stopped.
-    pub async fn reply(self) -> Result<C::Reply, Refused> {
-        Ok(C::reply(self.response().await?).expect("the broker answers a call with the response of its name"))
-    }
-}
-
-impl<C> Pending<C> {
-    pub(super) async fn response(mut self) -> Result<Response, Refused> {
+    pub async fn reply(mut self) -> Result<C::Reply, Refused> {
         let (result, held, left_out) = (&mut self.end).await.map_err(|_| stopped())?;
         self.open.driver = None;
         self.open.keep(held);
@@ -375,7 +348,7 @@ impl<C> Pending<C> {
                 _ => return Err(Refused::partitions_down(&left_out)),
             }
         }
-        result
+        Ok(C::reply(result?).expect("the broker answers a call with the response of its name"))
     }
 }
 

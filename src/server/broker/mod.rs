@@ -7,7 +7,6 @@ mod bursts;
 mod handle;
 mod nodes;
 mod objects;
-mod released;
 mod reports;
 mod sample;
 mod signature;
@@ -20,8 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use chronon_broker::Broker;
-use chronon_broker::api::internal::SendWebhook;
-use chronon_broker::api::internal::{CallId, Request, WebhookUrl};
+use chronon_broker::api::{CallId, Request, SendWebhook, WebhookUrl};
 use chronon_broker::config::{Config, KeyHash, TopicPolicy};
 use chronon_broker::drain::ServingState;
 use chronon_broker::io::{Effect, Input, Post, PostId, PostOutcome};
@@ -39,17 +37,10 @@ use crate::recorder::Track;
 use crate::status_cell::StatusCell;
 use bursts::Bursts;
 pub use chronon_broker::hide_headers_in;
-pub use handle::{Caller, Connection, Held};
+pub use handle::{BrokerHandle, Burst, Caller, Connection, Held, Items, Pending};
 use handle::{Message, Sink};
 use nodes::Nodes;
-pub use released::{BrokerHandle, Items, Pending};
 use reports::Reports;
-
-/// Unstable: the handle that takes the broker's working API.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::handle::{BrokerHandle, Burst, Caller, Connection, Held, Items, Pending};
-}
 
 /// The layout of a cluster, as a broker needs it.
 #[derive(Clone, Debug)]
@@ -118,7 +109,7 @@ impl Driver {
         let (serving, drained) = (watch::Sender::default(), watch::Sender::default());
         let is_unrestricted = Arc::default();
         let access = watch::Sender::default();
-        let handle = handle::BrokerHandle::new(
+        let handle = BrokerHandle::new(
             outbox.clone(),
             Arc::clone(&is_unrestricted),
             access.subscribe(),
@@ -147,7 +138,7 @@ impl Driver {
             zone_table: None,
             effects: Vec::new(),
         };
-        Ok((driver, BrokerHandle(handle)))
+        Ok((driver, handle))
     }
 
     /// Runs the broker until this future is dropped.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chronon_broker::api::internal::{Partition, Refused};
+use chronon_broker::api::{Partition, Refused};
 use chronon_broker::report::{
     AuditOutcome, AuditRecord, CompactionReason, EndpointChange, GroupSurvey, KafkaLag, Repair, Report,
     ScheduleNotice, Skipped,

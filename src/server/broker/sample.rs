@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-use chronon_broker::api::internal::topic_of;
+use chronon_broker::api::topic_of;
 use chronon_broker::report::{GroupSurvey, KafkaLag};
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::events::PartitionView;

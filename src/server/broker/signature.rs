@@ -3,7 +3,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use chronon_broker::api::internal::signing_key;
+use chronon_broker::api::signing_key;
 use ring::hmac;
 
 /// Returns the id, timestamp and signature headers. A receiver that knows one of the secrets can

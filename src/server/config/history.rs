@@ -7,11 +7,10 @@ use chronon_broker::io::HistorySettings;
 use super::{ConfigError, Settings, get, parse_size};
 use crate::object_store::is_url;
 
-/// Unstable: reads the `history` keys. Returns the URL and the rules, or `None` if settled events stay on the nodes.
+/// Reads the `history` keys. Returns the URL and the rules, or `None` if settled events stay on the nodes.
 ///
 /// # Errors
 /// [`ConfigError`] for an invalid value, or for another key without the URL.
-#[doc(hidden)]
 pub fn history(settings: &Settings) -> Result<Option<(String, HistorySettings)>, ConfigError> {
     let size = |text: &str| Some(parse_size(text)? as u64).filter(|bytes| *bytes <= LOCAL_BYTES_MAX);
     let span = |text: &str| chronon_text::parse_span(text).ok().filter(|span| *span <= GRACE_MAX);

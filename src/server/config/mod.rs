@@ -23,7 +23,7 @@ use std::str::FromStr;
 
 use chronon_core::engine::EngineConfig;
 use chronon_core::types::{ClusterId, Hash, Nanos, NodeId};
-use chronon_text::internal::toml_lookalike;
+use chronon_text::toml_lookalike;
 use toml::Spanned;
 
 use super::allowed::Allowed;

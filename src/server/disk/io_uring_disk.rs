@@ -431,12 +431,10 @@ impl Buffers {
 }
 
 /// Slots in the ring's file table, not counting that of the directory's lock.
-#[doc(hidden)]
 pub const FILES_MAX: u32 = 256;
 /// The number and size of the registered buffers. Most flushes are short. The total is below the
 /// locked-memory limit of an unprivileged process.
 const BUFFERS: usize = 16;
 const BUFFER_BYTES: usize = 64 << 10;
 /// Reads of at least this size go to the reader thread.
-#[doc(hidden)]
 pub const LONG_READ_BYTES: usize = 2 << 20;

@@ -390,8 +390,7 @@ pub fn contents(path: &Path) -> io::Result<impl Iterator<Item = io::Result<fs::D
     Ok(fs::read_dir(path)?.filter(move |entry| !entry.as_ref().is_ok_and(is_the_file_systems)))
 }
 
-/// Unstable: the folder with the settings and keys of a self-managed node. It exists before the node formats itself.
-#[doc(hidden)]
+/// The folder with the settings and keys of a self-managed node. It exists before the node formats itself.
 pub const MANAGED: &str = "managed";
 
 fn lock(path: &Path) -> Result<DirectoryLock, DirectoryError> {

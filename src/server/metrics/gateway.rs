@@ -255,12 +255,6 @@ impl GatewayMetrics {
             Unit::Seconds,
             self.overdue.clone(),
         );
-        to.register_with_unit(
-            "group_alarm_overdue",
-            "Former name of chronon_group_timer_overdue_seconds",
-            Unit::Seconds,
-            self.overdue.clone(),
-        );
         to.register(
             "endpoint_breaker",
             "Circuit breaker of an endpoint that this node posts to: 0 closed, 1 half-open, 2 open",
@@ -313,8 +307,7 @@ impl GatewayMetrics {
         self.handshakes_failed.get_or_create(&failure.labels()).inc();
     }
 
-    /// Sets the expiry time of the certificate that a configuration key names. Unstable.
-    #[doc(hidden)]
+    /// Sets the expiry time of the certificate that a configuration key names.
     pub fn certificate_file_expires(&self, key: &str, at: SystemTime) {
         let since = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         self.certificate_files_expire.get_or_create(&vec![("key", key.to_owned())]).set(since.as_secs_f64());

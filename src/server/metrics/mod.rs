@@ -191,17 +191,12 @@ mod tests {
     }
 
     #[test]
-    fn renamed_metrics_are_exported_under_both_names() {
+    fn divergence_and_overdue_timers_are_exported() {
         let metrics = Metrics::default();
         metrics.gateway.overdue(3, Duration::from_millis(1500));
         let diverged = GroupReport { differs_at: Some(7), ..GroupReport::default() };
         let text = metrics.text(&StatusReport { groups: vec![diverged], ..StatusReport::default() });
-        for line in [
-            "chronon_groups_diverged 1",
-            "chronon_groups_differing 1",
-            "chronon_group_timer_overdue_seconds{group=\"3\"} 1.5",
-            "chronon_group_alarm_overdue_seconds{group=\"3\"} 1.5",
-        ] {
+        for line in ["chronon_groups_diverged 1", "chronon_group_timer_overdue_seconds{group=\"3\"} 1.5"] {
             assert!(text.lines().any(|written| written == line), "{line} is not in\n{text}");
         }
     }

@@ -63,11 +63,6 @@ impl NodeMetrics {
         let diverged = "Consensus groups in which another voter computed a different state from the same log";
         to.register("groups_diverged", diverged, self.groups_diverged.clone());
         to.register(
-            "groups_differing",
-            "Former name of chronon_groups_diverged",
-            self.groups_diverged.clone(),
-        );
-        to.register(
             "starts",
             "Number of times that the node has started on this data directory",
             self.starts.clone(),

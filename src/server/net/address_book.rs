@@ -44,8 +44,7 @@ impl AddressBook {
         Self { tls, ..self }
     }
 
-    /// Unstable: says whether the peers may lack this node's address. It then also dials those that should dial it.
-    #[doc(hidden)]
+    /// Says whether the peers may lack this node's address. It then also dials those that should dial it.
     #[must_use]
     pub fn movable(self, may_have_moved: bool) -> Self {
         Self { may_have_moved, ..self }

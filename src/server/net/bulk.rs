@@ -6,7 +6,7 @@
 use bytes::{Buf as _, BytesMut};
 use chronon_core::codec::frame::{FRAME_HEADER_BYTES, Frame, FrameError, frame_bytes, read_frame};
 use chronon_core::engine::BLOCK_BYTES;
-use chronon_core::node::internal::LoneEntry;
+use chronon_core::node::LoneEntry;
 
 /// The large entry that a connection is receiving, if any.
 #[derive(Debug, Default)]
@@ -76,10 +76,9 @@ const LOOK_AHEAD_BYTES: usize = 16 << 10;
 #[cfg(test)]
 mod tests {
     use chronon_core::codec;
-    use chronon_core::consensus::VsrMessage;
-    use chronon_core::consensus::internal::GroupMessage;
     use chronon_core::consensus::raft::RaftMessage;
-    use chronon_core::node::internal::{PeerMessage, PeerProtocol, decode_frame, for_frame};
+    use chronon_core::consensus::{GroupMessage, VsrMessage};
+    use chronon_core::node::{PeerMessage, PeerProtocol, decode_frame, for_frame};
     use chronon_core::types::{
         ClusterId, CommitIndex, Entry, EntryKind, GroupId, GroupInit, Hash, Op, Timestamp, View,
     };

@@ -3,10 +3,9 @@
 use std::io;
 
 use chronon_core::codec;
-use chronon_core::node::internal::PeerProtocol;
+use chronon_core::node::PeerProtocol;
 use chronon_core::types::NodeId;
-use chronon_wire::handshake::Incompatible;
-use chronon_wire::handshake::internal::offered_version;
+use chronon_wire::handshake::{Incompatible, offered_version};
 use chronon_wire::protocol::{HELLO, Hello, REFUSAL, read_refusal};
 use chronon_wire::tls::is_plain_text;
 

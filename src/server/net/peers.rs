@@ -19,9 +19,7 @@ use std::time::{Duration, Instant};
 
 use chronon_core::codec;
 use chronon_core::codec::frame::ProtocolVersion;
-use chronon_core::node::internal::{
-    LinkFeature, LoneEntry, PeerMessage, PeerProtocol, decode_frame, for_frame,
-};
+use chronon_core::node::{LinkFeature, LoneEntry, PeerMessage, PeerProtocol, decode_frame, for_frame};
 use chronon_core::types::{ClusterId, NodeId};
 use mio::event::Event;
 use mio::net::TcpStream;
@@ -35,8 +33,7 @@ use super::log_limit::LogLimit;
 use super::peer_resolver::{PeerResolver, Place};
 use super::raft_carrier::{RaftCarrier, RaftPort};
 use super::tls::{Layer, NodeTls, Port, TlsFailure, TlsMode};
-use chronon_wire::handshake::internal::{NODE_TOKEN, TAGGED_MESSAGES, write_offer};
-use chronon_wire::handshake::{PROFILE, Profile};
+use chronon_wire::handshake::{NODE_TOKEN, PROFILE, Profile, TAGGED_MESSAGES, write_offer};
 use chronon_wire::protocol::{Hello, LISTENING, Listening, MESSAGES, Packer, write_one};
 use chronon_wire::status::PeerReport;
 use chronon_wire::tls::Identity;

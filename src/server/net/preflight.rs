@@ -49,8 +49,7 @@ pub fn check_peers(
     })
 }
 
-/// Unstable: returns the cluster and the node that answer at a peer address in plain TCP.
-#[doc(hidden)]
+/// Returns the cluster and the node that answer at a peer address in plain TCP.
 pub fn identify(place: &Place) -> io::Result<Option<(ClusterId, NodeId)>> {
     // A node answers a hello that is meant for another, so that the dialler can name its mistake. No node has id 0.
     let hello = Hello { cluster: ClusterId::new(0), from: NodeId::new(0), to: NodeId::new(0) };

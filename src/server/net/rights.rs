@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use chronon_broker::api::internal::{Administer, Credential};
+use chronon_broker::api::{Administer, Credential};
 use chronon_core::types::Hash;
 use chronon_wire::tls::Identity;
 

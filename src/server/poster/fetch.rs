@@ -13,8 +13,7 @@ use super::{AGENT, Poster, with_remedy};
 use crate::allowed::Allowed;
 
 impl Poster {
-    /// Unstable: returns the body of a 200 response. An error quotes neither the URL nor the body.
-    #[doc(hidden)]
+    /// Returns the body of a 200 response. An error quotes neither the URL nor the body.
     pub async fn fetch(&self, url: &str, bytes_max: usize, within: Duration) -> Result<Bytes, String> {
         let uri = self.check_source(url)?;
         timeout(within, self.get(uri, bytes_max))

@@ -157,8 +157,7 @@ impl Poster {
         self.allowed.allows(target)
     }
 
-    /// Returns the cause and the remedy if the allow-list does not permit `target`. Unstable.
-    #[doc(hidden)]
+    /// Returns the cause and the remedy if the allow-list does not permit `target`.
     pub fn objection(&self, target: &str) -> Option<String> {
         self.allowed.check(target).err().map(|objection| objection.to_string())
     }

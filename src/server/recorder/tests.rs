@@ -8,8 +8,7 @@ use std::sync::{Arc, Mutex};
 use chronon_broker::recording::{Decoder, Ending, Machine, Origin, Record};
 use chronon_core::builtin::Builtin;
 use chronon_core::kernel::Command;
-use chronon_core::node::internal::{NodeEffect, NodeInput};
-use chronon_core::node::{Node, NodeConfig, Request, Route};
+use chronon_core::node::{Node, NodeConfig, NodeEffect, NodeInput, Request, Route};
 use chronon_core::types::{ClientId, ClusterId, GroupId, NodeId, Now, Wall};
 
 use super::{Recorder, Track, files};

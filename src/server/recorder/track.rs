@@ -8,7 +8,7 @@ use chronon_broker::config::Config;
 use chronon_broker::io::{Effect, Input};
 use chronon_broker::recording::{EffectDigest, Machine, NodeInput, RecordRef};
 use chronon_core::kernel::ChrApplication;
-use chronon_core::node::{self, Node, NodeConfig, internal};
+use chronon_core::node::{self, Node, NodeConfig};
 use chronon_core::types::{Assignment, Marks, Monotonic, NodeId, Now};
 
 use super::queues::Queues;
@@ -46,17 +46,15 @@ impl Track {
         &mut self,
         node: &mut Node<A, M>,
         now: Now,
-        input: internal::NodeInput,
-        effects: &mut internal::NodeEffects,
+        input: node::NodeInput,
+        effects: &mut node::NodeEffects,
     ) {
         if !self.is_recording() {
             return node.handle(now, input, effects);
         }
-        // A recording holds the bytes of the released types.
-        self.push(&RecordRef::NodeInput(now, NodeInput(&input.clone().into())));
+        self.push(&RecordRef::NodeInput(now, NodeInput(&input)));
         node.handle(now, input, effects);
-        let released: node::Effects = effects.iter().cloned().map(node::Effect::from).collect();
-        let digest = self.digest.add_node_step(&released);
+        let digest = self.digest.add_node_step(effects);
         self.push(&RecordRef::Effects(digest));
     }
 

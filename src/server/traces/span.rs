@@ -24,7 +24,7 @@ impl Span {
                     Published::Duplicate { .. } => "duplicate",
                     Published::Refused(why) => {
                         status = Some(otlp::Status {
-                            message: chronon_broker::api::internal::error_text::of_refusal(why),
+                            message: chronon_broker::api::error_text::of_refusal(why),
                             code: otlp::STATUS_ERROR,
                         });
                         "refused"

@@ -3,8 +3,8 @@
 use prost::Message as _;
 use prost::encoding::{WireType, encoded_len_varint};
 
-use crate::internal::cronos_db::JobOptions;
-use crate::internal::ext::DeliveryRun;
+use crate::proto::cronos_db::JobOptions;
+use crate::proto::ext::DeliveryRun;
 
 /// A `BatchedEvent` that borrows its content.
 #[derive(Debug, Default)]
@@ -134,7 +134,7 @@ mod tests {
     use prost::Message as _;
 
     use super::{DeliveryRun, JobOptions, OutgoingEvent, put_run};
-    use crate::internal::ext::{BatchedEvent, DeliveryBatch};
+    use crate::proto::ext::{BatchedEvent, DeliveryBatch};
 
     fn event(prng: &mut Prng) -> BatchedEvent {
         let [message_id, payload, key, value, ordering_key, delivery_key] = ["i", "p", "k", "v", "o", "d"]

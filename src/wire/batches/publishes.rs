@@ -2,7 +2,7 @@
 
 use prost::Message as _;
 
-use crate::internal::cronos_db::{Event, JobOptions, PublishBatchRequest};
+use crate::proto::cronos_db::{Event, JobOptions, PublishBatchRequest};
 
 /// A `PublishBatchRequest` that borrows its events.
 #[derive(Debug, Default, PartialEq)]

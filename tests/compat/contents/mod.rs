@@ -52,7 +52,7 @@ pub fn check_applications(client: &Client) {
     }
     // The first register commands are in the first chunk of their group's archive.
     let is_greeting =
-        |op| client.ask(&format!("log entry --group=1 --op={op}")).to_string().contains("hello");
+        |op| client.ask(&format!("log entry --consensus-group=1 --op={op}")).to_string().contains("hello");
     assert!((1..=4).any(is_greeting), "the archive lost the first write");
 }
 
@@ -229,7 +229,7 @@ fn check_schedules(client: &Client, topic: &str) {
 
 fn use_schedules(client: &Client, topic: &str) {
     client.ask(&format!("schedule resume {topic} paused"));
-    client.ask(&format!("schedule run {topic} paused"));
+    client.ask(&format!("schedule trigger {topic} paused"));
     wait_until("an occurrence is ready", || replay(client, topic).contains(&"payload of paused".to_owned()));
 }
 

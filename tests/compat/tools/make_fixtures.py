@@ -190,7 +190,7 @@ def write_events(cluster: Cluster, topic: str) -> None:
     """Publishes an event for each state into a topic with three partitions and altered limits."""
     create_topic(cluster, topic, partitions=3)
     limits = ["--payload-bytes=65536", "--dedup-ids=5000", "--strict=true", "--pending=4000"]
-    limits += ["--kept=3000", "--dead=2000", f"--retain-age={CENTURY}", "--retain-bytes=9000000"]
+    limits += ["--retained=3000", "--dead=2000", f"--retain-age={CENTURY}", "--retain-bytes=9000000"]
     cluster.ask("topic", "alter", topic, *limits)
     cluster.ask("consumers", "create", topic, "billing")
     publish(cluster, topic, "processed")
@@ -215,7 +215,7 @@ def write_deliveries(cluster: Cluster, topic: str) -> None:
     """Leaves a delivery in each state. The limit of two dead letters drops the first one."""
     create_topic(cluster, topic)
     cluster.ask("topic", "alter", topic, "--dead=2")
-    cluster.ask("consumers", "create", topic, "workers", "--max-deliver=5", "--ack-timeout=1h")
+    cluster.ask("consumers", "create", topic, "workers", "--max-attempts=5", "--ack-timeout=1h")
     cluster.ask("consumers", "alter", topic, "workers", "--backoff=2ms", "--backoff-max=7ms")
     failures = {
         "dropped": "--give-up",
@@ -260,7 +260,7 @@ def write_endpoints(cluster: Cluster, part: str) -> None:
         create_topic(cluster, topic)
     # The pause keeps anything from being posted before a test has named its own receiver.
     cluster.ask("topic", "pause", hooks)
-    options = [f"--secret={SECRET}", "--concurrency=3", "--timeout=45s", "--attempts=7"]
+    options = [f"--secret={SECRET}", "--concurrency=3", "--post-timeout=45s", "--max-attempts=7"]
     options += ["--backoff=250ms", "--rate=50", "--breaker=4", "--ordered"]
     cluster.ask("endpoint", "set", hooks, "billing", "https://hooks.invalid/in", *options)
     publish(cluster, hooks, "unposted")

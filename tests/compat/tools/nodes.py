@@ -42,7 +42,6 @@ class Cluster:
             "CHRONON_NODES": ",".join(node.address("requests") for node in self.nodes.values()),
             "CHRONON_SERVER": ",".join(f"http://{node.address('grpc')}" for node in self.nodes.values()),
             "CHRONON_TIMEOUT": str(ANSWER_SECONDS_MAX),
-            "CHRONON_WAIT": f"{ANSWER_SECONDS_MAX}s",
         }
 
     def __enter__(self) -> Self:

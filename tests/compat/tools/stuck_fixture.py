@@ -67,7 +67,7 @@ def kill_after_commit(cluster: Cluster, edit: list[str]) -> None:
         return bool(schedule["options"]["catch_up"] == "skip")
 
     with ThreadPoolExecutor(1) as pool:
-        call = pool.submit(cluster.ask, *edit, "--wait=20s")
+        call = pool.submit(cluster.ask, *edit, "--timeout=20s")
         while is_unchanged() and not call.done():
             pass
         was_open = not call.done()

@@ -218,7 +218,7 @@ pub(super) fn services(delivery: &str, peer: &str) -> Vec<(&'static str, Vec<Row
             ("AddNode", Admin, message!(ext::AddNodeRequest { node: 1_u64, address: peer })),
             ("RemoveNode", Admin, message!(ext::RemoveNodeRequest { node: 9_u64 })),
             ("Backup", Admin, Vec::new()),
-            ("Restore", Admin, message!(ext::BackupRecord { what: What::End(ext::BackupEnd { records: 0 }) })),
+            ("Restore", Admin, message!(ext::BackupRecord { what: What::End(ext::BackupEnd { records: 0, ..Default::default() }) })),
         ]),
         ("cronos_db.ext.v1.ConsensusService", vec![
             ("Describe", Overview, Vec::new()),

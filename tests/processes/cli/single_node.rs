@@ -72,7 +72,7 @@ async fn chronosdbs_command_line_serves_partitions_as_its_client_expects() {
     }
     node.json_lines("topic create narrow --partitions 1");
     node.json_lines("publish narrow x --id n");
-    assert_eq!(node.json_lines("subscribe orders --group all --count 7 --wait 30s").len(), 8);
+    assert_eq!(node.json_lines("subscribe orders --group all --count 7 --timeout 30s").len(), 8);
 
     let mut events = EventServiceClient::connect(node.server()).await.unwrap();
     for partition_id in 0..3 {
@@ -149,7 +149,8 @@ fn a_webhook_secret_is_in_no_encrypted_backup_and_no_output() {
     assert!(!node.json_lines("endpoint list t")[0].to_string().contains(SECRET));
 
     let requests = node.requests;
-    let entry = |op| run(folder.path(), &format!("log entry --group 3 --op {op} --nodes {requests}"));
+    let entry =
+        |op| run(folder.path(), &format!("log entry --consensus-group 3 --op {op} --nodes {requests}"));
     let entries = (1..).map(entry).take_while(|output| output.status.success());
     let log = String::from_utf8(entries.flat_map(|output| output.stdout).collect()).unwrap();
     let hex = |text: &str| String::from_iter(text.bytes().map(|byte| format!("{byte:02x}")));
@@ -284,7 +285,7 @@ fn a_ca_certificate_in_a_servers_place_is_explained_by_node_client_and_poster() 
     let other = Folder::new("ca-as-leaf-poster");
     fs::copy(pem, other.path().join("ca.pem")).unwrap();
     let poster = start(&other, &format!("{DEV} --webhooks {server}/ --webhook-ca ca.pem"));
-    poster.json_lines(&format!("endpoint set t e {server}/in --attempts 1"));
+    poster.json_lines(&format!("endpoint set t e {server}/in --max-attempts 1"));
     poster.json_lines("publish t x");
     wait_until("the reason is given", || {
         poster.json_lines("dlq list t endpoint:e")[0].to_string().contains("CA:FALSE")

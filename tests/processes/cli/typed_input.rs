@@ -41,7 +41,7 @@ fn every_command_that_takes_a_time_applies_offsets_and_zones() {
         (&sought(&past)["ready_seq"], &sought(&format!("{civil}Z"))["ready_seq"]),
         (&0.into(), &1.into())
     );
-    assert_eq!(node.last_json(&format!("log|entry|--group|0|--time|{past}"))["op"], 1);
+    assert_eq!(node.last_json(&format!("log|entry|--consensus-group|0|--time|{past}"))["op"], 1);
     assert_eq!(node.last_json("replay|t|--to|1970-01-01Z")["events"], 0);
     assert_eq!(node.last_json("replay|t|--to|9999-12-31T23:59:59Z")["events"], 1);
     assert_has(&node.error("replay|t|--from|1969-12-31Z"), "before 1970");
@@ -153,12 +153,10 @@ fn an_endpoints_bare_name_and_a_bad_secret_get_a_hint() {
         "dlq|show|t|$|1000:0",
         "dlq|discard|t|$|1000:0",
         "effect|list|t|$",
-        "effect|retry|t|$",
-        "effect|abandon|t|$|1000:0",
         "consumers|describe|t|$",
         "consumers|pause|t|$",
         "consumers|seek|t|$|--to|end",
-        "consumers|alter|t|$|--max-deliver|1",
+        "consumers|alter|t|$|--max-attempts|1",
         "consumers|delete|t|$",
         "topic|lag|t|$",
         "event|list|t|--state|dead|--group|$",
@@ -172,7 +170,7 @@ fn an_endpoints_bare_name_and_a_bad_secret_get_a_hint() {
 fn a_command_waits_for_a_node_that_does_not_listen_yet() {
     let mut node = Node::formatted("typed-wait");
     let mut early = node.command("topic|create|t").stdout(Stdio::null()).spawn().unwrap();
-    let error = node.error("topic|list|--wait|500ms");
+    let error = node.error("topic|list|--timeout|500ms");
     assert_has(&error, "gave up after 500ms");
     assert_eq!(error.matches("tcp connect error").count(), 1, "{error}");
     node.serve();
@@ -198,7 +196,7 @@ fn a_command_that_gets_the_wrong_port_names_the_right_one() {
     for (words, hint) in [
         (format!("topic|list|--server|{requests}"), "is a requests port, but --server needs"),
         (format!("topic|list|--server|http://{http}"), "is an HTTP port, but --server needs"),
-        (format!("log|entry|--group|0|--op|1|--nodes|{grpc}"), "is a gRPC port, but --nodes needs"),
+        (format!("log|entry|--consensus-group|0|--op|1|--nodes|{grpc}"), "is a gRPC port, but --nodes needs"),
         (format!("kv|get|k|--nodes|{http}"), "is an HTTP port, but --nodes needs"),
     ] {
         assert_has(&node.error(&format!("{words}|--timeout|500ms")), hint);
@@ -212,16 +210,13 @@ fn the_timeout_of_a_post_is_never_the_timeout_of_the_command() {
     let node = Node::start("typed-post-timeout");
     node.text("topic|create|u");
     for (words, ms) in [
-        ("endpoint|set|t|a|topic:u|--wait|50s", 10_000),
-        ("effect|endpoint|set|t|b|topic:u", 10_000),
+        ("endpoint|set|t|a|topic:u|--timeout|50s", 10_000),
         ("endpoint|set|t|c|topic:u|--post-timeout|3s", 3000),
-        ("endpoint|set|t|d|topic:u|--timeout|2s", 2000),
-        ("effect|endpoint|set|t|e|topic:u|--timeout|4s", 4000),
     ] {
         assert_eq!(node.last_json(words)["timeout_ms"], ms, "{words}");
     }
     let unreachable = Node::formatted("typed-post-timeout-down");
-    let mut set = unreachable.command("endpoint|set|t|a|topic:u|--timeout|20s");
-    let error = set.env("CHRONON_WAIT", "300ms").output().unwrap().stderr;
+    let mut set = unreachable.command("endpoint|set|t|a|topic:u|--post-timeout|20s");
+    let error = set.env("CHRONON_TIMEOUT", "300ms").output().unwrap().stderr;
     assert_has(&String::from_utf8(error).unwrap(), "gave up after 300ms");
 }

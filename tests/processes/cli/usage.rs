@@ -205,11 +205,12 @@ fn a_dev_node_needs_no_setup_and_keeps_its_data() {
     let told = dev.json(&format!("post show {refused}"));
     assert!(told["why"].as_str().unwrap().contains("404"), "{told}");
     assert!(error(&["post", "show", "x", "--nodes", &dev.requests.to_string()]).contains("64 hex digits"));
-    let elsewhere = error(&["kv", "get", "greeting", "--group", "0", "--nodes", &dev.requests.to_string()]);
+    let elsewhere =
+        error(&["kv", "get", "greeting", "--consensus-group", "0", "--nodes", &dev.requests.to_string()]);
     assert!(elsewhere.contains("group 0 holds no registers"), "{elsewhere}");
     let refused = error(&["bank", "transfer", "1", "2", "71", "--nodes", &dev.requests.to_string()]);
     assert_eq!(refused, "error: account 1 holds 70, which is less than asked for");
-    let unknown = error(&["kv", "get", "x", "--group", "9", "--nodes", &dev.requests.to_string()]);
+    let unknown = error(&["kv", "get", "x", "--consensus-group", "9", "--nodes", &dev.requests.to_string()]);
     assert_eq!(
         unknown,
         "error: group 9: the cluster has no such group; `chronon status` lists its consensus groups"
@@ -265,7 +266,7 @@ fn dead_side_effects_are_listed_redriven_and_discarded() {
             error(&["effect", verb, "x", "--nodes", &dev.requests.to_string()]).contains("64 hex digits")
         );
     }
-    let words = error(&["effect", "list", "--group", "9", "--nodes", &dev.requests.to_string()]);
+    let words = error(&["effect", "list", "--consensus-group", "9", "--nodes", &dev.requests.to_string()]);
     assert_eq!(
         words,
         "error: group 9: the cluster has no such group; `chronon status` lists its consensus groups"

@@ -118,7 +118,7 @@ fn status(cluster: &LocalCluster) -> Vec<Value> {
 
 fn skip(cluster: &LocalCluster, (op, event): (u64, u64)) -> Output {
     let (op, event) = (op.to_string(), event.to_string());
-    chronon(cluster, &["group", "skip", "--group", "0", "--op", &op, "--event", &event])
+    chronon(cluster, &["group", "skip", "--consensus-group", "0", "--op", &op, "--event", &event])
 }
 
 /// Waits until all nodes report the group as halted at the same event. Returns its op and index.

@@ -121,7 +121,7 @@ fn a_voter_is_not_removed_if_the_quorum_would_then_need_a_dead_node() {
     cluster.kill(2);
     // A silent node counts as alive for at least this long.
     std::thread::sleep(Duration::from_secs(2));
-    let refused = cluster_command(&alive, &["remove", "1", "--patience", "1"]).unwrap_err();
+    let refused = cluster_command(&alive, &["remove", "1", "--catch-up-timeout", "1"]).unwrap_err();
     assert!(refused.contains("would lose its quorum") && refused.contains("node 3 is not"), "{refused}");
     assert_eq!(total(alive.clone()), paid_in);
     cluster_command(&alive, &["remove", "3"]).unwrap();
@@ -153,7 +153,7 @@ fn forced_reconfiguration_lets_one_of_two_voters_continue_alone() {
     std::fs::rename(cluster.data_dir(0), folder.path().join("found-again")).unwrap();
     cluster.start(1).unwrap();
     wait_for_answer(&all[1..2]);
-    let waits = cluster_command(&all[..2], &["remove", "1", "--patience", "1"]).unwrap_err();
+    let waits = cluster_command(&all[..2], &["remove", "1", "--catch-up-timeout", "1"]).unwrap_err();
     assert!(waits.contains("one of two voters of group 0") && waits.contains("--lost"), "{waits}");
     let gone = cluster_command(&all[..2], &["remove", "1", "--lost"]).unwrap();
     assert_eq!(gone["changes"].as_array().unwrap().len(), 3);

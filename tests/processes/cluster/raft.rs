@@ -48,7 +48,7 @@ fn leader(cluster: &LocalCluster, asked: usize) -> (usize, u64) {
 #[tokio::test]
 async fn every_report_shows_the_elected_leader_and_the_lag_of_the_dead_one() {
     let folder = Folder::new("raft-status");
-    let groups = ["--group=0:catalog", "--group=1:events:raft"];
+    let groups = ["--consensus-group=0:catalog", "--consensus-group=1:events:raft"];
     let mut cluster = started(nodes(&folder, 3).with_own_groups().with_format_flags(groups));
     run(&cluster, 0, "topic create orders").unwrap();
     let (dead, first_term) = leader(&cluster, 0);
@@ -124,8 +124,11 @@ async fn every_report_shows_the_elected_leader_and_the_lag_of_the_dead_one() {
     }
 
     let applied = json(&cluster, asked, "status")[0]["groups"][1]["applied"].as_u64().unwrap();
-    let is_noop =
-        |op| run(&cluster, asked, &format!("log entry --group 1 --op {op}")).unwrap().contains(": no-op,");
+    let is_noop = |op| {
+        run(&cluster, asked, &format!("log entry --consensus-group 1 --op {op}"))
+            .unwrap()
+            .contains(": no-op,")
+    };
     assert!((1..=applied).any(is_noop) && !(1..=applied).all(is_noop));
     cluster.kill(asked);
     let log = |verb| format!("log {verb} node-{}", asked + 1);
@@ -173,7 +176,7 @@ fn a_joining_node_needs_the_same_protocol_and_then_catches_up_by_snapshot() {
     cluster.start_all().unwrap();
     let mut client = load::client(cluster.addresses()[..3].to_vec());
     let has_dropped_op_1 = |cluster: &LocalCluster, index| {
-        run(cluster, index, "log entry --group 0 --op 1")
+        run(cluster, index, "log entry --consensus-group 0 --op 1")
             .is_err_and(|error| error.contains("no longer retains"))
     };
     load::open_accounts(&mut client);

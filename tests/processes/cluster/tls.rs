@@ -69,7 +69,7 @@ fn metric(node: &Node, series: &str) -> f64 {
 
 /// Publishes one event, which needs a response from the node.
 fn ask(node: &Node, flags: &[&str]) -> Output {
-    let verb = ["publish", "t", "hello", "--wait", "1m", "--server", &node.tls_server()];
+    let verb = ["publish", "t", "hello", "--timeout", "1m", "--server", &node.tls_server()];
     Command::new(CHRONON).args(verb).args(flags).output().unwrap()
 }
 
@@ -147,7 +147,7 @@ fn a_rejected_client_gets_the_reason_and_does_not_retry() {
             let mut asking = Command::new(CHRONON);
             asking
                 .args(verb)
-                .args(["--wait", "1m", "--server", &node.tls_server(), "--tls-ca", &ca])
+                .args(["--timeout", "1m", "--server", &node.tls_server(), "--tls-ca", &ca])
                 .args(&shown);
             let refused = refusal(&asking.output().unwrap());
             assert!(refused.contains(why), "{verb:?}: {refused}");

@@ -10,9 +10,9 @@ use chronon::cli::local_cluster::LocalCluster;
 use chronon::server::protocol::{HELLO, Hello, MESSAGES, write_one};
 use chronon_core::codec::decode;
 use chronon_core::codec::frame::{Frame, ProtocolVersion, read_timeless_frame, write_frame};
-use chronon_core::node::Message;
+use chronon_core::node::PeerMessage;
 use chronon_core::node::versions::read_messages;
-use chronon_wire::handshake::internal::TAGGED_MESSAGES;
+use chronon_wire::handshake::TAGGED_MESSAGES;
 
 use crate::common::folder::{CHRONON, Folder, log_of};
 use crate::support::assert_logged;
@@ -51,7 +51,7 @@ fn a_node_uses_the_protocol_version_of_an_older_peer() {
     let frame = next_frame(&mut stream, &mut incoming);
     assert_eq!((frame.version, frame.kind), (ProtocolVersion::V1, MESSAGES));
     let messages = read_messages(ProtocolVersion::V1, &frame.body).unwrap();
-    assert!(matches!(messages[..], [Message::Heartbeat(_), ..]), "{messages:?}");
+    assert!(matches!(messages[..], [PeerMessage::Heartbeat(_), ..]), "{messages:?}");
     let log = log_of(&cluster, 1);
     assert!(log.contains("peer link is up") && log.contains("protocol=1"), "{log}");
 }

@@ -9,7 +9,7 @@ use chronon::gateway::proto::cronos_db::{Event, PublishRequest};
 use chronon::gateway::proto::ext::BackupRequest;
 use chronon::gateway::proto::ext::backup_record::What;
 use chronon::gateway::proto::ext::cluster_service_client::ClusterServiceClient;
-use chronon_broker::api::internal::BackupRecord;
+use chronon_broker::api::BackupRecord;
 use chronon_broker::format::backup::decode;
 use tonic::transport::{Channel, Endpoint};
 

@@ -64,7 +64,7 @@ fn an_event_is_scheduled_at_one_node_and_consumed_at_another_after_a_third_was_k
     let sooner = run(&cluster, 0, &["schedule", "reschedule", "orders", "a", "--in", "2s"]).unwrap();
     let due = sooner[0]["due"].as_i64().unwrap();
     cluster.kill(0);
-    let words = ["subscribe", "orders", "--group", "g", "--count", "1", "--wait", "30s"];
+    let words = ["subscribe", "orders", "--group", "g", "--count", "1", "--timeout", "30s"];
     let delivered = run(&cluster, 1, &words).unwrap();
     assert_eq!((&delivered[0]["id"], &delivered[0]["payload"]), (&"a".into(), &"one".into()));
     assert!(now_ms() >= due, "it came {} ms early", due - now_ms());
@@ -115,8 +115,8 @@ fn a_worker_settles_claims_at_other_nodes_after_its_node_was_killed() {
     assert_eq!(states, ["FAILED_RETRYABLE", "FAILED_TERMINAL"], "{listed:?}");
     assert_eq!(listed[1]["why"], "no paper");
     let letter = listed[1]["letter"].as_str().unwrap();
-    assert_eq!(run(&cluster, 1, &["effect", "retry", "jobs", "w", letter]).unwrap()[0]["retried"], 1);
-    let alive = run(&cluster, 1, &["effect", "abandon", "jobs", "w", letter]).unwrap_err();
+    assert_eq!(run(&cluster, 1, &["dlq", "redrive", "jobs", "w", letter]).unwrap()[0]["redriven"], 1);
+    let alive = run(&cluster, 1, &["dlq", "discard", "jobs", "w", letter]).unwrap_err();
     assert!(alive.contains("0 were dead letters"), "{alive}");
 
     let rated = ["endpoint", "set", "jobs", "e", "topic:copies", "--rate", "2000000"];
@@ -235,7 +235,7 @@ fn an_endpoint_resumes_after_a_restart_and_unsent_events_use_no_attempt() {
         "what is not said stays"
     );
     publish_all(&cluster, "jobs", 0..4);
-    let words = ["subscribe", "copies", "--group", "g", "--count", "4", "--wait", "30s"];
+    let words = ["subscribe", "copies", "--group", "g", "--count", "4", "--timeout", "30s"];
     run(&cluster, 0, &words).unwrap();
 
     cluster.kill(0);
@@ -243,7 +243,7 @@ fn an_endpoint_resumes_after_a_restart_and_unsent_events_use_no_attempt() {
     cluster.wait_ready(WAIT_MAX).unwrap();
     publish_all(&cluster, "jobs", 4..20);
     // Use a new consumer group, because the earlier consumer may still be a member of the first.
-    let words = ["subscribe", "copies", "--group", "h", "--count", "20", "--wait", "30s"];
+    let words = ["subscribe", "copies", "--group", "h", "--count", "20", "--timeout", "30s"];
     let begun = Instant::now();
     assert_eq!(run(&cluster, 0, &words).unwrap().len(), 21);
     assert!(
@@ -258,12 +258,13 @@ fn only_a_delivery_that_reached_the_consumer_uses_an_attempt() {
     let folder = Folder::new("unseen");
     let cluster = single_node(&folder, "jobs");
     publish_all(&cluster, "jobs", 0..12);
-    let words = ["subscribe", "jobs", "--group", "g", "--max-deliver", "1", "--count", "2", "--wait", "30s"];
+    let words =
+        ["subscribe", "jobs", "--group", "g", "--max-attempts", "1", "--count", "2", "--timeout", "30s"];
     assert_eq!(run(&cluster, 0, &words).unwrap().len(), 3);
     assert_eq!(run(&cluster, 0, &["dlq", "list", "jobs", "g"]).unwrap()[0], json!([]));
 
     // Nothing is acknowledged, so each event is delivered twice and then dead-lettered.
-    let short = ["consumers", "create", "jobs", "h", "--max-deliver", "2", "--ack-timeout", "2s"];
+    let short = ["consumers", "create", "jobs", "h", "--max-attempts", "2", "--ack-timeout", "2s"];
     run(&cluster, 0, &short).unwrap();
     let words = ["subscribe", "jobs", "--group", "h", "--ack", "manual", "--credits", "3", "--count", "24"];
     let shown = run(&cluster, 0, &words).unwrap();
@@ -305,11 +306,11 @@ fn dead_letters_are_listed_discarded_and_redriven() {
     let redrive = |more: &[&str]| run(&cluster, 0, &[&["dlq", "redrive", "jobs", "w"], more].concat());
     assert!(redrive(&[&letter]).unwrap_err().contains("0 were dead letters"));
     let (past, future) = ("2001-01-01T00:00:00Z", "2201-01-01T00:00:00Z");
-    for none in [["--why", "yes"], ["--filter", "a=b"], ["--from", future], ["--before", past]] {
+    for none in [["--reason", "yes"], ["--filter", "a=b"], ["--from", future], ["--before", past]] {
         assert_eq!(redrive(&none).unwrap()[0]["matched"], 0, "{none:?}");
     }
     let names: Vec<Value> = listed("100").iter().map(|row| row["letter"].clone()).collect();
-    let tried = redrive(&["--dry-run", "--why", "no", "--from", past, "--before", future]).unwrap();
+    let tried = redrive(&["--dry-run", "--reason", "no", "--from", past, "--before", future]).unwrap();
     assert_eq!(tried[0], json!({ "matched": 6, "redriven": 0, "letters": names }));
     let began = Instant::now();
     assert_eq!(redrive(&["--rate", "10"]).unwrap()[0]["redriven"], 6);

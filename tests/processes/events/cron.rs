@@ -99,7 +99,7 @@ fn a_backup_restores_a_rule_that_is_refused_for_new_schedules() {
             ..CreateTopicRequest::default()
         }),
         What::Recurring(SetRecurringRequest { event: Some(event), name, cron, zone, every_ms: 0 }),
-        What::End(BackupEnd { records: 2 }),
+        What::End(BackupEnd { records: 2, ..Default::default() }),
     ];
     block_on(async {
         let channel = tonic::transport::Endpoint::new(format!("http://{}", node.grpc_address(0))).unwrap();

@@ -54,7 +54,7 @@ fn a_stream_ends_once_its_last_delivery_is_settled() {
         let mut stream =
             EventServiceClient::new(channel.clone()).subscribe(requests).await.unwrap().into_inner();
         let delivery_id = stream.message().await.unwrap().unwrap().delivery_id;
-        let request = ext::CompleteRequest { delivery_id };
+        let request = ext::CompleteRequest { delivery_id, ..Default::default() };
         assert!(EffectServiceClient::new(channel).complete(request).await.unwrap().into_inner().success);
         assert_eq!(timeout(WAIT_MAX, stream.message()).await.unwrap().unwrap(), None);
 

@@ -80,7 +80,7 @@ fn only_an_acknowledged_event_is_processed_even_after_eviction_and_restore() {
         }
         back_up_and_restore(&node);
     }
-    node.text("topic alter t --kept 0");
+    node.text("topic alter t --retained 0");
     wait_until("the events are evicted", || {
         node.json("event show t dropped")["deliveries"] == serde_json::json!([])
     });
@@ -166,8 +166,8 @@ fn a_flag_that_would_be_lost_or_misread_is_reported() {
     assert!(node.failure("topic create t --partitions 1 --pending 5").contains("other settings (--pending)"));
     assert!(warning("replay t --from 1798300800").contains("looks like a Unix time"));
     assert!(node.json("publish t x --in 0s")["due"].as_i64().unwrap() > 1_700_000_000_000);
-    node.text("effect endpoint set t e topic:u --timeout 3s");
-    assert_eq!(node.json("effect endpoint set t e topic:u")["timeout_ms"], 3000);
+    node.text("endpoint set t e topic:u --post-timeout 3s");
+    assert_eq!(node.json("endpoint set t e topic:u")["timeout_ms"], 3000);
 }
 
 #[test]
@@ -207,7 +207,13 @@ async fn pages_of_large_events_fit_a_default_client_and_miss_nothing() {
         (answer.events.len(), answer.next_page)
     };
     let dead = async |page| {
-        let request = ext::ListDeadRequest { topic: topic(), consumer_group: group(), limit: 0, page };
+        let request = ext::ListDeadRequest {
+            topic: topic(),
+            consumer_group: group(),
+            limit: 0,
+            page,
+            ..Default::default()
+        };
         let answer = DeadLetterServiceClient::new(channel.clone()).list(request).await.unwrap().into_inner();
         (answer.letters.len(), answer.next_page)
     };

@@ -145,7 +145,7 @@ fn an_event_that_no_default_client_receives_is_refused_unless_a_backup_has_it() 
                 ..Default::default()
             }),
             What::Event(ext::BackedUpEvent { event: Some(old), ..Default::default() }),
-            What::End(ext::BackupEnd { records: 2 }),
+            What::End(ext::BackupEnd { records: 2, ..Default::default() }),
         ];
         let records = iter(records.map(|what| ext::BackupRecord { what: Some(what) }));
         assert_eq!(
@@ -163,7 +163,7 @@ fn an_event_that_no_default_client_receives_is_refused_unless_a_backup_has_it() 
 
 #[test]
 fn private_meta_is_refused_unless_a_backup_has_it() {
-    use chronon_broker::api::internal::BackupRecord;
+    use chronon_broker::api::BackupRecord;
     use chronon_broker::format::backup::decode;
     use ext::backup_record::What;
     with_nodes("limits-private", 1, async |channel, _| {
@@ -188,11 +188,11 @@ fn private_meta_is_refused_unless_a_backup_has_it() {
             What::Topic(topic),
             What::Recurring(schedule),
             What::Event(ext::BackedUpEvent { event: Some(old), ..Default::default() }),
-            What::End(ext::BackupEnd { records: 3 }),
+            What::End(ext::BackupEnd { records: 3, ..Default::default() }),
         ];
         let mut cluster = ClusterServiceClient::new(channel);
         cluster.restore(iter(records.map(ext::BackupRecord::from))).await.unwrap();
-        let request = ext::BackupRequest { topics: vec!["old".to_owned()] };
+        let request = ext::BackupRequest { topics: vec!["old".to_owned()], ..Default::default() };
         let mut backup = cluster.backup(request).await.unwrap().into_inner();
         let mut events = Vec::new();
         while let Some(record) = backup.message().await.unwrap() {

@@ -64,7 +64,7 @@ fn entry(address: SocketAddr, at: &[&str]) -> Value {
     let (address, start) = (address.to_string(), Instant::now());
     loop {
         let group = load::REGISTERS.get().to_string();
-        let mut words = vec!["log", "entry", "--nodes", &address, "--group", &group];
+        let mut words = vec!["log", "entry", "--nodes", &address, "--consensus-group", &group];
         words.extend(at);
         let (output, report) = chronon(&words);
         if output.status.success() {

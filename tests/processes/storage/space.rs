@@ -41,7 +41,7 @@ async fn an_event_for_next_year_does_not_pin_the_settled_events_behind_it() {
     let mut cluster = single_node(&folder).with_archive("1048576:1000");
     let events = start(&mut cluster).await;
     topic(&cluster, &["create", "t", "--partitions", "1"]);
-    topic(&cluster, &["alter", "t", "--kept", "1", "--retain-age", "1s"]);
+    topic(&cluster, &["alter", "t", "--retained", "1", "--retain-age", "1s"]);
     let next_year = Due::In(Duration::from_secs(365 * 86_400));
     events.publish(NewEvent::new("t", "next year").named("far").due(next_year)).await.unwrap();
     for _ in 0..20 {

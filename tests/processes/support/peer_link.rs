@@ -5,11 +5,10 @@ use std::io::{Read, Write};
 use chronon::cli::local_cluster::CLUSTER;
 use chronon::server::config::parse_cluster;
 use chronon_core::codec::frame::{FRAME_HEADER_BYTES, ProtocolVersion};
-use chronon_core::node::internal::{PeerProtocol, decode_frame};
 use chronon_core::node::versions::read_messages;
+use chronon_core::node::{PeerProtocol, decode_frame};
 use chronon_core::types::NodeId;
-use chronon_wire::handshake::internal::{NODE_TOKEN, TAGGED_MESSAGES, write_offer};
-use chronon_wire::handshake::{PROFILE, Profile};
+use chronon_wire::handshake::{NODE_TOKEN, PROFILE, Profile, TAGGED_MESSAGES, write_offer};
 use chronon_wire::protocol::{HELLO, Hello, LISTENING, MESSAGES, write_one};
 
 /// The versions with which a peer restarts: each change between 0.1.0, 0.2.0 and this build, then a later build.

@@ -6,7 +6,7 @@ mod receiving;
 
 use std::collections::VecDeque;
 
-use chronon_broker::api::internal::{ConnectionId, Delivered, LogError, Refused, Request, Response};
+use chronon_broker::api::{ConnectionId, Delivered, LogError, Refused, Request, Response};
 use chronon_broker::report::{Report, ScheduleNotice};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::GrantId;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Claims, CreateGroup, CreateTopic, Credential, DescribeTopics, EnableAccess, GroupRequest, KeySource,
     PublishBatch, Refused, Request, Response, SetEndpoint, SetIdentity, SetJwtIssuer, WEBHOOK_ENDPOINT,
 };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Authorize, CatchUp, ConnectionId, Coverage, CreateLog, Credential, DescribeAccess, DescribeTopics,
     IfKnown, PauseGroup, PauseTopic, Produce, Publish, PublishBatch, RedriveMatching, Refused,
     RemoveEndpoint, ReplaceEvent, Request, Response, ScheduleOptions, ScheduleWebhook, SeekGroup,
@@ -12,8 +12,7 @@ use chronon_broker::api::internal::{
 use chronon_broker::io::Input;
 use chronon_broker::records::{BatchWriter, Headers, ProducedBatch, Record};
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Due, EventName, Expires, Start, TopicConfig};
+use chronon_core::events::{Due, EventData, EventName, Expires, Start, TopicConfig};
 
 use super::super::super::names::{HOUR_MS, START_MS, wall_ms};
 use super::super::label::Label;

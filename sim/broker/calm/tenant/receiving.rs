@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Claim, Delivered, Fetch, FetchFrom, Fetched, GroupRequest, Request, Response, Settle, Subscribe,
 };
 use chronon_broker::io::{Post, PostOutcome};

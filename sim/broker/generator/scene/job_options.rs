@@ -1,6 +1,6 @@
 //! Draws the options of an event as a job.
 
-use chronon_broker::api::internal::JobOptions;
+use chronon_broker::api::JobOptions;
 use chronon_core::types::Nanos;
 
 use super::Scene;

@@ -1,9 +1,8 @@
 //! Checks that a slow claim hands out no lease that has run out. A worker counts from the arrival.
 
-use chronon_broker::api::internal::Delivered;
+use chronon_broker::api::Delivered;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::Command;
-use chronon_core::events::{Disposition, EventsCommand, ExtendedCommand, Settlement};
+use chronon_core::events::{Command, Disposition, EventsCommand, ExtendedCommand, Settlement};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, EntryKind, GroupId, GroupInit, Op};
 

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use chronon_broker::api::internal::{LogError, Refused, Request};
+use chronon_broker::api::{LogError, Refused, Request};
 use chronon_core::coordinator::CoordinatorError;
 use chronon_core::events::{AppendError, ProducerSequence};
 use chronon_core::model::Rejection;

@@ -1,6 +1,6 @@
 //! Checks generations, assignments, committed offsets, and the fencing of zombies and late requests.
 
-use chronon_broker::api::internal::{CommitOffsets, EndKafkaTransaction, Request, Response};
+use chronon_broker::api::{CommitOffsets, EndKafkaTransaction, Request, Response};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{KafkaGroup, MemberRef, ProducerEpoch, TopicPartition};
 

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use chronon_broker::api::internal::{SoughtOffset, TruncateLog};
+use chronon_broker::api::{SoughtOffset, TruncateLog};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::TopicPartition;
 use chronon_core::types::GroupId;

@@ -14,7 +14,7 @@ mod records;
 mod tests;
 mod timeline;
 
-use chronon_broker::api::internal::{CallId, Refused, Request, Response};
+use chronon_broker::api::{CallId, Refused, Request, Response};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::TopicPartition;
 

@@ -1,6 +1,6 @@
 //! Checks each reply that shows records, offsets or the bounds of a log.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Claimed, Delivered, Fetch, FetchFrom, Fetched, LogError, Produce, Request, Response, SoughtOffset,
 };
 use chronon_broker::records::Record;

@@ -1,6 +1,6 @@
 //! Shows that the oracles report anomalies in small histories.
 
-use chronon_broker::api::internal::Refused;
+use chronon_broker::api::Refused;
 
 use super::super::super::names::{OUTPUT, TABLE};
 use super::super::findings::Findings;

@@ -1,6 +1,6 @@
 //! The causes of new events: publishes, replacements, restores and forwards.
 
-use chronon_broker::api::internal::{BackupRecord, IfKnown, Request};
+use chronon_broker::api::{BackupRecord, IfKnown, Request};
 use chronon_core::catalog::TOPIC_SCHEME;
 use chronon_core::events::{
     Due, EventName, EventState, EventsCommand, EventsQuery, EventsView, Expires, Forwarded, NewEvent,

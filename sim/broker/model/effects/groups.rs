@@ -1,6 +1,6 @@
 //! The causes of changes to consumer groups and their deliveries.
 
-use chronon_broker::api::internal::{LetterId, RedriveMatching, Request, Resolution};
+use chronon_broker::api::{LetterId, RedriveMatching, Request, Resolution};
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::events::{
     DeadView, Deliveries, Disposition, EventsCommand, MemberId, Settled, Settlement, Start,

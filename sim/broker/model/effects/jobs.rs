@@ -1,14 +1,13 @@
 //! The causes of the commands about jobs, of the options that events have, and of failure notices.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     AttemptReport, BackupRecord, GroupLimits, JobOptions, Request, Restore, TransactionRecord,
 };
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
-use chronon_core::events::internal::{
-    CancelledEvent, CancelledStage, EventPlace, Holding, JobAnswer, JobCommand, JobQuery, JobView, Moved,
-    Notice, NoticeSubject, Share, WrittenNotice,
+use chronon_core::events::{
+    CancelledEvent, CancelledStage, Delivery, EventPlace, Holding, JobAnswer, JobCommand, JobQuery, JobView,
+    MemberId, Moved, NewEvent, Notice, NoticeSubject, Settled, Settlement, Share, WrittenNotice,
 };
-use chronon_core::events::{Delivery, MemberId, NewEvent, Settled, Settlement};
 use chronon_core::types::{Blob, Nanos};
 use serde_json::{Value, json};
 

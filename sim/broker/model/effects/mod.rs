@@ -8,12 +8,11 @@ mod occurrences;
 mod schedules;
 mod transactions;
 
-use chronon_broker::api::internal::{Request, topic_of};
+use chronon_broker::api::{Request, topic_of};
 use chronon_core::codec;
-use chronon_core::events::internal::{AttemptReport, Command, FamilyAnswer, FieldTable, JobOptions};
 use chronon_core::events::{
-    EventName, EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand, LogAnswer, LogCommand,
-    PublishedEvents,
+    AttemptReport, Command, EventName, EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand,
+    FamilyAnswer, FieldTable, JobOptions, LogAnswer, LogCommand, PublishedEvents,
 };
 use chronon_core::types::{Blob, GroupId};
 

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use chronon_broker::api::internal::{BackupRecord, CatchUp, Request, Restore};
+use chronon_broker::api::{BackupRecord, CatchUp, Request, Restore};
 use chronon_core::events::{EventName, EventsAnswer, NameHash, NewEvent, Published};
 
 use super::super::super::names::START_MS;

@@ -1,9 +1,11 @@
 //! The causes of schedules and their occurrences.
 
-use chronon_broker::api::internal::{Request, ScheduleOptions, SetSchedule, UpdateSchedule, WebhookTiming};
+use chronon_broker::api::{Request, ScheduleOptions, SetSchedule, UpdateSchedule, WebhookTiming};
 use chronon_broker::format::unfold;
-use chronon_core::events::internal::{EventData, FieldTable, ScheduleRole, Transfer};
-use chronon_core::events::{Due, EventName, EventsCommand, Expires, NewEvent, Published, Rule};
+use chronon_core::events::{
+    Due, EventData, EventName, EventsCommand, Expires, FieldTable, NewEvent, Published, Rule, ScheduleRole,
+    Transfer,
+};
 use chronon_core::types::CLOCK_JUMP_MAX;
 
 use super::super::super::names::DISTANT_RULES;

@@ -1,6 +1,6 @@
 //! The causes of record batches, of staged work, and of the decisions about transactions.
 
-use chronon_broker::api::internal::{Acknowledgement, CallId, Request, TransactionEnd};
+use chronon_broker::api::{Acknowledgement, CallId, Request, TransactionEnd};
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::{Disposition, Published, RecordBatch, Settled, Settlement, StagedAck, StagedPart};
 

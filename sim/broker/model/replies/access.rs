@@ -1,6 +1,6 @@
 //! The replies about access control and about the cluster itself.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     AccessDescription, ClusterState, ClusterTime, CreateToken, GetScramKeys, KeySource, ListIdentities, Page,
     SetJwtIssuer, SetScramKeys,
 };

@@ -1,14 +1,13 @@
 //! Judges access control, prepared transactions and dedicated groups in backups and restores.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Backup, BackupRecord, Item, RecordOutline, Restore, RestoreProgress, SavedAck, TransactionRecord,
 };
 use chronon_broker::format::backup::{decode, encode, outline};
 use chronon_core::catalog::access::{Identity, SavedAccess, Token};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, Phase, TransactionKey};
-use chronon_core::events::internal::{JobQuery, JobView, NoticeSubject};
-use chronon_core::events::{Expires, FateQuery, FateView};
+use chronon_core::events::{Expires, FateQuery, FateView, JobQuery, JobView, NoticeSubject};
 use chronon_core::kernel::Schema;
 use chronon_core::model::Feature;
 

@@ -1,6 +1,6 @@
 //! The replies about consumer groups, their deliveries and their dead letters.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     AlterGroup, Claimed, CreateGroup, DeleteGroup, DeletedGroup, Delivered, GetDead, Item, Letter, LetterId,
     Membership, PauseGroup, RedriveMatching, Request, Resolution, ResolveDead, SeekGroup, Settle,
     Settlements, Sought,

@@ -1,15 +1,15 @@
 //! The replies to calls that publish, change or describe the events of one id.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     BackedUpEvent, BackupRecord, CancelEvents, DescribeEvents, Described, Fate, FindEvents, FoundEvent,
     GetScheduled, InspectEvent, Inspected, Obstacle, Page, PublishBatch, Receipt, Refused, ReplaceEvent,
     Replaced, Request, RescheduleEvents, Rescheduled, Restore, RestoreProgress, StoredEvent,
     TransactionRecord,
 };
 use chronon_core::catalog::access::Action;
-use chronon_core::events::internal::EventData;
 use chronon_core::events::{
-    Due, EventName, EventStatus, EventsAnswer, EventsCommand, Expires, FateReport, Published, Stored,
+    Due, EventData, EventName, EventStatus, EventsAnswer, EventsCommand, Expires, FateReport, Published,
+    Stored,
 };
 use chronon_core::types::GroupId;
 

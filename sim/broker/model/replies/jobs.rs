@@ -1,12 +1,14 @@
 //! The replies about jobs: cancels in any state, limits, outcomes, runs, and the reports of settlements.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     AttemptReport, AwaitOutcome, CancelMatching, CancelProgress, CancelUnfinished, Cancelled, Comparison,
     DescribeGroupJobs, GroupJobs, GroupTasks, Item, ListRuns, Outcome, Run, ScheduleOptions, SetGroupLimits,
     Settle, Settlements,
 };
-use chronon_core::events::internal::{CancelledStage, EventOutcome, JobQuery, JobView};
-use chronon_core::events::{Disposition, EventName, EventStatus, EventsAnswer, Settled};
+use chronon_core::events::{
+    CancelledStage, Disposition, EventName, EventOutcome, EventStatus, EventsAnswer, JobQuery, JobView,
+    Settled,
+};
 
 use super::super::effects::{instant_ms, period_of};
 use super::super::jobs::admits;

@@ -1,13 +1,12 @@
 //! The replies to Kafka's administrative tools: settings, single offsets, transactions and producers.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     ClaimRecords, ClaimedRecords, ConfigureKafka, DeleteOffsets, DescribeProducers, ListKafkaTransactions,
     LogError, Verdict,
 };
 use chronon_broker::records::Records;
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, KafkaSettings, KafkaTransaction};
-use chronon_core::events::internal::ProducerView;
-use chronon_core::events::{FateQuery, FateView, LogId};
+use chronon_core::events::{FateQuery, FateView, LogId, ProducerView};
 
 use super::super::logs::number_of;
 use super::super::rights::Viewer;

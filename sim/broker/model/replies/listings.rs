@@ -1,7 +1,7 @@
 //! Listings and streams of events. Each row must have existed during the call, and each row that has
 //! existed all the time must be there, once and in order.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     EventFilter, Item, Letter, LetterOrder, ListDead, ListDue, ListEvents, ListScheduled, ListedEvent, Page,
     Request, StoredEvent, Tail,
 };

@@ -1,6 +1,6 @@
 //! The replies about Kafka's logs and groups, and about transactions.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     BeginTransaction, CommitOffsets, ConfigureLog, CreateLog, CreatedLog, DeleteKafkaGroup,
     DescribeKafkaGroup, DescribeLogs, EndKafkaTransaction, EndTransaction, Fetch, FetchFrom, Fetched,
     GrowLog, KafkaGroupState, ListOffset, LogDirectory, LogError, Produce, Refused, SoughtOffset, Staged,
@@ -12,8 +12,7 @@ use chronon_core::coordinator::{
     CoordinatorAnswer, CoordinatorQuery, KafkaGroup, Phase, PreparedTransaction, TopicPartition,
     TransactionKey,
 };
-use chronon_core::events::internal::StablePage;
-use chronon_core::events::{Disposition, Settled, Settlement, Stored};
+use chronon_core::events::{Disposition, Settled, Settlement, StablePage, Stored};
 use chronon_core::types::Nanos;
 
 use super::super::super::names::{BAD_SETTING, START_MS};

@@ -14,7 +14,7 @@ mod topics;
 
 use std::ops::RangeInclusive;
 
-use chronon_broker::api::internal::{Coverage, EventFilter, Item, Request, Response};
+use chronon_broker::api::{Coverage, EventFilter, Item, Request, Response};
 
 use super::super::history::Findings;
 use super::call::{Call, Listing};

@@ -1,11 +1,10 @@
 //! Judges the settings of topics, consumer groups, endpoints and schedules in backups and restores
 //! (`RestoreEqualsBackup`). `history/cuts.rs` judges the events of a backup.
 
-use chronon_broker::api::internal::{BackupRecord, KafkaRecord, Restore, RestoreProgress};
+use chronon_broker::api::{BackupRecord, KafkaRecord, Restore, RestoreProgress};
 use chronon_core::catalog::TopicEntry;
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::internal::GroupLimits;
-use chronon_core::events::{DeliveryState, Published};
+use chronon_core::events::{DeliveryState, GroupLimits, Published};
 
 use super::super::logs::{Place, number_of};
 use super::super::refusals::has_options;

@@ -1,13 +1,14 @@
 //! The replies about recurring schedules and scheduled webhooks.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Backfill, Backfilled, DeleteSchedule, GetSchedule, Item, ListSchedules, ListedSchedule, PauseSchedule,
     Receipt, Schedule, ScheduleOptions, ScheduleWebhook, ScheduledWebhook, SetSchedule, TriggerSchedule,
     UpdateSchedule, WebhookOutcome, WebhookTiming,
 };
 use chronon_broker::format::unfold;
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{EventName, EventStatus, EventsCommand, FateReport, NamedEvents, RecurringView};
+use chronon_core::events::{
+    EventData, EventName, EventStatus, EventsCommand, FateReport, NamedEvents, RecurringView,
+};
 
 use super::super::super::names::hook_topic;
 use super::super::effects::{distant_instants, has_parts, period_of, phase_of, rule_of};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     AlterTopic, CreateTopic, DeleteTopic, DeletedCounts, DescribePartitions, DescribeTopics, EndpointState,
     KnownTopic, ListEndpoints, Partition, PauseTopic, RemoveEndpoint, Retained, RunRetention, Selected,
     SelectedState, SetEndpoint, SetFilteredEndpoint, SplitTopic, TopicSplit, TopicState,

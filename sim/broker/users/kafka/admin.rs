@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     CreateGroup, CreateLog, DescribeTopics, GroupRequest, GrowLog, LogError, Request, Response, TruncateLog,
 };
 use chronon_core::events::{Mode, Start};

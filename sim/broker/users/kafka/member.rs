@@ -1,7 +1,7 @@
 //! A member of a Kafka group. It joins, syncs, reads the committed offsets, and then alternates between
 //! fetches and heartbeats.
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     CommitOffsets, DescribeKafkaGroup, JoinKafkaGroup, KafkaHeartbeat, LeaveKafkaGroup, Response,
     SyncKafkaGroup,
 };

@@ -14,7 +14,7 @@ mod session;
 mod transactor;
 mod worker;
 
-use chronon_broker::api::internal::{CallId, Refused, Request, Response};
+use chronon_broker::api::{CallId, Refused, Request, Response};
 use chronon_core::collections::sorted::SortedMap;
 
 use super::super::names::{INPUT, MEMBERS, TABLE, TRANSFORMERS, WINDOW};

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_broker::api::internal::{CallId, LogError, Produce, Refused, Response};
+use chronon_broker::api::{CallId, LogError, Produce, Refused, Response};
 use chronon_broker::kafka::{Code, ConnectionState, Flight, Lane, QueuedBatch, Reaction};
 use chronon_core::coordinator::TopicPartition;
 use chronon_core::events::AppendError;

@@ -1,6 +1,6 @@
 //! An idempotent producer. After it has given up on a batch, it raises its epoch, as Kafka's clients do.
 
-use chronon_broker::api::internal::{InitProducer, Produce, Response};
+use chronon_broker::api::{InitProducer, Produce, Response};
 use chronon_core::types::Nanos;
 
 use super::super::super::history::kafka::Outcome;

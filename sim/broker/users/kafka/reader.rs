@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     DescribeTopics, Fetch, FetchFrom, ListOffset, LogError, Request, Response, SoughtOffset,
 };
 use chronon_core::collections::sorted::SortedMap;

@@ -2,7 +2,7 @@
 //! while the old attempt may still be running, or may not even have arrived. The batches of a Produce go
 //! through a [`Pipeline`], as requests of their own.
 
-use chronon_broker::api::internal::{CallId, Handshake, LogError, Refused, Request, Response};
+use chronon_broker::api::{CallId, Handshake, LogError, Refused, Request, Response};
 use chronon_broker::kafka::{Code, ConnectionState, TransactionApi};
 use chronon_core::coordinator::CoordinatorError::{Concurrent, StaleLink};
 use chronon_core::coordinator::Link;

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     AddToTransaction, EndKafkaTransaction, InitProducer, LogError, Produce, Request, Response, StageOffsets,
 };
 use chronon_core::collections::sorted::SortedMap;

@@ -4,12 +4,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Acknowledgement, BeginTransaction, Claim, Claimed, Delivered, EndTransaction, GroupRequest, Request,
     Response, Stage, Transact, TransactionEnd,
 };
-use chronon_core::events::Due;
-use chronon_core::events::internal::EventData;
+use chronon_core::events::{Due, EventData};
 use chronon_core::types::Nanos;
 
 use super::super::super::history::kafka::{NUMBER_HEADER, Outcome, Sent};

@@ -1,9 +1,9 @@
 //! Publishes events that are at a limit or one byte beyond it, to a topic of their own, and counts the
 //! stored ones after the faults. Each event first goes through the validation of the front ends.
 
-use chronon_broker::api::internal::{DescribeTopics, Publish, Refused, Request, Response, WhenFull};
+use chronon_broker::api::{DescribeTopics, Publish, Refused, Request, Response, WhenFull};
 use chronon_broker::validate::{Draft, Origin};
-use chronon_core::events::internal::EventData;
+use chronon_core::events::EventData;
 use chronon_core::types::Blob;
 
 use super::super::calls::{Caller, Turn};

@@ -5,9 +5,8 @@ mod edges;
 
 use std::collections::VecDeque;
 
-use chronon_broker::api::internal::{Publish, PublishBatch, Request, WhenFull};
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Due, Expires};
+use chronon_broker::api::{Publish, PublishBatch, Request, WhenFull};
+use chronon_core::events::{Due, EventData, Expires};
 use chronon_core::types::Blob;
 
 use super::super::names::{NEVER_MS, ORDERS, RED};

@@ -23,9 +23,8 @@ mod elections;
 mod truncation;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::consensus::VsrMessage;
-use chronon_core::consensus::internal::MessageView;
 use chronon_core::consensus::raft::RaftMessage;
+use chronon_core::consensus::{GroupMessage, VsrMessage};
 use chronon_core::node::{GroupStatus, Role};
 use chronon_core::types::{Entry, GroupInit, Hash, Membership, NodeId, Op, Protocol, View};
 
@@ -156,27 +155,26 @@ impl RaftModel {
     pub(in crate::oracle) fn receive(
         &mut self,
         (from, node): (NodeId, NodeId),
-        message: &VsrMessage,
+        message: &GroupMessage,
         group: &Group,
         disk: Option<&DurableLog>,
     ) -> Trigger {
         let replica = self.replicas.or_default(node);
-        let message = MessageView::of(message);
-        let MessageView::Raft(message, _) = message else {
-            if let MessageView::Vsr(VsrMessage::Entries { entries, .. }) = message {
+        let GroupMessage::Raft(message) = message else {
+            if let GroupMessage::Vsr(VsrMessage::Entries { entries, .. }) = message {
                 replica.offer(entries);
             }
             return Trigger::Other;
         };
         let (term, process) = (message.term(), &mut replica.process);
-        match message {
-            RaftMessage::AppendEntries { prev_op, entries, .. } => {
+        match *message {
+            RaftMessage::AppendEntries { prev_op, ref entries, .. } => {
                 if process.status.is_some_and(|own| prev_op <= own.head) {
                     raise(
                         replica.matched.entry(term).or_default(),
                         entries.last().map_or(prev_op, Entry::op),
                     );
-                    replica.offer(&entries);
+                    replica.offer(entries);
                 }
                 return Trigger::Leader;
             }

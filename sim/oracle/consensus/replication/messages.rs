@@ -1,7 +1,7 @@
 //! Passes the messages that replicas send and receive to the checks of their protocol.
 
-use chronon_core::consensus::VsrMessage;
 use chronon_core::consensus::raft::RaftMessage;
+use chronon_core::consensus::{GroupMessage, VsrMessage};
 use chronon_core::node::{Heartbeat, NodeStatus};
 use chronon_core::types::{CommitIndex, GroupId, NodeId, View};
 
@@ -12,7 +12,7 @@ use crate::oracle::storage::shadow::Broken;
 
 impl Replication {
     /// Records that a message from `from` reached `node`.
-    pub(super) fn heard(&mut self, node: NodeId, from: NodeId, group: GroupId, message: &VsrMessage) {
+    pub(super) fn heard(&mut self, node: NodeId, from: NodeId, group: GroupId, message: &GroupMessage) {
         let Some(model) = self.groups.get_mut(group) else { return };
         if let Some(raft) = &mut model.raft {
             let disk = self.disks.get(node).and_then(|disk| disk.log(group));

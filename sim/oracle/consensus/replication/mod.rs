@@ -16,10 +16,10 @@
 mod messages;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::consensus::VsrMessage;
-use chronon_core::consensus::internal::MessageView;
+use chronon_core::consensus::{GroupMessage, VsrMessage};
 use chronon_core::node::{
-    AdminOp, AdminRequest, Answer, Effect, GroupStatus, Input, Message, NodeStatus, Phase, Role,
+    AdminOp, AdminRequest, Answer, GroupStatus, NodeEffect, NodeInput, NodeStatus, PeerMessage, Phase, Reply,
+    Role,
 };
 use chronon_core::types::{GroupId, Hash, Membership, MembershipChange, NodeId, Protocol, Protocols, View};
 
@@ -74,14 +74,14 @@ struct GroupModel {
 }
 
 impl Replication {
-    fn step(&mut self, node: NodeId, effects: &[Effect], status: &NodeStatus, changed: &[GroupStatus]) {
+    fn step(&mut self, node: NodeId, effects: &[NodeEffect], status: &NodeStatus, changed: &[GroupStatus]) {
         if !changed.is_empty() {
             self.check_boot(node, status);
         }
         // Check leadership transfers first, because the status already reflects them.
         for effect in effects {
-            if let Effect::Send {
-                message: Message::Group { group, body: VsrMessage::HandOver { view } },
+            if let NodeEffect::Send {
+                message: PeerMessage::Group { group, body: GroupMessage::Vsr(VsrMessage::HandOver { view }) },
                 ..
             } = effect
             {
@@ -93,16 +93,16 @@ impl Replication {
         }
         for effect in effects {
             match effect {
-                Effect::Send { message: Message::Group { group, body }, to } => match MessageView::of(body) {
-                    MessageView::Raft(message, _) => self.sent_raft((node, *to), *group, &message),
-                    MessageView::Vsr(message) => self.sent(node, *group, message),
+                NodeEffect::Send { message: PeerMessage::Group { group, body }, to } => match body {
+                    GroupMessage::Raft(message) => self.sent_raft((node, *to), *group, message),
+                    GroupMessage::Vsr(message) => self.sent(node, *group, message),
                 },
-                Effect::Execute { group, .. } => {
+                NodeEffect::Execute { group, .. } => {
                     let raft = self.groups.get(*group).and_then(|model| model.raft.as_ref());
                     let judged = raft.map_or(Ok(()), |raft| raft.check_serves(node, "started a side effect"));
                     self.broken.extend(judged.err().map(|broken| broken.of(*group)));
                 }
-                Effect::Send { message: Message::Heartbeat(beat), .. } => {
+                NodeEffect::Send { message: PeerMessage::Heartbeat(beat), .. } => {
                     for beat in claims::led(beat) {
                         let durable = self.disks.get(node).and_then(|disk| disk.log(beat.group));
                         let judged = claims::check_heartbeat(beat, durable).and_then(|()| {
@@ -111,35 +111,38 @@ impl Replication {
                         self.broken.extend(judged.err().map(|broken| broken.of(beat.group)));
                     }
                 }
-                Effect::Reply { reply, .. } => {
-                    if let Some(model) = self.groups.get_mut(reply.group) {
-                        let judged = model.sessions.reply(reply, model.group.commit());
-                        self.broken.extend(judged.err().map(|broken| broken.of(reply.group)));
-                    }
-                }
+                NodeEffect::Reply { reply, .. } => self.check_reply(reply),
+                NodeEffect::AdminReply { group, answer, .. } => self.check_reply(&Reply::for_operator(*group, answer.clone())),
                 // The archive oracles check these.
-                Effect::Send {
+                NodeEffect::Send {
                     message:
-                        Message::RequestSnapshot(_)
-                        | Message::RequestChunk(_)
-                        | Message::ChunkPiece(_)
-                        | Message::ChunkGone(_) | Message::Digests(_),
+                        PeerMessage::RequestSnapshot(_)
+                        | PeerMessage::RequestChunk(_)
+                        | PeerMessage::ChunkPiece(_)
+                        | PeerMessage::ChunkGone(_) | PeerMessage::Digests(_),
                     ..
                 }
                 // Queries are checked when the reader receives the result.
-                | Effect::Answer { .. }
+                | NodeEffect::Answer { .. }
                 // The same goes for side effects.
-                | Effect::Worked { .. }
-                | Effect::Found { .. }
-                | Effect::Meet { .. }
-                | Effect::Disk(_)
-                | Effect::Halt(_) => {}
-                Effect::Send { message: Message::SnapshotChunk(chunk), .. } => {
+                | NodeEffect::Worked { .. }
+                | NodeEffect::Found { .. }
+                | NodeEffect::Meet { .. }
+                | NodeEffect::Disk(_)
+                | NodeEffect::Halt(_) => {}
+                NodeEffect::Send { message: PeerMessage::SnapshotChunk(chunk), .. } => {
                     let op = chunk.name.op.get();
                     let known = self.groups.get(chunk.group).map_or(Ok(()), |model| model.group.known(op));
                     self.broken.extend(known.err().map(|broken| broken.of(chunk.group)));
                 }
             }
+        }
+    }
+
+    fn check_reply(&mut self, reply: &Reply) {
+        if let Some(model) = self.groups.get_mut(reply.group) {
+            let judged = model.sessions.reply(reply, model.group.commit());
+            self.broken.extend(judged.err().map(|broken| broken.of(reply.group)));
         }
     }
 
@@ -463,23 +466,24 @@ impl Oracle for Replication {
                 return;
             }
             Observed::Input { node, input, .. } => {
-                let is_heartbeat = matches!(input, Input::Message { message: Message::Heartbeat(_), .. });
+                let is_heartbeat =
+                    matches!(input, NodeInput::Message { message: PeerMessage::Heartbeat(_), .. });
                 self.trigger = if is_heartbeat { Trigger::Leader } else { Trigger::Other };
                 match input {
-                    Input::Message { from, message: Message::Group { group, body } } => {
+                    NodeInput::Message { from, message: PeerMessage::Group { group, body } } => {
                         self.heard(*node, *from, *group, body);
                     }
-                    Input::Message { from, message: Message::Heartbeat(heartbeat) } => {
+                    NodeInput::Message { from, message: PeerMessage::Heartbeat(heartbeat) } => {
                         self.heard_heartbeat(*node, *from, heartbeat);
                     }
-                    Input::Message { message: Message::SnapshotChunk(chunk), .. } => {
+                    NodeInput::Message { message: PeerMessage::SnapshotChunk(chunk), .. } => {
                         if let Some(raft) =
                             self.groups.get_mut(chunk.group).and_then(|model| model.raft.as_mut())
                         {
                             raft.receive_snapshot(*node, chunk.name.op.get());
                         }
                     }
-                    Input::Order { order: AdminRequest { group, deed }, .. } => {
+                    NodeInput::Order { order: AdminRequest { group, deed }, .. } => {
                         let Some(model) = self.groups.get_mut(*group) else { return };
                         match deed {
                             AdminOp::Lead(to) => model.requests.ask(*node, *to),
@@ -489,7 +493,9 @@ impl Oracle for Replication {
                             _ => {}
                         }
                     }
-                    Input::Leave => self.groups.iter_mut().for_each(|(_, model)| model.requests.leave(*node)),
+                    NodeInput::Leave => {
+                        self.groups.iter_mut().for_each(|(_, model)| model.requests.leave(*node))
+                    }
                     _ => {}
                 }
                 return;

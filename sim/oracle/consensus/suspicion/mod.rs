@@ -11,9 +11,9 @@
 mod closes;
 mod raft;
 
-use chronon_core::consensus::VsrMessage;
+use chronon_core::consensus::{GroupMessage, VsrMessage};
 use chronon_core::engine::DiskOutcome;
-use chronon_core::node::{Effect, GroupStatus, Heartbeat, Input, Message, Phase, Role, Timeouts};
+use chronon_core::node::{GroupStatus, Heartbeat, NodeEffect, NodeInput, PeerMessage, Phase, Role, Timeouts};
 use chronon_core::types::{BootId, GroupId, Incarnation, Monotonic, NodeId, Op, Protocol, Protocols, View};
 
 use crate::oracle::decode::messages::Act;
@@ -114,7 +114,7 @@ impl Oracle for Suspicion {
             }
             Observed::Start { node, .. } => self.nodes.insert(*node, Process::default()),
             Observed::Input { node, now, input, .. } => {
-                self.is_timeout = matches!(input, Input::Timeout);
+                self.is_timeout = matches!(input, NodeInput::Timeout);
                 let process = self.nodes.or_default(*node);
                 process.now = now.monotonic.as_nanos();
                 process.disk.input(process.now, input, self.timeouts.disk_patience.as_nanos());
@@ -122,8 +122,12 @@ impl Oracle for Suspicion {
                 if !self.protocols.are_all_vsr() {
                     process.raft.input(input);
                 }
-                if let Input::Message { from, message } = input {
-                    if let Message::Group { group, body: VsrMessage::StartViewChange { view } } = message {
+                if let NodeInput::Message { from, message } = input {
+                    if let PeerMessage::Group {
+                        group,
+                        body: GroupMessage::Vsr(VsrMessage::StartViewChange { view }),
+                    } = message
+                    {
                         self.requested = Some((*group, *view));
                     }
                     process.message(*from, message, self.latest.or_default(*from));
@@ -174,11 +178,18 @@ impl Oracle for Suspicion {
 }
 
 impl Suspicion {
-    fn step(&mut self, node: NodeId, effects: &[Effect], changed: &[GroupStatus]) -> Result<(), Violation> {
+    fn step(
+        &mut self,
+        node: NodeId,
+        effects: &[NodeEffect],
+        changed: &[GroupStatus],
+    ) -> Result<(), Violation> {
         let process = self.nodes.or_default(node);
         let (now, silence) = (process.now, self.timeouts.primary_silence.as_nanos());
         for effect in effects {
-            let Effect::Send { to, message: Message::Group { group, body } } = effect else { continue };
+            let NodeEffect::Send { to, message: PeerMessage::Group { group, body } } = effect else {
+                continue;
+            };
             let Some(replica) = process.replicas.get_mut(*group) else { continue };
             match Act::of(body) {
                 // A backup asks for nothing until its view is durable, which this shows.
@@ -248,17 +259,17 @@ impl Suspicion {
 }
 
 impl Disk {
-    fn input(&mut self, now: u64, input: &Input, timeout: u64) {
+    fn input(&mut self, now: u64, input: &NodeInput, timeout: u64) {
         let mut is_troubled = self.busy_since.is_some_and(|since| now - since >= timeout / 4);
-        if let Input::Disk(done) = input {
+        if let NodeInput::Disk(done) = input {
             self.pending = self.pending.saturating_sub(1);
             is_troubled |= matches!(done.outcome, DiskOutcome::Full);
         }
         self.troubled_at = self.troubled_at.max(is_troubled.then_some(now));
     }
 
-    fn step(&mut self, now: u64, effects: &[Effect], is_full: bool) {
-        self.pending += effects.iter().filter(|effect| matches!(effect, Effect::Disk(_))).count();
+    fn step(&mut self, now: u64, effects: &[NodeEffect], is_full: bool) {
+        self.pending += effects.iter().filter(|effect| matches!(effect, NodeEffect::Disk(_))).count();
         self.busy_since = (self.pending > 0).then(|| self.busy_since.unwrap_or(now));
         self.troubled_at = self.troubled_at.max(is_full.then_some(now));
     }
@@ -266,23 +277,23 @@ impl Disk {
 
 impl Process {
     /// Records a message. `latest` is the sender's latest boot that any node has heard of.
-    fn message(&mut self, from: NodeId, message: &Message, latest: &mut Incarnation) {
+    fn message(&mut self, from: NodeId, message: &PeerMessage, latest: &mut Incarnation) {
         if !self.is_running {
             return;
         }
         self.peers.or_default(from).heard_at = self.now;
         self.hear_after_close(from);
         match message {
-            Message::Heartbeat(beat) if beat.boot.is_known() => {
+            PeerMessage::Heartbeat(beat) if beat.boot.is_known() => {
                 *latest = beat.boot.incarnation.max(*latest);
                 self.heartbeat(from, beat, beat.boot.incarnation == *latest);
             }
-            Message::Group { group, body } if let Act::Proposed { view, .. } = Act::of(body) => {
+            PeerMessage::Group { group, body } if let Act::Proposed { view, .. } = Act::of(body) => {
                 if let Some(replica) = self.replicas.get_mut(*group).filter(|own| own.follows(view)) {
                     (replica.told_at, replica.told_by) = (Some(self.now), Some(from));
                 }
             }
-            Message::Group { group, body: VsrMessage::StartViewChange { view } }
+            PeerMessage::Group { group, body: GroupMessage::Vsr(VsrMessage::StartViewChange { view }) }
                 if self.replicas.get(*group).is_some_and(|own| own.status.view < *view) =>
             {
                 // The replica may have discarded this one, and still count a higher one.

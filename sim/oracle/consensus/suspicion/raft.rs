@@ -1,9 +1,9 @@
 //! Checks Raft's own failure detectors (Raft rules 6 and 7): a voter stays with a leader that it hears,
 //! and a leader that hears no quorum steps down.
 
-use chronon_core::consensus::internal::MessageView;
+use chronon_core::consensus::GroupMessage;
 use chronon_core::consensus::raft::RaftMessage;
-use chronon_core::node::{AdminOp, AdminRequest, Effect, GroupStatus, Input, Message, Role};
+use chronon_core::node::{AdminOp, AdminRequest, GroupStatus, NodeEffect, NodeInput, PeerMessage, Role};
 use chronon_core::types::{GroupId, MembershipChange, NodeId};
 
 use super::{Peer, Process, Suspicion};
@@ -20,19 +20,22 @@ pub(super) struct Evidence {
 }
 
 impl Evidence {
-    pub(super) fn input(&mut self, input: &Input) {
+    pub(super) fn input(&mut self, input: &NodeInput) {
         self.challenger = None;
         match input {
-            Input::Message { from, message: Message::Group { group, body } } => {
-                if let MessageView::Raft(
-                    RaftMessage::PreVote { .. } | RaftMessage::RequestVote { transfer: false, .. },
-                    _,
-                ) = MessageView::of(body)
-                {
-                    self.challenger = Some((*group, *from));
-                }
-            }
-            Input::Order { order: AdminRequest { deed, .. }, .. } => {
+            NodeInput::Message {
+                from,
+                message:
+                    PeerMessage::Group {
+                        group,
+                        body:
+                            GroupMessage::Raft(
+                                RaftMessage::PreVote { .. }
+                                | RaftMessage::RequestVote { transfer: false, .. },
+                            ),
+                    },
+            } => self.challenger = Some((*group, *from)),
+            NodeInput::Order { order: AdminRequest { deed, .. }, .. } => {
                 self.is_forced |= matches!(deed, AdminOp::Change(MembershipChange::Outlive { .. }));
             }
             _ => {}
@@ -45,12 +48,12 @@ impl Suspicion {
     pub(super) fn check_raft(
         &mut self,
         node: NodeId,
-        effects: &[Effect],
+        effects: &[NodeEffect],
         changed: &[GroupStatus],
     ) -> Result<(), Violation> {
         let process = self.nodes.or_default(node);
         for effect in effects {
-            if let Effect::Send { to, message: Message::Heartbeat(beat) } = effect {
+            if let NodeEffect::Send { to, message: PeerMessage::Heartbeat(beat) } = effect {
                 process.peers.or_default(*to).recorded = beat.witnessed.boot;
             }
         }
@@ -65,7 +68,7 @@ impl Suspicion {
     fn check_loyal(
         &mut self,
         node: NodeId,
-        effects: &[Effect],
+        effects: &[NodeEffect],
         changed: &[GroupStatus],
     ) -> Result<(), Violation> {
         let process = self.nodes.or_default(node);
@@ -81,12 +84,9 @@ impl Suspicion {
             }
             _ => false,
         };
-        let grants = |effect: &Effect| match effect {
-            Effect::Send { message: Message::Group { body, .. }, .. } => {
-                matches!(
-                    MessageView::of(body),
-                    MessageView::Raft(RaftMessage::PreVoteReply { granted: true, .. }, _)
-                )
+        let grants = |effect: &NodeEffect| match effect {
+            NodeEffect::Send { message: PeerMessage::Group { body, .. }, .. } => {
+                matches!(body, GroupMessage::Raft(RaftMessage::PreVoteReply { granted: true, .. }))
             }
             _ => false,
         };

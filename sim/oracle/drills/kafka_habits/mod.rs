@@ -2,7 +2,7 @@
 
 mod records;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     BackupRecord, CommitOffsets, ConfigureKafka, Coverage, CreateGroup, CreateLog, CreateTopic,
     DeleteOffsets, DeleteTopic, DescribeLogs, GetKafkaSettings, KafkaRecord, ListOffset, LogError, Produce,
     Restore, RestoreProgress, SeekGroup, SoughtOffset,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     ClaimRecords, CreateLog, Delivered, DescribeKafkaGroup, Fetch, FetchFrom, GrowLog, InitProducer,
     JoinKafkaGroup, KafkaHeartbeat, ListOffset, LogError, Produce, SoughtOffset, SyncKafkaGroup,
 };

@@ -1,6 +1,6 @@
 //! Follows the cancels of events in any unfinished state. `steps/jobs` checks which ready events they may take.
 
-use chronon_core::events::internal::{CancelledEvent, CancelledStage, EventPlace, JobCommand};
+use chronon_core::events::{CancelledEvent, CancelledStage, EventPlace, JobCommand};
 
 use crate::oracle::event_fates::Compared;
 use crate::oracle::event_fates::broken::Broken;

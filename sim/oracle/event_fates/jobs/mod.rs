@@ -6,8 +6,9 @@ mod outcomes;
 
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::codec;
-use chronon_core::events::internal::{JobAnswer, JobCommand, JobOptions};
-use chronon_core::events::{Due, EventName, ExtendedAnswer, ExtendedCommand, Published};
+use chronon_core::events::{
+    Due, EventName, ExtendedAnswer, ExtendedCommand, JobAnswer, JobCommand, JobOptions, Published,
+};
 use chronon_core::kernel::Outcome;
 use chronon_core::types::{Nanos, Op};
 

@@ -1,8 +1,10 @@
 //! Checks that a partition keeps exactly the results, workers and stack traces of its settlements (`OutcomeKept`).
 //! No run fills the budgets of those.
 
-use chronon_core::events::internal::{AttemptDetail, EventOutcome, JobQuery, JobView};
-use chronon_core::events::{Disposition, EventsState, FateQuery, FateView, Settled, Settlement};
+use chronon_core::events::{
+    AttemptDetail, Disposition, EventOutcome, EventsState, FateQuery, FateView, JobQuery, JobView, Settled,
+    Settlement,
+};
 
 use crate::oracle::event_fates::Compared;
 use crate::oracle::event_fates::broken::Broken;

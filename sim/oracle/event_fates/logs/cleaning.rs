@@ -1,8 +1,9 @@
 //! Checks truncation, key compaction, and the log that Kafka clients read.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::{HoldChange, StablePage};
-use chronon_core::events::{EventsQuery, EventsView, Grace, KeptFrom, KeptView, LogId, LogRun, Stored};
+use chronon_core::events::{
+    EventsQuery, EventsView, Grace, HoldChange, KeptFrom, KeptView, LogId, LogRun, StablePage, Stored,
+};
 use chronon_core::types::{Nanos, Timestamp};
 
 use super::{Log, Logs, Target};

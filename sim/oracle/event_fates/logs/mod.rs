@@ -18,10 +18,9 @@ mod uncommitted;
 use chronon_core::builtin::BuiltinError;
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::FamilyAnswer;
 use chronon_core::events::{
-    Cleaning, EventName, EventsAnswer, EventsCommand, EventsError, ExtendedCommand, LogAnswer, LogCommand,
-    LogId, NameHash, PlacedEvent, Published, Stored,
+    Cleaning, EventName, EventsAnswer, EventsCommand, EventsError, ExtendedCommand, FamilyAnswer, LogAnswer,
+    LogCommand, LogId, NameHash, PlacedEvent, Published, Stored,
 };
 use chronon_core::kernel::{Outcome, Schema};
 use chronon_core::model::{Feature, PublishOutcome, Rejection};

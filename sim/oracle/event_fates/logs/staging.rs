@@ -2,9 +2,8 @@
 
 use std::mem::discriminant;
 
-use chronon_core::events::internal::JobOptions;
 use chronon_core::events::{
-    LogAnswer, LogId, NewEvent, Published, STAGED_MAX, Settled, StagedAck, StagedPart, Stored,
+    JobOptions, LogAnswer, LogId, NewEvent, Published, STAGED_MAX, Settled, StagedAck, StagedPart, Stored,
 };
 use chronon_core::model::{PublishOutcome, Rejection};
 

@@ -1,13 +1,10 @@
 //! The options of jobs, the reports of settlements, and the commands about jobs.
 
 use chronon_core::builtin::BuiltinState;
-use chronon_core::events::internal::{
-    AttemptReport, Direction, EventPlace, GroupLimits, JobCommand, JobOptions, JobQuery, JobView,
-    PortionChange, Rate, Share, WrittenNotice,
-};
 use chronon_core::events::{
-    Disposition, Due, EventsCommand, EventsQuery, EventsView, ExtendedCommand, FateQuery, FateView, KeptFrom,
-    KeptView, LogCommand, MemberId, Mode, NewEvent,
+    AttemptReport, Direction, Disposition, Due, EventPlace, EventsCommand, EventsQuery, EventsView,
+    ExtendedCommand, FateQuery, FateView, GroupLimits, JobCommand, JobOptions, JobQuery, JobView, KeptFrom,
+    KeptView, LogCommand, MemberId, Mode, NewEvent, PortionChange, Rate, Share, WrittenNotice,
 };
 use chronon_core::types::Nanos;
 

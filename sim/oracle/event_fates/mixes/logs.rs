@@ -1,10 +1,9 @@
 //! The commands of Kafka producers, transactions and key compaction.
 
 use chronon_core::builtin::BuiltinState;
-use chronon_core::events::internal::HoldChange;
 use chronon_core::events::{
-    EventStatus, EventsQuery, EventsView, KeptFrom, LogAnswer, LogCommand, LogId, MarkedRecord, PlacedEvent,
-    ProducerSequence, RecordBatch, StagedAck, StagedPart,
+    EventStatus, EventsQuery, EventsView, HoldChange, KeptFrom, LogAnswer, LogCommand, LogId, MarkedRecord,
+    PlacedEvent, ProducerSequence, RecordBatch, StagedAck, StagedPart,
 };
 
 use super::Users;

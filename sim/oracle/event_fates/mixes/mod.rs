@@ -17,9 +17,9 @@ mod topic;
 use std::fmt::Write as _;
 
 use chronon_core::builtin::Builtin;
-use chronon_core::events::internal::FamilyAnswer;
 use chronon_core::events::{
-    Delivery, EventsAnswer, EventsCommand, ExtendedAnswer, LogAnswer, MemberId, ProducerSequence,
+    Delivery, EventsAnswer, EventsCommand, ExtendedAnswer, FamilyAnswer, LogAnswer, MemberId,
+    ProducerSequence,
 };
 use chronon_core::kernel::{ChrApplication, Outcome};
 use chronon_core::model::{Form, PartitionName};

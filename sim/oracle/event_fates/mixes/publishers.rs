@@ -1,9 +1,8 @@
 //! The commands of native publishers, forwarders, restores and schedules.
 
-use chronon_core::events::internal::Declaration;
 use chronon_core::events::{
-    DeadLetter, Due, Ending, EventName, EventsCommand, EventsQuery, EventsView, Expires, ExtendedCommand,
-    Forwarded, GrantId, NameHash, NewEvent, PastEnd, PastName, RestoredEvent, Rule, Source,
+    DeadLetter, Declaration, Due, Ending, EventName, EventsCommand, EventsQuery, EventsView, Expires,
+    ExtendedCommand, Forwarded, GrantId, NameHash, NewEvent, PastEnd, PastName, RestoredEvent, Rule, Source,
 };
 use chronon_core::types::{Op, Timestamp};
 

@@ -1,10 +1,9 @@
 //! Drives the real executor and the oracle with the same entries, without a cluster.
 
 use chronon_core::builtin::BuiltinState;
-use chronon_core::events::internal::{AttemptReport, Encoding, FieldTable, JobOptions, OptionalFields};
 use chronon_core::events::{
-    Events, EventsCommand, EventsQuery, EventsState, EventsView, ExtendedCommand, GroupView, LogCommand,
-    LogId,
+    AttemptReport, Encoding, Events, EventsCommand, EventsQuery, EventsState, EventsView, ExtendedCommand,
+    FieldTable, GroupView, JobOptions, LogCommand, LogId, OptionalFields,
 };
 use chronon_core::kernel::{ChrApplication, Cursor, Outcome, Schema};
 use chronon_core::model::{Feature, Form};

@@ -1,10 +1,9 @@
 //! Tests that the oracle accepts the mixes, and that they reach every kind of answer.
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::internal::JobOptions;
 use chronon_core::events::{
-    AppendError, Due, EventsCommand, Expires, GroupOptions, LogAnswer, LogCommand, LogId, Mode, Settled,
-    StagedPart, Start, TopicConfig,
+    AppendError, Due, EventsCommand, Expires, GroupOptions, JobOptions, LogAnswer, LogCommand, LogId, Mode,
+    Settled, StagedPart, Start, TopicConfig,
 };
 use chronon_core::model::Form;
 use chronon_core::types::Nanos;

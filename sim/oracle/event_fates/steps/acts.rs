@@ -1,7 +1,6 @@
 //! The parts of a log entry that concern one topic.
 
-use chronon_core::events::internal::{JobAnswer, JobCommand};
-use chronon_core::events::{EventsAnswer, EventsCommand, EventsError, StagedAck};
+use chronon_core::events::{EventsAnswer, EventsCommand, EventsError, JobAnswer, JobCommand, StagedAck};
 
 use crate::oracle::event_fates::arrivals::Arrival;
 

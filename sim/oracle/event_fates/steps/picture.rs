@@ -1,9 +1,9 @@
 //! The state of a topic between two log entries, as its queries report it.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::{JobQuery, JobView};
 use chronon_core::events::{
-    DeliveryState, EventsQuery, EventsView, KeptFrom, KeptView, LogId, PartitionView, Start, TopicConfig,
+    DeliveryState, EventsQuery, EventsView, JobQuery, JobView, KeptFrom, KeptView, LogId, PartitionView,
+    Start, TopicConfig,
 };
 use chronon_core::kernel::Schema;
 use chronon_core::types::Op;

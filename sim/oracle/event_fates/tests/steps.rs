@@ -10,7 +10,7 @@ use chronon_core::types::{Entry, Nanos, Op};
 use super::{ANNE, MS, group, name_of, new_event, options, topic};
 use crate::oracle::event_fates::steps::ranges;
 use crate::oracle::event_fates::{Compared, Ledger};
-use crate::scenario::{nodes_up_to, quiet_config};
+use crate::scenario::{nodes_up_to, quiet_run};
 use crate::workload::scripted::Scripted;
 
 /// A command, or a wake-up, with its time in milliseconds.
@@ -26,7 +26,7 @@ fn run(scripted: &mut Scripted, (ms, command): &Line) -> Entry {
 /// Returns the invariant that breaks if the application behaves as if line `place` of `history` had
 /// been `instead`. The oracle must accept the history itself.
 fn broken_by(history: &[Line], place: usize, instead: Line) -> Option<&'static str> {
-    let init = &quiet_config(&nodes_up_to(1), &["events"]).groups[0];
+    let init = &quiet_run(&nodes_up_to(1), &["events"]).groups[0];
     let (mut told, mut real) = (Scripted::new(init), Scripted::new(init));
     let (mut ledger, compared) = (Ledger::new(init), &mut Compared::default());
     assert_eq!(name_of(ledger.apply(&told.registration, compared)), None);

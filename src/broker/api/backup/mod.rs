@@ -13,8 +13,7 @@ use chronon_core::catalog::access::SavedAccess;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::PersistentMap;
 use chronon_core::coordinator::{CommittedOffset, KafkaSettings, TopicPartition};
-use chronon_core::events::internal::{EventData, Saving, WrittenNotice};
-use chronon_core::events::{Ending, EventStatus, PastName};
+use chronon_core::events::{Ending, EventData, EventStatus, PastName, Saving, WrittenNotice};
 use chronon_core::types::{Blob, Protocol, Timestamp};
 
 use super::consumers::{CreateGroup, PauseGroup};
@@ -200,8 +199,6 @@ pub struct RestoreProgress {
     pub schedules_from_now: u64,
     /// True if a consensus group lacked schema 3, without which tokens and delivery keys start anew.
     pub has_old_schema: bool,
-    /// True if each schedule starts at its record and from now, without waiting for the end of the restore.
-    pub(crate) starts_schedules_at_once: bool,
     /// The schedules that wait for the end of the restore, by topic and name.
     pub(crate) schedules: PersistentMap<(String, String), HeldSchedule>,
     /// The topics whose partition count or key hash differs from the backup's.

@@ -6,7 +6,7 @@
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 
-use crate::api::internal::Refused;
+use crate::api::Refused;
 
 /// The highest fencing token that a topic can have issued by some time.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]

@@ -1,6 +1,6 @@
 //! The resources that a call uses: memory, quota and time.
 
-use crate::api::internal::{Publish, PublishBatch, Transact, WhenFull, event_bytes};
+use crate::api::{Publish, PublishBatch, Transact, WhenFull, event_bytes};
 
 /// The charge of a call to its caller's quota and to the node's memory for publishes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

@@ -1,8 +1,8 @@
 //! The events in a call or in its reply. A user may neither write reserved meta nor read secrets.
 
-use chronon_core::events::internal::EventData;
+use chronon_core::events::EventData;
 
-use crate::api::internal::{
+use crate::api::{
     Claimed, ClaimedRecords, Inspected, Letter, ListedEvent, Page, Publish, PublishBatch, ReplaceEvent,
     Schedule, SetSchedule, Stage, StoredEvent, Transact, UpdateSchedule,
 };

@@ -22,7 +22,7 @@ use chronon_core::coordinator::{
     Assigned, Generation, KafkaGroup, KafkaSettings, KafkaTransaction, Link, PreparedTransaction,
     ProducerEpoch,
 };
-use chronon_core::events::internal::{EventData, ProducerView};
+use chronon_core::events::{EventData, ProducerView};
 
 use super::error::Refused;
 use super::{

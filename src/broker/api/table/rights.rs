@@ -6,13 +6,11 @@ use chronon_core::catalog::access::Action::{self, Consume, Manage, Publish, Read
 use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, TOPIC_SCHEME};
 use chronon_core::events::EventStatus;
 
-use crate::api::internal::SetGroupLimits;
-use crate::api::internal::{
-    AddToTransaction, Authorize, CommitOffsets, DescribePartitions, JoinKafkaGroup, KeySource, ListEvents,
-    Membership, PublishBatch, ScheduleWebhook, SetEndpoint, SetJwtIssuer, Transact, WebhookTiming,
-    WebhookUrl,
+use crate::api::{
+    AddToTransaction, Authorize, CommitOffsets, DescribePartitions, Hosts, JoinKafkaGroup, KeySource,
+    ListEvents, Membership, PublishBatch, ScheduleWebhook, SendWebhook, SetEndpoint, SetGroupLimits,
+    SetJwtIssuer, Transact, WEBHOOK_TENANT_PREFIX, WebhookTiming, WebhookUrl,
 };
-use crate::api::internal::{Hosts, SendWebhook, WEBHOOK_TENANT_PREFIX};
 
 /// One condition on the caller.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

@@ -12,7 +12,7 @@ use chronon_core::model::Form;
 use chronon_core::types::Timestamp;
 
 use super::{Event, Subscription, Subscriptions};
-use crate::api::internal::CallId;
+use crate::api::CallId;
 use crate::consumer::joining::Join;
 use crate::shared::Shared;
 use crate::task::{Context, Patience, Step};

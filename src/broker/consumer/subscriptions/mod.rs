@@ -23,7 +23,7 @@ use super::settler::SETTLEMENT_BYTES;
 use super::settler::{Ended, Settler};
 use super::topic_set;
 use super::window::Window;
-use crate::api::internal::{
+use crate::api::{
     CallId, Item, Membership, Refused, Response, SetCredits, Settle, Settlements, StopSubscription,
     Subscribe, SubscribeTopics,
 };

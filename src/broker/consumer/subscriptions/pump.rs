@@ -9,7 +9,7 @@ use std::time::Duration;
 use chronon_core::types::Nanos;
 
 use super::{Event, Subscription, Subscriptions, ack_timeout};
-use crate::api::internal::{CallId, Delivered, Item};
+use crate::api::{CallId, Delivered, Item};
 use crate::consumer::feeds::Grant;
 use crate::consumer::feeds::{Feed, FeedId, Validity};
 use crate::consumer::joining::Join;

@@ -13,7 +13,7 @@ use chronon_core::node::Freshness;
 use chronon_core::types::Op;
 
 use super::{Event, Subscription, Subscriptions};
-use crate::api::internal::CallId;
+use crate::api::CallId;
 use crate::consumer::joining::Join;
 use crate::shared::Shared;
 use crate::task::{Context, TaskId};

@@ -15,14 +15,13 @@ use std::time::Duration;
 
 use chronon_core::collections::PersistentMap;
 use chronon_core::engine::{At, LogLookup, LookupResult, Overlong};
-use chronon_core::events::internal::{HistoryCommand, HistoryObject, HistoryView};
-use chronon_core::events::{FateQuery, FateView};
+use chronon_core::events::{FateQuery, FateView, HistoryCommand, HistoryObject, HistoryView};
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::{Archiving, Blob, GroupId, Op};
 
 use super::references::held;
-use crate::api::internal::Refused;
+use crate::api::Refused;
 use crate::cluster::objects;
 use crate::format::history::{encode, stored_bytes};
 use crate::io::{HistorySettings, NodeReply, NodeRequest, ObjectRequest};

@@ -11,16 +11,15 @@ use std::sync::Arc;
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::collections::PersistentMap;
 use chronon_core::collections::sorted::{Order as _, SortedSet};
-use chronon_core::events::internal::EventData;
 use chronon_core::events::{
-    BATCH_MAX, Carried, EventsAnswer, EventsCommand, EventsQuery, EventsView, FateQuery, FateView, Held,
-    Holder, TopicConfig,
+    BATCH_MAX, Carried, EventData, EventsAnswer, EventsCommand, EventsQuery, EventsView, FateQuery, FateView,
+    Held, Holder, TopicConfig,
 };
 use chronon_core::node::{Freshness, PinnedArchive};
 use chronon_core::types::slices::ItemPlace;
 use chronon_core::types::{GroupId, Op, Timestamp};
 
-use crate::api::internal::{Refused, event_bytes, topic_of};
+use crate::api::{Refused, event_bytes, topic_of};
 use crate::format::Packer;
 use crate::report::{CompactionReason as Reason, Report};
 use crate::shared::Shared;

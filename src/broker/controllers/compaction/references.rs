@@ -10,7 +10,7 @@ use chronon_core::events::{EventsQuery, EventsView, Held, HeldPlace};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 
-use crate::api::internal::Refused;
+use crate::api::Refused;
 use crate::task::{Context, Step};
 
 /// Returns one page of references.

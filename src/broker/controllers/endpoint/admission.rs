@@ -14,7 +14,7 @@ use super::delivery::{Attempt, Ticket, Unsent};
 use super::paths::PathId;
 use super::queue::{FRESH_FIRST, Kind, Waiting};
 use super::{Endpoints, Event, Key, Lane, Load, Served, serves};
-use crate::api::internal::event_bytes;
+use crate::api::event_bytes;
 use crate::consumer::{Grant, settlement};
 use crate::shared::{Shared, UPCOMING_MAX};
 use crate::units::{duration, u32_of, usize_of};

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::catalog::Endpoint;
-use chronon_core::events::internal::EventData;
-use chronon_core::events::internal::{JobCommand, JobQuery, JobView};
-use chronon_core::events::{Disposition, EventsCommand, GrantId, Settled};
+use chronon_core::events::{
+    Disposition, EventData, EventsCommand, GrantId, JobCommand, JobQuery, JobView, Settled,
+};
 use chronon_core::types::{Op, Timestamp};
 
 use super::breaker::{Change, Health};
@@ -14,7 +14,7 @@ use super::forwarder::{self, Arrival, Forward};
 use super::queue::{Kind, Waiting};
 use super::webhook::{self, Sent, Verdict};
 use super::{Endpoints, Event, Key, Served};
-use crate::api::internal::{Header, Refused};
+use crate::api::{Header, Refused};
 use crate::consumer::{Ended, Join, settlement};
 use crate::io::{Effect, PostId, PostOutcome};
 use crate::report::{EndpointChange, Report};

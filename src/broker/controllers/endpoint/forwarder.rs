@@ -10,14 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::catalog::Endpoint;
-use chronon_core::events::internal::EventData;
 use chronon_core::events::{
-    Disposition, Due, EventsAnswer, EventsCommand, Forwarded, GrantId, MESSAGE_ID_BYTES_MAX, MovedEvent,
-    NameHash, Refusal, Source, SplitKey,
+    Disposition, Due, EventData, EventsAnswer, EventsCommand, Forwarded, GrantId, MESSAGE_ID_BYTES_MAX,
+    MovedEvent, NameHash, Refusal, Source, SplitKey,
 };
 use chronon_core::model::{PublishOutcome, Rejection};
 
-use crate::api::internal::{KnownTopic, Membership, Partition, Refused, event_bytes};
+use crate::api::{KnownTopic, Membership, Partition, Refused, event_bytes};
 use crate::batches::Batches;
 use crate::format::packed;
 use crate::io::PostId;

@@ -30,7 +30,7 @@ use chronon_core::events::{Disposition, GrantId, GroupOptions, MemberId, Stored}
 use chronon_core::types::Hash;
 use chronon_status::EndpointReport;
 
-use crate::api::internal::{KnownTopic, Partition, Refused};
+use crate::api::{KnownTopic, Partition, Refused};
 use crate::consumer::{Check, FeedEvent, FeedId, Feeds, Join, Settler};
 use crate::io::PostId;
 use crate::report::{EndpointChange, Holdings, Report};

@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 
-use chronon_core::events::internal::EventData;
+use chronon_core::events::EventData;
 use chronon_core::types::Hash;
 
-use crate::api::internal::WEBHOOK_URL_KEY;
+use crate::api::WEBHOOK_URL_KEY;
 
 /// The consecutive failures of first attempts by path, the most recent last.
 #[derive(Clone, Default)]

@@ -12,7 +12,7 @@ use chronon_core::node::Freshness;
 
 use super::delivery::Unsent;
 use super::{Endpoints, Event, Key, Lane, Served};
-use crate::api::internal::Refused;
+use crate::api::Refused;
 use crate::consumer::Check;
 use crate::shared::Shared;
 

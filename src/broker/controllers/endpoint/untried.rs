@@ -5,15 +5,14 @@
 
 use std::time::Duration;
 
-use chronon_core::events::FateQuery;
-use chronon_core::events::internal::{JobQuery, JobView};
+use chronon_core::events::{FateQuery, JobQuery, JobView};
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 
 use super::breaker::FRESH_BACKOFF_MAX;
 use super::queue::Kind;
 use super::{Endpoints, Event, Key, Lane, Served};
-use crate::api::internal::{Partition, Refused};
+use crate::api::{Partition, Refused};
 use crate::shared::Shared;
 use crate::task::{Context, Step};
 use crate::topics;

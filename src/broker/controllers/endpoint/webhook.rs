@@ -3,14 +3,12 @@
 use std::time::Duration;
 
 use chronon_core::catalog::Endpoint;
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Delivery, Disposition};
+use chronon_core::events::{Delivery, Disposition, EventData};
 use chronon_core::types::Timestamp;
 
 use super::breaker::Health;
 use super::headers::{self, EventHeaders};
-use crate::api::internal::{Header, Partition, WEBHOOK_URL_KEY, WebhookUrl};
-use crate::api::internal::{Hosts, POST_TIMEOUT_MAX, WEBHOOK_METHODS};
+use crate::api::{Header, Hosts, POST_TIMEOUT_MAX, Partition, WEBHOOK_METHODS, WEBHOOK_URL_KEY, WebhookUrl};
 use crate::io::{Post, PostOutcome};
 use crate::units::{duration, nanos};
 

@@ -8,7 +8,7 @@
 
 use super::attendance::Attendance;
 use super::drift::AT_ONCE;
-use crate::api::internal::CatchUp;
+use crate::api::CatchUp;
 use crate::recurrence::Series;
 use crate::report::Skipped;
 
@@ -63,7 +63,7 @@ mod tests {
     use jiff::tz::TimeZone;
 
     use super::{Attendance, CatchUp, Series, plan};
-    use crate::api::internal::ScheduleOptions;
+    use crate::api::ScheduleOptions;
     use crate::recurrence::Terms;
 
     const HOUR: i64 = 3_600_000;

@@ -21,7 +21,7 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
-use crate::api::internal::INTENT_TOPIC_PREFIX;
+use crate::api::INTENT_TOPIC_PREFIX;
 use crate::task::{Context, Next, Step};
 use crate::topics::{self, EditStage, Repair};
 use crate::units::nanos;

@@ -2,15 +2,16 @@
 //!
 //! All times are milliseconds since the Unix epoch.
 
-use chronon_core::events::internal::{Encoding, EventData, Room};
-use chronon_core::events::{Due, EventsAnswer, EventsCommand, Published, RecurringView};
+use chronon_core::events::{
+    Due, Encoding, EventData, EventsAnswer, EventsCommand, Published, RecurringView, Room,
+};
 use chronon_core::types::Blob;
 
 use super::attendance::Attendance;
 use super::catch_up::{self, Plan};
 use super::drift::AT_ONCE;
 use crate::access::{self, Allowance};
-use crate::api::internal::{CatchUp, topic_of};
+use crate::api::{CatchUp, topic_of};
 use crate::format::packed;
 use crate::recurrence::{billed_bytes, occurrence};
 use crate::report::{Report, ScheduleNotice};

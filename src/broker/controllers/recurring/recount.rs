@@ -4,10 +4,9 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::EventState;
-use chronon_core::events::internal::Declaration;
+use chronon_core::events::{Declaration, EventState};
 
-use crate::api::internal::{Partition, Refused};
+use crate::api::{Partition, Refused};
 use crate::format::Packer;
 use crate::recurrence::instant_of;
 use crate::task::{Context, Step};

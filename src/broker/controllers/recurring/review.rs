@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use chronon_core::collections::PersistentMap;
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::events::internal::Declaration;
-use chronon_core::events::{EventState, EventView, EventsQuery, EventsView, RecurringView, Rule};
+use chronon_core::events::{
+    Declaration, EventState, EventView, EventsQuery, EventsView, RecurringView, Rule,
+};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 
@@ -15,7 +16,7 @@ use super::catch_up::Plan;
 use super::drift::{self, AT_ONCE, Exception, Verdict};
 use super::plan::{self, notify};
 use super::sweep;
-use crate::api::internal::{Partition, Refused, topic_of};
+use crate::api::{Partition, Refused, topic_of};
 use crate::format::Packer;
 use crate::recurrence::{self, Terms, Timetable, instant_of};
 use crate::report::ScheduleNotice;

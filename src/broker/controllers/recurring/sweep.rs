@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::events::internal::{PlanCursor, Room, ScheduleRole};
 use chronon_core::events::{
-    Due, EventName, EventsAnswer, EventsCommand, Expires, FateQuery, FateView, NewEvent, RecurringView,
+    Due, EventName, EventsAnswer, EventsCommand, Expires, FateQuery, FateView, NewEvent, PlanCursor,
+    RecurringView, Room, ScheduleRole,
 };
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId};
@@ -17,7 +17,7 @@ use super::attendance::Attendance;
 use super::catch_up::Plan;
 use super::plan;
 use super::recount::recount;
-use crate::api::internal::{Partition, Refused};
+use crate::api::{Partition, Refused};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step, refused};
 use crate::topics::{self, Definition};

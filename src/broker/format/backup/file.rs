@@ -12,7 +12,7 @@ use std::io::{ErrorKind, Read};
 
 use chronon_core::types::Hasher;
 
-use crate::api::internal::Refused;
+use crate::api::Refused;
 use crate::units::{u32_of, u64_of, usize_of};
 
 /// A backup format. It is exhaustive, so that no front end can overlook a new one.

@@ -6,17 +6,15 @@
 use chronon_core::codec::fields::Fields;
 use chronon_core::codec::{self, CodecError};
 use chronon_core::coordinator::CommittedOffset;
-use chronon_core::events::internal::{EventData, OptionalFields, Saving, WrittenNotice};
-use chronon_core::events::{DeadLetter, Ending, EventName};
+use chronon_core::events::{DeadLetter, Ending, EventData, EventName, OptionalFields, Saving, WrittenNotice};
 use chronon_core::types::Blob;
 
 use super::values::{Value, put_fields, tagged, take, text_of};
-use crate::api::internal::{
-    AlterTopic, BackedUpEvent, BackupRecord, CreateGroup, GroupRequest, Header, KafkaRecord,
-    LeftOutPartitions, PauseGroup, PauseSchedule, PauseTopic, RecordOutline, SetEndpoint, SetSchedule,
-    TokenMark, TransactionRecord,
+use crate::api::{
+    AlterTopic, BackedUpEvent, BackupRecord, ConfigureKafka, CreateGroup, GroupRequest, Header, KafkaRecord,
+    LeftOutPartitions, PauseGroup, PauseSchedule, PauseTopic, RecordOutline, SavedAck, SavedNotice,
+    SetEndpoint, SetGroupLimits, SetSchedule, TokenMark, TransactionRecord, kafka_setting_texts,
 };
-use crate::api::internal::{ConfigureKafka, SavedAck, SavedNotice, SetGroupLimits, kafka_setting_texts};
 use crate::validate::check_job;
 use crate::validate::{Draft, InvalidEvent, Origin};
 

@@ -4,16 +4,16 @@ use std::io::Read;
 
 use chronon_core::codec::fields::put;
 use chronon_core::coordinator::CommittedOffset;
-use chronon_core::events::internal::{EventData, EventOrigin, WrittenNotice};
 use chronon_core::events::{
-    DeadLetter, Due, Ending, EventName, EventStatus, Expires, Mode, NameHash, PastEnd, PastName, Start,
+    DeadLetter, Due, Ending, EventData, EventName, EventOrigin, EventStatus, Expires, Mode, NameHash,
+    PastEnd, PastName, Start, WrittenNotice,
 };
 use chronon_core::types::{Hasher, Nanos, Prng, Timestamp};
 
 use super::file::RECORD_BYTES_MAX;
 use super::values::ELEMENTS_MAX;
 use super::{FileError, FileReader, FileWriter, RecordError, Source, decode, encode, outline};
-use crate::api::internal::{
+use crate::api::{
     AlterTopic, BackedUpEvent, BackupRecord, CreateGroup, GroupRequest, Header, KafkaRecord,
     LeftOutPartitions, PauseGroup, PauseSchedule, PauseTopic, RecordOutline, SavedNotice, ScheduleOptions,
     SetEndpoint, SetSchedule, TokenMark,

@@ -12,8 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, PreparedTransaction, TransactionKey};
-use chronon_core::events::internal::{EventData, StagedRow};
-use chronon_core::events::{Due, Expires};
+use chronon_core::events::{Due, EventData, Expires, StagedRow};
 use chronon_core::types::GroupId;
 
 use super::cut::{Cut, States, Topics};
@@ -21,10 +20,10 @@ use super::emit::{RECORD_BYTES, emit, item, write};
 use super::restored_schema::await_catalog;
 use super::resume;
 use crate::access::Viewer;
-use crate::api::internal::{
-    BackupRecord, CallId, KnownTopic, Refused, RestoreProgress, Transact, TransactionRecord, event_bytes,
+use crate::api::{
+    BackupRecord, CallId, KnownTopic, Refused, RestoreProgress, SavedAck, StagedWork, Transact,
+    TransactionRecord, event_bytes,
 };
-use crate::api::internal::{SavedAck, StagedWork};
 use crate::coordination::transactions;
 use crate::task::{Catch, Context, Next, Step};
 use crate::units::u64_of;

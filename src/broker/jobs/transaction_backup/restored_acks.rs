@@ -1,11 +1,10 @@
 //! Gives a restored transaction the deliveries that it acknowledges.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::{JobAnswer, JobCommand};
-use chronon_core::events::{EventsCommand, MemberId};
+use chronon_core::events::{EventsCommand, JobAnswer, JobCommand, MemberId};
 use chronon_core::types::Hash;
 
-use crate::api::internal::{Acknowledgement, Membership, Refused, RestoreProgress, StagedWork, Transact};
+use crate::api::{Acknowledgement, Membership, Refused, RestoreProgress, StagedWork, Transact};
 use crate::scheduler::id_of;
 use crate::task::{Catch, Context, Step};
 use crate::topics;

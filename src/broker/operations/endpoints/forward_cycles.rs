@@ -4,7 +4,7 @@ use chronon_core::catalog::{Endpoint, TOPIC_SCHEME};
 use chronon_core::collections::sorted::SortedSet;
 
 use super::super::endpoint_groups::stored_filter;
-use crate::api::internal::{Field, Refused};
+use crate::api::{Field, Refused};
 use crate::task::{Context, Next, Step};
 use crate::topics;
 

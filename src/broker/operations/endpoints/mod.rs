@@ -11,10 +11,9 @@ use chronon_text::shell_word;
 pub(crate) use super::endpoint_groups::Intake;
 use super::{access, endpoint_groups, groups};
 use crate::access::Viewer;
-use crate::api::internal::Hosts;
-use crate::api::internal::{
-    EndpointState, Field, Header, ListEndpoints, Refused, RemoveEndpoint, SetEndpoint, WEBHOOK_ENDPOINT,
-    WebhookUrl, signing_key,
+use crate::api::{
+    EndpointState, Field, Header, Hosts, ListEndpoints, Refused, RemoveEndpoint, SetEndpoint,
+    WEBHOOK_ENDPOINT, WebhookUrl, signing_key,
 };
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;

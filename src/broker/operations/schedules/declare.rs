@@ -10,8 +10,10 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::internal::{Declaration, EarlyDue, EventData, FieldTable};
-use chronon_core::events::{Due, EventName, EventsAnswer, EventsCommand, Rule, TopicConfig};
+use chronon_core::events::{
+    Declaration, Due, EarlyDue, EventData, EventName, EventsAnswer, EventsCommand, FieldTable, Rule,
+    TopicConfig,
+};
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 
@@ -19,7 +21,7 @@ use super::older_schema::{Preparation, Succession};
 use super::outstanding::{Moment, Outstanding};
 use super::stored::{await_planner, describe, settled};
 use crate::access::Viewer;
-use crate::api::internal::{Partition, Refused, Retry, Schedule, ScheduleOptions, SetSchedule};
+use crate::api::{Partition, Refused, Retry, Schedule, ScheduleOptions, SetSchedule};
 use crate::format::Packer;
 use crate::recurrence::{self, Series, Terms};
 use crate::task::{Catch, Context, Next, Step};

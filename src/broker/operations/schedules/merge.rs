@@ -3,7 +3,7 @@
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{Expires, Rule};
 
-use crate::api::internal::{CatchUp, Refused, ScheduleOptions, SetSchedule, UpdateSchedule};
+use crate::api::{CatchUp, Refused, ScheduleOptions, SetSchedule, UpdateSchedule};
 use crate::recurrence;
 use crate::topics::Definition;
 

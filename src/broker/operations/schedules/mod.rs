@@ -8,11 +8,12 @@ mod stored;
 
 use std::sync::Arc;
 
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Due, EventsCommand, META_BYTES_MAX, NAME_BYTES_MAX, Published, Refusal, Rule};
+use chronon_core::events::{
+    Due, EventData, EventsCommand, META_BYTES_MAX, NAME_BYTES_MAX, Published, Refusal, Rule,
+};
 
 use crate::access::{self, Viewer};
-use crate::api::internal::{
+use crate::api::{
     Backfill, Backfilled, CallId, DeleteSchedule, Field, GetSchedule, Item, ListSchedules, ListedSchedule,
     PauseSchedule, Receipt, Refused, Schedule, SetSchedule, TriggerSchedule, UpdateSchedule,
     WEBHOOK_TOPIC_PREFIX, error_text,

@@ -9,7 +9,7 @@ use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{Due, EventState, EventView, EventsCommand, NameHash, PastEnd, PastName};
 use chronon_core::types::{Nanos, Timestamp};
 
-use crate::api::internal::{ErrorCode, Partition, Refused};
+use crate::api::{ErrorCode, Partition, Refused};
 use crate::recurrence::{Series, label, occurrence_name};
 use crate::task::{Catch, Context, Step};
 use crate::topics::{self, Definition, ScheduleRecord};

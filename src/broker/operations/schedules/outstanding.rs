@@ -8,7 +8,7 @@ use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{EventName, EventState, EventView};
 
 use super::older_schema::{due_in, require_id};
-use crate::api::internal::{Partition, Refused};
+use crate::api::{Partition, Refused};
 use crate::recurrence::{Series, instant_of, label};
 use crate::task::{Context, Step};
 use crate::topics::{self, AtRisk, Definition};

@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::events::internal::ScheduleRole;
-use chronon_core::events::{EventName, FateQuery, FateView};
+use chronon_core::events::{EventName, FateQuery, FateView, ScheduleRole};
 
-use crate::api::internal::{Partition, Refused, Schedule};
+use crate::api::{Partition, Refused, Schedule};
 use crate::operations::ids::is_scheduled;
 use crate::recurrence::occurrence_name;
 use crate::report::Skipped;

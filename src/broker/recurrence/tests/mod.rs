@@ -4,14 +4,13 @@ mod clock_changes;
 mod dialects;
 mod reference;
 
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Due, EventName, Rule};
+use chronon_core::events::{Due, EventData, EventName, Rule};
 use jiff::Timestamp;
 
 use jiff::tz::TimeZoneDatabase;
 
 use super::{Series, Terms, label, zone_name};
-use crate::api::internal::ScheduleOptions;
+use crate::api::ScheduleOptions;
 use crate::io::Zone;
 
 fn zone(name: &str) -> Zone {

@@ -4,15 +4,14 @@ use std::sync::Arc;
 
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Due, EventsQuery, EventsView, Published, Rule};
+use chronon_core::events::{Due, EventData, EventsQuery, EventsView, Published, Rule};
 
 use super::super::occurrence_ids::{id_life_ms, known_occurrences};
 use super::super::partition::log_time_ms;
 use super::super::publish::publish_occurrences;
 use super::super::schedule_records::ScheduleRecord;
 use super::super::schedules::{Definition, PLAN_INSTANTS};
-use crate::api::internal::{CatchUp, Refused, error_text};
+use crate::api::{CatchUp, Refused, error_text};
 use crate::recurrence::{self, Series, Terms, label, occurrence, occurrence_name};
 use crate::report::{Report, ScheduleNotice, Skipped};
 use crate::task::{Context, Step};

@@ -7,15 +7,16 @@ use std::sync::Arc;
 
 use chronon_core::catalog::CatalogCommand;
 use chronon_core::codec;
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Due, EventName, EventView, EventsQuery, EventsView, Published, TopicConfig};
+use chronon_core::events::{
+    Due, EventData, EventName, EventView, EventsQuery, EventsView, Published, TopicConfig,
+};
 use chronon_core::types::Hash;
 
 use super::super::catalog::{change, close_partitions, create, free_name, list_with_prefix};
 use super::super::partition::prompt_views;
 use super::super::publish::publish_all;
 use super::{EditIntent, FINISH_EDIT};
-use crate::api::internal::{INTENT_TOPIC_PREFIX, KnownTopic, Receipt, Refused};
+use crate::api::{INTENT_TOPIC_PREFIX, KnownTopic, Receipt, Refused};
 use crate::scheduler::id_of;
 use crate::task::{Catch, Context, Next, Step, encoded};
 

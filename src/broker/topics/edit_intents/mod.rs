@@ -21,7 +21,7 @@ use super::decide_schema;
 use super::schedule_moves::settle_schedule;
 use super::schedule_records::ScheduleRecord;
 use super::schedules::{COMMIT_MS_MAX, Definition};
-use crate::api::internal::{INTENT_TOPIC_PREFIX, KnownTopic, Partition, Refused};
+use crate::api::{INTENT_TOPIC_PREFIX, KnownTopic, Partition, Refused};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step};
 use crate::units::span_ms;

@@ -6,12 +6,10 @@ use std::sync::Arc;
 
 use chronon_core::builtin::{BuiltinError, BuiltinQuery};
 use chronon_core::codec;
-use chronon_core::events::internal::{
-    Command, Declaration, Encoding, EventData, FieldTable, ScheduleGuard, SchedulePage, ScheduleRole,
-};
 use chronon_core::events::{
-    EventName, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, ExtendedAnswer,
-    ExtendedCommand, FateQuery, FateView, RecurringView,
+    Command, Declaration, Encoding, EventData, EventName, EventsAnswer, EventsCommand, EventsError,
+    EventsQuery, EventsView, ExtendedAnswer, ExtendedCommand, FateQuery, FateView, FieldTable, RecurringView,
+    ScheduleGuard, SchedulePage, ScheduleRole,
 };
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
@@ -19,7 +17,7 @@ use chronon_core::types::{GroupId, Op};
 use self::identity::identify;
 use super::activation::{ask_form, decide_schema};
 use super::partition::{try_execute, view};
-use crate::api::internal::{CatchUp, Partition, Refused, topic_of};
+use crate::api::{CatchUp, Partition, Refused, topic_of};
 use crate::io::Zone;
 use crate::recurrence::{self, Series, Terms};
 use crate::scheduler::Failure;

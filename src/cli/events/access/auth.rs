@@ -24,7 +24,7 @@ use crate::events::ServerArgs;
 use crate::output::{Answer, rows, warn};
 use crate::status::survey::Survey;
 use chronon_frontend::shared::KeySet;
-use chronon_wire::internal::ext;
+use chronon_wire::proto::ext;
 
 /// Turn access control on or off, and show its state.
 ///

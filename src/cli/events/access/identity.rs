@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use super::ask;
 use crate::events::ServerArgs;
 use crate::output::{Answer, table};
-use chronon_wire::internal::ext;
-use chronon_wire::internal::ext::right::Action;
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::right::Action;
 
 /// Manage identities: the users and programs that have rights and quotas.
 #[derive(Args, Debug)]

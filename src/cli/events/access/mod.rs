@@ -9,7 +9,7 @@ use tonic::transport::Channel;
 use tonic::{Response, Status};
 
 use super::{ServerArgs, block_on, connect};
-use chronon_wire::internal::ext::access_service_client::AccessServiceClient;
+use chronon_wire::proto::ext::access_service_client::AccessServiceClient;
 
 pub(crate) use auth::{AuthVerb, auth};
 pub(super) use auth::{enable, is_enabled};

@@ -12,7 +12,7 @@ use super::identity::RightsArgs;
 use crate::events::{ServerArgs, block_on, connect, lists};
 use crate::output::{Answer, table};
 use crate::times::{fixed_span, span_ms};
-use chronon_wire::internal::ext;
+use chronon_wire::proto::ext;
 
 /// Manage API tokens, with which clients prove their identity.
 #[derive(Args, Debug)]

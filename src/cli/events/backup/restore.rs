@@ -9,9 +9,9 @@ use anyhow::Context as _;
 use chronon_frontend::format::{
     Decoder, Latest, Restoring, enables_access, is_event, loss_warning, topic_of,
 };
-use chronon_wire::internal::ext::backup_record::What;
-use chronon_wire::internal::ext::cluster_service_client::ClusterServiceClient;
-use chronon_wire::internal::ext::{BackupRecord, RestoreResponse};
+use chronon_wire::proto::ext::backup_record::What;
+use chronon_wire::proto::ext::cluster_service_client::ClusterServiceClient;
+use chronon_wire::proto::ext::{BackupRecord, RestoreResponse};
 use clap::Args;
 use serde_json::json;
 use tokio::sync::mpsc;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use chronon_broker::api::internal::LeftOutPartitions;
+use chronon_broker::api::LeftOutPartitions;
 use chronon_frontend::format::Contents;
 use chronon_text::escape_line;
 use serde_json::json;

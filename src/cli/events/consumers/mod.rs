@@ -16,11 +16,10 @@ use crate::output::Answer;
 use crate::output::{counted, table};
 use crate::times::{ZoneArgs, fixed_span, refuse_unix_time, span_ms, span_ms_or_unset};
 use chronon_client::events::Events;
-use chronon_wire::internal::cronos_db as pb;
-use chronon_wire::internal::ext::group_service_client::GroupServiceClient;
 use chronon_wire::proto::cronos_db::GroupMode;
-use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::group_service_client::GroupServiceClient;
 use chronon_wire::proto::ext::seek_group_request::To;
+use chronon_wire::proto::{cronos_db as pb, ext};
 
 /// Create, inspect, pause, rewind and delete consumer groups.
 #[derive(Args, Debug)]
@@ -56,7 +55,7 @@ enum ConsumersVerb {
         #[arg(long)]
         latest: bool,
         /// Dead-letter an event after this many attempts; 0 is unlimited [default: 85, which take three days].
-        #[arg(long = "max-attempts", aliases = ["attempts", "max-deliver"], value_name = "N")]
+        #[arg(long = "max-attempts", value_name = "N")]
         max_deliver: Option<u32>,
         /// Treat a delivery as failed if it is not acknowledged within this time [default: 30s].
         #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
@@ -105,7 +104,7 @@ enum ConsumersVerb {
         #[command(flatten)]
         of: GroupName,
         /// Dead-letter an event after this many attempts; 0 is unlimited.
-        #[arg(long = "max-attempts", aliases = ["attempts", "max-deliver"], value_name = "N", group = "change")]
+        #[arg(long = "max-attempts", value_name = "N", group = "change")]
         max_deliver: Option<u32>,
         /// Treat a delivery as failed if it is not acknowledged within this time.
         #[arg(long, group = "change", value_name = "SPAN", value_parser = fixed_span)]

@@ -4,13 +4,11 @@ use anyhow::ensure;
 use prost::Message as _;
 
 use super::row::Event;
-use chronon_client::events::internal::check_options;
 use chronon_client::events::{Events, EventsError};
-use chronon_wire::internal::cronos_db as pb;
-use chronon_wire::internal::cronos_db::event_service_client::EventServiceClient;
-use chronon_wire::internal::ext;
-use chronon_wire::internal::ext::event_stream_client::EventStreamClient;
-use chronon_wire::internal::ext::topic_service_client::TopicServiceClient;
+use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
+use chronon_wire::proto::ext::event_stream_client::EventStreamClient;
+use chronon_wire::proto::ext::topic_service_client::TopicServiceClient;
+use chronon_wire::proto::{cronos_db as pb, ext};
 
 /// Events, each with its place `P` in the input.
 pub(super) struct Batch<'a, P> {
@@ -46,7 +44,6 @@ impl<'a, P> Batch<'a, P> {
     /// about no single event, and some may have been stored.
     pub(super) async fn publish(&mut self, to: &Events) -> anyhow::Result<Vec<(P, Result<Stored, String>)>> {
         let Self { places, events, topic, .. } = std::mem::replace(self, Self::new(self.topic));
-        check_options(to, &events).await?;
         let mut results = Vec::new();
         for run in events.chunk_by(|a, b| a.payload.is_empty() == b.payload.is_empty()) {
             // ChronosDB's batch call refuses an empty payload.

@@ -39,7 +39,7 @@ use crate::output::{Answer, Format, note, print_and_exit, progress, warn};
 use crate::times::ZoneArgs;
 use batch::{Batch, Stored};
 use chronon_client::events::Events;
-use chronon_wire::internal::cronos_db::JobOptions;
+use chronon_wire::proto::cronos_db::JobOptions;
 use dates::DateOrder;
 use encoding::Encoding;
 use lines::Lines;

@@ -10,10 +10,10 @@ use chronon_text::{Span, TimeZone, is_empty_date};
 
 use super::dates::{DateOrder, Dates};
 use super::schedules::Rule;
-use chronon_client::events::{Due, NewEvent, internal};
-use chronon_core::events::internal::JobOptions;
+use chronon_client::events::{Due, NewEvent};
+use chronon_core::events::JobOptions;
 use chronon_frontend::shared::validate::{Draft, Field, InvalidEvent};
-use chronon_wire::internal::cronos_db as pb;
+use chronon_wire::proto::cronos_db as pb;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) enum Column {
@@ -213,8 +213,7 @@ impl<'a> Reading<'a> {
         draft.check_offline().map_err(|error| error_text(&error))?;
         let event = NewEvent::new(self.topic, row.payload).named(row.id).key(row.key).due(due);
         let event = ttl.into_iter().fold(event, NewEvent::ttl);
-        let mut message =
-            internal::into_message(internal::with_job(event, job)).map_err(|why| why.to_string())?;
+        let mut message = event.job_options(job).into_message().map_err(|why| why.to_string())?;
         message.meta.extend(meta);
         let immediate = match due {
             _ if rule.is_some() => None,

@@ -7,11 +7,10 @@ use chronon_text::{Span, TimeZone};
 use prost::Message as _;
 use tokio::task::JoinSet;
 
-use chronon_client::events::internal::check_options;
 use chronon_client::events::{Events, EventsError};
-use chronon_wire::internal::cronos_db as pb;
-use chronon_wire::internal::ext::SetRecurringRequest;
-use chronon_wire::internal::ext::schedule_service_client::ScheduleServiceClient;
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::ext::SetRecurringRequest;
+use chronon_wire::proto::ext::schedule_service_client::ScheduleServiceClient;
 
 /// A valid rule of a recurring schedule.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -64,7 +63,6 @@ impl Declarations {
     pub(super) async fn send(&mut self, to: &Events) -> anyhow::Result<Vec<(u64, Result<(), String>)>> {
         let mut calls = JoinSet::new();
         for (line, request) in std::mem::take(self).waiting {
-            check_options(to, request.event.as_slice()).await?;
             let client = to.clone();
             let set = |channel, request| async move {
                 ScheduleServiceClient::new(channel).set_recurring(request).await

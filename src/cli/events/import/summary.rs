@@ -9,7 +9,7 @@ use super::batch::Stored;
 use super::row::Event;
 use super::schedules::Rule;
 use crate::output::{Answer, counted, table, text_or_hex};
-use chronon_wire::internal::cronos_db as pb;
+use chronon_wire::proto::cronos_db as pb;
 
 #[derive(Default)]
 pub(super) struct Summary {

@@ -15,7 +15,7 @@ use super::lines::{Lines, ROW_BYTES_MAX};
 use super::row::Reading;
 use super::rows::Rows;
 use crate::Cli;
-use chronon_wire::internal::cronos_db as pb;
+use chronon_wire::proto::cronos_db as pb;
 
 type Parsed = Vec<(u64, Result<pb::Event, String>)>;
 

@@ -8,7 +8,7 @@ use clap::builder::NonEmptyStringValueParser;
 use serde_json::{Map, Value, json};
 
 use crate::times::{fixed_span, span_ms};
-use chronon_wire::internal::cronos_db::JobOptions;
+use chronon_wire::proto::cronos_db::JobOptions;
 
 /// The options of a job. Those that are not given come from the consumer group.
 #[derive(Args, Debug)]
@@ -21,7 +21,7 @@ pub(in crate::events) struct JobArgs {
     #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
     flow: Option<String>,
     /// Dead-letter the event after this many attempts; 0 is unlimited [default: the consumer group's].
-    #[arg(long, aliases = ["attempts", "max-deliver"], value_name = "N")]
+    #[arg(long, value_name = "N")]
     max_attempts: Option<u32>,
     /// The delay before the first retry [default: the consumer group's].
     #[arg(long, value_name = "SPAN", value_parser = fixed_span)]

@@ -17,13 +17,13 @@ use super::recurring::{self, OptionsArgs};
 use super::{ServerArgs, block_on, connect, dev, time};
 use crate::output::Answer;
 use crate::times::{ZoneArgs, fixed_length, since_1970, span_ms, span_ms_or_unset};
-use chronon_broker::api::internal::{WEBHOOK_METHODS, WEBHOOK_OVERFLOW_TOPIC};
-use chronon_client::events::{Due, draw_name, internal};
-use chronon_wire::internal::cronos_db::PublishStatus;
-use chronon_wire::internal::ext;
-use chronon_wire::internal::ext::schedule_webhook_request::Timing;
-use chronon_wire::internal::ext::scheduled_webhook::Outcome;
-use chronon_wire::internal::ext::webhook_service_client::WebhookServiceClient;
+use chronon_broker::api::{WEBHOOK_METHODS, WEBHOOK_OVERFLOW_TOPIC};
+use chronon_client::events::{Due, draw_name};
+use chronon_wire::proto::cronos_db::PublishStatus;
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::schedule_webhook_request::Timing;
+use chronon_wire::proto::ext::scheduled_webhook::Outcome;
+use chronon_wire::proto::ext::webhook_service_client::WebhookServiceClient;
 pub(super) use headers::{HeaderArg, read_headers};
 
 /// Post to a URL now, after a delay, at a time, or on a cron schedule.
@@ -108,8 +108,6 @@ pub(crate) fn webhook(args: &WebhookArgs) -> anyhow::Result<Answer> {
         (false, true) => Subject::Replacement,
         (false, false) => Subject::Event,
     })?;
-    let has_new_fields =
-        job.is_some() || [&args.tenant, &args.method, &args.secret].iter().any(|flag| flag.is_some());
     let mut request = ext::ScheduleWebhookRequest {
         url: args.url.clone(),
         body: body.into(),
@@ -141,10 +139,7 @@ pub(crate) fn webhook(args: &WebhookArgs) -> anyhow::Result<Answer> {
     let is_later = args.after.is_some() || args.at.is_some();
     let due = is_later.then(|| args.zone.due(args.after, args.at.as_ref(), SystemTime::now())).transpose()?;
     block_on(async {
-        let events = internal::for_one_event(&connect(&args.server).await?);
-        if has_new_fields {
-            internal::require_jobs(&events).await?;
-        }
+        let events = connect(&args.server).await?.for_one_event();
         if let Some(due) = due {
             let due = dev::due_by_cluster(&events, due, (args.after, args.at.is_some()), &args.zone).await?;
             request.timing = Some(match due {

@@ -19,7 +19,7 @@ use tokio::io::AsyncWrite;
 
 use super::login::Login;
 use super::token::Token;
-use chronon_wire::internal::ALLOW_PARTIAL;
+use chronon_wire::proto::ALLOW_PARTIAL;
 
 /// The headers that a connection adds.
 #[derive(Clone, Debug)]

@@ -3,22 +3,24 @@
 //! Those that [`BuiltinQuery`] and [`BuiltinView`] have no variant for travel as a register's key and
 //! value. The kind of the consensus group and a tag tell them apart.
 
+mod queries;
+
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::BuiltinState;
 use super::model::{Query, View};
-use super::released::{BuiltinQuery, BuiltinView};
 use crate::catalog::access::{AccessPage, AccessQuery};
 use crate::catalog::{CatalogQuery, Layout, Topic, TopicEntry};
 use crate::codec;
 use crate::coordinator::{Coordinated, CoordinatorQuery};
 use crate::events::{FateQuery, FateView};
 use crate::format::tags;
-use crate::kernel::internal::FreezeRequest;
+use crate::kernel::FreezeRequest;
 use crate::placement::{MapQuery, MapView};
 use crate::types::Blob;
 use crate::types::slices::ExcerptRequest;
+pub use queries::{BuiltinQuery, BuiltinView};
 
 impl<'a> Query<'a> {
     /// Returns `None` for a query that is malformed, or that the group's application does not have.
@@ -75,8 +77,7 @@ impl BuiltinQuery {
         Self::Value { key: Blob::from(query.key()) }
     }
 
-    /// Unstable: returns true if this is a query of [`Self::placement`].
-    #[doc(hidden)]
+    /// Returns true if this is a query of [`Self::placement`].
     pub fn is_placement(&self) -> bool {
         let Self::Value { key } = self else { return false };
         matches!(codec::decode::<(_, MapQuery)>(key.as_slice()), Ok((tags::PLACEMENT_QUERY, _)))
@@ -87,8 +88,7 @@ impl BuiltinQuery {
         Self::Value { key: Blob::from(codec::encode(&(tags::LAYOUT_QUERY, query))) }
     }
 
-    /// Unstable: like [`Self::layouts`], for whole entries. Only builds that support schema 3 know this query.
-    #[doc(hidden)]
+    /// Like [`Self::layouts`], for whole entries. Only builds that support schema 3 know this query.
     pub fn topic_entries(query: &CatalogQuery) -> Self {
         Self::Value { key: Blob::from(codec::encode(&(tags::ENTRIES_QUERY, query))) }
     }
@@ -98,27 +98,23 @@ impl BuiltinQuery {
         Self::Value { key: Blob::from(codec::encode(&(tags::COORDINATOR_QUERY, query))) }
     }
 
-    /// Unstable: wraps a request for a frozen state in the same way. Only builds that support schema 3 know it.
-    #[doc(hidden)]
+    /// Wraps a request for a frozen state in the same way. Only builds that support schema 3 know it.
     pub fn freeze(request: &FreezeRequest) -> Self {
         Self::Value { key: Blob::from(codec::encode(&(tags::FREEZE_QUERY, request))) }
     }
 
-    /// Unstable: unwraps [`Self::freeze`].
-    #[doc(hidden)]
+    /// Unwraps [`Self::freeze`].
     pub fn freeze_request(&self) -> Option<FreezeRequest> {
         let Self::Value { key } = self else { return None };
         codec::decode(key.as_slice().strip_prefix(&[tags::FREEZE_QUERY])?).ok()
     }
 
-    /// Unstable: wraps a request for items of the log in the same way. Only builds that support schema 3 know it.
-    #[doc(hidden)]
+    /// Wraps a request for items of the log in the same way. Only builds that support schema 3 know it.
     pub fn excerpts(request: &ExcerptRequest) -> Self {
         Self::Value { key: Blob::from(codec::encode(&(tags::EXCERPT_QUERY, request))) }
     }
 
-    /// Unstable: unwraps [`Self::excerpts`].
-    #[doc(hidden)]
+    /// Unwraps [`Self::excerpts`].
     pub fn excerpt_request(&self) -> Option<ExcerptRequest> {
         let Self::Value { key } = self else { return None };
         codec::take_within::<_, { 64 << 10 }>(&mut key.as_slice().strip_prefix(&[tags::EXCERPT_QUERY])?).ok()
@@ -149,8 +145,7 @@ impl BuiltinView {
         codec::decode(value.as_slice()).ok()
     }
 
-    /// Unstable: unwraps the answer to [`BuiltinQuery::topic_entries`]. Returns `None` for any other answer.
-    #[doc(hidden)]
+    /// Unwraps the answer to [`BuiltinQuery::topic_entries`]. Returns `None` for any other answer.
     pub fn topic_entries(&self) -> Option<Vec<TopicEntry>> {
         let Self::Value(Some(value)) = self else { return None };
         codec::decode(value.as_slice()).ok()

@@ -93,8 +93,7 @@ pub enum AccessCommand {
         /// The time until the token expires.
         lifetime: Option<Nanos>,
     },
-    /// Unstable: adds what the state lacks of a part of a backup. It needs schema 3.
-    #[doc(hidden)]
+    /// Adds what the state lacks of a part of a backup. It needs schema 3.
     Restore(SavedAccess),
 }
 

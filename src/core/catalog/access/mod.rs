@@ -12,7 +12,6 @@ mod commands;
 mod error;
 mod identity;
 mod jwt;
-mod released;
 mod saved;
 #[cfg(test)]
 mod tests;
@@ -31,7 +30,6 @@ pub use commands::{ADMIN, AccessAnswer, AccessCommand};
 pub use error::AccessError;
 pub use identity::{Action, Allotment, Identity, Pattern, Quota, Right};
 pub use jwt::{JwtAlgorithm, JwtIssuer, JwtKey};
-pub use released::ACCESS_SCHEMA;
 #[doc(hidden)]
 pub use saved::SavedAccess;
 
@@ -97,7 +95,7 @@ pub struct AccessQuery {
 pub struct AccessPage {
     /// The revision of the state that answered.
     pub revision: u64,
-    /// True if [`ACCESS_SCHEMA`] is active.
+    /// True if the active schema has access control.
     pub is_active: bool,
     /// The query for the next page, unless this is the last.
     pub next: Option<AccessQuery>,
@@ -106,7 +104,6 @@ pub struct AccessPage {
 
 impl AccessPage {
     /// Leaves the rows after the first `count` to the next page. Returns false if there are none.
-    #[doc(hidden)]
     pub fn shorten(&mut self, count: usize) -> bool {
         if self.rows.len() <= count {
             return false;

@@ -31,8 +31,7 @@ pub enum SavedAccess {
 }
 
 impl AccessState {
-    /// Unstable: divides the state into the parts of a backup.
-    #[doc(hidden)]
+    /// Divides the state into the parts of a backup.
     pub fn saved(&self) -> Vec<SavedAccess> {
         let mut parts = Vec::new();
         let mut by_identity = SortedMap::<&String, Vec<Token>>::new();

@@ -44,6 +44,11 @@ impl CoordinatorCommand {
     pub fn body(&self) -> Vec<u8> {
         codec::encode(&(tags::COORDINATOR, self))
     }
+
+    /// Decodes a command body. Returns `None` for a body of another command type.
+    pub fn read(body: &[u8]) -> Option<Result<Self, CodecError>> {
+        tags::strip(body, tags::COORDINATOR).map(codec::decode)
+    }
 }
 
 impl LayoutCommand {
@@ -61,8 +66,7 @@ impl PlacementCommand {
 }
 
 impl Endpoint {
-    /// Unstable: returns the signing secrets and the custom headers.
-    #[doc(hidden)]
+    /// Returns the signing secrets and the custom headers.
     pub fn decoded_secrets(&self) -> EndpointSecrets<'_> {
         EndpointSecrets::decode(&self.secrets)
     }

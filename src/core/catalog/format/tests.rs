@@ -5,7 +5,8 @@ use alloc::vec::Vec;
 
 use crate::catalog::{Catalog, CatalogCommand, CatalogState, ChangeAnswer, Endpoint, TopicChange};
 use crate::codec;
-use crate::events::{LOG_KEPT_MAX, TopicConfig};
+use crate::events::TopicConfig;
+use crate::format::fields::LOG_KEPT_MAX;
 use crate::kernel::{ChrApplication, Cursor, Schema};
 use crate::types::{Nanos, Prng, Timestamp, u64_of, usize_of};
 

@@ -77,12 +77,6 @@ impl<K: Numbered, V: Copy> RadixMap<K, V> {
         leaves.iter().zip(keys).for_each(|(leaf, key)| leaf.fetch_entries(key));
     }
 
-    /// The former name of [`Self::prefetch`].
-    #[deprecated(note = "renamed to `prefetch`")]
-    pub fn foresee(&self, keys: &[K]) {
-        self.prefetch(keys)
-    }
-
     /// Returns the entry with the lowest key.
     pub fn first(&self) -> Option<(&K, &V)> {
         let leaf = self.root.leaf(0);

@@ -1,4 +1,4 @@
-//! The envelope in which released types and peer protocols up to 5 carry Raft's messages.
+//! The envelope in which peer protocols up to 5 and the Raft library carry Raft's messages.
 //!
 //! They know only [`VsrMessage`]. A Raft message is a [`VsrMessage::Entries`] there, whose first entry
 //! is an envelope: an entry of kind `Genesis` that holds the message's fields. Log entries follow it
@@ -11,37 +11,30 @@ use bytes::Bytes;
 
 use super::message::{GroupMessage, RaftMessage, VsrMessage};
 use crate::codec;
+use crate::codec::wire::{Decode, Decoder, Encode, Encoder, error, impl_borrow_decode};
 use crate::types::{CommitIndex, Entry, EntryKind, View};
 
-/// A [`GroupMessage`] for an observer that only borrows the released message.
-#[derive(Debug)]
-pub enum MessageView<'a> {
-    /// As [`GroupMessage::Vsr`].
-    Vsr(&'a VsrMessage),
-    /// As [`GroupMessage::Raft`], with a borrow of the message's log entries that outlives the view.
-    Raft(RaftMessage, &'a [Entry]),
-}
-
-impl<'a> MessageView<'a> {
-    /// Returns the meaning of a released message.
-    #[inline]
-    pub fn of(message: &'a VsrMessage) -> Self {
-        match message {
-            VsrMessage::Entries { entries, .. } if let Some(raft) = RaftMessage::open(message) => {
-                Self::Raft(raft, &entries[1..])
-            }
-            _ => Self::Vsr(message),
+impl Encode for GroupMessage {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), error::EncodeError> {
+        match self {
+            Self::Vsr(message) => message.encode(encoder),
+            Self::Raft(message) => VsrMessage::from(message.clone()).encode(encoder),
         }
     }
 }
 
+impl<C> Decode<C> for GroupMessage {
+    fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, error::DecodeError> {
+        VsrMessage::decode(decoder).map(Self::from)
+    }
+}
+
+impl_borrow_decode!(GroupMessage);
+
 impl From<VsrMessage> for GroupMessage {
     #[inline]
     fn from(message: VsrMessage) -> Self {
-        match MessageView::of(&message) {
-            MessageView::Vsr(_) => Self::Vsr(message),
-            MessageView::Raft(raft, _) => Self::Raft(raft),
-        }
+        RaftMessage::open(&message).map_or(Self::Vsr(message), Self::Raft)
     }
 }
 
@@ -57,7 +50,7 @@ impl From<GroupMessage> for VsrMessage {
 
 impl RaftMessage {
     /// Returns the Raft message that `message` carries, if it carries a well-formed one.
-    pub fn open(message: &VsrMessage) -> Option<Self> {
+    pub(super) fn open(message: &VsrMessage) -> Option<Self> {
         let VsrMessage::Entries { entries, .. } = message else { return None };
         let (envelope, carried) = entries.split_first()?;
         if envelope.header().kind() != EntryKind::Genesis {
@@ -91,19 +84,3 @@ impl Entry {
         Self::without_parent(EntryKind::Genesis, Default::default(), payload)
     }
 }
-
-notation_enum!(VsrMessage {
-    "prepare" => Prepare { view, commit, entry },
-    "prepare-ok" => PrepareOk { view, from, to, hash },
-    "start-view-change" => StartViewChange { view },
-    "do-view-change" => DoViewChange(message),
-    "start-view" => StartView { view, commit, headers },
-    "request-entries" => RequestEntries { from, to },
-    "covered" => Covered { to },
-    "entries" => Entries { log_view, commit, entries },
-    "request-read-index" => RequestReadIndex { token },
-    "confirm-view" => ConfirmView { view, round },
-    "view-confirmed" => ViewConfirmed { view, round },
-    "read-index" => ReadIndex { token, index },
-    "hand-over" => HandOver { view },
-} carries RaftMessage);

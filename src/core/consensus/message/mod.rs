@@ -7,10 +7,10 @@ use alloc::vec::Vec;
 pub use raft::RaftMessage;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::types::{CommitIndex, Entry, EntryHeader, Hash, Op, View};
+use crate::types::{CommitIndex, Entry, EntryHeader, Hash, Notation, NotationError, Op, Scanner, View};
 
-/// A message between two replicas of a group. It has no encoding of its own, so it may gain variants.
-#[derive(Clone, Debug)]
+/// A message between two replicas of a group.
+#[derive(Clone, Debug, Eq, PartialEq)]
 pub enum GroupMessage {
     /// A message of VSR, or one for reads or repair under either protocol.
     Vsr(VsrMessage),
@@ -19,7 +19,7 @@ pub enum GroupMessage {
 }
 
 /// A protocol message of one group. The names follow Viewstamped Replication Revisited (VRR).
-/// Raft shares the messages for reads and repair. For its own, see [`RaftMessage::open`].
+/// Raft shares the messages for reads and repair.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum VsrMessage {
@@ -168,3 +168,38 @@ pub struct SuffixEntry {
 }
 
 notation_struct!("slot" => SuffixEntry { header, present, nack });
+
+notation_enum!(VsrMessage {
+    "prepare" => Prepare { view, commit, entry },
+    "prepare-ok" => PrepareOk { view, from, to, hash },
+    "start-view-change" => StartViewChange { view },
+    "do-view-change" => DoViewChange(message),
+    "start-view" => StartView { view, commit, headers },
+    "request-entries" => RequestEntries { from, to },
+    "covered" => Covered { to },
+    "entries" => Entries { log_view, commit, entries },
+    "request-read-index" => RequestReadIndex { token },
+    "confirm-view" => ConfirmView { view, round },
+    "view-confirmed" => ViewConfirmed { view, round },
+    "read-index" => ReadIndex { token, index },
+    "hand-over" => HandOver { view },
+});
+
+/// The two protocols name their messages differently, so the text needs no tag.
+impl Notation for GroupMessage {
+    fn show(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        match self {
+            Self::Vsr(message) => message.show(f),
+            Self::Raft(message) => message.show(f),
+        }
+    }
+
+    fn scan(scanner: &mut Scanner<'_>) -> Result<Self, NotationError> {
+        let start = scanner.clone();
+        if let Ok(message) = RaftMessage::scan(scanner) {
+            return Ok(Self::Raft(message));
+        }
+        *scanner = start;
+        VsrMessage::scan(scanner).map(Self::Vsr)
+    }
+}

@@ -8,7 +8,7 @@ use crate::consensus::{ClusterClock, Context, Discard, Limits, Timeouts};
 use crate::types::{Entry, EntryKind, Mark, Membership, Now, Op, Protocol, StoredKind, Timestamp, View};
 
 impl Replica {
-    /// Returns true if [`Replica::propose`] may be called. The replica must be the primary of a
+    /// Returns true if [`Replica::propose_entry`] may be called. The replica must be the primary of a
     /// durable view, with room in its pipeline and no membership change or leadership transfer in
     /// progress.
     pub fn can_propose(&self, limits: &Limits) -> bool {
@@ -41,7 +41,6 @@ impl Replica {
 
     /// Appends `payload` as the next entry, sends it to the backups and returns its op. `timestamp`
     /// must come from [`Replica::next_timestamp`].
-    #[doc(hidden)] // Unstable.
     pub fn propose_entry(
         &mut self,
         ctx: &mut Context<'_>,

@@ -26,7 +26,6 @@ impl Replica {
 
     /// Installs a snapshot that is already current on this disk. `last` is its last entry and
     /// `membership` the membership at that op. Returns false if the replica does not need it.
-    #[doc(hidden)] // Unstable.
     pub fn install_snapshot(
         &mut self,
         ctx: &mut Context<'_>,

@@ -103,7 +103,6 @@ impl Replica {
     }
 
     /// Proposes a membership change as the next entry and returns its op.
-    #[doc(hidden)] // Unstable.
     pub fn change_membership(
         &mut self,
         ctx: &mut Context<'_>,
@@ -341,7 +340,6 @@ impl Replica {
 
     /// Starts participating as a voter. The node calls this once a quorum of the voters has
     /// recorded its boot.
-    #[doc(hidden)] // Unstable.
     pub fn start_voting(&mut self, ctx: &mut Context<'_>) {
         if !core::mem::take(&mut self.waits_to_vote) {
             return;

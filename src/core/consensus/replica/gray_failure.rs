@@ -19,7 +19,6 @@ impl Replica {
     /// Steps down if this primary has had no clock quorum, or a stalled disk, for too long.
     /// `disk_owes_since` is the time since which the disk has completed no pending operation.
     /// Called at every heartbeat.
-    #[doc(hidden)] // Unstable.
     pub fn check_health(
         &mut self,
         ctx: &mut Context<'_>,

@@ -59,7 +59,6 @@ pub enum NoHandOver {
 
 impl Replica {
     /// Starts a leadership transfer to `node`, which completes once that node holds the entire log.
-    #[doc(hidden)] // Unstable.
     pub fn transfer_leadership(&mut self, ctx: &mut Context<'_>, node: NodeId) -> Result<(), NoHandOver> {
         let now = ctx.now.monotonic;
         let to = self.members.index(node).filter(|index| self.members.is_voter(*index));

@@ -221,7 +221,6 @@ struct Timers {
 
 impl Replica {
     /// Handles a message from `from`.
-    #[doc(hidden)] // Unstable.
     pub fn receive(
         &mut self,
         ctx: &mut Context<'_>,
@@ -322,7 +321,6 @@ impl Replica {
     }
 
     /// Handles this group's part of a heartbeat from `from`.
-    #[doc(hidden)] // Unstable.
     pub fn receive_beat(&mut self, ctx: &mut Context<'_>, from: NodeId, beat: Beat) {
         if self.ignores(ctx, from) {
             return;
@@ -372,7 +370,6 @@ impl Replica {
     }
 
     /// Handles journal records that have become durable.
-    #[doc(hidden)] // Unstable.
     pub fn advance_durable(&mut self, ctx: &mut Context<'_>) {
         self.note_durable(ctx);
         self.settle(ctx);
@@ -418,7 +415,6 @@ impl Replica {
     }
 
     /// Fires the timers that are due.
-    #[doc(hidden)] // Unstable.
     pub fn fire_timers(&mut self, ctx: &mut Context<'_>) {
         let now = ctx.now.monotonic;
         if self.timers.progress.is_some_and(|at| at <= now) {
@@ -439,7 +435,7 @@ impl Replica {
         self.settle(ctx);
     }
 
-    /// Returns the time at which [`Replica::on_timeout`] is due.
+    /// Returns the time at which [`Replica::fire_timers`] is due.
     pub fn deadline(&self) -> Option<Monotonic> {
         let timers = Monotonic::sooner(self.timers.progress, self.timers.resend);
         let timers = Monotonic::sooner(timers, self.timers.closed);

@@ -74,7 +74,6 @@ impl Replica {
     }
 
     /// Requests a read index that covers everything committed so far.
-    #[doc(hidden)] // Unstable.
     pub fn start_read(&mut self, ctx: &mut Context<'_>) -> ReadTicket {
         if self.read_requests.token.is_some() {
             ctx.marks.hit(Mark::ReadsShareAnAsk);

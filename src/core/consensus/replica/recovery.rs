@@ -202,7 +202,6 @@ impl Replica {
     }
 
     /// Starts the recovered replica. This must be its first input.
-    #[doc(hidden)] // Unstable.
     pub fn start(&mut self, ctx: &mut Context<'_>) {
         let cut = self.drop_stale_noops(ctx);
         if cut.is_some() || self.durable != (self.view, self.log_view) {

@@ -68,7 +68,7 @@ impl Harness {
         }
     }
 
-    fn look_up(&mut self, at: At) -> Found {
+    fn look_up(&mut self, at: At) -> LookupResult {
         assert!(self.engine.archive_reaches(GROUP, at), "{at} is archived");
         assert!(self.act(|engine, out| engine.look_up(1, GROUP, at.into(), out)));
         self.found.pop().expect("a perfect disk answers at once")
@@ -126,10 +126,10 @@ fn every_entry_is_found_by_op_and_time_even_after_a_restart() {
     assert_eq!(Some(archived), chunks.last().and_then(|chunk| chunk.last()).map(|(header, _)| header.op()));
     for entry in log.iter().take_while(|entry| entry.op() <= archived) {
         let op = entry.op();
-        assert_eq!(bench.look_up(At::Op(op)), Found::Entries(vec![entry.clone()]), "op {op}");
+        assert_eq!(bench.look_up(At::Op(op)), LookupResult::Entries(vec![entry.clone()]), "op {op}");
         for earlier in [0, 1, 9] {
             let at = At::Time(Timestamp::from_nanos(op.get() * 10 - earlier));
-            assert_eq!(bench.look_up(at), Found::Entries(vec![entry.clone()]), "{at}");
+            assert_eq!(bench.look_up(at), LookupResult::Entries(vec![entry.clone()]), "{at}");
         }
     }
     assert!(!bench.engine.archive_reaches(GROUP, At::Op(archived.next())));
@@ -166,12 +166,12 @@ fn the_number_of_retained_chunks_is_bounded() {
     let newest = u64_of(chunks.len());
     assert_eq!(bench.engine.first_chunk(GROUP), Some(newest - 2));
     assert_eq!(bench.stored_chunks(), [newest - 2, newest - 1, newest], "older ones take no space");
-    assert_eq!(bench.look_up(At::Op(Op::new(1))), Found::Gone);
+    assert_eq!(bench.look_up(At::Op(Op::new(1))), LookupResult::Gone);
     let first_kept = chunks[chunks.len() - 3][0].0.op();
     let kept = &log[usize_of(first_kept.get()) - 1];
-    assert_eq!(bench.look_up(At::Op(first_kept)), Found::Entries(vec![kept.clone()]));
+    assert_eq!(bench.look_up(At::Op(first_kept)), LookupResult::Entries(vec![kept.clone()]));
     let below = first_kept.previous().expect("there are older ones");
-    assert_eq!(bench.look_up(At::Op(below)), Found::Gone);
+    assert_eq!(bench.look_up(At::Op(below)), LookupResult::Gone);
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn a_corrupt_chunk_is_reported_and_repaired_from_a_peer() {
         bench.corrupt_chunk(number, at);
         let op = chunks[2].last().expect("chunks have entries").0.op();
         if at < 5000 {
-            assert_eq!(bench.look_up(At::Op(op)), Found::Unreadable);
+            assert_eq!(bench.look_up(At::Op(op)), LookupResult::Unreadable);
         } else {
             bench.scrub(|_, done| done);
         }
@@ -201,7 +201,10 @@ fn a_corrupt_chunk_is_reported_and_repaired_from_a_peer() {
         assert!(!bench.take_file(&Bytes::from(damaged), false));
         assert!(bench.take_file(&other, false));
         assert_eq!(bench.corrupt(), None);
-        assert_eq!(bench.look_up(At::Op(op)), Found::Entries(vec![log[usize_of(op.get()) - 1].clone()]));
+        assert_eq!(
+            bench.look_up(At::Op(op)),
+            LookupResult::Entries(vec![log[usize_of(op.get()) - 1].clone()])
+        );
     }
 }
 
@@ -223,7 +226,7 @@ fn fetched_chunks_arrive_in_order_and_skip_only_what_the_peer_dropped() {
     assert!(!bench.take_file(&file, false));
     assert!(bench.take_file(&file, true), "peers have no earlier ones");
     assert_eq!(bench.engine.first_chunk(GROUP), Some(oldest));
-    assert_eq!(bench.look_up(At::Op(Op::new(1))), Found::Gone);
+    assert_eq!(bench.look_up(At::Op(Op::new(1))), LookupResult::Gone);
     // The chunks that it seals from here on match the peer's.
     bench.seal(&chunks[usize_of(oldest)..]);
     let newest = u64_of(chunks.len());
@@ -244,11 +247,11 @@ fn a_lost_payload_leaves_a_hole_and_keeps_the_chunk_identity() {
     peer.seal(&whole);
     let newest = u64_of(whole.len());
     assert_eq!(bench.file(newest), peer.file(newest), "later chunks match the peer's");
-    assert_eq!(bench.look_up(At::Op(op)), Found::Unreadable);
+    assert_eq!(bench.look_up(At::Op(op)), LookupResult::Unreadable);
     assert_eq!(bench.corrupt(), Some((GROUP, 2)));
     let file = peer.file(2);
     assert!(bench.take_file(&file, false));
-    assert_eq!(bench.look_up(At::Op(op)), Found::Entries(vec![log[usize_of(op.get()) - 1].clone()]));
+    assert_eq!(bench.look_up(At::Op(op)), LookupResult::Entries(vec![log[usize_of(op.get()) - 1].clone()]));
 }
 
 #[test]
@@ -398,7 +401,7 @@ fn writes_after_an_out_of_space_chunk_are_abandoned() {
 
     bench.seal(&chunks[1..6]);
     for op in 1..=last_op(&chunks[5]).get() {
-        assert!(matches!(bench.look_up(At::Op(Op::new(op))), Found::Entries(_)), "op {op}");
+        assert!(matches!(bench.look_up(At::Op(Op::new(op))), LookupResult::Entries(_)), "op {op}");
     }
 }
 
@@ -413,8 +416,8 @@ fn referenced_chunks_are_retained_beyond_the_archive_limit() {
     assert_eq!(bench.engine.first_chunk(GROUP), Some(3));
     let overlong = bench.engine.overlong(GROUP).expect("the archive exceeds its limit");
     assert_eq!((overlong.below, overlong.chunks), (last_of(16).next(), 14));
-    assert!(matches!(bench.look_up(At::Op(last_of(3))), Found::Entries(_)));
-    assert_eq!(bench.look_up(At::Op(last_of(2))), Found::Gone);
+    assert!(matches!(bench.look_up(At::Op(last_of(3))), LookupResult::Entries(_)));
+    assert_eq!(bench.look_up(At::Op(last_of(2))), LookupResult::Gone);
 
     // After a restart only the newest chunk is known. The engine reads the other ends before it
     // drops any.
@@ -424,7 +427,7 @@ fn referenced_chunks_are_retained_beyond_the_archive_limit() {
     bench.engine.need_log(GROUP, Some(last_of(10)));
     bench.seal(&chunks[21..40]);
     assert_eq!(bench.engine.first_chunk(GROUP), Some(10));
-    assert!(matches!(bench.look_up(At::Op(last_of(10))), Found::Entries(_)));
+    assert!(matches!(bench.look_up(At::Op(last_of(10))), LookupResult::Entries(_)));
 
     // The archive shrinks again once nothing is referenced.
     bench.engine.need_log(GROUP, None);

@@ -79,7 +79,7 @@ struct Harness {
     received: Vec<Bytes>,
     pieces: Vec<ChunkPiece>,
     /// The results of lookups.
-    found: Vec<Found>,
+    found: Vec<LookupResult>,
 }
 
 impl Harness {

@@ -79,8 +79,7 @@ pub enum LogCommand {
         /// Later events get at least this sequence number.
         end: u64,
     },
-    /// Unstable: moves the point from which the limit on the count of settled events removes none. It needs schema 3.
-    #[doc(hidden)]
+    /// Moves the point from which the limit on the count of settled events removes none. It needs schema 3.
     Hold {
         /// The partition.
         log: LogId,
@@ -89,24 +88,21 @@ pub enum LogCommand {
         /// The coordinator's revision from whose offsets the move follows.
         revision: u64,
     },
-    /// Unstable: lets unknown producers go on at any sequence number. It needs schema 3.
-    #[doc(hidden)]
+    /// Lets unknown producers go on at any sequence number. It needs schema 3.
     Readmit {
         /// The partition.
         log: LogId,
         /// The highest id of a producer that may have written to an earlier topic of the same name.
         producer_max: i64,
     },
-    /// Unstable: lets the records of a backup count at their former size. It precedes them, and needs schema 3.
-    #[doc(hidden)]
+    /// Lets the records of a backup count at their former size. It precedes them, and needs schema 3.
     RestoreSavings {
         /// The partition.
         log: LogId,
         /// At most 4,096.
         savings: Vec<Saving>,
     },
-    /// Unstable: lets the topics that are created after a rebuild begin at sequence number 0. It needs schema 3.
-    #[doc(hidden)]
+    /// Lets the topics that are created after a rebuild begin at sequence number 0. It needs schema 3.
     BoundLostTopics {
         /// The rebuild, by the first sequence number of the partitions that its lost entries may have opened.
         first_seq: u64,
@@ -127,7 +123,7 @@ pub struct Saving {
     pub saved_bytes: u64,
 }
 
-/// A move of a partition's [`Hold`](crate::events::internal::Hold).
+/// A move of a partition's [`Hold`](crate::events::Hold).
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 #[non_exhaustive]
@@ -159,8 +155,7 @@ pub enum LogAnswer {
     Restored(Vec<Published>),
     /// The command has no result.
     Done,
-    /// Unstable: like [`Self::Appended`], with the items of the changes that have had no effect.
-    #[doc(hidden)]
+    /// Like [`Self::Appended`], with the items of the changes that have had no effect.
     AppendedWithMisses(Vec<Result<Option<u64>, AppendError>>, Vec<u32>),
 }
 

@@ -118,11 +118,9 @@ pub enum ExtendedCommand {
         half: KeyHalf,
     },
     /// Like `Recur`, but it loses no occurrence. It is malformed until schema 3 is active.
-    #[doc(hidden)]
     Declare(Declaration),
     /// Records that a former member has settled too late. Its settlement was refused, and so could record
     /// nothing. This is malformed until schema 3 is active.
-    #[doc(hidden)]
     NoteStale {
         /// The topic.
         topic: String,
@@ -130,7 +128,6 @@ pub enum ExtendedCommand {
         group: String,
     },
     /// A command about jobs. It is malformed until schema 3 is active.
-    #[doc(hidden)]
     Job {
         /// The topic.
         topic: String,
@@ -138,7 +135,6 @@ pub enum ExtendedCommand {
         command: JobCommand,
     },
     /// A command about object storage, which concerns all topics. It is malformed until schema 3 is active.
-    #[doc(hidden)]
     History(HistoryCommand),
 }
 
@@ -163,13 +159,10 @@ pub enum ExtendedAnswer {
     /// The keys are behind the fence.
     Fenced,
     /// The late settlement is recorded.
-    #[doc(hidden)]
     Noted,
     /// The answer to a command about jobs.
-    #[doc(hidden)]
     Job(JobAnswer),
     /// False if the command came too late, and has changed nothing.
-    #[doc(hidden)]
     History(bool),
 }
 

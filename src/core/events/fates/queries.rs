@@ -76,7 +76,6 @@ pub enum FateQuery {
         bytes_max: u32,
     },
     /// Lists schedules that need a plan. As a long poll, it waits until any schedule does.
-    #[doc(hidden)]
     Unplanned {
         /// The end of the previous page.
         after: PlanCursor,
@@ -86,7 +85,6 @@ pub enum FateQuery {
         now_ms: i64,
     },
     /// Reads one recurring schedule. Only builds that support schema 3 know this query.
-    #[doc(hidden)]
     Schedule {
         /// The topic.
         topic: String,
@@ -94,10 +92,8 @@ pub enum FateQuery {
         name: String,
     },
     /// Asks for the active schema. Only builds that support schema 3 know this query.
-    #[doc(hidden)]
     Schema,
     /// Asks when a consumer last settled too late. Only builds that support schema 3 know this query.
-    #[doc(hidden)]
     StaleSettlement {
         /// The topic.
         topic: String,
@@ -106,7 +102,6 @@ pub enum FateQuery {
     },
     /// Selects the events of a source that were forwarded to this partition. Only builds that support schema 3
     /// know this query.
-    #[doc(hidden)]
     Arrived {
         /// The topic.
         topic: String,
@@ -118,7 +113,6 @@ pub enum FateQuery {
     /// The partitions that have forgotten message ids within their window. Schema 3 counts them.
     ForgottenIds,
     /// Lists the work of a transaction. Only builds that support schema 3 know this query.
-    #[doc(hidden)]
     Staged {
         /// The transaction's number.
         transaction: u64,
@@ -126,39 +120,28 @@ pub enum FateQuery {
         after: Option<(u32, u64)>,
     },
     /// Lists the partitions whose names sort after this one, and the unresolved transactions.
-    #[doc(hidden)]
     InventoryAfter(String),
     /// A query about jobs. Only builds that support schema 3 know it.
-    #[doc(hidden)]
     Jobs(JobQuery),
     /// Lists the partitions that have a hold, and those among these that exist. Only builds that support schema 3
     /// know this query.
-    #[doc(hidden)]
     Holds(Vec<LogId>),
     /// Lists the latest producers of a partition. Only builds that support schema 3 know this query.
-    #[doc(hidden)]
     Producers(LogId),
     /// Counts the events on disk whose payloads lie below each op. It may count too few. Only builds that support
     /// schema 3 know this query.
-    #[doc(hidden)]
     ColdPayloads(Vec<Op>),
     /// Asks how much of the log is in object storage. Only builds that support schema 3 know this query.
-    #[doc(hidden)]
     History,
     /// Finds the object that holds an entry. Only builds that support schema 3 know this query.
-    #[doc(hidden)]
     HistoryObject(Op),
     /// Lists some savings of a partition, from this page on. Only builds that support schema 3 know this query.
-    #[doc(hidden)]
     Savings(LogId, u64),
     /// Examines some objects that end after this op. Only builds that support schema 3 know this query.
-    #[doc(hidden)]
     UnusedObjects(Op),
     /// Asks for the newest schema that the answering node supports. Only builds that support schema 4 know this query.
-    #[doc(hidden)]
     SupportedSchema,
     /// Lists recurring schedules by name. Only builds that support schema 4 know this query.
-    #[doc(hidden)]
     Schedules {
         /// The topic.
         topic: String,
@@ -198,63 +181,45 @@ pub enum FateView {
     /// One page for each read.
     Logs(Vec<LogPage>),
     /// Schedules that need a plan.
-    #[doc(hidden)]
     Unplanned(UnplannedPage),
     /// The schedule, if it exists.
-    #[doc(hidden)]
     Schedule(Option<RecurringView>),
     /// The number of the active schema.
-    #[doc(hidden)]
     Schema(u32),
     /// The time of the consumer group's last settlement that came too late.
-    #[doc(hidden)]
     StaleSettlement(Option<Timestamp>),
     /// The selected sequence numbers.
-    #[doc(hidden)]
     Arrived(Vec<u64>),
     /// The name of each such partition, and the number of ids.
     ForgottenIds(Vec<(String, u64)>),
     /// The work of a transaction.
-    #[doc(hidden)]
     Staged(StagedPage),
     /// The parts of the state that must agree with the catalog.
-    #[doc(hidden)]
     Inventory(Inventory),
     /// The answer to a query about jobs.
-    #[doc(hidden)]
     Jobs(JobView),
     /// Partitions with their holds.
-    #[doc(hidden)]
     Holds(Vec<(LogId, Hold)>),
     /// The producers, in the order of their last batches.
-    #[doc(hidden)]
     Producers(Vec<ProducerView>),
     /// A count for each op.
-    #[doc(hidden)]
     ColdPayloads(Vec<Payloads>),
     /// The progress of the uploads.
-    #[doc(hidden)]
     History(HistoryView),
     /// The object, if there is one.
-    #[doc(hidden)]
     HistoryObject(Option<HistoryObject>),
     /// It stands for [`Self::Logs`] while one of those logs has an open transaction.
-    #[doc(hidden)]
     StableLogs(Vec<StablePage>),
     /// In ascending order. An empty list is the last.
-    #[doc(hidden)]
     Savings(Vec<Saving>),
     /// The answer to the query of the same name.
-    #[doc(hidden)]
     UnusedObjects(UnusedObjects),
     /// A page of schedules.
-    #[doc(hidden)]
     Schedules(SchedulePage),
 }
 
 impl FateView {
-    /// Unstable: returns the answer to [`FateQuery::Logs`].
-    #[doc(hidden)]
+    /// Returns the answer to [`FateQuery::Logs`].
     pub fn into_log_pages(self) -> Option<Vec<StablePage>> {
         match self {
             Self::Logs(pages) => Some(pages.into_iter().map(StablePage::from).collect()),

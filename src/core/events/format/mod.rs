@@ -5,6 +5,7 @@ mod compressed;
 mod envelope;
 mod families;
 mod fields;
+mod folded;
 mod jobs;
 mod packed;
 mod positional;
@@ -25,13 +26,15 @@ use crate::events::fates::ExtendedCommand;
 use crate::events::in_place::JobField;
 use crate::events::in_place::{EventInPlace, FieldBytes};
 use crate::events::model::Command;
-use crate::events::released::{RECORD_META_BYTES_MAX, RECORD_META_KEY};
 use crate::format::tags;
+use crate::model::Form;
 use crate::types::usize_of;
 pub use answers::FamilyAnswer;
 pub use compressed::Compressed;
 pub use envelope::{Carriers, Envelope};
 pub use families::{Encoding, Family};
+use folded::RECORD_META_BYTES_MAX;
+pub use folded::RECORD_META_KEY;
 pub use packed::{PackedEvent, PackedEvents};
 pub use published::PublishedEvents;
 pub use slices::ExcerptContent;
@@ -134,6 +137,16 @@ impl ExtendedCommand {
     /// Encodes the command for the log.
     pub fn body(&self) -> Vec<u8> {
         codec::encode(&(tags::EXTENDED, self))
+    }
+
+    /// Decodes a command body. Returns `None` for a body of another command type.
+    pub fn read(body: &[u8]) -> Option<Result<Self, CodecError>> {
+        if Form::of(body) == Form::Tagged
+            && let Ok(Command::Extended(command)) = Command::decode(body)
+        {
+            return Some(Ok(command));
+        }
+        tags::strip(body, tags::EXTENDED).map(codec::decode)
     }
 }
 

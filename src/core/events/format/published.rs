@@ -40,8 +40,7 @@ impl PublishedEvents {
         })
     }
 
-    /// Unstable: like [`Self::get`], with the optional fields.
-    #[doc(hidden)]
+    /// Like [`Self::get`], with the optional fields.
     #[inline]
     pub fn event(&self, item: usize) -> Option<EventData> {
         let fields = self.fields.get(u32::try_from(item).ok()?);
@@ -54,8 +53,7 @@ impl PublishedEvents {
         Some(self.event(item)?.into_parts().0)
     }
 
-    /// Unstable: returns an event in its encoding, unless it has optional fields in any form.
-    #[doc(hidden)]
+    /// Returns an event in its encoding, unless it has optional fields in any form.
     pub fn packed(&self, item: usize) -> Option<PackedEvent> {
         let start = self.start(item)?;
         let mut rest = &self.body[start..];

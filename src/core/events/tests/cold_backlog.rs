@@ -8,13 +8,13 @@ use alloc::vec::Vec;
 use super::runs::{TAGGED, ask, body};
 use super::{LEASE, event, nack, name, options};
 use crate::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
-use crate::events::internal::{EventPlace, JobCommand};
 use crate::events::{
-    Carried, Delivery, Disposition, Due, EventStatus, EventsCommand, EventsQuery, EventsView, Expires,
-    ExtendedCommand, FateQuery, FateView, GrantId, GroupOptions, Holder, KeptFrom, LOG_KEPT_MAX, LogCommand,
-    LogId, LogRead, MemberId, Mode, NewEvent, PartitionView, RecordBatch, Settlement, Start, TopicConfig,
-    snapshot,
+    Carried, Delivery, Disposition, Due, EventPlace, EventStatus, EventsCommand, EventsQuery, EventsView,
+    Expires, ExtendedCommand, FateQuery, FateView, GrantId, GroupOptions, Holder, JobCommand, KeptFrom,
+    LogCommand, LogId, LogRead, MemberId, Mode, NewEvent, PartitionView, RecordBatch, Settlement, Start,
+    TopicConfig, snapshot,
 };
+use crate::format::fields::LOG_KEPT_MAX;
 use crate::kernel::runs::tests::twins::Twins;
 use crate::kernel::runs::{self, Tuning};
 use crate::types::{Blob, Nanos, Op, Prng, Timestamp};

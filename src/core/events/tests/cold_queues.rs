@@ -13,10 +13,10 @@ use super::runs::{TAGGED, ask, body};
 use super::{LEASE, event, nack, name, options};
 use crate::builtin::{Builtin, BuiltinQuery, BuiltinState};
 use crate::events::api::jobs::{GroupLimits, Rate, Share};
-use crate::events::internal::{EventPlace, FieldTable, JobCommand, JobOptions, OptionalFields};
 use crate::events::{
-    Delivery, Disposition, Due, EventsCommand, EventsQuery, EventsState, EventsView, Expires,
-    ExtendedCommand, FateQuery, GrantId, GroupOptions, Mode, NewEvent, Start, TopicConfig, snapshot,
+    Delivery, Disposition, Due, EventPlace, EventsCommand, EventsQuery, EventsState, EventsView, Expires,
+    ExtendedCommand, FateQuery, FieldTable, GrantId, GroupOptions, JobCommand, JobOptions, Mode, NewEvent,
+    OptionalFields, Start, TopicConfig, snapshot,
 };
 use crate::kernel::runs::tests::twins::Twins;
 use crate::types::{Nanos, Prng};

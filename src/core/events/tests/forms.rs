@@ -9,9 +9,10 @@ use crate::codec;
 use crate::events::format::{Encoding, FamilyAnswer};
 use crate::events::{
     Due, Events, EventsAnswer, EventsCommand, EventsError, EventsState, ExtendedAnswer, ExtendedCommand,
-    Forwarded, GrantId, KeyHalf, LOG_KEPT_MAX, LogAnswer, LogCommand, LogId, Published, Refusal, Source,
-    StagedPart, TopicConfig,
+    Forwarded, GrantId, KeyHalf, LogAnswer, LogCommand, LogId, Published, Refusal, Source, StagedPart,
+    TopicConfig,
 };
+use crate::format::fields::LOG_KEPT_MAX;
 use crate::kernel::{ChrApplication, Cursor, Schema};
 use crate::model::{Form, PartitionName};
 use crate::types::{Blob, Op};

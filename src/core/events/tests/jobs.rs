@@ -7,14 +7,11 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::{Fixture, LEASE, event, nack, name, options, settlement};
-use crate::events::internal::{
-    AttemptReport, CancelledStage, Encoding, EventPlace, FamilyAnswer, FieldTable, GroupLimits, JobAnswer,
-    JobCommand, JobOptions, JobQuery, JobView, OptionalFields, Rate, Share,
-};
 use crate::events::{
-    Disposition, Due, EventState, EventStatus, EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand,
-    FateQuery, FateView, GroupOptions, MemberId, Mode, Published, Rule, Settled, Settlement, Start,
-    TopicConfig, snapshot,
+    AttemptReport, CancelledStage, Disposition, Due, Encoding, EventPlace, EventState, EventStatus,
+    EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand, FamilyAnswer, FateQuery, FateView,
+    FieldTable, GroupLimits, GroupOptions, JobAnswer, JobCommand, JobOptions, JobQuery, JobView, MemberId,
+    Mode, OptionalFields, Published, Rate, Rule, Settled, Settlement, Share, Start, TopicConfig, snapshot,
 };
 use crate::model::Form;
 use crate::types::{Blob, Nanos, TimeReset, Timestamp};

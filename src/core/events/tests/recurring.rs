@@ -9,10 +9,10 @@ use proptest::{prop_assert_eq, proptest};
 use super::{Fixture, event};
 use crate::codec;
 use crate::events::api::command::EventsCommand as Command;
-use crate::events::internal::{Declaration, Encoding, PlanCursor, ScheduleGuard, Transfer};
 use crate::events::{
-    Due, EventName, EventState, EventsAnswer, EventsError, EventsQuery, EventsView, ExtendedAnswer,
-    ExtendedCommand, NameHash, NewEvent, Published, Rule, TopicConfig,
+    Declaration, Due, Encoding, EventName, EventState, EventsAnswer, EventsError, EventsQuery, EventsView,
+    ExtendedAnswer, ExtendedCommand, NameHash, NewEvent, PlanCursor, Published, Rule, ScheduleGuard,
+    TopicConfig, Transfer,
 };
 use crate::model::Form;
 use crate::types::{Blob, Nanos, Op, usize_of};

@@ -8,10 +8,10 @@ use alloc::vec::Vec;
 
 use super::{LEASE, event, options};
 use crate::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
-use crate::events::internal::{Encoding, EventPlace, FieldTable, JobCommand, JobOptions, OptionalFields};
 use crate::events::{
-    Carried, Disposition, Due, EventName, EventsCommand, EventsQuery, EventsView, Expires, ExtendedCommand,
-    FateQuery, GrantId, Held, Holder, MemberId, Mode, NewEvent, Settlement, TopicConfig, snapshot,
+    Carried, Disposition, Due, Encoding, EventName, EventPlace, EventsCommand, EventsQuery, EventsView,
+    Expires, ExtendedCommand, FateQuery, FieldTable, GrantId, Held, Holder, JobCommand, JobOptions, MemberId,
+    Mode, NewEvent, OptionalFields, Settlement, TopicConfig, snapshot,
 };
 use crate::kernel::runs::Tuning;
 use crate::kernel::runs::tests::twins::Twins;

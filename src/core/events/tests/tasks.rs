@@ -7,8 +7,10 @@ use alloc::{format, vec};
 use super::jobs::{TAGGED, fields};
 use super::{Fixture, event, nack, options};
 use crate::codec;
-use crate::events::internal::{GroupLimits, JobOptions, JobQuery, JobView, NamedLimit, Rate, Step, TASK_KEY};
-use crate::events::{Disposition, Due, EventsAnswer, EventsCommand, Mode, NewEvent};
+use crate::events::{
+    Disposition, Due, EventsAnswer, EventsCommand, GroupLimits, JobOptions, JobQuery, JobView, Mode,
+    NamedLimit, NewEvent, Rate, Step, TASK_KEY,
+};
 use crate::types::Nanos;
 
 /// Publishes calls, each with its task and its options. All have one key.

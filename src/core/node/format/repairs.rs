@@ -30,8 +30,7 @@ impl QueryAnswer {
         Self::State { op: Op::GENESIS, body: codec::encode(&(tags::REPAIR, answer)).into() }
     }
 
-    /// Unstable: returns the answer to a repair request, or `None` for any other answer.
-    #[doc(hidden)]
+    /// Returns the answer to a repair request, or `None` for any other answer.
     pub fn to_repair(&self) -> Option<RepairAnswer> {
         let Self::State { body, .. } = self else { return None };
         codec::decode(tags::strip(body.as_slice(), tags::REPAIR)?).ok()

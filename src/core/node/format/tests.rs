@@ -7,14 +7,13 @@ use alloc::vec::Vec;
 use super::{LinkFeature, LoneEntry, PeerProtocol, decode_frame, decode_packet, encode_packet, for_frame};
 use crate::codec::{CodecError, encode, fields};
 use crate::consensus::GroupMessage;
-use crate::node::Message;
-use crate::node::io::PeerMessage;
+use crate::node::PeerMessage;
 use crate::types::Prng;
 
 const NEWEST: PeerProtocol = PeerProtocol::NEWEST;
 
 /// Returns one message of each kind, with its expected bytes.
-fn samples() -> Vec<(Message, Vec<u8>)> {
+fn samples() -> Vec<(PeerMessage, Vec<u8>)> {
     let mut samples = Vec::new();
     for line in include_str!("versions/6.txt").lines() {
         let (text, hex) = line.rsplit_once(' ').expect("each line has a message and its encoding");
@@ -28,8 +27,8 @@ fn frame_of(items: &[&[u8]]) -> Vec<u8> {
     [encode(&items.len()), items.concat()].concat()
 }
 
-fn read(frame: &[u8]) -> Result<Vec<Message>, CodecError> {
-    Ok(decode_frame(NEWEST, frame)?.into_iter().map(Message::from).collect())
+fn read(frame: &[u8]) -> Result<Vec<PeerMessage>, CodecError> {
+    decode_frame(NEWEST, frame)
 }
 
 fn below(prng: &mut Prng, bound: usize) -> usize {
@@ -57,7 +56,7 @@ fn a_link_has_only_the_features_of_its_older_node() {
 #[test]
 fn the_bytes_of_protocol_6_never_change() {
     for (message, bytes) in samples() {
-        assert_eq!(encode(&for_frame(NEWEST, message.clone().into()).unwrap()), bytes, "{message}");
+        assert_eq!(encode(&for_frame(NEWEST, message.clone()).unwrap()), bytes, "{message}");
         assert_eq!(encode_packet(NEWEST, message.clone()), bytes);
         assert_eq!(decode_packet(NEWEST, &bytes).as_ref(), Ok(&message));
         assert_eq!(read(&frame_of(&[&bytes, &bytes])), Ok(vec![message; 2]));
@@ -68,16 +67,16 @@ fn the_bytes_of_protocol_6_never_change() {
 fn protocols_4_and_5_keep_the_released_bytes() {
     for (message, _) in samples() {
         for protocol in [4, 5].map(|number| PeerProtocol::shared(number).unwrap()) {
-            assert_eq!(encode(&for_frame(protocol, message.clone().into()).unwrap()), encode(&message));
+            assert_eq!(encode(&for_frame(protocol, message.clone()).unwrap()), encode(&message));
         }
     }
 }
 
 #[test]
 fn protocol_6_opens_no_envelope() {
-    let message: Message = "group{group=1 body=timeout-now{term=2}}".parse().unwrap();
-    let Message::Group { group, body } = message else { panic!("{message}") };
-    let envelope = PeerMessage::Group { group, body: GroupMessage::Vsr(body) };
+    let message: PeerMessage = "group{group=1 body=timeout-now{term=2}}".parse().unwrap();
+    let PeerMessage::Group { group, body } = message else { panic!("{message}") };
+    let envelope = PeerMessage::Group { group, body: GroupMessage::Vsr(body.into()) };
     let bytes = encode(&for_frame(NEWEST, envelope).unwrap());
     let decoded = decode_frame(NEWEST, &frame_of(&[&bytes])).unwrap();
     assert!(matches!(decoded[..], [PeerMessage::Group { body: GroupMessage::Vsr(_), .. }]), "{decoded:?}");
@@ -124,7 +123,7 @@ fn a_damaged_frame_is_an_error_or_the_encoding_of_other_messages() {
             if let Some(sliced) =
                 LoneEntry::read(&frame).and_then(|head| head.into_message(&frame.clone().into()))
             {
-                assert_eq!(read(&frame), Ok(vec![sliced.into()]));
+                assert_eq!(read(&frame), Ok(vec![sliced]));
             }
             let Ok(decoded) = decode_frame(NEWEST, &frame) else { continue };
             let items: Vec<_> = decoded.into_iter().filter_map(|other| for_frame(NEWEST, other)).collect();

@@ -9,12 +9,12 @@ use alloc::vec::Vec;
 use crate::codec::frame::ProtocolVersion;
 use crate::codec::wire::{DecodeDerive, Encode, EncodeDerive, Encoder, error};
 use crate::codec::{self, CodecError};
-use crate::consensus::VsrMessage;
+use crate::consensus::GroupMessage;
 use crate::engine::{ChunkPiece, SnapshotChunk, Witnessed};
-use crate::node::{ChunkGone, ClockBeat, GroupBeat, Heartbeat, Message, RequestChunk, RequestSnapshot};
+use crate::node::{ChunkGone, ClockBeat, GroupBeat, Heartbeat, PeerMessage, RequestChunk, RequestSnapshot};
 use crate::types::{BootId, GroupId};
 
-impl Message {
+impl PeerMessage {
     /// Returns true if `version` can encode this message. Other messages are not sent to a peer of
     /// that version.
     pub fn is_known_to(&self, version: ProtocolVersion) -> bool {
@@ -25,7 +25,7 @@ impl Message {
 /// A message paired with the protocol version in which to encode it. The version must support the
 /// message.
 #[derive(Clone, Copy, Debug)]
-pub struct Worded<'a>(pub ProtocolVersion, pub &'a Message);
+pub struct Worded<'a>(pub ProtocolVersion, pub &'a PeerMessage);
 
 impl Encode for Worded<'_> {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), error::EncodeError> {
@@ -41,9 +41,9 @@ impl Encode for Worded<'_> {
 ///
 /// # Errors
 /// [`CodecError`] if `bytes` is not exactly one valid message.
-pub fn read_message(version: ProtocolVersion, bytes: &[u8]) -> Result<Message, CodecError> {
+pub fn read_message(version: ProtocolVersion, bytes: &[u8]) -> Result<PeerMessage, CodecError> {
     match version {
-        ProtocolVersion::V1 => codec::decode::<MessageV1>(bytes).map(Message::from),
+        ProtocolVersion::V1 => codec::decode::<MessageV1>(bytes).map(PeerMessage::from),
         ProtocolVersion::V2 | ProtocolVersion::V3 | ProtocolVersion::V4 => codec::decode(bytes),
     }
 }
@@ -52,10 +52,10 @@ pub fn read_message(version: ProtocolVersion, bytes: &[u8]) -> Result<Message, C
 ///
 /// # Errors
 /// [`CodecError`] if `bytes` is not exactly one valid list.
-pub fn read_messages(version: ProtocolVersion, bytes: &[u8]) -> Result<Vec<Message>, CodecError> {
+pub fn read_messages(version: ProtocolVersion, bytes: &[u8]) -> Result<Vec<PeerMessage>, CodecError> {
     match version {
         ProtocolVersion::V1 => codec::decode::<Vec<MessageV1>>(bytes)
-            .map(|messages| messages.into_iter().map(Message::from).collect()),
+            .map(|messages| messages.into_iter().map(PeerMessage::from).collect()),
         ProtocolVersion::V2 | ProtocolVersion::V3 | ProtocolVersion::V4 => codec::decode(bytes),
     }
 }
@@ -64,7 +64,7 @@ pub fn read_messages(version: ProtocolVersion, bytes: &[u8]) -> Result<Vec<Messa
 #[bincode(crate = "crate::codec::wire")]
 enum MessageV1 {
     Heartbeat(HeartbeatV1),
-    Group { group: GroupId, body: VsrMessage },
+    Group { group: GroupId, body: GroupMessage },
     RequestSnapshot(RequestSnapshot),
     SnapshotChunk(SnapshotChunk),
     RequestChunk(RequestChunk),
@@ -87,26 +87,26 @@ struct HeartbeatV1 {
     groups: Vec<GroupBeat>,
 }
 
-impl TryFrom<Message> for MessageV1 {
+impl TryFrom<PeerMessage> for MessageV1 {
     type Error = error::EncodeError;
 
-    fn try_from(message: Message) -> Result<Self, Self::Error> {
+    fn try_from(message: PeerMessage) -> Result<Self, Self::Error> {
         Ok(match message {
-            Message::Heartbeat(beat) => Self::Heartbeat(beat.into()),
-            Message::Group { group, body } => Self::Group { group, body },
-            Message::RequestSnapshot(request) => Self::RequestSnapshot(request),
-            Message::SnapshotChunk(chunk) => Self::SnapshotChunk(chunk),
-            Message::RequestChunk(request) => Self::RequestChunk(request),
-            Message::ChunkPiece(piece) => Self::ChunkPiece(piece),
-            Message::ChunkGone(gone) => Self::ChunkGone(gone),
-            Message::Digests(_) => {
+            PeerMessage::Heartbeat(beat) => Self::Heartbeat(beat.into()),
+            PeerMessage::Group { group, body } => Self::Group { group, body },
+            PeerMessage::RequestSnapshot(request) => Self::RequestSnapshot(request),
+            PeerMessage::SnapshotChunk(chunk) => Self::SnapshotChunk(chunk),
+            PeerMessage::RequestChunk(request) => Self::RequestChunk(request),
+            PeerMessage::ChunkPiece(piece) => Self::ChunkPiece(piece),
+            PeerMessage::ChunkGone(gone) => Self::ChunkGone(gone),
+            PeerMessage::Digests(_) => {
                 return Err(error::EncodeError::Other("protocol version 1 has no digests"));
             }
         })
     }
 }
 
-impl From<MessageV1> for Message {
+impl From<MessageV1> for PeerMessage {
     fn from(message: MessageV1) -> Self {
         match message {
             MessageV1::Heartbeat(beat) => Self::Heartbeat(beat.into()),
@@ -155,7 +155,7 @@ mod tests {
     use super::{Worded, read_message, read_messages};
     use crate::codec::encode;
     use crate::codec::frame::ProtocolVersion;
-    use crate::node::Message;
+    use crate::node::PeerMessage;
 
     /// For each version, lines that hold a message in the text notation and its encoding in hex.
     const GOLDEN: [(ProtocolVersion, &str); 4] = [
@@ -175,7 +175,7 @@ mod tests {
         for (version, lines) in GOLDEN {
             for line in lines.lines() {
                 let (words, bytes) = line.rsplit_once(' ').expect("each line has a message and its encoding");
-                let message: Message = words.parse().expect("a message");
+                let message: PeerMessage = words.parse().expect("a message");
                 let said = encode(&Worded(version, &message));
                 assert_eq!(hex(&said), bytes, "{version:?} {words}");
                 assert_eq!(read_message(version, &said), Ok(message.clone()));

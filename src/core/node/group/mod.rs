@@ -19,13 +19,11 @@ use runs::GroupRuns;
 use screening::Screening;
 
 use crate::collections::sorted::SortedMap;
-use crate::consensus::{Beat, Replica};
-use crate::consensus::{Context, Discard, Limits};
+use crate::consensus::{Beat, Context, Discard, Limits, Replica};
 use crate::engine::Engine;
-use crate::kernel::internal::FreezeRequest;
 use crate::kernel::{
-    Applied, Applier, Attempt, Authority, ChrApplication, Command, Executed, Executor, Halt, Pace,
-    SideEffectManager,
+    Applied, Applier, Attempt, Authority, ChrApplication, Command, Executed, Executor, FreezeRequest, Halt,
+    Pace, SideEffectManager,
 };
 use crate::node::digests::{Checkpoint, Comparison};
 use crate::node::group::chunk_cursor::ChunkCursor;

@@ -44,8 +44,7 @@ impl ExcerptQueries {
 }
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
-    /// Unstable: returns true if this read may go to [`VirtualDisk::submit_cached`](crate::engine::VirtualDisk).
-    #[doc(hidden)]
+    /// Returns true if this read may go to [`VirtualDisk::submit_cached`](crate::engine::VirtualDisk).
     pub fn is_cacheable(&self, read: DiskOpId) -> bool {
         self.engine.is_cacheable(read)
     }

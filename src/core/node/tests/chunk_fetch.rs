@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use super::{Cluster, GROUP, command, formatted_disks, write};
 use crate::engine::{DiskDone, DiskOutcome, FileId};
 use crate::node::transfer::chunk::ChunkGone;
-use crate::node::{Input, Message};
+use crate::node::{NodeInput, PeerMessage};
 use crate::types::{Archiving, NodeId, u64_of};
 
 fn chunk_files(cluster: &Cluster, node: usize) -> Vec<FileId> {
@@ -33,15 +33,15 @@ fn no_chunk_is_skipped_if_one_of_several_writes_finds_no_space() {
         let (_, writes) = cluster.held_chunks.take().unwrap();
         assert!(writes.len() > 1, "only {} writes overlap", writes.len());
         // Only a peer that has dropped chunks can make the fetch skip any.
-        let message = Message::ChunkGone(ChunkGone { group: GROUP, first: 10 });
-        cluster.step(absent, Input::Message { from: NodeId::new(u64_of(primary) + 1), message });
+        let message = PeerMessage::ChunkGone(ChunkGone { group: GROUP, first: 10 });
+        cluster.step(absent, NodeInput::Message { from: NodeId::new(u64_of(primary) + 1), message });
         for (index, write) in writes.into_iter().enumerate() {
             let done = if index == failing_write {
                 DiskDone { id: write.id(), outcome: DiskOutcome::Full }
             } else {
                 cluster.disks[absent].run(write)
             };
-            cluster.step(absent, Input::Disk(done));
+            cluster.step(absent, NodeInput::Disk(done));
         }
         cluster.run(10_000);
 

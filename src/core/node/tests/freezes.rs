@@ -7,9 +7,8 @@ use super::{Cluster, GROUP};
 use crate::builtin::{BuiltinQuery, BuiltinView};
 use crate::codec;
 use crate::events::{EventsCommand, EventsQuery, EventsView, TopicConfig};
-use crate::kernel::Command;
-use crate::kernel::internal::{FREEZES_MAX, FreezeAnswer, FreezeId, FreezeRequest};
-use crate::node::{About, Freshness, Input, Query, QueryAnswer, Request, Route};
+use crate::kernel::{Command, FREEZES_MAX, FreezeAnswer, FreezeId, FreezeRequest};
+use crate::node::{About, Freshness, NodeInput, Query, QueryAnswer, Request, Route};
 use crate::types::{Blob, ClientId, Nanos, RequestNumber, SessionId};
 
 const ID: FreezeId = FreezeId(1);
@@ -42,13 +41,13 @@ impl Bench {
         };
         self.cluster.replies.clear();
         let request = Request { group: GROUP, command };
-        self.cluster.step(self.primary, Input::Client { route: Route(1), request });
+        self.cluster.step(self.primary, NodeInput::Client { route: Route(1), request });
     }
 
     fn ask(&mut self, node: usize, request: &FreezeRequest, freshness: Freshness) -> FreezeAnswer {
         let body = Blob::from(codec::encode(&BuiltinQuery::freeze(request)));
         let query = Query { number: 0, group: GROUP, about: About::State, body, freshness };
-        self.cluster.step(node, Input::Query { route: Route(9), query });
+        self.cluster.step(node, NodeInput::Query { route: Route(9), query });
         self.cluster.run(10);
         match self.cluster.answers.pop() {
             Some((_, QueryAnswer::State { body, .. })) => {
@@ -81,7 +80,7 @@ impl Bench {
 fn a_frozen_state_has_the_prepared_entries_and_commands_wait_only_for_its_confirmation() {
     let mut bench = Bench::new(3);
     bench.open(1);
-    bench.cluster.step(bench.primary, Input::Timeout);
+    bench.cluster.step(bench.primary, NodeInput::Timeout);
     assert!(matches!(bench.take(bench.primary, ID), FreezeAnswer::Frozen(Some(_))));
     bench.open(2);
     bench.cluster.run(50);

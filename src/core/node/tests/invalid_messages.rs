@@ -9,12 +9,12 @@ use proptest::prelude::*;
 
 use super::notation::messages;
 use crate::builtin::Builtin;
-use crate::consensus::VsrMessage;
+use crate::consensus::{GroupMessage, VsrMessage};
 use crate::engine::perfect_disk::PerfectDisk;
 use crate::engine::{ChunkPiece, DiskDone, DiskOp, EngineConfig, Identity, SnapshotChunk, Witnessed, format};
 use crate::node::{
-    ChunkGone, Digests, Effect, Heartbeat, Input, Lifecycle, Limits, Message, Node, NodeConfig, Phase,
-    RequestChunk, RequestSnapshot, Timeouts,
+    ChunkGone, Digests, Heartbeat, Lifecycle, Limits, Node, NodeConfig, NodeEffect, NodeInput, PeerMessage,
+    Phase, RequestChunk, RequestSnapshot, Timeouts,
 };
 use crate::types::{
     Archiving, BootId, ClusterId, GroupId, GroupInit, Incarnation, Monotonic, NodeId, Now, Wall,
@@ -67,7 +67,7 @@ impl Alone {
         }
         alone.done.clear();
         while alone.node.status().phase == Phase::Recovering {
-            alone.step(Input::Timeout);
+            alone.step(NodeInput::Timeout);
             alone.settle();
         }
         alone.continue_handshake(NodeId::new(me % 3 + 1));
@@ -91,33 +91,34 @@ impl Alone {
             clock: Default::default(),
             groups: Vec::new(),
         };
-        self.step(Input::Message { from: peer, message: Message::Heartbeat(beat.clone()) });
+        self.step(NodeInput::Message { from: peer, message: PeerMessage::Heartbeat(beat.clone()) });
         self.settle();
         beat.sequence = 2;
         beat.witnessed.boot = self.boot;
-        self.step(Input::Message { from: peer, message: Message::Heartbeat(beat) });
+        self.step(NodeInput::Message { from: peer, message: PeerMessage::Heartbeat(beat) });
         self.settle();
     }
 
-    fn step(&mut self, input: Input) {
+    fn step(&mut self, input: NodeInput) {
         let now = Now {
             monotonic: Monotonic::from_nanos(self.ms * 1_000_000),
             wall: Wall::from_nanos(1_000_000_000 + self.ms * 1_000_000),
         };
         let mut effects = Vec::new();
-        self.node.step(now, input, &mut effects);
+        self.node.handle(now, input, &mut effects);
         for effect in effects {
             match effect {
-                Effect::Disk(op) => self.disk(op),
-                Effect::Halt(reason) => panic!("no peer message may halt a node: {reason}"),
-                Effect::Send { message: Message::Heartbeat(beat), .. } => self.boot = beat.boot,
-                Effect::Send { .. }
-                | Effect::Reply { .. }
-                | Effect::Answer { .. }
-                | Effect::Execute { .. }
-                | Effect::Worked { .. }
-                | Effect::Found { .. }
-                | Effect::Meet { .. } => {}
+                NodeEffect::Disk(op) => self.disk(op),
+                NodeEffect::Halt(reason) => panic!("no peer message may halt a node: {reason}"),
+                NodeEffect::Send { message: PeerMessage::Heartbeat(beat), .. } => self.boot = beat.boot,
+                NodeEffect::Send { .. }
+                | NodeEffect::Reply { .. }
+                | NodeEffect::AdminReply { .. }
+                | NodeEffect::Answer { .. }
+                | NodeEffect::Execute { .. }
+                | NodeEffect::Worked { .. }
+                | NodeEffect::Found { .. }
+                | NodeEffect::Meet { .. } => {}
             }
         }
     }
@@ -125,7 +126,7 @@ impl Alone {
     /// Delivers all pending disk completions.
     fn settle(&mut self) {
         while let Some(done) = self.done.pop_front() {
-            self.step(Input::Disk(done));
+            self.step(NodeInput::Disk(done));
         }
     }
 
@@ -136,26 +137,30 @@ impl Alone {
 
 /// Readdresses a message to the node's group. Keeps at most one entry, since two entries at one op
 /// would contradict each other.
-fn addressed(message: Message) -> Message {
+fn addressed(message: PeerMessage) -> PeerMessage {
     match message {
-        Message::Group { mut body, .. } => {
-            if let VsrMessage::Entries { entries, .. } = &mut body {
+        PeerMessage::Group { mut body, .. } => {
+            if let GroupMessage::Vsr(VsrMessage::Entries { entries, .. }) = &mut body {
                 entries.truncate(1);
             }
-            Message::Group { group: GROUP, body }
+            PeerMessage::Group { group: GROUP, body }
         }
-        Message::Heartbeat(mut beat) => {
+        PeerMessage::Heartbeat(mut beat) => {
             for group in &mut beat.groups {
                 group.group = GROUP;
             }
-            Message::Heartbeat(beat)
+            PeerMessage::Heartbeat(beat)
         }
-        Message::RequestSnapshot(ask) => Message::RequestSnapshot(RequestSnapshot { group: GROUP, ..ask }),
-        Message::SnapshotChunk(chunk) => Message::SnapshotChunk(SnapshotChunk { group: GROUP, ..chunk }),
-        Message::RequestChunk(ask) => Message::RequestChunk(RequestChunk { group: GROUP, ..ask }),
-        Message::ChunkPiece(piece) => Message::ChunkPiece(ChunkPiece { group: GROUP, ..piece }),
-        Message::ChunkGone(gone) => Message::ChunkGone(ChunkGone { group: GROUP, ..gone }),
-        Message::Digests(digests) => Message::Digests(Digests { group: GROUP, ..digests }),
+        PeerMessage::RequestSnapshot(ask) => {
+            PeerMessage::RequestSnapshot(RequestSnapshot { group: GROUP, ..ask })
+        }
+        PeerMessage::SnapshotChunk(chunk) => {
+            PeerMessage::SnapshotChunk(SnapshotChunk { group: GROUP, ..chunk })
+        }
+        PeerMessage::RequestChunk(ask) => PeerMessage::RequestChunk(RequestChunk { group: GROUP, ..ask }),
+        PeerMessage::ChunkPiece(piece) => PeerMessage::ChunkPiece(ChunkPiece { group: GROUP, ..piece }),
+        PeerMessage::ChunkGone(gone) => PeerMessage::ChunkGone(ChunkGone { group: GROUP, ..gone }),
+        PeerMessage::Digests(digests) => PeerMessage::Digests(Digests { group: GROUP, ..digests }),
     }
 }
 
@@ -165,10 +170,10 @@ proptest! {
     #[test]
     fn no_single_message_halts_a_node(me in 1..4_u64, from in 0..5_u64, message in messages()) {
         let mut alone = Alone::new(me);
-        alone.step(Input::Message { from: NodeId::new(from), message: addressed(message) });
+        alone.step(NodeInput::Message { from: NodeId::new(from), message: addressed(message) });
         for _ in 0..20 {
             alone.ms += 200;
-            alone.step(Input::Timeout);
+            alone.step(NodeInput::Timeout);
             alone.settle();
         }
         prop_assert_eq!(alone.node.status().phase, Phase::Running);

@@ -13,7 +13,9 @@ use crate::events::{
     Mode, NewEvent, Start, TopicConfig,
 };
 use crate::kernel::{Command, EventPlace, Halt};
-use crate::node::{About, Answer, Freshness, Input, Lifecycle, Limits, Query, QueryAnswer, Route, Timeouts};
+use crate::node::{
+    About, Answer, Freshness, Lifecycle, Limits, NodeInput, Query, QueryAnswer, Route, Timeouts,
+};
 use crate::types::{Blob, ClientId, Nanos, NoMarks, Op, RequestNumber, SessionId, usize_of};
 
 /// A single node, with a client session and its request counter.
@@ -82,7 +84,7 @@ impl Fixture {
         let body = Blob::from(codec::encode(&BuiltinQuery::Events(question)));
         let freshness = Freshness::Awaited { patience };
         let query = Query { number, group: GROUP, about: About::State, body, freshness };
-        self.cluster.step(0, Input::Query { route: Route(9), query });
+        self.cluster.step(0, NodeInput::Query { route: Route(9), query });
     }
 
     /// Takes the answers received since the last call, with their query numbers.

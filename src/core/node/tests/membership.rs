@@ -7,7 +7,7 @@ use super::{Cluster, GROUP};
 use crate::codec;
 use crate::demos::register::RegisterCommand;
 use crate::kernel::Command;
-use crate::node::{AdminOp, AdminRequest, Answer, Input, Role, Route};
+use crate::node::{AdminOp, AdminRequest, Answer, NodeInput, Role, Route};
 use crate::types::{Blob, ClientId, Epoch, MembershipChange, NodeId, RequestNumber, SessionId};
 
 impl Cluster {
@@ -20,7 +20,7 @@ impl Cluster {
     fn order_of(&mut self, node: usize, change: MembershipChange) -> Answer {
         let order = AdminRequest { group: GROUP, deed: AdminOp::Change(change) };
         self.replies.clear();
-        self.step(node, Input::Order { route: Route(5), order });
+        self.step(node, NodeInput::Order { route: Route(5), order });
         self.run(50);
         assert_eq!(self.replies.len(), 1, "one answer per admin request");
         self.replies[0].answer.clone()

@@ -21,7 +21,7 @@ use bytes::Bytes;
 
 use crate::builtin::Builtin;
 use crate::codec::{self, ByteWriter};
-use crate::consensus::VsrMessage;
+use crate::consensus::{GroupMessage, VsrMessage};
 use crate::demos::register::{RegisterAnswer, RegisterCommand};
 use crate::engine::perfect_disk::PerfectDisk;
 use crate::engine::{DiskOp, EngineConfig, FileId, Identity, LookupResult, format};
@@ -29,8 +29,8 @@ use crate::kernel::{
     ApplyContext, Attempt, ChrApplication, Chunk, Command, Cursor, Event, Outcome, QueryContext, Schema,
 };
 use crate::node::{
-    Answer, Effect, HaltReason, Input, Lifecycle, Limits, Message, Node, NodeConfig, QueryAnswer, Reply,
-    Request, Role, Route, Timeouts, WorkAnswer,
+    Answer, HaltReason, Lifecycle, Limits, Node, NodeConfig, NodeEffect, NodeInput, PeerMessage, QueryAnswer,
+    Reply, Request, Role, Route, Timeouts, WorkAnswer,
 };
 use crate::types::{
     Archiving, Blob, ClientId, ClusterId, GroupId, GroupInit, Monotonic, NodeId, Now, RequestNumber,
@@ -84,7 +84,7 @@ pub(super) struct Cluster {
     now: Now,
     pub(super) nodes: Vec<Option<Node<Builtin>>>,
     disks: Vec<PerfectDisk>,
-    inputs: VecDeque<(usize, Input)>,
+    inputs: VecDeque<(usize, NodeInput)>,
     pub(super) replies: Vec<Reply>,
     found: Vec<LookupResult>,
     pub(super) answers: Vec<(u64, QueryAnswer)>,
@@ -93,7 +93,7 @@ pub(super) struct Cluster {
     /// The nodes that halted. While this is `None`, a halt fails the test.
     pub(super) halts: Option<Vec<(usize, HaltReason)>>,
     /// A node that receives only read indexes, and the other messages that were sent to it.
-    pub(super) lagging: Option<(usize, Vec<Input>)>,
+    pub(super) lagging: Option<(usize, Vec<NodeInput>)>,
     /// A node whose chunk writes wait, and those writes.
     held_chunks: Option<(usize, Vec<DiskOp>)>,
     starts: u8,
@@ -151,33 +151,38 @@ impl Cluster {
         self.inputs.retain(|(to, _)| *to != index);
     }
 
-    pub(super) fn step(&mut self, index: usize, input: Input) {
+    pub(super) fn step(&mut self, index: usize, input: NodeInput) {
         let Some(node) = &mut self.nodes[index] else { return };
         let mut effects = Vec::new();
-        node.step(self.now, input, &mut effects);
+        node.handle(self.now, input, &mut effects);
         for effect in effects {
             match effect {
-                Effect::Send { to, message } => {
+                NodeEffect::Send { to, message } => {
                     let from = NodeId::new(crate::types::u64_of(index) + 1);
-                    let is_index =
-                        matches!(message, Message::Group { body: VsrMessage::ReadIndex { .. }, .. });
-                    let (to, input) = (usize_of(to.get()) - 1, Input::Message { from, message });
+                    let is_index = matches!(
+                        message,
+                        PeerMessage::Group { body: GroupMessage::Vsr(VsrMessage::ReadIndex { .. }), .. }
+                    );
+                    let (to, input) = (usize_of(to.get()) - 1, NodeInput::Message { from, message });
                     match &mut self.lagging {
                         Some((node, held)) if *node == to && !is_index => held.push(input),
                         _ => self.inputs.push_back((to, input)),
                     }
                 }
-                Effect::Disk(op) => match &mut self.held_chunks {
+                NodeEffect::Disk(op) => match &mut self.held_chunks {
                     Some((node, held)) if *node == index && matches!(op, DiskOp::Put { .. }) => held.push(op),
-                    _ => self.inputs.push_back((index, Input::Disk(self.disks[index].run(op)))),
+                    _ => self.inputs.push_back((index, NodeInput::Disk(self.disks[index].run(op)))),
                 },
-                Effect::Reply { reply, .. } => self.replies.push(reply),
-                Effect::Found { found, .. } => self.found.push(found),
-                Effect::Answer { number, answer, .. } => self.answers.push((number, answer)),
-                Effect::Execute { attempt, .. } => self.attempts.push((index, attempt)),
-                Effect::Worked { number, answer, .. } => self.worked.push((number, answer)),
-                Effect::Meet { .. } => {}
-                Effect::Halt(reason) => match &mut self.halts {
+                NodeEffect::Reply { reply, .. } => self.replies.push(reply),
+                NodeEffect::AdminReply { group, answer, .. } => {
+                    self.replies.push(Reply::for_operator(group, answer))
+                }
+                NodeEffect::Found { found, .. } => self.found.push(found),
+                NodeEffect::Answer { number, answer, .. } => self.answers.push((number, answer)),
+                NodeEffect::Execute { attempt, .. } => self.attempts.push((index, attempt)),
+                NodeEffect::Worked { number, answer, .. } => self.worked.push((number, answer)),
+                NodeEffect::Meet { .. } => {}
+                NodeEffect::Halt(reason) => match &mut self.halts {
                     Some(halts) => halts.push((index, reason)),
                     None => panic!("node {} halted: {reason}", index + 1),
                 },
@@ -201,7 +206,7 @@ impl Cluster {
                     node.as_ref().and_then(Node::deadline).is_some_and(|at| at <= self.now.monotonic)
                 };
                 match self.nodes.iter().position(due) {
-                    Some(index) => self.step(index, Input::Timeout),
+                    Some(index) => self.step(index, NodeInput::Timeout),
                     None => break,
                 }
             }
@@ -230,7 +235,7 @@ impl Cluster {
         let primary = self.primary().expect("there is a primary");
         let request = Request { group: GROUP, command };
         self.replies.clear();
-        self.step(primary, Input::Client { route: Route(1), request });
+        self.step(primary, NodeInput::Client { route: Route(1), request });
         self.run(50);
         assert_eq!(self.replies.len(), 1, "one answer to one request");
         self.replies[0].answer.clone()
@@ -300,10 +305,10 @@ fn a_group_at_its_journal_limit_rejects_new_commands() {
     assert!(refused.is_some_and(|status| status.keeps_too_much), "the status reports the journal limit");
     let request = Request { group: GROUP, command: command(9, session, 2, &write("b")) };
     cluster.replies.clear();
-    cluster.step(0, Input::Client { route: Route(1), request });
+    cluster.step(0, NodeInput::Client { route: Route(1), request });
     assert_eq!(cluster.replies.pop().map(|reply| reply.answer), Some(Answer::Busy));
     let request = Request { group: GROUP, command: command(9, session, 1, &write("a")) };
-    cluster.step(0, Input::Client { route: Route(1), request });
+    cluster.step(0, NodeInput::Client { route: Route(1), request });
     assert_eq!(
         cluster.replies.pop().map(|reply| reply.answer),
         Some(first),
@@ -423,8 +428,8 @@ fn a_request_in_flight_is_not_queued_again() {
     let mut cluster = Cluster::new(1);
     cluster.run(20);
     let request = Request { group: GROUP, command: Command::register(ClientId::new(1)) };
-    cluster.step(0, Input::Client { route: Route(1), request: request.clone() });
-    cluster.step(0, Input::Client { route: Route(2), request });
+    cluster.step(0, NodeInput::Client { route: Route(1), request: request.clone() });
+    cluster.step(0, NodeInput::Client { route: Route(2), request });
     cluster.run(50);
     assert_eq!(cluster.replies.len(), 1, "one execution and one answer, on the latest route");
     assert_eq!(cluster.nodes[0].as_ref().unwrap().group_status(GROUP).unwrap().head.get(), 1);
@@ -436,7 +441,7 @@ fn a_configuration_that_cannot_work_stops_the_node_by_name() {
         let mut config = config(1);
         change(&mut config);
         let mut effects = Vec::new();
-        Node::new(config, Builtin, [0; 32]).step(Now::default(), Input::Timeout, &mut effects);
+        Node::new(config, Builtin, [0; 32]).handle(Now::default(), NodeInput::Timeout, &mut effects);
         effects[0].to_string()
     };
     assert!(
@@ -456,7 +461,7 @@ fn a_backup_sends_clients_to_the_primary() {
     cluster.run(300);
     let primary = cluster.primary().expect("there is a primary");
     let request = Request { group: GROUP, command: Command::register(ClientId::new(1)) };
-    cluster.step((primary + 1) % 3, Input::Client { route: Route(4), request });
+    cluster.step((primary + 1) % 3, NodeInput::Client { route: Route(4), request });
     let answer = &cluster.replies[0].answer;
     let expected = NodeId::new(crate::types::u64_of(primary) + 1);
     assert!(matches!(answer, Answer::NotPrimary { primary, .. } if *primary == expected), "{answer}");
@@ -524,17 +529,18 @@ fn an_application_is_woken_at_the_consensus_time_it_asked_for_and_never_early() 
         let now = Now { monotonic: Monotonic::from_nanos(ns), wall: Wall::from_nanos(1_000_000_000 + ns) };
         while node.deadline().is_some_and(|at| at <= now.monotonic) || !inputs.is_empty() {
             let mut effects = Vec::new();
-            node.step(now, inputs.pop_front().unwrap_or(Input::Timeout), &mut effects);
+            node.handle(now, inputs.pop_front().unwrap_or(NodeInput::Timeout), &mut effects);
             inputs.extend(effects.into_iter().filter_map(|effect| match effect {
-                Effect::Disk(op) => Some(Input::Disk(disk.run(op))),
-                Effect::Send { .. }
-                | Effect::Reply { .. }
-                | Effect::Answer { .. }
-                | Effect::Execute { .. }
-                | Effect::Worked { .. }
-                | Effect::Found { .. }
-                | Effect::Meet { .. }
-                | Effect::Halt(_) => None,
+                NodeEffect::Disk(op) => Some(NodeInput::Disk(disk.run(op))),
+                NodeEffect::Send { .. }
+                | NodeEffect::Reply { .. }
+                | NodeEffect::AdminReply { .. }
+                | NodeEffect::Answer { .. }
+                | NodeEffect::Execute { .. }
+                | NodeEffect::Worked { .. }
+                | NodeEffect::Found { .. }
+                | NodeEffect::Meet { .. }
+                | NodeEffect::Halt(_) => None,
             }));
         }
     }
@@ -600,19 +606,21 @@ fn a_due_wakeup_behind_a_flush_does_not_spin() {
         {
             rounds += 1;
             let mut effects = Vec::new();
-            let input = if stalled { Input::Timeout } else { inputs.pop_front().unwrap_or(Input::Timeout) };
-            node.step(now, input, &mut effects);
+            let input =
+                if stalled { NodeInput::Timeout } else { inputs.pop_front().unwrap_or(NodeInput::Timeout) };
+            node.handle(now, input, &mut effects);
             idle_steps += usize::from(effects.is_empty());
             inputs.extend(effects.into_iter().filter_map(|effect| match effect {
-                Effect::Disk(op) => Some(Input::Disk(disk.run(op))),
-                Effect::Send { .. }
-                | Effect::Reply { .. }
-                | Effect::Answer { .. }
-                | Effect::Execute { .. }
-                | Effect::Worked { .. }
-                | Effect::Found { .. }
-                | Effect::Meet { .. }
-                | Effect::Halt(_) => None,
+                NodeEffect::Disk(op) => Some(NodeInput::Disk(disk.run(op))),
+                NodeEffect::Send { .. }
+                | NodeEffect::Reply { .. }
+                | NodeEffect::AdminReply { .. }
+                | NodeEffect::Answer { .. }
+                | NodeEffect::Execute { .. }
+                | NodeEffect::Worked { .. }
+                | NodeEffect::Found { .. }
+                | NodeEffect::Meet { .. }
+                | NodeEffect::Halt(_) => None,
             }));
         }
         assert!(

@@ -13,7 +13,7 @@ use proptest::prelude::*;
 
 use crate::codec::frame::ProtocolVersion;
 use crate::codec::{CodecError, decode, encode, wire};
-use crate::consensus::{DoViewChange, SuffixEntry, VsrMessage};
+use crate::consensus::{DoViewChange, GroupMessage, SuffixEntry, VsrMessage};
 use crate::engine::{
     At, ChunkPiece, DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId, LogLookup, LookupResult, SnapshotChunk,
     SnapshotName, Witnessed,
@@ -22,12 +22,12 @@ use crate::kernel::{
     Attempt, AttemptDone, AttemptResult, Batch, Command, EventPlace, FencingToken, Halt, Held, Outcome,
     Place, Retry, Schema, SideEffect, SideEffectId,
 };
-use crate::node::internal::{NodeInput, decode_frame, decode_single, encode_single, for_frame};
 use crate::node::versions::{Worded, read_messages};
 use crate::node::{
-    About, AdminOp, AdminRequest, Answer, Checkpoint, ChunkGone, ClockBeat, Digests, Effect, Freshness,
-    GroupBeat, HaltReason, Heartbeat, Input, Message, Query, QueryAnswer, Reply, Request, RequestChunk,
-    RequestSnapshot, Route, Work, WorkAnswer, WorkerRequest,
+    About, AdminOp, AdminRequest, Answer, Checkpoint, ChunkGone, ClockBeat, Digests, Freshness, GroupBeat,
+    HaltReason, Heartbeat, NodeEffect, NodeInput, PeerMessage, Query, QueryAnswer, Reply, Request,
+    RequestChunk, RequestSnapshot, Route, Work, WorkAnswer, WorkerRequest, decode_frame, decode_single,
+    encode_single, for_frame,
 };
 use crate::types::{
     Blob, BootId, ClientId, ClusterId, CommitIndex, Entry, EntryHeader, EntryKind, Epoch, GroupId, GroupInit,
@@ -188,32 +188,33 @@ fn names() -> impl Strategy<Value = SnapshotName> {
         .prop_map(|(op, bytes, chunk_bytes, hash)| SnapshotName { op, bytes, chunk_bytes, hash })
 }
 
-pub(in crate::node) fn messages() -> impl Strategy<Value = Message> {
+pub(in crate::node) fn messages() -> impl Strategy<Value = PeerMessage> {
     prop_oneof![
-        heartbeats().prop_map(Message::Heartbeat),
-        (groups(), group_messages()).prop_map(|(group, body)| Message::Group { group, body }),
+        heartbeats().prop_map(PeerMessage::Heartbeat),
+        (groups(), group_messages())
+            .prop_map(|(group, body)| PeerMessage::Group { group, body: GroupMessage::Vsr(body) }),
         (groups(), numbers(Op::new), prop::option::of(names()), prop::collection::vec(any::<u32>(), 0..4))
             .prop_map(|(group, at_least, name, chunks)| RequestSnapshot { group, at_least, name, chunks })
-            .prop_map(Message::RequestSnapshot),
+            .prop_map(PeerMessage::RequestSnapshot),
         (groups(), names(), any::<u32>(), blobs())
             .prop_map(|(group, name, index, bytes)| SnapshotChunk { group, name, index, bytes })
-            .prop_map(Message::SnapshotChunk),
+            .prop_map(PeerMessage::SnapshotChunk),
         (groups(), any::<u64>(), any::<u64>(), any::<u32>())
             .prop_map(|(group, number, offset, bytes)| RequestChunk { group, number, offset, bytes })
-            .prop_map(Message::RequestChunk),
+            .prop_map(PeerMessage::RequestChunk),
         (groups(), any::<u64>(), any::<u64>(), blobs())
             .prop_map(|(group, number, offset, bytes)| ChunkPiece { group, number, offset, bytes })
-            .prop_map(Message::ChunkPiece),
+            .prop_map(PeerMessage::ChunkPiece),
         (groups(), any::<u64>())
             .prop_map(|(group, first)| ChunkGone { group, first })
-            .prop_map(Message::ChunkGone),
+            .prop_map(PeerMessage::ChunkGone),
         (groups(), any::<bool>(), numbers(Op::new), hashes())
             .prop_map(|(group, asks, op, digest)| Digests {
                 group,
                 asks,
                 checkpoints: [Checkpoint { op, digest }].into()
             })
-            .prop_map(Message::Digests),
+            .prop_map(PeerMessage::Digests),
     ]
     .boxed()
 }
@@ -298,7 +299,7 @@ fn disk_ops() -> impl Strategy<Value = DiskOp> {
     ]
 }
 
-fn inputs() -> impl Strategy<Value = Input> {
+fn inputs() -> impl Strategy<Value = NodeInput> {
     let outcomes = prop_oneof![
         Just(DiskOutcome::Done),
         blobs().prop_map(DiskOutcome::Read),
@@ -307,25 +308,23 @@ fn inputs() -> impl Strategy<Value = Input> {
         Just(DiskOutcome::Failed),
     ];
     prop_oneof![
-        Just(Input::Timeout),
-        Just(Input::Leave),
-        (numbers(NodeId::new), messages()).prop_map(|(from, message)| Input::Message { from, message }),
+        Just(NodeInput::Timeout),
+        Just(NodeInput::Leave),
+        (numbers(NodeId::new), messages()).prop_map(|(from, message)| NodeInput::Message { from, message }),
         (any::<u64>(), outcomes)
-            .prop_map(|(id, outcome)| Input::Disk(DiskDone { id: DiskOpId(id), outcome })),
+            .prop_map(|(id, outcome)| NodeInput::Disk(DiskDone { id: DiskOpId(id), outcome })),
         (any::<u64>(), requests())
-            .prop_map(|(route, request)| Input::Client { route: Route(route), request }),
-        (any::<u64>(), queries()).prop_map(|(route, query)| Input::Query { route: Route(route), query }),
-        (groups(), ends_of_attempts()).prop_map(|(group, done)| Input::SideEffectDone { group, done }),
-        (any::<u64>(), groups(), places(), any::<u32>()).prop_map(|(route, group, at, room)| Input::LookUp {
-            route: Route(route),
-            group,
-            sought: LogLookup { at, room }
+            .prop_map(|(route, request)| NodeInput::Client { route: Route(route), request }),
+        (any::<u64>(), queries()).prop_map(|(route, query)| NodeInput::Query { route: Route(route), query }),
+        (groups(), ends_of_attempts()).prop_map(|(group, done)| NodeInput::SideEffectDone { group, done }),
+        (any::<u64>(), groups(), places(), any::<u32>()).prop_map(|(route, group, at, room)| {
+            NodeInput::LookUp { route: Route(route), group, sought: LogLookup { at, room } }
         }),
-        (any::<u64>(), groups(), deeds()).prop_map(|(route, group, deed)| Input::Order {
+        (any::<u64>(), groups(), deeds()).prop_map(|(route, group, deed)| NodeInput::Order {
             route: Route(route),
             order: AdminRequest { group, deed }
         }),
-        (any::<u64>(), work()).prop_map(|(route, work)| Input::Work { route: Route(route), work }),
+        (any::<u64>(), work()).prop_map(|(route, work)| NodeInput::Work { route: Route(route), work }),
     ]
 }
 
@@ -455,25 +454,22 @@ fn finds() -> impl Strategy<Value = LookupResult> {
     ]
 }
 
-fn effects() -> impl Strategy<Value = Effect> {
+fn effects() -> impl Strategy<Value = NodeEffect> {
     prop_oneof![
-        (numbers(NodeId::new), messages()).prop_map(|(to, message)| Effect::Send { to, message }),
-        disk_ops().prop_map(Effect::Disk),
-        (any::<u64>(), replies()).prop_map(|(route, reply)| Effect::Reply { route: Route(route), reply }),
-        (any::<u64>(), any::<u64>(), query_answers()).prop_map(|(route, number, answer)| Effect::Answer {
-            route: Route(route),
-            number,
-            answer
-        }),
-        (groups(), attempts()).prop_map(|(group, attempt)| Effect::Execute { group, attempt }),
+        (numbers(NodeId::new), messages()).prop_map(|(to, message)| NodeEffect::Send { to, message }),
+        disk_ops().prop_map(NodeEffect::Disk),
+        (any::<u64>(), replies()).prop_map(|(route, reply)| NodeEffect::Reply { route: Route(route), reply }),
+        (any::<u64>(), any::<u64>(), query_answers())
+            .prop_map(|(route, number, answer)| NodeEffect::Answer { route: Route(route), number, answer }),
+        (groups(), attempts()).prop_map(|(group, attempt)| NodeEffect::Execute { group, attempt }),
         (any::<u64>(), groups(), any::<u64>(), work_answers()).prop_map(|(route, group, number, answer)| {
-            Effect::Worked { route: Route(route), group, number, answer }
+            NodeEffect::Worked { route: Route(route), group, number, answer }
         }),
-        (any::<u64>(), finds()).prop_map(|(route, found)| Effect::Found { route: Route(route), found }),
+        (any::<u64>(), finds()).prop_map(|(route, found)| NodeEffect::Found { route: Route(route), found }),
         (any::<u64>(), any::<String>())
-            .prop_map(|(node, address)| Effect::Meet { node: NodeId::new(node), address }),
-        any::<String>().prop_map(|what| Effect::Halt(HaltReason::Disk { what })),
-        any::<String>().prop_map(|what| Effect::Halt(HaltReason::Storage { what })),
+            .prop_map(|(node, address)| NodeEffect::Meet { node: NodeId::new(node), address }),
+        any::<String>().prop_map(|what| NodeEffect::Halt(HaltReason::Disk { what })),
+        any::<String>().prop_map(|what| NodeEffect::Halt(HaltReason::Storage { what })),
     ]
 }
 
@@ -505,25 +501,18 @@ proptest! {
     }
 
     #[test]
-    fn typed_messages_have_the_released_bytes(message in messages().boxed()) {
-        let single = encode_single(message.clone().into());
+    fn frames_up_to_protocol_4_hold_the_positional_bytes(message in messages().boxed()) {
+        let single = encode_single(&message);
         prop_assert_eq!(&single, &encode(&message));
-        prop_assert_eq!(decode_single(&single).map(Message::from), Ok(message.clone()));
+        prop_assert_eq!(decode_single(&single), Ok(message.clone()));
         for version in [ProtocolVersion::V1, ProtocolVersion::V2, ProtocolVersion::V3, ProtocolVersion::V4] {
-            let item = for_frame(version.into(), message.clone().into());
+            let item = for_frame(version.into(), message.clone());
             prop_assert_eq!(item.is_some(), message.is_known_to(version));
             let Some(item) = item else { continue };
             let frame = encode(&vec![item]);
             prop_assert_eq!(&frame, &encode(&vec![Worded(version, &message)]));
-            let typed = decode_frame(version.into(), &frame).unwrap();
-            let decoded: Vec<_> = typed.into_iter().map(Message::from).collect();
-            prop_assert_eq!(Ok(decoded), read_messages(version, &frame));
+            prop_assert_eq!(decode_frame(version.into(), &frame), read_messages(version, &frame));
         }
-    }
-
-    #[test]
-    fn a_typed_input_converts_back_for_a_recording(input in inputs().boxed()) {
-        prop_assert_eq!(Input::from(NodeInput::from(input.clone())), input);
     }
 
     #[test]
@@ -544,7 +533,7 @@ proptest! {
 
     #[test]
     fn any_bytes_are_a_message_or_an_error(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-        if let Ok(message) = decode::<Message>(&bytes) {
+        if let Ok(message) = decode::<PeerMessage>(&bytes) {
             prop_assert_eq!(encode(&message), bytes.clone());
         }
         if let Ok(request) = decode::<Request>(&bytes) {
@@ -564,7 +553,7 @@ proptest! {
         let mut bytes = encode(&message);
         let place = place.index(bytes.len());
         bytes[place] ^= 1 << bit;
-        if let Ok(other) = decode::<Message>(&bytes) {
+        if let Ok(other) = decode::<PeerMessage>(&bytes) {
             prop_assert!(other != message);
             prop_assert_eq!(encode(&other), bytes);
         }
@@ -580,7 +569,7 @@ proptest! {
         let at = place.index(text.len());
         prop_assume!(text.is_char_boundary(at) && text.is_char_boundary(at + 1));
         let damaged = [&text[..at], &put, &text[at + 1..]].concat();
-        match damaged.parse::<Input>() {
+        match damaged.parse::<NodeInput>() {
             Ok(other) => prop_assert!(other != input || damaged == text || other.to_string() == text),
             Err(error) => prop_assert!((1..=damaged.len() + 1).contains(&error.column)),
         }
@@ -589,13 +578,13 @@ proptest! {
 
 #[test]
 fn a_notation_error_names_the_column_and_what_is_allowed() {
-    let error = "timeou".parse::<Input>().expect_err("a letter is missing");
+    let error = "timeou".parse::<NodeInput>().expect_err("a letter is missing");
     assert_eq!(
         (error.column, error.expected.as_str()),
         (1, "one of timeout leave message disk client query side-effect-done look-up work order")
     );
     let text = "message{from=1 message=group{group=1 body=start-view-change{view=x}}}";
-    let error = text.parse::<Input>().expect_err("a view is a number");
+    let error = text.parse::<NodeInput>().expect_err("a view is a number");
     assert_eq!((error.column, error.expected.as_str()), (66, "a number (u64)"));
     let payload = Blob(Bytes::from_static(b"x"));
     assert_eq!(payload.to_string(), "\"x\"");

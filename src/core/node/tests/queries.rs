@@ -7,13 +7,13 @@ use super::{Cluster, GROUP, command, write};
 use crate::builtin::{BuiltinQuery, BuiltinView};
 use crate::codec::{self};
 use crate::demos::register::RegisterCommand;
-use crate::node::{About, Freshness, Input, Query, QueryAnswer, Route};
+use crate::node::{About, Freshness, NodeInput, Query, QueryAnswer, Route};
 use crate::types::{Blob, GroupId};
 
 /// Builds a query for the value of a register.
-fn query(number: u64, key: &[u8], freshness: Freshness) -> Input {
+fn query(number: u64, key: &[u8], freshness: Freshness) -> NodeInput {
     let body = Blob::from(codec::encode(&BuiltinQuery::Value { key: Blob::from(key.to_vec()) }));
-    Input::Query {
+    NodeInput::Query {
         route: Route(9),
         query: Query { number, group: GROUP, about: About::State, body, freshness },
     }
@@ -91,7 +91,7 @@ fn malformed_queries_are_rejected() {
         (4, GroupId::new(5), Freshness::Stale),
     ] {
         let query = Query { number, group, about: About::State, body: Blob::from(vec![1]), freshness };
-        cluster.step(0, Input::Query { route: Route(9), query });
+        cluster.step(0, NodeInput::Query { route: Route(9), query });
     }
     cluster.step(0, query(5, b"k", Freshness::Linearizable));
     cluster.run(1);

@@ -13,8 +13,8 @@ use crate::kernel::{
     Attempt, AttemptDone, AttemptResult, Command, DeadQuery, DeadView, Held, Outcome, Retry, SideEffectId,
 };
 use crate::node::{
-    About, AdminOp, AdminRequest, Answer, Freshness, Heartbeat, Input, Message, Query, QueryAnswer, Route,
-    Work, WorkAnswer, WorkerRequest,
+    About, AdminOp, AdminRequest, Answer, Freshness, Heartbeat, NodeInput, PeerMessage, Query, QueryAnswer,
+    Route, Work, WorkAnswer, WorkerRequest,
 };
 use crate::types::{Blob, BootId, ClientId, Incarnation, Nanos, NodeId, RequestNumber};
 
@@ -48,7 +48,7 @@ fn end(cluster: &mut Cluster, index: usize, attempt: &Attempt, answer: &[u8]) {
     let Attempt { place, number, token, .. } = *attempt;
     let result = AttemptResult::Done(Blob::from(answer.to_vec()));
     let done = AttemptDone { place, number, token, result };
-    cluster.step(index, Input::SideEffectDone { group: GROUP, done });
+    cluster.step(index, NodeInput::SideEffectDone { group: GROUP, done });
     cluster.run(500);
 }
 
@@ -56,7 +56,7 @@ fn refuse(cluster: &mut Cluster, index: usize, attempt: &Attempt) {
     let Attempt { place, number, token, .. } = *attempt;
     let done =
         AttemptDone { place, number, token, result: AttemptResult::Refused(Blob::from(b"no".to_vec())) };
-    cluster.step(index, Input::SideEffectDone { group: GROUP, done });
+    cluster.step(index, NodeInput::SideEffectDone { group: GROUP, done });
     cluster.run(500);
 }
 
@@ -91,7 +91,7 @@ fn order(cluster: &mut Cluster, deed: AdminOp, times: usize) -> Vec<Answer> {
     cluster.replies.clear();
     for _ in 0..times {
         let order = AdminRequest { group: GROUP, deed: deed.clone() };
-        cluster.step(primary, Input::Order { route: Route(7), order });
+        cluster.step(primary, NodeInput::Order { route: Route(7), order });
     }
     cluster.run(500);
     cluster.replies.drain(..).map(|reply| reply.answer).collect()
@@ -104,7 +104,7 @@ fn dead(cluster: &mut Cluster) -> Vec<Vec<SideEffectId>> {
         let body = Blob::from(codec::encode(&DeadQuery::List { after: None }));
         let (about, freshness) = (About::Dead, Freshness::Linearizable);
         let query = Query { number, group: GROUP, about, body, freshness };
-        cluster.step(index, Input::Query { route: Route(9), query });
+        cluster.step(index, NodeInput::Query { route: Route(9), query });
     }
     cluster.run(200);
     let mut answers = core::mem::take(&mut cluster.answers);
@@ -185,7 +185,7 @@ fn a_primary_with_a_rolled_back_disk_abandons_its_side_effects() {
         groups: Vec::new(),
     };
     let from = if primary == 0 { NodeId::new(2) } else { NodeId::new(1) };
-    cluster.step(primary, Input::Message { from, message: Message::Heartbeat(beat) });
+    cluster.step(primary, NodeInput::Message { from, message: PeerMessage::Heartbeat(beat) });
     assert!(cluster.nodes[primary].as_ref().is_some_and(|node| node.amnesia().is_some()));
     // An attempt without a result would time out after 30 seconds.
     cluster.run(40_000);
@@ -200,7 +200,7 @@ fn a_primary_with_a_rolled_back_disk_abandons_its_side_effects() {
 fn work(cluster: &mut Cluster, index: usize, wish: WorkerRequest) -> Option<WorkAnswer> {
     cluster.worked.clear();
     let work = Work { number: 5, group: GROUP, wish };
-    cluster.step(index, Input::Work { route: Route(3), work });
+    cluster.step(index, NodeInput::Work { route: Route(3), work });
     cluster.run(100);
     assert!(cluster.worked.iter().all(|(number, _)| *number == 5));
     assert!(cluster.worked.len() <= 1, "at most one answer per worker request");

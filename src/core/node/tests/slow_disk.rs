@@ -11,7 +11,7 @@ use crate::builtin::Builtin;
 use crate::engine::perfect_disk::PerfectDisk;
 use crate::engine::{DiskDone, DiskOp, DiskOutcome, Identity, format};
 use crate::kernel::{COMMAND_OVERHEAD_BYTES, Command};
-use crate::node::{Effect, GroupStatus, Input, Node, Request, Route};
+use crate::node::{GroupStatus, Node, NodeEffect, NodeInput, Request, Route};
 use crate::types::{Archiving, ClientId, GroupId, GroupInit, Monotonic, Nanos, Now, Op, Wall};
 
 const BUSY: GroupId = GroupId::new(1);
@@ -58,13 +58,13 @@ impl Lone {
         lone
     }
 
-    fn step(&mut self, input: Input) {
+    fn step(&mut self, input: NodeInput) {
         let ns = self.ms * 1_000_000;
         let now = Now { monotonic: Monotonic::from_nanos(ns), wall: Wall::from_nanos(1_000_000_000 + ns) };
         let mut effects = Vec::new();
-        self.node.step(now, input, &mut effects);
+        self.node.handle(now, input, &mut effects);
         for effect in effects {
-            if let Effect::Disk(op) = effect {
+            if let NodeEffect::Disk(op) = effect {
                 self.held.push_back(op);
             }
         }
@@ -75,11 +75,11 @@ impl Lone {
         for _ in 0..ms {
             self.ms += 1;
             if self.node.deadline().is_some_and(|at| at.as_nanos() <= self.ms * 1_000_000) {
-                self.step(Input::Timeout);
+                self.step(NodeInput::Timeout);
             }
             while let Some(op) = self.held.iter().position(&may).and_then(|index| self.held.remove(index)) {
                 let done = self.disk.run(op);
-                self.step(Input::Disk(done));
+                self.step(NodeInput::Disk(done));
             }
         }
     }
@@ -88,7 +88,7 @@ impl Lone {
         for _ in 0..clients {
             self.clients += 1;
             let request = Request { group, command: Command::register(ClientId::new(self.clients)) };
-            self.step(Input::Client { route: Route(1), request });
+            self.step(NodeInput::Client { route: Route(1), request });
         }
     }
 
@@ -133,7 +133,7 @@ fn a_chunk_that_found_no_space_is_resealed_without_new_entries() {
     lone.register(BUSY, MANY);
     lone.run(100, |op| !matches!(op, DiskOp::Put { .. }));
     let put = lone.held.pop_front().expect("a chunk write is in flight");
-    lone.step(Input::Disk(DiskDone { id: put.id(), outcome: DiskOutcome::Full }));
+    lone.step(NodeInput::Disk(DiskDone { id: put.id(), outcome: DiskOutcome::Full }));
     let GroupStatus { applied, archived, .. } = lone.status(BUSY);
     assert_eq!(archived, Op::GENESIS);
     lone.run(5_000, |_| true);

@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::pin::pin;
 
-use chronon_core::events::internal::{AttemptReport, RESULT_BYTES_MAX, TRACE_BYTES_MAX};
-use chronon_core::events::{Disposition, Settled, Settlement, WHY_BYTES_MAX};
+use chronon_core::events::{
+    AttemptReport, Disposition, RESULT_BYTES_MAX, Settled, Settlement, TRACE_BYTES_MAX, WHY_BYTES_MAX,
+};
 use chronon_core::types::{Blob, Nanos};
 use futures_util::future::{BoxFuture, lazy};
 use futures_util::stream::TryReadyChunksError;
@@ -18,11 +19,11 @@ use tonic::{Status, Streaming};
 use super::{Api, status};
 use crate::shared::convert;
 use crate::shared::delivery_ids::{DELIVERY_ID_BYTES_MAX, read_delivery_id};
-use chronon_broker::api::internal::{Membership, Refused, Settle, Settlements};
+use chronon_broker::api::{Membership, Refused, Settle, Settlements};
 use chronon_broker::drain::ServingState;
-use chronon_server::broker::internal::Pending;
-use chronon_wire::internal::cronos_db as pb;
+use chronon_server::broker::Pending;
 use chronon_wire::limits::shorten;
+use chronon_wire::proto::cronos_db as pb;
 
 /// A batch of acknowledgements in flight.
 struct Burst {

@@ -3,16 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronon_broker::api::internal::{Delivered, Item, Membership, Refused, Settle};
+use chronon_broker::api::{Delivered, Item, Membership, Refused, Settle};
 use chronon_broker::drain::ServingState;
-use chronon_core::events::internal::EventOrigin;
-use chronon_core::events::{Disposition, Settled, Settlement};
+use chronon_core::events::{Disposition, EventOrigin, Settled, Settlement};
 use chronon_wire::batches::{Encoded, OutgoingEvent, put_run};
-use chronon_wire::internal::ext::batch_service_server::BatchService;
-use chronon_wire::internal::ext::{
+use chronon_wire::limits::ACKS_MAX;
+use chronon_wire::proto::ext::batch_service_server::BatchService;
+use chronon_wire::proto::ext::{
     AckFailure, AckRange, AckRangesRequest, AckRangesResponse, DeliveryRun, SubscribeTopicsRequest,
 };
-use chronon_wire::limits::ACKS_MAX;
 use futures_util::{StreamExt as _, stream};
 use tonic::{Request, Response, Status};
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 use tonic::{Request, Response, Status};
 
 use super::{Api, respond};
-use chronon_broker::api::internal::{AdvanceClock, ClusterTime, GetClock};
-use chronon_wire::internal::ext;
-use chronon_wire::internal::ext::clock_service_server::ClockService;
+use chronon_broker::api::{AdvanceClock, ClusterTime, GetClock};
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::clock_service_server::ClockService;
 
 #[tonic::async_trait]
 impl ClockService for Api {

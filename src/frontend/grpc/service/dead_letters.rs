@@ -6,11 +6,11 @@ use super::{Answers, Api, answers, respond};
 use crate::shared::convert::{self, millis, signed};
 use crate::shared::dead_letters::{check_all, has_selection};
 use crate::shared::timestamps::{check_millis, now_ms};
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     GetDead, Item, Letter, LetterId, LetterOrder, ListDead, RedriveMatching, Refused, Resolution, ResolveDead,
 };
-use chronon_wire::internal::ext::dead_letter_service_server::DeadLetterService;
-use chronon_wire::internal::ext::{
+use chronon_wire::proto::ext::dead_letter_service_server::DeadLetterService;
+use chronon_wire::proto::ext::{
     DeadLetter, GetDeadRequest, LetterName, ListDeadRequest, ListDeadResponse, RedriveProgress,
     RedriveRequest, ReviveRequest, ReviveResponse,
 };

@@ -7,16 +7,15 @@ use super::{Api, given, pull, respond, status};
 use crate::grpc::pages::Pager;
 use crate::shared::convert;
 use crate::shared::settings::{read_endpoint, write_endpoint};
-use chronon_broker::api::internal::{EndpointState, ListEndpoints, RemoveEndpoint, Resolution, SetEndpoint};
-use chronon_wire::internal::cronos_db as pb;
-use chronon_wire::internal::ext;
-use chronon_wire::internal::ext::effect_service_server::EffectService;
-use chronon_wire::internal::ext::endpoint_breaker::State;
-use chronon_wire::internal::ext::{
+use chronon_broker::api::{EndpointState, ListEndpoints, RemoveEndpoint, Resolution, SetEndpoint};
+use chronon_wire::proto::ext::effect_service_server::EffectService;
+use chronon_wire::proto::ext::endpoint_breaker::State;
+use chronon_wire::proto::ext::{
     ClaimRequest, ClaimResponse, CompleteRequest, EndpointBreaker, FailRequest, ListByStateResponse,
     ListEffectsRequest, ListEndpointsRequest, ListEndpointsResponse, RemoveEndpointRequest,
     RemoveEndpointResponse, RenewRequest, ReviveRequest, ReviveResponse, SetEndpointRequest, SettleResponse,
 };
+use chronon_wire::proto::{cronos_db as pb, ext};
 use chronon_wire::status::{BreakerReport, EndpointReport};
 
 impl Api {

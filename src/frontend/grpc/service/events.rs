@@ -2,8 +2,7 @@
 
 use std::time::Instant;
 
-use chronon_core::events::CREDITS_MAX;
-use chronon_core::events::internal::EventData;
+use chronon_core::events::{CREDITS_MAX, EventData};
 use futures_util::stream::{self, StreamExt as _};
 use prost::Message as _;
 use tokio::time::timeout;
@@ -15,15 +14,13 @@ use crate::shared::convert::{self, Wanted};
 use crate::shared::timestamps::now_ms;
 use crate::shared::trace_headers::TraceHeaders;
 use crate::shared::transactions::metadata::transaction_id;
-use chronon_broker::api::internal::{
-    Item, Publish, PublishBatch, Receipt, Refused, SetCredits, Subscribe, WhenFull,
-};
-use chronon_server::broker::internal::Items;
+use chronon_broker::api::{Item, Publish, PublishBatch, Receipt, Refused, SetCredits, Subscribe, WhenFull};
+use chronon_server::broker::Items;
 use chronon_server::net::idle::IDLE_TIMEOUT;
 use chronon_wire::batches::Encoded;
-use chronon_wire::internal::cronos_db as pb;
-use chronon_wire::internal::cronos_db::event_service_server::EventService;
 use chronon_wire::limits::{ANSWER_BYTES_MAX, shorten};
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::cronos_db::event_service_server::EventService;
 
 impl Api {
     async fn publish_one(&self, event: Result<(String, EventData), Refused>) -> Result<Receipt, Refused> {

@@ -10,14 +10,14 @@ use super::{Api, given, status};
 use crate::grpc::pages::Pager;
 use crate::shared::convert::signed;
 use crate::shared::settings::{group_mode, read_group};
-use chronon_broker::api::internal::{DescribeTopics, Fault, PartitionState, Refused};
-use chronon_wire::internal::cronos_db::consumer_group_service_server::ConsumerGroupService;
-use chronon_wire::internal::cronos_db::{
+use chronon_broker::api::{DescribeTopics, Fault, PartitionState, Refused};
+use chronon_wire::limits::ANSWER_BYTES_MAX;
+use chronon_wire::proto::cronos_db::consumer_group_service_server::ConsumerGroupService;
+use chronon_wire::proto::cronos_db::{
     ConsumerGroupMetadata, CreateConsumerGroupRequest, CreateConsumerGroupResponse, GetConsumerGroupRequest,
     ListConsumerGroupsRequest, ListConsumerGroupsResponse, RebalanceConsumerGroupRequest,
     RebalanceConsumerGroupResponse,
 };
-use chronon_wire::limits::ANSWER_BYTES_MAX;
 
 #[tonic::async_trait]
 impl ConsumerGroupService for Api {

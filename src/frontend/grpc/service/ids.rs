@@ -11,9 +11,9 @@ use crate::shared::job_options::{self, Role};
 use crate::shared::timestamps::now_ms;
 use crate::shared::trace_headers::TraceHeaders;
 use crate::shared::{convert, fates};
-use chronon_broker::api::internal::{DescribeEvents, InspectEvent, Refused, ReplaceEvent};
-use chronon_wire::internal::ext::event_id_service_server::EventIdService;
-use chronon_wire::internal::ext::{GetEventRequest, IdDescription, ReplaceRequest, ReplaceResponse};
+use chronon_broker::api::{DescribeEvents, InspectEvent, Refused, ReplaceEvent};
+use chronon_wire::proto::ext::event_id_service_server::EventIdService;
+use chronon_wire::proto::ext::{GetEventRequest, IdDescription, ReplaceRequest, ReplaceResponse};
 
 #[tonic::async_trait]
 impl EventIdService for Api {

@@ -10,13 +10,13 @@ use crate::shared::convert::millis;
 use crate::shared::fates::{add_cancelled_deliveries, described};
 use crate::shared::job_options::{narrow, refusal, span, whole_ms};
 use crate::shared::timestamps::{check_millis, now_ms};
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     AttemptDetail, AwaitOutcome, CancelMatching, CancelProgress, CancelUnfinished, Cancellation, Cancelled,
     DescribeGroupJobs, ErrorCode, EventFilter, Fate, Field, GroupLimits, Item, ListRuns, NamedLimit, Outcome,
     Rate, Refused, SetGroupLimits,
 };
-use chronon_wire::internal::ext;
-use chronon_wire::internal::ext::job_service_server::JobService;
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::job_service_server::JobService;
 
 #[tonic::async_trait]
 impl JobService for Api {

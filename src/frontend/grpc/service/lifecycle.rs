@@ -8,9 +8,9 @@ use tonic::{Request, Response, Status};
 use super::ids::named;
 use super::{Answers, Api, answers, respond};
 use crate::shared::fates::event_fate;
-use chronon_broker::api::internal::{DescribeEvents, Described, Item, WatchEvent};
-use chronon_wire::internal::ext::lifecycle_service_server::LifecycleService;
-use chronon_wire::internal::ext::{EventFate, GetEventRequest, ListByStateRequest, ListByStateResponse};
+use chronon_broker::api::{DescribeEvents, Described, Item, WatchEvent};
+use chronon_wire::proto::ext::lifecycle_service_server::LifecycleService;
+use chronon_wire::proto::ext::{EventFate, GetEventRequest, ListByStateRequest, ListByStateResponse};
 
 #[tonic::async_trait]
 impl LifecycleService for Api {

@@ -5,8 +5,8 @@ use chronon_core::events::EventStatus;
 use super::Api;
 use crate::shared::convert::{self, signed};
 use crate::shared::fates::{delivery_fate, read_status};
-use chronon_broker::api::internal::{EventFilter, ListEvents, Refused, SearchEvents};
-use chronon_wire::internal::ext::{ListByStateRequest, ListByStateResponse, ListedEvent};
+use chronon_broker::api::{EventFilter, ListEvents, Refused, SearchEvents};
+use chronon_wire::proto::ext::{ListByStateRequest, ListByStateResponse, ListedEvent};
 
 impl Api {
     pub(super) async fn list_in_state(

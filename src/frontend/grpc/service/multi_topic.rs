@@ -4,10 +4,10 @@ use tonic::{Request, Response, Status};
 
 use super::{Answers, Api, events, pull};
 use crate::shared::convert;
-use chronon_broker::api::internal::{Claim, ClaimTopics, Subscribe, SubscribeTopics};
-use chronon_wire::internal::cronos_db as pb;
-use chronon_wire::internal::ext::multi_topic_service_server::MultiTopicService;
-use chronon_wire::internal::ext::{ClaimResponse, ClaimTopicsRequest, SubscribeTopicsRequest};
+use chronon_broker::api::{Claim, ClaimTopics, Subscribe, SubscribeTopics};
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::ext::multi_topic_service_server::MultiTopicService;
+use chronon_wire::proto::ext::{ClaimResponse, ClaimTopicsRequest, SubscribeTopicsRequest};
 
 #[tonic::async_trait]
 impl MultiTopicService for Api {

@@ -7,9 +7,9 @@ use tonic::{Response, Status};
 use super::Api;
 use crate::shared::convert::Wanted;
 use crate::shared::fates::read_status;
-use chronon_broker::api::internal::{Claim, Refused};
-use chronon_wire::internal::cronos_db as pb;
-use chronon_wire::internal::ext::{
+use chronon_broker::api::{Claim, Refused};
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::ext::{
     ClaimRequest, ListByStateRequest, ListByStateResponse, ListEffectsRequest, SettleResponse,
 };
 

@@ -8,12 +8,12 @@ use crate::grpc::pages::Pager;
 use crate::shared::job_options;
 use crate::shared::settings::read_schedule;
 use crate::shared::timestamps::{check_event, check_millis, now_ms};
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     CatchUp, GetSchedule, ListedSchedule, Refused, Schedule, ScheduleOptions, SetSchedule,
 };
 use chronon_broker::validate::Origin;
-use chronon_wire::internal::ext::recurring_service_server::RecurringService;
-use chronon_wire::internal::ext::{
+use chronon_wire::proto::ext::recurring_service_server::RecurringService;
+use chronon_wire::proto::ext::{
     self, ListRecurringRequest, Recurring, ScheduleDefinition, ScheduleDetail, ScheduleDetails,
     SetRecurringRequest,
 };

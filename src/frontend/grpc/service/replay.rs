@@ -7,8 +7,8 @@ use tonic::Status;
 use super::{Answers, Api, answers, status};
 use crate::shared::convert::{self, at_ms, signed};
 use crate::shared::timestamps::{check_millis, now_ms};
-use chronon_broker::api::internal::{Coverage, Item, Refused, Replay};
-use chronon_wire::internal::cronos_db::{ReplayEvent, ReplayRequest};
+use chronon_broker::api::{Coverage, Item, Refused, Replay};
+use chronon_wire::proto::cronos_db::{ReplayEvent, ReplayRequest};
 
 impl Api {
     pub(super) async fn begin_replay(&self, wanted: ReplayRequest) -> Result<Answers<ReplayEvent>, Status> {

@@ -9,13 +9,13 @@ use super::recurring::to_message;
 use super::{Api, respond, status};
 use crate::shared::convert::{self, signed};
 use crate::shared::timestamps::{check_millis, now_ms};
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Backfill, CancelEvents, DeleteSchedule, Fault, GetScheduled, ListScheduled, PauseSchedule, Refused,
     RescheduleEvents, Rescheduled, ScheduleOptions, TriggerSchedule,
 };
-use chronon_wire::internal::cronos_db::{Event, PublishResponse};
-use chronon_wire::internal::ext::schedule_service_server::ScheduleService;
-use chronon_wire::internal::ext::{
+use chronon_wire::proto::cronos_db::{Event, PublishResponse};
+use chronon_wire::proto::ext::schedule_service_server::ScheduleService;
+use chronon_wire::proto::ext::{
     BackfillRequest, BackfillResponse, CancelRequest, ChangeResponse, DeleteRecurringResponse,
     GetEventRequest, ListRecurringRequest, ListRecurringResponse, ListScheduledRequest,
     ListScheduledResponse, Recurring, RecurringRequest, RescheduleRequest, SetRecurringRequest,

@@ -18,10 +18,10 @@ use super::events::{publish_response, status_word};
 use super::{Answers, Api, RETRY_AFTER, status};
 use crate::shared::convert;
 use crate::shared::timestamps::now_ms;
-use chronon_broker::api::internal::{Publish, Receipt, Refused, WhenFull};
+use chronon_broker::api::{Publish, Receipt, Refused, WhenFull};
 use chronon_broker::drain::ServingState;
-use chronon_wire::internal::ext::event_stream_server::EventStream;
-use chronon_wire::internal::ext::{StreamedEvent, StreamedResult};
+use chronon_wire::proto::ext::event_stream_server::EventStream;
+use chronon_wire::proto::ext::{StreamedEvent, StreamedResult};
 
 /// Answers that are ready together, and the places of their burst. The places bound the queue, since
 /// they return only when the client takes the answers.

@@ -7,11 +7,11 @@ use super::{Api, respond, status};
 use crate::grpc::pages::Pager;
 use crate::shared::convert::{signed, span};
 use crate::shared::settings::{read_limits, retain_age};
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     CreateTopic, DeleteTopic, DescribeTopics, KnownTopic, ListTopics, LogSettings, PauseTopic,
 };
-use chronon_wire::internal::ext::topic_service_server::TopicService;
-use chronon_wire::internal::ext::{
+use chronon_wire::proto::ext::topic_service_server::TopicService;
+use chronon_wire::proto::ext::{
     AlterTopicRequest, CreateTopicRequest, DeleteTopicRequest, DeleteTopicResponse, DescribeTopicRequest,
     ListTopicsRequest, ListTopicsResponse, PartitionState, PauseTopicRequest, TopicInfo,
 };

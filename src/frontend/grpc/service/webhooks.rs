@@ -10,15 +10,15 @@ use crate::grpc::pages::Pager;
 use crate::shared::job_options::{self, Role};
 use crate::shared::timestamps::{check_millis, now_ms};
 use crate::shared::{convert, settings};
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Coverage, Header, IfKnown, ListEndpoints, Refused, Replaced, ScheduleWebhook, ScheduledWebhook,
     SendWebhook, SentWebhook, SetEndpoint, SetFilteredEndpoint, WebhookOutcome, WebhookTerms, WebhookTiming,
     error_text,
 };
-use chronon_wire::internal::ext;
-use chronon_wire::internal::ext::schedule_webhook_request::Timing;
-use chronon_wire::internal::ext::scheduled_webhook::Outcome;
-use chronon_wire::internal::ext::webhook_service_server::WebhookService;
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::schedule_webhook_request::Timing;
+use chronon_wire::proto::ext::scheduled_webhook::Outcome;
+use chronon_wire::proto::ext::webhook_service_server::WebhookService;
 
 #[tonic::async_trait]
 impl WebhookService for Api {

@@ -15,9 +15,9 @@ use crate::shared::Gateway;
 use crate::shared::access::Permit;
 use crate::shared::outage;
 use crate::shared::trace_headers::TraceHeaders;
-use chronon_broker::api::internal::{Call, Coverage, Credential, DescribeTopics, Refused, TopicState};
+use chronon_broker::api::{Call, Coverage, Credential, DescribeTopics, Refused, TopicState};
 use chronon_broker::drain::ServingState;
-use chronon_server::broker::internal::{Caller, Held, Items, Pending};
+use chronon_server::broker::{Caller, Held, Items, Pending};
 
 /// One request. A clone is the same request, which counts as open until the last clone is dropped.
 #[derive(Clone)]

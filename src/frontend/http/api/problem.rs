@@ -6,7 +6,7 @@ use axum::response::Response;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use chronon_broker::api::internal::{self as api, ErrorCode, Field, Refused};
+use chronon_broker::api::{self as api, ErrorCode, Field, Refused};
 use chronon_wire::limits::shorten;
 
 /// An error (RFC 9457).

@@ -20,9 +20,9 @@ use utoipa::ToSchema;
 use super::context::Context;
 use super::problem::{Code, Problem};
 use super::reply::{Reply, Schemas, response};
-use chronon_broker::api::internal::Item;
+use chronon_broker::api::Item;
 use chronon_broker::drain::ServingState;
-use chronon_server::broker::internal::Items;
+use chronon_server::broker::Items;
 
 /// A stream of `T`.
 pub(super) struct Events<T> {

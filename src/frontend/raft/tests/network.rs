@@ -5,8 +5,9 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use chronon_core::consensus::GroupMessage;
 use chronon_core::consensus::raft::RaftMessage;
-use chronon_core::node::{Message, RequestSnapshot};
+use chronon_core::node::{PeerMessage, RequestSnapshot};
 use chronon_core::types::{GroupId, NodeId, Op, View};
 use chronon_server::metrics::RaftServiceMetrics;
 
@@ -16,7 +17,7 @@ use crate::raft::{Direction, RaftTransport, TransportConfig};
 struct End {
     transport: RaftTransport,
     peer: NodeId,
-    received: Receiver<(NodeId, Message)>,
+    received: Receiver<(NodeId, PeerMessage)>,
     metrics: RaftServiceMetrics,
 }
 
@@ -25,19 +26,19 @@ impl End {
         let config = TransportConfig { carries_all, ..TransportConfig::new(ROUTE.cluster, node, [GROUP]) };
         let (metrics, (sender, received)) = (config.metrics.raft_service.clone(), mpsc::channel());
         let deliver = move |from, message| sender.send((from, message)).is_ok();
-        Self { transport: RaftTransport::start(listener, config, deliver).unwrap(), peer, received, metrics }
+        Self { transport: RaftTransport::spawn(listener, config, deliver).unwrap(), peer, received, metrics }
     }
 
-    fn carries(&self, message: &Message) -> bool {
-        self.transport.send(self.peer, message.clone()).inspect(|back| assert_eq!(back, message)).is_none()
+    fn carries(&self, message: &PeerMessage) -> bool {
+        self.transport.carry(self.peer, message.clone()).inspect(|back| assert_eq!(back, message)).is_none()
     }
 
-    fn expect(&self, message: &Message) {
+    fn expect(&self, message: &PeerMessage) {
         let (from, received) = self.received.recv_timeout(TIMEOUT).unwrap();
         assert!(from == self.peer && received == *message, "{:.600}", format!("{received:?}"));
     }
 
-    fn pass(&self, to: &Self, message: &Message) {
+    fn pass(&self, to: &Self, message: &PeerMessage) {
         wait_until(|| self.carries(message));
         to.expect(message);
     }
@@ -51,8 +52,8 @@ fn pair(carries_all: bool) -> [End; 2] {
     [one, two]
 }
 
-fn of_group(message: RaftMessage) -> Message {
-    Message::Group { group: GROUP, body: message.into() }
+fn of_group(message: RaftMessage) -> PeerMessage {
+    PeerMessage::Group { group: GROUP, body: GroupMessage::Raft(message) }
 }
 
 fn wait_until(mut condition: impl FnMut() -> bool) {
@@ -86,7 +87,7 @@ fn requests_and_their_answers_arrive_unchanged() {
 #[test]
 fn short_appends_do_not_overtake_long_ones() {
     let ([one, two], log) = (pair(true), log(&[1 << 20, 1, 1, 200_000, 1, 50_000, 1]));
-    let appends: Vec<Message> = log.chunks(1).map(append).map(of_group).collect();
+    let appends: Vec<PeerMessage> = log.chunks(1).map(append).map(of_group).collect();
     assert!(appends.iter().all(|append| one.carries(append)));
     appends.iter().for_each(|append| two.expect(append));
     two.pass(&one, &of_group(accepted(TERM, &log[6])));
@@ -99,7 +100,7 @@ fn other_messages_and_answers_without_a_call_travel_only_by_step() {
     one.pass(&two, &of_group(pre_vote()));
     let mut of_vsr = chunk(0);
     of_vsr.group = GroupId::new(0);
-    assert!(!others.iter().chain([&Message::SnapshotChunk(of_vsr)]).any(|message| one.carries(message)));
+    assert!(!others.iter().chain([&PeerMessage::SnapshotChunk(of_vsr)]).any(|message| one.carries(message)));
     let [one, two] = pair(true);
     others.iter().for_each(|message| one.pass(&two, message));
 }
@@ -108,8 +109,8 @@ fn other_messages_and_answers_without_a_call_travel_only_by_step() {
 fn the_chunks_of_a_requested_snapshot_share_one_stream() {
     let [one, two] = pair(true);
     let request = RequestSnapshot { group: GROUP, at_least: Op::new(1), name: None, chunks: Vec::new() };
-    two.pass(&one, &Message::RequestSnapshot(request));
-    let chunks = [0, 1, 2].map(chunk).map(Message::SnapshotChunk);
+    two.pass(&one, &PeerMessage::RequestSnapshot(request));
+    let chunks = [0, 1, 2].map(chunk).map(PeerMessage::SnapshotChunk);
     assert!(chunks.iter().all(|chunk| one.carries(chunk)));
     chunks.iter().for_each(|chunk| two.expect(chunk));
     wait_until(|| one.metrics.completed(Direction::Sent, "InstallSnapshot") > 0);

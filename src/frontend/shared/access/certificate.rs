@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use chronon_broker::api::internal::{Authorize, Credential, Refused};
-use chronon_server::broker::internal::BrokerHandle;
+use chronon_broker::api::{Authorize, Credential, Refused};
+use chronon_server::broker::BrokerHandle;
 use chronon_wire::tls::{self, Identity};
 
 /// The names in the certificate of one connection. The default stands for no certificate.

@@ -11,7 +11,7 @@ use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Algorithm, DecodingKey, Validation};
 use serde_json::Value;
 
-use chronon_broker::api::internal::Claims;
+use chronon_broker::api::Claims;
 
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub(super) enum JwtError {

@@ -19,8 +19,8 @@ use chronon_core::types::Hash;
 use tokio_rustls::server::TlsStream;
 
 pub use certificate::CertificateNames;
-use chronon_broker::api::internal::{Authorize, Credential, GetJwtIssuer, Refused};
-use chronon_server::broker::internal::{BrokerHandle, Connection};
+use chronon_broker::api::{Authorize, Credential, GetJwtIssuer, Refused};
+use chronon_server::broker::{BrokerHandle, Connection};
 use chronon_server::net::listening::Accepted;
 use chronon_server::status_cell::StatusCell;
 use chronon_wire::limits::TOKEN_BYTES_MAX;

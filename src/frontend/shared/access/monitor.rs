@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 use super::jwt::JwtError;
 use super::{Peer, Port, Stay, Visitor, rejected};
-use chronon_broker::api::internal::{Credential, Refused};
+use chronon_broker::api::{Credential, Refused};
 
 impl Peer {
     /// Like [`Self::admit`], but also works while the catalog has no quorum. A stranger always needs a credential.

@@ -12,10 +12,8 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
 use super::key_set::{KEY_SET_BYTES_MAX, KeySet, read_key_set};
-use chronon_broker::api::internal::{
-    AccessDescription, Credential, DescribeAccess, KeySource, Refused, SetJwtIssuer,
-};
-use chronon_server::broker::internal::BrokerHandle;
+use chronon_broker::api::{AccessDescription, Credential, DescribeAccess, KeySource, Refused, SetJwtIssuer};
+use chronon_server::broker::BrokerHandle;
 use chronon_server::poster::Poster;
 
 /// A node's source of keys.

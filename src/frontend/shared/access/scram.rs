@@ -11,8 +11,8 @@ use chronon_core::types::Hash;
 use ring::{digest, hmac, pbkdf2};
 use tokio::task::spawn_blocking;
 
-use chronon_broker::api::internal::{Credential, Refused, SetScramKeys};
-use chronon_server::broker::internal::BrokerHandle;
+use chronon_broker::api::{Credential, Refused, SetScramKeys};
+use chronon_server::broker::BrokerHandle;
 
 /// The hash function of a SCRAM mechanism.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use chronon_broker::api::internal::{Credential, Refused};
+use chronon_broker::api::{Credential, Refused};
 use chronon_core::catalog::access::AccessState;
 
 /// The party whose share a request uses.

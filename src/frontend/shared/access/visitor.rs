@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
-use chronon_broker::api::internal::Refused;
+use chronon_broker::api::Refused;
 use chronon_core::types::NodeId;
-use chronon_server::broker::internal::BrokerHandle;
+use chronon_server::broker::BrokerHandle;
 use chronon_server::net::listening::Accepted;
 use chronon_server::status_cell::StatusCell;
 use chronon_wire::tls::{self, Identity};

@@ -70,9 +70,8 @@ impl ServerTls {
         Self::of(Port::Kafka, files, Contents::read(files)?)
     }
 
-    /// Unstable: while access control is off, the port at `address` then refuses the clients of other machines that
+    /// While access control is off, the port at `address` then refuses the clients of other machines that
     /// have no certificate.
-    #[doc(hidden)]
     #[must_use]
     pub fn guarded_at(self, address: Option<IpAddr>) -> Self {
         Self { guarded: address, ..self }

@@ -7,7 +7,7 @@ use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use crate::shared::convert::span;
-use chronon_broker::api::internal::Refused;
+use chronon_broker::api::Refused;
 
 /// Refuses transaction metadata on a call that would ignore it, and so act outside the transaction.
 pub(crate) fn check_use(path: &str, headers: &HeaderMap) -> Result<(), Refused> {

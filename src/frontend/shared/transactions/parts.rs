@@ -5,7 +5,7 @@ use std::time::Instant;
 use chronon_core::events::{Published, Settled};
 
 use crate::shared::delivery_ids::{DELIVERY_ID_BYTES_MAX, read_delivery_id};
-use chronon_broker::api::internal::{Acknowledgement, Refused, Staged};
+use chronon_broker::api::{Acknowledgement, Refused, Staged};
 use chronon_server::metrics::GatewayMetrics;
 
 /// Decodes all elements of a list, or names the first invalid one.

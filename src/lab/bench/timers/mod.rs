@@ -47,7 +47,7 @@ pub struct TimersArgs {
     pub(super) consensus: ConsensusArgs,
     /// A program to compare the lateness with, as for `chronon bench cluster`; it gets 256 writes
     /// in flight.
-    #[arg(long, alias = "yardstick", value_name = "PATH")]
+    #[arg(long, value_name = "PATH")]
     baseline: Option<PathBuf>,
 }
 

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Result};
+use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use chronon_core::codec;
 use chronon_core::consensus::raft::{HardState, RaftMessage};
-use chronon_core::consensus::{Replica, StepContext, VsrMessage};
+use chronon_core::consensus::{Context, GroupMessage, Replica};
 use chronon_core::engine::{LogWriter, RecoveredEntry, RecoveredLog};
 use chronon_core::types::{
     ClusterId, Entry, EntryHeader, EntryKind, GroupId, GroupInit, Membership, NoMarks, NodeId, Now, Ordinal,
@@ -17,7 +17,7 @@ pub struct Peer {
     pub replica: Replica,
     pub journal: LogWriter,
     now: Now,
-    out: Vec<(NodeId, VsrMessage)>,
+    out: Vec<(NodeId, GroupMessage)>,
 }
 
 /// Converts a table's term. Term 1 has a named leader here, so elected terms start at 2.
@@ -67,7 +67,7 @@ impl Peer {
         )?;
         let mut peer =
             Self { replica, journal: LogWriter::after(zero), now: Now::default(), out: Vec::new() };
-        peer.call(Replica::begin);
+        peer.call(Replica::start);
         Ok(peer)
     }
 
@@ -86,12 +86,12 @@ impl Peer {
 
     /// Delivers a message. The cases judge its effects, so a dropped one is no error.
     pub fn hear(&mut self, from: u64, message: RaftMessage) -> bool {
-        self.call(|replica, ctx| replica.on_message(ctx, NodeId::new(from), message.into())).is_ok()
+        self.call(|replica, ctx| replica.receive(ctx, NodeId::new(from), GroupMessage::Raft(message))).is_ok()
     }
 
     pub fn propose(&mut self) {
         let time = Timestamp::from_nanos(self.replica.head().next().get());
-        self.call(|replica, ctx| replica.propose(ctx, time, EntryKind::Commands, DATA));
+        self.call(|replica, ctx| replica.propose_entry(ctx, time, EntryKind::Commands, DATA));
     }
 
     pub fn sync(&mut self) {
@@ -100,14 +100,18 @@ impl Peer {
 
     pub fn sync_to(&mut self, ordinal: Ordinal) {
         self.journal.mark_durable(ordinal);
-        self.call(Replica::on_durable);
+        self.call(Replica::advance_durable);
     }
 
     /// Completes all writes, and takes the messages for node `to`.
     pub fn sent_to(&mut self, to: u64) -> Vec<RaftMessage> {
         self.sync();
         let sent = self.out.drain(..).filter(|(node, _)| node.get() == to);
-        sent.filter_map(|(_, message)| RaftMessage::open(&message)).collect()
+        sent.filter_map(|(_, message)| match message {
+            GroupMessage::Raft(message) => Some(message),
+            GroupMessage::Vsr(_) => None,
+        })
+        .collect()
     }
 
     /// Returns the last header of a log with these terms.
@@ -120,8 +124,8 @@ impl Peer {
         self.replica.commit().op_or_genesis().get()
     }
 
-    fn call<R>(&mut self, call: impl FnOnce(&mut Replica, &mut StepContext<'_>) -> R) -> R {
-        let mut ctx = StepContext {
+    fn call<R>(&mut self, call: impl FnOnce(&mut Replica, &mut Context<'_>) -> R) -> R {
+        let mut ctx = Context {
             now: self.now,
             journal: &mut self.journal,
             prng: &mut Prng::from_key([0; 32]),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use chronon_core::node::internal::PeerMessage;
+use chronon_core::node::PeerMessage;
 use chronon_core::types::NodeId;
 use chronon_testbed::process::{Boot, Call, Draw, Effects, Value, buggify, sometimes};
 

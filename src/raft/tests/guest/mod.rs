@@ -12,8 +12,8 @@ use std::io;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chronon_core::consensus::internal::GroupMessage;
-use chronon_core::node::internal::PeerMessage;
+use chronon_core::consensus::GroupMessage;
+use chronon_core::node::PeerMessage;
 use chronon_core::types::NodeId;
 use chronon_testbed::process::{
     self, Boot, Call, Effects, Input, Invariant, Log, Now, Process, Role, Settings, buggify,

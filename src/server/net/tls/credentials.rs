@@ -146,8 +146,7 @@ impl NodeTls {
         lock(&self.0.reload_error).clone().into_iter().chain(self.0.expiry_warning()).collect()
     }
 
-    /// Unstable: hands the authority to the joining nodes that the requests port admits.
-    #[doc(hidden)]
+    /// Hands the authority to the joining nodes that the requests port admits.
     pub fn offer_authority(&self, files: AuthorityFiles) {
         assert!(self.mode() == TlsMode::Require, "in any other mode, the requests port admits strangers");
         *lock(&self.0.authority) = Some(files);

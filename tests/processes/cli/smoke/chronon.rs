@@ -49,7 +49,6 @@ const WITH_A_NODE: &[Step] = &[
     run("schedule pause orders hourly", "/paused", "hourly"),
     run("schedule resume orders hourly", "/next/0", "hourly"),
     run("schedule trigger orders hourly", "/offset", "hourly"),
-    run("schedule run orders hourly", "/offset", "hourly").hidden(),
     run("schedule backfill orders hourly --from 2026-01-01T00:00:00Z --to 2026-01-01T02:00:00Z", "/published", "3"),
     run("schedule delete orders hourly", "/name", "hourly"),
 
@@ -58,11 +57,6 @@ const WITH_A_NODE: &[Step] = &[
     run("endpoint pause orders hook", "/paused", "hook"),
     run("endpoint resume orders hook", "/paused", "hook"),
     run("endpoint remove orders hook", "/name", "hook"),
-    run("effect endpoint set orders relay http://{http}/health", "/target", "relay").hidden(),
-    run("effect endpoint list", "/0/name", "relay").hidden(),
-    run("effect endpoint pause orders relay", "/paused", "relay").hidden(),
-    run("effect endpoint resume orders relay", "/paused", "relay").hidden(),
-    run("effect endpoint remove orders relay", "/name", "relay").hidden(),
 
     run("webhook http://{http}/health hello --id call --in 1h", "/topic", "call"),
     run("dev advance 1s", "/ahead_ms", "ahead"),
@@ -86,11 +80,6 @@ const WITH_A_NODE: &[Step] = &[
     run("dlq show jobs crew {letter}", "/payload", "job-3"),
     run("effect list jobs crew", "/0/state", "job-3"),
     run("dlq redrive jobs crew", "/redriven", "1"),
-    CLAIM, GIVE_UP, FIND_LETTER,
-    run("effect retry jobs crew {letter}", "/retried", "1").hidden(),
-    CLAIM, GIVE_UP, FIND_LETTER,
-    run("effect abandon jobs crew {letter}", "/abandoned", "1").hidden(),
-    run("publish jobs work --id job-4", "/offset", "job-4"),
     CLAIM, GIVE_UP, FIND_LETTER,
     run("dlq discard jobs crew {letter}", "/discarded", "1"),
 
@@ -135,7 +124,7 @@ const WITH_A_NODE: &[Step] = &[
     run("cluster decommission 2", "/nodes/0", "no change was needed"),
     run("log entry --consensus-group 1 --op 1", "/hash", ""),
     // No build knows schema 5.
-    refused("group activate --group 1 --schema 5", 1, "at most"),
+    refused("group activate --consensus-group 1 --schema 5", 1, "at most"),
 
     run("auth status", "/enabled", "off"),
     run("identity set shop --publish orders* --requests 100", "/rights/0/topics", "shop"),
@@ -168,7 +157,6 @@ const WITHOUT_A_NODE: &[Step] = &[
     plain("completions bash", "publish"),
     run("man pages", "/pages/0", "pages"),
     run("endpoint secret", "/secret", "whsec_"),
-    run("effect endpoint secret", "/secret", "whsec_").hidden(),
     run("format --data-dir node --cluster prod --node 1 --voters 1", "/data_dir", "node"),
     run("log verify node", "/sound", ""),
     run("crash-test clean crash", "/dir", "crash"),
@@ -244,7 +232,6 @@ fn run_with_a_node(folder: &Folder, format: Format) {
             ("CHRONON_NODES", node.requests.to_string()),
             ("CHRONON_SERVER", node.server()),
             ("CHRONON_TIMEOUT", "60".to_owned()),
-            ("CHRONON_WAIT", "60s".to_owned()),
             ("CHRONON_CONTEXTS", "contexts.toml".to_owned()),
         ],
     };

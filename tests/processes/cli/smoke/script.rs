@@ -17,7 +17,6 @@ pub struct Step {
     expected: Expected,
     status: i32,
     is_long: bool,
-    is_hidden: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -32,23 +31,23 @@ enum Expected {
 /// Prefer a name from the command line as `text`, since wording changes. Empty `text` accepts any
 /// output that is not blank.
 pub const fn run(line: &'static str, pointer: &'static str, text: &'static str) -> Step {
-    Step { line, expected: Expected::Answer { pointer, text }, status: 0, is_long: false, is_hidden: false }
+    Step { line, expected: Expected::Answer { pointer, text }, status: 0, is_long: false }
 }
 
 /// Repeats `line` until its JSON output has a string at `pointer`, and stores that in a variable.
 /// Such a step does not count as coverage, because it never runs with text output.
 pub const fn set(name: &'static str, line: &'static str, pointer: &'static str) -> Step {
-    Step { line, expected: Expected::Variable { name, pointer }, status: 0, is_long: false, is_hidden: false }
+    Step { line, expected: Expected::Variable { name, pointer }, status: 0, is_long: false }
 }
 
 /// Expects `text` from a command that has no JSON form.
 pub const fn plain(line: &'static str, text: &'static str) -> Step {
-    Step { line, expected: Expected::Plain { text }, status: 0, is_long: false, is_hidden: false }
+    Step { line, expected: Expected::Plain { text }, status: 0, is_long: false }
 }
 
 /// Expects exit `status` and an error that contains `text`.
 pub const fn refused(line: &'static str, status: i32, text: &'static str) -> Step {
-    Step { line, expected: Expected::Refusal { text }, status, is_long: false, is_hidden: false }
+    Step { line, expected: Expected::Refusal { text }, status, is_long: false }
 }
 
 impl Step {
@@ -62,13 +61,8 @@ impl Step {
         Self { is_long: true, ..self }
     }
 
-    /// Marks a step whose command is an older spelling that `--help` does not list.
-    pub const fn hidden(self) -> Self {
-        Self { is_hidden: true, ..self }
-    }
-
     pub fn covers_its_command(&self) -> bool {
-        !self.is_hidden && !matches!(self.expected, Expected::Variable { .. })
+        !matches!(self.expected, Expected::Variable { .. })
     }
 }
 

@@ -108,7 +108,8 @@ async fn assert_refused<R: Clone, T>(
 #[tokio::test]
 async fn a_bad_call_gets_its_reason_and_changes_nothing() {
     let folder = Folder::new("raft-bad-calls");
-    let groups = ["--group=0:bank:raft", "--group=1:bank", "--group=2:bank:raft"];
+    let groups =
+        ["--consensus-group=0:bank:raft", "--consensus-group=1:bank", "--consensus-group=2:bank:raft"];
     let mut cluster = nodes(&folder, 2).with_own_groups().with_format_flags(groups).with_raft_service();
     cluster.format_all().unwrap();
     let identity = DataDirectory::open_to_serve(&cluster.data_dir(0)).unwrap().identity().unwrap();

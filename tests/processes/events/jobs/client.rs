@@ -20,7 +20,7 @@ fn every_kind_of_publish_carries_the_options_to_a_delivery() {
         events.publisher().publish(job("stream")).await.unwrap().published().await.unwrap();
         events.transact([], [job("transaction")]).await.unwrap();
         events.debounce(job("debounce").max_wait(HOUR)).await.unwrap();
-        assert!(job("exported").into_message().is_err(), "the exported struct would drop the options");
+        assert_eq!(job("message").into_message().unwrap().job.unwrap().flow, "message");
 
         let mut deliveries = events.subscribe(Subscribe::new("t", "g")).unwrap();
         let mut flows = Vec::new();

@@ -1,10 +1,10 @@
 //! Jobs through the gRPC messages, with the input that the Rust client never sends.
 
-use chronon_wire::internal::cronos_db::event_service_client::EventServiceClient;
-use chronon_wire::internal::cronos_db::{AckRequest, Disposition, Event, JobOptions, PublishRequest};
-use chronon_wire::internal::ext;
-use chronon_wire::internal::ext::effect_service_client::EffectServiceClient;
-use chronon_wire::internal::ext::job_service_client::JobServiceClient;
+use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
+use chronon_wire::proto::cronos_db::{AckRequest, Disposition, Event, JobOptions, PublishRequest};
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::effect_service_client::EffectServiceClient;
+use chronon_wire::proto::ext::job_service_client::JobServiceClient;
 use tonic::Code;
 
 use crate::common::node::Node;

@@ -1,8 +1,9 @@
 //! Passes the commands about jobs, and the deliveries after each entry, to a consumer group's model of jobs.
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::internal::{JobAnswer, JobCommand, Moved};
-use chronon_core::events::{DeliveryState, EventsCommand, EventsQuery, EventsView, GrantId, GroupView};
+use chronon_core::events::{
+    DeliveryState, EventsCommand, EventsQuery, EventsView, GrantId, GroupView, JobAnswer, JobCommand, Moved,
+};
 use chronon_core::model::Feature;
 use chronon_core::types::Nanos;
 

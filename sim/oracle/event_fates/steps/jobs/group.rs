@@ -2,10 +2,10 @@
 
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::{
-    Direction, GroupLimits, JobOptions, JobQuery, JobView, PortionChange, Rate, Share,
+use chronon_core::events::{
+    DeliveryState, Direction, GroupLimits, GroupOptions, JobOptions, JobQuery, JobView, Mode, PortionChange,
+    Rate, Share,
 };
-use chronon_core::events::{DeliveryState, GroupOptions, Mode};
 use chronon_core::model::Feature;
 use chronon_core::types::{Nanos, Op};
 

@@ -19,8 +19,9 @@ mod overlaps;
 mod paces;
 mod stopping;
 
-use chronon_core::events::DeliveryState;
-use chronon_core::events::internal::{CancelledEvent, CancelledStage, EventPlace, JobAnswer, JobCommand};
+use chronon_core::events::{
+    CancelledEvent, CancelledStage, DeliveryState, EventPlace, JobAnswer, JobCommand,
+};
 
 use super::Topic;
 use super::picture::{Change, Picture, Step};

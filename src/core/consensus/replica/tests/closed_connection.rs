@@ -26,7 +26,7 @@ impl Harness {
             (CommitIndex::None, Op::GENESIS, Op::GENESIS, Op::GENESIS);
         let beat = Beat { view: View::new(1), leads: true, commit, head, released, complete_to };
         self.hear_idle_primary();
-        self.step(|replica, ctx| replica.on_beat(ctx, NodeId::new(1), beat));
+        self.step(|replica, ctx| replica.receive_beat(ctx, NodeId::new(1), beat));
         self
     }
 
@@ -43,7 +43,7 @@ impl Harness {
     fn pass(&mut self, ms: u64) -> Vec<(u64, VsrMessage)> {
         self.now += ms * MS;
         let is_due = self.replica.deadline().is_some_and(|at| at.as_nanos() <= self.now);
-        if is_due { self.step(|replica, ctx| replica.on_timeout(ctx)).1 } else { Vec::new() }
+        if is_due { self.step(|replica, ctx| replica.fire_timers(ctx)).1 } else { Vec::new() }
     }
 
     fn grants_pre_vote(&mut self) -> bool {

@@ -32,7 +32,7 @@ fn primary() -> (Harness, VsrMessage) {
 
 impl Harness {
     fn hand_over(&mut self, to: u64) -> (Result<(), NoHandOver>, Vec<(u64, VsrMessage)>) {
-        self.step(|replica, ctx| replica.hand_over(ctx, NodeId::new(to)))
+        self.step(|replica, ctx| replica.transfer_leadership(ctx, NodeId::new(to)))
     }
 
     fn proposes(&self) -> bool {
@@ -133,7 +133,7 @@ fn a_learner() -> Membership {
 fn with_a_learner(node: u64) -> Harness {
     let (entry, log) = (follow(&init(3).genesis(), 1), RecoveredLog::default());
     let mut harness = Harness::restored(node, (*entry.header(), a_learner()), &log, Ordinal::new(0));
-    harness.step(|replica, ctx| replica.begin(ctx));
+    harness.step(|replica, ctx| replica.start(ctx));
     harness.sync();
     harness
 }
@@ -200,7 +200,7 @@ fn a_new_voter_is_silent_until_a_quorum_has_recorded_its_boot() {
     );
     assert_eq!(learner.hear(2, VsrMessage::HandOver { view: first.next() }).0, Err(Discard::OutOfPlace));
 
-    let ((), messages) = learner.step(|replica, ctx| replica.take_part(ctx));
+    let ((), messages) = learner.step(|replica, ctx| replica.start_voting(ctx));
     assert_eq!(kinds(&messages), [(1, "prepare-ok")]);
     assert!(learner.replica.follows());
     learner.hear(1, prepare()).0.expect("the prepare is accepted");
@@ -257,7 +257,7 @@ fn heartbeats_from_a_later_epoch_apply_once_it_is_entered() {
     let (commit, released) = (CommitIndex::At(head), Op::GENESIS);
     let beat = Beat { view, leads: false, commit, head, released, complete_to: head };
     for node in [2, 4] {
-        backup.step(|replica, ctx| replica.on_beat(ctx, NodeId::new(node), beat));
+        backup.step(|replica, ctx| replica.receive_beat(ctx, NodeId::new(node), beat));
     }
     enter_epoch_of_a_learner(&mut backup);
     assert_eq!(backup.replica.complete, [Op::GENESIS, head, Op::GENESIS, head], "nobody says it again");
@@ -271,7 +271,7 @@ fn start_view_change_does_not_displace_a_later_primarys_heartbeat() {
     let (commit, head) = (CommitIndex::At(op(3)), op(3));
     let (released, complete_to) = (Op::GENESIS, Op::GENESIS);
     let beat = Beat { view: first, leads: true, commit, head, released, complete_to };
-    backup.step(|replica, ctx| replica.on_beat(ctx, NodeId::new(1), beat));
+    backup.step(|replica, ctx| replica.receive_beat(ctx, NodeId::new(1), beat));
     backup.hear(2, VsrMessage::StartViewChange { view: first.next() }).0.expect("the message is accepted");
     enter_epoch_of_a_learner(&mut backup);
     let messages = backup.wait();
@@ -291,7 +291,7 @@ fn one_of_two(is_corrupt: bool) -> Harness {
     let mut log = RecoveredLog::default();
     log.entries.insert(Op::new(2), (Ordinal::new(1), entry));
     let mut harness = Harness::restored(2, (*first.header(), two), &log, Ordinal::new(1));
-    harness.step(|replica, ctx| replica.begin(ctx));
+    harness.step(|replica, ctx| replica.start(ctx));
     harness.sync();
     harness
 }
@@ -301,7 +301,7 @@ fn the_survivor_of_two_commits_its_entire_log() {
     let mut survivor = one_of_two(false);
     let lost = NodeId::new(1);
     assert_eq!(survivor.replica.check_outliving(lost, &mut NoMarks), Ok(()));
-    survivor.step(|replica, ctx| replica.outlive(ctx, lost));
+    survivor.step(|replica, ctx| replica.force_out(ctx, lost));
     assert!(!survivor.replica.leads(), "its view is not durable yet");
     let end = CommitIndex::At(Op::new(3));
     let mut was_committed_before = false;
@@ -349,7 +349,7 @@ impl Harness {
         self.heard.extend(self.replica.membership().members().map(|node| (node, now)));
         self.step(|replica, ctx| {
             let timestamp = replica.next_timestamp(ctx.now, ctx.clock, ctx.timeouts);
-            replica.propose_change(ctx, timestamp.expect("a majority of clocks agrees"), change)
+            replica.change_membership(ctx, timestamp.expect("a majority of clocks agrees"), change)
         })
     }
 }
@@ -370,7 +370,7 @@ fn a_learner_with_a_gap_in_its_archive_gets_no_vote() {
     let mut asks_when_complete_to = |complete_to| {
         let (commit, released) = (CommitIndex::None, Op::GENESIS);
         let beat = Beat { view, leads: false, commit, head: op, released, complete_to };
-        primary.step(|replica, ctx| replica.on_beat(ctx, learner, beat));
+        primary.step(|replica, ctx| replica.receive_beat(ctx, learner, beat));
         primary.changes(&MembershipChange::Promote { node: learner }).0
     };
     // On the learner a snapshot replaced the last entry. Its archive may still need that entry from
@@ -386,7 +386,7 @@ fn a_member_that_returns_is_not_promoted_on_the_reports_of_its_dropped_replica()
     let old = Beat { view, leads: false, commit, head, released: Op::GENESIS, complete_to: head };
     let returns = MembershipChange::AddLearner { node, address: String::new() };
     for change in [MembershipChange::Remove { node }, returns] {
-        primary.step(|replica, ctx| replica.on_beat(ctx, node, old));
+        primary.step(|replica, ctx| replica.receive_beat(ctx, node, old));
         let (proposed, messages) = primary.changes(&change);
         let Some((_, VsrMessage::Prepare { view, entry, .. })) = messages.into_iter().next() else {
             panic!("{proposed:?}")
@@ -396,7 +396,7 @@ fn a_member_that_returns_is_not_promoted_on_the_reports_of_its_dropped_replica()
         assert_eq!(primary.hear(2, ok).0, Ok(()));
         primary.sync();
     }
-    primary.step(|replica, ctx| replica.on_beat(ctx, node, old));
+    primary.step(|replica, ctx| replica.receive_beat(ctx, node, old));
     assert_eq!(primary.changes(&MembershipChange::Promote { node }).0, Err(NotNow::Lags { ops: 3 }));
 }
 
@@ -409,8 +409,9 @@ fn a_primary_takes_a_snapshot_only_once_its_epoch_is_known_to_be_over() {
     };
     primary.sync();
     let (next, to) = (a_learner(), entry.op());
-    let installs =
-        |harness: &mut Harness| harness.step(|replica, ctx| replica.install(ctx, *entry.header(), &next)).0;
+    let installs = |harness: &mut Harness| {
+        harness.step(|replica, ctx| replica.install_snapshot(ctx, *entry.header(), &next)).0
+    };
     assert_eq!(primary.hear(2, VsrMessage::Covered { to }).0, Err(Discard::OutOfPlace));
     assert!(!installs(&mut primary));
 

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use super::vsr::choose::{Choice, choose};
 use super::{Beat, Replica};
 use crate::consensus::{
-    ClockSample, ClusterClock, Discard, DoViewChange, Limits, StepContext, SuffixEntry, Timeouts, VsrMessage,
+    ClockSample, ClusterClock, Context, Discard, DoViewChange, Limits, SuffixEntry, Timeouts, VsrMessage,
 };
 use crate::engine::{LogWriter, Record, RecoveredLog};
 use crate::types::{
@@ -80,19 +80,19 @@ impl Harness {
     /// Creates and starts a replica, and makes its first hard state durable.
     pub(super) fn begun(node: u64) -> Self {
         let mut harness = Self::fresh(node);
-        harness.step(|replica, ctx| replica.begin(ctx));
+        harness.step(|replica, ctx| replica.start(ctx));
         harness.sync();
         harness
     }
 
     pub(super) fn step<R>(
         &mut self,
-        act: impl FnOnce(&mut Replica, &mut StepContext<'_>) -> R,
+        act: impl FnOnce(&mut Replica, &mut Context<'_>) -> R,
     ) -> (R, Vec<(u64, VsrMessage)>) {
         let mut out = Vec::new();
         let (limits, timeouts) = (Limits::default(), Timeouts::default());
         let now = Now { monotonic: Monotonic::from_nanos(self.now), wall: Wall::from_nanos(self.now) };
-        let mut ctx = StepContext {
+        let mut ctx = Context {
             now,
             journal: &mut self.journal,
             prng: &mut self.prng,
@@ -104,14 +104,14 @@ impl Harness {
             marks: &mut NoMarks,
         };
         let result = act(&mut self.replica, &mut ctx);
-        (result, out.into_iter().map(|(to, message)| (to.get(), message)).collect())
+        (result, out.into_iter().map(|(to, message)| (to.get(), message.into())).collect())
     }
 
     /// Makes all staged records durable.
     pub(super) fn sync(&mut self) -> Vec<(u64, VsrMessage)> {
         let last = self.journal.last();
         self.journal.mark_durable(last);
-        self.step(|replica, ctx| replica.on_durable(ctx)).1
+        self.step(|replica, ctx| replica.advance_durable(ctx)).1
     }
 
     pub(super) fn hear(
@@ -119,7 +119,7 @@ impl Harness {
         from: u64,
         message: VsrMessage,
     ) -> (Result<(), Discard>, Vec<(u64, VsrMessage)>) {
-        self.step(|replica, ctx| replica.on_message(ctx, NodeId::new(from), message))
+        self.step(|replica, ctx| replica.receive(ctx, NodeId::new(from), message.into()))
     }
 
     /// Proposes an entry, with all voters' clocks in agreement.
@@ -128,7 +128,7 @@ impl Harness {
         self.step(|replica, ctx| {
             let timestamp = replica.next_timestamp(ctx.now, ctx.clock, ctx.timeouts);
             let timestamp = timestamp.expect("a majority of clocks agrees");
-            replica.propose(ctx, timestamp, EntryKind::Commands, Bytes::from_static(payload.as_bytes()))
+            replica.propose_entry(ctx, timestamp, EntryKind::Commands, Bytes::from_static(payload.as_bytes()))
         })
     }
 
@@ -145,7 +145,7 @@ impl Harness {
     pub(super) fn wait(&mut self) -> Vec<(u64, VsrMessage)> {
         let deadline = self.replica.deadline().expect("a timer is pending");
         self.now = deadline.as_nanos() + 1;
-        self.step(|replica, ctx| replica.on_timeout(ctx)).1
+        self.step(|replica, ctx| replica.fire_timers(ctx)).1
     }
 }
 
@@ -180,7 +180,7 @@ pub(super) fn kinds(messages: &[(u64, VsrMessage)]) -> Vec<(u64, &'static str)> 
 #[test]
 fn a_primary_does_not_propose_before_its_first_hard_state_is_durable() {
     let mut primary = Harness::fresh(1);
-    primary.step(|replica, ctx| replica.begin(ctx));
+    primary.step(|replica, ctx| replica.start(ctx));
     assert!(!primary.replica.can_propose(&Limits::default()));
     primary.sync();
     assert!(primary.replica.can_propose(&Limits::default()));
@@ -306,7 +306,7 @@ fn a_primary_that_restarts_never_leads_its_view_again() {
     primary.replica =
         Replica::recover(init(3), NodeId::new(1), (genesis, founding()), &recovered, &mut NoMarks)
             .expect("it is readable");
-    let (_, messages) = primary.step(|replica, ctx| replica.begin(ctx));
+    let (_, messages) = primary.step(|replica, ctx| replica.start(ctx));
     assert!(!primary.replica.leads());
     assert_eq!(kinds(&messages), [(2, "start-view-change"), (3, "start-view-change")]);
     let mine = VsrMessage::DoViewChange(vote(1, 1, &[init(3).genesis()], 0));
@@ -328,7 +328,7 @@ fn a_message_of_an_older_view_is_dropped() {
             released: Op::new(0),
             complete_to: Op::GENESIS,
         };
-        replica.on_beat(ctx, NodeId::new(1), beat);
+        replica.receive_beat(ctx, NodeId::new(1), beat);
     });
     assert_eq!(backup.replica.views().0, View::new(4));
     assert_eq!(backup.hear(1, prepare(1, &entry)).0, Err(Discard::OldView));
@@ -355,14 +355,13 @@ fn consensus_time_rises_although_the_wall_clock_falls() {
 #[test]
 fn a_primary_without_a_clock_quorum_has_no_time_and_steps_down() {
     let mut primary = Harness::begun(1);
-    let no_time = |r: &mut Replica, ctx: &mut StepContext<'_>| {
-        r.next_timestamp(ctx.now, ctx.clock, ctx.timeouts).is_none()
-    };
+    let no_time =
+        |r: &mut Replica, ctx: &mut Context<'_>| r.next_timestamp(ctx.now, ctx.clock, ctx.timeouts).is_none();
     assert!(primary.step(no_time).0, "the primary has no sample of another clock");
     let abdicate = Timeouts::default().abdicate.as_nanos();
     let mut judged = |after: u64, knows_time| {
         primary.now += after;
-        primary.step(|r, ctx| r.judge_own_use(ctx, knows_time, None));
+        primary.step(|r, ctx| r.check_health(ctx, knows_time, None));
         primary.replica.leads()
     };
     assert!(judged(0, false) && judged(abdicate - 1, false));
@@ -377,10 +376,10 @@ fn a_primary_with_a_stalled_disk_waits_and_then_steps_down() {
     let since = Monotonic::from_nanos(primary.now);
     let timeout = Timeouts::default().disk_patience.as_nanos();
     primary.now += timeout - 1;
-    primary.step(|r, ctx| r.judge_own_use(ctx, true, Some(since)));
+    primary.step(|r, ctx| r.check_health(ctx, true, Some(since)));
     assert!(primary.replica.leads());
     primary.now += 1;
-    let (_, messages) = primary.step(|r, ctx| r.judge_own_use(ctx, true, Some(since)));
+    let (_, messages) = primary.step(|r, ctx| r.check_health(ctx, true, Some(since)));
     assert!(!primary.replica.leads());
     let request = VsrMessage::StartViewChange { view: View::new(2) };
     assert_eq!(
@@ -546,7 +545,7 @@ fn a_superseded_write_does_not_make_its_successor_durable() {
     assert_eq!(r.journal.last(), Ordinal::new(8));
     let records: Vec<_> = r.journal.take(8).collect();
     r.journal.mark_durable(Ordinal::new(7));
-    let out = r.step(|replica, ctx| replica.on_durable(ctx)).1;
+    let out = r.step(|replica, ctx| replica.advance_durable(ctx)).1;
     let again = after_crash(&records, Ordinal::new(7), 3);
     assert!(again.log.is_missing(Op::new(1)), "a crash now would lose it");
     assert_eq!(kinds(&out), vec![], "op 1's record (ordinal 8) is not durable");
@@ -580,7 +579,7 @@ fn start_view_change_is_withdrawn_when_the_primary_is_heard_again() {
         released: Op::new(0),
         complete_to: Op::GENESIS,
     };
-    r.step(|x, t| x.on_beat(t, NodeId::new(1), beat));
+    r.step(|x, t| x.receive_beat(t, NodeId::new(1), beat));
     // The primary is silent for a while.
     while r.replica.view_change_requests[1].view == View::default() {
         r.wait();
@@ -590,7 +589,7 @@ fn start_view_change_is_withdrawn_when_the_primary_is_heard_again() {
     while r.now < from + 60_000_000_000 {
         r.now = r.replica.deadline().unwrap().as_nanos() + 1;
         r.heard.insert(NodeId::new(1), Monotonic::from_nanos(r.now));
-        said += kinds(&r.step(|x, t| x.on_timeout(t)).1).len();
+        said += kinds(&r.step(|x, t| x.fire_timers(t)).1).len();
     }
     assert_eq!(said, 0, "the backup sent {said} messages in a minute with a healthy primary");
 }

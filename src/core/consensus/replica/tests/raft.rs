@@ -25,7 +25,7 @@ pub(super) fn start(node: u64, log: &RecoveredLog) -> Harness {
     let base = (genesis(), founding());
     harness.replica =
         Replica::recover_under(Protocol::Raft, init(3), NodeId::new(node), base, log, &mut NoMarks).unwrap();
-    harness.step(Replica::begin);
+    harness.step(Replica::start);
     harness.sync();
     harness
 }
@@ -168,7 +168,7 @@ fn the_write_of_a_replaced_entry_does_not_acknowledge_its_replacement() {
     let old = follower.journal.last();
     follower.tell(3, append(2, &genesis(), &[follow(&genesis(), 2)]));
     follower.journal.mark_durable(old);
-    let sent = opened(&follower.step(Replica::on_durable).1);
+    let sent = opened(&follower.step(Replica::advance_durable).1);
     assert!(matches!(sent[..], [RaftMessage::AppendAccepted { op: Op::GENESIS, .. }]));
     assert!(
         matches!(opened(&follower.sync())[..], [RaftMessage::AppendAccepted { op, .. }] if op.get() == 1)
@@ -184,7 +184,7 @@ fn a_heartbeat_does_not_commit_the_entries_of_an_earlier_leader() {
         commit: CommitIndex::At(Op::new(1)),
         ..follower.replica.beat()
     };
-    follower.step(|replica, ctx| replica.on_beat(ctx, NodeId::new(3), beat));
+    follower.step(|replica, ctx| replica.receive_beat(ctx, NodeId::new(3), beat));
     assert_eq!((follower.replica.leader(), follower.replica.commit), (Some(NodeId::new(3)), Op::GENESIS));
 }
 
@@ -193,7 +193,7 @@ fn a_leader_without_a_quorum_steps_down_and_sends_clients_elsewhere() {
     let mut leader = start(1, &RecoveredLog::default());
     for leads in [true, false] {
         leader.now += 600_000_000;
-        leader.step(|replica, ctx| replica.judge_own_use(ctx, true, None));
+        leader.step(|replica, ctx| replica.check_health(ctx, true, None));
         assert_eq!(leader.replica.leads(), leads);
     }
     assert_eq!((leader.replica.leader(), leader.replica.primary()), (None, NodeId::new(2)));
@@ -248,7 +248,10 @@ fn a_follower_that_lost_an_acknowledged_entry_gets_it_again() {
         leader.accept(1);
         if is_idle {
             let beat = follower(&[]).replica.beat();
-            assert_eq!(leader.step(|replica, ctx| replica.on_beat(ctx, NodeId::new(3), beat)).1.len(), 1);
+            assert_eq!(
+                leader.step(|replica, ctx| replica.receive_beat(ctx, NodeId::new(3), beat)).1.len(),
+                1
+            );
         } else {
             leader.propose("b");
             leader.tell(3, rejected(2));

@@ -22,7 +22,7 @@ fn lose(log: &mut RecoveredLog, op: u64) {
 /// Returns a backup in view 1 that restarts with these entries, of which op 2 is corrupt.
 fn with_faulty_second(entries: &[Entry]) -> Harness {
     let mut first = Harness::fresh(3);
-    first.step(|replica, ctx| replica.begin(ctx));
+    first.step(|replica, ctx| replica.start(ctx));
     for entry in entries {
         first.hear(1, prepare(1, entry)).0.expect("it is taken");
     }
@@ -31,7 +31,7 @@ fn with_faulty_second(entries: &[Entry]) -> Harness {
     let mut log = log_of(first.journal.take(staged).collect());
     lose(&mut log, 2);
     let mut harness = Harness::recovered(3, &log, last);
-    harness.step(|replica, ctx| replica.begin(ctx));
+    harness.step(|replica, ctx| replica.start(ctx));
     harness
 }
 
@@ -64,7 +64,7 @@ fn the_peer_that_sent_missing_entries_is_asked_for_the_rest() {
     let commit = CommitIndex::At(head);
     let beat =
         Beat { view: View::new(1), leads: true, commit, head, released: Op::new(0), complete_to: head };
-    backup.step(|replica, ctx| replica.on_beat(ctx, NodeId::new(1), beat));
+    backup.step(|replica, ctx| replica.receive_beat(ctx, NodeId::new(1), beat));
     assert_eq!(kinds(&backup.wait()), [(1, "request-entries")]);
     // Node 1 does not respond.
     assert_eq!(kinds(&backup.wait()), [(2, "request-entries")]);
@@ -80,7 +80,7 @@ fn a_corrupt_entry_is_not_nacked_after_its_segment_is_gone() {
     let entries = first_entries(3);
     let mut backup = with_faulty_second(&entries);
     let written = backup.journal.last();
-    backup.step(|replica, ctx| replica.copy_forward(ctx, Op::new(3), written));
+    backup.step(|replica, ctx| replica.copy_entries(ctx, Op::new(3), written));
     let last = backup.journal.last();
     // The freed segment held the records from before the restart: a hard state and the entries.
     let first_life = 1 + entries.len();
@@ -99,12 +99,12 @@ fn installing_a_snapshot_applies_the_announced_commit() {
     let commit = CommitIndex::At(Op::new(4));
     let (view, head) = (View::new(1), Op::new(4));
     let beat = Beat { view, leads: true, commit, head, released: Op::new(3), complete_to: head };
-    backup.step(|replica, ctx| replica.on_beat(ctx, NodeId::new(1), beat));
+    backup.step(|replica, ctx| replica.receive_beat(ctx, NodeId::new(1), beat));
     assert_eq!(backup.replica.commit(), CommitIndex::At(Op::new(1)), "op 2 is corrupt");
     backup.hear(1, VsrMessage::Covered { to: Op::new(3) }).0.expect("it lacks op 2");
     assert_eq!(backup.replica.needs_snapshot(), Some((NodeId::new(1), Op::new(3))));
     let last = *entries[2].header();
-    assert!(backup.step(|replica, ctx| replica.install(ctx, last, &founding())).0);
+    assert!(backup.step(|replica, ctx| replica.install_snapshot(ctx, last, &founding())).0);
     assert_eq!(backup.replica.commit(), commit, "the heartbeat was received and is not repeated");
     assert_eq!(backup.replica.next_to_apply(), Some(entries[3].clone()));
 }
@@ -114,7 +114,7 @@ fn entries_covered_by_a_snapshot_are_present_even_if_corrupt() {
     let genesis = init(3).genesis();
     let entries = first_entries(3);
     let mut first = Harness::fresh(3);
-    first.step(|replica, ctx| replica.begin(ctx));
+    first.step(|replica, ctx| replica.start(ctx));
     for entry in &entries {
         first.hear(1, prepare(1, entry)).0.expect("it is taken");
     }
@@ -144,7 +144,7 @@ fn do_view_change_is_not_resent_after_a_snapshot_replaces_the_log() {
     backup.hear(2, VsrMessage::StartViewChange { view: View::new(2) }).0.expect("the message is accepted");
     assert_eq!(kinds(&backup.sync()), [(2, "do-view-change")]);
     let last = *first_entries(3)[2].header();
-    let (is_of_use, mut said) = backup.step(|replica, ctx| replica.install(ctx, last, &founding()));
+    let (is_of_use, mut said) = backup.step(|replica, ctx| replica.install_snapshot(ctx, last, &founding()));
     assert!(is_of_use);
     assert!(said.contains(&(2, VsrMessage::StartViewChange { view: View::new(3) })), "{said:?}");
     said.extend(backup.wait());
@@ -155,8 +155,8 @@ fn do_view_change_is_not_resent_after_a_snapshot_replaces_the_log() {
 fn the_peer_that_sent_backfill_is_asked_for_the_rest_at_once() {
     let entries = first_entries(3);
     let mut backup = Harness::begun(2);
-    assert!(backup.step(|replica, ctx| replica.install(ctx, *entries[2].header(), &founding())).0);
-    backup.step(|replica, ctx| replica.ask_below(ctx, Op::GENESIS));
+    assert!(backup.step(|replica, ctx| replica.install_snapshot(ctx, *entries[2].header(), &founding())).0);
+    backup.step(|replica, ctx| replica.request_backfill(ctx, Op::GENESIS));
     let (log_view, commit) = (View::new(1), CommitIndex::At(Op::new(3)));
     let mut hear = |entries: &[Entry]| {
         backup.hear(3, VsrMessage::Entries { log_view, commit, entries: entries.to_vec() }).1
@@ -171,7 +171,7 @@ fn the_peer_that_sent_backfill_is_asked_for_the_rest_at_once() {
 fn in_a_new_epoch_without_op_2(lead: u64) -> (Harness, Vec<Entry>) {
     let entries = first_entries(3);
     let mut before = Harness::fresh(3);
-    before.step(|replica, ctx| replica.begin(ctx));
+    before.step(|replica, ctx| replica.start(ctx));
     for entry in &entries {
         before.hear(1, prepare(1, entry)).0.expect("it is taken");
     }
@@ -180,7 +180,7 @@ fn in_a_new_epoch_without_op_2(lead: u64) -> (Harness, Vec<Entry>) {
     log.commit = CommitIndex::At(Op::new(3));
     lose(&mut log, 2);
     let mut harness = Harness::recovered(3, &log, last);
-    harness.step(|replica, ctx| replica.begin(ctx));
+    harness.step(|replica, ctx| replica.start(ctx));
 
     let change = MembershipChange::AddLearner { node: NodeId::new(4), address: String::new() };
     let next = founding().changed(&change, Op::new(4), NodeId::new(lead)).expect("there is room");

@@ -4,14 +4,14 @@ use alloc::vec;
 
 use crate::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
 use crate::events::api::log_command::Saving;
-use crate::events::internal::StablePage;
 use crate::events::tests::cold_backlog::{claim, hot_rows, log, open_deliveries, topic, with_cold_backlog};
 use crate::events::tests::options;
 use crate::events::tests::runs::TAGGED;
 use crate::events::{
-    EventsQuery, EventsView, FateQuery, KeptFrom, LOG_KEPT_MAX, LogCommand, LogRead, Mode, RecordBatch,
+    EventsQuery, EventsView, FateQuery, KeptFrom, LogCommand, LogRead, Mode, RecordBatch, StablePage,
     TopicConfig, snapshot,
 };
+use crate::format::fields::LOG_KEPT_MAX;
 use crate::kernel::runs::tests::twins::Twins;
 use crate::types::{Nanos, Timestamp};
 

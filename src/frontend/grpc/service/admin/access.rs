@@ -10,12 +10,12 @@ use crate::grpc::pages::Pager;
 use crate::grpc::service::{Api, given, respond};
 use crate::shared::access::{read_key_set, scram};
 use crate::shared::convert::{signed, span};
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     CreateToken, DeleteIdentity, DescribeAccess, DisableAccess, EnableAccess, KeySource, ListIdentities,
     ListTokens, RevokeToken, SetIdentity, SetJwtIssuer,
 };
-use chronon_wire::internal::ext::access_service_server::AccessService;
-use chronon_wire::internal::ext::{self, AccessChanged, TokenInfo};
+use chronon_wire::proto::ext::access_service_server::AccessService;
+use chronon_wire::proto::ext::{self, AccessChanged, TokenInfo};
 use chronon_wire::proto::{TOKEN_DIGITS, TOKEN_PREFIX};
 
 #[tonic::async_trait]

@@ -10,9 +10,9 @@ use tonic::{Response, Status, Streaming};
 use crate::format::{Format, RecordStream, read_into};
 use crate::grpc::service::{Answers, Api, status};
 use crate::shared::outage::name_left_out;
-use chronon_broker::api::internal::{Backup, Coverage, DamagedBackup, RestoreBatch, RestoreProgress};
-use chronon_wire::internal::ext::backup_record::What;
-use chronon_wire::internal::ext::{BackupRecord, BackupRequest, RestoreResponse};
+use chronon_broker::api::{Backup, Coverage, DamagedBackup, RestoreBatch, RestoreProgress};
+use chronon_wire::proto::ext::backup_record::What;
+use chronon_wire::proto::ext::{BackupRecord, BackupRequest, RestoreResponse};
 
 impl Api {
     pub(super) async fn back_up(

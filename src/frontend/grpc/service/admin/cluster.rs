@@ -8,11 +8,9 @@ use futures_util::StreamExt as _;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::grpc::service::{Answers, Api, results, status, wrong_item};
-use chronon_broker::api::internal::{
-    ChangeNodes, ClusterStatus, Fault, Item, NodeChange, Refused, TransferLeader,
-};
-use chronon_wire::internal::ext::cluster_service_server::ClusterService;
-use chronon_wire::internal::ext::{
+use chronon_broker::api::{ChangeNodes, ClusterStatus, Fault, Item, NodeChange, Refused, TransferLeader};
+use chronon_wire::proto::ext::cluster_service_server::ClusterService;
+use chronon_wire::proto::ext::{
     AddNodeRequest, BackupRecord, BackupRequest, ClusterStatusRequest, ClusterStatusResponse, ConsensusGroup,
     ConsensusMember, MembershipStep, RemoveNodeRequest, RestoreResponse, TransferLeaderRequest,
     TransferLeaderResponse,

@@ -3,9 +3,9 @@
 use tonic::{Request, Response, Status};
 
 use crate::grpc::service::Api;
-use chronon_broker::api::internal::{ClusterState, ClusterStatus, SelectPartition};
-use chronon_wire::internal::ext::consensus_service_server::ConsensusService;
-use chronon_wire::internal::ext::{
+use chronon_broker::api::{ClusterState, ClusterStatus, SelectPartition};
+use chronon_wire::proto::ext::consensus_service_server::ConsensusService;
+use chronon_wire::proto::ext::{
     DescribeConsensusRequest, DescribeConsensusResponse, GroupConsensus, MemberLag,
 };
 

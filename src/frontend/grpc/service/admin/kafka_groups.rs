@@ -6,9 +6,9 @@ use tonic::{Request, Response, Status};
 use crate::grpc::pages::Pager;
 use crate::grpc::service::{Api, respond};
 use crate::shared::kafka_groups::{detail, outline, unknown};
-use chronon_broker::api::internal::{DeleteKafkaGroup, DescribeKafkaGroup, ListKafkaGroups};
-use chronon_wire::internal::ext;
-use chronon_wire::internal::ext::kafka_group_service_server::KafkaGroupService;
+use chronon_broker::api::{DeleteKafkaGroup, DescribeKafkaGroup, ListKafkaGroups};
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::kafka_group_service_server::KafkaGroupService;
 
 #[tonic::async_trait]
 impl KafkaGroupService for Api {

@@ -5,12 +5,12 @@ use tonic::{Request, Response, Status};
 
 use crate::grpc::service::{Api, given, status, topics};
 use crate::shared::transport::caller;
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     CreateTopic, Dedicated, DescribeTopics, PartitionState, SplitTopic, TopicSplit, TopicState,
 };
 use chronon_server::broker::Caller;
-use chronon_wire::internal::ext;
-use chronon_wire::internal::ext::layout_service_server::LayoutService;
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::layout_service_server::LayoutService;
 
 #[tonic::async_trait]
 impl LayoutService for Api {

@@ -8,11 +8,11 @@ use tonic::{Code, Request, Response, Status};
 use crate::grpc::service::admin::cluster::Steps;
 use crate::grpc::service::{Api, status};
 use crate::shared::convert::signed;
-use chronon_broker::api::internal::{Refused, SelectPartition};
-use chronon_wire::internal::cronos_db as pb;
-use chronon_wire::internal::cronos_db::raft_service_server::RaftService;
-use chronon_wire::internal::ext::cluster_service_server::ClusterService as _;
-use chronon_wire::internal::ext::{AddNodeRequest, RemoveNodeRequest};
+use chronon_broker::api::{Refused, SelectPartition};
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::cronos_db::raft_service_server::RaftService;
+use chronon_wire::proto::ext::cluster_service_server::ClusterService as _;
+use chronon_wire::proto::ext::{AddNodeRequest, RemoveNodeRequest};
 use chronon_wire::status::GroupReport;
 
 #[tonic::async_trait]

@@ -10,14 +10,14 @@ use crate::grpc::service::{Api, given, respond, status};
 use crate::shared::convert::{at_ms, signed, span, span_ms};
 use crate::shared::settings::{group_mode, read_group};
 use crate::shared::timestamps::{check_millis, now_ms};
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     AlterGroup, DeleteGroup, DescribeTopics, PartitionState, PauseGroup, Refused, SeekGroup, Sought,
     TopicState,
 };
-use chronon_wire::internal::cronos_db::CreateConsumerGroupRequest;
-use chronon_wire::internal::ext::group_service_server::GroupService;
-use chronon_wire::internal::ext::seek_group_request::To;
-use chronon_wire::internal::ext::{
+use chronon_wire::proto::cronos_db::CreateConsumerGroupRequest;
+use chronon_wire::proto::ext::group_service_server::GroupService;
+use chronon_wire::proto::ext::seek_group_request::To;
+use chronon_wire::proto::ext::{
     AlterGroupRequest, DeleteGroupRequest, DeleteGroupResponse, DescribeGroupRequest, GroupInfo,
     GroupPartition, GroupRequest, ListGroupsRequest, ListGroupsResponse, SeekGroupRequest, SeekGroupResponse,
     SoughtPartition,

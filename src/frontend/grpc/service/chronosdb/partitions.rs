@@ -8,12 +8,12 @@ use crate::grpc::pages::Pager;
 use crate::grpc::service::{Api, given, status};
 use crate::shared::convert::signed;
 use crate::shared::timestamps::unix_ms;
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     DescribePartitions, Refused, RunRetention, SelectPartition, SelectedState, SplitTopic,
 };
 use chronon_server::disk::usage::JournalUsage;
-use chronon_wire::internal::cronos_db::partition_service_server::PartitionService;
-use chronon_wire::internal::cronos_db::{
+use chronon_wire::proto::cronos_db::partition_service_server::PartitionService;
+use chronon_wire::proto::cronos_db::{
     CompactRequest, CompactResponse, GetPartitionRequest, GetSchedulerStatusRequest, GetWalStatusRequest,
     ListPartitionsRequest, ListPartitionsResponse, PartitionInfo, RetentionRequest, RetentionResponse,
     SchedulerStatus, SplitPartitionRequest, SplitPartitionResponse, WalStatus,

@@ -5,9 +5,9 @@ use tonic::{Request, Response, Status};
 
 use crate::grpc::service::{Answers, Api, answers};
 use crate::shared::convert::{self, signed};
-use chronon_broker::api::internal::{Item, SyncPartition};
-use chronon_wire::internal::cronos_db as pb;
-use chronon_wire::internal::cronos_db::replication_service_server::ReplicationService;
+use chronon_broker::api::{Item, SyncPartition};
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::cronos_db::replication_service_server::ReplicationService;
 
 #[tonic::async_trait]
 impl ReplicationService for Api {

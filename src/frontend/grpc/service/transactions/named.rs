@@ -3,8 +3,7 @@
 //! A refusal in a response comes from a partition, which then prevents the commit. An invalid request
 //! reaches no partition, so it fails as a whole, with a gRPC status.
 
-use chronon_core::events::Settled;
-use chronon_core::events::internal::EventData;
+use chronon_core::events::{EventData, Settled};
 use tonic::{Request, Response, Status};
 
 use crate::grpc::service::{Api, status};
@@ -12,11 +11,11 @@ use crate::shared::convert;
 use crate::shared::timestamps::now_ms;
 use crate::shared::transactions::metadata::{checked_id, timeout};
 use crate::shared::transactions::parts::{acknowledgement, decode_all};
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Acknowledgement, BeginTransaction, EndTransaction, Fault, Refused, Stage, Transact, TransactionEnd,
 };
-use chronon_wire::internal::cronos_db as pb;
-use chronon_wire::internal::cronos_db::transaction_service_server::TransactionService;
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::cronos_db::transaction_service_server::TransactionService;
 
 #[tonic::async_trait]
 impl TransactionService for Api {

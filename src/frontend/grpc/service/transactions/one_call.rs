@@ -13,9 +13,9 @@ use crate::shared::convert;
 use crate::shared::timestamps::now_ms;
 use crate::shared::trace_headers::TraceHeaders;
 use crate::shared::transactions::parts::{self, decode_all};
-use chronon_broker::api::internal::{ListPrepared, Refused, Staged, Transact, error_text};
-use chronon_wire::internal::ext::transact_service_server::TransactService;
-use chronon_wire::internal::ext::{
+use chronon_broker::api::{ListPrepared, Refused, Staged, Transact, error_text};
+use chronon_wire::proto::ext::transact_service_server::TransactService;
+use chronon_wire::proto::ext::{
     ListPreparedRequest, PreparedTransaction, PreparedTransactions, TransactRequest, TransactResponse,
 };
 

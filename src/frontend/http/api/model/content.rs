@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Due, EventName};
+use chronon_core::events::{Due, EventData, EventName};
 use chronon_core::types::Blob;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -17,7 +16,7 @@ use utoipa::ToSchema;
 
 use crate::http::api::decode::json;
 use crate::http::api::problem::{Code, Problem, field_name};
-use chronon_broker::api::internal::UpdateSchedule;
+use chronon_broker::api::UpdateSchedule;
 use chronon_broker::validate::{self, Draft, Field, InvalidEvent, Origin};
 
 pub(crate) type Meta = BTreeMap<String, String>;

@@ -14,8 +14,8 @@ use super::times::DateTime;
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Stored;
 use crate::shared::fates::delivery_fate;
-use chronon_broker::api::internal::{self as api, Schedule, StoredEvent, error_text};
-use chronon_wire::internal::ext::DeliveryFate;
+use chronon_broker::api::{self as api, Schedule, StoredEvent, error_text};
+use chronon_wire::proto::ext::DeliveryFate;
 
 /// An event with its content.
 #[derive(Serialize, ToSchema)]

@@ -1,7 +1,6 @@
 //! The history of an event: its state, its deliveries and their attempts.
 
-use chronon_core::events::internal::EventTrail;
-use chronon_core::events::{ATTEMPT_REASON_BYTES_MAX, DeliveryAttempt, EventState, FateReport};
+use chronon_core::events::{ATTEMPT_REASON_BYTES_MAX, DeliveryAttempt, EventState, EventTrail, FateReport};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -9,7 +8,7 @@ use super::event::{DeliveryStatus, State};
 use super::numbers::{Count, Uint64};
 use super::times::{DateTime, span_ms};
 use crate::shared::fates::event_fate;
-use chronon_broker::api::internal::{AttemptDetail, Fate};
+use chronon_broker::api::{AttemptDetail, Fate};
 
 /// The history of an event.
 #[derive(Serialize, ToSchema)]

@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 use super::content::Meta;
 use super::times::{Calendar, Span, Time, short, timestamp};
 use crate::http::api::problem::Problem;
-use chronon_broker::api::internal::GroupRequest;
+use chronon_broker::api::GroupRequest;
 
 /// The options of a consumer group. Those that are given must match an existing group.
 #[derive(Default, Deserialize, ToSchema)]

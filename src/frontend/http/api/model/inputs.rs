@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use chronon_core::events::internal::EventData;
+use chronon_core::events::EventData;
 use serde::{Deserialize, Deserializer};
 use utoipa::ToSchema;
 

@@ -11,8 +11,8 @@ use utoipa::ToSchema;
 
 use super::times::{Span, nanos, span_text};
 use crate::http::api::problem::Problem;
-use chronon_broker::api::internal::{GroupLimits, JobOptions, NamedLimit, Rate};
-use chronon_core::events::internal;
+use chronon_broker::api::{GroupLimits, JobOptions, NamedLimit, Rate};
+use chronon_core::events;
 use chronon_core::types::Nanos;
 
 /// The fields of a request that give an event's options.
@@ -133,15 +133,15 @@ pub(crate) struct Limits {
 impl Step {
     pub(crate) fn add_to(self, job: &mut JobOptions) {
         job.step = Some(match self {
-            Self::Part => internal::Step::Part,
-            Self::Final => internal::Step::Final,
+            Self::Part => events::Step::Part,
+            Self::Final => events::Step::Final,
         });
     }
 
-    fn of(step: internal::Step) -> Self {
+    fn of(step: events::Step) -> Self {
         match step {
-            internal::Step::Part => Self::Part,
-            internal::Step::Final => Self::Final,
+            events::Step::Part => Self::Part,
+            events::Step::Final => Self::Final,
         }
     }
 }

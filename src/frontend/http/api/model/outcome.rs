@@ -3,8 +3,7 @@
 //! A result has no meta, so its bytes alone decide its form: they are JSON if they parse as JSON. A string whose text
 //! would parse, such as `"12"`, is therefore stored with its quotes.
 
-use chronon_core::events::EventStatus;
-use chronon_core::events::internal::RESULT_BYTES_MAX;
+use chronon_core::events::{EventStatus, RESULT_BYTES_MAX};
 use chronon_core::types::Blob;
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -15,7 +14,7 @@ use super::event::State;
 use super::fate::Attempt;
 use crate::http::api::decode::json;
 use crate::http::api::problem::Problem;
-use chronon_broker::api::internal as api;
+use chronon_broker::api;
 
 /// The state of an event, with what its consumers have reported.
 #[derive(Serialize, ToSchema)]

@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 
 use super::times::{Calendar, Span, Time, Timing, is_zero, long, span_ms};
 use crate::http::api::problem::Problem;
-use chronon_broker::api::internal::{self as api, OptionChanges, ScheduleOptions, UpdateSchedule};
+use chronon_broker::api::{self as api, OptionChanges, ScheduleOptions, UpdateSchedule};
 use chronon_broker::rules::zone_of_cron;
 
 /// The fields of a request that make an event repeat.

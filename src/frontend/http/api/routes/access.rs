@@ -18,7 +18,7 @@ use crate::http::api::route::{Nothing, Route};
 use crate::shared::access::read_key_set;
 use crate::shared::access::scram;
 use crate::shared::timestamps::unix_ms;
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     CreateToken, DeleteIdentity, DescribeAccess, DisableAccess, EnableAccess, KeySource, ListIdentities,
     ListTokens, RevokeToken, SetIdentity, SetJwtIssuer,
 };

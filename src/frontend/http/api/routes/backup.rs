@@ -17,8 +17,8 @@ use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::{self, Json, Reply, Schemas};
 use crate::http::api::route::{Nothing, Route};
 use crate::shared::outage::name_left_out;
-use chronon_broker::api::internal::{Backup, Refused, RestoreBatch, RestoreProgress};
-use chronon_wire::internal::ext::backup_record::What;
+use chronon_broker::api::{Backup, Refused, RestoreBatch, RestoreProgress};
+use chronon_wire::proto::ext::backup_record::What;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![

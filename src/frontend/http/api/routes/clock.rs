@@ -9,7 +9,7 @@ use crate::http::api::model::times::{Calendar, DateTime, Span, Time};
 use crate::http::api::problem::Problem;
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::internal::{AdvanceClock, ClusterTime, GetClock};
+use chronon_broker::api::{AdvanceClock, ClusterTime, GetClock};
 
 pub(super) fn routes() -> Vec<Route> {
     let summary =

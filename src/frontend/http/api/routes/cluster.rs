@@ -13,7 +13,7 @@ use crate::http::api::model::times::{Span, short};
 use crate::http::api::problem::Problem;
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::internal::{ChangeNodes, ClusterStatus, Item, NodeChange, TransferLeader};
+use chronon_broker::api::{ChangeNodes, ClusterStatus, Item, NodeChange, TransferLeader};
 use chronon_broker::drain::CallClass;
 
 pub(super) fn routes() -> Vec<Route> {

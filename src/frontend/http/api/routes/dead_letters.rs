@@ -13,7 +13,7 @@ use crate::http::api::problem::Problem;
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
 use crate::shared::dead_letters::{check_all, has_selection};
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     GetDead, Item, Letter, LetterId, LetterOrder, ListDead, RedriveMatching, Resolution, ResolveDead,
 };
 

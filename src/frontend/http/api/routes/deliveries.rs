@@ -16,7 +16,7 @@ use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
 use crate::http::api::sse::Events;
 use crate::shared::delivery_ids::delivery_id;
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     Call, Claim, ClaimTopics, Delivered, Item, Refused, StopSubscription, StoredEvent, SubscribeTopics,
     WORKER_LEASE_MAX,
 };
@@ -164,7 +164,7 @@ async fn stop(cx: Context, _: Nothing, _: Nothing) -> Result<(), Problem> {
 
 async fn long_poll(
     cx: &Context,
-    call: impl Call<Reply = chronon_broker::api::internal::Claimed>,
+    call: impl Call<Reply = chronon_broker::api::Claimed>,
     encoding: Encoding,
 ) -> Result<Json<Claimed>, Problem> {
     let claimed = cx.long_poll(call).await?;

@@ -13,8 +13,9 @@ use crate::http::api::model::times::{Span, short, span_text};
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::internal::SetFilteredEndpoint;
-use chronon_broker::api::internal::{EndpointState, Header, ListEndpoints, RemoveEndpoint, SetEndpoint};
+use chronon_broker::api::{
+    EndpointState, Header, ListEndpoints, RemoveEndpoint, SetEndpoint, SetFilteredEndpoint,
+};
 use chronon_server::allowed::Allowed;
 use chronon_wire::status::{BreakerReport, EndpointReport};
 

@@ -18,7 +18,7 @@ use crate::http::api::model::times::{Calendar, DateTime, Span, Time, Timing, wai
 use crate::http::api::problem::Problem;
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     AwaitOutcome, CancelEvents, CancelMatching, CancelProgress, CancelUnfinished, Cancelled, EventFilter,
     FindEvents, InspectEvent, Item, ListDue, ListEvents, ListScheduled, Page, RescheduleEvents, SearchEvents,
     StoredEvent,

@@ -16,7 +16,7 @@ use crate::http::api::model::times::{Calendar, Span, short, span_text};
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     AlterGroup, CreateGroup, DeleteGroup, DescribeGroupJobs, DescribeTopics, PartitionState, PauseGroup,
     SeekGroup, SetGroupLimits,
 };

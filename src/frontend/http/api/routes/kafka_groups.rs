@@ -11,8 +11,8 @@ use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
 use crate::shared::kafka_groups::{detail, outline, unknown};
-use chronon_broker::api::internal::{DeleteKafkaGroup, DescribeKafkaGroup, ListKafkaGroups};
-use chronon_wire::internal::ext;
+use chronon_broker::api::{DeleteKafkaGroup, DescribeKafkaGroup, ListKafkaGroups};
+use chronon_wire::proto::ext;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![

@@ -7,7 +7,7 @@ use crate::http::api::context::Context;
 use crate::http::api::problem::Problem;
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::internal::{PartitionState, SplitTopic, TopicSplit, TopicState};
+use chronon_broker::api::{PartitionState, SplitTopic, TopicSplit, TopicState};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![

@@ -14,7 +14,7 @@ use crate::http::api::model::times::{Span, long, span_text};
 use crate::http::api::problem::Problem;
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::internal::{self as api, ChangePlacement, DescribePlacement};
+use chronon_broker::api::{self as api, ChangePlacement, DescribePlacement};
 use chronon_broker::drain::CallClass;
 
 pub(super) fn routes() -> Vec<Route> {

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use chronon_core::events::internal::{EventData, TASK_KEY};
+use chronon_core::events::{EventData, TASK_KEY};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -18,7 +18,7 @@ use crate::http::api::model::times::Calendar;
 use crate::http::api::problem::Problem;
 use crate::http::api::reply::{Json, Stored};
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     CompareEvent, Comparison, EventBatch, Publish, PublishBatch, ReplaceEvent, SetSchedule, WhenFull,
 };
 

@@ -1,7 +1,6 @@
 //! Sets, lists, pauses, triggers, backfills and deletes recurring schedules.
 
-use chronon_core::events::internal::EventData;
-use chronon_core::events::{Expires, Rule};
+use chronon_core::events::{EventData, Expires, Rule};
 use chronon_text::format_span_ms;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -17,7 +16,7 @@ use crate::http::api::model::times::{Calendar, DateTime, Time, long, span_ms};
 use crate::http::api::problem::Problem;
 use crate::http::api::reply::{Json, Stored};
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     self as api, Backfill, DeleteSchedule, GetSchedule, Item, ListRuns, PauseSchedule, SetSchedule,
     TriggerSchedule,
 };

@@ -18,9 +18,7 @@ use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::{Json, Reply, Schemas};
 use crate::http::api::route::{Nothing, Route};
 use crate::shared::delivery_ids::read_delivery_id;
-use chronon_broker::api::internal::{
-    AttemptReport, Membership, Refused, Settle, Settlements, WORKER_LEASE_MAX,
-};
+use chronon_broker::api::{AttemptReport, Membership, Refused, Settle, Settlements, WORKER_LEASE_MAX};
 use chronon_wire::limits::shorten;
 
 pub(super) fn routes() -> Vec<Route> {

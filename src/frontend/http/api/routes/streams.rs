@@ -20,7 +20,7 @@ use crate::http::api::model::times::{Calendar, Time, timestamp};
 use crate::http::api::problem::Problem;
 use crate::http::api::route::{Nothing, Route};
 use crate::http::api::sse::Events;
-use chronon_broker::api::internal::{Item, Replay, Tail, WatchEvent};
+use chronon_broker::api::{Item, Replay, Tail, WatchEvent};
 use chronon_broker::drain::CallClass;
 
 pub(super) fn routes() -> Vec<Route> {

@@ -1,6 +1,6 @@
 //! Shows the runs of a consumer group's tasks.
 
-use chronon_broker::api::internal::{DescribeTasks, RUN_TIME_BOUNDS, TaskRuns};
+use chronon_broker::api::{DescribeTasks, RUN_TIME_BOUNDS, TaskRuns};
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -16,7 +16,7 @@ use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
 use crate::shared::timestamps::unix_ms;
-use chronon_broker::api::internal::{
+use chronon_broker::api::{
     AlterTopic, CreateTopic, Dedicated, DeleteTopic, DescribeTopics, KnownTopic, PauseTopic, Refused,
     TopicState,
 };

@@ -14,7 +14,7 @@ use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
 use crate::shared::transactions::parts;
-use chronon_broker::api::internal::Transact;
+use chronon_broker::api::Transact;
 
 pub(super) fn routes() -> Vec<Route> {
     let summary = "Acknowledge deliveries and publish events, all or none";

@@ -15,10 +15,10 @@ use crate::http::api::model::times::Calendar;
 use crate::http::api::problem::Problem;
 use crate::http::api::reply::Stored;
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::internal::{
-    Header, IfKnown, Replaced, ScheduleWebhook, WebhookOutcome, WebhookTiming,
+use chronon_broker::api::{
+    Header, IfKnown, JobOptions, Replaced, ScheduleWebhook, SendWebhook, SentWebhook, WebhookOutcome,
+    WebhookTerms, WebhookTiming,
 };
-use chronon_broker::api::internal::{JobOptions, SendWebhook, SentWebhook, WebhookTerms};
 use chronon_broker::trace_context::{TRACEPARENT, TRACESTATE};
 
 pub(super) fn routes() -> Vec<Route> {

@@ -1,13 +1,12 @@
-//! Conversions between the model and the public types of versions 0.1.0 and 0.2.0.
+//! The folded form of outcomes and settings, which replies and snapshots hold.
 //!
-//! Those types are also the form of replies and snapshots. Their enums cannot gain a variant, so
+//! Its enums cannot gain a variant, so
 //! each later outcome is a refusal that no other cause produces.
 
 use crate::events::api::answer::Published;
 use crate::events::api::error::Refusal;
 use crate::events::topic::TopicConfig;
-use crate::kernel::Schema;
-use crate::model::{Feature, PublishOutcome, Rejection, Retention};
+use crate::model::{PublishOutcome, Rejection, Retention};
 
 impl From<PublishOutcome> for Published {
     #[inline]
@@ -81,27 +80,19 @@ impl Refusal {
 }
 
 impl TopicConfig {
-    /// Unstable: returns the rule for settled events.
-    #[doc(hidden)]
+    /// Returns the rule for settled events.
     pub const fn retention(&self) -> Retention {
         Retention::decode(self.kept_max)
     }
 
-    /// Unstable: sets the rule for settled events.
-    #[doc(hidden)]
+    /// Sets the rule for settled events.
     pub const fn set_retention(&mut self, retention: Retention) {
         self.kept_max = retention.encode();
     }
 }
-
-/// The first schema that records fates and accepts [`ExtendedCommand`](crate::events::ExtendedCommand).
-pub const FATES_SCHEMA: Schema = Schema::introducing(Feature::Fates);
-/// The value of `kept_max` that makes a topic a *log*, whose settled events stay until their age or
-/// size removes them. It is the highest integer that JSON readers keep exactly.
-pub const LOG_KEPT_MAX: u64 = Retention::Log.encode();
 /// The meta key under which schema 2 keeps the exact key, headers and timestamp of a Kafka record.
 pub const RECORD_META_KEY: &str = "\0chronon-record";
 /// Under schema 2, this many bytes of that pair's value do not count against the limit of the meta.
-pub const RECORD_META_BYTES_MAX: usize = 700 << 10;
+pub(super) const RECORD_META_BYTES_MAX: usize = 700 << 10;
 
 const MOVED: &str = "a key that a split has moved";

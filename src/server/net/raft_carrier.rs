@@ -1,18 +1,25 @@
 //! The runtime's interface to a transport that carries Raft's messages in place of the peer links.
 
-mod released;
-
+use std::fmt::Debug;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use chronon_core::consensus::VsrMessage;
-use chronon_core::consensus::internal::GroupMessage;
 use chronon_core::consensus::raft::RaftMessage;
-use chronon_core::node::internal::PeerMessage;
-use chronon_core::types::{ENTRY_HEADER_BYTES, NodeId};
-pub use released::{RaftCarrier, payload_bytes};
+use chronon_core::consensus::{GroupMessage, VsrMessage};
+use chronon_core::node::PeerMessage;
+use chronon_core::types::{ENTRY_HEADER_BYTES, GroupId, Membership, NodeId, View};
 
 use super::peer_resolver::Place;
 use crate::wake::Wake;
+
+/// The sending half of the transport. No method may block.
+pub trait RaftCarrier: Debug + Send + Sync {
+    /// Sends a message, or returns it for the peer link.
+    fn carry(&self, to: NodeId, message: PeerMessage) -> Option<PeerMessage>;
+    /// Sets the address that a linked peer has announced, or removes it.
+    fn set_peer(&self, node: NodeId, address: Option<Place>);
+    /// Reports a Raft group's membership and term.
+    fn set_membership(&self, group: GroupId, membership: &Membership, term: View);
+}
 
 /// A running transport.
 #[derive(Debug)]
@@ -36,7 +43,6 @@ struct Queue {
 
 impl RaftInbox {
     /// Queues a message and wakes the node. Returns false if the inbox is full.
-    #[doc(hidden)] // Unstable.
     pub fn deliver(&self, from: NodeId, message: PeerMessage) -> bool {
         let mut queue = self.lock();
         let bytes = queue.bytes + size_of::<PeerMessage>() + carried_bytes(&message);
@@ -69,7 +75,6 @@ impl RaftInbox {
 }
 
 /// Returns the size of the entries or file contents in a message of a Raft group.
-#[doc(hidden)] // Unstable.
 pub fn carried_bytes(message: &PeerMessage) -> usize {
     match message {
         PeerMessage::Group {

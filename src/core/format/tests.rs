@@ -1,4 +1,4 @@
-//! The model keeps the bytes and the public values of version 0.2.0.
+//! The model keeps the bytes of version 0.2.0.
 
 use alloc::string::String;
 use alloc::vec;
@@ -8,17 +8,16 @@ use proptest::test_runner::RngSeed;
 
 use crate::builtin::BuiltinQuery;
 use crate::catalog::access::AccessCommand;
-use crate::catalog::{CatalogQuery, Endpoint, LayoutCommand};
+use crate::catalog::{CatalogQuery, LayoutCommand};
 use crate::coordinator::{CoordinatorCommand, CoordinatorQuery};
-use crate::events::internal::Command;
-use crate::events::{ExtendedCommand, LogCommand, Published, Refusal};
+use crate::events::{Command, ExtendedCommand, LogCommand, Published, Refusal};
 use crate::kernel::Schema;
 use crate::model::{EndpointSecrets, Feature, PartitionName, PublishOutcome, Rejection, Retention};
-use crate::placement::{MapQuery, PlacementCommand};
+use crate::placement::MapQuery;
 use crate::types::Hash;
 
 #[test]
-fn each_outcome_has_its_released_refusal() {
+fn each_outcome_has_its_stored_refusal() {
     let refused = PublishOutcome::Refused;
     let pairs = [
         (
@@ -54,7 +53,7 @@ fn each_family_keeps_its_tag() {
     for (body, tag) in bodies {
         assert_eq!(body[..4], [0, 0, tag, 0]);
     }
-    assert!(PlacementCommand::read(&[0, 0, 0x50, 0]).is_some());
+    assert_eq!(super::tags::PLACEMENT.to_le_bytes(), [0, 0, 0x50, 0]);
     let queries = [
         (BuiltinQuery::coordinator(&CoordinatorQuery::Summary), b'K'),
         (BuiltinQuery::layouts(&CatalogQuery::Topic(String::new())), b'L'),
@@ -80,7 +79,7 @@ fn packed_fields_keep_their_form() {
     assert_eq!(PartitionName::decode("t\0partition-x").position, None);
     let secrets = EndpointSecrets { signing: vec!["whsec_a"], headers: vec![("A", "b:c")] };
     assert_eq!(secrets.encode(), ["whsec_a", "header:A:b:c"]);
-    assert_eq!(Endpoint::header_in("header:A:b:c"), Some(("A", "b:c")));
+    assert_eq!(super::fields::decode_header("header:A:b:c"), Some(("A", "b:c")));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! A [`Removal`] in the released disk interface: an allocation of 0 bytes, in which the highest chunk
+//! A [`Removal`] as an operation of the disk: an allocation of 0 bytes, in which the highest chunk
 //! number stands for a whole archive.
 
 use core::ops::RangeInclusive;
@@ -53,7 +53,7 @@ mod tests {
     use super::{DiskOp, DiskOpId, FileId, GroupId, Removal};
 
     #[test]
-    fn each_removal_is_the_allocation_that_released_disks_expect() {
+    fn each_removal_is_the_allocation_that_disks_expect() {
         let group = GroupId::new(4);
         let id = DiskOpId(1);
         for (removal, file) in [

@@ -1,4 +1,4 @@
-//! Unstable: shared by Chronon's own crates. Explains TOML errors that an editor does not show.
+//! Explains TOML errors that an editor does not show.
 
 /// Looks in the line of the error at `offset` for a character that web pages and word processors put
 /// in place of TOML's syntax. Returns its offset and a message, which quotes nothing of the file.
