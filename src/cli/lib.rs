@@ -16,7 +16,6 @@ mod group;
 mod help;
 mod log;
 mod logging;
-mod man;
 mod output;
 mod ports;
 mod secret;
@@ -124,7 +123,7 @@ enum Verb {
         /// The shell.
         shell: Shell,
     },
-    Man(man::ManArgs),
+    Man(help::man::ManArgs),
 }
 
 /// Runs the command that `arguments` name. The first argument is the program's name.
@@ -188,7 +187,7 @@ fn dispatch(verb: Verb, matches: &ArgMatches, output: Format, version: &str) -> 
             }
             answer
         }
-        Verb::Man(args) => man::run(&args, Cli::command())?,
+        Verb::Man(args) => help::man::run(&args, Cli::command())?,
         Verb::Group(verb) => group::run(&verb)?,
         Verb::Cluster(verb) => cluster::run(&verb, output)?,
         Verb::Tls(verb) => tls::run(&verb)?,

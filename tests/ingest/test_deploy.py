@@ -33,7 +33,8 @@ class Monitoring(unittest.TestCase):
         )
         # Some series exist only after their first use.
         node.api.post("/v1/webhooks", {"url": receiver.url}, 201)
-        node.api.post("/v1/topics/t/events", {}, 201)
+        for _ in range(2):
+            node.api.post("/v1/topics/t/events", {"meta": {"task": "mail"}}, 201)
         (delivery,) = node.api.post("/v1/topics/t/groups/g/claim", {"wait": "15s"})["deliveries"]
         node.api.post(
             "/v1/settlements", {"settlements": [{"delivery_id": delivery["delivery_id"], "action": "ack"}]}

@@ -85,8 +85,9 @@ pub use api::job_calls::{
     JobCommand, JobQuery, JobView, Notice, NoticePage, NoticeSubject, StagedAckRow, WrittenNotice,
 };
 pub use api::jobs::{
-    AttemptReport, BadOption, Direction, GroupLimits, Holding, JobOptions, Moved, PRIORITY_LOWEST, Portion,
-    PortionChange, RESULT_BYTES_MAX, Rate, Share, TRACE_BYTES_MAX, WORKER_BYTES_MAX,
+    AttemptReport, BadOption, Direction, GroupLimits, Holding, JobOptions, Moved, NamedLimit,
+    PRIORITY_LOWEST, Portion, PortionChange, RESULT_BYTES_MAX, Rate, Share, TRACE_BYTES_MAX,
+    WORKER_BYTES_MAX,
 };
 pub use api::log_command::{
     AppendError, Grace, HoldChange, LogAnswer, LogCommand, LogId, MarkedRecord, PlacedEvent,
@@ -97,9 +98,7 @@ pub use api::planning::{
     CatchUp, Declaration, EarlyDue, PlanCursor, Room, ScheduleGuard, ScheduleOptions, SchedulePage,
     ScheduleRole, ScheduleTerms, Transfer, UnplannedPage,
 };
-pub use api::tasks::{
-    NamedLimit, RUN_TIME_BOUNDS, Step, TASK_KEY, TaskRuns, WORKLOAD_PARTITIONS_MAX, Workload,
-};
+pub use api::tasks::{RUN_TIME_BOUNDS, Step, TASK_KEY, TaskRuns, WORKLOAD_PARTITIONS_MAX, Workload};
 pub use api::trail::{AttemptOutcome, Cancellation, DeliveryAttempt, EventTrail, Redrive};
 pub use api::view::{
     DeadView, DeliveryState, EventState, EventView, EventsQuery, EventsView, GroupView, Held, HeldPlace,

@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::events::api::tasks::{NamedLimit, Step};
+use crate::events::api::tasks::Step;
 use crate::types::{Blob, Nanos};
 
 /// The options of one event. Those that it lacks come from its consumer group.
@@ -58,6 +58,18 @@ pub struct GroupLimits {
     pub flows: Vec<NamedLimit>,
     /// The limits of single tasks in a partition. They need schema 4.
     pub tasks: Vec<NamedLimit>,
+}
+
+/// The limits of one flow or one task in a consumer group.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct NamedLimit {
+    /// The flow or the task.
+    pub name: String,
+    /// Its open deliveries. A flow without this has the limit of all flows.
+    pub concurrency: Option<u32>,
+    /// Its deliveries. A flow without this has the rate of all flows.
+    pub rate: Option<Rate>,
 }
 
 /// A number of deliveries, spread evenly over a period.

@@ -1,10 +1,9 @@
-//! Events as calls of tasks: their steps, their limits by name, and the counts of their runs.
+//! Events as calls of tasks: their steps, and the counts of their runs.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::events::api::jobs::Rate;
 use crate::types::{Nanos, Timestamp};
 
 /// The place of an event in a fan-out or a chain, which consists of the steps that have one ordering key.
@@ -15,18 +14,6 @@ pub enum Step {
     Part,
     /// A consumer group gets it only when it has finished with all earlier steps of the key.
     Final,
-}
-
-/// The limits of one flow or one task in a consumer group.
-#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct NamedLimit {
-    /// The flow or the task.
-    pub name: String,
-    /// Its open deliveries. A flow without this has the limit of all flows.
-    pub concurrency: Option<u32>,
-    /// Its deliveries. A flow without this has the rate of all flows.
-    pub rate: Option<Rate>,
 }
 
 /// The attempts at the calls of one task that have ended in a consumer group.

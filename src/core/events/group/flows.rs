@@ -4,7 +4,7 @@
 //! * The lanes of one priority take turns, one event each. Within a lane, the oldest event goes first.
 //! * A more urgent priority goes first, but at most [`STREAK_MAX`] times in a row while a less urgent one waits.
 //! * Only a lane with events has a turn. One with events and no turn is *parked*, because its flow is at a limit, or
-//!   *blocked* (`task_limits.rs`).
+//!   *blocked* (`limits/tasks.rs`).
 //!
 //! A grant takes the first lane and puts it last, and steps over no flow that must wait. Its cost thus does not
 //! depend on the number of flows.

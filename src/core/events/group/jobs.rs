@@ -12,10 +12,10 @@ use alloc::vec::Vec;
 use core::num::NonZeroU64;
 
 use super::flows::Flows;
+use super::limits::tasks::NamedLimits;
 use super::limits::{Allowance, OutdatedPaces, Pace};
 use super::steps::Steps;
 use super::stopping::Stopping;
-use super::task_limits::NamedLimits;
 use super::{Group, GroupKey, Moment, Open};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;

@@ -8,7 +8,7 @@
 //! and dead letters. Open deliveries stay with the retiring group, so no member holds them any
 //! longer.
 
-use super::task_limits::NamedLimits;
+use super::limits::tasks::NamedLimits;
 use super::{Group, GroupKey, Head};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};

@@ -26,7 +26,6 @@ mod lifecycle;
 mod limits;
 mod members;
 mod outcomes;
-mod portions;
 mod repeats;
 mod saved;
 mod saved_jobs;
@@ -36,7 +35,6 @@ mod staged;
 mod status;
 mod steps;
 mod stopping;
-mod task_limits;
 mod workload;
 
 use alloc::collections::BTreeMap;

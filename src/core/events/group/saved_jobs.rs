@@ -7,10 +7,10 @@ use alloc::vec;
 
 use super::flows::{Block, Place, Streaks};
 use super::jobs::Running;
+use super::limits::tasks::named_limits;
 use super::limits::{Allowance, OutdatedPaces, Pace};
 use super::steps::Reached;
 use super::stopping::Stopping;
-use super::task_limits::named_limits;
 use super::{Group, GroupKey};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Agenda;

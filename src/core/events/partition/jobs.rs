@@ -1,4 +1,4 @@
-//! A partition's part in jobs: it keeps their options and records their outcomes.
+//! A partition's part in jobs: it keeps their options, records their outcomes and describes the work.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -12,7 +12,7 @@ use crate::events::api::command::{Due, MemberId};
 use crate::events::api::error::EventsError;
 use crate::events::api::job_calls::{AttemptDetail, EventOutcome, Notice, NoticeSubject};
 use crate::events::api::jobs::{AttemptReport, KEY_BYTES_MAX, TRACE_BYTES_MAX};
-use crate::events::api::tasks::TASK_KEY;
+use crate::events::api::tasks::{TASK_KEY, Workload};
 use crate::events::group::{JobNews, Moment};
 use crate::events::in_place::EventInPlace;
 use crate::events::job_state::{Job, JobResult, KeyedStep, Stay, Subject};
@@ -219,6 +219,26 @@ impl Partition {
         let group = &self.groups[&number];
         let held = found.iter().filter(|(seq, _)| group.open(*seq).is_some_and(|open| open.member == member));
         Ok(held.filter_map(|(seq, _)| self.delivery(group, *seq)).collect())
+    }
+
+    /// Returns the consumer groups that have a waiting event, or have run a task.
+    pub(in crate::events) fn workloads(&self) -> impl Iterator<Item = Workload> {
+        self.present().filter_map(|(_, group)| {
+            let oldest = group.oldest_waiting(self.stable_end()).and_then(|seq| self.backlog.get(seq));
+            let named = |(task, runs)| Some((self.jobs.task_names.get(&task)?.clone(), runs));
+            let tasks: Vec<_> = group.task_runs().filter_map(named).collect();
+            (oldest.is_some() || !tasks.is_empty()).then(|| Workload {
+                partition: self.name.clone(),
+                group: group.head.name.clone(),
+                waiting_since: oldest.map(|ready| ready.at),
+                tasks,
+            })
+        })
+    }
+
+    /// Returns the events that [`Self::workloads`] reads.
+    pub(in crate::events) fn oldest_waiting(&self) -> impl Iterator<Item = u64> {
+        self.present().filter_map(|(_, group)| group.oldest_waiting(self.stable_end()))
     }
 }
 

@@ -20,7 +20,6 @@ mod stability;
 mod staging;
 pub(super) mod table;
 mod trails;
-mod workloads;
 
 use alloc::collections::BTreeMap;
 use alloc::format;

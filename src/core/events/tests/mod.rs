@@ -1,9 +1,7 @@
 //! The test fixture for a partition, and tests of publishing, delivery and settlement.
 
 mod administration;
-mod cold_backlog;
-mod cold_notes;
-mod cold_queues;
+mod cold;
 mod fields;
 mod forms;
 mod forwarding;

@@ -4,7 +4,7 @@ use alloc::vec;
 
 use crate::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
 use crate::events::api::log_command::Saving;
-use crate::events::tests::cold_backlog::{claim, hot_rows, log, open_deliveries, topic, with_cold_backlog};
+use crate::events::tests::cold::backlog::{claim, hot_rows, log, open_deliveries, topic, with_cold_backlog};
 use crate::events::tests::options;
 use crate::events::tests::runs::TAGGED;
 use crate::events::{

@@ -9,14 +9,12 @@ mod deliveries;
 mod endpoints;
 mod events;
 mod groups;
-mod kafka_groups;
 mod layout;
 mod placement;
 mod publish;
 mod schedules;
 mod settlements;
 mod streams;
-mod tasks;
 mod topics;
 mod transactions;
 mod webhooks;
@@ -33,8 +31,8 @@ pub(super) fn all() -> Vec<Route> {
         ("topics", topics::routes()),
         ("topics", layout::routes()),
         ("groups", groups::routes()),
-        ("groups", tasks::routes()),
-        ("groups", kafka_groups::routes()),
+        ("groups", groups::tasks::routes()),
+        ("groups", groups::kafka::routes()),
         ("deliveries", deliveries::routes()),
         ("deliveries", settlements::routes()),
         ("deliveries", transactions::routes()),

@@ -9,8 +9,8 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.management.base import BaseCommand, CommandError
 from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, DEFAULT_TASK_QUEUE_NAME
 
-from ...._tasks import command
 from ...._tasks.registry import Tasks
+from ...._worker import command
 from ..._backend import get_tasks
 
 

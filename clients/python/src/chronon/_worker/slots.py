@@ -7,7 +7,7 @@ from collections.abc import Callable
 from .._core.cluster import log
 from .._core.delivery import label_of
 from .._sync.consumer import Delivery
-from .calls import Calls, Perform
+from .._tasks.calls import Calls, Perform
 
 # Python cannot end a thread, so only a restart frees what such calls hold.
 STUCK_BEYOND_CONCURRENCY_MAX = 32

@@ -9,6 +9,9 @@
 //! cannot escape its rate by running empty. An event with a flow and no key is routed by its flow, so the flow's
 //! limits are exact without any exchange between partitions.
 
+mod portions;
+pub(super) mod tasks;
+
 use alloc::vec::Vec;
 use core::ops::Bound;
 

@@ -6,13 +6,11 @@ use alloc::vec::Vec;
 use alloc::{format, vec};
 use core::ops::Range;
 
-use super::cold_backlog::{
-    MEMBER, claim, hot_rows, open_deliveries, partition, settle, topic, with_cold_backlog,
-};
-use super::runs::{TAGGED, ask, body};
-use super::{LEASE, event, nack, name, options};
+use super::backlog::{MEMBER, claim, hot_rows, open_deliveries, partition, settle, topic, with_cold_backlog};
 use crate::builtin::{Builtin, BuiltinQuery, BuiltinState};
 use crate::events::api::jobs::{GroupLimits, Rate, Share};
+use crate::events::tests::runs::{TAGGED, ask, body};
+use crate::events::tests::{LEASE, event, nack, name, options};
 use crate::events::{
     Delivery, Disposition, Due, EventPlace, EventsCommand, EventsQuery, EventsState, EventsView, Expires,
     ExtendedCommand, FateQuery, FieldTable, GrantId, GroupOptions, JobCommand, JobOptions, Mode, NewEvent,

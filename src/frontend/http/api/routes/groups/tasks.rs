@@ -11,7 +11,7 @@ use crate::http::api::problem::Problem;
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
 
-pub(super) fn routes() -> Vec<Route> {
+pub(in crate::http::api::routes) fn routes() -> Vec<Route> {
     vec![Route::new(
         "GET /v1/topics/{topic}/groups/{group}/tasks",
         "listTasks",

@@ -14,7 +14,7 @@ use crate::shared::kafka_groups::{detail, outline, unknown};
 use chronon_broker::api::{DeleteKafkaGroup, DescribeKafkaGroup, ListKafkaGroups};
 use chronon_wire::proto::ext;
 
-pub(super) fn routes() -> Vec<Route> {
+pub(in crate::http::api::routes) fn routes() -> Vec<Route> {
     vec![
         Route::new("GET /v1/kafka-groups", "listKafkaGroups", "List the groups of Kafka clients", list),
         Route::new("GET /v1/kafka-groups/{group}", "getKafkaGroup", "Show a Kafka group with its lag", get),

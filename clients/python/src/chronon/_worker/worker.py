@@ -11,16 +11,16 @@ from .._core.values import Fields
 from .._operations.groups import group_options
 from .._sync.client import Chronon
 from .._sync.feed import Feed
+from .._tasks import policy
+from .._tasks.calls import Calls
+from .._tasks.crons import Crons
+from .._tasks.declarations import Declarations
+from .._tasks.envelope import GROUP
+from .._tasks.joining import prepare_group, worker_name
+from .._tasks.outbox import relay
+from .._tasks.runner import Runner
 from ..errors import InvalidRequestError, PermissionDeniedError
-from . import policy
-from .calls import Calls
 from .children import Children, Loader
-from .crons import Crons
-from .declarations import Declarations
-from .envelope import GROUP
-from .joining import prepare_group, worker_name
-from .outbox import relay
-from .runner import Runner
 from .slots import Slots
 
 CRON_PERIOD_SECONDS = 5.0

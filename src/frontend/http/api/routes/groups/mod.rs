@@ -1,5 +1,8 @@
 //! Creates, describes, alters, limits, pauses, moves and deletes consumer groups.
 
+pub(super) mod kafka;
+pub(super) mod tasks;
+
 use std::collections::BTreeMap;
 
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;

@@ -3,6 +3,8 @@
 //! A command lists its examples in its `after_help` attribute, one per line, and [`lay_out`] gives
 //! them their heading. clap cannot group subcommands, so a command in [`HEADINGS`] gets a template.
 
+pub(super) mod man;
+
 use std::ffi::OsString;
 
 use clap::Command;

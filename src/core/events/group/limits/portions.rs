@@ -4,10 +4,10 @@
 //! * A portion grows only in the round that has last lowered it, so no broker hands out what another has counted.
 //! * A new concurrency or rate begins with nothing, because the other partitions may be using all of it.
 
-use super::limits::{Allowance, Pace};
-use super::{Group, GroupKey, Moment};
+use super::{Allowance, Pace};
 use crate::events::agenda::Agenda;
 use crate::events::api::jobs::{Direction, GroupLimits, Holding, Moved, Portion, PortionChange, Share};
+use crate::events::group::{Group, GroupKey, Moment};
 use crate::types::Nanos;
 
 impl Group {

@@ -19,10 +19,10 @@ from .._core.cluster import log
 from .._core.delivery import label_of
 from .._core.values import Fields
 from .._sync.consumer import Delivery
-from .policy import Ending, Failed, Over
-from .runner import Runner
+from .._tasks.policy import Ending, Failed, Over
+from .._tasks.runner import Runner
+from .._tasks.task import Destination
 from .signals import catch_stop_signals
-from .task import Destination
 
 # The time in which a call may end by itself, as an async one does.
 KILL_AFTER_SECONDS = 2

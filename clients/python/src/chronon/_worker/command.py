@@ -9,11 +9,11 @@ from functools import partial
 
 from .._core.cluster import log
 from .._core.subscription import CONCURRENCY_MAX
+from .._tasks.registry import Tasks
+from .._tasks.task import Destination
 from .children import Loader
 from .health import serve_health
-from .registry import Tasks
 from .shutdown import supervise
-from .task import Destination
 from .worker import Worker
 
 GRACE_SECONDS_DEFAULT = 20

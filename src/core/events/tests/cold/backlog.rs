@@ -5,9 +5,9 @@ use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::runs::{TAGGED, ask, body};
-use super::{LEASE, event, nack, name, options};
 use crate::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
+use crate::events::tests::runs::{TAGGED, ask, body};
+use crate::events::tests::{LEASE, event, nack, name, options};
 use crate::events::{
     Carried, Delivery, Disposition, Due, EventPlace, EventStatus, EventsCommand, EventsQuery, EventsView,
     Expires, ExtendedCommand, FateQuery, FateView, GrantId, GroupOptions, Holder, JobCommand, KeptFrom,
@@ -155,13 +155,13 @@ impl Users {
     }
 }
 
-pub(super) const MEMBER: MemberId = MemberId(1);
+pub(in crate::events::tests) const MEMBER: MemberId = MemberId(1);
 
-pub(super) fn topic() -> String {
+pub(in crate::events::tests) fn topic() -> String {
     "t".to_string()
 }
 
-pub(super) fn log() -> LogId {
+pub(in crate::events::tests) fn log() -> LogId {
     LogId { topic: topic(), id: 1 }
 }
 
@@ -185,7 +185,7 @@ fn read_from(from: u64) -> BuiltinQuery {
     BuiltinQuery::fates(&FateQuery::Logs { reads: vec![read], bytes_max: 5000 })
 }
 
-pub(super) fn claim(group: &str, options: GroupOptions, count: u32) -> Vec<u8> {
+pub(in crate::events::tests) fn claim(group: &str, options: GroupOptions, count: u32) -> Vec<u8> {
     let group = group.to_string();
     body(EventsCommand::Claim {
         topic: topic(),
@@ -198,7 +198,7 @@ pub(super) fn claim(group: &str, options: GroupOptions, count: u32) -> Vec<u8> {
     })
 }
 
-pub(super) fn open_deliveries(twins: &mut Twins<Builtin>, group: &str) -> Vec<Delivery> {
+pub(in crate::events::tests) fn open_deliveries(twins: &mut Twins<Builtin>, group: &str) -> Vec<Delivery> {
     let query = EventsQuery::Deliveries {
         topic: topic(),
         group: group.to_string(),
@@ -208,7 +208,7 @@ pub(super) fn open_deliveries(twins: &mut Twins<Builtin>, group: &str) -> Vec<De
     if let EventsView::Deliveries(open) = ask(twins, query) { open.deliveries } else { Vec::new() }
 }
 
-pub(super) fn settle(group: &str, open: &[Delivery], disposition: &Disposition) -> Vec<u8> {
+pub(in crate::events::tests) fn settle(group: &str, open: &[Delivery], disposition: &Disposition) -> Vec<u8> {
     let settlements = open.iter().map(|delivery| Settlement {
         seq: delivery.grant.seq,
         attempt: delivery.attempt,
@@ -225,11 +225,11 @@ pub(super) fn settle(group: &str, open: &[Delivery], disposition: &Disposition) 
     })
 }
 
-pub(super) fn hot_rows(twins: &Twins<Builtin>) -> u64 {
+pub(in crate::events::tests) fn hot_rows(twins: &Twins<Builtin>) -> u64 {
     twins.tiered.tiered().unwrap().tables().iter().map(|(_, hot_rows)| hot_rows).sum()
 }
 
-pub(super) fn partition(twins: &mut Twins<Builtin>) -> PartitionView {
+pub(in crate::events::tests) fn partition(twins: &mut Twins<Builtin>) -> PartitionView {
     let EventsView::Partition(view) = ask(twins, EventsQuery::Partition { topic: topic() }) else {
         panic!("another answer")
     };
@@ -237,7 +237,7 @@ pub(super) fn partition(twins: &mut Twins<Builtin>) -> PartitionView {
 }
 
 /// Returns a topic with 500 ready events from each of `count` milliseconds, all on disk.
-pub(super) fn with_cold_backlog(config: TopicConfig, count: u64) -> Twins<Builtin> {
+pub(in crate::events::tests) fn with_cold_backlog(config: TopicConfig, count: u64) -> Twins<Builtin> {
     let tuning = Tuning { hot_rows_max: Some(0), ..Tuning::default() };
     let mut twins = Twins::with_tuning(Builtin, "events", 0, tuning);
     twins.execute(&[body(EventsCommand::Open { topic: topic(), config, id: 1 })]);

@@ -6,24 +6,24 @@
 
 use alloc::vec::Vec;
 
-use super::flows::{Block, Blocker, Place};
-use super::{Group, GroupKey};
 use crate::collections::PersistentMap;
 use crate::events::agenda::Agenda;
 use crate::events::api::jobs::{GroupLimits, Rate};
+use crate::events::group::flows::{Block, Blocker, Place};
+use crate::events::group::{Group, GroupKey};
 use crate::events::job_state::{Job, Lane, flow_hash, task_hash};
 use crate::types::Op;
 
 /// The limits of a group's flows and tasks, by the hashes of their names.
-pub(super) type NamedLimits = PersistentMap<u64, OwnLimit>;
+pub(in crate::events::group) type NamedLimits = PersistentMap<u64, OwnLimit>;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) struct OwnLimit {
+pub(in crate::events::group) struct OwnLimit {
     pub concurrency: Option<u32>,
     pub rate: Option<Rate>,
 }
 
-pub(super) fn named_limits(limits: &GroupLimits) -> NamedLimits {
+pub(in crate::events::group) fn named_limits(limits: &GroupLimits) -> NamedLimits {
     let flows = limits.flows.iter().map(|limit| (flow_hash(&limit.name), limit));
     let tasks = limits.tasks.iter().map(|limit| (task_hash(&limit.name).get(), limit));
     let mut named = NamedLimits::default();
@@ -35,7 +35,7 @@ pub(super) fn named_limits(limits: &GroupLimits) -> NamedLimits {
 
 impl Group {
     /// Applies the limits by name, after a change of the group's limits.
-    pub(super) fn follow_named_limits(&mut self, place: GroupKey, agenda: &mut Agenda) {
+    pub(in crate::events::group) fn follow_named_limits(&mut self, place: GroupKey, agenda: &mut Agenda) {
         let named = self.limits().map(named_limits).unwrap_or_default();
         let before = core::mem::replace(&mut self.jobs.named, named);
         let hashes: Vec<u64> = before.iter().chain(self.jobs.named.iter()).map(|(hash, _)| *hash).collect();
@@ -50,18 +50,25 @@ impl Group {
 
     /// Returns the task of an event, if that has limits.
     #[inline]
-    pub(super) fn limited_task(&self, job: &Job) -> Option<u64> {
+    pub(in crate::events::group) fn limited_task(&self, job: &Job) -> Option<u64> {
         job.task.map(u64::from).filter(|task| self.jobs.named.contains_key(task))
     }
 
-    pub(super) fn lane_of(&self, job: Option<&Job>) -> Lane {
+    pub(in crate::events::group) fn lane_of(&self, job: Option<&Job>) -> Lane {
         let Some(job) = job else { return Lane::default() };
         // The complement keeps the lane of a task without a flow apart from the task itself.
         self.limited_task(job).map_or(job.lane, |task| Lane { flow: job.lane.flow ^ !task, ..job.lane })
     }
 
     /// Returns true if a limit holds back the call of a task with limits, and puts the call back into its lane.
-    pub(super) fn waits_for_task(&mut self, seq: u64, place: Place, job: &Job, task: u64, op: Op) -> bool {
+    pub(in crate::events::group) fn waits_for_task(
+        &mut self,
+        seq: u64,
+        place: Place,
+        job: &Job,
+        task: u64,
+        op: Op,
+    ) -> bool {
         let blocker = if self.is_task_at_limit(task) {
             Blocker::Task(task)
         } else if self.is_at_limit(job.lane.flow) {
@@ -76,7 +83,7 @@ impl Group {
 
     /// Gives each task with room a turn in each priority.
     #[inline]
-    pub(super) fn unblock_tasks(&mut self) {
+    pub(in crate::events::group) fn unblock_tasks(&mut self) {
         let mut last = None;
         while let Some(task) = self.jobs.flows.blocking_task_after(last) {
             if !self.is_task_at_limit(task) {

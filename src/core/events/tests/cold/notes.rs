@@ -4,12 +4,12 @@ use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::cold_backlog::{MEMBER, claim, hot_rows, open_deliveries, topic, with_cold_backlog};
-use super::options;
-use super::runs::TAGGED;
+use super::backlog::{MEMBER, claim, hot_rows, open_deliveries, topic, with_cold_backlog};
 use crate::builtin::{Builtin, BuiltinQuery};
 use crate::events::api::job_calls::{EventOutcome, JobQuery, JobView};
 use crate::events::api::jobs::AttemptReport;
+use crate::events::tests::options;
+use crate::events::tests::runs::TAGGED;
 use crate::events::{Disposition, ExtendedCommand, FateQuery, FateView, Mode, Settlement, TopicConfig};
 use crate::kernel::runs::bytes_in_runs;
 use crate::kernel::runs::tests::twins::Twins;

@@ -1,0 +1,1 @@
+"""The command `chronon-worker`, which runs the calls of tasks."""
