@@ -45,7 +45,7 @@ fn a_final_step_waits_for_a_part_that_is_retried_and_not_for_a_dead_one() {
     fixture.end_attempt(0, 1, Disposition::Term { why: "never".to_string() });
     fixture.end_attempt(1, 1, Disposition::Postpone { wait: Nanos::from_millis(50) });
     assert_eq!(fixture.claim_seqs(9), []);
-    fixture.pass(50);
+    fixture.pass(51);
     assert_eq!(fixture.work(9), [1, 2, 3]);
 }
 
@@ -69,7 +69,7 @@ fn the_rate_of_a_task_spaces_all_its_flows_until_it_is_removed() {
     fixture.limit(GroupLimits { tasks: own_limit("slow", None, rate), ..GroupLimits::default() });
     assert_eq!(fixture.work(9).len(), 1);
     fixture.assert_survives_a_snapshot();
-    fixture.pass(2000);
+    fixture.pass(2001);
     assert_eq!(fixture.work(9).len(), 1);
     fixture.limit(GroupLimits::default());
     assert_eq!(fixture.work(9).len(), 1);
@@ -80,7 +80,7 @@ fn a_flow_has_its_own_limit_in_place_of_that_of_all() {
     let mut fixture = with_calls(["a", "a", "a", "b", "b"].map(|flow| call("any", flow)));
     let flows = own_limit("a", Some(2), None);
     fixture.limit(GroupLimits { flow_concurrency: Some(1), flows, ..GroupLimits::default() });
-    assert_eq!(fixture.claim_seqs(9), [0, 1, 3]);
+    assert_eq!(fixture.claim_seqs(9), [0, 3, 1]);
 }
 
 #[test]

@@ -66,7 +66,7 @@ fn a_flag_changes_one_limit_and_a_backup_of_format_1_warns_that_it_lacks_them() 
     node.json("consumers limits t g --concurrency 1 --flow-rate 10/m");
     node.json("consumers limits t g --attempt-timeout 1h --remove flow-rate");
     assert_eq!(node.json("consumers limits t g --task send=2,10/m")["tasks"]["send"]["concurrency"], 2);
-    assert!(node.failure("consumers limits t g --flow acme=fast").contains("--flow"));
+    assert!(node.error("consumers limits t g --flow acme=fast").contains("--flow"));
     assert!(!node.text("consumers limits t g --task send=").contains("send"));
     let limits = node.json("consumers limits t g");
     assert_eq!((&limits["concurrency"], &limits["flow_rate"]), (&json!(1), &Value::Null));

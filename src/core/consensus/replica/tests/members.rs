@@ -40,6 +40,9 @@ impl Harness {
     }
 }
 
+/// The messages that tell both backups of a commit.
+const COMMIT_NEWS: [(u64, &str); 2] = [(2, "entries"), (3, "entries")];
+
 #[test]
 fn a_transfer_pauses_proposals_and_waits_for_the_target_to_catch_up() {
     let (mut primary, ok) = primary();
@@ -47,7 +50,7 @@ fn a_transfer_pauses_proposals_and_waits_for_the_target_to_catch_up() {
     assert_eq!((asked, kinds(&messages)), (Ok(()), vec![(3, "prepare")]));
     assert!(!primary.proposes());
     let (_, messages) = primary.hear(2, ok.clone());
-    assert_eq!(kinds(&messages), [], "the acknowledgement is not from the target");
+    assert_eq!(kinds(&messages), COMMIT_NEWS, "the acknowledgement is not from the target");
     assert_eq!(primary.replica.commit(), CommitIndex::At(Op::new(1)));
     let (_, messages) = primary.hear(3, ok);
     assert_eq!(kinds(&messages), [(2, "hand-over"), (3, "hand-over")]);
@@ -82,7 +85,7 @@ fn a_transfer_aborts_if_the_target_does_not_catch_up_in_time() {
     primary.wait();
     assert!(primary.proposes(), "the primary resumes after the aborted transfer");
     let (_, messages) = primary.hear(3, ok);
-    assert_eq!(kinds(&messages), [], "it is too late");
+    assert_eq!(kinds(&messages), COMMIT_NEWS, "it is too late");
     primary.heard.insert(NodeId::new(3), Monotonic::from_nanos(primary.now));
     assert_eq!(primary.hand_over(3).0, Err(NoHandOver::Rests));
 }

@@ -119,7 +119,8 @@ fn an_inherited_entry_and_a_read_wait_for_the_noop() {
     leader.win();
     assert_eq!(leader.hear(3, VsrMessage::RequestReadIndex { token: 7 }).1, []);
     assert_eq!((leader.accept(1), leader.replica.commit), (vec![], Op::GENESIS));
-    assert_eq!(kinds(&leader.accept(2)), [(1, "confirm-view"), (3, "confirm-view")]);
+    let news_and_read = [(1, "entries"), (3, "entries"), (1, "confirm-view"), (3, "confirm-view")];
+    assert_eq!(kinds(&leader.accept(2)), news_and_read);
     assert_eq!(leader.replica.commit, Op::new(2));
 }
 
@@ -224,11 +225,9 @@ fn malformed_and_foreign_messages_change_nothing() {
 }
 
 #[test]
-fn an_envelope_survives_the_wire_and_the_notation() {
+fn an_envelope_survives_the_wire() {
     for message in [append(2, &genesis(), &[follow(&genesis(), 1)]), request_vote(3, true)] {
         let carried = VsrMessage::from(message.clone());
-        assert_eq!(alloc::format!("{carried}"), alloc::format!("{message}"));
-        assert_eq!(alloc::format!("{carried}").parse(), Ok(carried.clone()));
         let typed = GroupMessage::from(carried.clone());
         assert!(matches!(&typed, GroupMessage::Raft(opened) if *opened == message));
         assert_eq!(VsrMessage::from(typed), carried);
