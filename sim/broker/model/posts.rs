@@ -60,7 +60,9 @@ pub(super) fn check_key(post: &Post, topic: &str, ledger: &mut Ledger, findings:
     let message_id = header(post, "Chronon-Message-Id").unwrap_or_default();
     let event = (topic.to_owned(), message_id.to_owned(), post.body.to_vec());
     if let Some(first) = ledger.keys.get(&post.key) {
-        return findings.check("OneWebhookKey", *first == event, || {
+        // An instant of a schedule is one occurrence, even if it runs again after a restore and an edit of the payload.
+        let is_same_occurrence = message_id.contains('@') && first.0 == topic && first.1 == message_id;
+        return findings.check("OneWebhookKey", *first == event || is_same_occurrence, || {
             format!("expected key {} to belong to {first:?} alone, but a broker sent {post:?}", post.key)
         });
     }

@@ -14,6 +14,8 @@ pub(crate) type FieldSizes = Vec<(usize, u64)>;
 pub(crate) struct JobFields {
     /// The options of events, each with the event's index.
     options: Vec<(u32, JobOptions)>,
+    /// The indexes of the events that belong to another partition, and come only to learn of a duplicate.
+    foreign: Vec<u32>,
     /// The name of the member that claims or attaches.
     pub worker: Option<String>,
     pub reports: Vec<AttemptReport>,
@@ -29,16 +31,23 @@ impl JobFields {
             return Self::default();
         };
         let rows = field(fields, EVENTS_FIELD).and_then(field_rows).unwrap_or_default();
+        let foreign = rows.iter().filter(|(_, row)| field(row, FOREIGN_FIELD).is_some());
+        let foreign = foreign.map(|(item, _)| *item).collect();
         let options = rows
             .into_iter()
             .filter_map(|(item, row)| Some((item, codec::decode(field(row, JOB_FIELD)?).ok()?)));
         Self {
             options: options.collect(),
+            foreign,
             worker: field(fields, WORKER_FIELD).and_then(|bytes| codec::decode(bytes).ok()),
             reports: field(fields, REPORTS_FIELD)
                 .and_then(|bytes| codec::decode(bytes).ok())
                 .unwrap_or_default(),
         }
+    }
+
+    pub(crate) fn is_foreign(&self, item: u32) -> bool {
+        self.foreign.contains(&item)
     }
 
     /// Returns the options of the event with this index.
@@ -171,3 +180,4 @@ const WORKER_FIELD: u8 = 14;
 const REPORTS_FIELD: u8 = 16;
 const ORIGIN_FIELD: u8 = 8;
 const JOB_FIELD: u8 = 16;
+const FOREIGN_FIELD: u8 = 26;

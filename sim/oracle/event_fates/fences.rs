@@ -34,25 +34,29 @@ pub(super) fn check(
         // An earlier event of the command may have evicted the id.
         let may_be_evicted =
             !topic.config.strict && ids_max > topic.config.dedup_ids_max.max(topic.crowding.ids_max());
-        let has_moved = PublishOutcome::from(published.1) == PublishOutcome::KeyMoved
-            && topic.fences.iter().any(|half| contains(*half, published.0, fields.get(item)));
+        let is_fenced = fields.is_foreign(item) || is_behind_fence(topic, published.0, fields.get(item));
+        let has_moved = is_fenced && PublishOutcome::from(published.1) == PublishOutcome::KeyMoved;
         if !(may_be_evicted && has_moved) {
-            check_event(topic, published, (fields.get(item), extended.is_some()), now, compared)?;
+            check_event(topic, published, (is_fenced, extended.is_some()), now, compared)?;
         }
         ids_max += u64::from(matches!(published.1, Published::Accepted { .. }));
     }
     Ok(())
 }
 
+/// Returns true if a split has moved the event's key to a child.
+pub(super) fn is_behind_fence(topic: &Topic, event: &NewEvent, job: Option<&JobOptions>) -> bool {
+    topic.fences.iter().any(|half| contains(*half, event, job))
+}
+
 /// Checks the result for one event that was routed to the topic by its key.
 pub(super) fn check_event(
     topic: &Topic,
     (event, result): (&NewEvent, &Published),
-    (job, is_replacement): (Option<&JobOptions>, bool),
+    (is_fenced, is_replacement): (bool, bool),
     now: u64,
     compared: &mut Compared,
 ) -> Result<(), Broken> {
-    let is_fenced = topic.fences.iter().any(|half| contains(*half, event, job));
     let id_use = || topic.id_use(&event.name, now);
     compared.dedup += u64::from(is_fenced);
     let (invariant, expected) = match PublishOutcome::from(result) {

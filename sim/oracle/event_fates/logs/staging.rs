@@ -158,7 +158,8 @@ impl Target<'_> {
         let now = self.times.now;
         self.compared.dedup += 1;
         self.compared.refusals += 1;
-        fences::check_event(self.topic, (event, result), (job, false), now, self.compared)?;
+        let is_fenced = fences::is_behind_fence(self.topic, event, job);
+        fences::check_event(self.topic, (event, result), (is_fenced, false), now, self.compared)?;
         if !self.is_justified(transaction, event, result) {
             let what = format!(
                 "expected event {:?} to be staged exactly if it breaks no limit of {:?}, with {} events scheduled and {} staged, but the result is {result:?}",
