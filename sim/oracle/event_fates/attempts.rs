@@ -152,6 +152,15 @@ impl Attempts {
         })
     }
 
+    /// Like [`Self::has_seen`], for the attempt of one member. One op may grant an event twice, if it also detaches
+    /// the first member.
+    pub(super) fn has_seen_with(&self, member: MemberId, settlement: &Settlement) -> bool {
+        self.events.get(&settlement.seq).is_some_and(|Recent { latest, previous }| {
+            latest.is_named(member, settlement)
+                || previous.is_some_and(|previous| previous.is_named(member, settlement))
+        })
+    }
+
     /// Returns true if the event's last listed attempt may have been handed back since.
     pub(super) fn may_be_released(&self, seq: u64) -> bool {
         self.events.get(&seq).is_some_and(|recent| recent.latest.may_be_released())

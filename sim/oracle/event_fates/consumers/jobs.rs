@@ -90,7 +90,7 @@ impl Consumers {
         let (name, named_at) = self.members.get(&member)?.name.clone()?;
         // An attempt that no reply has listed may have ended unseen.
         let is_open = settlement.disposition != Disposition::Ack
-            || !is_late && self.attempts.has_seen(settlement.seq, settlement.granted);
+            || !is_late && self.attempts.has_seen_with(member, settlement);
         Some(Worker { name, is_timed: is_open && named_at <= settlement.granted })
     }
 }
