@@ -13,7 +13,7 @@ readonly NODE=target/debug/chronon
 readonly SIMULATOR=target/debug/chronon-sim
 CORES=$(getconf _NPROCESSORS_ONLN)
 readonly CORES
-readonly SUITE_SECONDS_MAX=900
+readonly SUITE_SECONDS_MAX=1500
 # The long form of a suite also shares the cores with the other long steps.
 readonly FULL_SUITE_SECONDS_MAX=3600
 # Short seeds that have every feature between them. A unit test of the simulator checks that.

@@ -168,7 +168,7 @@ pub(super) fn services(delivery: &str, peer: &str) -> Vec<(&'static str, Vec<Row
             ("Cancel", Publish, message!(ext::CancelRequest { topic: "t", message_id: "unknown" })),
             ("CancelMatching", Manage, message!(ext::CancelMatchingRequest { topic: "t", all: true, dry_run: true })),
             ("Search", Read, message!(ext::SearchRequest { listing: ext::ListByStateRequest { topic: "t".into(), state: "READY".into(), ..Default::default() } })),
-            ("DescribeGroup", Sight, message!(ext::GroupRequest { topic: "t", consumer_group: "g" })),
+            ("DescribeGroup", Consume, message!(ext::GroupRequest { topic: "t", consumer_group: "g" })),
             ("SetLimits", ManageGroup, message!(ext::SetLimitsRequest { topic: "t", consumer_group: "g", limits: ext::GroupLimits::default() })),
             ("AwaitOutcome", Read, message!(ext::AwaitOutcomeRequest { event: ext::GetEventRequest { topic: "t".into(), message_id: "first".into(), ..Default::default() } })),
             ("ListRuns", Read, message!(ext::RecurringRequest { topic: "t", name: "hourly" })),

@@ -407,8 +407,8 @@ fn old_segments_are_freed_behind_snapshots_and_the_state_survives() {
     for number in 1..=400 {
         cluster.ask(command(9, session, number, &write(&number.to_string())));
     }
-    // The sealed segments, the open one and the spare.
-    let segments_max = usize_of(u64::from(config(1).engine.sealed_segments_max)) + 2;
+    // The sealed segments, the one that has just exceeded their limit, the open one and the spare.
+    let segments_max = usize_of(u64::from(config(1).engine.sealed_segments_max)) + 3;
     for disk in &cluster.disks {
         let segments = disk.0.keys().filter(|file| matches!(file, FileId::Segment(_))).count();
         assert!(segments <= segments_max, "{segments} segment files; about 60 were written");
