@@ -406,6 +406,8 @@ fn old_segments_are_freed_behind_snapshots_and_the_state_survives() {
     let session = cluster.register(9);
     for number in 1..=400 {
         cluster.ask(command(9, session, number, &write(&number.to_string())));
+        // A snapshot begins at a heartbeat, and only if all that is applied is durable. So the two must not keep step.
+        cluster.run(3);
     }
     // The sealed segments, the one that has just exceeded their limit, the open one and the spare.
     let segments_max = usize_of(u64::from(config(1).engine.sealed_segments_max)) + 3;
