@@ -301,7 +301,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// group instead.
     fn check_admin_reply(&mut self, index: usize, group: GroupId, answer: &Answer) {
         let node = self.machines[index].node;
-        if let (Answer::Committed { op, .. }, Some(group)) = (answer, self.group_index(group))
+        if let Answer::Committed { op, .. } = answer
+            && let Some(group) = self.group_index(group)
             && let Some(violation) = self.executions[group].told(node, *op)
         {
             self.oracles.report(violation);

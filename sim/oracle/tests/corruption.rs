@@ -267,7 +267,8 @@ fn a_node_that_goes_on_after_a_disk_operation_failed_is_reported() {
         let mut oracle = FailStop::default();
         see(&mut oracle, &Observed::DiskSubmitted { node: NODE, op: failed });
         let done = DiskDone { id: failed.id(), outcome: DiskOutcome::Failed };
-        let (now, input) = (Now::default(), NodeInput::Disk(done));
+        let now = Now::default();
+        let input = NodeInput::Disk(done);
         see(&mut oracle, &Observed::Input { node: NODE, boot: 1, now, input: &input });
         let step = Observed::Step { node: NODE, effects, status: &status, changed: &[] };
         let told = see(&mut oracle, &step);

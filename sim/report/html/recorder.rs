@@ -293,7 +293,8 @@ impl Record {
                 ),
                 VsrMessage::StartView { headers, .. } => between(headers.first(), headers.last()),
                 VsrMessage::DoViewChange(message) => {
-                    let (first, last) = (message.suffix.first(), message.suffix.last());
+                    let first = message.suffix.first();
+                    let last = message.suffix.last();
                     between(first.map(|entry| &entry.header), last.map(|entry| &entry.header))
                 }
                 VsrMessage::Covered { to } => [unnamed(to); 2],

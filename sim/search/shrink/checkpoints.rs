@@ -86,7 +86,8 @@ mod tests {
             // The first removes a fault, and the second brings it back.
             for setup in [without, whole] {
                 assert!(runner.resume(&setup).is_some(), "seed {seed}");
-                let (resumed, fresh) = (runner.run(&setup, &|| false), simulation.run(setup, None));
+                let resumed = runner.run(&setup, &|| false);
+                let fresh = simulation.run(setup, None);
                 assert_eq!((resumed.hash, resumed.counts), (fresh.hash, fresh.counts), "seed {seed}");
             }
         }

@@ -179,7 +179,9 @@ fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<
 
 /// Connects to a node. Retries until the timeout, because the node may still be starting.
 async fn connect(args: &ServerArgs) -> anyhow::Result<Events> {
-    let (start, timeout, profile) = (Instant::now(), args.timeout.0, args.profile()?);
+    let start = Instant::now();
+    let timeout = args.timeout.0;
+    let profile = args.profile()?;
     let mut is_announced = !std::io::stderr().is_terminal();
     loop {
         let error = match connect_once(&profile, timeout).await {

@@ -213,7 +213,7 @@ impl<'a> Reading<'a> {
         draft.check_offline().map_err(|error| error_text(&error))?;
         let event = NewEvent::new(self.topic, row.payload).named(row.id).key(row.key).due(due);
         let event = ttl.into_iter().fold(event, NewEvent::ttl);
-        let mut message = event.job_options(job).into_message().map_err(|why| why.to_string())?;
+        let mut message = event.job_options(job).into_message().map_err(|error| error.to_string())?;
         message.meta.extend(meta);
         let immediate = match due {
             _ if rule.is_some() => None,

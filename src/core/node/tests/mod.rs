@@ -163,7 +163,8 @@ impl Cluster {
                         message,
                         PeerMessage::Group { body: GroupMessage::Vsr(VsrMessage::ReadIndex { .. }), .. }
                     );
-                    let (to, input) = (usize_of(to.get()) - 1, NodeInput::Message { from, message });
+                    let to = usize_of(to.get()) - 1;
+                    let input = NodeInput::Message { from, message };
                     match &mut self.lagging {
                         Some((node, held)) if *node == to && !is_index => held.push(input),
                         _ => self.inputs.push_back((to, input)),
