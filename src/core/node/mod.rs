@@ -411,7 +411,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             Ok(Some(EngineEvent::Written)) => return,
             Ok(Some(EngineEvent::Opened(opened))) => self.run(opened, effects),
             Ok(Some(EngineEvent::Durable(_))) => {
-                self.for_each_group(effects, |group, ctx| group.on_durable(ctx))
+                self.for_each_group(effects, |group, ctx| group.on_durable(ctx));
+                self.save_deferred_snapshots();
             }
             Ok(Some(EngineEvent::Rotten { records, nameless })) => {
                 self.write_again(&records, effects);

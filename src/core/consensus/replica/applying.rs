@@ -95,7 +95,11 @@ impl Replica {
 
     /// Returns the header of the last applied entry, if the log is durable up to it.
     pub fn last_applied(&self) -> Option<EntryHeader> {
-        let durable = self.applied <= self.log.durable_to();
-        if durable { self.log.header(self.applied).copied() } else { None }
+        if self.is_applied_durable() { self.log.header(self.applied).copied() } else { None }
+    }
+
+    /// Returns false if this replica has applied an entry that only its peers have stored so far.
+    pub fn is_applied_durable(&self) -> bool {
+        self.applied <= self.log.durable_to()
     }
 }

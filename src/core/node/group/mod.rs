@@ -64,6 +64,8 @@ pub(in crate::node) struct Group<A: ChrApplication> {
     known_release: Option<(Op, Option<Op>)>,
     /// True if the journal is too long and this group's share is too large to copy forward.
     pub keeps_too_much: bool,
+    /// True if a snapshot was wanted while an applied entry was not durable here yet.
+    pub is_snapshot_deferred: bool,
     /// Number of consecutive heartbeats without a clock quorum.
     heartbeats_without_clock: u32,
     /// True if a majority of clocks agrees on a time that excludes this node's clock.
@@ -127,6 +129,7 @@ impl<A: ChrApplication> Group<A> {
             holds_floor_since: None,
             known_release: None,
             keeps_too_much: false,
+            is_snapshot_deferred: false,
             heartbeats_without_clock: 0,
             is_outvoted: false,
             ahead: Nanos::default(),

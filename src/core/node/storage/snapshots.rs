@@ -21,6 +21,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     pub(in crate::node) fn save_snapshot(&mut self, id: GroupId) {
         // A halted group has no state to save, only its current snapshot.
         let Some(group) = self.group(id).filter(|group| group.halted().is_none()) else { return };
+        if !group.replica.is_applied_durable() {
+            // The next heartbeat may find the same, if writes keep step with heartbeats.
+            self.group_mut(id).expect("the group was just found").is_snapshot_deferred = true;
+            return;
+        }
         let is_wanted =
             |last: &EntryHeader| last.op() > self.engine.saved(id) || self.engine.is_snapshot_rotten(id);
         let news = group.replica.last_applied().filter(is_wanted);
@@ -36,6 +41,20 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             running.writing = Some(WritingSnapshot::new(now, id, writer, chunk_bytes));
         }
         self.group_mut(id).into_iter().for_each(Group::note_snapshot_state);
+    }
+
+    /// Starts the snapshots that have waited for the journal.
+    pub(in crate::node) fn save_deferred_snapshots(&mut self) {
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
+        let mut deferred = Vec::new();
+        for group in &mut running.groups {
+            if core::mem::take(&mut group.is_snapshot_deferred) {
+                deferred.push(group.id());
+            }
+        }
+        for id in deferred {
+            self.save_snapshot(id);
+        }
     }
 
     /// Serializes the next piece of the snapshot in progress, if one is due. After the last piece

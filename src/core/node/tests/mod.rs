@@ -405,10 +405,9 @@ fn old_segments_are_freed_behind_snapshots_and_the_state_survives() {
     let mut cluster = Cluster::new(3);
     cluster.run(300);
     let session = cluster.register(9);
+    // These keep step with the heartbeats, at which the last backup has applied more than it has stored.
     for number in 1..=400 {
         cluster.ask(command(9, session, number, &write(&number.to_string())));
-        // A snapshot begins at a heartbeat, and only if all that is applied is durable. So the two must not keep step.
-        cluster.run(3);
     }
     // The sealed segments, the one that has just exceeded their limit, the open one and the spare.
     let segments_max = usize_of(u64::from(config(1).engine.sealed_segments_max)) + 3;
