@@ -21,6 +21,7 @@ import type { GroupChanges } from "../options.js";
 import type { Delivery, Lease, Ultimatum } from "./delivery.js";
 import { checkConcurrency, type ErrorListener, Holder, type Work } from "./holder.js";
 import { leave, LEAVE_MS_MAX, type SubscriptionAddress } from "./leave.js";
+import type { Settlement } from "./settler.js";
 
 export interface SubscriberOptions {
   topic: string;
@@ -177,17 +178,16 @@ export class Subscriber {
   }
 
   async #handle(lease: Lease): Promise<void> {
-    if (this.#stopping.signal.aborted || !this.#work) {
-      // A node that still sends would answer the release with the same event.
-      await this.#leaving;
-      await this.#holder.finish(lease, { action: "release" });
-    } else {
+    let settlement: Settlement | undefined = { action: "release" };
+    if (!this.#stopping.signal.aborted && this.#work) {
       this.#freeSlots -= 1;
-      const settlement = await this.#work(lease);
+      settlement = await this.#work(lease);
       this.#freeSlots += 1;
       this.#dispatch();
-      await this.#holder.finish(lease, settlement);
     }
+    // A node that still sends would answer a release with the same event.
+    if (settlement?.action === "release") await this.#leaving;
+    await this.#holder.finish(lease, settlement);
     this.#heldIds.delete(lease.delivery.deliveryId);
   }
 
