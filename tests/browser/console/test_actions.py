@@ -98,6 +98,8 @@ class Changes(ConsoleTest):
             topic = self.api.post(route, yearly | target, 201)["topic"]
             before = self.api.get(f"/v1/topics/{topic}/schedules/report")
             self.open("publish", topic=topic)
+            # The form of the last round stays until the page has followed its address.
+            expect(self.field("Topic")).to_have_value(topic)
             self.field(kind).check()
             if target:
                 self.field("URL").fill(url)
