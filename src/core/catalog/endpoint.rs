@@ -35,8 +35,7 @@ pub struct Endpoint {
     /// The maximum backoff.
     pub rest_max: Nanos,
     /// Signing secrets: the newest first, then older ones that receivers may still use. From schema
-    /// 2 on, the custom headers follow. Read them with [`Self::signing_secrets`] and
-    /// [`Self::headers`].
+    /// 2 on, the custom headers follow.
     pub secrets: Vec<String>,
     /// The maximum number of events per second over all partitions; 0 means no limit. Each node
     /// enforces it for its own requests.
