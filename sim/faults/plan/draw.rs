@@ -212,7 +212,8 @@ fn draw_lost_disk(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Faul
         fault(at, FaultKind::Wipe { node, down_ns });
         at
     } else {
-        let for_ns = draw.tailed(4 * SECOND);
+        // This fault strikes at the end of its span, which must precede the healing.
+        let for_ns = draw.tailed(4 * SECOND).min((shape.until_ns - at).saturating_sub(MILLISECOND));
         fault(at, FaultKind::PutBack { node, for_ns, down_ns });
         at + for_ns
     };
@@ -589,5 +590,17 @@ mod tests {
             assert!(plan.is_sorted_by_key(|fault| fault.at));
             assert!(plan.iter().all(|fault| fault.at.as_nanos() < SHAPE.until_ns));
         }
+    }
+
+    #[test]
+    fn a_disk_is_rolled_back_before_the_faults_end() {
+        let shape = PlanShape { until_ns: 5 * SECOND, ..SHAPE };
+        let plans = (0..200).flat_map(|seed| draw_plan(&Randomness::new(seed, 0), shape));
+        let rollbacks = Vec::from_iter(plans.filter_map(|fault| match fault.what {
+            FaultKind::PutBack { for_ns, .. } => Some(fault.at.as_nanos() + for_ns),
+            _ => None,
+        }));
+        assert!(rollbacks.len() > 10, "only {} seeds roll a disk back", rollbacks.len());
+        assert!(rollbacks.iter().all(|at_ns| *at_ns < shape.until_ns), "{rollbacks:?}");
     }
 }
