@@ -88,8 +88,10 @@ class Keys(SharedNodeTest):
         for file in files:
             self.api.post("/v1/restore", file)
             self.assertEqual(self.names(), ["s"])
-            until(lambda: len(set(self.occurrences())) == 15)
-            self.assertEqual(len(self.occurrences()), 15)
+            try:
+                until(lambda: len(set(self.occurrences())) == 15)
+            finally:
+                self.assertEqual(len(self.occurrences()), 15, (self.occurrences(), self.api.get(self.path)))
             self.api.delete(f"{self.topic}?confirm={self.name}")
 
     def test_concurrent_declarations_with_different_keys_make_one_schedule(self):
