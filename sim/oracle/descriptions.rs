@@ -570,7 +570,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("GroupAlike", "a consumer group of a whole topic has the same mode and filter in all of its partitions"),
     (
         "GroupLimitsHold",
-        "a consumer group keeps to its limits of concurrency and rate, and each flow to its own in each partition",
+        "a consumer group keeps to its limits of concurrency and rate, and each flow to its own",
     ),
     (
         "StepsWait",
@@ -604,7 +604,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("AcksRestored", "a restored transaction acknowledges the restored events that it had acknowledged"),
     (
         "LimitsDivided",
-        "the partitions of a topic together never hold more than a consumer group's limits, and a split tells each of them",
+        "the partitions of a topic together never hold more than the limits of a consumer group, a flow or a task, and a split tells each of them",
     ),
     ("SnapshotRestores", "a snapshot of a group of events restores exactly the state that it was taken from"),
 ];

@@ -180,6 +180,7 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         SearchEvents(request) => listing::search(cx, call, &request.listing, &request.filter),
         SetGroupLimits(request) => group_limits::set(cx, request),
         DescribeGroupJobs(request) => group_limits::describe(cx, call, request),
+        DeclareTasks(request) => tasks::declare(cx, request),
         DescribeTasks(request) => tasks::describe(cx, call, request),
         CompareEvent(request) => tasks::compare(cx, request),
         AwaitOutcome(request) => outcomes::wait(cx, call, request),

@@ -72,6 +72,7 @@ ROWS = {
     "getGroupLimits": ("publisher", None),
     "setGroupLimits": ("not manage", None),
     "listWorkers": ("publisher", None),
+    "declareTasks": ("not consume", {"tasks": []}),
     "listTasks": ("not read", None),
     "stopSubscription": ("not consume", None),
     "listKafkaGroups": (FILTERED, None),

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use chronon_broker::api::{
-    AttemptReport, AwaitOutcome, CancelMatching, CancelUnfinished, CompareEvent, DescribeGroupJobs,
-    DescribeTasks, EventFilter, GroupLimits, ListRuns, Rate, SearchEvents, SetGroupLimits,
+    AttemptReport, AwaitOutcome, CancelMatching, CancelUnfinished, CompareEvent, DeclareTasks, DeclaredTask,
+    DescribeGroupJobs, DescribeTasks, EventFilter, GroupLimits, ListRuns, Rate, SearchEvents, SetGroupLimits,
 };
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::events::{Disposition, EventName, Settlement};
@@ -58,6 +58,16 @@ pub(super) fn set_limits(scene: &mut Scene<'_>) -> Option<SetGroupLimits> {
 
 pub(super) fn describe_group(scene: &mut Scene<'_>) -> Option<DescribeGroupJobs> {
     Some(DescribeGroupJobs { topic: scene.topic(), group: scene.any_group() })
+}
+
+pub(super) fn declare_tasks(scene: &mut Scene<'_>) -> Option<DeclareTasks> {
+    let name = if scene.one_in(20) { "" } else { "mail" };
+    let priority = scene.maybe(2, &[1, 1, 5, 6]);
+    let mut tasks = Vec::new();
+    if !scene.one_in(3) {
+        tasks.push(DeclaredTask { name: name.to_owned(), priority, flow: "x".to_owned() });
+    }
+    Some(DeclareTasks { topic: scene.topic(), group: scene.any_group(), tasks })
 }
 
 pub(super) fn describe_tasks(scene: &mut Scene<'_>) -> Option<DescribeTasks> {

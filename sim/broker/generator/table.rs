@@ -158,6 +158,7 @@ kinds! {
     SearchEvents: 4, jobs::search;
     SetGroupLimits: 10, jobs::set_limits;
     DescribeGroupJobs: 2, jobs::describe_group;
+    DeclareTasks: 1, jobs::declare_tasks;
     DescribeTasks: 1, jobs::describe_tasks;
     CompareEvent: 2, jobs::compare;
     AwaitOutcome: 4, jobs::await_outcome;

@@ -19,6 +19,9 @@ pub(super) fn has_bad_option(request: &Request) -> bool {
         R::UpdateSchedule(call) => call.job.as_deref().is_some_and(is_bad_job),
         R::SendWebhook(call) => is_bad_webhook(call),
         R::SetGroupLimits(call) => has_bad_limit(call),
+        R::DeclareTasks(call) => {
+            call.tasks.iter().any(|task| task.name.is_empty() || task.priority == Some(6))
+        }
         R::CancelMatching(call) => {
             is_reversed(&call.filter) || call.all != (call.filter == EventFilter::default())
         }

@@ -134,6 +134,7 @@ pub(super) fn lacks_its_object(request: &Request, window: Window<'_>, ledger: &L
         R::AwaitOutcome(call) => lacks_event(&call.topic, &call.event),
         R::SetGroupLimits(call) => lacks_group(&call.topic, &call.group),
         R::DescribeGroupJobs(call) => lacks_group(&call.topic, &call.group),
+        R::DeclareTasks(call) => lacks_group(&call.topic, &call.group),
         R::DescribeTasks(call) => lacks_group(&call.topic, &call.group),
         R::CompareEvent(call) => lacks_event(&call.topic, &call.event),
         R::ListRuns(call) => lacks_schedule(window, &call.topic, &call.name),

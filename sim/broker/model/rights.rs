@@ -243,6 +243,7 @@ pub(super) fn needs(request: &Request) -> Vec<Need<'_>> {
         R::DescribePartitions(DescribePartitions::Id(id)) => Need::Sight(Scope::Partition(*id)),
         R::SelectPartition(call) => Need::Sight(Scope::Partition(call.partition_id)),
 
+        R::DeclareTasks(call) => member(Scope::Topic(&call.topic), &call.group),
         R::CreateGroup(call) => member(Scope::Topic(&call.topic), &call.group),
         R::Subscribe(call) => member(Scope::Topic(&call.topic), &call.group),
         R::Claim(call) => member(Scope::Topic(&call.topic), &call.group),

@@ -1,11 +1,11 @@
-//! A worker runs fan-outs, chains and tasks with limits, while nodes restart and the cluster is restored.
+//! A worker runs fan-outs, chains and tasks with limits, while nodes restart, the topic is split and the cluster is restored.
 //!
 //! After each of its steps the worker claims all that it can get. It must then hold no call that should wait, and no call
 //! may wait without a cause.
 
 use chronon_broker::api::{
-    CancelUnfinished, CompareEvent, CreateGroup, Delivered, DescribeTasks, GroupLimits, GroupRequest,
-    NamedLimit, Restore, RestoreProgress, SetGroupLimits,
+    CancelUnfinished, CompareEvent, CreateGroup, DeclareTasks, DeclaredTask, Delivered, DescribeTasks,
+    GroupLimits, GroupRequest, NamedLimit, Restore, RestoreProgress, SetGroupLimits, SplitTopic,
 };
 use chronon_core::events::{Disposition, EventData, EventName, Step, TASK_KEY};
 use chronon_core::types::Nanos;
@@ -17,6 +17,8 @@ use super::site::{GROUP, Site, event, group_options};
 struct Job {
     event: EventData,
     task: &'static str,
+    /// Its own, or else that of its task.
+    flow: &'static str,
     step: Option<Step>,
     state: State,
 }
@@ -32,6 +34,7 @@ enum State {
 struct Drill {
     site: Site,
     limits: GroupLimits,
+    partitions: u32,
     jobs: Vec<Job>,
     /// The attempts at [`LIMITED`] that have succeeded and failed since the last restore.
     runs: (u64, u64),
@@ -63,7 +66,8 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
 impl Drill {
     fn start(seed: u64) -> Result<Self, String> {
         let mut site = Site::start(seed, &[1, 3])?;
-        site.create_topic(TOPIC, 1)?;
+        let partitions = *site.cluster.draw.pick(&[1, 1, 2, 3]);
+        site.create_topic(TOPIC, partitions)?;
         let options = GroupRequest { ack_timeout: Some(Nanos::from_secs(3000)), ..group_options() };
         site.call(&CreateGroup { topic: TOPIC.to_owned(), group: GROUP.to_owned(), options })?;
         let draw = &mut site.cluster.draw;
@@ -80,7 +84,15 @@ impl Drill {
                 limits: limits.clone(),
             })?;
         }
-        Ok(Self { site, limits, jobs: Vec::new(), runs: (0, 0) })
+        let mut drill = Self { site, limits, partitions, jobs: Vec::new(), runs: (0, 0) };
+        drill.declare()?;
+        Ok(drill)
+    }
+
+    fn declare(&mut self) -> Result<(), String> {
+        let tasks =
+            vec![DeclaredTask { name: DECLARED.to_owned(), priority: Some(2), flow: FLOWS[0].to_owned() }];
+        self.site.call(&DeclareTasks { topic: TOPIC.to_owned(), group: GROUP.to_owned(), tasks })
     }
 
     /// Publishes some parts and final steps of one key, with a call that is no step among them.
@@ -91,20 +103,38 @@ impl Drill {
         steps.push(None);
         steps.extend(vec![Some(Step::Final); draw.between(1, 3) as usize]);
         for step in steps {
+            if self.partitions < 4 && self.site.cluster.draw.below(30) == 0 {
+                self.split()?;
+            }
             let draw = &mut self.site.cluster.draw;
-            let task = *draw.pick(&[LIMITED, "other"]);
+            let task = *draw.pick(&[LIMITED, LIMITED, DECLARED, "other"]);
+            let own_flow = *draw.pick(&FLOWS);
             let mut event = event(&format!("job {}", self.jobs.len()), 0);
             event.ordering_key.clone_from(&key);
             event.meta.push((TASK_KEY.to_owned(), task.to_owned()));
             event.edit_job(|job| {
                 job.step = step;
-                job.flow = (*draw.pick(&FLOWS)).to_owned();
+                job.flow = own_flow.to_owned();
                 job.priority = *draw.pick(&[None, None, Some(1)]);
             });
             self.site.publish(TOPIC, event.clone())?;
-            self.jobs.push(Job { event, task, step, state: State::Waiting });
+            let flow = if task == DECLARED && own_flow.is_empty() { FLOWS[0] } else { own_flow };
+            self.jobs.push(Job { event, task, flow, step, state: State::Waiting });
         }
         Ok(())
+    }
+
+    /// Moves keys too, which must not part the steps of a fan-out.
+    fn split(&mut self) -> Result<(), String> {
+        let from = Some(self.partitions);
+        self.site.call(&SplitTopic {
+            topic: TOPIC.to_owned(),
+            partition_ids: Vec::new(),
+            moves_keys: true,
+            from,
+        })?;
+        self.partitions *= 2;
+        self.declare()
     }
 
     fn claim_all(&mut self) -> Result<(), String> {
@@ -144,9 +174,22 @@ impl Drill {
 
     fn first_due(&self) -> Option<usize> {
         let is_due = |index: &usize| {
-            matches!(self.jobs[*index].state, State::Waiting) && self.obstacle_of(*index).is_none()
+            matches!(self.jobs[*index].state, State::Waiting)
+                && self.obstacle_of(*index).is_none()
+                && !self.may_lack_portion(&self.jobs[*index])
         };
         (0..self.jobs.len()).find(is_due)
+    }
+
+    /// Returns true if another partition may keep a slot of the call's flow, for a call that waits for its task.
+    fn may_lack_portion(&self, job: &Job) -> bool {
+        let keeps_slot = |(index, other): (usize, &Job)| {
+            matches!(other.state, State::Waiting)
+                && other.task == LIMITED
+                && other.flow == job.flow
+                && self.obstacle_of(index) == Some(TASK_AT_LIMIT)
+        };
+        self.partitions > 1 && self.jobs.iter().enumerate().any(keeps_slot)
     }
 
     /// Returns the reason why a waiting call must go on waiting.
@@ -161,17 +204,17 @@ impl Drill {
         let is_full = |most: Option<u32>, count: usize| most.is_some_and(|most| count >= most as usize);
         let own_limit =
             |limits: &[NamedLimit], name: &str| limits.iter().find(|limit| limit.name == name)?.concurrency;
-        let flow = job.event.flow();
+        let flow = job.flow;
         let flow_limit = own_limit(&self.limits.flows, flow).or(self.limits.flow_concurrency);
         if job.step == Some(Step::Final) && self.jobs[..index].iter().any(is_unfinished_step) {
             Some("an earlier step is unfinished")
-        } else if is_full(flow_limit, open().filter(|other| other.event.flow() == flow).count()) {
+        } else if is_full(flow_limit, open().filter(|other| other.flow == flow).count()) {
             Some("its flow is at its limit")
         } else if is_full(
             own_limit(&self.limits.tasks, job.task),
             open().filter(|other| other.task == job.task).count(),
         ) {
-            Some("its task is at its limit")
+            Some(TASK_AT_LIMIT)
         } else {
             None
         }
@@ -232,7 +275,7 @@ impl Drill {
             job.state = State::Waiting;
         }
         self.runs = (0, 0);
-        Ok(())
+        self.declare()
     }
 
     fn check_runs(&mut self) -> Result<(), String> {
@@ -270,8 +313,11 @@ impl Drill {
 
 /// The task that may have a limit.
 const LIMITED: &str = "limited";
+/// The task whose workers give it a flow.
+const DECLARED: &str = "declared";
+const TASK_AT_LIMIT: &str = "its task is at its limit";
 /// The first may have a limit of its own.
 const FLOWS: [&str; 3] = ["paying", "trial", ""];
 const STEPS: u64 = 24;
 /// Each waits for half a second.
-const EMPTY_CLAIMS_MAX: usize = 10;
+const EMPTY_CLAIMS_MAX: usize = 20;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 pub use chronon_core::events::{
-    AttemptDetail, AttemptReport, Cancellation, EventOutcome, GroupJobs, GroupLimits, JobOptions, NamedLimit,
-    RUN_TIME_BOUNDS, Rate, TaskRuns,
+    AttemptDetail, AttemptReport, Cancellation, DeclaredTask, EventOutcome, GroupJobs, GroupLimits,
+    JobOptions, NamedLimit, RUN_TIME_BOUNDS, Rate, TaskRuns,
 };
 use chronon_core::events::{BadOption, CancelledEvent, CancelledStage, EventData, EventName, EventStatus};
 use chronon_core::types::{Blob, Timestamp};
@@ -94,6 +94,17 @@ pub struct SetGroupLimits {
 pub struct DescribeGroupJobs {
     pub topic: String,
     pub group: String,
+}
+
+/// Replaces the priorities and flows that a consumer group gives to the calls of its tasks.
+///
+/// Neither a split nor a backup copies them, so workers repeat this call.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct DeclareTasks {
+    pub topic: String,
+    pub group: String,
+    pub tasks: Vec<DeclaredTask>,
 }
 
 /// Reads the runs of a consumer group's tasks.

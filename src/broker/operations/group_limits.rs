@@ -8,7 +8,7 @@ use chronon_core::events::{JobQuery, JobView};
 
 use super::groups;
 use crate::api::{CallId, DescribeGroupJobs, Field, GroupJobs, Refused, SetGroupLimits};
-use crate::portions::{Survey, Turn};
+use crate::portions::{self, Turns};
 use crate::task::{Context, Next, Step};
 use crate::topics::{self, Outage};
 
@@ -17,11 +17,6 @@ pub(crate) fn set(cx: &mut Context<'_>, request: &SetGroupLimits) -> Step<()> {
     check(request)?;
     if !failure_topic.is_empty() {
         topics::existing(cx, failure_topic)?.check_holds_no_webhooks()?;
-    }
-    if !request.limits.tasks.is_empty() && topics::existing(cx, &request.topic)?.topic.partitions > 1 {
-        let why =
-            "tasks can have limits only in a topic with one partition, which alone can keep them exactly";
-        return Err(Refused::invalid_field(Field::Named("tasks"), why.to_owned()).into());
     }
     store(cx, request)
 }
@@ -40,8 +35,7 @@ pub(crate) fn store(cx: &mut Context<'_>, request: &SetGroupLimits) -> Step<()> 
     let partitions = cx.placement().partitions(&known);
     if partitions.len() > 1 {
         // No partition has a portion of a new limit yet. The controller would hand them out too, but later.
-        let mut turn = Turn::default();
-        Survey::read(cx, &partitions, group, turn)?.balance(cx, &mut turn)?;
+        portions::balance(cx, &partitions, group, Turns::default(), |_| true)?;
     }
     Ok(())
 }

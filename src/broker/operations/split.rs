@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use chronon_core::catalog::{LayoutCommand, LayoutError, PARTITIONS_MAX};
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::{JobQuery, JobView};
 
 use super::access;
 use super::topics::prepare_partitions;
@@ -96,15 +95,6 @@ fn check_possible(cx: &mut Context<'_>, known: &Arc<KnownTopic>, parents: &[u32]
     let count = known.topic.partitions + u32_of(parents.len());
     if count > PARTITIONS_MAX {
         return Err(Refused::invalid(LayoutError::TooWide(count.into()).to_string()).into());
-    }
-    let first = cx.placement().nth(known, 0);
-    if let Some(JobView::Limits(groups)) = topics::job_view(cx, &first, JobQuery::Limits(first.state_name()))?
-        && let Some((group, _)) = groups.iter().find(|(_, limits)| !limits.tasks.is_empty())
-    {
-        return Err(Refused::invalid(format!(
-            "consumer group {group} has limits for single tasks, which need one partition; remove them first"
-        ))
-        .into());
     }
     prepare_partitions(cx, &known.name, count)?;
     cx.each(parents, |cx, parent| {

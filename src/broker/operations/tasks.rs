@@ -1,13 +1,32 @@
-//! The calls that only tasks need: a comparison with an earlier call, and the counts of runs.
+//! The calls that only tasks need: their declaration, a comparison with an earlier call, and the counts of runs.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{TASK_KEY, TaskRuns};
+use chronon_core::events::{DeclaredTask, JobCommand, TASK_KEY, TaskRuns};
 use chronon_core::node::Freshness;
 
-use super::{fates, ids};
-use crate::api::{CallId, CompareEvent, Comparison, DescribeTasks, GroupTasks, Refused};
+use super::{fates, groups, ids};
+use crate::api::{CallId, CompareEvent, Comparison, DeclareTasks, DescribeTasks, GroupTasks, Refused};
 use crate::task::{Context, Step};
 use crate::topics::{self, Outage};
+
+pub(crate) fn declare(cx: &mut Context<'_>, DeclareTasks { topic, group, tasks }: &DeclareTasks) -> Step<()> {
+    DeclaredTask::check_all(tasks).map_err(Refused::from)?;
+    let known = topics::existing(cx, topic)?;
+    let views = groups::views(cx, &known, group)?;
+    let having = Vec::from_iter(views.iter().filter(|(_, view)| view.is_some()));
+    if having.is_empty() {
+        return Err(Refused::no_group(group).into());
+    }
+    cx.each(&having, |cx, (partition, _)| {
+        topics::require_newest_schema(cx, partition.group)?;
+        topics::job_command(
+            cx,
+            partition,
+            &JobCommand::Declare { group: group.clone(), tasks: tasks.clone() },
+        )
+    })?;
+    Ok(())
+}
 
 pub(crate) fn compare(cx: &mut Context<'_>, request: &CompareEvent) -> Step<Comparison> {
     let CompareEvent { topic, event, payload, task } = request;

@@ -20,6 +20,7 @@ pub(super) struct Stock {
     pub owned: u32,
     in_use: u64,
     wanted: u64,
+    is_home: bool,
 }
 
 /// The partitions that a round covers.
@@ -33,7 +34,7 @@ pub(super) enum Reach {
 
 impl Limit {
     pub(super) fn stock(self, holding: Option<&Holding>) -> Stock {
-        let Some(&Holding { concurrency, rate, portion, open, waiting }) = holding else {
+        let Some(&Holding { concurrency, rate, portion, open, waiting, is_home, .. }) = holding else {
             return Stock::default();
         };
         match self {
@@ -43,6 +44,7 @@ impl Limit {
                 owned: portion.owned_slots,
                 in_use: open,
                 wanted: open + waiting,
+                is_home,
             },
             Self::Rate if rate.is_some() => Stock {
                 total: rate.map(Rate::units),
@@ -50,6 +52,7 @@ impl Limit {
                 owned: portion.rate_units,
                 in_use: 0,
                 wanted: waiting,
+                is_home,
             },
             Self::Concurrency | Self::Rate => Stock::default(),
         }
@@ -106,14 +109,23 @@ pub(super) fn targets(stocks: &[Stock], supply: u32) -> Vec<u32> {
         }
     }
     // Spread the spare part of the limit, so that the next event need not wait for a round.
-    let mut count = u64_of(stocks.iter().filter(|stock| stock.is_limited()).count());
-    for (target, _) in targets.iter_mut().zip(stocks).filter(|(_, stock)| stock.is_limited()) {
+    let keepers = keepers_of_spare(stocks);
+    let mut count = u64_of(keepers.iter().filter(|keeps| **keeps).count());
+    for (target, _) in targets.iter_mut().zip(keepers).filter(|(_, keeps)| *keeps) {
         let part = u32::try_from(u64::from(rest).div_ceil(count)).expect("a part is at most the rest");
         *target += part;
         rest -= part;
         count -= 1;
     }
     targets
+}
+
+/// Tells for each partition whether it may keep more than it wants. An idle borrower returns its loan, unless the home is
+/// away and cannot take it.
+fn keepers_of_spare(stocks: &[Stock]) -> Vec<bool> {
+    let has_claim = |stock: &Stock| stock.is_home || stock.wanted > 0;
+    let has_any_claim = stocks.iter().any(has_claim);
+    stocks.iter().map(|stock| stock.is_limited() && (has_claim(stock) || !has_any_claim)).collect()
 }
 
 /// Returns the usable amounts of lowered partitions, each as near to its target as the supply allows.
@@ -133,7 +145,7 @@ pub(super) fn raised(stocks: &[Stock], targets: &[u32], supply: u32, reach: Reac
     amounts
 }
 
-/// Returns true if a round would help. A round costs commands, so spare amounts stay where they are.
+/// Returns true if a round would help. A round costs commands, so spare amounts stay with their keepers.
 pub(super) fn needs_round(stocks: &[Stock], targets: &[u32], supply: u32, reach: Reach) -> bool {
     let pairs = || stocks.iter().zip(targets);
     let lowered = Vec::from_iter(pairs().map(|(stock, target)| stock.lowered(*target)));
@@ -142,7 +154,9 @@ pub(super) fn needs_round(stocks: &[Stock], targets: &[u32], supply: u32, reach:
     let is_held_back =
         pairs().any(|(stock, target)| u64::from(stock.usable) < stock.wanted.min(u64::from(*target)));
     let usable: u64 = stocks.iter().map(|stock| u64::from(stock.usable)).sum();
-    changes && (is_held_back || usable != u64::from(supply))
+    let has_idle_loan =
+        stocks.iter().zip(keepers_of_spare(stocks)).any(|(stock, keeps)| !keeps && stock.usable > 0);
+    changes && (is_held_back || has_idle_loan || usable != u64::from(supply))
 }
 
 #[cfg(test)]
@@ -157,6 +171,7 @@ mod tests {
             owned: usable,
             in_use,
             wanted: in_use + waiting,
+            is_home: true,
         };
         rows.iter().map(stock).collect()
     }
@@ -198,6 +213,15 @@ mod tests {
     #[test]
     fn a_partition_that_does_not_answer_keeps_what_it_may_hold() {
         assert_eq!(round(&mut stocks(6, &[(2, 2, 10), (2, 0, 0)]), Reach::Part), [4, 0]);
+    }
+
+    #[test]
+    fn an_idle_borrower_returns_its_loan_to_the_home() {
+        let mut stocks = stocks(4, &[(1, 0, 0), (2, 0, 0), (1, 0, 0)]);
+        stocks[0].is_home = false;
+        stocks[1].is_home = false;
+        assert_eq!(round(&mut stocks[..2], Reach::Part), [1, 2]);
+        assert_eq!(round(&mut stocks, Reach::Whole), [0, 0, 4]);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Moves the concurrency and the rate of a consumer group to the partitions that have work.
+//! Moves the limits of a consumer group, of its flows and of its tasks to the partitions that have work.
 //!
 //! A *round* lowers the portions, and then hands out what the answers prove to be free. The lowering makes each
 //! partition refuse the rest of all earlier rounds. Any broker may thus begin a round, or crash in one, and the
@@ -6,206 +6,197 @@
 //!
 //! A slot is free only after its delivery has ended. While a partition is down, the others trade only what they
 //! own. A unit of a rate moves with the time for which the rate is used up.
+//!
+//! One round covers the whole group, and a page of the flows and tasks for which some partition has a loan.
 
 mod division;
-
-use std::time::Duration;
+mod plan;
+mod turns;
 
 use chronon_core::builtin::BuiltinQuery;
+use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::{
-    Direction, FateQuery, Holding, JobAnswer, JobCommand, JobQuery, JobView, Moved, PortionChange,
+    Amount, Direction, FateQuery, Holdings, JobAnswer, JobCommand, JobQuery, JobView, LOANS_PAGE, Moved,
+    MovedPortion, PortionChange, Scope,
 };
-use chronon_core::types::Nanos;
 
 use crate::api::{Partition, Refused};
-use crate::task::{Catch, Context, Patience, Step};
+use crate::task::{Catch, Context, Next, Patience, Step};
 use crate::topics;
 use crate::units::{duration, u32_of};
-use division::{Limit, Reach, Stock};
+use division::Reach;
+use plan::Plan;
+pub(crate) use turns::Turns;
 
-/// The partitions of a topic that have answered, in the order of their turns.
-#[derive(Clone)]
-pub(crate) struct Survey {
-    group: String,
-    partitions: Vec<Partition>,
-    /// `None` for a partition in which the group has no limits.
-    holdings: Vec<Option<Holding>>,
-    reach: Reach,
-    count: u32,
+/// The answers of a topic's partitions about some scopes.
+struct Survey<'a> {
+    group: &'a str,
+    scopes: Vec<Scope>,
+    /// The partitions that have answered. One in which the group has no limits has `None`.
+    answers: Vec<(&'a Partition, Option<Holdings>)>,
+    all: &'a [Partition],
 }
 
-/// Decides which partitions go first when a limit is too small for all that have work. Only fairness depends on it.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Turn {
-    /// The position at which the order begins.
-    first: u32,
-    /// The time at which the rate allows the next grant, as far as this broker knows.
-    paced_until: Duration,
-    /// `None` until the first partition with work has got its portion.
-    ends_at: Option<Duration>,
+/// Runs the rounds that would help. `may_move` gets the first partition that needs a broker, and can leave the work to another.
+pub(crate) fn balance(
+    cx: &mut Context<'_>,
+    partitions: &[Partition],
+    group: &str,
+    turns: Turns,
+    may_move: impl Fn(&Partition) -> bool,
+) -> Step<Turns> {
+    let (turns, _) = cx.repeat((turns, 1), |cx, (turns, page_count)| {
+        let mut survey = Survey::read(cx, partitions, group, &[], turns.loans_from)?;
+        if !survey.first_divided().is_some_and(&may_move) {
+            return Ok(Next::Done);
+        }
+        let loans = survey.loans();
+        if !loans.is_empty() {
+            survey = Survey::read(cx, partitions, group, &loans, u64::MAX)?;
+        }
+        survey.balance(cx, turns)?;
+        let next = if loans.len() == LOANS_PAGE { loans[LOANS_PAGE - 1].checked_add(1) } else { None };
+        turns.end_page(&loans, next);
+        *page_count += 1;
+        Ok(Next::again_if(next.is_some() && *page_count <= PAGES_AT_ONCE))
+    })?;
+    Ok(turns)
 }
 
-impl Survey {
-    pub(crate) fn read(
+impl<'a> Survey<'a> {
+    /// Asks about the whole group, and about some flows and tasks.
+    fn read(
         cx: &mut Context<'_>,
-        partitions: &[Partition],
-        group: &str,
-        turn: Turn,
+        all: &'a [Partition],
+        group: &'a str,
+        hashes: &[u64],
+        loans_from: u64,
     ) -> Step<Self> {
+        let scopes = Vec::from_iter([None].into_iter().chain(hashes.iter().copied().map(Some)));
         let query = |partition: &Partition| {
-            let query = JobQuery::Holding { topic: partition.state_name(), group: group.to_owned() };
+            let query = JobQuery::Holdings {
+                topic: partition.state_name(),
+                group: group.to_owned(),
+                scopes: scopes.clone(),
+                loans_from,
+            };
             (partition.group, BuiltinQuery::fates(&FateQuery::Jobs(query)))
         };
-        let answers = cx.try_query_each(partitions, Patience::Short, query, |view| {
+        let answers = cx.try_query_each(all, Patience::Short, query, |view| {
             let fates = view.fates().ok_or_else(|| Refused::unexpected(&view))?;
-            Ok(if let Some(JobView::Holding(holding)) = topics::job_view_in(&fates) {
-                Some(*holding)
-            } else {
-                None
-            })
+            match topics::job_view_in(&fates) {
+                Some(JobView::Holdings(holdings)) => Ok(Some(holdings.clone())),
+                _ => Ok(None),
+            }
         })?;
-        let answered = partitions.iter().zip(answers.iter());
-        let answered =
-            answered.filter_map(|(partition, answer)| Some((partition.clone(), *answer.as_ref().ok()?)));
-        let mut answered = Vec::from_iter(answered);
-        let earlier = answered.partition_point(|(partition, _)| partition.position() < turn.first);
-        answered.rotate_left(earlier);
-        let reach = if answered.len() == partitions.len() { Reach::Whole } else { Reach::Part };
-        let count = u32_of(partitions.len());
-        let (partitions, holdings) = answered.into_iter().unzip();
-        Ok(Self { group: group.to_owned(), partitions, holdings, reach, count })
+        let answers = all.iter().zip(answers.iter());
+        let answers =
+            answers.filter_map(|(partition, answer)| Some((partition, answer.as_ref().ok()?.clone())));
+        Ok(Self { group, scopes, answers: answers.collect(), all })
     }
 
-    /// Returns the partition whose primary moves the portions.
-    pub(crate) fn mover(&self) -> Option<&Partition> {
-        let limited = self.partitions.iter().zip(&self.holdings).filter(|(_, holding)| {
-            holding.is_some_and(|holding| holding.concurrency.is_some() || holding.rate.is_some())
-        });
-        limited.map(|(partition, _)| partition).min_by_key(|partition| partition.position())
+    fn holdings(&self) -> impl Iterator<Item = &Holdings> {
+        self.answers.iter().filter_map(|(_, holdings)| holdings.as_ref())
     }
 
-    /// Runs a round if that would help, and passes the turn on when it is over.
-    pub(crate) fn balance(&self, cx: &mut Context<'_>, turn: &mut Turn) -> Step<()> {
-        let mut needs_round = false;
-        let targets = LIMITS.map(|limit| {
-            let stocks = stocks(limit, &self.holdings);
-            let supply = division::supply(&stocks, self.reach);
-            let targets = division::targets(&stocks, supply);
-            needs_round |= division::needs_round(&stocks, &targets, supply, self.reach);
-            targets
-        });
-        if needs_round {
-            let paced_for = self.run_round(cx, &targets)?;
-            turn.paced_until = cx.now()? + duration(paced_for);
+    fn first_divided(&self) -> Option<&'a Partition> {
+        let mut answers = self.answers.iter();
+        let (partition, _) =
+            answers.find(|(_, holdings)| holdings.as_ref().is_some_and(|known| known.is_divided))?;
+        Some(partition)
+    }
+
+    /// Returns one page of the flows and tasks that have a loan in any partition, in ascending order.
+    fn loans(&self) -> Vec<u64> {
+        let hashes = SortedSet::from_iter(self.holdings().flat_map(|holdings| &holdings.loans).copied());
+        hashes.into_iter().take(LOANS_PAGE).collect()
+    }
+
+    fn reach(&self) -> Reach {
+        if self.answers.len() == self.all.len() { Reach::Whole } else { Reach::Part }
+    }
+
+    /// Runs a round if that would help, and passes the turns on that are over.
+    fn balance(&self, cx: &mut Context<'_>, turns: &mut Turns) -> Step<()> {
+        let plan = |(index, scope): (usize, &Scope)| {
+            let holdings = self.answers.iter().map(|(partition, holdings)| {
+                (partition.position(), holdings.as_ref().map(|holdings| holdings.scopes[index]))
+            });
+            Plan::new(*scope, turns.of(*scope), &Vec::from_iter(holdings), self.reach())
+        };
+        let mut plans = Vec::from_iter(self.scopes.iter().enumerate().map(plan));
+        // A partition that learns that it is a home takes all of a limit, unless the same command lowers it.
+        let tells_homes = self.holdings().any(|holdings| holdings.lacks_homes);
+        let mut moving = Vec::from_iter(plans.iter_mut().filter(|plan| plan.needs_round || tells_homes));
+        if !moving.is_empty() {
+            self.run_round(cx, &mut moving)?;
         }
-        self.pass_turn(turn, &targets, cx.now()?);
+        let now = cx.now()?;
+        plans.iter().for_each(|plan| turns.advance(plan.scope, plan.turn, &plan.claimants, now));
         Ok(())
     }
 
-    /// Returns the time for which the rate is used up.
-    fn run_round(&self, cx: &mut Context<'_>, targets: &[Vec<u32>; 2]) -> Step<Nanos> {
-        let round = self
-            .holdings
-            .iter()
-            .flatten()
-            .map(|holding| holding.portion.round)
-            .max()
-            .unwrap_or(0)
-            .saturating_add(1);
-        let change = |[slots, rate_units]: &[Vec<u32>; 2], index: usize, direction| PortionChange {
-            round,
-            slots: slots[index],
-            rate_units: rate_units[index],
-            direction,
+    fn run_round(&self, cx: &mut Context<'_>, plans: &mut [&mut Plan]) -> Step<()> {
+        let round = self.holdings().map(|holdings| holdings.round).max().unwrap_or(0).saturating_add(1);
+        let topic = &self.all[0].topic;
+        let direction = Direction::Lower {
+            count: u32_of(self.all.len()),
+            original_count: topic.layout.original_count(topic.topic.partitions),
         };
         // A partition without limits gets the command too, because it may have got them since the survey.
-        let indexes = Vec::from_iter(0..self.partitions.len());
-        let lower = Direction::Lower { count: self.count };
-        let answers = cx.each(&indexes, |cx, index| self.send(cx, *index, change(targets, *index, lower)))?;
+        let indexes = Vec::from_iter(0..self.answers.len());
+        let lowerings = Vec::from_iter(plans.iter().map(|plan| plan.lowerings()));
+        let answers = cx.each(&indexes, |cx, index| {
+            let amounts = lowerings.iter().map(|amounts| amounts[*index]).collect();
+            self.send(cx, *index, PortionChange { round, direction, amounts })
+        })?;
+        let is_complete =
+            answers.iter().all(|answer| matches!(answer, Some(Moved::Done(_) | Moved::Unlimited)));
+        let reach = if is_complete { self.reach() } else { Reach::Part };
 
-        let mut reach = self.reach;
-        let mut earlier = Vec::new();
-        let mut lowered = Vec::new();
-        let mut paced_for = Nanos::default();
-        for answer in answers.iter() {
-            if let Some(Moved::Done { before, after, paced_for: own_pace }) = *answer {
-                earlier.push(Some(Holding { portion: before, ..after }));
-                lowered.push(Some(after));
-                paced_for = paced_for.max(own_pace);
-                continue;
+        let now = cx.now()?;
+        let mut raises: Vec<Vec<Amount>> = vec![Vec::new(); answers.len()];
+        for (scope_index, plan) in plans.iter_mut().enumerate() {
+            let results = Vec::from_iter(answers.iter().map(|answer| match answer {
+                Some(Moved::Done(results)) => Some(results[scope_index]),
+                _ => None,
+            }));
+            let (amounts, paced_for) = plan.raises(&results, reach);
+            plan.turn.paced_until = now + duration(paced_for);
+            for (index, amount) in amounts.into_iter().enumerate() {
+                if results[index].is_some_and(|result| grows(&result, &amount)) {
+                    raises[index].push(amount);
+                }
             }
-            if *answer != Some(Moved::Unlimited) {
-                reach = Reach::Part;
-            }
-            earlier.push(None);
-            lowered.push(None);
         }
-        let amounts = std::array::from_fn(|index| {
-            let supply = division::supply(&stocks(LIMITS[index], &earlier), reach);
-            division::raised(&stocks(LIMITS[index], &lowered), &targets[index], supply, reach)
-        });
         cx.each(&indexes, |cx, index| {
-            let raise = change(&amounts, *index, Direction::Raise { paced_for });
-            let grows = |Holding { portion, .. }| {
-                raise.slots > portion.slots || raise.rate_units > portion.rate_units
-            };
-            if lowered[*index].is_some_and(grows) {
+            if !raises[*index].is_empty() {
+                let amounts = raises[*index].clone();
                 // The next round finds whatever this one fails to hand out.
-                self.send(cx, *index, raise)?;
+                self.send(cx, *index, PortionChange { round, direction: Direction::Raise, amounts })?;
             }
             Ok(())
         })?;
-        Ok(paced_for)
+        Ok(())
     }
 
     /// Returns `None` after a failure, which it reports.
     fn send(&self, cx: &mut Context<'_>, index: usize, change: PortionChange) -> Step<Option<Moved>> {
-        let command = JobCommand::Move { group: self.group.clone(), change };
-        cx.attempt(ACTION, |cx| {
-            match topics::job_command(cx, &self.partitions[index], &command).catch()?.as_deref() {
-                Ok(JobAnswer::Moved(moved)) => Ok(*moved),
-                Ok(other) => Err(Refused::unexpected(other).into()),
-                Err(Refused::NotFound(_)) => Ok(Moved::Unlimited),
-                Err(error) => Err(error.clone().into()),
-            }
+        let (partition, _) = self.answers[index];
+        let command = JobCommand::Move { group: self.group.to_owned(), change };
+        cx.attempt(ACTION, |cx| match topics::job_command(cx, partition, &command).catch()?.as_deref() {
+            Ok(JobAnswer::Moved(moved)) => Ok(moved.clone()),
+            Ok(other) => Err(Refused::unexpected(other).into()),
+            Err(Refused::NotFound(_)) => Ok(Moved::Unlimited),
+            Err(error) => Err(error.clone().into()),
         })
-    }
-
-    fn pass_turn(&self, turn: &mut Turn, targets: &[Vec<u32>; 2], now: Duration) {
-        let stocks = LIMITS.map(|limit| stocks(limit, &self.holdings));
-        let is_starved = |index: &usize| {
-            stocks
-                .iter()
-                .zip(targets)
-                .any(|(stocks, targets)| stocks[*index].is_limited() && targets[*index] == 0)
-        };
-        let is_served = |index: usize| {
-            stocks.iter().all(|stocks| !stocks[index].is_limited() || stocks[index].usable > 0)
-        };
-        let busy = || {
-            (0..self.holdings.len())
-                .filter(|index| self.holdings[*index].is_some_and(|holding| holding.waiting > 0))
-        };
-        let Some(next) = busy().find(is_starved) else {
-            turn.ends_at = None;
-            return;
-        };
-        if turn.ends_at.is_none() && busy().next().is_some_and(is_served) {
-            turn.ends_at = Some(now.max(turn.paced_until) + TURN);
-        }
-        // A partition whose deliveries are all open has no claim to go first.
-        if busy().next() == Some(next) || turn.ends_at.is_some_and(|at| now >= at) {
-            turn.first = self.partitions[next].position();
-            turn.ends_at = None;
-        }
     }
 }
 
-fn stocks(limit: Limit, holdings: &[Option<Holding>]) -> Vec<Stock> {
-    holdings.iter().map(|holding| limit.stock(holding.as_ref())).collect()
+fn grows(lowered: &MovedPortion, amount: &Amount) -> bool {
+    amount.slots > lowered.after.portion.slots || amount.rate_units > lowered.after.portion.rate_units
 }
 
 pub(crate) const ACTION: &str = "divide the limits of a consumer group among its partitions";
-const LIMITS: [Limit; 2] = [Limit::Concurrency, Limit::Rate];
-/// The time for which a partition may use a scarce portion while others wait. Each move idles the portion briefly.
-const TURN: Duration = Duration::from_secs(1);
+/// The pages of loans that one consumer group gets before the others have their turn.
+const PAGES_AT_ONCE: usize = 64;

@@ -85,9 +85,8 @@ pub use api::job_calls::{
     JobCommand, JobQuery, JobView, Notice, NoticePage, NoticeSubject, StagedAckRow, WrittenNotice,
 };
 pub use api::jobs::{
-    AttemptReport, BadOption, Direction, GroupLimits, Holding, JobOptions, Moved, NamedLimit,
-    PRIORITY_LOWEST, Portion, PortionChange, RESULT_BYTES_MAX, Rate, Share, TRACE_BYTES_MAX,
-    WORKER_BYTES_MAX,
+    AttemptReport, BadOption, GroupLimits, JobOptions, NamedLimit, PRIORITY_LOWEST, RESULT_BYTES_MAX, Rate,
+    Share, TRACE_BYTES_MAX, WORKER_BYTES_MAX,
 };
 pub use api::log_command::{
     AppendError, Grace, HoldChange, LogAnswer, LogCommand, LogId, MarkedRecord, PlacedEvent,
@@ -98,7 +97,13 @@ pub use api::planning::{
     CatchUp, Declaration, EarlyDue, PlanCursor, Room, ScheduleGuard, ScheduleOptions, SchedulePage,
     ScheduleRole, ScheduleTerms, Transfer, UnplannedPage,
 };
-pub use api::tasks::{RUN_TIME_BOUNDS, Step, TASK_KEY, TaskRuns, WORKLOAD_PARTITIONS_MAX, Workload};
+pub use api::portions::{
+    Amount, Direction, Holding, Holdings, LOANS_PAGE, Moved, MovedPortion, Portion, PortionChange,
+    SCOPES_MAX, Scope,
+};
+pub use api::tasks::{
+    DeclaredTask, RUN_TIME_BOUNDS, Step, TASK_KEY, TaskRuns, WORKLOAD_PARTITIONS_MAX, Workload,
+};
 pub use api::trail::{AttemptOutcome, Cancellation, DeliveryAttempt, EventTrail, Redrive};
 pub use api::view::{
     DeadView, DeliveryState, EventState, EventView, EventsQuery, EventsView, GroupView, Held, HeldPlace,
@@ -121,6 +126,7 @@ use group::Moment;
 pub use group::{ATTEMPT_REASON_BYTES_MAX, ATTEMPTS_KEPT};
 use history::History;
 pub use history::api::{HistoryCommand, HistoryObject, HistoryView, UnusedObjects};
+pub use job_state::flow_hash;
 use log_state::Participants;
 pub use model::{AppendOutcome, Command, CommandAnswer};
 pub use name::{EventName, NameHash, ordering_hash};

@@ -11,6 +11,7 @@ use alloc::string::String;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::command::{GrantId, GroupOptions, NewEvent};
+use crate::events::api::jobs::JobOptions;
 use crate::events::event::{EventData, EventRef};
 use crate::events::name::NameHash;
 use crate::types::Hash;
@@ -58,15 +59,20 @@ pub struct MovedEvent {
 impl SplitKey {
     /// Returns the key of an event.
     pub fn of(event: &NewEvent) -> Self {
-        Self::new(&event.ordering_key, &event.name.partition_key, "", &event.name.message_id)
+        Self::new(&event.ordering_key, &event.name.partition_key, None, &event.name.message_id)
     }
 
     pub(in crate::events) fn new(
         ordering_key: &str,
         partition_key: &str,
-        flow: &str,
+        job: Option<&JobOptions>,
         message_id: &str,
     ) -> Self {
+        // Only their own partition holds a final step back for its parts, so no split moves a step.
+        if job.is_some_and(|job| job.step.is_some()) {
+            return Self { bits: 0, is_keyed: true };
+        }
+        let flow = job.map_or("", |job| &job.flow);
         // A flow moves as a whole, like a key. It promises no order, so every split may move it.
         let unkeyed = if flow.is_empty() { message_id } else { flow };
         let key = [ordering_key, partition_key].into_iter().find(|key| !key.is_empty());
@@ -86,7 +92,7 @@ impl EventData {
 impl EventRef<'_> {
     /// See [`EventData::split_key`].
     pub fn split_key(&self) -> SplitKey {
-        SplitKey::new(self.ordering_key, self.partition_key, self.flow(), self.message_id)
+        SplitKey::new(self.ordering_key, self.partition_key, self.job(), self.message_id)
     }
 }
 

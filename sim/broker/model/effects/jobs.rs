@@ -6,7 +6,8 @@ use chronon_broker::api::{
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::events::{
     CancelledEvent, CancelledStage, Delivery, EventPlace, Holding, JobAnswer, JobCommand, JobQuery, JobView,
-    MemberId, Moved, NewEvent, Notice, NoticeSubject, Settled, Settlement, Share, WrittenNotice,
+    MemberId, Moved, MovedPortion, NewEvent, Notice, NoticeSubject, Scope, Settled, Settlement, Share,
+    WrittenNotice,
 };
 use chronon_core::types::{Blob, Nanos};
 use serde_json::{Value, json};
@@ -34,10 +35,17 @@ impl Effects<'_> {
             (JobCommand::Limit { group, limits, share, is_copy }, _) => {
                 self.limited(place, (group, limits), *share, *is_copy)
             }
-            (JobCommand::Move { group, .. }, JobAnswer::Moved(moved)) => {
-                self.check_portions(place, group, moved);
+            (JobCommand::Move { group, change }, JobAnswer::Moved(moved)) => {
+                if let Moved::Done(results) = moved {
+                    for (amount, result) in change.amounts.iter().zip(results) {
+                        self.check_portion(place, group, (change.round, amount.scope), result);
+                    }
+                }
                 true
             }
+            (JobCommand::Declare { group, tasks }, _) => self.intents.any(|request| {
+                matches!(request, Request::DeclareTasks(call) if call.topic == place.topic && call.group == *group && call.tasks == *tasks)
+            }),
             (JobCommand::NoticePause { group, .. }, _) => group.starts_with(ENDPOINT_GROUP_PREFIX),
             (JobCommand::Noticed(numbers), _) => {
                 numbers.iter().for_each(|number| self.check_noticed(place, *number));
@@ -220,26 +228,34 @@ impl Effects<'_> {
     }
 
     /// Checks that a partition gets more of a limit only if the whole topic then stays within it.
-    fn check_portions(&mut self, place: &Place, group: &str, moved: &Moved) {
-        let Moved::Done { before, after, .. } = moved else { return };
+    fn check_portion(
+        &mut self,
+        place: &Place,
+        group: &str,
+        (round, scope): (u64, Scope),
+        moved: &MovedPortion,
+    ) {
+        let MovedPortion { before, after, .. } = moved;
         let logs = self.window.logs;
         let entry =
             logs.catalog().topic(&place.topic).filter(|entry| entry.topic.number == number_of(place.id));
         let holding = |other: Place| {
-            let query = JobQuery::Holding { topic: other.name.clone(), group: group.to_owned() };
+            let topic = other.name.clone();
+            let query =
+                JobQuery::Holdings { topic, group: group.to_owned(), scopes: vec![scope], loans_from: 0 };
             match Window::present(logs).job_views(&other, query).pop()?? {
-                JobView::Holding(holding) => Some(holding),
+                JobView::Holdings(holdings) => Some((holdings.round, holdings.scopes[0])),
                 _ => None,
             }
         };
-        let holdings =
-            Vec::from_iter(entry.into_iter().flat_map(|entry| logs.open_places(entry)).filter_map(holding));
+        let (rounds, holdings): (Vec<u64>, Vec<Holding>) =
+            entry.into_iter().flat_map(|entry| logs.open_places(entry)).filter_map(holding).unzip();
         // A call that changes the limits reaches the partitions one after the other.
         if holdings.iter().any(|other| (other.concurrency, other.rate) != (after.concurrency, after.rate)) {
             return;
         }
         // A limit counts the earlier deliveries of all partitions only once the call that sets it has returned.
-        let has_latecomer = holdings.iter().any(|other| other.portion.round < after.portion.round);
+        let has_latecomer = rounds.iter().any(|other| *other < round);
         let is_being_set = self.intents.any(|request| {
             matches!(request, Request::SetGroupLimits(call) if call.topic == place.topic && call.group == group)
         });
@@ -252,7 +268,7 @@ impl Effects<'_> {
             && (after.portion.rate_units <= before.rate_units
                 || after.rate.is_none_or(|rate| units <= rate.units()));
         self.findings.check("LimitsDivided", holds, || {
-            format!("expected the partitions of group {group} to stay within its limits, but they have {holdings:?}")
+            format!("expected the partitions of group {group} to stay within the limits of {scope:?}, but they have {holdings:?}")
         });
     }
 

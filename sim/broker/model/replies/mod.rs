@@ -128,6 +128,8 @@ impl<'a> Judge<'a> {
             CancelUnfinished(call, cancelled) => self.cancel_unfinished(call, *cancelled),
             CancelMatching(call, progress) => self.cancel_matching(call, *progress),
             SetGroupLimits(call, ()) => self.set_group_limits(call),
+            // The drill of fan-outs shows the effect, because generated events name no task.
+            DeclareTasks(_, ()) => (),
             DescribeTasks(_, tasks) => self.describe_tasks(tasks),
             CompareEvent(_, comparison) => self.compare_event(*comparison),
             DescribeGroupJobs(call, jobs) => self.describe_group_jobs(call, jobs),

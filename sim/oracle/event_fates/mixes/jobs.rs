@@ -2,9 +2,9 @@
 
 use chronon_core::builtin::BuiltinState;
 use chronon_core::events::{
-    AttemptReport, Direction, Disposition, Due, EventPlace, EventsCommand, EventsQuery, EventsView,
+    Amount, AttemptReport, Direction, Disposition, Due, EventPlace, EventsCommand, EventsQuery, EventsView,
     ExtendedCommand, FateQuery, FateView, GroupLimits, JobCommand, JobOptions, JobQuery, JobView, KeptFrom,
-    KeptView, LogCommand, MemberId, Mode, NewEvent, PortionChange, Rate, Share, WrittenNotice,
+    KeptView, LogCommand, MemberId, Mode, NewEvent, PortionChange, Rate, Share, WrittenNotice, flow_hash,
 };
 use chronon_core::types::Nanos;
 
@@ -100,15 +100,19 @@ impl Users {
     /// The rounds follow the clock, so that most raises find theirs.
     pub(super) fn move_portion(&mut self) -> Option<Order> {
         let direction = match self.draw.below(3) {
-            0 => Direction::Lower { count: self.pick(&[2, 3, 3]) },
-            _ => Direction::Raise { paced_for: Nanos::from_millis(self.pick(&[0, 0, 50, 400])) },
+            0 => Direction::Lower { count: self.pick(&[2, 3, 3]), original_count: 2 },
+            _ => Direction::Raise,
         };
-        let change = PortionChange {
-            round: (self.at_ns / 2_000_000_000 + 1) * 100,
+        let flows = self.some(2, |users| users.job_options().flow);
+        let scopes = [None].into_iter().chain(flows.iter().map(|flow| Some(flow_hash(flow))));
+        let amount = |scope| Amount {
+            scope,
             slots: self.pick(&[0, 1, 2, 7]),
             rate_units: self.pick(&[0, 1, 1, 5]),
-            direction,
+            paced_for: Nanos::from_millis(self.pick(&[0, 0, 50, 400])),
         };
+        let amounts = scopes.map(amount).collect();
+        let change = PortionChange { round: (self.at_ns / 2_000_000_000 + 1) * 100, direction, amounts };
         let command = JobCommand::Move { group: self.group(), change };
         self.job_order(command)
     }

@@ -190,6 +190,7 @@ define::calls! { |call|
     StopSubscription -> (): Other, Unary, Free, Plain, [consuming(&call.topic, &call.group)];
     CompareEvent -> Comparison: Other, Unary, Counted, Plain, [topic(Action::Publish, &call.topic)];
     DescribeTasks -> GroupTasks: Other, Unary, Counted, Plain, [group(Read, &call.topic, &call.group)];
+    DeclareTasks -> (): Other, Unary, Counted, Plain, [consuming(&call.topic, &call.group)];
 }
 
 impl Request {

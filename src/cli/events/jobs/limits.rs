@@ -23,10 +23,10 @@ pub(in crate::events) struct LimitArgs {
     /// Deliver at most at this rate, as in 10/m or 5/30s, over all partitions.
     #[arg(long, value_name = "RATE", value_parser = read_rate)]
     rate: Option<Rate>,
-    /// Allow this many open deliveries for each flow in a partition.
+    /// Allow this many open deliveries for each flow.
     #[arg(long, value_name = "N")]
     flow_concurrency: Option<u32>,
-    /// Deliver each flow in a partition at most at this rate.
+    /// Deliver each flow at most at this rate.
     #[arg(long, value_name = "RATE", value_parser = read_rate)]
     flow_rate: Option<Rate>,
     /// Fail an attempt after this time, whatever its renewals: 1s to 365d. Not for an endpoint.

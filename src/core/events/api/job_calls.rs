@@ -7,9 +7,10 @@ use alloc::vec::Vec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::answer::Delivery;
 use crate::events::api::command::{MemberId, Stored};
-use crate::events::api::jobs::{GroupLimits, Holding, Moved, PortionChange, Share};
+use crate::events::api::jobs::{GroupLimits, Share};
 use crate::events::api::log_command::LogId;
-use crate::events::api::tasks::Workload;
+use crate::events::api::portions::{Holdings, Moved, PortionChange, Scope};
+use crate::events::api::tasks::{DeclaredTask, Workload};
 use crate::events::api::trail::EventTrail;
 use crate::events::name::EventName;
 use crate::types::{Blob, Nanos, Timestamp};
@@ -54,7 +55,7 @@ pub enum JobCommand {
     },
     /// Queues at most 4,096 notices from a backup, except those that already wait.
     RestoreNotices(Vec<WrittenNotice>),
-    /// Changes the partition's portion of a consumer group's limits. It needs schema 4.
+    /// Changes the partition's portions of a consumer group's limits. It needs schema 4.
     Move {
         /// The consumer group.
         group: String,
@@ -63,6 +64,13 @@ pub enum JobCommand {
     },
     /// Adds at most 4,096 results from a backup, each with its event's offset and its consumer group. It needs schema 4.
     RestoreResults(Vec<(u64, String, Blob)>),
+    /// Replaces the declared tasks of a consumer group. It needs schema 4.
+    Declare {
+        /// The consumer group.
+        group: String,
+        /// The tasks that have a priority or a flow.
+        tasks: Vec<DeclaredTask>,
+    },
 }
 
 /// The answer to a [`JobCommand`].
@@ -171,12 +179,16 @@ pub enum JobQuery {
         /// The consumer group.
         group: String,
     },
-    /// Reads the partition's portion of a consumer group's limits. It needs schema 4.
-    Holding {
+    /// Reads the partition's portions of a consumer group's limits. It needs schema 4.
+    Holdings {
         /// The topic.
         topic: String,
         /// The consumer group.
         group: String,
+        /// The scopes to describe.
+        scopes: Vec<Scope>,
+        /// The lowest hash of a loan to list.
+        loans_from: u64,
     },
     /// Lists the consumer groups whose limits several partitions divide.
     Divided {
@@ -238,12 +250,14 @@ pub enum JobView {
     StagedAcks(Vec<StagedAckRow>),
     /// True if both hold.
     Untried(bool),
-    /// The portion and its use.
-    Holding(Holding),
+    /// The portions and their use.
+    Holdings(Holdings),
     /// One page.
     Divided {
         /// The names of each partition and of its consumer group.
         groups: Vec<(String, String)>,
+        /// True if a consumer group may need a loan at any time.
+        may_borrow: bool,
         /// `None` after the last page.
         next: Option<u32>,
     },

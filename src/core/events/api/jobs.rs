@@ -42,9 +42,9 @@ pub struct GroupLimits {
     pub concurrency: Option<u32>,
     /// The deliveries of the group, over all partitions.
     pub rate: Option<Rate>,
-    /// The open deliveries of each flow in a partition.
+    /// The open deliveries of each flow, over all partitions.
     pub flow_concurrency: Option<u32>,
-    /// The deliveries of each flow in a partition.
+    /// The deliveries of each flow, over all partitions.
     pub flow_rate: Option<Rate>,
     /// As in [`JobOptions`].
     pub timeout: Option<Nanos>,
@@ -56,7 +56,7 @@ pub struct GroupLimits {
     pub failure_topic: String,
     /// The flows that have other limits than all. They need schema 4.
     pub flows: Vec<NamedLimit>,
-    /// The limits of single tasks in a partition. They need schema 4.
+    /// The limits of single tasks. They need schema 4.
     pub tasks: Vec<NamedLimit>,
 }
 
@@ -90,85 +90,6 @@ pub struct Share {
     pub position: u32,
     /// The topic's partitions. Splits only raise it.
     pub count: u32,
-}
-
-/// The part of a consumer group's concurrency and rate that one partition holds. Brokers move it with [`PortionChange`].
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct Portion {
-    /// The last round of moves. Only that round may raise the portion.
-    pub round: u64,
-    /// The deliveries that the partition may have open.
-    pub slots: u32,
-    /// The slots, and those that it has lost while deliveries still used them.
-    pub owned_slots: u32,
-    /// Its part of the [`Rate::units`].
-    pub rate_units: u32,
-}
-
-/// A step in a round of moves. A round lowers the portions first, and then hands out what that has freed.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct PortionChange {
-    /// The round.
-    pub round: u64,
-    /// The new [`Portion::slots`].
-    pub slots: u32,
-    /// The new [`Portion::rate_units`].
-    pub rate_units: u32,
-    /// The only direction in which the numbers change.
-    pub direction: Direction,
-}
-
-/// The direction of a [`PortionChange`].
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub enum Direction {
-    /// It begins a round that is higher than the partition's, and thereby ends all earlier ones.
-    Lower {
-        /// The partitions that the round knows of. A partition that knows of more refuses it.
-        count: u32,
-    },
-    /// It belongs to the partition's current round.
-    Raise {
-        /// The time for which earlier grants of other partitions have used up the rate.
-        paced_for: Nanos,
-    },
-}
-
-/// A partition's portion of a consumer group's limits, and its use of that portion.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct Holding {
-    /// The concurrency of the whole group.
-    pub concurrency: Option<u32>,
-    /// The rate of the whole group.
-    pub rate: Option<Rate>,
-    /// The portion.
-    pub portion: Portion,
-    /// The deliveries that use a slot.
-    pub open: u64,
-    /// The events that wait for a grant. A paused group has none.
-    pub waiting: u64,
-}
-
-/// The result of a [`PortionChange`].
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub enum Moved {
-    /// The change has taken effect.
-    Done {
-        /// The portion before it.
-        before: Portion,
-        /// The state after it.
-        after: Holding,
-        /// The time for which the partition's grants have used up its rate.
-        paced_for: Nanos,
-    },
-    /// A later round has begun, the limits have changed, or the topic has been split.
-    Outdated,
-    /// The group has no limits in this partition.
-    Unlimited,
 }
 
 /// A consumer's account of an attempt, which goes with its settlement.
@@ -250,6 +171,11 @@ impl GroupLimits {
         !self.flows.is_empty() || !self.tasks.is_empty()
     }
 
+    /// Returns true if a flow or a task has limits.
+    pub fn has_scoped(&self) -> bool {
+        self.flow_concurrency.is_some() || self.flow_rate.is_some() || self.has_named()
+    }
+
     /// Validates the limits.
     ///
     /// # Errors
@@ -314,7 +240,7 @@ fn check_attempt(timeout: Option<Nanos>, jitter_percent: Option<u8>) -> Result<(
     require(jitter_percent.is_none_or(|percent| percent <= 100), "backoff_jitter", "0 to 100 percent")
 }
 
-fn require(holds: bool, name: &'static str, allowed: &'static str) -> Result<(), BadOption> {
+pub(super) fn require(holds: bool, name: &'static str, allowed: &'static str) -> Result<(), BadOption> {
     if holds { Ok(()) } else { Err(BadOption { name, allowed }) }
 }
 

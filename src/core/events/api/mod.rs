@@ -8,6 +8,7 @@ pub(super) mod jobs;
 pub(super) mod log_command;
 pub(super) mod log_view;
 pub(super) mod planning;
+pub(super) mod portions;
 pub(super) mod tasks;
 pub(super) mod trail;
 pub(super) mod view;

@@ -198,6 +198,7 @@ impl ExtendedCommand {
                         | JobCommand::CancelAt(_)
                         | JobCommand::Limit { .. }
                         | JobCommand::Move { .. }
+                        | JobCommand::Declare { .. }
                         | JobCommand::Noticed(_),
                     ..
                 }

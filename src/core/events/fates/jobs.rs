@@ -12,9 +12,10 @@ use crate::events::api::job_calls::{
     EventPlace, GroupJobs, JobAnswer, JobCommand, JobQuery, JobView, Notice, NoticePage, NoticeSubject,
     StagedAckRow, WrittenNotice,
 };
-use crate::events::api::jobs::{AttemptReport, BadOption, Holding, RESULT_BYTES_MAX};
+use crate::events::api::jobs::{AttemptReport, BadOption, RESULT_BYTES_MAX};
 use crate::events::api::log_command::LogId;
-use crate::events::api::tasks::{WORKLOAD_PARTITIONS_MAX, Workload};
+use crate::events::api::portions::SCOPES_MAX;
+use crate::events::api::tasks::{DeclaredTask, WORKLOAD_PARTITIONS_MAX, Workload};
 use crate::events::event::FieldTable;
 use crate::events::group::Moment;
 use crate::events::name::NameHash;
@@ -32,10 +33,11 @@ impl EventsState {
         moment: Moment,
     ) -> Result<JobAnswer, EventsError> {
         let has_portions = self.schema.has(Feature::SafeDefaults);
-        if matches!(command, JobCommand::Move { .. }) && !has_portions {
-            return Err(EventsError::Malformed);
-        }
-        if matches!(command, JobCommand::RestoreResults(_)) && !self.schema.has(Feature::SafeDefaults) {
+        let is_newest = matches!(
+            command,
+            JobCommand::Move { .. } | JobCommand::RestoreResults(_) | JobCommand::Declare { .. }
+        );
+        if is_newest && !self.schema.has(Feature::SafeDefaults) {
             return Err(EventsError::Malformed);
         }
         let (partition, agenda) = self.partition(topic)?;
@@ -46,29 +48,33 @@ impl EventsState {
             }
             JobCommand::CancelAt(places) => self.cancel_places(topic, &places, moment),
             JobCommand::Limit { group, limits, share, is_copy } => {
-                let out_of_range = |BadOption { name, allowed }| EventsError::OutOfRange {
-                    what: name.to_string(),
-                    allowed: allowed.to_string(),
-                };
                 limits.check().map_err(out_of_range)?;
                 let number = partition.group_named(&group)?;
                 let place = partition.place(number);
                 let group = partition.groups.get_mut(&number).expect("the group was just found");
                 if has_portions {
-                    group.prepare_portion(&limits, share, is_copy);
+                    group.prepare_division(&limits, share, is_copy);
                 }
                 group.set_limits(place, limits, share, is_copy, moment, agenda);
                 partition.grant(Some(number), moment, agenda);
                 Ok(JobAnswer::Done)
             }
             JobCommand::Move { group, change } => {
+                check_range("scopes", u64_of(change.amounts.len()), 0, u64_of(SCOPES_MAX))?;
                 let number = partition.group_named(&group)?;
                 let place = partition.place(number);
                 let end = partition.stable_end();
                 let group = partition.groups.get_mut(&number).expect("the group was just found");
-                let moved = group.move_portion(place, change, end, moment, agenda);
+                let moved = group.move_portions(place, &change, end, moment, agenda);
                 partition.grant(Some(number), moment, agenda);
                 Ok(JobAnswer::Moved(moved))
+            }
+            JobCommand::Declare { group, tasks } => {
+                DeclaredTask::check_all(&tasks).map_err(out_of_range)?;
+                let number = partition.group_named(&group)?;
+                partition.groups.get_mut(&number).expect("the group was just found").declare(&tasks);
+                partition.grant(Some(number), moment, agenda);
+                Ok(JobAnswer::Done)
             }
             JobCommand::NoticePause { group, mut why } => {
                 let number = partition.group_named(&group)?;
@@ -189,13 +195,12 @@ impl EventsState {
                 let (_, group) = partition.present().find(|(_, known)| known.head.name == *group)?;
                 JobView::Untried(group.limits_untried(partition.stable_end()))
             }
-            JobQuery::Holding { .. } if !self.schema.has(Feature::SafeDefaults) => return None,
-            JobQuery::Holding { topic, group } => {
+            JobQuery::Holdings { .. } if !self.schema.has(Feature::SafeDefaults) => return None,
+            JobQuery::Holdings { topic, group, scopes, loans_from } => {
                 let partition = self.partition_of(topic)?;
                 let (_, group) = partition.present().find(|(_, known)| known.head.name == *group)?;
-                let holding = group.holding(partition.stable_end())?;
-                let waiting = if partition.config.is_paused { 0 } else { holding.waiting };
-                JobView::Holding(Holding { waiting, ..holding })
+                let end = (!partition.config.is_paused).then(|| partition.stable_end());
+                JobView::Holdings(group.holdings(scopes, *loans_from, end)?)
             }
             JobQuery::Divided { after } => self.divided_groups(*after),
             JobQuery::InWindow { topic, event, at } => {
@@ -247,14 +252,16 @@ impl EventsState {
 
     fn divided_groups(&self, after: u32) -> JobView {
         let mut groups = Vec::new();
+        let mut may_borrow = false;
         for (number, partition) in self.partitions.range(Bound::Excluded(&after)) {
+            may_borrow |= partition.present().any(|(_, group)| group.may_borrow());
             let divided = partition.present().filter(|(_, group)| group.is_divided());
             groups.extend(divided.map(|(_, group)| (partition.name.clone(), group.head.name.clone())));
             if groups.len() >= DIVIDED_ROWS_MAX {
-                return JobView::Divided { groups, next: Some(*number) };
+                return JobView::Divided { groups, may_borrow, next: Some(*number) };
             }
         }
-        JobView::Divided { groups, next: None }
+        JobView::Divided { groups, may_borrow, next: None }
     }
 
     fn cancel_places(
@@ -297,6 +304,10 @@ impl EventsState {
         });
         rows.take(STAGED_ROWS_MAX).collect()
     }
+}
+
+fn out_of_range(BadOption { name, allowed }: BadOption) -> EventsError {
+    EventsError::OutOfRange { what: name.to_string(), allowed: allowed.to_string() }
 }
 
 fn notice_page(partition: &Partition, notices: Vec<(u64, &Notice)>) -> NoticePage {

@@ -102,9 +102,9 @@ impl<C> Decode<C> for GroupLimits {
 
 impl Encode for Job {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        let Self { lane, terms, task, step } = self;
+        let Self { lane, terms, task, has_priority, step } = self;
         lane.encode(encoder)?;
-        put_extension((task.is_some() || step.is_some()).then_some((task, step)), encoder)?;
+        put_extension((task.is_some() || step.is_some()).then_some((task, has_priority, step)), encoder)?;
         terms.encode(encoder)
     }
 }
@@ -112,8 +112,9 @@ impl Encode for Job {
 impl<C> Decode<C> for Job {
     fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
         let lane = Decode::decode(decoder)?;
-        let ((task, step), terms): ((_, Option<Box<KeyedStep>>), _) = take_extension(decoder)?;
-        Ok(Self { lane, terms, task, step })
+        let ((task, has_priority, step), terms): ((_, _, Option<Box<KeyedStep>>), _) =
+            take_extension(decoder)?;
+        Ok(Self { lane, terms, task, has_priority, step })
     }
 }
 

@@ -198,6 +198,28 @@ impl Flows {
         }
     }
 
+    /// Counts up to `most` events that wait for a flow or a task.
+    ///
+    /// The lane that it has `last_blocked` still counts once that has a turn again, or brokers would take the portion
+    /// back before busy workers get to it. A call may need the portions of both its flow and its task. It keeps that of
+    /// the flow while it waits for the other, and never the reverse, so two partitions cannot wait for each other.
+    pub(super) fn count_waiting(&self, hash: u64, last_blocked: Option<Lane>, most: usize) -> usize {
+        let own = (0..PRIORITY_LOWEST).map(|level| Lane { flow: hash, level });
+        let blocked = [Blocker::Flow(hash), Blocker::Task(hash)].into_iter().flat_map(|wanted| {
+            let later = self.by_blocker.range(Bound::Included(&(wanted, 0, Op::GENESIS, 0)));
+            later.map_while(move |(&(blocker, level, _, flow), ())| {
+                (blocker == wanted).then_some(Lane { flow, level })
+            })
+        });
+        let unblocked = last_blocked.filter(|lane| self.tickets.contains_key(lane));
+        let count =
+            own.chain(blocked).chain(unblocked).flat_map(|lane| self.events_of(lane)).take(most).count();
+        let block = last_blocked.and_then(|lane| self.blocked[usize::from(lane.level)].get(&lane.flow));
+        let awaits_task =
+            block.is_some_and(|block| matches!(block.blocker, Blocker::Task(task) if task != hash));
+        count + usize::from(awaits_task)
+    }
+
     fn first_blocked(&self, wanted: Blocker, from_level: u8) -> Option<Lane> {
         let (&(blocker, level, _, flow), ()) =
             self.by_blocker.ceiling(&(wanted, from_level, Op::GENESIS, 0))?;

@@ -48,7 +48,7 @@ impl Group {
             return turns;
         }
         self.drop_outdated_paces(place, moment, agenda);
-        let sorts = jobs.head.lanes == Lanes::InUse || self.limits_flows();
+        let sorts = jobs.head.lanes == Lanes::InUse || self.has_own_lanes();
         if sorts && (!self.sort(edge, sorting, &candidate, jobs) || self.head.next < end) {
             self.defer_work(place, moment, agenda);
             if sorting == Sorting::Whole {
@@ -99,7 +99,8 @@ impl Group {
             if self.head.options.mode == Mode::Ordered && self.is_blocked(seq, attempts, key) {
                 continue;
             }
-            let job = jobs.of(seq);
+            let job = self.with_declared(jobs.of(seq));
+            let job = job.as_deref();
             if self.waits_for_steps(seq, attempts, job)
                 || (tracks_jobs && self.waits_for_limits(queue, (seq, attempts), job, end, moment))
             {
@@ -141,7 +142,7 @@ impl Group {
     pub(in crate::events) fn reach(&self, credits: u64, sorts: bool) -> u64 {
         let room = credits + self.room();
         let passed_over = self.settled.behind(self.head.next.checked_sub(1)).take(usize_of(STEPS_MAX.into()));
-        if sorts || self.limits_flows() {
+        if sorts || self.has_own_lanes() {
             SORTED_MAX.into()
         } else if room == 0 {
             0
@@ -214,7 +215,8 @@ impl Group {
             return;
         }
         let open = self.assign((seq, attempts, if is_ordered { key } else { 0 }), member, moment);
-        let open = self.begin_job(place, (seq, open), job, moment, agenda);
+        let job = self.with_declared(job);
+        let open = self.begin_job(place, (seq, open), job.as_deref(), moment, agenda);
         self.open_deliveries(place, Some((NumberRun::of(seq), open)), agenda);
     }
 

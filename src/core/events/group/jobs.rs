@@ -12,6 +12,8 @@ use alloc::vec::Vec;
 use core::num::NonZeroU64;
 
 use super::flows::Flows;
+use super::limits::loans::Loan;
+use super::limits::portions::Division;
 use super::limits::tasks::NamedLimits;
 use super::limits::{Allowance, OutdatedPaces, Pace};
 use super::steps::Steps;
@@ -22,9 +24,9 @@ use crate::collections::PersistentMap;
 use crate::events::agenda::Agenda;
 use crate::events::api::command::MemberId;
 use crate::events::api::job_calls::AttemptDetail;
-use crate::events::api::jobs::{Portion, WORKER_BYTES_MAX};
+use crate::events::api::jobs::WORKER_BYTES_MAX;
 use crate::events::api::tasks::TaskRuns;
-use crate::events::job_state::{Job, Terms};
+use crate::events::job_state::{Job, Lane, Terms};
 use crate::model::ENDPOINT_GROUP_PREFIX;
 use crate::types::{Hash, Nanos, Timestamp, u64_of};
 
@@ -33,7 +35,9 @@ pub(super) struct Jobs {
     /// `None` until limits are set for the first time.
     pub allowance: Option<Box<Allowance>>,
     /// `None` in a topic's only partition, and before schema 4. The share of the allowance then holds.
-    pub portion: Option<Portion>,
+    pub division: Option<Division>,
+    /// By the hash of the flow or the task. Empty without a division.
+    pub loans: PersistentMap<u64, Loan>,
     pub flows: Flows,
     /// By sequence number.
     pub running: PersistentMap<u64, Running>,
@@ -45,6 +49,8 @@ pub(super) struct Jobs {
     pub open_by_task: PersistentMap<u64, u32>,
     /// Derived from the allowance.
     pub named: NamedLimits,
+    /// The priority and the flow of each declared task, by its hash.
+    pub declared: PersistentMap<u64, Lane>,
     /// By the hash of the task.
     pub task_runs: PersistentMap<u64, TaskRuns>,
     pub steps: Steps,
@@ -185,7 +191,7 @@ impl Group {
         self.charge(place, &job, moment, agenda);
         self.jobs.insert_running(seq, Running { job, started: Some(moment.now), deadline });
         if self.is_at_limit(flow) {
-            self.jobs.flows.park(flow);
+            self.park(flow);
         }
         Open { until: self.lease_end(seq, moment), ..open }
     }

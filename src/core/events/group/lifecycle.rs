@@ -11,6 +11,7 @@
 use super::limits::tasks::NamedLimits;
 use super::{Group, GroupKey, Head};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::collections::PersistentMap;
 use crate::events::agenda::{Agenda, Alarm};
 use crate::types::Op;
 
@@ -53,6 +54,7 @@ impl Group {
         group.gaps = self.gaps.clone();
         group.jobs.allowance = self.jobs.allowance.clone();
         group.jobs.named = self.jobs.named.clone();
+        group.jobs.declared = self.jobs.declared.clone();
         group.jobs.task_runs = self.jobs.task_runs.clone();
         group.jobs.workers = self.jobs.workers.clone();
         (group.successes, group.histories) = (self.successes.clone(), self.histories.clone());
@@ -77,7 +79,8 @@ impl Group {
         self.forget_members(place, agenda);
         self.jobs.allowance = None;
         self.jobs.named = NamedLimits::default();
-        self.jobs.portion = None;
+        self.jobs.division = None;
+        self.jobs.loans = PersistentMap::default();
         self.head.retiring = Some(why);
     }
 

@@ -18,6 +18,7 @@
 
 mod attempts;
 mod cold;
+mod declared;
 mod flows;
 mod grant;
 mod jobs;

@@ -7,6 +7,8 @@ use alloc::vec;
 
 use super::flows::{Block, Place, Streaks};
 use super::jobs::Running;
+use super::limits::loans::Loan;
+use super::limits::portions::Division;
 use super::limits::tasks::named_limits;
 use super::limits::{Allowance, OutdatedPaces, Pace};
 use super::steps::Reached;
@@ -15,7 +17,7 @@ use super::{Group, GroupKey};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Agenda;
 use crate::events::api::command::MemberId;
-use crate::events::api::jobs::{PRIORITY_LOWEST, Portion};
+use crate::events::api::jobs::PRIORITY_LOWEST;
 use crate::events::api::tasks::TaskRuns;
 use crate::events::job_state::{Lane, Rows, rows_after};
 use crate::types::TimeReset;
@@ -36,6 +38,8 @@ pub(in crate::events) enum Section {
     Step,
     TaskRuns,
     Blocked(u8),
+    Loan,
+    Declared,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -48,11 +52,13 @@ pub(in crate::events) enum JobsRow {
     LostLeases(u64, u32),
     Turn(u64, Lane),
     Stopping(u64, Stopping),
-    /// `Head`, with a portion.
-    DividedHead(JobsHead, Portion),
+    /// `Head`, with a division.
+    DividedHead(JobsHead, Division),
     Step(u64, Reached),
     TaskRuns(u64, TaskRuns),
     Blocked(Lane, Block),
+    Loan(u64, Loan),
+    Declared(u64, Lane),
 }
 
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
@@ -83,7 +89,9 @@ impl JobsRow {
             | Self::Turn(..)
             | Self::Step(..)
             | Self::TaskRuns(..)
-            | Self::Blocked(..) => {}
+            | Self::Blocked(..)
+            | Self::Loan(..)
+            | Self::Declared(..) => {}
         }
     }
 
@@ -99,6 +107,8 @@ impl JobsRow {
             Self::Step(seq, _) => (Section::Step, *seq),
             Self::TaskRuns(task, _) => (Section::TaskRuns, *task),
             Self::Blocked(lane, _) => (Section::Blocked(lane.level), lane.flow),
+            Self::Loan(hash, _) => (Section::Loan, *hash),
+            Self::Declared(task, _) => (Section::Declared, *task),
         }
     }
 }
@@ -133,8 +143,10 @@ impl Group {
             let row = move |flow, block| JobsRow::Blocked(Lane { flow, level }, block);
             sections.push(rows_after(blocked, Section::Blocked(level), after, row));
         }
-        let head = head.filter(|head| *head != JobsHead::default()).map(|head| match jobs.portion {
-            Some(portion) => JobsRow::DividedHead(head, portion),
+        sections.push(rows_after(&jobs.loans, Section::Loan, after, JobsRow::Loan));
+        sections.push(rows_after(&jobs.declared, Section::Declared, after, JobsRow::Declared));
+        let head = head.filter(|head| *head != JobsHead::default()).map(|head| match jobs.division {
+            Some(division) => JobsRow::DividedHead(head, division),
             None => JobsRow::Head(head),
         });
         head.into_iter().chain(sections.into_iter().flatten().map(|(_, row)| row))
@@ -151,8 +163,8 @@ impl Group {
                 self.jobs.workers = workers;
                 pace.into_iter().for_each(|pace| self.put_pace(place, None, pace, agenda));
             }
-            JobsRow::DividedHead(head, portion) => {
-                self.jobs.portion = Some(portion);
+            JobsRow::DividedHead(head, division) => {
+                self.jobs.division = Some(division);
                 self.restore_jobs(place, JobsRow::Head(head), agenda);
             }
             JobsRow::Place(seq, waiting) => self.jobs.flows.insert(seq, waiting),
@@ -164,6 +176,8 @@ impl Group {
             JobsRow::Step(seq, reached) => self.jobs.steps.insert(seq, reached),
             JobsRow::TaskRuns(task, runs) => _ = self.jobs.task_runs.insert(task, runs),
             JobsRow::Blocked(lane, block) => self.jobs.flows.block(lane, block),
+            JobsRow::Loan(hash, loan) => _ = self.jobs.loans.insert(hash, loan),
+            JobsRow::Declared(task, lane) => _ = self.jobs.declared.insert(task, lane),
         }
     }
 }

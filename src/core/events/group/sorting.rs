@@ -74,9 +74,18 @@ impl Group {
                 Candidate::Key(key) | Candidate::Expires(key)
                     if self.head.options.mode == Mode::Ordered && self.is_blocked(seq, attempts, key) => {}
                 Candidate::Key(_) | Candidate::Expires(_) => {
-                    let job = jobs.of(seq);
-                    if !self.waits_for_steps(seq, attempts, job) {
-                        self.queue_in_lane(seq, Place { lane: self.lane_of(job), order: seq, attempts });
+                    let job = self.with_declared(jobs.of(seq));
+                    let job = job.as_deref();
+                    if self.waits_for_steps(seq, attempts, job) {
+                        continue;
+                    }
+                    let place = Place { lane: self.lane_of(job), order: seq, attempts };
+                    if job.is_some_and(|job| self.limited_task(job).is_some()) {
+                        // Such a lane is no flow, and meets its limits in its turn.
+                        self.jobs.flows.insert(seq, place);
+                        self.jobs.flows.enlist(place.lane);
+                    } else {
+                        self.queue_in_lane(seq, place);
                     }
                 }
             }
@@ -87,7 +96,7 @@ impl Group {
     pub(super) fn queue_in_lane(&mut self, seq: u64, place: Place) {
         self.jobs.flows.insert(seq, place);
         if self.is_at_limit(place.lane.flow) {
-            self.jobs.flows.park(place.lane.flow);
+            self.park(place.lane.flow);
         } else {
             self.jobs.flows.enlist(place.lane);
         }

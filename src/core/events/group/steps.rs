@@ -59,6 +59,11 @@ impl Steps {
 }
 
 impl Group {
+    /// Returns the first event whose result an unfinished step may read.
+    pub(in crate::events) fn first_read_by_steps(&self) -> Option<u64> {
+        self.jobs.steps.by_seq.first().map(|(seq, _)| seq.saturating_sub(RESULTS_REACH))
+    }
+
     /// Notes a step that has left a queue. Returns true if it now waits for earlier steps.
     #[inline]
     pub(super) fn waits_for_steps(&mut self, seq: u64, attempts: u32, job: Option<&Job>) -> bool {
@@ -90,3 +95,6 @@ impl Group {
         }
     }
 }
+
+/// A step can read the results of this many events before it, however long it waits. A fan-out has a tenth of that.
+const RESULTS_REACH: u64 = 100_000;

@@ -47,7 +47,7 @@ impl Group {
     ) {
         self.restore_stopping(place, seq, stopping, agenda);
         if self.is_at_limit(stopping.flow) {
-            self.jobs.flows.park(stopping.flow);
+            self.park(stopping.flow);
         }
     }
 

@@ -17,6 +17,8 @@ pub(in crate::events) struct Job {
     pub terms: Option<Box<Terms>>,
     /// A hash of the task's name. `None` before schema 4.
     pub task: Option<NonZeroU64>,
+    /// True for the call of a task that has a priority of its own, even the default one.
+    pub has_priority: bool,
     pub step: Option<Box<KeyedStep>>,
 }
 
@@ -78,6 +80,7 @@ impl Job {
             lane: Lane { flow: flow_hash(&options.flow), level },
             terms: (terms != Terms::default()).then(|| Box::new(terms)),
             task: None,
+            has_priority: false,
             step: None,
         }
     }
@@ -91,8 +94,8 @@ impl Job {
     }
 }
 
-/// Returns the [`Lane::flow`] of a flow's key.
-pub(in crate::events) fn flow_hash(flow: &str) -> u64 {
+/// Returns the hash by which partitions know a flow.
+pub fn flow_hash(flow: &str) -> u64 {
     if flow.is_empty() { 0 } else { ordering_hash(flow.as_bytes()) }
 }
 

@@ -10,7 +10,8 @@ mod notices;
 mod saved;
 mod trails;
 
-pub(in crate::events) use job::{Job, KeyedStep, Lane, Terms, flow_hash, task_hash};
+pub use job::flow_hash;
+pub(in crate::events) use job::{Job, KeyedStep, Lane, Terms, task_hash};
 pub(in crate::events) use journal::{JobResult, Journal, Stay, Subject};
 pub(in crate::events) use saved::{JobRow, JobRowKey, Rows, rows_after};
 

@@ -152,7 +152,7 @@ fn leading<'a>(rows: impl Iterator<Item = (u64, &'a Notice)>, most: usize) -> Ve
     rows.take_while(has_room).collect()
 }
 
-/// As many as a consumer group keeps dead letters by default.
+/// They stay in memory. The dead letter of a dropped notice is kept, and the next notice reports the gap.
 const NOTICES_MAX: usize = 100_000;
 const TARGET_PAGE_MIN: usize = 64;
 /// With the longest texts, a page has less than 3 MiB.

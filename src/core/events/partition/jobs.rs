@@ -32,6 +32,7 @@ impl Partition {
         let step = options.and_then(|options| options.step);
         let job = Job {
             task: task.map(|name| self.jobs.note_task(name)),
+            has_priority: task.is_some() && options.is_some_and(|options| options.priority.is_some()),
             step: step.map(|step| Box::new(KeyedStep { step, key: event.key_hash() })),
             ..options.map(Job::of).unwrap_or_default()
         };
@@ -93,7 +94,8 @@ impl Partition {
         // A dead letter does not count, or a single one would keep all later notes for ever.
         let floors = self.present().map(|(_, group)| group.head.floor);
         let first_ended = self.backlog.first_ended().map(|(seq, _)| seq);
-        let retained_from = floors.chain(first_ended).min().unwrap_or(seq);
+        let read_by_steps = self.present().filter_map(|(_, group)| group.first_read_by_steps());
+        let retained_from = floors.chain(first_ended).chain(read_by_steps).min().unwrap_or(seq);
         Subject { offset, stay: Some(Stay { seq, retained_from }) }
     }
 

@@ -97,8 +97,12 @@ impl Partition {
         if self.splits.fence.is_empty() {
             return false;
         }
-        let flow = event.job.options.as_ref().map_or("", |job| &job.flow);
-        let key = SplitKey::new(event.ordering_key, event.partition_key, flow, event.message_id);
+        let key = SplitKey::new(
+            event.ordering_key,
+            event.partition_key,
+            event.job.options.as_deref(),
+            event.message_id,
+        );
         self.splits.fence.iter().any(|half| half.contains(key))
     }
 

@@ -9,6 +9,7 @@ mod id_windows;
 mod jobs;
 mod late;
 mod limits;
+mod loans;
 mod logs;
 mod recurring;
 mod references;

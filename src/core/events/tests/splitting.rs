@@ -27,7 +27,7 @@ fn partition() -> Fixture {
 /// Returns some ids in [`HALF`], or outside it.
 fn ids<const N: usize>(are_moved: bool) -> [String; N] {
     let all = (0..).map(|number: u32| format!("e{number}"));
-    let mut chosen = all.filter(|id| HALF.contains(SplitKey::new("", "", "", id)) == are_moved);
+    let mut chosen = all.filter(|id| HALF.contains(SplitKey::new("", "", None, id)) == are_moved);
     core::array::from_fn(|_| chosen.next().expect("the ids do not end"))
 }
 

@@ -8,14 +8,21 @@ use super::jobs::{TAGGED, fields};
 use super::{Fixture, event, nack, options};
 use crate::codec;
 use crate::events::{
-    Disposition, Due, EventsAnswer, EventsCommand, GroupLimits, JobOptions, JobQuery, JobView, Mode,
-    NamedLimit, NewEvent, Rate, Step, TASK_KEY,
+    AttemptReport, DeclaredTask, Disposition, Due, EventsAnswer, EventsCommand, ExtendedAnswer,
+    ExtendedCommand, GroupLimits, JobCommand, JobOptions, JobQuery, JobView, MemberId, Mode, NamedLimit,
+    NewEvent, RESULT_BYTES_MAX, Rate, Settlement, Step, TASK_KEY,
 };
 use crate::types::Nanos;
 
 /// Publishes calls, each with its task and its options. All have one key.
-fn with_calls(calls: impl IntoIterator<Item = (&'static str, JobOptions)>) -> Fixture {
-    let mut fixture = Fixture::for_jobs(options(Mode::Shared));
+pub(super) fn with_calls(calls: impl IntoIterator<Item = (&'static str, JobOptions)>) -> Fixture {
+    with_calls_in(Fixture::for_jobs(options(Mode::Shared)), calls)
+}
+
+fn with_calls_in(
+    mut fixture: Fixture,
+    calls: impl IntoIterator<Item = (&'static str, JobOptions)>,
+) -> Fixture {
     for (index, (task, job)) in calls.into_iter().enumerate() {
         let meta = vec![(TASK_KEY.to_string(), task.to_string())];
         let events = vec![NewEvent { meta, ..event(&format!("e{index}"), "k", Due::In(0)) }];
@@ -29,11 +36,11 @@ fn step(step: Step) -> (&'static str, JobOptions) {
     ("any", JobOptions { step: Some(step), ..JobOptions::default() })
 }
 
-fn call(task: &'static str, flow: &str) -> (&'static str, JobOptions) {
+pub(super) fn call(task: &'static str, flow: &str) -> (&'static str, JobOptions) {
     (task, JobOptions { flow: flow.to_string(), ..JobOptions::default() })
 }
 
-fn own_limit(name: &str, concurrency: Option<u32>, rate: Option<Rate>) -> Vec<NamedLimit> {
+pub(super) fn own_limit(name: &str, concurrency: Option<u32>, rate: Option<Rate>) -> Vec<NamedLimit> {
     vec![NamedLimit { name: name.to_string(), concurrency, rate }]
 }
 
@@ -47,6 +54,41 @@ fn a_final_step_waits_for_a_part_that_is_retried_and_not_for_a_dead_one() {
     assert_eq!(fixture.claim_seqs(9), []);
     fixture.pass(51);
     assert_eq!(fixture.work(9), [1, 2, 3]);
+}
+
+#[test]
+fn the_results_of_parts_outlast_their_events_while_the_final_step_waits() {
+    // The fixture retains 100 events, and a journal has room for 256 of these results.
+    let others = vec![call("other", ""); 300];
+    let mut fixture = with_calls([Step::Part, Step::Part, Step::Final].map(step).into_iter().chain(others));
+    for seq in [0, 1].into_iter().chain(3..303) {
+        assert_eq!(fixture.claim_seqs(1), [seq]);
+        if seq == 1 {
+            fixture.end_attempt(seq, 1, Disposition::Postpone { wait: Nanos::from_secs(3600) });
+            continue;
+        }
+        let granted = fixture.deliveries("g", 1)[0].grant.op;
+        let settle = ExtendedCommand::Settle {
+            topic: "t".to_string(),
+            group: "g".to_string(),
+            member: MemberId(1),
+            settlements: vec![(
+                Settlement { seq, attempt: 1, granted, disposition: Disposition::Ack },
+                false,
+            )],
+            statuses: Vec::new(),
+            after: None,
+        };
+        let report =
+            AttemptReport { result: Some(vec![7; RESULT_BYTES_MAX].into()), ..AttemptReport::default() };
+        let _: ExtendedAnswer = fixture.run_body(&TAGGED.encode_with_reports(settle, vec![report]));
+    }
+    let JobView::Outcome(outcome) = fixture.job_view(JobQuery::Outcome { topic: "t".to_string(), offset: 0 })
+    else {
+        panic!("another answer")
+    };
+    assert_eq!(outcome.results.len(), 1);
+    assert!(!outcome.may_lack_results);
 }
 
 #[test]
@@ -81,6 +123,20 @@ fn a_flow_has_its_own_limit_in_place_of_that_of_all() {
     let flows = own_limit("a", Some(2), None);
     fixture.limit(GroupLimits { flow_concurrency: Some(1), flows, ..GroupLimits::default() });
     assert_eq!(fixture.claim_seqs(9), [0, 3, 1]);
+}
+
+#[test]
+fn a_declared_priority_and_flow_hold_for_calls_without_their_own() {
+    let mut fixture = Fixture::for_jobs(options(Mode::Shared));
+    let tasks =
+        vec![DeclaredTask { name: "urgent".to_string(), priority: Some(1), flow: "shared".to_string() }];
+    fixture.job_command(JobCommand::Declare { group: "g".to_string(), tasks });
+    fixture.limit(GroupLimits { flow_concurrency: Some(1), ..GroupLimits::default() });
+    fixture.assert_survives_a_snapshot();
+    let own = JobOptions { priority: Some(3), flow: "own".to_string(), ..JobOptions::default() };
+    let calls =
+        [call("other", ""), ("urgent", own), call("urgent", ""), call("urgent", ""), call("other", "shared")];
+    assert_eq!(with_calls_in(fixture, calls).claim_seqs(9), [2, 0, 1]);
 }
 
 #[test]

@@ -332,7 +332,7 @@ impl BacklogUse {
                     EventPlace::Scheduled { .. } => None,
                 }));
             }
-            JobCommand::Limit { .. } | JobCommand::Move { .. } => {
+            JobCommand::Limit { .. } | JobCommand::Move { .. } | JobCommand::Declare { .. } => {
                 self.may_add_lanes = true;
                 self.has_other_endings = true;
             }

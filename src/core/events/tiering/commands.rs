@@ -208,6 +208,7 @@ impl<'a> Declaration<'a> {
                 command:
                     JobCommand::Limit { .. }
                     | JobCommand::Move { .. }
+                    | JobCommand::Declare { .. }
                     | JobCommand::NoticePause { .. }
                     | JobCommand::Noticed(_)
                     | JobCommand::RestoreNotices(_)

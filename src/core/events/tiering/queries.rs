@@ -149,7 +149,7 @@ impl EventsState {
                 | JobQuery::Trail { .. }
                 | JobQuery::Runs { .. }
                 | JobQuery::Untried { .. }
-                | JobQuery::Holding { .. }
+                | JobQuery::Holdings { .. }
                 | JobQuery::Divided { .. }
                 | JobQuery::StagedAcks { .. },
             )

@@ -29,9 +29,11 @@ impl Group {
                 }
                 self.jobs.limit(limits, *share, *is_copy, is_alone)
             }
-            JobCommand::Move { change, .. } if matches!(answer, JobAnswer::Moved(Moved::Done { .. })) => {
-                self.jobs.move_portion(*change, is_alone, now)
+            JobCommand::Move { change, .. } if matches!(answer, JobAnswer::Moved(Moved::Done(_))) => {
+                self.jobs.move_portions(change, is_alone, now)
             }
+            // Its events name no task, but they now wait in lanes.
+            JobCommand::Declare { tasks, .. } => self.jobs.has_limited_flows |= !tasks.is_empty(),
             JobCommand::NoticePause { .. } if !self.is_paused => self.jobs.note_death(None, true),
             JobCommand::Reserve { member, offsets, .. } => {
                 let lease = RESERVATION_LEASE.as_nanos();

@@ -10,6 +10,7 @@ use chronon_core::model::Feature;
 use chronon_core::types::{Nanos, Op};
 
 use super::lanes::{Grant, Lane, Lanes, check_oldest_first};
+use super::loans::Loans;
 use super::notices::Owed;
 use super::paces::Paces;
 use super::stopping::{Lease, Stopping};
@@ -42,6 +43,7 @@ pub(in super::super) struct GroupJobs {
     unjittered: u32,
     rate: Paces,
     flow_rates: Paces,
+    loans: Loans,
     lanes: Lanes,
     /// The events that the model has seen in another state than waiting.
     tried: SortedSet<u64>,
@@ -148,6 +150,7 @@ impl GroupJobs {
         }
         self.has_limited_flows |= limits.flow_concurrency.is_some() || limits.flow_rate.is_some();
         self.entry.has_two_limits |= !is_alone;
+        self.loans.limit(&limits, share.position);
         self.limits = Some(limits);
     }
 
@@ -156,6 +159,7 @@ impl GroupJobs {
         if share.count.max(self.share.count) == 1 {
             return;
         }
+        self.loans.divide(self.limits.as_ref().map(|before| (before, self.share)), limits, is_copy);
         let (slots, units) = self.portion_or_share();
         let before = self.limits.as_ref().filter(|_| !is_copy).unwrap_or(limits);
         let slots = if before.concurrency == limits.concurrency { slots } else { 0 };
@@ -163,20 +167,29 @@ impl GroupJobs {
         self.portion = Some((slots, units));
     }
 
-    pub(in super::super) fn move_portion(&mut self, change: PortionChange, is_alone: bool, now: u64) {
-        let (slots, units) = self.portion_or_share();
-        self.portion = Some(match change.direction {
-            Direction::Lower { count } => {
-                self.share.count = count;
-                (slots.min(change.slots), units.min(change.rate_units))
-            }
-            Direction::Raise { paced_for } => {
-                if change.rate_units > units && paced_for.as_nanos() > 0 {
-                    self.rate.hold_all(now + paced_for.as_nanos());
+    pub(in super::super) fn move_portions(&mut self, change: &PortionChange, is_alone: bool, now: u64) {
+        let (mut slots, mut units) = self.portion_or_share();
+        if let Direction::Lower { count, original_count } = change.direction {
+            self.share.count = count;
+            self.loans.begin_round(original_count);
+        }
+        for amount in &change.amounts {
+            match (amount.scope, change.direction) {
+                (Some(hash), direction) => self.loans.apply(hash, amount, direction),
+                (None, Direction::Lower { .. }) => {
+                    slots = slots.min(amount.slots);
+                    units = units.min(amount.rate_units);
                 }
-                (slots.max(change.slots), units.max(change.rate_units))
+                (None, Direction::Raise) => {
+                    if amount.rate_units > units && amount.paced_for.as_nanos() > 0 {
+                        self.rate.hold_all(now + amount.paced_for.as_nanos());
+                    }
+                    slots = slots.max(amount.slots);
+                    units = units.max(amount.rate_units);
+                }
             }
-        });
+        }
+        self.portion = Some((slots, units));
         self.rate.interval =
             self.limits.as_ref().and_then(|limits| limits.rate).map(|rate| self.own_interval(rate));
         self.entry.has_two_limits |= !is_alone;
@@ -355,7 +368,9 @@ impl GroupJobs {
         }
         let flow = lane_at(seq, change).flow;
         let open_count = self.open_by_flow.get(&flow).copied().unwrap_or(0);
-        self.flow_rates.may_hold(&flow) || self.flow_concurrency().is_some_and(|most| open_count >= most)
+        self.loans.may_hold(&flow)
+            || self.flow_rates.may_hold(&flow)
+            || self.flow_concurrency().is_some_and(|most| open_count >= most)
     }
 
     /// Follows an entry before the first job. An event that fails there may still wait when the flows begin.
@@ -395,6 +410,8 @@ impl GroupJobs {
             self.rate.lose_sight(0, step.now);
             self.flow_rates.lose_sight(0, step.now);
         }
+        self.loans
+            .note_flows(seen.rows.iter().map(|(seq, ..)| lane_at(*seq, change).flow), change.after.is_whole);
         let grants = self.follow(seen, change);
         self.check_limits(&grants, seen, change, compared)?;
         self.check_turns(&grants, seen, change, compared)?;
@@ -512,13 +529,16 @@ impl GroupJobs {
             compared.limits += 1;
             let flow_count =
                 running.iter().filter(|other| lane_at(**other, change).flow == lane.flow).count();
+            let (flow_slots, flow_units) = self.loans.bound(&lane.flow);
             let broken = if self.concurrency().is_some_and(|most| open_count > most) {
                 "concurrency"
-            } else if self.flow_concurrency().is_some_and(|most| flow_count > most) {
+            } else if self.flow_concurrency().is_some_and(|most| flow_count > most.min(flow_slots as usize)) {
                 "concurrency of its flow"
             } else if self.lacks_rate() || !self.rate.charge("", change.step.now) {
                 "rate"
-            } else if !self.flow_rates.charge(&lane.flow, change.step.now) {
+            } else if (self.flow_rates.interval.is_some() && flow_units == 0)
+                || !self.flow_rates.charge(&lane.flow, change.step.now)
+            {
                 "rate of its flow"
             } else {
                 continue;
@@ -567,7 +587,9 @@ impl GroupJobs {
         witnesses.retain(|lane, _| {
             let granted = grants.iter().filter(|grant| grant.lane.flow == lane.flow).count();
             let open_max = self.open_by_flow.get(&lane.flow).unwrap_or(&0) + granted;
-            self.flow_rates.interval.is_none() && self.flow_concurrency().is_none_or(|most| open_max < most)
+            !self.loans.may_hold(&lane.flow)
+                && self.flow_rates.interval.is_none()
+                && self.flow_concurrency().is_none_or(|most| open_max < most)
         });
         // New limits may wake a lane, which then goes last.
         if change.acts.iter().any(|act| act.job().is_some()) {

@@ -14,6 +14,7 @@
 
 mod group;
 mod lanes;
+mod loans;
 mod notices;
 mod overlaps;
 mod paces;
@@ -55,6 +56,7 @@ impl Topic {
             (
                 JobCommand::Limit { group, .. }
                 | JobCommand::Move { group, .. }
+                | JobCommand::Declare { group, .. }
                 | JobCommand::NoticePause { group, .. }
                 | JobCommand::Reserve { group, .. },
                 _,

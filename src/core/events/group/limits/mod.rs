@@ -6,10 +6,10 @@
 //! * No command visits all paces, because a group may have millions.
 //!
 //! A *pace* is the earliest time of the next grant under a rate. A flow keeps it after its last event, and so
-//! cannot escape its rate by running empty. An event with a flow and no key is routed by its flow, so the flow's
-//! limits are exact without any exchange between partitions.
+//! cannot escape its rate by running empty.
 
-mod portions;
+pub(super) mod loans;
+pub(super) mod portions;
 pub(super) mod tasks;
 
 use alloc::vec::Vec;
@@ -18,10 +18,12 @@ use core::ops::Bound;
 use super::{Group, GroupKey};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
-use crate::events::api::jobs::{BURST, GroupLimits, Rate, Share};
+use crate::events::api::jobs::{BURST, GroupLimits, Share};
+use crate::events::api::portions::Scope;
 use crate::events::group::Moment;
 use crate::events::job_state::Job;
 use crate::types::{Nanos, Op, Timestamp, u64_of};
+use tasks::OwnLimit;
 
 /// The limits of a consumer group, and this partition's share of them.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -57,9 +59,6 @@ impl Pace {
         Self { until, is_spent: until.since(moment.now) >= BURST, granted: moment.op }
     }
 }
-
-/// The flow or the task that a rate applies to, or `None` for the whole group.
-pub(super) type Scope = Option<u64>;
 
 impl Allowance {
     /// Returns the slots of a partition without a portion.
@@ -150,7 +149,10 @@ impl Group {
             return 0;
         }
         let Some(total) = allowance.limits.concurrency else { return u64::MAX };
-        let slots = self.jobs.portion.map_or_else(|| allowance.fixed_slots(total), |portion| portion.slots);
+        let slots = self
+            .jobs
+            .division
+            .map_or_else(|| allowance.fixed_slots(total), |division| division.portion.slots);
         u64::from(slots).saturating_sub(self.open_count())
     }
 
@@ -161,15 +163,13 @@ impl Group {
     }
 
     fn lacks_rate(&self) -> bool {
-        self.jobs.portion.is_some_and(|portion| portion.rate_units == 0)
+        self.jobs.division.is_some_and(|division| division.portion.rate_units == 0)
             && self.limits().is_some_and(|limits| limits.rate.is_some())
     }
 
     #[inline]
     pub(super) fn limits_flows(&self) -> bool {
-        self.limits().is_some_and(|limits| {
-            limits.flow_concurrency.is_some() || limits.flow_rate.is_some() || limits.has_named()
-        })
+        self.limits().is_some_and(GroupLimits::has_scoped)
     }
 
     /// Returns true if the group has a limit of concurrency, and an event below `end` waits for its first attempt.
@@ -181,22 +181,50 @@ impl Group {
 
     /// Returns the most grants that one flow can get at once, if flows are limited.
     pub(super) fn flow_burst(&self) -> Option<u64> {
-        let by_rate =
-            self.interval(Some(0)).map(|interval| BURST.as_nanos() / interval.as_nanos().max(1) + 1);
-        by_rate.into_iter().chain(self.limits()?.flow_concurrency.map(u64::from)).min()
+        let limits = self.limits()?;
+        let by_rate = limits.flow_rate.map(|rate| BURST.as_nanos() / rate.interval().as_nanos().max(1) + 1);
+        by_rate.into_iter().chain(limits.flow_concurrency.map(u64::from)).min()
     }
 
-    pub(super) fn is_at_limit(&self, flow: u64) -> bool {
-        let Some(limits) = self.limits() else { return false };
-        let open_count = self.jobs.open_by_flow.get(&flow).copied().unwrap_or(0);
-        let own = self.jobs.named.get(&flow).and_then(|limit| limit.concurrency);
-        own.or(limits.flow_concurrency).is_some_and(|most| open_count >= most)
-            || self.jobs.flow_paces.get(&flow).is_some_and(|pace| pace.is_spent)
+    /// Returns true if a flow or a task may get no further delivery now.
+    pub(super) fn is_at_limit(&self, hash: u64) -> bool {
+        if self.jobs.allowance.is_none() {
+            return false;
+        }
+        let limit = self.limit_of(hash);
+        let portion = self.portion_of(hash, limit);
+        limit.concurrency.is_some_and(|most| self.open_in(hash) >= most.min(portion.slots))
+            || (limit.rate.is_some() && portion.rate_units == 0)
+            || self.jobs.flow_paces.get(&hash).is_some_and(|pace| pace.is_spent)
+    }
+
+    /// Returns the limits of a flow or a task, over all partitions.
+    fn limit_of(&self, hash: u64) -> OwnLimit {
+        let own = self.jobs.named.get(&hash).copied().unwrap_or_default();
+        match self.limits() {
+            Some(limits) if !own.is_task => OwnLimit {
+                concurrency: own.concurrency.or(limits.flow_concurrency),
+                rate: own.rate.or(limits.flow_rate),
+                ..own
+            },
+            _ => own,
+        }
+    }
+
+    /// Returns the deliveries that count against the concurrency of a flow or a task.
+    fn open_in(&self, hash: u64) -> u32 {
+        self.jobs.open_by_flow.get(&hash).or_else(|| self.jobs.open_by_task.get(&hash)).copied().unwrap_or(0)
+    }
+
+    /// Takes the turns from the lanes of a flow that is at its limit.
+    pub(super) fn park(&mut self, flow: u64) {
+        self.jobs.flows.park(flow);
+        self.ask_for_loan(flow, None);
     }
 
     /// Parks or wakes the lanes of a flow, after a change of its limits or of its use of them.
     pub(super) fn follow_limits(&mut self, flow: u64) {
-        if self.is_at_limit(flow) { self.jobs.flows.park(flow) } else { self.jobs.flows.wake(flow) }
+        if self.is_at_limit(flow) { self.park(flow) } else { self.jobs.flows.wake(flow) }
     }
 
     /// Counts a grant against the rates.
@@ -227,7 +255,8 @@ impl Group {
     /// Passes the paces on to the group that a seek creates, so that no seek exceeds a rate. Their alarms stay as they are.
     pub(super) fn move_paces(&mut self, place: GroupKey, successor: &mut Self) {
         let paced_as = self.jobs.paced_as.take().unwrap_or(place.group);
-        successor.jobs.portion = self.jobs.portion.take();
+        successor.jobs.division = self.jobs.division.take();
+        successor.jobs.loans = core::mem::take(&mut self.jobs.loans);
         successor.jobs.pace = self.jobs.pace.take();
         successor.jobs.flow_paces = core::mem::take(&mut self.jobs.flow_paces);
         successor.jobs.outdated_paces = self.jobs.outdated_paces.take();
@@ -269,12 +298,14 @@ impl Group {
 
     fn interval(&self, scope: Scope) -> Option<Nanos> {
         let Allowance { limits, share } = self.jobs.allowance.as_deref()?;
-        if let Some(flow) = scope {
-            let own = self.jobs.named.get(&flow).and_then(|limit| limit.rate);
-            return own.or(limits.flow_rate).map(Rate::interval);
-        }
-        let rate = limits.rate?;
-        let (own, all) = match self.jobs.portion {
+        let (rate, portion) = match scope {
+            Some(hash) => {
+                let limit = self.limit_of(hash);
+                (limit.rate?, Some(self.portion_of(hash, limit)))
+            }
+            None => (limits.rate?, self.jobs.division.map(|division| division.portion)),
+        };
+        let (own, all) = match portion {
             Some(portion) => (portion.rate_units.clamp(1, rate.units()), rate.units()),
             None => (1, share.count),
         };

@@ -17,18 +17,20 @@ use crate::types::Op;
 /// The limits of a group's flows and tasks, by the hashes of their names.
 pub(in crate::events::group) type NamedLimits = PersistentMap<u64, OwnLimit>;
 
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(in crate::events::group) struct OwnLimit {
     pub concurrency: Option<u32>,
     pub rate: Option<Rate>,
+    /// The limits of all flows do not apply to a task.
+    pub is_task: bool,
 }
 
 pub(in crate::events::group) fn named_limits(limits: &GroupLimits) -> NamedLimits {
-    let flows = limits.flows.iter().map(|limit| (flow_hash(&limit.name), limit));
-    let tasks = limits.tasks.iter().map(|limit| (task_hash(&limit.name).get(), limit));
+    let flows = limits.flows.iter().map(|limit| (flow_hash(&limit.name), limit, false));
+    let tasks = limits.tasks.iter().map(|limit| (task_hash(&limit.name).get(), limit, true));
     let mut named = NamedLimits::default();
-    for (hash, limit) in flows.chain(tasks) {
-        named.insert(hash, OwnLimit { concurrency: limit.concurrency, rate: limit.rate });
+    for (hash, limit, is_task) in flows.chain(tasks) {
+        named.insert(hash, OwnLimit { concurrency: limit.concurrency, rate: limit.rate, is_task });
     }
     named
 }
@@ -78,6 +80,8 @@ impl Group {
         };
         self.jobs.flows.insert(seq, place);
         self.jobs.flows.block(place.lane, Block { blocker, since: op });
+        let (Blocker::Flow(hash) | Blocker::Task(hash)) = blocker;
+        self.ask_for_loan(hash, Some(place.lane));
         true
     }
 
@@ -86,7 +90,9 @@ impl Group {
     pub(in crate::events::group) fn unblock_tasks(&mut self) {
         let mut last = None;
         while let Some(task) = self.jobs.flows.blocking_task_after(last) {
-            if !self.is_task_at_limit(task) {
+            if self.is_task_at_limit(task) {
+                self.ask_for_loan(task, None);
+            } else {
                 self.jobs.flows.unblock_first(task);
             }
             last = Some(task);
@@ -94,9 +100,6 @@ impl Group {
     }
 
     fn is_task_at_limit(&self, task: u64) -> bool {
-        let Some(limit) = self.jobs.named.get(&task) else { return false };
-        let open_count = self.jobs.open_by_task.get(&task).copied().unwrap_or(0);
-        limit.concurrency.is_some_and(|most| open_count >= most)
-            || self.jobs.flow_paces.get(&task).is_some_and(|pace| pace.is_spent)
+        self.jobs.named.contains_key(&task) && self.is_at_limit(task)
     }
 }

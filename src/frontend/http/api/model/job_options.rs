@@ -89,10 +89,10 @@ pub(crate) struct LimitsInput {
     /// The most deliveries in a period: 1 to 1,000,000 in 1s to 365d, over all partitions.
     #[schema(example = "10/1m")]
     rate: Option<String>,
-    /// The most open deliveries of each flow in a partition.
+    /// The most open deliveries of each flow.
     #[schema(minimum = 1, maximum = 1_000_000)]
     flow_concurrency: Option<u32>,
-    /// Like `rate`, for each flow in a partition.
+    /// Like `rate`, for each flow.
     #[schema(example = "10/1m")]
     flow_rate: Option<String>,
     /// The longest attempt, 1s to 365d, which renewals do not extend. An endpoint does not take it.
@@ -108,7 +108,7 @@ pub(crate) struct LimitsInput {
     failure_topic: Option<String>,
     /// Up to 1,000 flows by name, with limits in place of `flow_concurrency` and `flow_rate`.
     flows: Option<BTreeMap<String, OwnLimits>>,
-    /// Up to 100 tasks by name, which is the meta `task` of their events. The topic must have one partition.
+    /// Up to 100 tasks by name, which is the meta `task` of their events.
     tasks: Option<BTreeMap<String, OwnLimits>>,
 }
 

@@ -1,7 +1,7 @@
-//! Shows the runs of a consumer group's tasks.
+//! Declares the tasks of a consumer group, and shows their runs.
 
-use chronon_broker::api::{DescribeTasks, RUN_TIME_BOUNDS, TaskRuns};
-use serde::Serialize;
+use chronon_broker::api::{DeclareTasks, DeclaredTask, DescribeTasks, RUN_TIME_BOUNDS, TaskRuns};
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
@@ -12,12 +12,39 @@ use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
 
 pub(in crate::http::api::routes) fn routes() -> Vec<Route> {
-    vec![Route::new(
-        "GET /v1/topics/{topic}/groups/{group}/tasks",
-        "listTasks",
-        "Count the runs of each task in a group",
-        list,
-    )]
+    vec![
+        Route::new(
+            "PUT /v1/topics/{topic}/groups/{group}/tasks",
+            "declareTasks",
+            "Replace the priorities and flows of a group's tasks",
+            declare,
+        ),
+        Route::new(
+            "GET /v1/topics/{topic}/groups/{group}/tasks",
+            "listTasks",
+            "Count the runs of each task in a group",
+            list,
+        ),
+    ]
+}
+
+/// A split or a restore does not copy them, so repeat the request, as workers do.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct Declarations {
+    /// At most 1,000.
+    tasks: Vec<Declaration>,
+}
+
+/// The options that the group gives to the calls of one task, if their publisher gave none.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct Declaration {
+    /// The meta `task` of their events.
+    name: String,
+    /// From 1, the most urgent, to 5.
+    priority: Option<u8>,
+    flow: Option<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -38,6 +65,16 @@ struct Task {
     mean_ms: Count,
     /// A time within which 95% have ended. Null if that is over an hour.
     p95_within_ms: Option<Count>,
+}
+
+async fn declare(cx: Context, _: Nothing, input: Declarations) -> Result<(), Problem> {
+    let task = |Declaration { name, priority, flow }| DeclaredTask {
+        name,
+        priority,
+        flow: flow.unwrap_or_default(),
+    };
+    let tasks = input.tasks.into_iter().map(task).collect();
+    Ok(cx.call(DeclareTasks { topic: cx.topic(), group: cx.group(), tasks }).await?)
 }
 
 async fn list(cx: Context, _: Nothing, _: Nothing) -> Result<Json<TaskList>, Problem> {

@@ -1,0 +1,87 @@
+//! Decides which partitions go first when a limit is too small for all that have work. Only fairness depends on it.
+
+use std::time::Duration;
+
+use chronon_core::collections::sorted::SortedMap;
+use chronon_core::events::Scope;
+
+/// The memory of the broker that moves the portions of one consumer group.
+#[derive(Clone, Default)]
+pub(crate) struct Turns {
+    /// Only the scopes for which several partitions wait.
+    by_scope: SortedMap<Scope, Turn>,
+    /// The hash at which the next page of loans begins.
+    pub(super) loans_from: u64,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Turn {
+    /// The position at which the order begins.
+    pub first: u32,
+    /// The time at which the rate allows the next grant, as far as this broker knows.
+    pub paced_until: Duration,
+    /// `None` until the first partition with work has got its portion.
+    ends_at: Option<Duration>,
+}
+
+/// A partition in which events of a scope wait.
+#[derive(Clone, Copy)]
+pub(super) struct Claimant {
+    pub position: u32,
+    /// True if it is to get nothing of some limit.
+    pub is_starved: bool,
+    /// True if it has some of each limit.
+    pub is_served: bool,
+}
+
+impl Turns {
+    pub(super) fn of(&self, scope: Scope) -> Turn {
+        self.by_scope.get(&scope).copied().unwrap_or_default()
+    }
+
+    /// Keeps a turn, and passes it on when it is over. The claimants are in its order.
+    pub(super) fn advance(&mut self, scope: Scope, mut turn: Turn, claimants: &[Claimant], now: Duration) {
+        turn.advance(claimants, now, length_of(scope));
+        if scope.is_some() && claimants.len() < 2 {
+            self.by_scope.remove(&scope);
+        } else if self.by_scope.len() < TURNS_MAX || self.by_scope.contains_key(&scope) {
+            self.by_scope.insert(scope, turn);
+        }
+    }
+
+    /// Forgets the loans that a page has shown to be gone, and moves on to the next page.
+    pub(super) fn end_page(&mut self, loans: &[u64], next: Option<u64>) {
+        let from = std::mem::replace(&mut self.loans_from, next.unwrap_or(0));
+        let is_covered = |hash: u64| hash >= from && next.is_none_or(|next| hash < next);
+        self.by_scope.retain(|scope, _| {
+            scope.is_none_or(|hash| !is_covered(hash) || loans.binary_search(&hash).is_ok())
+        });
+    }
+}
+
+impl Turn {
+    fn advance(&mut self, claimants: &[Claimant], now: Duration, length: Duration) {
+        let Some(next) = claimants.iter().position(|claimant| claimant.is_starved) else {
+            self.ends_at = None;
+            return;
+        };
+        if self.ends_at.is_none() && claimants[0].is_served {
+            self.ends_at = Some(now.max(self.paced_until) + length);
+        }
+        // A partition whose deliveries are all open has no claim to go first.
+        if next == 0 || self.ends_at.is_some_and(|at| now >= at) {
+            self.first = claimants[next].position;
+            self.ends_at = None;
+        }
+    }
+}
+
+/// A call may need the portions of several scopes. Turns of one length could keep those in different partitions for ever.
+fn length_of(scope: Scope) -> Duration {
+    TURN + Duration::from_millis(scope.map_or(0, |hash| 250 + hash % 1000))
+}
+
+/// The least time for which a partition may use a scarce portion while others wait. Each move idles the portion briefly.
+const TURN: Duration = Duration::from_secs(1);
+/// Further scopes serve their partitions in the order of the positions, until one of these has ended.
+const TURNS_MAX: usize = 4096;
