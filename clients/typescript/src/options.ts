@@ -260,6 +260,6 @@ export interface GroupLimitOptions extends EndpointLimitOptions {
   timeout?: Span;
   /** The leases that an event may lose. They then use no attempt. */
   maxLostLeases?: number;
-  /** The limits of up to 100 tasks, by name. The topic must have one partition. */
+  /** The limits of up to 100 tasks, by name. */
   tasks?: Record<string, NamedLimit>;
 }

@@ -59,6 +59,16 @@ test("schemas convert arguments and results, also those of another language", as
   assert.deepEqual(result, order);
 });
 
+test("the priority of a task holds for the calls of another language", async () => {
+  const tasks = new Tasks(await newTopic(client), { client });
+  const runs: string[] = [];
+  tasks.task("plain", () => void runs.push("plain"));
+  tasks.task("urgent", () => void runs.push("urgent"), { priority: 1 });
+  for (const task of ["plain", "plain", "urgent"]) await client.publish(tasks.topic, "{}", { meta: { task } });
+  await tasks.drain();
+  assert.deepEqual(runs, ["urgent", "plain", "plain"]);
+});
+
 test("a caller gives the input of a schema, and a transform runs once", async () => {
   const tasks = new Tasks(await newTopic(client), { client });
   const args = z.object({ cents: z.string().transform((text) => Promise.resolve(Number(text) * 100)) });

@@ -57,6 +57,21 @@ def test_the_options_of_a_task_hold_for_a_foreign_call(own_tasks, chronon_client
     assert {letter.id: letter.attempts for letter in letters} == {"pay": limit, "other": 10}
 
 
+def test_the_priority_and_the_flow_of_a_task_hold_for_a_foreign_call(own_tasks, chronon_client):
+    runs = []
+    own_tasks.task(name="plain")(lambda: runs.append("plain"))
+    own_tasks.task(name="urgent", priority=1, flow="mailer")(lambda: runs.append("urgent"))
+    for name in ("plain", "plain", "urgent"):
+        chronon_client.publish("tasks", meta={"task": name})
+    own_tasks.drain()
+    assert runs == ["urgent", "plain", "plain"]
+
+    chronon_client.groups.set_limits("tasks", "workers", flows={"mailer": {"rate": "1/1h"}})
+    for _ in range(5):
+        chronon_client.publish("tasks", meta={"task": "urgent"})
+    assert own_tasks.advance("150m") == 3
+
+
 def test_a_call_whose_attempts_a_crash_has_used_does_not_run(tasks, client, topic):
     runs = []
     tasks.task(name="pay", max_attempts=1)(lambda: runs.append(1))

@@ -17,7 +17,7 @@ import type { Declarations } from "./declarations.js";
 import { describeCall, GROUP } from "./envelope.js";
 import { attemptLimitOf, largestLimit, settlementOf, type Terms, termsOf, timeoutMsOf } from "./policy.js";
 import { ScheduleKeeper } from "./schedules.js";
-import { prepareGroup } from "./topic.js";
+import { declareTasks, prepareGroup } from "./topic.js";
 
 export interface WorkerSource {
   client: Chronon;
@@ -40,6 +40,8 @@ export interface Health {
 }
 
 const LOOK_INTERVAL_MS = 5000;
+/** Neither a split nor a restore copies the declarations, and an old worker may have replaced them. */
+const DECLARATION_INTERVAL_MS = 30_000;
 /** A worker's name has at most 128 bytes. */
 const HOST_CHARACTERS_MAX = 64;
 /** The calls beyond the concurrency that may go on after they were asked to stop. They keep what they hold. */
@@ -101,7 +103,7 @@ export class TaskWorker {
   async run(concurrency: number): Promise<number> {
     this.#stragglersMax = concurrency + STRAGGLERS_MAX;
     await this.#declare();
-    void this.joined.then(() => this.#keepSchedules());
+    void this.joined.then(() => Promise.all([this.#keepSchedules(), this.#keepDeclaring()]));
     try {
       await this.#subscriber.serve((lease) => this.#work(lease), concurrency);
     } finally {
@@ -143,12 +145,28 @@ export class TaskWorker {
 
   async #declare(): Promise<void> {
     await prepareGroup(this.#source, this.#settings);
+    await this.#declareTasks();
     for (const change of await this.#schedules.look()) {
       await this.#schedules.apply(change).catch((error: unknown) => {
         // A worker can do its own work beside the schedule of another version.
         if (change.action === "set") throw error;
         this.#report(error);
       });
+    }
+  }
+
+  async #declareTasks(): Promise<void> {
+    await declareTasks(this.#source, this.#source.declarations.tasks.values()).catch((error: unknown) => {
+      if (!this.#stopping.signal.aborted) this.#report(error);
+    });
+  }
+
+  async #keepDeclaring(): Promise<void> {
+    const { signal } = this.#stopping;
+    for (;;) {
+      await sleep(DECLARATION_INTERVAL_MS, signal);
+      if (signal.aborted) return;
+      if (this.#subscriber.isConnected) await this.#declareTasks();
     }
   }
 

@@ -34,7 +34,7 @@ class GroupLimitOptions(EndpointLimitOptions, total=False):
     max_lost_leases: int
     """The leases that an event may lose. They then use no attempt."""
     tasks: Mapping[str, NamedLimitOptions]
-    """The limits of up to 100 tasks, by name. The topic must have one partition."""
+    """The limits of up to 100 tasks, by name."""
     flows: Mapping[str, NamedLimitOptions]
     """The limits of up to 1,000 flows, in place of `flow_concurrency` and `flow_rate`."""
 
@@ -72,6 +72,11 @@ def tasks(topic: str, name: str) -> Operation[GroupTasks]:
     route = path("topics", topic, "groups", name, "tasks")
     answer = yield Request("GET", route, is_own=having("tasks"), is_aggregate=True)
     return decode(GroupTasks, answer)
+
+
+def declare_tasks(topic: str, name: str, tasks: list[Fields]) -> Operation[None]:
+    """Replaces the priorities and flows that a group gives to the calls of its tasks."""
+    yield Request("PUT", path("topics", topic, "groups", name, "tasks"), {"tasks": tasks})
 
 
 def _request(method: str, topic: str, kind: str, name: str, body: Fields | None = None) -> Operation[Limits]:

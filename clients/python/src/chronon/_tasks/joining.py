@@ -5,10 +5,11 @@ import secrets
 import socket
 
 from .._core.cluster import log
-from .._operations import groups, topics
+from .._core.values import present
+from .._operations import groups, limits, topics
 from .._sync.client import Chronon
 from ..errors import ConflictError, InvalidRequestError, NotFoundError
-from .declarations import GroupSettings
+from .declarations import Declarations, GroupSettings
 from .envelope import GROUP
 
 # Workers of two versions that start together may each change the group's settings.
@@ -41,3 +42,12 @@ def prepare_group(client: Chronon, topic: str, settings: GroupSettings) -> None:
                 raise refusal from cause
             log.info("changed the settings of consumer group %r to %s", GROUP, settings)
     ensure()
+
+
+def declare_tasks(client: Chronon, topic: str, declarations: Declarations) -> None:
+    """Lets the priority and the flow of each task hold for the calls that other programs publish."""
+    tasks = []
+    for name, task in declarations.tasks.items():
+        if options := present({"priority": task.job.get("priority"), "flow": task.job.get("flow")}):
+            tasks.append({"name": name, **options})
+    client._transport.run(limits.declare_tasks(topic, GROUP, tasks))

@@ -16,7 +16,7 @@ from .calls import Calls
 from .crons import Crons
 from .declarations import Declarations
 from .envelope import GROUP
-from .joining import prepare_group, worker_name
+from .joining import declare_tasks, prepare_group, worker_name
 from .outbox import relay
 from .runner import Runner
 
@@ -53,6 +53,7 @@ class Rehearsal:
         subscription = Subscription(self._topic, GROUP, options)
 
         prepare_group(self._client, self._topic, self._settings)
+        declare_tasks(self._client, self._topic, self._declarations)
         Crons(self._client, self._topic, self._declarations).reconcile()
         self._relay()
         while not (claimed := self._client._transport.run(subscription.claim(1, lambda row: row))).is_idle:

@@ -16,14 +16,16 @@ from .._tasks.calls import Calls
 from .._tasks.crons import Crons
 from .._tasks.declarations import Declarations
 from .._tasks.envelope import GROUP
-from .._tasks.joining import prepare_group, worker_name
+from .._tasks.joining import declare_tasks, prepare_group, worker_name
 from .._tasks.outbox import relay
 from .._tasks.runner import Runner
-from ..errors import InvalidRequestError, PermissionDeniedError
+from ..errors import ChrononError, InvalidRequestError, PermissionDeniedError
 from .children import Children, Loader
 from .slots import Slots
 
 CRON_PERIOD_SECONDS = 5.0
+# Neither a split nor a restore copies the declarations, and an old worker may have replaced them.
+DECLARATION_PERIOD_SECONDS = 30.0
 LISTING_PAUSE_SECONDS = 0.1
 RELAY_PERIOD_SECONDS = 0.2
 RETRY_PAUSE_SECONDS = 2.0
@@ -88,6 +90,7 @@ class Worker:
             self._start(
                 "crons", lambda: self._repeat("check the schedules", self._reconcile, CRON_PERIOD_SECONDS)
             )
+            self._start("declarations", self._keep_declaring)
             if self._declarations.outbox is not None:
                 self._start(
                     "relay", lambda: self._repeat("relay the outbox", self._relay, RELAY_PERIOD_SECONDS)
@@ -138,7 +141,19 @@ class Worker:
                 slots.submit(delivery)
 
         prepare_group(self._client, self._topic, policy.group_settings(self._declarations))
+        self._declare()
         feed.run(self._joined.set, accept)
+
+    def _declare(self) -> None:
+        try:
+            declare_tasks(self._client, self._topic, self._declarations)
+        except ChrononError as error:
+            log.error("cannot declare the priorities and flows of the tasks: %s", reason_of(error))
+
+    def _keep_declaring(self) -> None:
+        while not self._stopping.wait(DECLARATION_PERIOD_SECONDS):
+            if self.status == "ok":
+                self._declare()
 
     def _repeat(self, purpose: str, job: Callable[[], None], period: float) -> None:
         pause = 0.0
