@@ -87,6 +87,13 @@ mod tests {
         assert_eq!(failures, []);
     }
 
+    #[test]
+    fn fan_outs_and_their_limits_hold() {
+        let count = if std::env::var_os("CHRONON_FULL").is_some() { 400 } else { 8 };
+        let failures = (100..100 + count).filter_map(|seed| Some((seed, super::fan_out::run(seed).err()?)));
+        assert_eq!(Vec::from_iter(failures.take(8)), []);
+    }
+
     /// In this seed, the outage begins 14 s after the reset of the time.
     #[test]
     fn ids_of_schedules_are_copied_within_seconds() {
