@@ -26,29 +26,29 @@ step_no_features() {
 
 # The fuzz workspace has a lock file of its own, and its library runs anywhere.
 step_fuzz_targets() {
-  cargo check -q --manifest-path fuzz/Cargo.toml --locked --all-targets
-  cargo test -q --manifest-path fuzz/Cargo.toml --locked --lib
+  cargo check -q --manifest-path tests/fuzz/Cargo.toml --locked --all-targets
+  cargo test -q --manifest-path tests/fuzz/Cargo.toml --locked --lib
 }
 
 # The workspaces share a target directory, so that the testbed is compiled once.
 step_stores() {
   local guest
   for guest in redb redb/later sqlite; do
-    cargo test -q --manifest-path "guests/$guest/Cargo.toml" --locked --target-dir guests/redb/target
+    cargo test -q --manifest-path "sim/guests/$guest/Cargo.toml" --locked --target-dir sim/guests/redb/target
   done
 }
 
 step_guest() {
-  cargo test -q --manifest-path guests/raft-rs/Cargo.toml --locked
+  cargo test -q --manifest-path sim/guests/raft-rs/Cargo.toml --locked
 }
 
 # Cargo finds the guest's flags only from the guest's folder. A lock file holds one version of
-# openraft 0.9, so the fixed version is built in a copy.
+# openraft 0.9, so the fixed version is built in a copy, which lies equally deep.
 step_openraft() (
-  local target=$PWD/guests/openraft/target copy=$PWD/target/openraft-fixed
+  local target=$PWD/sim/guests/openraft/target copy=$PWD/target/guests/openraft-fixed
   local failure=failures/commit-without-quorum.toml
   unset RUSTFLAGS
-  cd guests/openraft || exit
+  cd sim/guests/openraft || exit
   cargo test -q --locked --target-dir "$target"
   "$target/debug/openraft-0-10" swarm --seeds 30 --check-determinism
   breaks_invariant CommittedOnQuorum "$target/debug/openraft-0-9" replay "$failure"
@@ -73,7 +73,7 @@ breaks_invariant() {
 }
 
 step_peers_bench() {
-  cargo check -q --manifest-path benches/peers/Cargo.toml --locked
+  cargo check -q --manifest-path tests/benches/peers/Cargo.toml --locked
 }
 
 step_install() {
@@ -174,8 +174,8 @@ step_kafka_kills() {
 step_instructions() {
   use_environment outside-clients
   require valgrind
-  python3 benches/instructions.py "$RELEASE_NODE"
-  python3 benches/instructions.py "$RELEASE_NODE" --batched
+  python3 tests/benches/instructions.py "$RELEASE_NODE"
+  python3 tests/benches/instructions.py "$RELEASE_NODE" --batched
 }
 
 step_gunicorn() {

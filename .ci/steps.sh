@@ -45,7 +45,7 @@ step_format() {
 # Only --full builds these workspaces, but a new dependency of the product outdates their lock files.
 step_locks() {
   local lock
-  for lock in fuzz/Cargo.lock benches/*/Cargo.lock guests/*/Cargo.lock guests/redb/later/Cargo.lock; do
+  for lock in tests/fuzz/Cargo.lock tests/benches/*/Cargo.lock sim/guests/*/Cargo.lock sim/guests/redb/later/Cargo.lock; do
     cargo update -q --workspace --locked --manifest-path "${lock%.lock}.toml"
   done
 }
@@ -179,7 +179,7 @@ step_python_lints() {
   use_environment python-lints
   ruff check .
   find . \( -name target -o -name '.?*' -o -name tests -o -name clients -o -name node_modules \) -prune \
-    -o -name '*.py' ! -name 'test_*' -exec mypy --strict --cache-dir target/mypy tests/compat/tools \
+    -o -name '*.py' ! -name 'test_*' -exec mypy --strict --cache-dir target/mypy tests/benches tests/compat/tools \
     tests/docs/generate.py tests/support .github/actions/swarm {} +
 }
 

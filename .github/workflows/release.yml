@@ -1,4 +1,4 @@
-# Creates a GitHub release for a tag such as v0.4.0, with the packages of packaging/build.py and a
+# Creates a GitHub release for a tag such as v0.4.0, with the packages of deploy/packaging/build.py and a
 # container image as its files. Nothing goes to a package or image registry.
 name: release
 
@@ -21,7 +21,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: python3 packaging/build.py --only python-client typescript-client --out packages
+      - run: python3 deploy/packaging/build.py --only python-client typescript-client --out packages
       - uses: actions/upload-artifact@v4
         with:
           name: clients
@@ -74,7 +74,7 @@ jobs:
       - name: Build
         run: |
           rustup target add "$TARGET"
-          python3 packaging/build.py --target "$TARGET" --only wheel npm archive --out packages
+          python3 deploy/packaging/build.py --target "$TARGET" --only wheel npm archive --out packages
           tar -xzf "packages/$NAME.tar.gz"
       - name: Check the commit and overflow checks, and run a short swarm
         run: |

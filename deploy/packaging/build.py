@@ -11,8 +11,6 @@ The programs must be able to run on this machine. Install a package by its path:
 registry, its name may belong to an unrelated project.
 """
 
-# This folder must have no __init__.py, with which it would hide PyPI's `packaging`.
-
 import argparse
 import json
 import os

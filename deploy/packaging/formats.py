@@ -24,7 +24,7 @@ from pathlib import Path
 from commands import run
 from platforms import Platform
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 PROGRAMS = ("chronon", "chronon-sim")
 
 

@@ -22,7 +22,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "tests/support"))
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
 
 from ports import HOST, reserve_port
 from servers import TIMEOUT_S, Failure, positive, redis_command, require, retry, run, scratch, server

@@ -19,7 +19,7 @@ from pathlib import Path
 
 import grpc  # type: ignore[import-untyped]
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "tests/support"))
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
 
 from launcher import ENVIRONMENT, Node
 from waiting import until
@@ -134,7 +134,7 @@ def main() -> None:
     budgets: dict[str, int] = json.loads(BUDGET.read_text()) if BUDGET.exists() else {}
     machine = platform.machine() + ("-batched" if args.batched else "")
     # grpcio looks for proto files where Python looks for modules.
-    sys.path.append(str(Path(__file__).resolve().parent.parent / "proto"))
+    sys.path.append(str(Path(__file__).resolve().parents[2] / "proto"))
     each = measure(args.chronon.resolve(), args.batched, args.profile)
     print(f"{each} instructions to publish, deliver and acknowledge an event")
     if args.batched and each > BATCHED_MAX:

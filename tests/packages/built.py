@@ -9,7 +9,7 @@ import unittest
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-BUILD = (sys.executable, ROOT / "packaging/build.py")
+BUILD = (sys.executable, ROOT / "deploy/packaging/build.py")
 SECONDS_MAX = 300
 
 # run.py sets these.

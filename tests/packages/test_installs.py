@@ -142,10 +142,6 @@ class Wheels(Installation):
                 requirements = message_from_bytes(archive.read(name)).get_all("Requires-Dist", [])
             self.assertNotIn("chronon", " ".join(requirements))
 
-    def test_the_packaging_folder_does_not_hide_the_library(self) -> None:
-        script = "import packaging; print(packaging.__file__)"
-        self.assertIn("site-packages", built.output(self.python, "-c", script, cwd=built.ROOT, env=self.env))
-
 
 class NpmPackages(Installation):
     package: Path

@@ -21,5 +21,5 @@ fn main() -> std::process::ExitCode {
 
 #[cfg(not(tokio_unstable))]
 compile_error!(
-    "runs repeat only with `--cfg tokio_unstable`; run cargo in guests/openraft, without RUSTFLAGS"
+    "runs repeat only with `--cfg tokio_unstable`; run cargo in sim/guests/openraft, without RUSTFLAGS"
 );

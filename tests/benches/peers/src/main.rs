@@ -4,8 +4,8 @@
 //! as values and an instant disk.
 //!
 //! ```text
-//! cargo run --release --manifest-path benches/peers/Cargo.toml                # about a minute
-//! cargo run --release --manifest-path benches/peers/Cargo.toml -- 9 Chronon   # 9 runs, Chronon only
+//! cargo run --release --manifest-path tests/benches/peers/Cargo.toml                # about a minute
+//! cargo run --release --manifest-path tests/benches/peers/Cargo.toml -- 9 Chronon   # 9 runs, Chronon only
 //! ```
 //!
 //! All systems get the same 256-byte commands, window, total count, allocator and build settings
