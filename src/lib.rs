@@ -40,7 +40,7 @@ pub mod gateway {
 
     /// TLS configuration of servers and clients.
     pub mod tls {
-        pub use chronon_frontend::tls::ServerTls;
+        pub use chronon_frontend::shared::tls::ServerTls;
         pub use chronon_wire::tls::{HTTP_2, TlsError, authorities, client};
     }
 }

@@ -69,11 +69,7 @@ impl Connector {
         address: SocketAddr,
         timeout: Duration,
     ) -> Result<(StatusReport, ConsensusReport), ClientError> {
-        // An older node sends only the first report.
-        let decode = |body: &[u8]| {
-            codec::decode(body).or_else(|_| Ok((codec::decode(body)?, ConsensusReport::default())))
-        };
-        self.ask_with(address, timeout, |link| link.ask_for(STATUS_QUESTION, &1_u8), STATUS_ANSWER, decode)
+        self.ask(address, timeout, |link| link.ask_for(STATUS_QUESTION, &1_u8), STATUS_ANSWER)
             .map_err(|error| error.at(address))
     }
 
@@ -317,17 +313,6 @@ impl Connector {
         question: impl FnOnce(&mut Link) -> Result<(), LinkError>,
         answer: u16,
     ) -> Result<T, LinkError> {
-        self.ask_with(address, timeout, question, answer, codec::decode)
-    }
-
-    fn ask_with<T>(
-        &self,
-        address: SocketAddr,
-        timeout: Duration,
-        question: impl FnOnce(&mut Link) -> Result<(), LinkError>,
-        answer: u16,
-        decode: impl FnOnce(&[u8]) -> Result<T, codec::CodecError>,
-    ) -> Result<T, LinkError> {
         let start = Instant::now();
         let mut link = Link::connect(self, address, timeout)?;
         question(&mut link)?;
@@ -335,7 +320,8 @@ impl Connector {
             for frame in link.receive()? {
                 match frame.kind {
                     kind if kind == answer => {
-                        return decode(&frame.body).map_err(|error| LinkError::Invalid(error.to_string()));
+                        return codec::decode(&frame.body)
+                            .map_err(|error| LinkError::Invalid(error.to_string()));
                     }
                     GREETING => {}
                     kind => return Err(LinkError::Invalid(format!("it sent a frame of kind {kind}"))),

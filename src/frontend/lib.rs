@@ -20,7 +20,3 @@ pub mod raft;
 #[doc(hidden)]
 pub mod shared;
 pub mod udp;
-
-// The paths of version 0.2.0.
-pub use self::format as backup_file;
-pub use shared::{host, tls};

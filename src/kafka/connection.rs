@@ -12,7 +12,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use chronon_frontend::host::{Client, Socket};
+use chronon_frontend::shared::host::{Client, Socket};
 use chronon_server::net::listening::{Activity, Call};
 use futures_util::future::LocalBoxFuture;
 use kafka_protocol::messages::ApiKey;

@@ -78,7 +78,7 @@ pub fn variables_read(programs: &Programs, lines: &Lines) -> Lines {
     lines.iter().filter(is_read).cloned().collect()
 }
 
-/// Walks the commands of both programs, their visible aliases included.
+/// Walks the commands of both programs.
 pub fn helps(programs: &Programs) -> Helps {
     let (mut helps, mut commands) = (Helps::new(), vec!["chronon".to_owned(), "chronon-sim".to_owned()]);
     while let Some(command) = commands.pop() {
@@ -86,9 +86,7 @@ pub fn helps(programs: &Programs) -> Helps {
         assert!(output.status.success(), "{command}: {output:?}");
         let help = String::from_utf8(output.stdout).unwrap();
         for entry in subcommands(&help).iter().filter(|entry| !entry.starts_with("help ")) {
-            let aliases = bracketed(entry, "aliases").into_iter().chain(bracketed(entry, "alias"));
-            let names = entry.split(' ').take(1).chain(aliases);
-            commands.extend(names.map(|name| format!("{command} {name}")));
+            commands.extend(entry.split(' ').next().map(|name| format!("{command} {name}")));
         }
         helps.insert(command, help);
     }

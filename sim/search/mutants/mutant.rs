@@ -2,7 +2,6 @@
 //!
 //! ```toml
 //! name = "quorum-one-short"      # must equal the file name
-//! formerly = ["short-quorum"]    # optional: earlier names, which still select it
 //! seen = "A paper or a report."  # the origin of the bug
 //! fault = "power_loss"           # the fault or condition that exposes it, or "none"
 //! what = "An op commits with one durable copy less than a majority."
@@ -25,7 +24,6 @@ use std::path::{Component, Path, PathBuf};
 use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::types::Protocol;
 use chronon_testbed::input::Limit;
-use chronon_testbed::toml_reader::from_toml;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -55,7 +53,6 @@ pub struct Mutant {
     pub consensus: Option<Protocol>,
     /// The hash of the mutant's file.
     pub digest: String,
-    formerly: Vec<String>,
     path: PathBuf,
     text: String,
     edits: Vec<EditShape>,
@@ -65,8 +62,6 @@ pub struct Mutant {
 #[serde(deny_unknown_fields)]
 struct Shape {
     name: Spanned<String>,
-    #[serde(default)]
-    formerly: Vec<String>,
     seen: Spanned<String>,
     fault: Spanned<String>,
     what: Spanned<String>,
@@ -92,7 +87,7 @@ struct EditShape {
 impl Mutant {
     /// Loads the named mutants of the source tree at `root`, or all of them if `names` is empty.
     ///
-    /// Reads `sim/mutants/` and its direct subfolders. A former name selects the renamed mutant.
+    /// Reads `sim/mutants/` and its direct subfolders.
     ///
     /// # Errors
     /// A file is unreadable or invalid, two mutants share a name, or a requested name does not
@@ -102,11 +97,11 @@ impl Mutant {
         let all = paths.iter().map(|path| Self::load(path)).collect::<Result<Vec<_>, _>>()?;
         let mut by_name = SortedMap::new();
         for mutant in &all {
-            for name in mutant.names() {
-                if let Some(other) = by_name.insert(name, mutant) {
-                    let (first, second) = (other.path.display(), mutant.path.display());
-                    return Err(format!("{first} and {second} both use the name `{name}`; rename one"));
-                }
+            let name = &mutant.name;
+            if let Some(other) = by_name.insert(name, mutant) {
+                let first = other.path.display();
+                let second = mutant.path.display();
+                return Err(format!("{first} and {second} both use the name `{name}`; rename one"));
             }
         }
         if names.is_empty() {
@@ -120,11 +115,6 @@ impl Mutant {
         names.iter().map(one).collect()
     }
 
-    /// Returns the current name, then the former ones.
-    pub(super) fn names(&self) -> impl Iterator<Item = &String> {
-        std::iter::once(&self.name).chain(&self.formerly)
-    }
-
     /// Reads one mutant file.
     ///
     /// # Errors
@@ -132,7 +122,7 @@ impl Mutant {
     pub fn load(path: &Path) -> Result<Self, String> {
         let text = Limit::TOML.read_text(path).map_err(|error| format!("{}: {error}", path.display()))?;
         let read = || {
-            let shape: Shape = from_toml(&text).map_err(|error| Located::of_toml(&error, &text))?;
+            let shape: Shape = toml::from_str(&text).map_err(|error| Located::of_toml(&error, &text))?;
             check(&shape, path)?;
             Ok(shape)
         };
@@ -147,7 +137,6 @@ impl Mutant {
             scenario: shape.scenario,
             consensus: shape.consensus,
             digest: blake3::hash(text.as_bytes()).to_hex().as_str().to_owned(),
-            formerly: shape.formerly,
             path: path.to_owned(),
             text,
             edits: shape.edit,
@@ -302,13 +291,12 @@ mod tests {
         result.map_err(|error| error.replace(&file.display().to_string(), "twice.toml"))
     }
 
-    /// Writes a mutant to `path` below the mutants' folder, with extra top-level keys.
-    fn add(root: &Path, path: &str, keys: &str) {
+    /// Writes a mutant to `path` below the mutants' folder.
+    fn add(root: &Path, path: &str) {
         let path = root.join(FOLDER).join(path);
         let name = path.file_stem().and_then(|stem| stem.to_str()).expect("a name");
         fs::create_dir_all(path.parent().expect("a parent")).expect("a folder");
-        fs::write(&path, format!("{}{keys}\n{}", HEAD.replace("twice", name), edit("a", "b")))
-            .expect("a file");
+        fs::write(&path, format!("{}\n{}", HEAD.replace("twice", name), edit("a", "b"))).expect("a file");
     }
 
     fn names(root: &Path, wanted: &[String]) -> Result<Vec<String>, String> {
@@ -316,25 +304,23 @@ mod tests {
     }
 
     #[test]
-    fn mutants_load_from_the_folder_and_its_subfolders_and_by_former_names() {
+    fn mutants_load_from_the_folder_and_its_subfolders() {
         let root = tempfile::tempdir().expect("a folder");
-        add(root.path(), "b.toml", "");
-        add(root.path(), "storage/a.toml", "formerly = ['old']");
+        add(root.path(), "b.toml");
+        add(root.path(), "storage/a.toml");
         assert_eq!(names(root.path(), &[]).expect("mutants"), ["a", "b"]);
-        assert_eq!(names(root.path(), &["old".to_owned()]).expect("a mutant"), ["a"]);
+        assert_eq!(names(root.path(), &["a".to_owned()]).expect("a mutant"), ["a"]);
         let error = names(root.path(), &["c".to_owned()]).expect_err("no such mutant");
         assert_eq!(error, "there is no mutant `c`; the mutants are a, b");
     }
 
     #[test]
-    fn a_current_or_former_name_may_be_used_only_once() {
-        for (path, keys) in [("node/a.toml", ""), ("node/b.toml", "formerly = ['a']")] {
-            let root = tempfile::tempdir().expect("a folder");
-            add(root.path(), "a.toml", "");
-            add(root.path(), path, keys);
-            let error = names(root.path(), &[]).expect_err("a duplicate");
-            assert!(error.ends_with(&format!("{path} both use the name `a`; rename one")), "{error}");
-        }
+    fn a_name_may_be_used_only_once() {
+        let root = tempfile::tempdir().expect("a folder");
+        add(root.path(), "a.toml");
+        add(root.path(), "node/a.toml");
+        let error = names(root.path(), &[]).expect_err("a duplicate");
+        assert!(error.ends_with("node/a.toml both use the name `a`; rename one"), "{error}");
     }
 
     #[test]

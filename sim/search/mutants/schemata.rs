@@ -47,10 +47,8 @@ impl Schemata {
     pub(super) fn of(root: &Path, mutants: &[Mutant]) -> Result<Self, String> {
         let mut schemata = Self::default();
         let mut files = SortedMap::<String, Vec<Variant>>::new();
-        let mut numbers = Vec::new();
         for mutant in mutants {
             let Some(changed) = variants(root, mutant, schemata.names.len()) else { continue };
-            numbers.extend(mutant.names().map(|name| (name.as_str(), schemata.names.len())));
             schemata.names.push(mutant.name.clone());
             for (file, variant) in changed {
                 files.entry(file).or_default().push(variant);
@@ -68,7 +66,7 @@ impl Schemata {
             let mut text =
                 with_variants(&source, &variants).ok_or_else(|| format!("{file} is not valid Rust"))?;
             if roots.contains(&file) {
-                text.push_str(&chooser(&numbers));
+                text.push_str(&chooser(&schemata.names));
             }
             schemata.texts.insert(file, text);
         }
@@ -130,9 +128,8 @@ fn with_variants(source: &str, variants: &[Variant]) -> Option<String> {
     Some(text)
 }
 
-/// Returns the helper functions that the rewritten files call. `numbers` maps names to `match`
-/// arms.
-fn chooser(numbers: &[(&str, usize)]) -> String {
+/// Returns the helper functions that the rewritten files call. A name's index is its `match` arm.
+fn chooser(names: &[String]) -> String {
     format!(
         r#"
 extern crate std;
@@ -141,7 +138,7 @@ extern crate std;
 fn planted() -> usize {{
     static PLANTED: std::sync::LazyLock<usize> = std::sync::LazyLock::new(|| {{
         let Ok(chosen) = std::env::var("{MUTANT_VARIABLE}") else {{ return usize::MAX }};
-        let number = {numbers:?}.iter().find(|(name, _)| *name == chosen).map(|(_, number)| *number);
+        let number = {names:?}.iter().position(|name| *name == chosen);
         number.unwrap_or_else(|| {{
             std::eprintln!("{MUTANT_VARIABLE}: there is no mutant `{{chosen}}` in this build");
             std::process::exit({WRONG_USAGE})
@@ -209,7 +206,7 @@ fn main() {
         let mutants = edits.map(|(name, find, replace)| {
             let file = root.join(format!("{name}.toml"));
             let edit = format!("{{ file = '{CRATE_ROOT}', find = '{find}', replace = '{replace}' }}");
-            let text = format!("name = '{name}'\nformerly = ['old-{name}']\nseen = 's'\nfault = 'none'\nwhat = 'w'\nedit = [{edit}]");
+            let text = format!("name = '{name}'\nseen = 's'\nfault = 'none'\nwhat = 'w'\nedit = [{edit}]");
             fs::write(&file, text).expect("a file");
             Mutant::load(&file).expect("a mutant")
         });
@@ -233,7 +230,6 @@ fn main() {
         assert_eq!(run(None), (Some(0), "3 4 20 15".to_owned()));
         assert_eq!(run(Some("short")).1, "2 4 20 15");
         assert_eq!(run(Some("all")).1, "5 4 20 15");
-        assert_eq!(run(Some("old-all")).1, "5 4 20 15");
         assert_eq!(run(Some("first")).1, "3 1 20 15");
         assert_eq!(run(Some("constant")), (Some(2), String::new()));
     }

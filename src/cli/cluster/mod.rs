@@ -61,11 +61,9 @@ pub(super) enum ClusterVerb {
     /// First format the node with `chronon format --join` and the cluster's --consensus and
     /// --consensus-group, and start it. It copies the log of each consensus group as a learner, and then
     /// becomes a voter. With placement, it gets only its share of them.
-    #[command(visible_alias = "add-node")]
     #[command(after_help = "chronon cluster add 4 --address 10.0.0.4:9200 --nodes 10.0.0.1:9100")]
     Add(AddArgs),
     /// Remove a node from every consensus group.
-    #[command(visible_alias = "remove-node")]
     #[command(after_help = "chronon cluster remove 3 --nodes 10.0.0.1:9100")]
     Remove(RemoveArgs),
     /// Replace a node that is dead or has lost its disk with a new node.

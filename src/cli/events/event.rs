@@ -87,13 +87,10 @@ enum State {
     /// Waiting for a consumer with free capacity.
     Buffered,
     /// Delivered to a consumer, and not yet acknowledged.
-    #[value(alias = "processing")]
     Open,
     /// Failed, and waiting for a retry; `event show` calls this `resting`.
-    #[value(name = "backoff", aliases = ["resting", "failed-retryable", "failed_retryable"])]
-    Resting,
+    Backoff,
     /// Failed for good: a dead letter.
-    #[value(aliases = ["failed-terminal", "failed_terminal"])]
     Dead,
     /// A consumer acknowledged it.
     Processed,
@@ -266,7 +263,7 @@ impl State {
             Self::Ready => "READY",
             Self::Buffered => "BUFFERED",
             Self::Open => "PROCESSING",
-            Self::Resting => "FAILED_RETRYABLE",
+            Self::Backoff => "FAILED_RETRYABLE",
             Self::Dead => "DEAD",
             Self::Processed => "PROCESSED",
             Self::Skipped => "SKIPPED",
@@ -278,17 +275,6 @@ impl State {
     }
 }
 
-const NEED_A_GROUP: [&str; 10] = [
-    "buffered",
-    "open",
-    "processing",
-    "backoff",
-    "resting",
-    "failed-retryable",
-    "failed_retryable",
-    "dead",
-    "failed-terminal",
-    "failed_terminal",
-];
+const NEED_A_GROUP: [&str; 4] = ["buffered", "open", "backoff", "dead"];
 /// The status codes with which a stream ends when the connection to its gateway is lost.
 const LOST: [Code; 4] = [Code::Unavailable, Code::Unknown, Code::Internal, Code::Cancelled];

@@ -59,7 +59,7 @@ pub(crate) enum TlsVerb {
 pub(crate) struct InitArgs {
     /// The nodes, each with a host name or IP address that its gRPC and HTTP clients use. Repeat an
     /// id for more hosts. Loopback is always included, and the value of `peers` is accepted.
-    #[arg(long = "node", alias = "peers", value_name = "ID[=HOST],...", value_delimiter = ',')]
+    #[arg(long = "node", value_name = "ID[=HOST],...", value_delimiter = ',')]
     #[arg(default_value = "1,2,3", value_parser = node_and_host)]
     nodes: Vec<(NodeId, Option<String>)>,
     #[command(flatten)]

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use chronon_frontend::host::MemoryShare;
+use chronon_frontend::shared::host::MemoryShare;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 

@@ -74,10 +74,9 @@ def write_one_node(program: Path, out: Path) -> None:
         (folder / "key").write_text(secrets.token_hex(32))
         cluster.ask("cluster", "backup", f"{folder}/backup")
         cluster.ask("cluster", "backup", f"{folder}/encrypted", f"--key-file={folder}/key")
-        cluster.ask("cluster", "backup", f"{folder}/format-1", "--backup-format=1")
         cluster.client_env["CHRONON_CONTEXTS"] = f"{folder}/saved-contexts.toml"
         cluster.ask("context", "set", "shop", "--server=127.0.0.1:1", "--nodes=127.0.0.1:2")
-        files = ["backup", "encrypted", "format-1", "key", "saved-contexts.toml", "tokens.json"]
+        files = ["backup", "encrypted", "key", "saved-contexts.toml", "tokens.json"]
         pack(folder, files, out / "backup.tar.xz")
         stop_and_pack(cluster, signal.SIGKILL, out / "one-node.tar.xz")
 

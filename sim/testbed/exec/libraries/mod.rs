@@ -17,9 +17,7 @@ pub(super) struct InitArgs {
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum Language {
-    #[value(alias = "py")]
     Python,
-    #[value(alias = "js")]
     Javascript,
 }
 

@@ -36,7 +36,7 @@ pub(crate) struct BackupArgs {
     /// can read a file, because it holds the endpoints' secrets.
     file: PathBuf,
     /// Write nothing: check the existing file without a cluster, and show what it holds.
-    #[arg(long, conflicts_with_all = ["topics", "backup_format", "partial", "overwrite"])]
+    #[arg(long, conflicts_with_all = ["topics", "partial", "overwrite"])]
     verify: bool,
     /// Back up only this topic; may be repeated [default: all topics, and access control].
     #[arg(long = "topic", value_name = "TOPIC")]
@@ -47,9 +47,6 @@ pub(crate) struct BackupArgs {
     /// Replace whatever has this name [default: only an earlier backup of the same cluster and topics].
     #[arg(long)]
     overwrite: bool,
-    /// The backup format, which can only be 2.
-    #[arg(long, value_name = "N", hide = true)]
-    backup_format: Option<u32>,
     /// Encrypt the backup with the key in this file, which `openssl rand -hex 32` makes. With --verify,
     /// decrypt it.
     #[arg(long, value_name = "FILE")]
@@ -72,7 +69,6 @@ pub(crate) fn backup(args: &BackupArgs, output: output::Format) -> anyhow::Resul
     if args.verify {
         return verify(args);
     }
-    args.backup_format.map_or(Ok(()), Format::check_written)?;
     let key = args.key_file.as_deref().map(Key::read).transpose()?;
     let Written { records, events, left_out, transactions_left_out } = match remote::url_of(&args.file) {
         Some(url) => write_object(url, args, key.as_ref()),

@@ -18,7 +18,7 @@ pub(in crate::events) struct FilterArgs {
     #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
     flow: Option<String>,
     /// Select only events with this metadata; may be repeated, and all must match.
-    #[arg(long, alias = "filter", value_name = "KEY=VALUE", value_parser = pair)]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     meta: Vec<(String, String)>,
     /// Select only events that are due at or after this time, as in 2026-12-24T18:00:00Z.
     #[arg(long, value_name = "TIME")]

@@ -27,7 +27,7 @@ pub(in crate::events) struct JobArgs {
     #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
     backoff: Option<Duration>,
     /// The longest delay between retries [default: the consumer group's].
-    #[arg(long, alias = "backoff-max", value_name = "SPAN", value_parser = fixed_span)]
+    #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
     max_backoff: Option<Duration>,
     /// Shorten each backoff by up to this share, 0 to 100 [default: the consumer group's].
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(0..=100))]
