@@ -1,12 +1,10 @@
 //! Parses JSON events: one object after another, as in JSON Lines, or one array of objects.
-//!
-//! Leading zeros in numbers and form feeds between tokens are accepted, although JSON forbids them.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-use serde::Deserializer;
 use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use super::record::{DEPTH_MAX, EVENT_BYTES_MAX, Flaw, Member, NOT_AN_INTEGER, Record, Sink};
@@ -19,12 +17,8 @@ pub(super) fn read(text: &str, sink: Sink<'_>) -> Result<(), Flaw> {
     let is_array = text[start..].starts_with('[');
     let mut offset = skip_space(start + usize::from(is_array));
     while offset < text.len() && !(is_array && text[offset..].starts_with(']')) {
-        let end = end_of_object(text, offset)?;
-        let event = &text[offset..end];
-        match record(event, offset) {
-            Ok(record) => sink(record)?,
-            Err(_) => sink(record(&normalized(event), offset)?)?,
-        }
+        let (record, end) = record(text, offset)?;
+        sink(record)?;
         offset = skip_space(end);
         if is_array && text[offset..].starts_with(',') {
             offset = skip_space(offset + 1);
@@ -48,47 +42,33 @@ pub(super) fn value(text: &str) -> Option<Value> {
     parser.end().is_ok().then_some(value)
 }
 
-/// Returns the offset after the object that starts at `start`. If it has no end, returns the end of
-/// its first line, so that the parser reports the error there and not in a later event.
-fn end_of_object(text: &str, start: usize) -> Result<usize, Flaw> {
-    if !text[start..].starts_with('{') {
+/// Parses the event at `start`, and returns it with the offset after it.
+fn record(file: &str, start: usize) -> Result<(Record<'_>, usize), Flaw> {
+    if !file[start..].starts_with('{') {
         return Err(Flaw::new(start, "expected `{`, the start of an event"));
     }
-    let (mut depth, mut in_string, mut escaped) = (0_usize, false, false);
-    let mut line_end = None;
-    for (offset, byte) in (start..).zip(text[start..].bytes().take(EVENT_BYTES_MAX)) {
-        match byte {
-            b'\n' if in_string => return Ok(offset),
-            b'\n' => line_end = line_end.or(Some(offset)),
-            _ if in_string => {
-                in_string = escaped || byte != b'"';
-                escaped = !escaped && byte == b'\\';
+    let limit = file.floor_char_boundary(start + EVENT_BYTES_MAX);
+    let mut stream = serde_json::Deserializer::from_str(&file[start..limit]).into_iter();
+    let Event(sources) = match stream.next().expect("an event starts here") {
+        Ok(event) => event,
+        Err(error) if error.is_eof() && limit < file.len() => return Err(Flaw::too_long(start)),
+        Err(error) => {
+            let mut flaw = flaw(&error, &file[start..], start);
+            // A missing `}` shows only in the next event.
+            if error.line() > 1 {
+                let line = file[..start].split('\n').count();
+                flaw.what += &format!(", in the event that starts on line {line}");
             }
-            b'"' => in_string = true,
-            b'{' => depth += 1,
-            b'}' if depth == 1 => return Ok(offset + 1),
-            b'}' => depth -= 1,
-            _ => {}
+            return Err(flaw);
         }
-    }
-    let text_end = (text.len() - start <= EVENT_BYTES_MAX).then_some(text.len());
-    line_end.or(text_end).ok_or_else(|| Flaw::too_long(start))
-}
-
-/// Parses the object `event`, which starts at `offset` of the file.
-fn record(event: &str, offset: usize) -> Result<Record<'_>, Flaw> {
-    let mut parser = serde_json::Deserializer::from_str(event);
-    let raw = parser.deserialize_map(EventVisitor).map_err(|error| flaw(&error, event, offset))?;
-    let members = raw.into_iter().map(|(name, text)| {
-        // A raw value is a slice of the event, so its address locates it.
-        let offset = offset + (text.as_ptr().addr() - event.as_ptr().addr());
-        let parse =
-            |text: &str| ValueVisitor { depth: 1 }.deserialize(&mut serde_json::Deserializer::from_str(text));
-        // serde_json takes `-0` for a fraction.
-        let value = parse(text).or_else(|_| parse(&normalized(text)));
+    };
+    let members = sources.into_iter().map(|(name, text)| {
+        // A raw value is a slice of the file, so its address locates it.
+        let offset = text.as_ptr().addr() - file.as_ptr().addr();
+        let value = ValueVisitor { depth: 1 }.deserialize(&mut serde_json::Deserializer::from_str(text));
         (name, Member { offset, text, value: value.map_err(|error| flaw(&error, text, offset)) })
     });
-    Ok(Record { offset, members: members.collect() })
+    Ok((Record { offset: start, members: members.collect() }, start + stream.byte_offset()))
 }
 
 /// Converts an error in `part`, which starts at `offset` of the file.
@@ -100,37 +80,16 @@ fn flaw(error: &serde_json::Error, part: &str, offset: usize) -> Flaw {
     Flaw::new(offset + lines + error.column().saturating_sub(1), what)
 }
 
-/// Rewrites form feeds as spaces and integers in canonical form (`007`, `-0`). Offsets do not move.
-fn normalized(event: &str) -> String {
-    let is_in_number = |c: char| c.is_ascii_digit() || "-+.eE".contains(c);
-    let (mut text, mut rest) = (String::with_capacity(event.len()), event);
-    let (mut in_string, mut escaped) = (false, false);
-    while let Some(c) = rest.chars().next() {
-        let mut length = c.len_utf8();
-        if in_string {
-            in_string = escaped || c != '"';
-            escaped = !escaped && c == '\\';
-            text.push(c);
-        } else if c == '-' || c.is_ascii_digit() {
-            length = rest.find(|c| !is_in_number(c)).unwrap_or(rest.len());
-            match rest[..length].parse::<i64>() {
-                Ok(number) => {
-                    let digits = number.to_string();
-                    text.push_str(&digits);
-                    text.extend(std::iter::repeat_n(' ', length - digits.len()));
-                }
-                Err(_) => text.push_str(&rest[..length]),
-            }
-        } else {
-            in_string = c == '"';
-            text.push(if c == '\u{c}' { ' ' } else { c });
-        }
-        rest = &rest[length..];
+/// The source text of each member of an event.
+struct Event<'a>(BTreeMap<String, &'a str>);
+
+impl<'de> Deserialize<'de> for Event<'de> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_map(EventVisitor).map(Self)
     }
-    text
 }
 
-/// Visitor for the object of an event. It returns the source text of each member.
+/// Unlike the visitor of a plain map, it refuses a duplicate key.
 struct EventVisitor;
 
 impl<'de> Visitor<'de> for EventVisitor {
@@ -192,8 +151,13 @@ impl<'de> Visitor<'de> for ValueVisitor {
         i64::try_from(number).map(Value::Int).map_err(|_| E::custom(NOT_AN_INTEGER))
     }
 
-    fn visit_f64<E: Error>(self, _number: f64) -> Result<Value, E> {
-        Err(E::custom(NOT_AN_INTEGER))
+    fn visit_f64<E: Error>(self, number: f64) -> Result<Value, E> {
+        // serde_json takes `-0` for a fraction.
+        if number == 0.0 && number.is_sign_negative() {
+            Ok(Value::Int(0))
+        } else {
+            Err(E::custom(NOT_AN_INTEGER))
+        }
     }
 
     fn visit_str<E>(self, text: &str) -> Result<Value, E> {
