@@ -29,10 +29,10 @@ jobs:
           - { name: protocols, steps: launcher grpc http ingest objects managed kafka stored-kafka }
           - { name: clients, steps: client-lints clients packages console manual }
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       # The step `objects` installs its S3 server with it.
       - if: contains(matrix.steps, 'objects')
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
       - uses: ./.github/actions/check
         with:
           name: ${{ matrix.name }}
@@ -49,7 +49,7 @@ jobs:
           - { name: macOS, runner: macos-latest, flags: --workspace }
           - { name: no default features, runner: ubuntu-latest, flags: -p chronon --no-default-features }
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/rust
       - run: cargo check --locked --lib --bins ${{ matrix.flags }}
       - name: Test the server without io_uring

@@ -38,7 +38,7 @@ jobs:
           - { name: clusters, steps: upgrades growth kafka-kills }
           - { name: load, steps: instructions gunicorn schedules }
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # The compatibility tests build the releases from the git history.
           fetch-depth: 0
@@ -54,10 +54,10 @@ jobs:
     outputs:
       start: ${{ steps.seeds.outputs.start }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/rust
       - run: cargo build --release --locked -p chronon-sim
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: chronon-sim
           path: target/release/chronon-sim
@@ -74,7 +74,7 @@ jobs:
       matrix:
         shard: [1, 2, 3, 4, 5, 6, 7, 8]
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: chronon-sim
       - name: Run one shard of the swarm
@@ -85,7 +85,7 @@ jobs:
           ./chronon-sim swarm --start "${{ needs.build.outputs.start }}" --for "${{ inputs.span || '2h' }}" \
             --shard "${{ matrix.shard }}/$SHARDS" --out results || status=$?
           case "$status" in 0 | 1[0-5]) ;; *) exit "$status" ;; esac
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: results-${{ matrix.shard }}
           path: results
@@ -95,7 +95,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: chronon-sim
       - name: Try every crash point on small clusters
@@ -110,7 +110,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 120
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: chronon-sim
       - name: Inject more corruption than the design tolerates
@@ -123,8 +123,8 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           path: downloaded
       - name: Merge the shards, failing on new failures or unreached coverage marks
@@ -140,7 +140,7 @@ jobs:
             | while read -r seed; do
                 downloaded/chronon-sim/chronon-sim replay "$seed" --html "reports/$seed.html" || true
               done
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: failure()
         with:
           name: reports
@@ -150,7 +150,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 350
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/rust
       - name: Check that the simulator finds every mutant outside sim/mutants/everyday
         run: >-
@@ -161,7 +161,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 350
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/rust
       - name: Check that exhaust finds the mutants that name it
         run: cargo run --release --locked -p chronon-sim -- mutants --exhaust

@@ -18,11 +18,11 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 15
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: python3 deploy/packaging/build.py --only python-client typescript-client --out packages
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: clients
           path: packages
@@ -44,7 +44,7 @@ jobs:
       TARGET: ${{ matrix.target }}
       NAME: chronon-${{ github.ref_name }}-${{ matrix.target }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Let git read the commit, although the runner's user owns the checkout
@@ -64,11 +64,11 @@ jobs:
       - name: Install Python in the container
         if: matrix.container
         run: apt-get update -qq && apt-get install -qq -y python3 python3-pip
-      - uses: actions/setup-python@v5
+      - uses: actions/setup-python@v7
         if: ${{ !matrix.container }}
         with:
           python-version: "3.11"
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       - name: Build
@@ -84,13 +84,13 @@ jobs:
             grep -qx "overflow checks: on" version.txt
           done
           "$NAME/bin/chronon-sim" swarm --seeds 40 --check-determinism
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: clients
           path: packages
       - name: Install the packages and use them
         run: python3 tests/packages/run.py "$NAME/bin" --packages packages -v
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.target }}
           path: |
@@ -106,10 +106,10 @@ jobs:
       NAME: chronon-${{ github.ref_name }}-x86_64-unknown-linux-gnu
       IMAGE: chronon:${{ github.ref_name }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: x86_64-unknown-linux-gnu
       - name: Build the image from the archive's programs
@@ -126,7 +126,7 @@ jobs:
           test "$(docker wait node)" = 0
       - name: Save the image for `docker load`
         run: docker save "$IMAGE" | gzip > "chronon-image-$GITHUB_REF_NAME-linux-amd64.tar.gz"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: image
           path: chronon-image-*.tar.gz
@@ -140,7 +140,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           merge-multiple: true
       - name: Create the release, with checksums

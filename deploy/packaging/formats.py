@@ -83,6 +83,7 @@ def write_npm_package(release: Release, out: Path, compression: int) -> None:
         "version": release.version,
         "description": SUMMARY,
         "license": release.license,
+        "engines": {"node": ">=26"},
         "bin": {program: f"bin/{program}" for program in PROGRAMS},
         # Yarn would otherwise keep the programs in a zip file, where they cannot run.
         "preferUnplugged": True,

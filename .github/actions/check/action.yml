@@ -13,7 +13,7 @@ runs:
   using: composite
   steps:
     - uses: ./.github/actions/rust
-    - uses: actions/setup-node@v4
+    - uses: actions/setup-node@v7
       with:
         node-version: 26
     - uses: taiki-e/install-action@v2
@@ -27,7 +27,7 @@ runs:
       env:
         # The fault-injection tests need root, so they run through sudo.
         CHRONON_SUDO: "1"
-    - uses: actions/upload-artifact@v4
+    - uses: actions/upload-artifact@v7
       if: failure()
       with:
         name: logs-${{ inputs.name }}

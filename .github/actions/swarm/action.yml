@@ -30,7 +30,7 @@ runs:
         SWARM_NODE: ${{ inputs.node }}
         SWARM_SHRINK_FOR: ${{ inputs.shrink-for }}
         SWARM_OUT: ${{ inputs.name }}
-    - uses: actions/upload-artifact@v4
+    - uses: actions/upload-artifact@v7
       if: always()
       with:
         name: ${{ inputs.name }}
