@@ -13,12 +13,11 @@
 //! Indexes do not nest: each lookup reads one index.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Read};
+use std::fs;
+use std::io;
 use std::path::{Component, Path, PathBuf};
 
 use chronon_core::collections::sorted::Order as _;
-use chronon_testbed::toml_reader::from_toml;
 use toml::Spanned;
 
 use super::error::Located;
@@ -83,22 +82,15 @@ pub(crate) fn toml_files(folder: &Path) -> Result<Vec<PathBuf>, String> {
 impl Index {
     fn read(folder: &Path) -> Result<Self, String> {
         let path = folder.join(INDEX);
-        let file = match File::open(&path) {
+        let text = match chronon_text::read_text(&path, INDEX_BYTES_MAX) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
-            opened => opened.map_err(with_path(&path))?,
+            read => read.map_err(with_path(&path))?,
         };
-        let mut text = String::new();
-        file.take(INDEX_BYTES_MAX + 1).read_to_string(&mut text).map_err(with_path(&path))?;
         Self::parse(&text).map_err(|error| error.show(&path.display().to_string(), &text))
     }
 
     fn parse(text: &str) -> Result<Self, Located> {
-        if text.len() as u64 > INDEX_BYTES_MAX {
-            return Err(Located::nowhere(format!(
-                "a scenario index file may have at most {INDEX_BYTES_MAX} bytes"
-            )));
-        }
-        let index: Self = from_toml(text).map_err(|error| Located::of_toml(&error, text))?;
+        let index: Self = toml::from_str(text).map_err(|error| Located::of_toml(&error, text))?;
         for path in index.folders.iter().chain(index.moved.values()) {
             if !path.get_ref().components().all(|part| matches!(part, Component::Normal(_))) {
                 let what =
@@ -123,7 +115,7 @@ mod tests {
     use std::fs;
     use std::path::{Path, PathBuf};
 
-    use super::{INDEX, INDEX_BYTES_MAX, Index, files_of};
+    use super::{INDEX, Index, files_of};
     use crate::scenario::Scenario;
     use crate::standard;
 
@@ -179,7 +171,6 @@ mod tests {
             ("folders = ['../a']", "scenarios.index:1:12: the path must be relative"),
             ("moved = { a = '/a' }", "scenarios.index:1:15: the path must be relative"),
             ("folders = ['absent']", "absent: No such file"),
-            (&"\n".repeat(INDEX_BYTES_MAX as usize + 1), "at most 1048576 bytes"),
         ] {
             fs::write(folder.path().join(INDEX), index).expect("a file");
             let error = files_of(folder.path()).expect_err(expected);

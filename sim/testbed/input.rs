@@ -24,7 +24,7 @@ impl Limit {
     }
 
     pub fn read_text(self, path: &Path) -> io::Result<String> {
-        String::from_utf8(self.read_file(path)?).map_err(|error| io::Error::other(error.utf8_error()))
+        Ok(chronon_text::decode(&self.read_file(path)?)?.into_owned())
     }
 
     pub fn read_file(self, path: &Path) -> io::Result<Vec<u8>> {
@@ -71,7 +71,7 @@ impl Limit {
 
 /// Returns true if a scenario file has its seed in the form that `--save` and `shrink` write.
 pub fn is_saved_scenario(text: &str) -> bool {
-    text.trim_start_matches('\u{feff}').lines().any(|line| line.starts_with("seed = \""))
+    text.lines().any(|line| line.starts_with("seed = \""))
 }
 
 /// Leaves out the middle of each line of a message that is too long to read.

@@ -1,8 +1,6 @@
 //! The file of saved contexts: a TOML file that only its owner may read, because it holds tokens.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::Read as _;
 use std::path::PathBuf;
 
 use anyhow::Context as _;
@@ -35,13 +33,11 @@ pub(crate) struct Profile {
 impl Contexts {
     /// Reads the file. A missing one has no contexts.
     pub(crate) fn load() -> anyhow::Result<Self> {
-        let (Some(path), mut text) = (path(), String::new()) else { return Ok(Self::default()) };
-        match File::open(&path)
-            .and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_string(&mut text))
-        {
+        let Some(path) = path() else { return Ok(Self::default()) };
+        match chronon_text::read_text(&path, FILE_BYTES_MAX as u64) {
             // A service may have no home directory of its own.
             Err(_) if !path.exists() => Ok(Self::default()),
-            read => read.map_err(Into::into).and_then(|_| Self::parse(&text)),
+            read => read.map_err(Into::into).and_then(|text| Self::parse(&text)),
         }
         .with_context(|| format!("cannot read the contexts in {}", path.display()))
     }
@@ -68,7 +64,6 @@ impl Contexts {
     }
 
     fn parse(text: &str) -> anyhow::Result<Self> {
-        anyhow::ensure!(text.len() <= FILE_BYTES_MAX, "the file exceeds 1 MiB");
         // The full error would quote a line, which may hold a token.
         let table: Table =
             text.parse().map_err(|error: toml::de::Error| anyhow::anyhow!("{}", error.message()))?;

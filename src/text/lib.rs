@@ -1,9 +1,10 @@
-//! Parsing and formatting of times, spans and time zones, escaping of text for terminals, and the
-//! text of `--version`.
+//! Parsing and formatting of times, spans and time zones, decoding of files, escaping of text for
+//! terminals, and the text of `--version`.
 //!
 //! Every flag, variable and key of `chronon` and `chronon-sim` that takes a time or a span is read
 //! here. No function reads a clock. `docs/reference/time-syntax.md` lists the accepted forms.
 
+mod encoding;
 mod escape;
 mod lookalikes;
 mod printed;
@@ -17,6 +18,7 @@ mod zone;
 
 use std::fmt;
 
+pub use encoding::{Undecodable, decode, read_text};
 pub use escape::{escape_block, escape_line, shell_word};
 pub use jiff::tz::TimeZone;
 pub use lookalikes::toml_lookalike;

@@ -1,5 +1,6 @@
 //! Tables of inputs as people write them, and seeded property tests.
 
+mod encoding;
 mod escape;
 mod rate;
 mod span;

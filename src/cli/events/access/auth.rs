@@ -1,7 +1,5 @@
 //! `chronon auth`: turns access control on and off, shows it, and recovers the administrator.
 
-use std::fs::File;
-use std::io::Read as _;
 use std::path::PathBuf;
 
 use anyhow::Context as _;
@@ -179,15 +177,13 @@ fn jwt(args: &JwtArgs) -> anyhow::Result<Answer> {
     if let Some(path) = &args.keys {
         let is_url = path.starts_with("https:") || path.starts_with("http:");
         anyhow::ensure!(!is_url || path.exists(), "--keys takes a file; give a URL with --keys-url");
-        let read = File::open(path)
-            .and_then(|file| file.take(KEY_SET_BYTES_MAX + 1).read_to_string(&mut request.key_set));
-        let bytes = read.with_context(|| format!("cannot read {}", path.display()))? as u64;
+        request.key_set = chronon_text::read_text(path, KEY_SET_BYTES_MAX)
+            .with_context(|| format!("cannot read {}", path.display()))?;
         anyhow::ensure!(
-            (1..=KEY_SET_BYTES_MAX).contains(&bytes),
-            "{} must have 1 byte to 64 KiB",
+            !request.key_set.is_empty(),
+            "{} is empty; give a file with a key set",
             path.display()
         );
-        request.key_set = request.key_set.trim_start_matches('\u{feff}').to_owned();
         for reason in KeySet::parse(&request.key_set).map_err(anyhow::Error::msg)?.skipped {
             warn(format_args!("{reason}, so the JWTs that it signs will be refused"));
         }

@@ -6,7 +6,6 @@
 //!
 //! The last chunk is shorter than the others and is sealed as the last, so truncation is detected.
 
-use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::Path;
 
@@ -22,18 +21,16 @@ pub(super) const MAGIC: &[u8; 17] = b"chronon sealed 1\n";
 pub(super) struct Key([u8; 32]);
 
 impl Key {
-    /// Derives the key from a file's text. A byte order mark and surrounding white space are ignored.
+    /// Derives the key from a file's text. Its encoding and surrounding white space do not count.
     pub(super) fn read(path: &Path) -> anyhow::Result<Self> {
-        let mut bytes = Vec::new();
-        let read = File::open(path).and_then(|file| file.take(KEY_BYTES_MAX + 1).read_to_end(&mut bytes));
-        let length = read.with_context(|| format!("cannot read the key file {}", path.display()))?;
-        let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).trim_ascii();
+        let contents = chronon_text::read_text(path, KEY_BYTES_MAX).with_context(|| {
+            format!("cannot read the key file {}, which `openssl rand -hex 32` makes", path.display())
+        })?;
+        let text = contents.as_bytes().trim_ascii();
         ensure!(
-            length as u64 <= KEY_BYTES_MAX
-                && text.len() >= KEY_BYTES_MIN
-                && text.iter().all(u8::is_ascii_graphic),
+            text.len() >= KEY_BYTES_MIN && text.iter().all(u8::is_ascii_graphic),
             "the key file {0} must be one line of {KEY_BYTES_MIN} to {KEY_BYTES_MAX} random ASCII characters \
-             without spaces, not UTF-16 or binary; make one with `openssl rand -hex 32`",
+             without spaces; make one with `openssl rand -hex 32`",
             path.display()
         );
         Ok(Self(*Hash::of_pieces(&[b"chronon backup key 1", text]).as_bytes()))

@@ -4,11 +4,11 @@ use std::io::{BufRead as _, BufReader, Read};
 
 use anyhow::ensure;
 
-use super::encoding::{self, Encoding};
+use super::encoding::{self, BUFFER_BYTES, Decoded, Encoding};
 
 pub(super) struct Lines {
     input: BufReader<Box<dyn Read>>,
-    encoding: Encoding,
+    is_converted: bool,
     number: u64,
 }
 
@@ -23,8 +23,8 @@ pub(super) struct Line {
 
 impl Lines {
     pub(super) fn new(input: Box<dyn Read>, given: Option<Encoding>) -> anyhow::Result<Self> {
-        let input = BufReader::with_capacity(BUFFER_BYTES, encoding::detect(input, given)?);
-        Ok(Self { input, encoding: given.unwrap_or(Encoding::Utf8), number: 0 })
+        let Decoded { input, is_converted } = encoding::decode(input, given)?;
+        Ok(Self { input: BufReader::with_capacity(BUFFER_BYTES, input), is_converted, number: 0 })
     }
 
     pub(super) fn next(&mut self) -> anyhow::Result<Option<Line>> {
@@ -52,7 +52,11 @@ impl Lines {
         if bytes.ends_with(&[DOS_END_OF_FILE]) {
             bytes.pop();
         }
-        let (text, is_valid) = self.encoding.decode(bytes);
+        let (text, is_valid) = match String::from_utf8(bytes) {
+            Ok(text) if self.is_converted && text.contains(char::REPLACEMENT_CHARACTER) => (text, false),
+            Ok(text) => (text, true),
+            Err(error) => (String::from_utf8_lossy(error.as_bytes()).into_owned(), false),
+        };
         Ok((!text.is_empty()).then_some(Line { number: self.number, text, is_valid }))
     }
 
@@ -76,5 +80,4 @@ impl Lines {
 pub(super) const ROW_BYTES_MAX: usize = 8 << 20;
 pub(super) const NOT_UNICODE: &str =
     "the text is not valid UTF-8 or UTF-16; save the file as CSV UTF-8, or give --encoding windows-1252";
-const BUFFER_BYTES: usize = 256 << 10;
 const DOS_END_OF_FILE: u8 = 0x1a;

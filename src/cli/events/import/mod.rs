@@ -68,7 +68,7 @@ pub(super) struct ImportArgs {
     /// The rows whose time has passed or is empty, and so are due at once [default: refuse].
     #[arg(long, value_name = "ACTION", requires = "file", conflicts_with_all = OF_ONE_EVENT, help_heading = HEADING)]
     past: Option<Past>,
-    /// The encoding of the file [default: UTF-8, or UTF-16 if the file starts like it].
+    /// The encoding of a file that has no byte order mark [default: utf-8].
     #[arg(long, ignore_case = true, requires = "file", conflicts_with_all = OF_ONE_EVENT, help_heading = HEADING)]
     encoding: Option<Encoding>,
 }

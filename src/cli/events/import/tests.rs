@@ -11,6 +11,7 @@ use proptest::sample::select;
 use proptest::test_runner::RngSeed;
 
 use super::dates::DateOrder;
+use super::encoding::Encoding;
 use super::lines::{Lines, ROW_BYTES_MAX};
 use super::row::Reading;
 use super::rows::Rows;
@@ -42,6 +43,41 @@ fn error(file: &str) -> String {
         }
         Err(error) => error.to_string(),
     }
+}
+
+/// Returns the text of each line, or `None` for one that is invalid.
+fn decoded(file: &[u8], given: Option<Encoding>) -> anyhow::Result<Vec<Option<String>>> {
+    let mut lines = Lines::new(Box::new(Cursor::new(file.to_vec())), given)?;
+    let mut texts = Vec::new();
+    while let Some(line) = lines.next()? {
+        texts.push(line.is_valid.then(|| line.text.trim_end().to_owned()));
+    }
+    Ok(texts)
+}
+
+#[test]
+fn an_encoding_without_a_mark_needs_its_flag() {
+    let expected = [Some("a".to_owned()), Some("€".to_owned())];
+    for (file, encoding, remedy) in [
+        (b"a\0\n\0\xac\x20", Encoding::Utf16Le, "--encoding utf-16le"),
+        (b"\0a\0\n\x20\xac", Encoding::Utf16Be, "--encoding utf-16be"),
+    ] {
+        assert!(decoded(file, None).unwrap_err().to_string().ends_with(remedy));
+        assert_eq!(decoded(file, Some(encoding)).unwrap(), expected);
+    }
+    assert_eq!(decoded(b"a\n\x80", None).unwrap(), [Some("a".to_owned()), None]);
+    assert_eq!(decoded(b"a\n\x80", Some(Encoding::Windows1252)).unwrap(), expected);
+    assert_eq!(decoded("\u{feff}a\n€".as_bytes(), Some(Encoding::Windows1252)).unwrap(), expected);
+}
+
+#[test]
+fn only_the_line_with_a_damaged_character_is_invalid() {
+    assert_eq!(decoded(b"\xff\xfe\0\xd8\n\0a\0", None).unwrap(), [None, Some("a".to_owned())]);
+    assert_eq!(decoded(b"\xff\xfea\0\n\0b", None).unwrap(), [Some("a".to_owned()), None]);
+    assert_eq!(
+        decoded(b"\xef\xbb\xbf\xff\n\xef\xbf\xbd", None).unwrap(),
+        [None, Some("\u{fffd}".to_owned())]
+    );
 }
 
 #[test]
@@ -142,7 +178,7 @@ proptest! {
         payloads in vec("[a ,;\t|\"\r\nü😀]{1,8}", 1..5),
         delimiter in select(vec![",", ";", "\t", "|"]),
         ending in select(vec!["\n", "\r\n", "\r"]),
-        encoding in 0..5,
+        encoding in 0..4,
     ) {
         let mut text = format!("Title{ending}{delimiter}{ending}ID{delimiter}Payload");
         for (id, payload) in payloads.iter().enumerate() {
@@ -152,8 +188,7 @@ proptest! {
         let file: Vec<u8> = match encoding {
             0 => text.into(),
             1 => marked.into(),
-            2 => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-            3 => marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            2 => marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
             _ => marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
         };
         let read = parse(file, None).unwrap().into_iter().map(|(_, event)| event.unwrap().payload);

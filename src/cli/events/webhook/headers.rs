@@ -2,11 +2,9 @@
 
 use std::convert::Infallible;
 use std::fmt;
-use std::fs::File;
-use std::io::Read as _;
 use std::str::FromStr;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 
 use chronon_wire::proto::ext::HttpHeader;
 
@@ -22,10 +20,8 @@ pub(crate) fn read_headers(flags: &[HeaderArg]) -> anyhow::Result<Vec<HttpHeader
             headers.push(parse(flag).context("--header must be 'NAME: VALUE', or @FILE")?);
             continue;
         };
-        let mut text = String::new();
-        let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text));
-        let bytes = read.with_context(|| format!("cannot read headers from {path}"))?;
-        ensure!(bytes as u64 <= FILE_BYTES_MAX, "{path} has more than {FILE_BYTES_MAX} bytes of headers");
+        let text = chronon_text::read_text(path.as_ref(), FILE_BYTES_MAX)
+            .with_context(|| format!("cannot read headers from {path}"))?;
         for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()) {
             headers
                 .push(parse(line).with_context(|| format!("line {number} of {path} must be NAME: VALUE"))?);

@@ -126,8 +126,8 @@ impl KeyFetcher {
             *next_fetch = Instant::now() + FETCH_PAUSE;
         }
         let body = self.poster.fetch(url, KEY_SET_BYTES_MAX, FETCH_TIMEOUT).await?;
-        let text = str::from_utf8(&body).map_err(|_| "the key set is not UTF-8")?;
-        Ok(text.trim_start_matches('\u{feff}').to_owned())
+        let text = chronon_text::decode(&body).map_err(|error| format!("the key set, {error}"))?;
+        Ok(text.into_owned())
     }
 }
 

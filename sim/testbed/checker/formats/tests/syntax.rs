@@ -37,15 +37,17 @@ fn every_layout_of_every_format_is_detected() {
 #[test]
 fn every_encoding_and_line_end_gives_the_same_history() {
     for (text, end) in [JSON, EDN, TEXT].iter().flat_map(|text| ["\n", "\r\n", "\r"].map(|end| (text, end))) {
-        for mark in ["", "\u{feff}"] {
-            let text = format!("{mark}{}", text.replace('\n', end));
-            assert_eq!(told(&text), WRITE, "{text:?}");
-            for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
-                assert_eq!(told(text.encode_utf16().flat_map(bytes).collect::<Vec<_>>()), WRITE, "{text:?}");
-            }
+        let text = text.replace('\n', end);
+        let marked = format!("\u{feff}{text}");
+        assert_eq!(told(&text), WRITE, "{text:?}");
+        assert_eq!(told(&marked), WRITE, "{text:?}");
+        for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+            let utf16 = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(bytes));
+            assert_eq!(told(utf16(&marked)), WRITE, "{text:?}");
+            assert!(refused(utf16(&text)).contains("UTF-16 without a byte order mark"), "{text:?}");
         }
     }
-    assert!(refused(b"{}\n{\"a\xe9").starts_with("line 2, column 4: the byte 0xe9 is not UTF-8"));
+    assert!(refused(b"{}\n{\"a\xe9").starts_with("line 2, column 4: the text is not UTF-8"));
     assert!(refused(b"\xff\xfe{\0\0\xd8").starts_with("line 1, column 2: the text is not valid UTF-16"));
     assert!(refused(b"\x1f\x8b\x08").contains("a gzip file"));
 }
@@ -58,7 +60,7 @@ fn every_kind_of_value_is_parsed() {
             [
                 (r#"[-0,-2,[],{"c":null,"d":true}]"#, r#"[0,-2,[],{"c":null,"d":true}]"#),
                 (r#""x\"}\\\u00e9\ud83d\ude00""#, r#""x\"}\\é😀""#),
-                ("\u{c}[007,-01,-0,\"00\"]", r#"[7,-1,0,"00"]"#),
+                (r#"[ 7, "00" ]"#, r#"[7,"00"]"#),
             ],
         ),
         (
@@ -100,7 +102,12 @@ fn a_syntax_error_has_its_line_and_column() {
         (r#"{"a":1 "b":2}"#.to_owned(), "line 1, column 8: expected `,` or `}`"),
         (r#"{"a":1,"a":2}"#.to_owned(), "line 1, column 10: duplicate key \"a\""),
         ("{\n\"a\":\"\\q\"}".to_owned(), "line 2, column 7: invalid escape"),
-        (JSON.replacen('}', "", 1), "line 1, column 50: EOF while parsing an object"),
+        (
+            JSON.replacen('}', "", 1),
+            "line 2, column 1: expected `,` or `}`, in the event that starts on line 1",
+        ),
+        (JSON[..50].to_owned(), "line 1, column 50: EOF while parsing an object"),
+        (JSON.replacen('7', "007", 1), "line 1, column 51: invalid number"),
         (JSON.replacen('7', "1.5", 1), "line 1, column 52: expected a signed 64-bit integer"),
         (JSON.replacen('7', "9223372036854775808", 1), "line 1, column 68: expected a signed 64-bit"),
         (JSON.replacen('7', r#"{"b":1,"b":2}"#, 1), "line 1, column 59: duplicate key \"b\""),
