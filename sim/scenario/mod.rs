@@ -54,7 +54,6 @@ use std::path::Path;
 
 use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, NodeId, PLACED_NODES_MAX, Protocol};
 use chronon_testbed::input::{Limit, is_saved_scenario};
-use chronon_testbed::toml_reader::from_toml;
 
 use crate::config::{Asks, CLIENTS_MAX, Fork, GROUPS_MAX, NODES_MAX, Setup};
 use crate::faults::plan::kind::sort_plan;
@@ -97,7 +96,7 @@ impl Scenario {
     }
 
     pub(crate) fn parse(text: &str, kinds: &[&str]) -> Result<Self, Located> {
-        let mut file: File = from_toml(text).map_err(|error| Located::of_toml(&error, text))?;
+        let mut file: File = toml::from_str(text).map_err(|error| Located::of_toml(&error, text))?;
         let is_placed = file.placement.is_some();
         let nodes = nodes(&file.cluster.nodes, if is_placed { PLACED_NODES_MAX as u32 } else { NODES_MAX })?;
         let mut config = quiet_run(&nodes, &[]);

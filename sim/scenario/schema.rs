@@ -153,7 +153,6 @@ mod tests {
         Dropped, EndpointShape, LinkShape, NodeShape, NodesShape, Number, Protocol, Share, Span, SpanText,
         Spanned, Word,
     };
-    use chronon_testbed::toml_reader::from_toml;
 
     /// Gives each type with a parser of its own the schema of the type that it is written as.
     macro_rules! written_as {
@@ -224,7 +223,7 @@ mod tests {
         let Some(properties) = schema["properties"].as_object() else { return 0 };
         let error = |table: Value| {
             let text = toml::to_string(&file(table)).expect("a table");
-            from_toml::<File>(&text).err().map_or_else(String::new, |error| error.message().to_owned())
+            toml::from_str::<File>(&text).err().map_or_else(String::new, |error| error.message().to_owned())
         };
         let accepted = derived_keys(derived);
         let listed: BTreeSet<&str> = properties.keys().map(|key| current_name(key)).collect();

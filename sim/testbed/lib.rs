@@ -50,8 +50,6 @@ pub mod runtime;
 pub mod search;
 pub mod store;
 pub mod time;
-#[doc(hidden)]
-pub mod toml_reader;
 pub mod units;
 
 pub use commands::{Swarm, SwarmReport};

@@ -19,7 +19,6 @@ use std::path::Path;
 use chronon_core::types::Mark;
 use chronon_testbed::input::Limit;
 use chronon_testbed::search::swarm::KnownFailure;
-use chronon_testbed::toml_reader::from_toml;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -63,7 +62,7 @@ impl Known {
 
     fn read(text: &str) -> Result<Self, Located> {
         let File { failure: failures, mark } =
-            from_toml(text).map_err(|error| Located::of_toml(&error, text))?;
+            toml::from_str(text).map_err(|error| Located::of_toml(&error, text))?;
         let marks = mark.into_iter().map(|MarkShape { text, why }| {
             let known = AnyMark::named(text.get_ref());
             let what = || {

@@ -20,7 +20,6 @@ use crate::search::results_file::{LineError, read_json, read_lines};
 use crate::search::swarm::{
     self, Campaign, Header, Junit, KnownFailure, Merge, RESULTS, RunRecord, SwarmOptions, Verdicts,
 };
-use crate::toml_reader::from_toml;
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct SwarmArgs {
@@ -55,7 +54,7 @@ impl MergeArgs {
         let Some(path) = &self.known else { return Ok(Vec::new()) };
         let refuse = |error: String| format!("--known {}: {}", path.display(), abridged(&error));
         let text = Limit::TOML.read_text(path).map_err(|error| refuse(error.to_string()))?;
-        Ok(from_toml::<KnownFile>(&text).map_err(|error| refuse(error.to_string()))?.failure)
+        Ok(toml::from_str::<KnownFile>(&text).map_err(|error| refuse(error.to_string()))?.failure)
     }
 
     pub(super) fn prepare_junit(&self, program: &str) -> Result<(), String> {

@@ -16,7 +16,6 @@ use crate::env::net::NetModel;
 use crate::process::io::Call;
 use crate::process::settings::{Links, Settings};
 use crate::time::{MICROSECOND, MILLISECOND};
-use crate::toml_reader::from_toml;
 use crate::units::{parse_seed, parse_span, show_span};
 
 #[derive(Deserialize)]
@@ -117,7 +116,7 @@ impl Scenario {
         if text.len() as u64 > FILE_BYTES_MAX {
             return Err(format!("a scenario may have at most {FILE_BYTES_MAX} bytes"));
         }
-        let file: File = from_toml(text).map_err(|error| error.to_string().trim_end().to_owned())?;
+        let file: File = toml::from_str(text).map_err(|error| error.to_string().trim_end().to_owned())?;
         let mut scenario = file.settings(profile)?;
         let at_line = |offset: usize, error: String| {
             format!("line {}: {error}", text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1)

@@ -12,7 +12,6 @@ use super::{
 use crate::files::fault::{Aim, Fault, FaultKind, Loss};
 use crate::process::{one_of, within};
 use crate::store::invariant;
-use crate::toml_reader::from_toml;
 use crate::units::parse_seed;
 
 #[derive(Deserialize)]
@@ -59,7 +58,7 @@ impl Scenario {
         if text.len() as u64 > FILE_BYTES_MAX {
             return Err(format!("a scenario may have at most {FILE_BYTES_MAX} bytes"));
         }
-        let file: File = from_toml(text).map_err(|error| error.to_string().trim_end().to_owned())?;
+        let file: File = toml::from_str(text).map_err(|error| error.to_string().trim_end().to_owned())?;
         file.options.iter().try_for_each(|name| one_of("option", name, &profile.all_options()))?;
         file.ignore.iter().try_for_each(|name| one_of("invariant", name, &invariant::NAMES))?;
         within("the number of steps", file.steps.len(), 0..=STEPS_MAX)?;
