@@ -41,7 +41,7 @@ use crate::shared::transactions::metadata;
 use crate::shared::{Gateway, Serving};
 use context::Context;
 use problem::{Code, Problem};
-use route::Route;
+use route::Routes;
 
 /// The settings of the API on a node that has a broker.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ pub struct ApiOptions {
 /// The API of one node.
 pub(super) struct Api {
     options: Option<(ApiOptions, Port)>,
-    routes: Vec<Route>,
+    routes: Routes,
     jobs: Arc<Jobs>,
     document: OnceLock<Bytes>,
 }
@@ -106,7 +106,7 @@ impl Api {
             );
             (options, port)
         });
-        Self { options, routes: routes::all(), jobs: Arc::default(), document: OnceLock::new() }
+        Self { options, routes: Routes::new(routes::all()), jobs: Arc::default(), document: OnceLock::new() }
     }
 
     /// Returns true unless the node knows that the API is off. One that has just started does not
@@ -167,7 +167,7 @@ impl Api {
             options.check_without_credential(client, head)?;
         }
         origin::check_site(&head.headers, &options.hosts)?;
-        let (route, parameters) = route::find(&self.routes, &head.method, path)?;
+        let (route, parameters) = self.routes.find(&head.method, path)?;
         metadata::check_use(path, &head.headers)?;
         let rejection = broker.state().rejection(route.class);
         if let Some(why) = rejection {
@@ -223,7 +223,7 @@ impl Api {
         if method != Method::GET && method != Method::HEAD {
             return Err(route::wrong_method(method, &["GET", "HEAD"]));
         }
-        let document = self.document.get_or_init(|| openapi::document(&self.routes).to_string().into());
+        let document = self.document.get_or_init(|| openapi::document(&self.routes.all).to_string().into());
         Ok(reply::response(StatusCode::OK, reply::JSON, document.clone().into()))
     }
 }
@@ -239,7 +239,6 @@ impl ApiOptions {
     }
 }
 
-/// Returns true if the request has `Prefer: respond-async` (RFC 7240).
 fn no_answer() -> Problem {
     let why = format!("this node's broker has not answered within {ANSWER_TIMEOUT:?}; retry on another node");
     Problem::new(Code::Unavailable, why)

@@ -1,9 +1,12 @@
 //! Binds a method and a path to a handler. The handler's signature gives the types of the query,
 //! the body and the reply, for decoding and for the OpenAPI document alike.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use axum::http::Method;
 use axum::response::Response;
 use futures_util::future::BoxFuture;
+use matchit::Router;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -158,32 +161,60 @@ fn answer<R: Reply>(reply: impl Future<Output = Result<R, Problem>> + Send + 'st
     })
 }
 
-/// Returns the route of a request, with the parameters of its path.
-pub(super) fn find<'a>(
-    routes: &'a [Route],
-    method: &Method,
-    requested: &str,
-) -> Result<(&'a Route, Parameters), Problem> {
-    let escaped;
-    let requested = if routes.iter().any(|route| path::matches(route.method_and_path().1, requested)) {
-        requested
-    } else {
-        escaped = path::escape_event_id(requested).ok_or_else(|| unknown(requested))?;
-        &escaped
-    };
-    let mut allowed = Vec::new();
-    for route in routes {
-        let (own, template) = route.method_and_path();
-        if path::matches(template, requested) {
-            // The server leaves the body out of its answer to HEAD.
-            let methods: &[&str] = if own == "GET" { &["GET", "HEAD"] } else { &[own] };
-            if methods.contains(&method.as_str()) {
-                return Ok((route, path::parameters(template, requested)?));
+/// All routes of the API.
+pub(super) struct Routes {
+    pub all: Vec<Route>,
+    /// Indexes of `all`. Each method has its own router, because one's fixed segment may be another's parameter.
+    by_method: BTreeMap<&'static str, Router<usize>>,
+}
+
+impl Routes {
+    pub(super) fn new(all: Vec<Route>) -> Self {
+        let mut by_method = BTreeMap::<_, Router<usize>>::new();
+        for (index, route) in all.iter().enumerate() {
+            let (method, template) = route.method_and_path();
+            by_method
+                .entry(method)
+                .or_default()
+                .insert(template, index)
+                .expect("each route has its own path");
+        }
+        Self { all, by_method }
+    }
+
+    /// Returns the route of a request, with the parameters of its path.
+    pub(super) fn find(&self, method: &Method, requested: &str) -> Result<(&Route, Parameters), Problem> {
+        // The server leaves the body out of its answer to HEAD.
+        let name = if method == Method::HEAD { "GET" } else { method.as_str() };
+        if let Some(found) = self.by_method.get(name).and_then(|router| router.at(requested).ok()) {
+            let route = &self.all[*found.value];
+            let mut parameters = Parameters::new();
+            for (name, (_, segment)) in path::names(route.method_and_path().1).zip(found.params.iter()) {
+                parameters.push((name, path::parameter(name, segment)?));
             }
-            allowed.extend_from_slice(methods);
+            return Ok((route, parameters));
+        }
+        let allowed = self.methods_of(requested);
+        if !allowed.is_empty() {
+            return Err(wrong_method(method, &allowed));
+        }
+        match path::escape_event_id(requested) {
+            Some(escaped) if escaped != requested => self.find(method, &escaped),
+            _ => Err(unknown(requested)),
         }
     }
-    Err(if allowed.is_empty() { unknown(requested) } else { wrong_method(method, &allowed) })
+
+    /// Returns the methods that a path takes, in the order of their routes.
+    fn methods_of(&self, requested: &str) -> Vec<&'static str> {
+        let found = self.by_method.values().filter_map(|router| router.at(requested).ok());
+        let mut methods = Vec::new();
+        for index in BTreeSet::from_iter(found.map(|found| *found.value)) {
+            let (method, _) = self.all[index].method_and_path();
+            methods.push(method);
+            methods.extend((method == "GET").then_some("HEAD"));
+        }
+        methods
+    }
 }
 
 pub(super) fn unknown(path: &str) -> Problem {
@@ -201,3 +232,43 @@ pub(super) fn wrong_method(method: &Method, allowed: &[&str]) -> Problem {
 }
 
 const BODY_BYTES_MAX: usize = 1 << 20;
+
+#[cfg(test)]
+mod tests {
+    use axum::http::Method;
+
+    use super::{Routes, path};
+    use crate::http::api::routes;
+
+    #[test]
+    fn each_route_is_found_even_if_its_parameters_are_words_of_other_routes() {
+        let routes = Routes::new(routes::all());
+        let words = routes.all.iter().flat_map(|route| route.method_and_path().1.split('/').skip(1));
+        for word in std::collections::BTreeSet::from_iter(words) {
+            for route in &routes.all {
+                let (method, template) = route.method_and_path();
+                let segments =
+                    template.split('/').map(|part| if part.starts_with('{') { word } else { part });
+                let requested = Vec::from_iter(segments).join("/");
+                let (found, parameters) = routes.find(&method.parse().unwrap(), &requested).unwrap();
+                assert_eq!(found.name, route.name, "{requested}");
+                assert_eq!(
+                    parameters,
+                    Vec::from_iter(path::names(template).map(|name| (name, word.to_owned())))
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_path_matches_only_with_all_its_segments() {
+        let routes = Routes::new(routes::all());
+        for requested in
+            ["/v1/topics/", "/v1/topics//events", "/v1/topics/a/", "/v1/topics/a/b/events", "/v2/topics"]
+        {
+            assert!(routes.find(&Method::GET, requested).is_err(), "{requested}");
+        }
+        let (_, parameters) = routes.find(&Method::HEAD, "/v1/topics/a%2Fb/events/c/d").unwrap();
+        assert_eq!(parameters, [("topic", "a/b".to_owned()), ("id", "c/d".to_owned())]);
+    }
+}

@@ -1,33 +1,23 @@
-//! Matches paths against templates such as `/v1/topics/{topic}`.
+//! Decodes the parameters of a path, such as `topic` in `/v1/topics/{topic}`.
 //!
-//! A path is split before it is decoded, so a parameter may hold `%2F`.
+//! A path is matched before it is decoded, so a parameter may hold `%2F`.
 
 use percent_encoding::percent_decode_str;
 
 use crate::http::api::problem::Problem;
 
-pub(crate) fn matches(template: &str, path: &str) -> bool {
-    let mut segments = path.split('/');
-    let fits = |part| {
-        segments.next().is_some_and(|own| if name(part).is_some() { !own.is_empty() } else { own == part })
-    };
-    template.split('/').all(fits) && segments.next().is_none()
-}
-
 /// Returns the names of a template's parameters.
 pub(crate) fn names(template: &str) -> impl Iterator<Item = &str> {
-    template.split('/').filter_map(name)
+    template.split('/').filter_map(|part| part.strip_circumfix('{', '}'))
 }
 
-/// Decodes the parameters of a path that matches the template.
-pub(crate) fn parameters<'a>(template: &'a str, path: &str) -> Result<Vec<(&'a str, String)>, Problem> {
-    let named = template.split('/').zip(path.split('/')).filter_map(|(part, own)| Some((name(part)?, own)));
-    let parameter = |(name, segment): (&'a str, &str)| match segment {
+/// Decodes the segment that the parameter `name` has matched.
+pub(crate) fn parameter(name: &str, segment: &str) -> Result<String, Problem> {
+    match segment {
         // Clients remove the segments `.` and `..` from a URL, even if they are percent-encoded.
-        "=." | "=.." => Ok((name, segment[1..].to_owned())),
-        _ => unescape(segment).map(|text| (name, text)).map_err(|why| Problem::invalid(name, why)),
-    };
-    named.map(parameter).collect()
+        "=." | "=.." => Ok(segment[1..].to_owned()),
+        _ => unescape(segment).map_err(|reason| Problem::invalid(name, reason)),
+    }
 }
 
 /// Encodes the slashes of an event's id again, after a proxy has decoded them. Returns `None` for the
@@ -48,8 +38,4 @@ pub(super) fn unescape(text: &str) -> Result<String, &'static str> {
         return Err("a `%` must be followed by two hexadecimal digits; write the character itself as %25");
     }
     percent_decode_str(text).decode_utf8().map(Into::into).map_err(|_| "it is not percent-encoded UTF-8")
-}
-
-fn name(part: &str) -> Option<&str> {
-    part.strip_prefix('{')?.strip_suffix('}')
 }

@@ -56,23 +56,18 @@ fn any_name_survives_a_path_and_a_query() {
     for _ in 0..2000 {
         let text = odd_text(&mut prng);
         let encoded = utf8_percent_encode(&text, NON_ALPHANUMERIC).to_string();
-        let requested = format!("/v1/{encoded}/x");
-        assert!(path::matches("/v1/{id}/x", &requested), "{requested}");
-        assert_eq!(path::parameters("/v1/{id}/x", &requested).unwrap(), [("id", text.clone())]);
+        assert_eq!(path::parameter("id", &encoded).unwrap(), text);
         assert_eq!(query::decode::<Sample>(&format!("text={encoded}")).unwrap().text, Some(text));
     }
 }
 
 #[test]
-fn a_path_matches_only_with_all_its_segments() {
-    for other in ["/v1//x", "/v1/a", "/v1/a/x/", "/v1/a/b/x", "/v2/a/x"] {
-        assert!(!path::matches("/v1/{id}/x", other), "{other}");
-    }
+fn a_segment_is_decoded_or_refused() {
     for (segment, id) in [("=..", ".."), ("=.", "."), ("%3D.", "=."), ("a+b", "a+b")] {
-        assert_eq!(path::parameters("/{id}", &format!("/{segment}")).unwrap()[0].1, id);
+        assert_eq!(path::parameter("id", segment).unwrap(), id);
     }
-    for broken in ["/100%", "/%zz", "/%ff", "/%aü"] {
-        assert_eq!(field_of(path::parameters("/{id}", broken)), "id", "{broken}");
+    for broken in ["100%", "%zz", "%ff", "%aü"] {
+        assert_eq!(field_of(path::parameter("id", broken)), "id", "{broken}");
     }
 }
 
