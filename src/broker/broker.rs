@@ -12,13 +12,14 @@ use crate::api::{CallId, Credential, Item, Refused, Request, Response};
 use crate::calls::Calls;
 use crate::config::Config;
 use crate::consumer::Subscriptions;
-use crate::controllers::{Controllers, Endpoints};
+use crate::controllers::Controllers;
 use crate::drain::{Drain, ServingState};
 use crate::io::{Effect, Input, LocalStatus};
 use crate::publisher::Publisher;
 use crate::scheduler::Owner;
 use crate::shared::Shared;
 use crate::units::nanos;
+use crate::webhooks::Endpoints;
 
 /// The event logic of one node. A clone continues exactly like the original.
 #[derive(Clone)]

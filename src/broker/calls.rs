@@ -4,20 +4,18 @@ use chronon_core::collections::sorted::SortedMap;
 
 use crate::access::{ADMIN_RESERVE, Viewer};
 use crate::api::{CallId, EventFilter, Refused, Request, Response, Span};
-use crate::operations::endpoints::Intake;
-use crate::operations::webhook_ids;
-use crate::operations::{cancel, group_limits, outcomes, tasks};
-use crate::report::Holdings;
-
 use crate::coordination::{groups as kafka_groups, producers, settings as kafka_settings, transactions};
 use crate::operations::{
-    access, dead_letters, endpoints, fates, groups, ids, listing, partitions, schedules, search, split,
-    topics, webhooks,
+    access, cancel, dead_letters, fates, group_limits, groups, ids, listing, outcomes, partitions, search,
+    split, tasks, topics,
 };
+use crate::report::Holdings;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
 use crate::task::{Context, Step, TaskId, Tasks};
-use crate::{cluster, consumer, jobs, logs, placement};
+use crate::webhooks::endpoints::{self, Intake};
+use crate::webhooks::{single, webhook_ids};
+use crate::{backup, cluster, consumer, logs, long_calls, placement, schedules};
 
 /// The calls that run as tasks.
 #[derive(Clone)]
@@ -176,7 +174,7 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         RescheduleEvents(request) => ids::reschedule(cx, call, request),
         GetScheduled(request) => ids::get_scheduled(cx, call, request),
         CancelUnfinished(request) => cancel::unfinished(cx, call, request),
-        CancelMatching(request) => jobs::cancel_matching(cx, call, request),
+        CancelMatching(request) => long_calls::cancel_matching(cx, call, request),
         SearchEvents(request) => listing::search(cx, call, &request.listing, &request.filter),
         SetGroupLimits(request) => group_limits::set(cx, request),
         DescribeGroupJobs(request) => group_limits::describe(cx, call, request),
@@ -188,12 +186,12 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         ListEvents(request) => listing::search(cx, call, request, &EventFilter::default()),
         DescribeEvents(request) => fates::describe(cx, call, request),
         WatchEvent(request) => fates::watch(cx, call, request),
-        Replay(request) => jobs::replay(cx, call, request),
-        SyncPartition(request) => jobs::sync(cx, call, request),
+        Replay(request) => long_calls::replay(cx, call, request),
+        SyncPartition(request) => long_calls::sync(cx, call, request),
         InspectEvent(request) => search::inspect(cx, call, request),
         FindEvents(request) => search::find(cx, call, viewer, request),
         ListDue(request) => search::due(cx, call, viewer, request),
-        Tail(request) => jobs::tail(cx, call, request),
+        Tail(request) => long_calls::tail(cx, call, request),
 
         CreateGroup(request) => groups::create(cx, request),
         AlterGroup(request) => groups::alter(cx, request),
@@ -206,11 +204,11 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         ListDead(request) => dead_letters::list(cx, call, request),
         GetDead(request) => dead_letters::get(cx, call, request),
         ResolveDead(request) => dead_letters::resolve(cx, request),
-        RedriveMatching(request) => jobs::redrive(cx, call, request),
+        RedriveMatching(request) => long_calls::redrive(cx, call, request),
 
         SetSchedule(request) => schedules::set(cx, viewer, request),
         UpdateSchedule(request) => schedules::update(cx, viewer, request),
-        ListRuns(request) => outcomes::runs(cx, call, request),
+        ListRuns(request) => schedules::runs(cx, call, request),
         GetSchedule(request) => schedules::get(cx, request),
         ListSchedules(request) => schedules::list(cx, call, request),
         PauseSchedule(request) => schedules::pause(cx, request),
@@ -221,20 +219,20 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         SetEndpoint(request) => endpoints::in_turn(cx, &request.topic, &request.name, |cx| endpoints::set(cx, request, Intake::default())),
         RemoveEndpoint(request) => endpoints::in_turn(cx, &request.topic, &request.name, |cx| endpoints::remove(cx, request)),
         ListEndpoints(request) => endpoints::list(cx, viewer, request),
-        ScheduleWebhook(request) => webhooks::schedule(cx, call, viewer, request),
-        SendWebhook(request) => webhooks::send(cx, call, viewer, request),
+        ScheduleWebhook(request) => single::schedule(cx, call, viewer, request),
+        SendWebhook(request) => single::send(cx, call, viewer, request),
         SetFilteredEndpoint(request) => endpoints::in_turn(cx, &request.endpoint.topic, &request.endpoint.name,
             |cx| endpoints::set(cx, &request.endpoint, Intake::of(request))),
-        GetClock(_) => jobs::cluster_time(cx),
-        AdvanceClock(request) => jobs::advance_clock(cx, request),
+        GetClock(_) => long_calls::cluster_time(cx),
+        AdvanceClock(request) => long_calls::advance_clock(cx, request),
 
         ClusterStatus(_) => cluster::state(cx),
         TransferLeader(request) => cluster::transfer(cx, request.group, request.to),
-        ChangeNodes(request) => jobs::change_nodes(cx, call, request),
+        ChangeNodes(request) => long_calls::change_nodes(cx, call, request),
         DescribePlacement(_) => placement::describe(cx),
         ChangePlacement(request) => access::activate_for_placement(cx, request).and_then(|()| placement::change(cx, &request.change)),
-        Backup(request) => jobs::back_up(cx, call, request),
-        Restore(request) => jobs::restore(cx, request),
+        Backup(request) => backup::back_up(cx, call, request),
+        Restore(request) => backup::restore(cx, request),
 
         GetJwtIssuer(_) => access::jwt_issuer(cx),
         SetJwtIssuer(request) => access::set_jwt_issuer(cx, request),

@@ -16,15 +16,17 @@
 //! |---|---|
 //! | Interface | [`api`], [`io`], [`config`], [`report`], [`drain`], [`recording`] |
 //! | Rules that other crates drive | `kafka`, `membership`, `validate` |
-//! | Calls | `access`, `calls`, `operations`, `jobs`, `publisher`, `consumer`, `logs`, `coordination` |
-//! | Background work | `controllers` |
-//! | Procedures | `topics`, `notices`, `cluster`, `placement`, `recurrence` |
+//! | Dispatch | `calls`, `controllers` |
+//! | Features | `backup`, `webhooks`, `schedules`, `publisher`, `consumer`, `logs`, `coordination`, `access` |
+//! | Other calls | `operations`, `long_calls` |
+//! | Procedures | `topics`, `notices`, `cluster`, `placement`, `portions`, `recurrence` |
 //! | Foundation | `task`, `shared`, [`records`], `format`, `redaction`, `router`, `scheduler` |
 //!
 //! This crate is internal and has no stable API. `docs/internals/broker.md` explains the design.
 
 mod access;
 pub mod api;
+mod backup;
 mod batches;
 mod broker;
 mod calls;
@@ -37,10 +39,10 @@ pub mod drain;
 #[doc(hidden)]
 pub mod format;
 pub mod io;
-mod jobs;
 #[doc(hidden)]
 pub mod kafka;
 mod logs;
+mod long_calls;
 #[doc(hidden)]
 pub mod membership;
 mod notices;
@@ -55,6 +57,7 @@ mod redaction;
 pub mod report;
 mod router;
 mod scheduler;
+mod schedules;
 mod shared;
 mod task;
 mod topics;
@@ -62,6 +65,7 @@ pub mod trace_context;
 mod units;
 #[doc(hidden)]
 pub mod validate;
+mod webhooks;
 
 pub use broker::{Broker, NoEventGroups};
 pub use format::hide_headers_in;

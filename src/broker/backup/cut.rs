@@ -23,9 +23,10 @@ use chronon_core::types::{GroupId, NodeId, Op, Timestamp};
 use crate::api::{
     Backup, CallId, Coverage, INTENT_TOPIC_PREFIX, KnownTopic, LeftOutPartitions, Partition, Refused,
 };
+use crate::schedules::{self, ScheduleRecord};
 use crate::shared::{Placement, Shared};
 use crate::task::{Catch, Context, Next, Step, encoded};
-use crate::topics::{Outage, ScheduleRecord};
+use crate::topics::Outage;
 use crate::units::{millis, nanos};
 use crate::{coordination, topics};
 
@@ -175,19 +176,19 @@ impl States {
         known: &Arc<KnownTopic>,
     ) -> Step<Arc<Vec<ScheduleRecord>>> {
         if matches!(self, Self::Live) {
-            return topics::locate_schedules(cx, known, "", usize::MAX, &Outage::default());
+            return schedules::locate_schedules(cx, known, "", usize::MAX, &Outage::default());
         }
         cx.scope(|cx| {
             let partitions = self.partitions(cx.placement(), known);
             let records = cx.each(&partitions, |cx, partition| {
-                let rows = topics::all_schedules(cx, &partition.state_name(), &|cx, query| {
+                let rows = schedules::all_schedules(cx, &partition.state_name(), &|cx, query| {
                     self.fates(cx, partition, query)
                 })?;
                 cx.each(&rows, |cx, row| ScheduleRecord::of(cx, partition, row))
             })?;
             let records: Vec<&ScheduleRecord> = records.iter().flat_map(|records| records.iter()).collect();
             let home_of = |name: &str| cx.placement().partition_of(known, name);
-            let mut defining = topics::defining_records(&records, |name| home_of(name).position());
+            let mut defining = schedules::defining_records(&records, |name| home_of(name).position());
             // A schedule goes on running in the partition of its key while its home is down.
             let homeless = records
                 .into_iter()

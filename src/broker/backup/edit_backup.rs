@@ -8,6 +8,7 @@ use std::sync::Arc;
 use chronon_core::events::RecurringView;
 
 use crate::api::{Coverage, Partition, Refused};
+use crate::schedules;
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
 
@@ -35,7 +36,7 @@ fn read_when_repaired<T: Clone + Send + Sync + 'static>(
     let result = cx.repeat(None, |cx, result| {
         let before = schedules(cx, partition)?;
         if !before.is_empty()
-            && let Some(name) = topics::finish_edits_of_all(cx, topic, &before)?
+            && let Some(name) = schedules::finish_edits_of_all(cx, topic, &before)?
         {
             return Err(Refused::Unavailable(format!(
                 "topic {topic} still lacks occurrences that an edit of schedule {name} has dropped, and the node's log \
@@ -58,5 +59,5 @@ fn read_when_repaired<T: Clone + Send + Sync + 'static>(
 }
 
 fn schedules(cx: &mut Context<'_>, partition: &Partition) -> Step<Arc<Vec<RecurringView>>> {
-    topics::all_schedules(cx, &partition.state_name(), &|cx, query| topics::fates(cx, partition, query))
+    schedules::all_schedules(cx, &partition.state_name(), &|cx, query| topics::fates(cx, partition, query))
 }

@@ -18,19 +18,20 @@ use chronon_core::types::Protocol;
 
 use super::restored_limits::{Demand, with_room};
 use super::restored_schema::with_newest_schema;
-use super::result_backup::{self, Results};
 use super::{access_backup, kafka_backup, notice_backup, restored_schedules, resume, transaction_backup};
 use crate::api::{
     BackedUpEvent, BackupRecord, CreateGroup, KnownTopic, Partition, Refused, Restore, RestoreProgress,
     SplitTopic, error_text, event_bytes, token_base,
 };
+use crate::backup::result_backup::{self, Results};
 use crate::config::KeyHash;
 use crate::coordination::holds;
 use crate::format::{Packer, packed};
-use crate::operations::{self, endpoints, groups};
+use crate::operations::{self, groups};
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
 use crate::units::{u32_of, u64_of};
+use crate::webhooks::endpoints;
 
 /// A topic that is ready to be restored.
 #[derive(Clone, Copy)]

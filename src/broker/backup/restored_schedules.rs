@@ -9,9 +9,9 @@ use super::restored_limits::{Demand, with_room};
 use crate::api::{
     BackedUpEvent, CatchUp, HeldSchedule, PauseSchedule, Refused, RestoreProgress, Schedule, SetSchedule,
 };
-use crate::operations::schedules::{self, Declared};
 use crate::recurrence::{Terms, instant_of};
 use crate::report::{Report, ScheduleNotice};
+use crate::schedules::{self, Declared};
 use crate::task::{Context, Step};
 use crate::units::u64_of;
 

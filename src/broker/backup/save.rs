@@ -27,19 +27,20 @@ use chronon_core::events::{
 use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, Op};
 
-use super::cut::{self, States, Topics};
 use super::edit_backup::between_edits;
 use super::emit::{RECORD_BYTES, emit, item, write};
-use super::result_backup::{self, ResultReader, Results};
 use super::{access_backup, kafka_backup, notice_backup, transaction_backup};
 use crate::api::{
     AlterTopic, BackedUpEvent, Backup, BackupRecord, CallId, Coverage, CreateGroup, GroupLimits,
     GroupRequest, KafkaRecord, KnownTopic, Partition, PauseGroup, PauseSchedule, PauseTopic, Refused,
     ScheduleOptions, SetEndpoint, SetGroupLimits, SetSchedule, TokenMark, event_bytes,
 };
+use crate::backup::cut::{self, States, Topics};
+use crate::backup::result_backup::{self, ResultReader, Results};
 use crate::operations::ids::is_scheduled;
+use crate::schedules::{self, ScheduleRecord};
 use crate::task::{Context, Next, Step};
-use crate::topics::{self, ScheduleRecord};
+use crate::topics;
 use crate::units::{millis, signed};
 
 /// The backup of one partition's events.
@@ -359,8 +360,9 @@ fn planned_occurrences(
     states: &States,
     partition: &Partition,
 ) -> Step<Arc<SortedMap<EventName, String>>> {
-    let rows =
-        topics::all_schedules(cx, &partition.state_name(), &|cx, query| states.fates(cx, partition, query))?;
+    let rows = schedules::all_schedules(cx, &partition.state_name(), &|cx, query| {
+        states.fates(cx, partition, query)
+    })?;
     let planned =
         rows.iter().flat_map(|row| row.planned.iter().map(|event| (event.clone(), row.name.clone())));
     Ok(Arc::new(planned.collect()))

@@ -7,12 +7,10 @@ mod balancer;
 mod cleaner;
 mod compaction;
 mod coordinator;
-mod endpoint;
 mod kafka_offsets;
 mod limits;
 mod notices;
 mod placement;
-mod recurring;
 mod repair;
 mod schema;
 mod topic;
@@ -23,11 +21,11 @@ use chronon_core::types::GroupId;
 use crate::api::Refused;
 use crate::logs;
 use crate::scheduler::{Outcome, Owner, Waiter};
+use crate::schedules::planner;
 use crate::shared::Shared;
 use crate::task::{TaskId, Tasks};
-pub(crate) use endpoint::Endpoints;
 
-/// The controllers that are single tasks. [`Endpoints`] is a state machine of its own.
+/// The controllers that are single tasks. The poster of webhooks is a state machine of its own.
 #[derive(Clone)]
 pub(crate) struct Controllers {
     tasks: Tasks<Result<(), Refused>>,
@@ -45,7 +43,7 @@ impl Controllers {
         tasks.spawn(shared, topic::survey, |ended| ended);
         tasks.spawn(shared, schema::upgrade_catalog, |ended| ended);
         tasks.spawn(shared, balancer::run, |ended| ended);
-        tasks.spawn(shared, recurring::finish_changes, |ended| ended);
+        tasks.spawn(shared, planner::finish_changes, |ended| ended);
         for task in [placement::follow, placement::report, placement::control, schema::follow_forms] {
             tasks.spawn(shared, task, |ended| ended);
         }
@@ -80,7 +78,7 @@ impl Controllers {
             let all = [
                 schema::upgrade_group,
                 topic::reconcile_partitions,
-                recurring::run,
+                planner::run,
                 compaction::run,
                 compaction::history::run,
                 cleaner::run,

@@ -13,6 +13,7 @@ use chronon_core::events::{
 
 use crate::api::{CallId, CancelMatching, CancelProgress, EventFilter, Field, Item, Partition, Refused};
 use crate::operations::page::judge_events;
+use crate::schedules;
 use crate::task::{Context, Next, Step};
 use crate::topics::{self, Outage};
 use crate::units::u64_of;
@@ -118,7 +119,7 @@ impl Scan<'_> {
     /// Returns the occurrences that the partition's schedules have planned.
     fn planned(&self, cx: &mut Context<'_>) -> Step<Arc<SortedSet<EventName>>> {
         let partition = self.partition;
-        let schedules = topics::all_schedules(cx, &partition.state_name(), &|cx, query| {
+        let schedules = schedules::all_schedules(cx, &partition.state_name(), &|cx, query| {
             topics::fates(cx, partition, query)
         })?;
         Ok(Arc::new(schedules.iter().flat_map(|schedule| &schedule.planned).cloned().collect()))

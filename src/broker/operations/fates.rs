@@ -89,7 +89,7 @@ fn next_report(
 
 /// Adds to a partition's report what its groups' settings explain: pauses, absent consumers and
 /// filters.
-pub(super) fn fate(cx: &mut Context<'_>, partition: &Partition, original: &FateReport) -> Step<Fate> {
+pub(crate) fn fate(cx: &mut Context<'_>, partition: &Partition, original: &FateReport) -> Step<Fate> {
     let (mut report, view) = (original.clone(), &original.view);
     let state = if view.deliveries.is_empty() { None } else { topics::partition_view(cx, partition)? };
     let groups = state.as_ref().map_or(&[][..], |state| &state.groups);

@@ -154,7 +154,7 @@ fn change_everywhere(
 }
 
 /// Creates a group in some partitions. Where it exists, it must have these options.
-pub(super) fn make(
+pub(crate) fn make(
     cx: &mut Context<'_>,
     partitions: &[Partition],
     group: &str,
@@ -189,7 +189,7 @@ fn make_or_extend(
 
 /// Refuses a new endpoint if an earlier one of its name has left a group with another ordering mode. The
 /// endpoint would post in that group's mode.
-pub(super) fn check_left_over(cx: &mut Context<'_>, topic: &str, endpoint: &Endpoint) -> Step<()> {
+pub(crate) fn check_left_over(cx: &mut Context<'_>, topic: &str, endpoint: &Endpoint) -> Step<()> {
     let known = topics::existing(cx, topic)?;
     let group = endpoint.group();
     let mode = endpoint.group_options().mode;
@@ -223,7 +223,7 @@ pub(crate) fn everywhere(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &
 /// A topic's partitions, each with the group's state if it has the group.
 type Views = Arc<Vec<(Partition, Option<GroupView>)>>;
 
-pub(super) fn views(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Step<Views> {
+pub(crate) fn views(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Step<Views> {
     cx.scope(|cx| {
         let partitions = cx.placement().partitions(topic);
         Outage::among(cx, &partitions)?.refuse()?;

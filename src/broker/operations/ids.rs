@@ -29,7 +29,7 @@ use crate::units::u64_of;
 
 /// The events of one id in all partitions of a topic.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Named {
+pub(crate) struct Named {
     /// Scheduled events by due time, then unfinished ones, then the newest.
     pub events: Vec<(Partition, FateReport)>,
     /// True if a partition has more events of the id than it listed.
@@ -43,7 +43,7 @@ pub(super) struct Named {
 
 /// The terms on which a call that stores an id may leave out the partitions that are down.
 #[derive(Clone, Copy)]
-pub(super) struct Consent {
+pub(crate) struct Consent {
     pub call: CallId,
     pub coverage: Coverage,
     /// The text that tells a refused caller how to consent.
@@ -123,7 +123,7 @@ pub(crate) fn replace(
 
 /// Like [`replace`], but the same id under another partition key is another identity's webhook. The id may also be
 /// in the partitions of `other_origins`. Returns the topic that the receipt belongs to.
-pub(super) fn replace_webhook(
+pub(crate) fn replace_webhook(
     cx: &mut Context<'_>,
     consent: Consent,
     known: &Arc<KnownTopic>,
@@ -159,7 +159,7 @@ fn find_replaced(
 }
 
 /// Looks for an id that a call is about to store. Unless it finds the id, a partition that is down needs consent.
-pub(super) fn find_before_storing(
+pub(crate) fn find_before_storing(
     cx: &mut Context<'_>,
     consent: Consent,
     partitions: &[Partition],
@@ -255,7 +255,7 @@ pub(crate) fn get_scheduled(cx: &mut Context<'_>, call: CallId, request: &GetSch
 }
 
 /// With `partial`, that call leaves out the partitions that are down. An id that no other has is then an error.
-pub(super) fn find(
+pub(crate) fn find(
     cx: &mut Context<'_>,
     partial: Option<CallId>,
     topic: &str,
@@ -275,7 +275,7 @@ pub(super) fn find(
     })
 }
 
-pub(super) fn find_among(
+pub(crate) fn find_among(
     cx: &mut Context<'_>,
     partitions: &[Partition],
     event: &EventName,
@@ -436,7 +436,7 @@ impl Routed for Replacement<'_> {
 
 impl Named {
     /// Returns the answer to a repetition of the id, and the partition that has it, unless its window is over.
-    pub(super) fn duplicate(
+    pub(crate) fn duplicate(
         &self,
         cx: &mut Context<'_>,
         event: &EventName,

@@ -1,7 +1,5 @@
 //! Reads and replaces recurring schedules in their partitions.
 
-pub(super) mod identity;
-
 use std::sync::Arc;
 
 use chronon_core::builtin::{BuiltinError, BuiltinQuery};
@@ -14,14 +12,14 @@ use chronon_core::events::{
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 
-use self::identity::identify;
-use super::activation::{ask_form, decide_schema};
-use super::partition::{try_execute, view};
+use super::identity::identify;
 use crate::api::{CatchUp, Partition, Refused, topic_of};
 use crate::io::Zone;
 use crate::recurrence::{self, Series, Terms};
 use crate::scheduler::Failure;
 use crate::task::{Context, Next, Patience, Step, refused};
+use crate::topics::{ask_form, decide_schema};
+use crate::topics::{try_execute, view};
 use crate::units::{millis, u32_of};
 
 /// A stored schedule with all that is needed to compute its occurrences.

@@ -18,7 +18,7 @@ pub(crate) fn new_identity(topic: &str, name: &str, now_ms: i64) -> EventOrigin 
 }
 
 /// Gives a template from before schema 4 an identity. The time of that schedule's creation is unknown.
-pub(in crate::topics) fn identify(template: &mut EventData, topic: &str, name: &str, declared: Timestamp) {
+pub(super) fn identify(template: &mut EventData, topic: &str, name: &str, declared: Timestamp) {
     template.fields_mut().origin.get_or_insert_with(|| EventOrigin {
         partition_id: fingerprint(topic, name, declared),
         offset: 0,

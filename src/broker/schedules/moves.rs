@@ -26,16 +26,16 @@ use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::Op;
 
-use super::activation::{ask_form, decide_schema, prompt_form, require_jobs};
+use super::definition::{Definition, Revised, command_if, revise};
 use super::occurrence_ids::{IdCopy, answering_siblings, event_view};
-use super::partition::log_time_ms;
-use super::schedule_records::{Records, ScheduleRecord, check_patience, records};
-use super::schedules::{Definition, Revised, command_if, revise};
+use super::records::{Records, ScheduleRecord, check_patience, records};
 use crate::api::{Partition, Refused};
 use crate::format::Packer;
 use crate::recurrence::{Series, instant_of};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step};
+use crate::topics::log_time_ms;
+use crate::topics::{ask_form, decide_schema, prompt_form, require_jobs};
 use crate::units::signed;
 
 /// A record to store, apart from its place.

@@ -12,13 +12,13 @@ use chronon_core::events::{
 };
 use chronon_core::types::{GroupId, Timestamp};
 
-use super::partition::{command, log_time_ms, view};
-use super::schedule_records::partition_of_schedule;
-use super::schedules::Definition;
-use super::schema::fates_of_all;
+use super::definition::Definition;
+use super::records::partition_of_schedule;
 use crate::api::{Partition, Refused};
 use crate::recurrence::{Series, label, occurrence_name};
 use crate::task::{Context, Next, Patience, Step};
+use crate::topics::fates_of_all;
+use crate::topics::{command, log_time_ms, view};
 use crate::units::{duration, signed, span_ms};
 
 /// The copy of one schedule's ids.

@@ -10,14 +10,14 @@ use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::events::{EventData, FateQuery, NameHash, RecurringView, ScheduleGuard, ScheduleRole};
 use chronon_core::types::GroupId;
 
-use super::catalog::existing;
-use super::outage::Outage;
-use super::partition::current;
-use super::schedules::identity::identify;
-use super::schedules::{find_schedule, schedule_page};
-use super::schema::fates;
+use super::definition::{find_schedule, schedule_page};
+use super::identity::identify;
 use crate::api::{KnownTopic, Partition, Refused, topic_of};
 use crate::task::{Context, Next, Step};
+use crate::topics::Outage;
+use crate::topics::current;
+use crate::topics::existing;
+use crate::topics::fates;
 use crate::units::usize_of;
 
 /// One partition's record of a schedule.

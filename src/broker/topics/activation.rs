@@ -306,7 +306,7 @@ pub(crate) fn learn_forms(cx: &mut Context<'_>, groups: &[GroupId]) -> Step<()> 
 }
 
 /// Like [`ask_form`], but it does not wait for a stalled group, whose form is then `None`.
-pub(super) fn prompt_form(cx: &mut Context<'_>, group: GroupId) -> Step<Option<Form>> {
+pub(crate) fn prompt_form(cx: &mut Context<'_>, group: GroupId) -> Step<Option<Form>> {
     if cx.once(|shared| shared.form(group))? == Form::Tagged {
         return Ok(Some(Form::Tagged));
     }

@@ -74,7 +74,7 @@ pub(crate) fn list(cx: &mut Context<'_>) -> Step<Listing> {
 }
 
 /// Lists the topics whose names go on after `prefix`, with a linearizable read.
-pub(super) fn list_with_prefix(cx: &mut Context<'_>, prefix: &str) -> Step<Listing> {
+pub(crate) fn list_with_prefix(cx: &mut Context<'_>, prefix: &str) -> Step<Listing> {
     let (_, found) = cx.collect(prefix.to_owned(), |cx, after, found| {
         let (_, page) = ask(cx, CatalogQuery::TopicsAfter(after.clone()), Freshness::Linearizable)?;
         let matching = page.iter().filter(|known| known.name.starts_with(prefix));
@@ -281,7 +281,7 @@ pub(crate) fn finish_deletion(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> 
     free_name(cx, topic).map(|()| deleted)
 }
 
-pub(super) fn close_partitions(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> Step<DeletedCounts> {
+pub(crate) fn close_partitions(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> Step<DeletedCounts> {
     let id = topic.topic.number;
     let mut deleted = DeletedCounts::default();
     let close = |partition: &Partition, encoding: Encoding| {
@@ -312,7 +312,7 @@ pub(super) fn close_partitions(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) ->
     Ok(deleted)
 }
 
-pub(super) fn free_name(cx: &mut Context<'_>, topic: &KnownTopic) -> Step<()> {
+pub(crate) fn free_name(cx: &mut Context<'_>, topic: &KnownTopic) -> Step<()> {
     let removal = CatalogCommand::Remove { name: topic.name.clone(), number: topic.topic.number };
     match execute(cx, &topic.name, &removal).catch()? {
         // Another broker may have finished first.

@@ -54,7 +54,7 @@ pub(crate) fn execute<A: FamilyAnswer + Value>(
 }
 
 /// Like [`execute`], but it returns the command's own failure as a value.
-pub(super) fn try_execute<A: FamilyAnswer + Value>(
+pub(crate) fn try_execute<A: FamilyAnswer + Value>(
     cx: &mut Context<'_>,
     partition: &Partition,
     body: impl Fn(Encoding) -> Blob,

@@ -9,8 +9,8 @@ use chronon_core::catalog::Endpoint;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{GroupOptions, Start};
 
-use super::groups;
 use crate::api::{Field, GroupLimits, Hosts, KnownTopic, Refused, SetFilteredEndpoint};
+use crate::operations::groups;
 use crate::task::{Context, Step};
 use crate::topics;
 

@@ -8,20 +8,22 @@ use std::sync::Arc;
 
 use chronon_core::events::{Due, EventData, EventName, MESSAGE_ID_BYTES_MAX};
 
-use super::ids::Consent;
-use super::webhook_topics::{self, Home};
-use super::{endpoints, ids, schedules};
+use super::endpoints;
 use crate::access::Viewer;
 use crate::api::{
     CallId, Field, Header, Hosts, IfKnown, KnownTopic, POST_TIMEOUT_MAX, Partition, Receipt, Refused,
     Replaced, ScheduleWebhook, ScheduledWebhook, SendWebhook, SentWebhook, SetSchedule, WEBHOOK_METHODS,
     WEBHOOK_URL_KEY, WebhookOutcome, WebhookTerms, WebhookTiming, WebhookUrl,
 };
+use crate::operations::ids;
+use crate::operations::ids::Consent;
+use crate::schedules;
 use crate::task::{Catch, Context, Step};
 use crate::topics;
 use crate::trace_context::{self, TRACEPARENT, TRACESTATE};
 use crate::units::usize_of;
 use crate::validate::refuse_step;
+use crate::webhooks::webhook_topics::{self, Home};
 
 /// Serves the call of version 0.2.0, whose ids belong to no identity.
 pub(crate) fn schedule(
@@ -173,7 +175,7 @@ fn refuse_second_schedule(
         if !viewer.manages(&other.name) {
             return Ok(());
         }
-        match topics::locate_schedule(cx, &other.name, id).catch()? {
+        match schedules::locate_schedule(cx, &other.name, id).catch()? {
             Ok(None) | Err(Refused::NotFound(_)) => Ok(()),
             Ok(Some(_)) => {
                 let why = format!(

@@ -8,12 +8,13 @@ use chronon_core::node::Freshness;
 use chronon_core::types::Hash;
 use chronon_text::shell_word;
 
-use super::{access, endpoints, ids};
+use super::endpoints;
 use crate::access::Viewer;
 use crate::api::{
     Hosts, KnownTopic, Refused, SendWebhook, SetEndpoint, WEBHOOK_ENDPOINT, WEBHOOK_OVERFLOW_TOPIC,
     WEBHOOK_TENANT_PREFIX, WEBHOOK_URL_KEY, WebhookTiming, WebhookUrl,
 };
+use crate::operations::{access, ids};
 use crate::scheduler::id_of;
 use crate::task::{Context, Step};
 use crate::topics::{self, too_many_origins, too_many_tenants};

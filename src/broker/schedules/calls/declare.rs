@@ -24,8 +24,9 @@ use crate::access::Viewer;
 use crate::api::{Partition, Refused, Retry, Schedule, ScheduleOptions, SetSchedule};
 use crate::format::Packer;
 use crate::recurrence::{self, Series, Terms};
+use crate::schedules::{self, Definition, EditIntent, EditStage, Revised, ScheduleRecord, Version};
 use crate::task::{Catch, Context, Next, Step};
-use crate::topics::{self, Definition, EditIntent, EditStage, Revised, ScheduleRecord, Version};
+use crate::topics;
 
 /// The result of one attempt.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -73,8 +74,8 @@ pub(super) fn declare(
     let home = cx.placement().partition_of(&known, name);
     let deadline = cx.now()? + cx.config().timeouts.request;
     let outcome = cx.repeat(Declared::Overtaken, |cx, outcome| {
-        topics::check_patience(cx, deadline, name)?;
-        let record = topics::settle_schedule(cx, topic, name)?;
+        schedules::check_patience(cx, deadline, name)?;
+        let record = schedules::settle_schedule(cx, topic, name)?;
         let partition = record.as_ref().map_or(&home, |record| &record.partition);
         let before =
             record.as_ref().map(|record| Definition::read(cx, partition.group, &record.view)).transpose()?;
@@ -84,7 +85,7 @@ pub(super) fn declare(
         Ok(Next::again_if(*outcome == Declared::Overtaken))
     })?;
     let record = settled(cx, topic, name)?;
-    topics::follow_change(cx, &record.partition, name)?;
+    schedules::follow_change(cx, &record.partition, name)?;
     Ok((describe(cx, &record)?, outcome))
 }
 
@@ -100,18 +101,18 @@ struct Edit<'a> {
 impl Edit<'_> {
     fn store(&self, cx: &mut Context<'_>, past: Past) -> Step<Declared> {
         let Some(mut event) = self.template(cx)? else { return Ok(Declared::Stored) };
-        topics::finish_edits(cx, &self.partition.topic.name, &self.request.name)?;
+        schedules::finish_edits(cx, &self.partition.topic.name, &self.request.name)?;
         if let Some((name, _)) = self.viewer.tenant() {
             // The folded form drops the owner, so neither a group that is new nor a stale answer may choose it.
             topics::decide_schema(cx, self.partition.group)?;
             topics::ask_form(cx, self.partition.group, Freshness::Linearizable)?;
             event.fields_mut().schedule_owner = Some(name.clone());
         }
-        topics::reserve_for_schedule(cx, self.partition, &self.request.name, &self.rule, &event)?;
+        schedules::reserve_for_schedule(cx, self.partition, &self.request.name, &self.rule, &event)?;
         cx.scope(|cx| self.gather_ids(cx, &event))?;
         if let Some(left_ms) = self.record.and_then(|record| record.left_ms).max(past.left_ms) {
             // The folded form would drop the field.
-            topics::require_tagged(cx, self.partition)?;
+            schedules::require_tagged(cx, self.partition)?;
             event.fields_mut().schedule_left_ms = Some(left_ms);
         }
         let terms = Terms::of(&event).map_err(Refused::invalid)?;
@@ -143,7 +144,7 @@ impl Edit<'_> {
         if handover.is_for_schema_2 {
             return self.store_from_now(cx, declaration, &packer.fields, terms);
         }
-        match topics::revise(cx, self.partition, &declaration, &packer.fields)? {
+        match schedules::revise(cx, self.partition, &declaration, &packer.fields)? {
             Revised::Stored { .. } => Ok(Declared::Stored),
             Revised::Overtaken => Ok(Declared::Overtaken),
             Revised::Unsupported => self.store_from_now(cx, declaration, &packer.fields, terms),
@@ -164,7 +165,7 @@ impl Edit<'_> {
         let stored = self.before.as_ref().map_or(&event, |before| &before.template);
         let identity = match stored.fields.as_ref().and_then(|fields| fields.origin) {
             Some(identity) => identity,
-            None => topics::new_identity(&self.partition.topic.name, name, cx.wall_ms()?),
+            None => schedules::new_identity(&self.partition.topic.name, name, cx.wall_ms()?),
         };
         event.fields_mut().origin = Some(identity);
         // An administrator's edit keeps the owner, and so does a declaration that changes nothing.
@@ -203,7 +204,7 @@ impl Edit<'_> {
             return Ok(());
         }
         let zone = cx.zone(recurrence::zone_name(&self.rule))?;
-        topics::gather_for_edit(
+        schedules::gather_for_edit(
             cx,
             record,
             Series { rule: &self.rule, zone: &zone, terms, ..before.series() },
@@ -250,7 +251,7 @@ impl Edit<'_> {
             && before.terms.unbounded() == terms.unbounded();
         let keeps_times = has_same_rule && before.terms.options == self.request.options;
         let has_jitter = terms.options.jitter_ms > 0 || before.terms.options.jitter_ms > 0;
-        let has_young_count = topics::start_of_young_count(terms, now_ms).is_some();
+        let has_young_count = schedules::start_of_young_count(terms, now_ms).is_some();
         let is_for_schema_2 =
             (has_young_count || (has_jitter && !keeps_times)) && self.is_under_schema_2(cx)?;
         if keeps_times && !is_for_schema_2 {
@@ -274,7 +275,7 @@ impl Edit<'_> {
         match current.first_unplanned() {
             // Only its jitter holds this occurrence back. Once it is due, it needs no room in the topic.
             Ok(Some((at, due_ms))) if at <= now_ms => {
-                topics::hasten_occurrence(cx, record, EarlyDue { at_ms: at, due_ms: now_ms }, due_ms)?;
+                schedules::hasten_occurrence(cx, record, EarlyDue { at_ms: at, due_ms: now_ms }, due_ms)?;
                 return Ok(None);
             }
             // The instant may pass before the commit, and a shorter jitter would leave it behind the plan.
@@ -354,19 +355,19 @@ impl Edit<'_> {
             at_risk,
             owed: Vec::new(),
         };
-        let holder = topics::store_intent(cx, &intent)?;
+        let holder = schedules::store_intent(cx, &intent)?;
         let is_ready = self.is_ready(cx, &intent, outstanding.as_ref(), moment).catch()?;
         let declared = match is_ready {
             Ok(true) => self.execute_from_now(cx, declaration, fields).catch()?,
             Ok(false) => Ok(Declared::Overtaken),
             Err(ref error) => Err(error.clone()),
         };
-        cx.attempt(topics::FINISH_EDIT, |cx| match &declared {
-            Ok(Declared::Overtaken) => topics::discard_intents(cx, &holder),
-            Err(_) if is_ready.is_err() => topics::discard_intents(cx, &holder),
+        cx.attempt(schedules::FINISH_EDIT, |cx| match &declared {
+            Ok(Declared::Overtaken) => schedules::discard_intents(cx, &holder),
+            Err(_) if is_ready.is_err() => schedules::discard_intents(cx, &holder),
             // The command may yet commit, so a controller deals with the intent.
             Err(error) if error.retry() != Retry::Never => Ok(()),
-            Ok(_) | Err(_) => topics::finish_edit(cx, &holder, EditStage::Ended).map(drop),
+            Ok(_) | Err(_) => schedules::finish_edit(cx, &holder, EditStage::Ended).map(drop),
         })?;
         Ok(declared?)
     }
@@ -380,7 +381,7 @@ impl Edit<'_> {
         moment: Moment,
     ) -> Step<Option<Outstanding<'a>>> {
         self.require_planned(cx, before, moment.now_ms)?;
-        let view = topics::find_schedule(cx, self.partition, &self.request.name)?;
+        let view = schedules::find_schedule(cx, self.partition, &self.request.name)?;
         let Some(view) = view.filter(|view| view.revision == before.view.revision) else { return Ok(None) };
         let stored = Definition::read(cx, self.partition.group, &view)?;
         let outstanding = Outstanding::read(cx, self.partition, stored, next, moment)?;
@@ -401,7 +402,7 @@ impl Edit<'_> {
         moment: Moment,
     ) -> Step<bool> {
         // A change that has come before the intent has stored no successor.
-        let view = topics::find_schedule(cx, self.partition, &self.request.name)?;
+        let view = schedules::find_schedule(cx, self.partition, &self.request.name)?;
         if view.as_ref().map(Version::of) != intent.version {
             return Ok(false);
         }
@@ -418,7 +419,7 @@ impl Edit<'_> {
         declaration: Declaration,
         fields: &FieldTable,
     ) -> Step<Declared> {
-        match topics::revise_from_now(cx, self.partition, &declaration, fields)? {
+        match schedules::revise_from_now(cx, self.partition, &declaration, fields)? {
             Revised::Stored { .. } => Ok(Declared::StoredFromNow),
             Revised::Overtaken => Ok(Declared::Overtaken),
             Revised::Unsupported => {
@@ -461,7 +462,7 @@ fn first_spent(series: &Series<'_>, stored: &Definition, now_ms: i64) -> Option<
 
 /// Returns true if a topic knows an id for longer than an edit and the plan that follows it take.
 fn keeps_recent_ids(config: &TopicConfig) -> bool {
-    topics::id_life_ms(config) >= 3_600_000
+    schedules::id_life_ms(config) >= 3_600_000
 }
 
 const RAPID_MS_MAX: u64 = 60_000;

@@ -5,7 +5,7 @@ use chronon_core::events::{Expires, Rule};
 
 use crate::api::{CatchUp, Refused, ScheduleOptions, SetSchedule, UpdateSchedule};
 use crate::recurrence;
-use crate::topics::Definition;
+use crate::schedules::Definition;
 
 /// Refuses a change that would undo another one, which has come since its caller read the options.
 pub(super) fn check_current(stored: &Definition, change: &UpdateSchedule) -> Result<(), Refused> {

@@ -20,9 +20,10 @@ use crate::api::{
 };
 use crate::recurrence::{self, Series, Terms, billed_bytes, occurrence};
 use crate::report::{Report, ScheduleNotice};
+use crate::schedules::{self, Definition, ScheduleRecord};
 use crate::task::{Catch, Context, Next, Step};
+use crate::topics;
 use crate::topics::Outage;
-use crate::topics::{self, Definition, ScheduleRecord};
 use crate::units::{u32_of, usize_of};
 pub(crate) use declare::Declared;
 use declare::{Past, declare};
@@ -35,7 +36,7 @@ pub(crate) fn set(cx: &mut Context<'_>, viewer: &Viewer, request: &SetSchedule) 
     set_in_any_topic(cx, viewer, request)
 }
 
-pub(super) fn set_in_any_topic(
+pub(crate) fn set_in_any_topic(
     cx: &mut Context<'_>,
     viewer: &Viewer,
     request: &SetSchedule,
@@ -115,7 +116,8 @@ pub(crate) fn restore(
     let known = topics::get(cx, &request.topic)?;
     let home = cx.placement().partition_of(&known, &request.name);
     let series = Series { topic: &request.topic, name: &request.name, rule: &rule, zone: &zone, terms };
-    let left_ms = cx.scope(|cx| topics::gather_occurrences(cx, &home, series, &request.event, after_ms))?;
+    let left_ms =
+        cx.scope(|cx| schedules::gather_occurrences(cx, &home, series, &request.event, after_ms))?;
     declare(cx, &Viewer::default(), &request.topic, &request.name, Past { after_ms, left_ms }, |_, _| {
         Ok((request.clone(), rule.clone()))
     })
@@ -128,7 +130,7 @@ pub(crate) fn list(
 ) -> Step<Vec<ListedSchedule>> {
     let known = topics::existing(cx, topic)?;
     let outage = Outage::of_topics(cx, call, std::slice::from_ref(&known))?;
-    let records = topics::locate_schedules(cx, &known, after, usize_of(*count), &outage)?;
+    let records = schedules::locate_schedules(cx, &known, after, usize_of(*count), &outage)?;
     let rows = cx.each(&records, |cx, record| {
         let template = record.template(cx)?;
         let job = template.job().cloned();
@@ -147,27 +149,27 @@ pub(crate) fn pause(
         let partition = &record.partition;
         let command =
             EventsCommand::Pause { topic: partition.state_name(), schedule: name.clone(), pauses: *pauses };
-        let execute = |cx: &mut Context<'_>| topics::command_if(cx, partition, record.guard(), &command);
+        let execute = |cx: &mut Context<'_>| schedules::command_if(cx, partition, record.guard(), &command);
         if *pauses { stop(cx, record, execute) } else { execute(cx) }
     })?;
     let record = existing(cx, topic, name)?;
     if *pauses {
-        cx.attempt(topics::FINISH_EDIT, |cx| topics::follow_change(cx, &record.partition, name))?;
+        cx.attempt(schedules::FINISH_EDIT, |cx| schedules::follow_change(cx, &record.partition, name))?;
     } else {
         // No caller may count on occurrences that a late edit could still drop unnoticed.
-        topics::follow_change(cx, &record.partition, name)?;
+        schedules::follow_change(cx, &record.partition, name)?;
     }
     describe(cx, &record)
 }
 
 pub(crate) fn delete(cx: &mut Context<'_>, DeleteSchedule { topic, name }: &DeleteSchedule) -> Step<()> {
     change(cx, topic, name, |cx, record| {
-        let is_deleted = stop(cx, record, |cx| topics::forget_schedule(cx, record))?;
-        cx.attempt(topics::FINISH_EDIT, |cx| topics::follow_change(cx, &record.partition, name))?;
+        let is_deleted = stop(cx, record, |cx| schedules::forget_schedule(cx, record))?;
+        cx.attempt(schedules::FINISH_EDIT, |cx| schedules::follow_change(cx, &record.partition, name))?;
         Ok(is_deleted)
     })?;
     // This removes the pointer of a schedule that ran away from its home. So does any later call for the name.
-    cx.attempt("free the name of a deleted schedule", |cx| topics::settle_schedule(cx, topic, name))?;
+    cx.attempt("free the name of a deleted schedule", |cx| schedules::settle_schedule(cx, topic, name))?;
     Ok(())
 }
 
@@ -180,9 +182,9 @@ fn change(
 ) -> Step<()> {
     let deadline = cx.now()? + cx.config().timeouts.request;
     cx.repeat((), |cx, ()| {
-        topics::check_patience(cx, deadline, name)?;
+        schedules::check_patience(cx, deadline, name)?;
         let record = settled(cx, topic, name)?;
-        cx.attempt(topics::FINISH_EDIT, |cx| topics::finish_edits(cx, topic, name))?;
+        cx.attempt(schedules::FINISH_EDIT, |cx| schedules::finish_edits(cx, topic, name))?;
         Ok(Next::again_if(!attempt(cx, &record)?))
     })
 }
@@ -258,7 +260,7 @@ pub(crate) fn backfill(
         }
         let Some(instants) = all.chunks(at_once).nth(*index) else { return Ok(Next::Done) };
         *index += 1;
-        let known = topics::known_occurrences(cx, &others, name, instants)?;
+        let known = schedules::known_occurrences(cx, &others, name, instants)?;
         let missing = instants.iter().zip(known).filter(|(_, is_known)| !is_known);
         let events: Vec<_> = missing.map(|(at, _)| occurrence(schedule, &template, *at)).collect();
         total.duplicates += u32_of(instants.len() - events.len());
@@ -279,10 +281,10 @@ pub(crate) fn backfill(
 
 /// Refuses a backfill from an instant that may have occurred although the topic does not know its id.
 fn check_remembered(cx: &mut Context<'_>, topic: &str, schedule: &Definition, first_ms: i64) -> Step<()> {
-    let life_ms = topics::id_life_ms(&topics::existing(cx, topic)?.topic.config);
+    let life_ms = schedules::id_life_ms(&topics::existing(cx, topic)?.topic.config);
     let forgotten_ms = cx.wall_ms()?.saturating_sub(life_ms);
     // An occurrence ends neither before its instant, nor before its schedule exists.
-    if life_ms > 0 && first_ms.max(topics::created_ms(&schedule.template)) > forgotten_ms {
+    if life_ms > 0 && first_ms.max(schedules::created_ms(&schedule.template)) > forgotten_ms {
         return Ok(());
     }
     let cause = match life_ms {

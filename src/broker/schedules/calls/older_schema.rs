@@ -11,8 +11,9 @@ use chronon_core::types::{Nanos, Timestamp};
 
 use crate::api::{ErrorCode, Partition, Refused};
 use crate::recurrence::{Series, label, occurrence_name};
+use crate::schedules::{self, Definition, ScheduleRecord};
 use crate::task::{Catch, Context, Step};
-use crate::topics::{self, Definition, ScheduleRecord};
+use crate::topics;
 use crate::units::{millis, span_ms};
 
 /// A stored schedule and the version that replaces it.
@@ -47,11 +48,11 @@ impl Succession<'_> {
     /// Makes sure that each recent occurrence fires once, whether the edit commits or breaks off.
     pub(super) fn prepare(&self, cx: &mut Context<'_>) -> Step<Preparation> {
         let committed_by_ms = self.now_ms + span_ms(cx.config().timeouts.request);
-        let count_start_ms = topics::start_of_young_count(self.next.terms, self.now_ms);
+        let count_start_ms = schedules::start_of_young_count(self.next.terms, self.now_ms);
         let instants = self.instants_in_doubt(count_start_ms, committed_by_ms);
         // The instants of a count that are not among these were planned after its start.
         if let Some((start_ms, first)) = count_start_ms.zip(instants.first()) {
-            self.require_id(*first, start_ms, start_ms + topics::COMMIT_MS_MAX)?;
+            self.require_id(*first, start_ms, start_ms + schedules::COMMIT_MS_MAX)?;
         }
         for at in instants {
             if cx.scope(|cx| self.prepare_instant(cx, at, committed_by_ms))? == Preparation::Pending {
@@ -63,7 +64,7 @@ impl Succession<'_> {
 
     fn prepare_instant(&self, cx: &mut Context<'_>, at: i64, committed_by_ms: i64) -> Step<Preparation> {
         let name = occurrence_name(&self.stored.view.name, at);
-        let known = topics::event_view(cx, &self.record.partition, &name)?;
+        let known = schedules::event_view(cx, &self.record.partition, &name)?;
         // Another edit may have withdrawn it for its next plan.
         if known.is_none() && !self.record.is_unchanged(cx)? {
             return Ok(Preparation::Pending);
@@ -87,7 +88,7 @@ impl Succession<'_> {
                     // The edit would withdraw it until it has fired.
                     return self.move_to_now(cx, at).map(|()| Preparation::Pending);
                 }
-                topics::publish_unplanned(cx, self.record, self.stored, &[(at, self.now_ms)])?;
+                schedules::publish_unplanned(cx, self.record, self.stored, &[(at, self.now_ms)])?;
             }
         }
         Ok(Preparation::Done)
@@ -103,7 +104,7 @@ impl Succession<'_> {
             *at <= last_ms && (due_ms > at || count_start_ms.is_some()) && due_in(&stored, *at).is_some()
         };
         let replanned = match count_start_ms {
-            Some(start_ms) => self.next.due_after(start_ms, 2 * topics::PLAN_INSTANTS),
+            Some(start_ms) => self.next.due_after(start_ms, 2 * schedules::PLAN_INSTANTS),
             None => self.next.due_after(self.now_ms, 2),
         };
         let repeatable = replanned.unwrap_or_default().into_iter().filter(is_repeatable);
@@ -183,7 +184,7 @@ pub(super) fn require_id(
     at: i64,
     life: Range<i64>,
 ) -> Result<(), Refused> {
-    let forgotten_ms = life.start + topics::id_life_ms(&partition.topic.topic.config);
+    let forgotten_ms = life.start + schedules::id_life_ms(&partition.topic.topic.config);
     let due_ms = life.end;
     if forgotten_ms >= due_ms + PLAN_DELAY_MS_MAX {
         return Ok(());

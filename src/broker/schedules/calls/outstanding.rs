@@ -1,4 +1,4 @@
-//! Finds the occurrences that an edit under schema 1 or 2 may drop, for its [`topics::EditIntent`].
+//! Finds the occurrences that an edit under schema 1 or 2 may drop, for its [`schedules::EditIntent`].
 
 use std::iter;
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use chronon_core::events::{EventName, EventState, EventView};
 use super::older_schema::{due_in, require_id};
 use crate::api::{Partition, Refused};
 use crate::recurrence::{Series, instant_of, label};
+use crate::schedules::{self, AtRisk, Definition};
 use crate::task::{Context, Step};
-use crate::topics::{self, AtRisk, Definition};
 use crate::units::{millis, span_ms};
 
 /// The occurrences of a stored schedule that had not fired at one moment.
@@ -42,7 +42,7 @@ struct Waiting {
 impl Moment {
     /// Returns the latest time at which the edit is expected to commit.
     pub(super) fn horizon_ms(self) -> i64 {
-        self.now_ms + topics::COMMIT_MS_MAX
+        self.now_ms + schedules::COMMIT_MS_MAX
     }
 
     /// Returns the time by which a command that is sent now commits or times out. Fails if that is past the horizon.
@@ -121,14 +121,14 @@ impl<'a> Outstanding<'a> {
                 first_ms: owed.first()?.at,
                 last_ms: owed.last()?.at,
                 accepted_ms: owed.iter().map(|waiting| waiting.accepted_ms).min()?,
-                id_life_ms: topics::id_life_ms(&self.partition.topic.topic.config),
+                id_life_ms: schedules::id_life_ms(&self.partition.topic.topic.config),
             })
         })
     }
 
     fn read_scheduled(&self, cx: &mut Context<'_>, name: &EventName) -> Step<Option<Waiting>> {
         let Some(at) = instant_of(name).filter(|at| *at <= self.moment.horizon_ms()) else { return Ok(None) };
-        Ok(match topics::event_view(cx, self.partition, name)? {
+        Ok(match schedules::event_view(cx, self.partition, name)? {
             Some(EventView {
                 state: EventState::Scheduled, open: Some((due_ms, _)), accepted_at, ..
             }) => Some(Waiting { at, due_ms, accepted_ms: millis(accepted_at) }),

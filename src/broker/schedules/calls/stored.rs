@@ -10,8 +10,8 @@ use crate::api::{Partition, Refused, Schedule};
 use crate::operations::ids::is_scheduled;
 use crate::recurrence::occurrence_name;
 use crate::report::Skipped;
+use crate::schedules::{self, Definition, PLAN_INSTANTS, ScheduleRecord};
 use crate::task::{Context, Next, Step};
-use crate::topics::{self, Definition, PLAN_INSTANTS, ScheduleRecord};
 
 struct Occurrence {
     name: EventName,
@@ -22,12 +22,12 @@ struct Occurrence {
 
 /// Reads a schedule.
 pub(super) fn existing(cx: &mut Context<'_>, topic: &str, name: &str) -> Step<ScheduleRecord> {
-    Ok(topics::locate_schedule(cx, topic, name)?.ok_or_else(|| unknown(topic, name))?)
+    Ok(schedules::locate_schedule(cx, topic, name)?.ok_or_else(|| unknown(topic, name))?)
 }
 
 /// Reads a schedule for a call that acts on it, after any move that it has to make.
 pub(super) fn settled(cx: &mut Context<'_>, topic: &str, name: &str) -> Step<ScheduleRecord> {
-    Ok(topics::settle_schedule(cx, topic, name)?.ok_or_else(|| unknown(topic, name))?)
+    Ok(schedules::settle_schedule(cx, topic, name)?.ok_or_else(|| unknown(topic, name))?)
 }
 
 pub(super) fn unknown(topic: &str, name: &str) -> Refused {
@@ -115,7 +115,7 @@ pub(super) fn await_planner(
             return Ok(Next::Done);
         }
         cx.sleep(cx.config().timeouts.reconcile / 10)?;
-        let Some(view) = topics::find_schedule(cx, partition, &schedule.view.name)? else {
+        let Some(view) = schedules::find_schedule(cx, partition, &schedule.view.name)? else {
             return Ok(Next::Done);
         };
         let current = Definition::read(cx, partition.group, &view)?;

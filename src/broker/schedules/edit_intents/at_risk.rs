@@ -6,15 +6,15 @@ use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::{Due, EventData, EventsQuery, EventsView, Published, Rule};
 
-use super::super::occurrence_ids::{id_life_ms, known_occurrences};
-use super::super::partition::log_time_ms;
-use super::super::publish::publish_occurrences;
-use super::super::schedule_records::ScheduleRecord;
-use super::super::schedules::{Definition, PLAN_INSTANTS};
 use crate::api::{CatchUp, Refused, error_text};
 use crate::recurrence::{self, Series, Terms, label, occurrence, occurrence_name};
 use crate::report::{Report, ScheduleNotice, Skipped};
+use crate::schedules::definition::{Definition, PLAN_INSTANTS};
+use crate::schedules::occurrence_ids::{id_life_ms, known_occurrences};
+use crate::schedules::records::ScheduleRecord;
 use crate::task::{Context, Step};
+use crate::topics::log_time_ms;
+use crate::topics::publish_occurrences;
 use crate::units::{span_ms, u64_of};
 
 /// Consecutive instants of a rule, each of which must have an occurrence.

@@ -12,13 +12,13 @@ use chronon_core::events::{
 };
 use chronon_core::types::Hash;
 
-use super::super::catalog::{change, close_partitions, create, free_name, list_with_prefix};
-use super::super::partition::prompt_views;
-use super::super::publish::publish_all;
 use super::{EditIntent, FINISH_EDIT};
 use crate::api::{INTENT_TOPIC_PREFIX, KnownTopic, Receipt, Refused};
 use crate::scheduler::id_of;
 use crate::task::{Catch, Context, Next, Step, encoded};
+use crate::topics::prompt_views;
+use crate::topics::publish_all;
+use crate::topics::{change, close_partitions, create, free_name, list_with_prefix};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Appended {

@@ -17,13 +17,13 @@ use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::RecurringView;
 use chronon_core::types::Op;
 
-use super::decide_schema;
-use super::schedule_moves::settle_schedule;
-use super::schedule_records::ScheduleRecord;
-use super::schedules::{COMMIT_MS_MAX, Definition};
+use super::definition::{COMMIT_MS_MAX, Definition};
+use super::moves::settle_schedule;
+use super::records::ScheduleRecord;
 use crate::api::{INTENT_TOPIC_PREFIX, KnownTopic, Partition, Refused};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step};
+use crate::topics::decide_schema;
 use crate::units::span_ms;
 pub(crate) use at_risk::{AtRisk, publish_unplanned};
 use holder::Appended;

@@ -82,7 +82,7 @@ pub(super) fn carry_over(
 }
 
 /// The number of occurrences in one plan.
-pub(super) const AT_ONCE: usize = crate::topics::PLAN_INSTANTS;
+pub(super) const AT_ONCE: usize = crate::schedules::PLAN_INSTANTS;
 /// The furthest that a new zone table is taken to move an occurrence.
 const MOVE_MS_MAX: i64 = 3 * 3_600_000;
 /// Time for the replacement to commit before the next occurrence fires.

@@ -22,14 +22,14 @@ use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
 use crate::api::INTENT_TOPIC_PREFIX;
+use crate::schedules::{self, EditStage, Repair};
 use crate::task::{Context, Next, Step};
-use crate::topics::{self, EditStage, Repair};
 use crate::units::nanos;
 use review::Review;
 use sweep::{Progress, Sweep};
 
 /// Plans and reviews the schedules of one group, for as long as the broker runs.
-pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
+pub(crate) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
     let interval = cx.config().timeouts.reconcile;
     cx.repeat((Review::default(), Sweep::default()), |cx, (review, sweep)| {
         if !cx.leads(group)? {
@@ -58,12 +58,12 @@ pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
 
 /// Moves the schedules that the planners have passed over, and finishes the edits whose calls have broken off. A
 /// planner must not wait for other groups itself.
-pub(super) fn finish_changes(cx: &mut Context<'_>) -> Step<()> {
+pub(crate) fn finish_changes(cx: &mut Context<'_>) -> Step<()> {
     cx.repeat(Sightings::default(), |cx, sightings| {
         match cx.once(|shared| shared.moving_schedules.pop_front())? {
             Some((partition, name)) => {
                 let action = "move a schedule to the partition of its key";
-                cx.attempt(action, |cx| topics::tidy_schedule(cx, &partition, &name))?;
+                cx.attempt(action, |cx| schedules::tidy_schedule(cx, &partition, &name))?;
             }
             None => {
                 finish_edits(cx, sightings)?;
@@ -98,8 +98,9 @@ fn finish_edits(cx: &mut Context<'_>, sightings: &mut Sightings) -> Step<()> {
         };
         if sighting.due_at <= now {
             let age = now - sighting.first_at;
-            let repair =
-                cx.attempt(topics::FINISH_EDIT, |cx| topics::finish_edit(cx, holder, EditStage::at(age)))?;
+            let repair = cx.attempt(schedules::FINISH_EDIT, |cx| {
+                schedules::finish_edit(cx, holder, EditStage::at(age))
+            })?;
             if repair == Some(Repair::Refused) {
                 sighting.due_at = now + age.min(REPAIR_BACKOFF_MAX);
             }

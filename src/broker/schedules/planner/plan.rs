@@ -15,8 +15,8 @@ use crate::api::{CatchUp, topic_of};
 use crate::format::packed;
 use crate::recurrence::{billed_bytes, occurrence};
 use crate::report::{Report, ScheduleNotice};
+use crate::schedules::Definition;
 use crate::task::{Context, Step};
-use crate::topics::Definition;
 use crate::units::{u64_of, usize_of};
 
 /// Like [`next`], and charges the plan to the schedule's owner. A plan never passes an occurrence that the

@@ -9,8 +9,9 @@ use chronon_core::events::{Declaration, EventState};
 use crate::api::{Partition, Refused};
 use crate::format::Packer;
 use crate::recurrence::instant_of;
+use crate::schedules::{self, Definition};
 use crate::task::{Context, Step};
-use crate::topics::{self, Definition};
+use crate::topics;
 
 /// Declares the schedule again, which withdraws its plan. The partition refuses that if a user has changed the
 /// schedule meanwhile, and the next sweep then reads it again.
@@ -38,7 +39,7 @@ pub(super) fn recount(
         kept: Vec::new(),
         transfer: None,
     };
-    topics::revise(cx, partition, &declaration, &packer.fields).map(drop)
+    schedules::revise(cx, partition, &declaration, &packer.fields).map(drop)
 }
 
 /// Returns the instants up to the last whose id is known, without those that still wait.
@@ -48,10 +49,10 @@ fn spent_instants(cx: &mut Context<'_>, partition: &Partition, schedule: &Defini
     let mut holders = cx.placement().partitions(&partition.topic);
     // A schedule that has moved may have spent a part of its count in any partition.
     holders.retain(|holder| holder.id == partition.id || schedule.left_ms.is_some());
-    let known = topics::known_occurrences(cx, &holders, &schedule.view.name, &instants)?;
+    let known = schedules::known_occurrences(cx, &holders, &schedule.view.name, &instants)?;
     let reached_count = known.iter().rposition(|is_known| *is_known).map_or(0, |last| last + 1);
     let waiting = cx.each(&schedule.view.planned, |cx, name| {
-        let state = topics::event_view(cx, partition, name)?.map(|event| event.state);
+        let state = schedules::event_view(cx, partition, name)?.map(|event| event.state);
         Ok(instant_of(name).filter(|_| state == Some(EventState::Scheduled)))
     })?;
     let spent = instants[..reached_count].iter().filter(|at| !waiting.contains(&Some(**at)));

@@ -20,8 +20,9 @@ use crate::api::{Partition, Refused, topic_of};
 use crate::format::Packer;
 use crate::recurrence::{self, Terms, Timetable, instant_of};
 use crate::report::ScheduleNotice;
+use crate::schedules::{self, Definition, Revised};
 use crate::task::{Catch, Context, Next, Step};
-use crate::topics::{self, Definition, Revised};
+use crate::topics;
 use crate::units::u32_of;
 
 /// The progress of the periodic review of one group.
@@ -120,7 +121,7 @@ fn list(cx: &mut Context<'_>, group: GroupId) -> Step<(Arc<Vec<RecurringView>>, 
     let EventsView::Topics(names) = &*view else { return Err(Refused::unexpected(&view).into()) };
     let ((_, row_count), schedules) = cx.collect((0, 0), |cx, (index, row_count), schedules| {
         let Some(topic) = names.get(*index) else { return Ok(Next::Done) };
-        let rows = topics::all_schedules(cx, topic, &|cx, query| {
+        let rows = schedules::all_schedules(cx, topic, &|cx, query| {
             topics::fates_as(cx, group, Freshness::Stale, query)
         })?;
         *row_count += u32_of(rows.len());
@@ -151,18 +152,18 @@ fn review(cx: &mut Context<'_>, group: GroupId, schedule: &RecurringView) -> Ste
 /// revision, or `None` if the schedule has changed since `seen`.
 fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<Option<Op>> {
     let (topic, name) = (topic_of(&seen.topic), &seen.name);
-    let partition = topics::partition_of_schedule(cx, group, seen)?;
+    let partition = schedules::partition_of_schedule(cx, group, seen)?;
     let definition = Definition::read(cx, group, seen)?;
     let event = &definition.template;
     let terms = definition.terms;
     let (has_scheduled, exceptions) = inspect(cx, &partition, (seen, terms))?;
-    let is_unchanged = topics::find_schedule(cx, &partition, name)?.as_ref() == Some(seen);
+    let is_unchanged = schedules::find_schedule(cx, &partition, name)?.as_ref() == Some(seen);
     if !is_unchanged || !has_scheduled || !cx.leads(group)? || verdict(cx, seen)? != Ok(Verdict::Replace) {
         return Ok(None);
     }
 
     // A plan would publish in the wrong partition, and the move makes a new one anyway.
-    if topics::awaits_move(cx, &partition, &definition)? {
+    if schedules::awaits_move(cx, &partition, &definition)? {
         return sweep::pass_over(cx, &partition, name).map(|()| None);
     }
 
@@ -179,9 +180,9 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
         kept: definition.begun(cx.wall_ms()?),
         transfer: None,
     };
-    let mut revised = topics::revise(cx, &partition, &declaration, &packer.fields)?;
+    let mut revised = schedules::revise(cx, &partition, &declaration, &packer.fields)?;
     if revised == Revised::Unsupported {
-        revised = topics::revise_from_now(cx, &partition, &declaration, &packer.fields)?;
+        revised = schedules::revise_from_now(cx, &partition, &declaration, &packer.fields)?;
     }
     // Otherwise a later review replaces the plan.
     let Revised::Stored { revision, until_ms } = revised else { return Ok(None) };

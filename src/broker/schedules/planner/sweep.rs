@@ -19,8 +19,9 @@ use super::plan;
 use super::recount::recount;
 use crate::api::{Partition, Refused};
 use crate::report::{Report, ScheduleNotice};
+use crate::schedules::{self, Definition};
 use crate::task::{Catch, Context, Next, Step, refused};
-use crate::topics::{self, Definition};
+use crate::topics;
 use crate::units::{u32_of, usize_of};
 
 /// The planner's state in one consensus group.
@@ -124,7 +125,7 @@ impl Sweep {
         let plan = plan::next_paid(cx, &schedule, &self.attendance, room)?.map_err(Refused::invalid)?;
         let Some(mut plan) = plan else { return Ok(None) };
         let instants = plan.dues.iter().map(|(at, _)| *at).collect();
-        let fired = topics::fired_elsewhere(cx, group, &schedule, instants, self.attendance.now_ms())?;
+        let fired = schedules::fired_elsewhere(cx, group, &schedule, instants, self.attendance.now_ms())?;
         plan.dues.retain(|(at, _)| !fired.contains(at));
         Ok(Some((schedule, plan)))
     }
@@ -138,8 +139,8 @@ fn plannable(
     now_ms: i64,
 ) -> Step<Option<Arc<Definition>>> {
     let schedule = Definition::read(cx, group, view)?;
-    let partition = topics::partition_of_schedule(cx, group, view)?;
-    if !is_pointer(&schedule) && topics::awaits_move(cx, &partition, &schedule)? {
+    let partition = schedules::partition_of_schedule(cx, group, view)?;
+    if !is_pointer(&schedule) && schedules::awaits_move(cx, &partition, &schedule)? {
         return pass_over(cx, &partition, &view.name).map(|()| None);
     }
     if !is_pointer(&schedule) && schedule.terms.counts_from_wrong_time(now_ms) {
@@ -155,7 +156,7 @@ fn plannable(
 /// Before schema 3, only a publish makes a partition forget old ids. One that is above a lowered limit, and has no other
 /// publisher, would never get room. These events have expired, so the partition refuses each after that step.
 fn forget_old_ids(cx: &mut Context<'_>, group: GroupId, view: &RecurringView, count: u64) -> Step<()> {
-    let partition = topics::partition_of_schedule(cx, group, view)?;
+    let partition = schedules::partition_of_schedule(cx, group, view)?;
     let expired = NewEvent {
         name: EventName { partition_key: String::new(), message_id: view.name.clone() },
         ordering_key: String::new(),
@@ -191,7 +192,7 @@ fn log_time_ms(cx: &mut Context<'_>, group: GroupId, rows: &[Row]) -> Step<i64> 
         let (schedule, _) = &rows[*index];
         *index += 1;
         // The cached topic serves, so that schedules go on while the catalog has no quorum.
-        let time = topics::partition_of_schedule(cx, group, schedule)
+        let time = schedules::partition_of_schedule(cx, group, schedule)
             .and_then(|partition| topics::log_time_ms(cx, &partition));
         match time.catch()? {
             Ok(now_ms) => times.push(now_ms),

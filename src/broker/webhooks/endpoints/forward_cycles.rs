@@ -3,10 +3,10 @@
 use chronon_core::catalog::{Endpoint, TOPIC_SCHEME};
 use chronon_core::collections::sorted::SortedSet;
 
-use super::super::endpoint_groups::stored_filter;
 use crate::api::{Field, Refused};
 use crate::task::{Context, Next, Step};
 use crate::topics;
+use crate::webhooks::endpoint_groups::stored_filter;
 
 /// Follows the forwards from the endpoint's target on. An empty `filter` stands for that of its consumer group.
 pub(super) fn refuse(

@@ -8,13 +8,14 @@ use std::time::Duration;
 use chronon_core::catalog::{CatalogCommand, Endpoint, ORIGIN_SCHEME, TOPIC_SCHEME};
 use chronon_text::shell_word;
 
+use super::endpoint_groups;
 pub(crate) use super::endpoint_groups::Intake;
-use super::{access, endpoint_groups, groups};
 use crate::access::Viewer;
 use crate::api::{
     EndpointState, Field, Header, Hosts, ListEndpoints, Refused, RemoveEndpoint, SetEndpoint,
     WEBHOOK_ENDPOINT, WebhookUrl, signing_key,
 };
+use crate::operations::{access, groups};
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
 

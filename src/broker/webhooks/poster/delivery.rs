@@ -10,9 +10,7 @@ use chronon_core::events::{
 use chronon_core::types::{Op, Timestamp};
 
 use super::breaker::{Change, Health};
-use super::forwarder::{self, Arrival, Forward};
 use super::queue::{Kind, Waiting};
-use super::webhook::{self, Sent, Verdict};
 use super::{Endpoints, Event, Key, Served};
 use crate::api::{Header, Refused};
 use crate::consumer::{Ended, Join, settlement};
@@ -23,6 +21,8 @@ use crate::task::Context;
 use crate::topics;
 use crate::trace_context::Traced;
 use crate::units::duration;
+use crate::webhooks::poster::forwarder::{self, Arrival, Forward};
+use crate::webhooks::poster::webhook::{self, Sent, Verdict};
 
 /// A delivery that occupies a slot.
 #[derive(Clone)]

@@ -7,10 +7,10 @@ use chronon_core::events::{Delivery, Disposition, EventData};
 use chronon_core::types::Timestamp;
 
 use super::breaker::Health;
-use super::headers::{self, EventHeaders};
 use crate::api::{Header, Hosts, POST_TIMEOUT_MAX, Partition, WEBHOOK_METHODS, WEBHOOK_URL_KEY, WebhookUrl};
 use crate::io::{Post, PostOutcome};
 use crate::units::{duration, nanos};
+use crate::webhooks::poster::headers::{self, EventHeaders};
 
 /// The meaning of an attempt's outcome.
 #[derive(Clone, Debug, Eq, PartialEq)]
