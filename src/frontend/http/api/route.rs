@@ -184,6 +184,10 @@ impl Routes {
 
     /// Returns the route of a request, with the parameters of its path.
     pub(super) fn find(&self, method: &Method, requested: &str) -> Result<(&Route, Parameters), Problem> {
+        // The router would take the empty segment for a parameter.
+        if requested.contains("//") {
+            return Err(unknown(requested));
+        }
         // The server leaves the body out of its answer to HEAD.
         let name = if method == Method::HEAD { "GET" } else { method.as_str() };
         if let Some(found) = self.by_method.get(name).and_then(|router| router.at(requested).ok()) {
