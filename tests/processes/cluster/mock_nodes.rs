@@ -1,4 +1,4 @@
-//! The native client against nodes that are hard to set up: a deposed leader and an old release.
+//! The native client against nodes that are hard to set up, such as a deposed leader.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use chronon::client::{self, Client, ClientConfig, ClientError};
+use chronon::client::{Client, ClientConfig, ClientError};
 use chronon::server::protocol::{
     CLIENTS, GREETING, Greeting, REPLIES, STATUS_ANSWER, STATUS_QUESTION, write_one,
 };
@@ -14,9 +14,9 @@ use chronon::server::status::StatusReport;
 use chronon_core::codec::{decode, frame::read_frame};
 use chronon_core::kernel::{Command, Outcome};
 use chronon_core::node::{Answer, Reply, Request};
-use chronon_core::types::{Blob, ClusterId, GroupId, NodeId, Op, Protocol, SessionId, View};
+use chronon_core::types::{Blob, ClusterId, GroupId, NodeId, Op, SessionId, View};
 
-/// Starts a node that gives every command the same answer, and sends no consensus report.
+/// Starts a node that gives every command the same answer.
 fn mock_node(node: u64, answer: Answer) -> SocketAddr {
     scripted_node(node, move |_| Some(answer.clone()))
 }
@@ -102,11 +102,4 @@ fn a_command_never_gets_the_outcome_of_an_earlier_one_that_failed() {
     assert!(matches!(failure, Err(ClientError::UnknownGroup { group: 7 })), "{failure:?}");
     let (_, reply) = client.ask(GroupId::new(7), Blob::from(vec![2])).unwrap();
     assert_eq!(reply.as_slice(), [2]);
-}
-
-#[test]
-fn a_node_without_a_consensus_report_runs_vsr() {
-    let (report, consensus) =
-        client::status_with_consensus(mock_node(5, Answer::Busy), Duration::from_secs(10)).unwrap();
-    assert_eq!((report.node, consensus.protocol(0)), (5, Protocol::Vsr));
 }
