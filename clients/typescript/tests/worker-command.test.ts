@@ -96,6 +96,19 @@ test("a blocked event loop keeps its lease, and finishes after SIGTERM", async (
   assert.equal((await worker.outcome("block")).status, "processed");
 });
 
+test("a block after other calls keeps the leases of all that run", async (t) => {
+  const proxy = await faultyProxy(t, node.url);
+  const worker = await startWorker(t, ["quick"], ["--concurrency=20"], { CHRONON_URL: proxy.url });
+  await worker.outcome("quick");
+  const ids = Array.from({ length: 19 }, (_, index) => `wait${index}`);
+  for (const id of ids) await worker.publish(id);
+  await worker.started(ids.length);
+  await worker.publish("block");
+  await waitFor(() => proxy.requests.some(({ body }) => String(body).match(/"renew"/g)?.length === 20));
+  worker.go();
+  for (const id of [...ids, "block"]) assert.equal((await worker.outcome(id)).status, "processed");
+});
+
 test("at the deadline, neither running nor waiting calls have used an attempt", async (t) => {
   const worker = await startWorker(t, ["hang1", "hang2", "hang3"], ["--grace-seconds=0.1"]);
   await worker.started();

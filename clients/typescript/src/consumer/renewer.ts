@@ -13,6 +13,8 @@ export class Renewer<T> {
   readonly #held = new Set<Lease<T>>();
   readonly #standby: Standby;
   #timer: ReturnType<typeof setTimeout> | undefined;
+  /** The time for which the timer is set. */
+  #plannedAt = Infinity;
   #isRenewing = false;
 
   constructor(transport: Transport, report: (error: unknown, delivery?: Delivery<T>) => void) {
@@ -28,7 +30,8 @@ export class Renewer<T> {
 
   hold(leases: Lease<T>[]): void {
     for (const lease of leases) this.#held.add(lease);
-    this.#plan();
+    this.#plan(leases);
+    if (this.#held.size > 0) this.#timer?.ref();
     this.#standby.report();
   }
 
@@ -42,14 +45,17 @@ export class Renewer<T> {
   drop(lease: Lease<T>): void {
     this.#held.delete(lease);
     if (this.#held.size > 0) return;
-    clearTimeout(this.#timer);
+    // The next leases share the timer, which is cheaper than one for each.
+    this.#timer?.unref();
     this.#standby.report();
   }
 
-  #plan(): void {
+  /** Has the timer end in time for these leases. */
+  #plan(leases: Lease<T>[]): void {
+    const soonest = Math.min(...leases.map(({ renewAt }) => renewAt));
+    if (this.#isRenewing || soonest >= this.#plannedAt) return;
     clearTimeout(this.#timer);
-    const soonest = Math.min(...this.#renewable().map(({ renewAt }) => renewAt));
-    if (this.#isRenewing || soonest === Infinity) return;
+    this.#plannedAt = soonest;
     this.#timer = setTimeout(() => void this.#renew(), Math.max(0, soonest - performance.now()));
   }
 
@@ -59,11 +65,12 @@ export class Renewer<T> {
     // Those that are nearly due share the request.
     const due = held.filter((lease) => lease.renewAt <= now + lease.periodMs / 2);
     for (const lease of due) lease.renewAt = now + lease.periodMs;
+    this.#plannedAt = Infinity;
     this.#isRenewing = true;
     // No other renewal starts while this one retries.
     await this.#send(due, shortestPeriodMs(held));
     this.#isRenewing = false;
-    this.#plan();
+    this.#plan(this.#renewable());
   }
 
   async #send(due: Lease<T>[], retryForMsMax: number): Promise<void> {

@@ -5,17 +5,19 @@ import { parentPort } from "node:worker_threads";
 
 import { path } from "../core/encode.js";
 import { fromProblem } from "../core/problems.js";
+import { sleep } from "../core/timers.js";
 import { Transport } from "../core/transport.js";
+import { Board } from "./board.js";
 import { leave, type SubscriptionAddress } from "./leave.js";
 import { type RenewalResult, renewalCall, RENEWALS_PER_LEASE } from "./renewal.js";
-import type { Report } from "./standby.js";
+import type { Order, Report } from "./standby.js";
 
-interface Watch {
-  report: Report;
-  reportedMs: number;
-  timer?: ReturnType<typeof setTimeout>;
-  transport?: Transport;
-  hasWarned?: boolean;
+/** One block of an event loop. */
+interface Block {
+  board: Board<Report>;
+  silenceMs: number;
+  signal: AbortSignal;
+  isOutdated: () => boolean;
 }
 
 const STDERR = 2;
@@ -23,41 +25,61 @@ const GIVE_BACK_MS_MAX = 5000;
 
 if (!parentPort) throw new Error("this module runs only as a thread");
 const parent = parentPort;
-const watches = new Map<number, Watch>();
+/** Each ends the watch of one consumer. */
+const watches = new Map<number, AbortController>();
 
-parent.on("message", (report: Report) => {
-  clearTimeout(watches.get(report.consumerId)?.timer);
-  watches.delete(report.consumerId);
-  if (report.deliveryIds.length === 0) return;
-  const watch: Watch = { report, reportedMs: performance.now() };
-  watches.set(report.consumerId, watch);
-  watch.timer = setTimeout(() => void renew(watch), report.silenceMs);
+parent.on("message", ({ consumerId, watch }: Order) => {
+  watches.get(consumerId)?.abort();
+  watches.delete(consumerId);
+  if (!watch) return;
+  const ending = new AbortController();
+  watches.set(consumerId, ending);
+  void follow(new Board(watch.memory), watch.silenceMs, ending.signal);
 });
 parent.postMessage(null);
 
-async function renew(watch: Watch): Promise<void> {
-  const { consumerId, connection, deliveryIds } = watch.report;
-  const startMs = performance.now();
-  const isAbandoned = () => watches.get(consumerId) !== watch;
-  try {
-    watch.transport ??= new Transport(connection);
-    await watch.transport.send({
-      ...renewalCall(deliveryIds, watch.report.periodMs),
-      review: (answer) => review(watch.report, (answer as { results: RenewalResult[] }).results),
-      isAbandoned,
-    });
-  } catch (error) {
-    // Messages pile up while the event loop is blocked.
-    if (!watch.hasWarned && !isAbandoned()) parent.postMessage(new Error(String(error)));
-    watch.hasWarned = true;
+async function follow(board: Board<Report>, silenceMs: number, signal: AbortSignal): Promise<void> {
+  while (!signal.aborted) {
+    const { stamp, ageMs } = board;
+    if (ageMs < silenceMs) {
+      await sleep(silenceMs - ageMs, signal);
+      continue;
+    }
+    const report = board.read(stamp);
+    const isOutdated = () => signal.aborted || board.stamp !== stamp;
+    if (report?.deliveryIds.length === 0) await sleep(silenceMs, signal);
+    else if (report) await standIn(report, { board, silenceMs, signal, isOutdated });
   }
-  if (isAbandoned()) return;
-  // A shorter block may be the honest work of another handler.
-  const isStuck = performance.now() >= watch.reportedMs + watch.report.periodMs * RENEWALS_PER_LEASE;
-  const overdue = watch.report.ultimatums.filter(({ atMs }) => Date.now() >= atMs);
-  if (isStuck && overdue[0]) return endProcess(watch.report, overdue[0].subscription, overdue);
-  const waitMs = Math.max(0, startMs + watch.report.periodMs - performance.now());
-  watch.timer = setTimeout(() => void renew(watch), waitMs);
+}
+
+/** Renews the leases of a report until there is a newer one. */
+async function standIn(report: Report, { board, silenceMs, signal, isOutdated }: Block): Promise<void> {
+  let transport: Transport | undefined;
+  let hasWarned = false;
+  while (!isOutdated()) {
+    const startMs = performance.now();
+    try {
+      transport ??= new Transport(report.connection);
+      await transport.send({
+        ...renewalCall(report.deliveryIds, report.periodMs),
+        review: (answer) => review(report, (answer as { results: RenewalResult[] }).results),
+        isAbandoned: isOutdated,
+      });
+    } catch (error) {
+      // Messages pile up while the event loop is blocked.
+      if (!hasWarned && !isOutdated()) parent.postMessage(new Error(String(error)));
+      hasWarned = true;
+    }
+    // A shorter block may be the honest work of another handler.
+    const isStuck = board.ageMs >= report.periodMs * RENEWALS_PER_LEASE && !isOutdated();
+    const overdue = report.ultimatums.filter(({ atMs }) => Date.now() >= atMs);
+    if (isStuck && overdue[0]) return endProcess(report, overdue[0].subscription, overdue);
+    const nextMs = startMs + report.periodMs;
+    // The next block may begin before the next renewal, and have other leases.
+    while (performance.now() < nextMs && !isOutdated()) {
+      await sleep(Math.min(silenceMs, nextMs - performance.now()), signal);
+    }
+  }
 }
 
 /** Nothing else can stop a handler that blocks. The other deliveries go back without using an attempt. */

@@ -1,23 +1,37 @@
 /**
  * Keeps leases while a handler blocks the event loop.
  *
- * The event loop reports its leases at short intervals to a thread, which all consumers share. If the
- * reports stop, the thread renews those leases until the next one comes.
+ * The event loop writes its leases to a board at short intervals. A thread, which all consumers share, watches
+ * the boards. If the reports stop, it renews those leases until the next one comes.
  */
 
 import { Worker } from "node:worker_threads";
 
 import type { Connection, Transport } from "../core/transport.js";
+import { Board } from "./board.js";
 import type { Lease, Ultimatum } from "./delivery.js";
 import { reasonOf } from "./failures.js";
 
 export interface Report {
-  consumerId: number;
   connection: Connection;
   deliveryIds: string[];
   ultimatums: (Ultimatum & { deliveryId: string })[];
   periodMs: number;
-  /** The time without a report after which the event loop counts as blocked. */
+}
+
+/** Replaces the last order of its consumer. */
+export interface Order {
+  consumerId: number;
+  /** It is undefined while the consumer is idle. */
+  watch?: {
+    memory: SharedArrayBuffer;
+    /** The time without a report after which the event loop counts as blocked. */
+    silenceMs: number;
+  };
+}
+
+interface Watch {
+  board: Board<Report>;
   silenceMs: number;
 }
 
@@ -33,7 +47,8 @@ export class Standby {
   readonly #transport: Transport;
   readonly #held: ReadonlySet<Lease>;
   #thread: Worker | undefined;
-  #timer: ReturnType<typeof setTimeout> | undefined;
+  #watch: Watch | undefined;
+  #timer: ReturnType<typeof setInterval> | undefined;
 
   constructor(transport: Transport, held: ReadonlySet<Lease>) {
     this.#transport = transport;
@@ -49,26 +64,45 @@ export class Standby {
     this.report();
   }
 
-  /** Tells the thread of the leases now, and again for as long as there are any. */
+  /** Reports the leases now, and again for as long as there are any. */
   report(): void {
-    clearTimeout(this.#timer);
     if (!this.#thread) return;
-    // A settlement needs the event loop too, so another handler can hold it up.
-    const leases = [...this.#held].filter((lease) => lease.needsRenewal || lease.openSettlements > 0);
-    const periodMs = Math.min(...leases.map((lease) => lease.periodMs));
     const report: Report = {
-      consumerId: this.#consumerId,
       connection: this.#transport.connection,
-      deliveryIds: leases.map(({ delivery }) => delivery.deliveryId),
-      ultimatums: leases.flatMap(({ delivery: { deliveryId }, ultimatum, needsRenewal }) =>
-        ultimatum && needsRenewal ? [{ ...ultimatum, deliveryId }] : [],
-      ),
-      periodMs,
-      silenceMs: Math.max(SILENCE_MS_MIN, periodMs / SILENCES_PER_PERIOD),
+      deliveryIds: [],
+      ultimatums: [],
+      periodMs: Infinity,
     };
-    this.#thread.postMessage(report);
-    if (leases.length === 0) return;
-    this.#timer = setTimeout(() => this.report(), report.silenceMs / REPORTS_PER_SILENCE).unref();
+    for (const { delivery, needsRenewal, openSettlements, ultimatum, periodMs } of this.#held) {
+      // A settlement needs the event loop too, so another handler can hold it up.
+      if (!needsRenewal && openSettlements === 0) continue;
+      report.deliveryIds.push(delivery.deliveryId);
+      report.periodMs = Math.min(report.periodMs, periodMs);
+      if (ultimatum && needsRenewal)
+        report.ultimatums.push({ ...ultimatum, deliveryId: delivery.deliveryId });
+    }
+    const board = Board.write(this.#watch?.board, report);
+    // Without leases, the watch stays until the next tick, as a busy consumer has new ones by then.
+    const wantedMs = Math.max(SILENCE_MS_MIN, report.periodMs / SILENCES_PER_PERIOD);
+    const silenceMs = Math.min(wantedMs, this.#watch?.silenceMs ?? Infinity);
+    const isWatched = board === this.#watch?.board && silenceMs === this.#watch.silenceMs;
+    if (!isWatched && silenceMs !== Infinity) this.#order({ board, silenceMs });
+  }
+
+  #tick(): void {
+    if (this.#held.size > 0) this.report();
+    else this.#order(undefined);
+  }
+
+  #order(watch: Watch | undefined): void {
+    this.#watch = watch;
+    const order: Order = {
+      consumerId: this.#consumerId,
+      watch: watch && { memory: watch.board.memory, silenceMs: watch.silenceMs },
+    };
+    this.#thread?.postMessage(order);
+    clearInterval(this.#timer);
+    if (watch) this.#timer = setInterval(() => this.#tick(), watch.silenceMs / REPORTS_PER_SILENCE).unref();
   }
 }
 
