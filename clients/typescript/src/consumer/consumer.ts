@@ -5,7 +5,7 @@ import { performance } from "node:perf_hooks";
 import type { Transport } from "../core/transport.js";
 import type { GroupOptions } from "../options.js";
 import { Claims, POLL_MS } from "./claims.js";
-import { type Delivery, failureFields, type Lease, stackFields } from "./delivery.js";
+import { type Delivery, failureFields, type Lease, stackReport } from "./delivery.js";
 import { isAbortedBy, reasonOf, stackOf } from "./failures.js";
 import { checkConcurrency, Holder, type Work } from "./holder.js";
 import type { Settlement } from "./settler.js";
@@ -142,7 +142,7 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
     } catch (error) {
       if (isAbortedBy(error, this.options.signal)) return { action: "release" };
       this.holder.report(error, delivery);
-      return { action: "fail", fields: failureFields(reasonOf(error)), report: stackFields(stackOf(error)) };
+      return { action: "fail", fields: failureFields(reasonOf(error)), report: stackReport(stackOf(error)) };
     }
   }
 }

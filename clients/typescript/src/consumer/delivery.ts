@@ -67,11 +67,16 @@ const REASON_CHARACTERS_MAX = 512;
 /** A node keeps 8 KiB of a stack trace. */
 const STACK_CHARACTERS_MAX = 8 << 10;
 
-/** The key is the delivery's signal, so that a copy of a delivery has its lease too. */
-const leases = new WeakMap<AbortSignal, Lease>();
+/**
+ * A delivery's signal has its lease under this key, so that a copy of a delivery has it too. A `WeakMap` would keep
+ * each lease until a full garbage collection.
+ */
+const LEASE = Symbol("lease");
+
+type LeasedSignal = AbortSignal & { [LEASE]?: Lease };
 
 export function leaseOf(delivery: Delivery): Lease {
-  const lease = leases.get(delivery.signal);
+  const lease = (delivery.signal as LeasedSignal | undefined)?.[LEASE];
   if (!lease) throw new TypeError("acks takes the deliveries of a consumer");
   return lease;
 }
@@ -82,11 +87,13 @@ export function settlementCall(deliveryId: string, action: Action, body?: Fields
 }
 
 export function failureFields(reason: string | undefined, options?: FailOptions): Fields {
-  return encode({ ...options, reason: cut(reason, REASON_CHARACTERS_MAX), ...stackFields(options?.stack) });
+  const stack = cut(options?.stack, STACK_CHARACTERS_MAX);
+  return encode({ ...options, reason: cut(reason, REASON_CHARACTERS_MAX), stack });
 }
 
-export function stackFields(stack: string | undefined): Fields {
-  return { stack: cut(stack, STACK_CHARACTERS_MAX) };
+/** Returns the `report` of a settlement. */
+export function stackReport(stack: string | undefined): string | undefined {
+  return stack && `"stack":${JSON.stringify(cut(stack, STACK_CHARACTERS_MAX))}`;
 }
 
 /** The buffer replaces half of a surrogate pair, which a node would refuse. */
@@ -132,7 +139,7 @@ export class Lease<T = unknown> {
     this.delivery = Object.assign(decode<Delivery<T>>(row), controls);
     this.periodMs = this.delivery.leaseMs / RENEWALS_PER_LEASE;
     this.renewAt = performance.now() + this.periodMs;
-    leases.set(this.loss.signal, this);
+    (this.loss.signal as LeasedSignal)[LEASE] = this;
   }
 
   /** Renews sooner from now on, if the group's lease has become shorter. */

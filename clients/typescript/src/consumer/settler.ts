@@ -16,8 +16,8 @@ import { type Action, type Lease, settlementCall } from "./delivery.js";
 export interface Settlement {
   action: Action;
   fields?: Fields;
-  /** The result or the stack trace. If a node refuses it, the settlement goes without. */
-  report?: Fields;
+  /** The result or the stack trace, as a member of a JSON object. If a node refuses it, the settlement goes without. */
+  report?: string;
 }
 
 interface Entry extends Settlement {
@@ -39,12 +39,12 @@ export class Settler {
     this.#transport = transport;
   }
 
-  settle(lease: Lease, settlement: Settlement): Promise<void> {
+  settle(lease: Lease, { action, fields, report }: Settlement): Promise<void> {
     const partition = `${lease.delivery.partition} ${lease.delivery.topic}`;
     return lease.settle(
       () =>
         new Promise<void>((resolve, reject) => {
-          const entry = { ...settlement, lease, resolve, reject };
+          const entry = { action, fields, report, lease, resolve, reject };
           const waiting = this.#waiting.get(partition);
           if (waiting) {
             waiting.push(entry);
@@ -75,8 +75,7 @@ export class Settler {
     try {
       const [only] = batch;
       if (only && batch.length === 1) {
-        const body = (only.fields ?? only.report) && { ...only.fields, ...only.report };
-        await this.#transport.send(settlementCall(only.lease.delivery.deliveryId, only.action, body));
+        await this.#transport.send(settlementCall(only.lease.delivery.deliveryId, only.action, jsonOf(only)));
         only.resolve();
       } else {
         await this.#transport.send(batchCall(pending, refuse));
@@ -88,6 +87,12 @@ export class Settler {
   }
 }
 
+/** Joins texts, because a result is JSON already. */
+function jsonOf({ fields, report }: Settlement, address?: string): string {
+  const members = [address, fields && stringify(fields).slice(1, -1), report];
+  return `{${members.filter(Boolean).join(",")}}`;
+}
+
 /** Removes as many of the oldest settlements as one request takes. */
 function takeBatch(queue: Entry[]): Entry[] {
   let count = 0;
@@ -95,22 +100,19 @@ function takeBatch(queue: Entry[]): Entry[] {
   for (const { report } of queue) {
     if (count === BATCH_SETTLEMENTS_MAX || size >= BATCH_REPORT_BYTES_MAX) break;
     count += 1;
-    if (report) size += Buffer.byteLength(stringify(report));
+    if (report) size += Buffer.byteLength(report);
   }
   return queue.splice(0, count);
 }
 
 /** Returns a call that moves the answered settlements out of `pending`, and retries the others. */
 function batchCall(pending: Entry[], refuse: (entry: Entry, error: unknown) => void): Call {
-  const body = () =>
-    stringify({
-      settlements: pending.map(({ lease, action, fields, report }) => ({
-        delivery_id: lease.delivery.deliveryId,
-        action,
-        ...fields,
-        ...report,
-      })),
-    });
+  const row = (entry: Entry) =>
+    jsonOf(
+      entry,
+      `"delivery_id":${JSON.stringify(entry.lease.delivery.deliveryId)},"action":"${entry.action}"`,
+    );
+  const body = () => `{"settlements":[${pending.map(row).join(",")}]}`;
   const call: Call = {
     method: "POST",
     path: path("settlements"),

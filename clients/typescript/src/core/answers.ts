@@ -7,10 +7,9 @@ export type Check = (answer: unknown) => boolean;
 
 /** Accepts an object with those of the fields that are defined. A node returns a numeric id as text. */
 export function about(names: Record<string, string | undefined>): Check {
+  const pairs = Object.entries(names);
   return (answer) =>
-    Object.entries(names).every(
-      ([field, name]) => name === undefined || fieldOf(answer, field) === String(name),
-    );
+    pairs.every(([field, name]) => name === undefined || fieldOf(answer, field) === String(name));
 }
 
 /** Accepts an object with this field, for an answer that names nothing. */

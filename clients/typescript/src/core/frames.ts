@@ -5,7 +5,7 @@ import { Watchdog } from "./timers.js";
 import { type Call, overNetwork, type Transport } from "./transport.js";
 
 /** The fields of one event. */
-export type Frame = Record<string, string | undefined>;
+export type Frame = Record<"event" | "id" | "data", string | undefined>;
 
 /** A node sends a comment after 15 s of silence. */
 const SILENCE_MS_MAX = 20_000;
@@ -33,7 +33,7 @@ export async function* frames(
       if (chunk.done) throw fromTransport(url, new Error("the stream was closed"));
       const blocks = (rest + chunk.value).split("\n\n");
       rest = blocks.pop() ?? "";
-      for (const block of blocks) yield Object.fromEntries(block.split("\n").map(field));
+      for (const block of blocks) yield frameOf(block);
     }
   } finally {
     watchdog.abort();
@@ -41,7 +41,12 @@ export async function* frames(
   }
 }
 
-function field(line: string): [string, string] {
-  const colon = line.indexOf(": ");
-  return colon < 0 ? [line, ""] : [line.slice(0, colon), line.slice(colon + 2)];
+function frameOf(block: string): Frame {
+  const frame: Frame = { event: undefined, id: undefined, data: undefined };
+  for (const line of block.split("\n")) {
+    if (line.startsWith("data: ")) frame.data = line.slice("data: ".length);
+    else if (line.startsWith("event: ")) frame.event = line.slice("event: ".length);
+    else if (line.startsWith("id: ")) frame.id = line.slice("id: ".length);
+  }
+  return frame;
 }

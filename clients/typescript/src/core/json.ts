@@ -63,6 +63,9 @@ function significantDigits(token: string): string {
 function isLost(value: unknown): boolean {
   if (typeof value === "number") return !Number.isFinite(value);
   if (typeof value !== "object") return typeof value === "function";
+  // Nearly all objects are plain, and each test below is a call into Node.js.
+  if (value === null || Array.isArray(value) || Object.getPrototypeOf(value) === Object.prototype)
+    return false;
   return (
     types.isMap(value) ||
     types.isSet(value) ||

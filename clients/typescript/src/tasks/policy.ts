@@ -5,9 +5,8 @@
  * another language or a schedule may not have copied into the event.
  */
 
-import { type Delivery, failureFields, stackFields } from "../consumer/delivery.js";
+import { type Delivery, failureFields, stackReport } from "../consumer/delivery.js";
 import type { Settlement } from "../consumer/settler.js";
-import { parseJson } from "../core/json.js";
 import { spanMs } from "../core/spans.js";
 import type { JobOptions } from "../options.js";
 
@@ -74,13 +73,8 @@ export function settlementOf(
   random: number,
 ): Settlement {
   switch (verdict.kind) {
-    case "succeeded": {
-      const { resultJson } = verdict;
-      return {
-        action: "ack",
-        report: resultJson === undefined ? undefined : { result: parseJson(resultJson) },
-      };
-    }
+    case "succeeded":
+      return { action: "ack", report: verdict.resultJson && `"result":${verdict.resultJson}` };
     case "postponed":
       return postponement(verdict.delayMs);
     case "unknown":
@@ -90,7 +84,7 @@ export function settlementOf(
       const waitMs = giveUp ? undefined : backoffMs(delivery, terms.task, terms.group, random);
       const retryIn = waitMs === undefined ? undefined : { milliseconds: waitMs };
       const fields = failureFields(verdict.reason, giveUp ? { giveUp } : { retryIn });
-      return { action: "fail", fields, report: stackFields(verdict.stack) };
+      return { action: "fail", fields, report: stackReport(verdict.stack) };
     }
   }
 }
