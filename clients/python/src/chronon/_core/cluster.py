@@ -85,7 +85,7 @@ class Cluster:
         seconds = min(self.timeout, request.timeout_max)
         read_seconds = None if request.wait is None else seconds + request.wait
         body = dumps(request.body) if isinstance(request.body, dict) else request.body
-        target = request.path + _query_text(request.query)
+        target = request.path + _query_text(request.query) if request.query else request.path
         return Message(request.method, url, target, headers, body, seconds, read_seconds)
 
     def _call(self, request: Request) -> Steps[Any]:

@@ -21,7 +21,11 @@ UNPARSED = {"encoding": "text"}
 def decode(model: type[T], body: Fields, **known: object) -> T:
     if body.get("encoding"):
         body = body | _content(body)
-    values = {name: convert(body.get(name)) for name, convert in _converters(model)}  # type: ignore[arg-type]
+    values = {
+        # Most fields need no conversion, and the calls would be the largest cost of a delivery.
+        name: body.get(name) if convert is _unchanged else convert(body.get(name))
+        for name, convert in _converters(model)  # type: ignore[arg-type]
+    }
     return model(**values | known)
 
 
@@ -45,7 +49,7 @@ def _converter(hint: Any) -> Callable[[Any], Any]:
     origin = get_origin(hint)
     if origin is UnionType:
         inner = _converter(get_args(hint)[0])
-        return lambda value: None if value is None else inner(value)
+        return inner if inner is _unchanged else lambda value: None if value is None else inner(value)
     if origin is list:
         item = _converter(get_args(hint)[0])
         return lambda values: [item(value) for value in values or []]
@@ -60,7 +64,11 @@ def _converter(hint: Any) -> Callable[[Any], Any]:
         return int
     if isinstance(hint, type) and is_dataclass(hint):
         return lambda value: decode(hint, value)
-    return lambda value: value
+    return _unchanged
+
+
+def _unchanged(value: object) -> object:
+    return value
 
 
 def _content(body: Fields) -> Fields:

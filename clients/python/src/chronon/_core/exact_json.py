@@ -13,7 +13,9 @@ _STRICT = Context(traps=[InvalidOperation])
 def loads(text: str | bytes) -> Any:
     """Parses JSON, or raises `ValueError`."""
     try:
-        return json.loads(text, parse_int=_integer, parse_float=_fraction, parse_constant=_refuse)
+        if not isinstance(text, str):
+            text = text.decode(json.detect_encoding(text), "surrogatepass")
+        return _DECODER.decode(text)
     except (InvalidOperation, RecursionError) as cause:
         raise ValueError("the JSON is nested too deeply, or has too large an exponent") from cause
 
@@ -60,3 +62,7 @@ def _fraction(text: str) -> float | Decimal:
 
 def _refuse(constant: str) -> NoReturn:
     raise ValueError(f"{constant} is not JSON")
+
+
+# `json.loads` would build one for each text, which costs more than parsing a short one.
+_DECODER = json.JSONDecoder(parse_int=_integer, parse_float=_fraction, parse_constant=_refuse)

@@ -24,6 +24,10 @@ class Leases:
         self._unanswered_count = 0
         self._lock = threading.Condition()
 
+    @property
+    def held_count(self) -> int:
+        return len(self._held)
+
     def hold(self, delivery: BaseDelivery) -> float:
         """Returns the time of the delivery's first renewal."""
         delivery._lease.length_ms = delivery.lease_ms

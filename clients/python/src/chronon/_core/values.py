@@ -14,6 +14,7 @@ Time: TypeAlias = datetime | str
 Fields: TypeAlias = dict[str, Any]
 
 BINARY = "application/octet-stream"
+_UNRESERVED = re.compile(r"[A-Za-z0-9_.~-]+")
 _LOCAL_TIME = re.compile(r"\s*\d{4}-\d\d-\d\d([Tt ]+[\d:.,]+)?\s*")
 
 
@@ -65,8 +66,10 @@ def content(value: object, key: str | None, meta: Mapping[str, str] | None, ttl:
 
 
 def content_type(meta: Mapping[str, str]) -> str | None:
-    types = (value for key, value in meta.items() if key.lower() == "content-type")
-    return next((value.partition(";")[0].strip().lower() for value in types), None)
+    for key, value in meta.items():
+        if key.lower() == "content-type":
+            return value.partition(";")[0].strip().lower()
+    return None
 
 
 def present(fields: Fields) -> Fields:
@@ -87,4 +90,7 @@ def _segment(name: str) -> str:
     if not name:
         raise ValueError("a name or id must not be empty")
     # URL parsers remove these two segments, even if they are percent-encoded.
-    return f"={name}" if name in (".", "..") else quote(name, safe="")
+    if name in (".", ".."):
+        return f"={name}"
+    # `quote` is slow even if it has nothing to do.
+    return name if _UNRESERVED.fullmatch(name) else quote(name, safe="")

@@ -1,6 +1,6 @@
 """Publishes, reads and changes single events."""
 
-import uuid
+import secrets
 from collections.abc import Mapping
 from dataclasses import replace as with_fields
 from datetime import datetime, timedelta
@@ -234,7 +234,7 @@ def cancel_matching(
 
 
 def new_id() -> str:
-    return uuid.uuid4().hex
+    return secrets.token_hex(16)
 
 
 def receipt(answer: Fields, is_id_generated: bool) -> Receipt:

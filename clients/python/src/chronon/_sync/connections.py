@@ -1,7 +1,7 @@
 """Blocking HTTP. `http.client` connects, and httptools parses: httpx would cost more than all else in a call."""
 
 import base64
-import selectors
+import select
 import socket
 import ssl
 from collections import deque
@@ -17,8 +17,6 @@ from .._core.wire import Message, Reply, is_event_stream
 from .responses import Response
 
 IDLE_CONNECTIONS_MAX = 32
-# `select` fails for high file descriptors, and Windows has no `poll`.
-_Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 
 
 class Stream:
@@ -164,9 +162,12 @@ def _read(message: Message, response: Response) -> Reply:
 
 
 def _is_closed_by_peer(link: socket.socket) -> bool:
-    with _Selector() as selector:
-        selector.register(link, selectors.EVENT_READ)
-        return bool(selector.select(0))
+    # `select` fails for high file descriptors, and Windows has no `poll`.
+    if not hasattr(select, "poll"):
+        return bool(select.select([link], [], [], 0)[0])
+    poller = select.poll()
+    poller.register(link, select.POLLIN)
+    return bool(poller.poll(0))
 
 
 def _address(url: SplitResult) -> tuple[str, int]:

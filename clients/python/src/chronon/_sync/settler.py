@@ -31,8 +31,9 @@ class Settler:
                 self._waiting[partition].append(settlement)
                 return
             self._waiting[partition] = deque([settlement])
-        # This lets the other handlers that are ready run first, and so join the request.
-        time.sleep(0)
+        if self._leases.held_count > 1:
+            # This lets the other handlers that are ready run first, and so join the request.
+            time.sleep(0)
         while batch := self._take(partition):
             self._transport.run(self._leases.send(batch))
             self._on_settled(len(batch))
