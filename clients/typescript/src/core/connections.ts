@@ -23,6 +23,8 @@ export interface Route {
 
 /** Proxies close idle connections after 5 s or more, and a request must not cross that close. */
 const IDLE_MS_MAX = 4000;
+/** As in the agent of Node.js. The probes of TCP keep a silent connection known to gateways. */
+const PROBE_AFTER_MS = 1000;
 const IDLE_CONNECTIONS_MAX = 256;
 /** A reader that is further behind holds the node up. */
 const UNREAD_CHARACTERS_MAX = 64 << 10;
@@ -59,7 +61,7 @@ class Connection {
     this.#socket = tlsOptions
       ? tls.connect({ servername, ...tlsOptions(), ...options, ALPNProtocols: ["http/1.1"] })
       : net.connect(options);
-    this.#socket.setNoDelay().setTimeout(IDLE_MS_MAX);
+    this.#socket.setNoDelay().setKeepAlive(true, PROBE_AFTER_MS).setTimeout(IDLE_MS_MAX);
     this.#socket.on("error", (error) => this.#close(error));
     this.#socket.on("end", () => this.#close());
     this.#socket.on("timeout", () => {
