@@ -10,7 +10,8 @@ import { Standby } from "./standby.js";
 export class Renewer<T> {
   readonly #transport: Transport;
   readonly #report: (error: unknown, delivery?: Delivery<T>) => void;
-  readonly #held = new Set<Lease<T>>();
+  /** A `Set` that changes this often keeps its former members until a full garbage collection. */
+  readonly #held: Lease<T>[] = [];
   readonly #standby: Standby;
   #timer: ReturnType<typeof setTimeout> | undefined;
   /** The time for which the timer is set. */
@@ -29,9 +30,9 @@ export class Renewer<T> {
   }
 
   hold(leases: Lease<T>[]): void {
-    for (const lease of leases) this.#held.add(lease);
+    this.#held.push(...leases);
     this.#plan(leases);
-    if (this.#held.size > 0) this.#timer?.ref();
+    if (this.#held.length > 0) this.#timer?.ref();
     this.#standby.report();
   }
 
@@ -43,8 +44,9 @@ export class Renewer<T> {
   }
 
   drop(lease: Lease<T>): void {
-    this.#held.delete(lease);
-    if (this.#held.size > 0) return;
+    const index = this.#held.indexOf(lease);
+    if (index >= 0) this.#held.splice(index, 1);
+    if (this.#held.length > 0) return;
     // The next leases share the timer, which is cheaper than one for each.
     this.#timer?.unref();
     this.#standby.report();
@@ -107,7 +109,7 @@ export class Renewer<T> {
   }
 
   #renewable(): Lease<T>[] {
-    return [...this.#held].filter((lease) => lease.needsRenewal);
+    return this.#held.filter((lease) => lease.needsRenewal);
   }
 }
 

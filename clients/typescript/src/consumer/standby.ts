@@ -45,12 +45,12 @@ let consumerCount = 0;
 export class Standby {
   readonly #consumerId = ++consumerCount;
   readonly #transport: Transport;
-  readonly #held: ReadonlySet<Lease>;
+  readonly #held: readonly Lease[];
   #thread: Worker | undefined;
   #watch: Watch | undefined;
   #timer: ReturnType<typeof setInterval> | undefined;
 
-  constructor(transport: Transport, held: ReadonlySet<Lease>) {
+  constructor(transport: Transport, held: readonly Lease[]) {
     this.#transport = transport;
     this.#held = held;
   }
@@ -90,7 +90,7 @@ export class Standby {
   }
 
   #tick(): void {
-    if (this.#held.size > 0) this.report();
+    if (this.#held.length > 0) this.report();
     else this.#order(undefined);
   }
 
