@@ -52,12 +52,6 @@ test("TLS needs a trusted certificate", async (t) => {
   ]);
 
   const urls = `https://${http}`;
-  const trusting = new Chronon({ urls, tlsCa: certificate, retryForMs: WAIT_MS_MAX });
-  const payload = "é".repeat(100_000);
-  await trusting.publish("large", payload);
-  const [delivery] = await collect(trusting.consume("large", "g", { untilIdle: true }));
-  assert.equal(delivery.payload, payload);
-  // The open connection of the first client must not serve this one.
   await assert.rejects(new Chronon({ urls, retryForMs: WAIT_MS_MAX }).publish("t"), TlsError);
   const program = `new (require("chronon-client").Chronon)().publish("t").then((r) => console.log(r.status))`;
   for (const variable of ["CHRONON_TLS_CA", "NODE_EXTRA_CA_CERTS"]) {

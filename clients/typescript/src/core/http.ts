@@ -1,9 +1,9 @@
-/** Sends one HTTP request. A socket is the default, as `node:http` takes twice its processor time, and `fetch` more. */
+/** Sends one HTTP request. `node:http` is the default, because `fetch` takes twice the processor time. */
 
-import http, { type IncomingMessage } from "node:http";
+import http, { type IncomingMessage, type RequestOptions } from "node:http";
 import https from "node:https";
+import { urlToHttpOptions } from "node:url";
 
-import { exchange, type Route } from "./connections.js";
 import type { Watchdog } from "./timers.js";
 
 export type Fetch = (url: string, init: RequestInit) => Promise<Response>;
@@ -28,15 +28,21 @@ export interface HttpResponse {
 
 export type Sender = (request: HttpRequest, watchdog: Watchdog) => Promise<HttpResponse>;
 
-/** Leaves a request to the global agent if that has a proxy, or if the program has installed one of its own. */
+/** Uses the global agents, which keep connections open and follow the proxy settings of Node.js. */
 export function httpSender(urls: readonly string[], ca: string | undefined): Sender {
-  const routes = new Map(urls.map((url) => [url, routeOf(url, ca)]));
-  return (request, watchdog) => {
-    const route = routes.get(request.url) as Route;
-    const { Agent, globalAgent } = route.tlsOptions ? https : http;
-    const isDirect = globalAgent.constructor === Agent && !(globalAgent as https.Agent).options.proxyEnv;
-    return isDirect ? exchange(route, request, watchdog) : askAgent(route, ca, request, watchdog);
-  };
+  const nodes = new Map(urls.map((url) => [url, addressOf(url)]));
+  return ({ url, target, method, headers, body }, watchdog) =>
+    new Promise((resolve, reject) => {
+      const { protocol, hostname, port, path } = nodes.get(url) as RequestOptions;
+      const options = { hostname, port, path: path + target, method, headers, ca };
+      let response: IncomingMessage | undefined;
+      const request = (protocol === "https:" ? https : http).request(options, (incoming) => {
+        response = incoming.setEncoding("utf8");
+        resolve(responseOf(response));
+      });
+      request.on("error", reject).end(body);
+      watchdog.watch((reason) => (response ?? request).destroy(reason));
+    });
 }
 
 export function fetchSender(fetch: Fetch): Sender {
@@ -54,36 +60,9 @@ export function fetchSender(fetch: Fetch): Sender {
   };
 }
 
-function routeOf(url: string, ca: string | undefined): Route {
-  const { protocol, origin, hostname, port, host, pathname } = new URL(url);
-  const hasTls = protocol === "https:";
-  return {
-    // A connection must not serve a client that trusts other authorities.
-    key: `${origin} ${ca ?? ""}`,
-    hostname: hostname.replace(/^\[|\]$/g, ""),
-    port: Number(port || (hasTls ? 443 : 80)),
-    host,
-    prefix: pathname.replace(/\/$/, ""),
-    tlsOptions: hasTls ? () => ({ ca, ...https.globalAgent.options }) : undefined,
-  };
-}
-
-function askAgent(
-  { hostname, port, prefix, tlsOptions }: Route,
-  ca: string | undefined,
-  { target, method, headers, body }: HttpRequest,
-  watchdog: Watchdog,
-): Promise<HttpResponse> {
-  return new Promise((resolve, reject) => {
-    const options = { hostname, port, path: prefix + target, method, headers, ca };
-    let response: IncomingMessage | undefined;
-    const request = (tlsOptions ? https : http).request(options, (incoming) => {
-      response = incoming.setEncoding("utf8");
-      resolve(responseOf(response));
-    });
-    request.on("error", reject).end(body);
-    watchdog.watch((reason) => (response ?? request).destroy(reason));
-  });
+function addressOf(url: string): RequestOptions {
+  const parsed = new URL(url);
+  return { ...urlToHttpOptions(parsed), path: parsed.pathname.replace(/\/$/, "") };
 }
 
 function responseOf(response: IncomingMessage): HttpResponse {

@@ -26,7 +26,7 @@ export interface ClientOptions {
   allowPartial?: boolean;
   /** A PEM file with the only authorities to trust. The default is `CHRONON_TLS_CA`, or those of Node.js. */
   tlsCa?: string;
-  /** Sends the requests in place of the client, for example to present a client certificate. */
+  /** Sends the requests in place of `node:http`, for example to present a client certificate. */
   fetch?: (url: string, init: RequestInit) => Promise<Response>;
 }
 
@@ -182,7 +182,11 @@ export class Transport implements Cluster {
     if (call.isAggregate) headers["chronon-allow-partial"] = String(this.#allowsPartial);
     if (call.isPartial) headers["chronon-allow-partial"] = "true";
     if (call.isJob) headers.prefer = "respond-async";
-    const query = call.query ? queryText(call.query) : "";
+    const query = Object.entries(call.query ?? {})
+      .flatMap(([name, values]) => [values].flat().map((value) => [name, value] as const))
+      .filter(([, value]) => value !== undefined)
+      .map(([name, value]) => `${name}=${encodeURIComponent(value as string)}`)
+      .join("&");
     const body = call.body as string | undefined;
     call.signal?.throwIfAborted();
     watchdog.set(Math.min(this.timeoutMs, call.timeoutMsMax ?? Infinity) + (call.waitMs ?? 0));
@@ -226,14 +230,6 @@ export async function overNetwork<T>(url: string, operation: Promise<T>): Promis
   } catch (error) {
     throw fromTransport(url, error);
   }
-}
-
-function queryText(query: Fields): string {
-  return Object.entries(query)
-    .flatMap(([name, values]) => [values].flat().map((value) => [name, value] as const))
-    .filter(([, value]) => value !== undefined)
-    .map(([name, value]) => `${encodeURIComponent(name)}=${encodeURIComponent(value as string)}`)
-    .join("&");
 }
 
 function readAuthorities(urls: readonly string[], file: string): string | undefined {
