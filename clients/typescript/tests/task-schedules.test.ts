@@ -35,7 +35,7 @@ test("a schedule ends with its declaration, and one made by hand stays", async (
   for (const name of ["manual", "report"]) await client.schedules.set(topic, name, {}, { cron: "0 0 1 1 *" });
   await version(topic, { purge: "0 1 1 1 *", report: "0 2 1 1 *" }).drain();
   await version(topic, { report: "0 2 1 1 *", purge: "0 1 1 1 *" }, proxy.client).drain();
-  assert.ok(!proxy.requests.some(({ method }) => method === "PUT"));
+  assert.ok(!proxy.requests.some(({ method, path }) => method === "PUT" && path.includes("/schedules/")));
   assert.deepEqual(await cronsOf(topic), { manual: "0 0 1 1 *", purge: "0 1 1 1 *", report: "0 2 1 1 *" });
   await version(topic, {}).drain();
   assert.deepEqual(await cronsOf(topic), { manual: "0 0 1 1 *" });

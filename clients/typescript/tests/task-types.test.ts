@@ -64,7 +64,8 @@ test("the priority of a task holds for the calls of another language", async () 
   const runs: string[] = [];
   tasks.task("plain", () => void runs.push("plain"));
   tasks.task("urgent", () => void runs.push("urgent"), { priority: 1 });
-  for (const task of ["plain", "plain", "urgent"]) await client.publish(tasks.topic, "{}", { meta: { task } });
+  for (const task of ["plain", "plain", "urgent"])
+    await client.publish(tasks.topic, "{}", { meta: { task } });
   await tasks.drain();
   assert.deepEqual(runs, ["urgent", "plain", "plain"]);
 });

@@ -41,14 +41,34 @@ class LimitsByName(QueueTest):
         self.assertEqual(
             self.api.get(f"{queue.group}/limits")["tasks"], {"pdf": {"concurrency": 2, "rate": None}}
         )
-        self.assertIn("one partition", self.api.post(f"{queue.topic}/split", {}, 400)["detail"])
+
+    def test_a_flow_and_a_task_keep_their_limits_over_all_partitions(self):
+        queue = self.queue.create(partitions=3, lease="1h")
+        queue.limit(flow_concurrency=3, tasks={"pdf": {"concurrency": 2}})
+        queue.fill(*(call(f"mail{n}", "mail", key=f"k{n}", flow="big") for n in range(12)))
+        queue.fill(*(call(f"pdf{n}", "pdf", flow=f"f{n}") for n in range(12)))
+        held = [queue.next() for _ in range(5)]
+        self.assertEqual(sorted(each["meta"]["task"] for each in held), ["mail"] * 3 + ["pdf"] * 2)
+        self.api.post(f"{queue.topic}/split", {})
+        self.assertEqual(queue.claim(9, "2s"), [])
+        queue.settle(held[0], "ack")
+        self.assertEqual(queue.next()["meta"], held[0]["meta"])
+
+    def test_a_declared_flow_holds_for_a_call_without_one(self):
+        queue = self.queue.create(lease="1h")
+        queue.limit(flows={"printer": {"concurrency": 1}})
+        self.api.put(f"{queue.group}/tasks", {"tasks": [{"name": "pdf", "flow": "printer"}]}, 204)
+        queue.fill(call("a", "pdf"), call("b", "pdf"), call("own", "pdf", flow="other"))
+        self.assertEqual(sorted(ids(queue.claim(9))), ["a", "own"])
+        problem = self.api.put(f"{queue.group}/tasks", {"tasks": [{"name": "pdf", "priority": 6}]}, 400)
+        self.assertEqual(problem["field"], "priority")
 
     def test_bad_limits_name_their_field(self):
         queue = self.queue.create(partitions=2)
         for field, named in [
             ("flows", {"a": {}}),
             ("flows", {"a": {"rate": "x"}}),
-            ("tasks", {"a": {"concurrency": 1}}),
+            ("tasks", {"a": {"concurrency": 0}}),
         ]:
             self.assertEqual(self.api.put(f"{queue.group}/limits", {field: named}, 400)["field"], field)
 

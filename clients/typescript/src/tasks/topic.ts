@@ -48,7 +48,10 @@ export async function prepareGroup(
 }
 
 /** Lets the priority and the flow of each task hold for the calls that other programs publish. */
-export async function declareTasks({ client, topic }: Destination, declared: Iterable<Declaration>): Promise<void> {
+export async function declareTasks(
+  { client, topic }: Destination,
+  declared: Iterable<Declaration>,
+): Promise<void> {
   const tasks = [...declared]
     .map(({ name, job }) => ({ name, priority: job.priority, flow: job.flow }))
     .filter(({ priority, flow }) => priority !== undefined || flow !== undefined);
