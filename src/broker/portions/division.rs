@@ -90,6 +90,9 @@ pub(super) fn supply(stocks: &[Stock], reach: Reach) -> u32 {
 
 /// Divides the supply equally, but gives none more than it wants while another wants more.
 pub(super) fn targets(stocks: &[Stock], supply: u32) -> Vec<u32> {
+    if is_overdrawn(stocks, supply) {
+        return vec![0; stocks.len()];
+    }
     let up_to = |level: u32| {
         stocks.iter().map(move |stock| u32::try_from(stock.wanted).map_or(level, |wanted| wanted.min(level)))
     };
@@ -118,6 +121,12 @@ pub(super) fn targets(stocks: &[Stock], supply: u32) -> Vec<u32> {
         count -= 1;
     }
     targets
+}
+
+/// Returns true if deliveries from before a limit use slots that another partition may still grant.
+fn is_overdrawn(stocks: &[Stock], supply: u32) -> bool {
+    let held: u64 = stocks.iter().map(|stock| stock.held(Reach::Whole)).sum();
+    held > u64::from(supply) && stocks.iter().any(|stock| stock.in_use > u64::from(stock.owned))
 }
 
 /// Tells for each partition whether it may keep more than it wants. An idle borrower returns its loan, unless the home is
@@ -156,7 +165,7 @@ pub(super) fn needs_round(stocks: &[Stock], targets: &[u32], supply: u32, reach:
     let usable: u64 = stocks.iter().map(|stock| u64::from(stock.usable)).sum();
     let has_idle_loan =
         stocks.iter().zip(keepers_of_spare(stocks)).any(|(stock, keeps)| !keeps && stock.usable > 0);
-    changes && (is_held_back || has_idle_loan || usable != u64::from(supply))
+    changes && (is_held_back || has_idle_loan || is_overdrawn(stocks, supply) || usable != u64::from(supply))
 }
 
 #[cfg(test)]
@@ -227,6 +236,7 @@ mod tests {
     #[test]
     fn nothing_is_granted_while_more_is_open_than_a_new_limit_allows() {
         assert_eq!(round(&mut stocks(2, &[(0, 0, 5), (0, 3, 5)]), Reach::Whole), [0, 0]);
+        assert_eq!(round(&mut stocks(2, &[(2, 0, 5), (0, 2, 0)]), Reach::Whole), [0, 0]);
     }
 
     #[test]

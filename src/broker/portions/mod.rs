@@ -118,11 +118,13 @@ impl<'a> Survey<'a> {
 
     /// Runs a round if that would help, and passes the turns on that are over.
     fn balance(&self, cx: &mut Context<'_>, turns: &mut Turns) -> Step<()> {
+        let surveyed_at = cx.now()?;
         let plan = |(index, scope): (usize, &Scope)| {
             let holdings = self.answers.iter().map(|(partition, holdings)| {
                 (partition.position(), holdings.as_ref().map(|holdings| holdings.scopes[index]))
             });
-            Plan::new(*scope, turns.of(*scope), &Vec::from_iter(holdings), self.reach())
+            let turn = turns.of(*scope, u32_of(self.all.len()), surveyed_at);
+            Plan::new(*scope, turn, &Vec::from_iter(holdings), self.reach())
         };
         let mut plans = Vec::from_iter(self.scopes.iter().enumerate().map(plan));
         // A partition that learns that it is a home takes all of a limit, unless the same command lowers it.

@@ -8,7 +8,7 @@ use chronon_core::events::Scope;
 /// The memory of the broker that moves the portions of one consumer group.
 #[derive(Clone, Default)]
 pub(crate) struct Turns {
-    /// Only the scopes for which several partitions wait.
+    /// Only the scopes for which a partition waits.
     by_scope: SortedMap<Scope, Turn>,
     /// The hash at which the next page of loans begins.
     pub(super) loans_from: u64,
@@ -35,14 +35,19 @@ pub(super) struct Claimant {
 }
 
 impl Turns {
-    pub(super) fn of(&self, scope: Scope) -> Turn {
-        self.by_scope.get(&scope).copied().unwrap_or_default()
+    /// A new turn begins anywhere, so that a broker which has just taken over favours no partition.
+    pub(super) fn of(&self, scope: Scope, partition_count: u32, now: Duration) -> Turn {
+        let new_turn = || {
+            let first = scope.map_or(0, |hash| hash.wrapping_add(now.as_secs()) % u64::from(partition_count));
+            Turn { first: u32::try_from(first).expect("it is below the count"), ..Turn::default() }
+        };
+        self.by_scope.get(&scope).copied().unwrap_or_else(new_turn)
     }
 
     /// Keeps a turn, and passes it on when it is over. The claimants are in its order.
     pub(super) fn advance(&mut self, scope: Scope, mut turn: Turn, claimants: &[Claimant], now: Duration) {
         turn.advance(claimants, now, length_of(scope));
-        if scope.is_some() && claimants.len() < 2 {
+        if scope.is_some() && claimants.is_empty() {
             self.by_scope.remove(&scope);
         } else if self.by_scope.len() < TURNS_MAX || self.by_scope.contains_key(&scope) {
             self.by_scope.insert(scope, turn);
@@ -83,5 +88,24 @@ fn length_of(scope: Scope) -> Duration {
 
 /// The least time for which a partition may use a scarce portion while others wait. Each move idles the portion briefly.
 const TURN: Duration = Duration::from_secs(1);
-/// Further scopes serve their partitions in the order of the positions, until one of these has ended.
+/// Further scopes get a new turn in each round.
 const TURNS_MAX: usize = 4096;
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::{Claimant, Turns};
+
+    #[test]
+    fn a_lone_claimant_keeps_the_turn_until_it_has_no_more_work() {
+        let scope = Some(0);
+        let first_at = |turns: &Turns, seconds| turns.of(scope, 3, Duration::from_secs(seconds)).first;
+        let mut turns = Turns::default();
+        let starved = Claimant { position: 2, is_starved: true, is_served: false };
+        turns.advance(scope, turns.of(scope, 3, Duration::ZERO), &[starved], Duration::ZERO);
+        assert_eq!([0, 1, 2].map(|seconds| first_at(&turns, seconds)), [2, 2, 2]);
+        turns.advance(scope, turns.of(scope, 3, Duration::ZERO), &[], Duration::ZERO);
+        assert_eq!([0, 1, 2].map(|seconds| first_at(&turns, seconds)), [0, 1, 2]);
+    }
+}

@@ -74,7 +74,7 @@ pub struct Holding {
     pub portion: Portion,
     /// The deliveries that use a slot.
     pub open: u64,
-    /// The events that wait for a grant. For a flow or a task, it is a lower bound.
+    /// The events that wait for a grant. For a flow or a task, it is a lower bound. A paused group has none.
     pub waiting: u64,
     /// True if the scope's spare limits belong here. Every partition is a home of the whole group.
     pub is_home: bool,

@@ -81,6 +81,11 @@ fn a_home_does_without_what_it_has_lent() {
     assert_eq!(fixture.claim_seqs(9), [0]);
     fixture.lend(flow, 2);
     assert_eq!(fixture.claim_seqs(9), [1]);
+    fixture.end_attempt(0, 1, Disposition::Ack);
+    fixture.end_attempt(1, 1, Disposition::Ack);
+    assert!(!fixture.holdings(flow).scopes[0].is_obsolete);
+    assert_eq!(fixture.work(9), [2]);
+    fixture.lend(flow, 2);
     assert_eq!(fixture.holdings(flow).loans, []);
 }
 

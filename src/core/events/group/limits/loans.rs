@@ -75,7 +75,7 @@ impl Group {
         self.follow_limits(hash);
     }
 
-    pub(super) fn holding_of_scope(&self, hash: u64) -> Holding {
+    pub(super) fn holding_of_scope(&self, hash: u64, is_paused: bool) -> Holding {
         let limit = self.limit_of(hash);
         let all = whole(limit);
         let most = usize_of(all.slots.max(all.rate_units).into()).min(WAITING_COUNTED_MAX);
@@ -84,20 +84,20 @@ impl Group {
             rate: limit.rate,
             portion: self.portion_of(hash, limit),
             open: self.open_in(hash).into(),
-            waiting: u64_of(self.count_waiting(hash, most)),
+            waiting: if is_paused { 0 } else { u64_of(self.count_waiting(hash, most)) },
             is_home: self.is_home(hash),
             is_obsolete: self.jobs.loans.contains_key(&hash) && self.is_obsolete(hash),
         }
     }
 
-    /// Returns true if a loan says no more than its absence would.
+    /// Returns true if a loan says no more than its absence would. A busy home keeps its loan too, or the broker that
+    /// passes the turns on would change with each turn.
     fn is_obsolete(&self, hash: u64) -> bool {
         let limit = self.limit_of(hash);
         if whole(limit) == Portion::default() {
             return true;
         }
-        let is_asking = !self.is_home(hash) && self.is_in_use(hash);
-        self.portion_of(hash, limit) == self.default_portion(hash, limit) && !is_asking
+        self.portion_of(hash, limit) == self.default_portion(hash, limit) && !self.is_in_use(hash)
     }
 
     fn default_portion(&self, hash: u64, limit: OwnLimit) -> Portion {

@@ -2,7 +2,8 @@
 //!
 //! Invariants:
 //! * A portion grows only in the round that has last lowered it, so no broker hands out what another has counted.
-//! * A new concurrency or rate begins with nothing, because the other partitions may be using all of it.
+//! * A new concurrency or rate begins with nothing, because the other partitions may be using all of it. A flow or a
+//!   task that its home has not lent is the exception: the next round counts its earlier deliveries.
 
 use alloc::vec::Vec;
 
@@ -141,8 +142,9 @@ impl Group {
     }
 
     fn holding(&self, scope: Scope, end: Option<u64>) -> Holding {
+        let end = if self.head.is_paused { None } else { end };
         if let Some(hash) = scope {
-            return self.holding_of_scope(hash);
+            return self.holding_of_scope(hash, end.is_none());
         }
         let limits = self.limits().expect("the caller has checked it");
         Holding {
@@ -150,7 +152,7 @@ impl Group {
             rate: limits.rate,
             portion: self.division().portion,
             open: self.open_count(),
-            waiting: if self.head.is_paused { 0 } else { end.map_or(0, |end| self.buffered(end)) },
+            waiting: end.map_or(0, |end| self.buffered(end)),
             is_home: true,
             is_obsolete: false,
         }
