@@ -251,7 +251,8 @@ impl Broker {
     }
 
     fn on_status(&mut self, status: LocalStatus) {
-        let (now, grace) = (self.shared.now(), self.shared.config.timeouts.cut_off);
+        let now = self.shared.now();
+        let grace = self.shared.config.timeouts.cut_off;
         let must_reset =
             status.broker_resets > self.shared.status.broker_resets || self.shared.catalog.has_met_rebuild;
         self.shared.status = status;
@@ -284,7 +285,8 @@ impl Broker {
     }
 
     fn on_serving_state_changed(&mut self) {
-        let (shared, state) = (&mut self.shared, self.drain.state());
+        let shared = &mut self.shared;
+        let state = self.drain.state();
         shared.scheduler.effects.push(Effect::Serving(state.clone()));
         let is_cut_off = matches!(state, ServingState::CutOff(_));
         if let Some(why) = state.reason() {

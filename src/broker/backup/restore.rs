@@ -232,7 +232,8 @@ fn batch<'a>(
     records: &'a [BackupRecord],
     bytes_max: usize,
 ) -> Vec<&'a BackedUpEvent> {
-    let (mut events, mut bytes) = (Vec::new(), 0);
+    let mut events = Vec::new();
+    let mut bytes = 0;
     for record in records {
         let BackupRecord::Event(next) = record else { break };
         let endings = next.endings.iter().map(|(ending, _)| {

@@ -260,8 +260,9 @@ fn write_groups(
         let names: SortedSet<String> = groups.keys().copied().cloned().collect();
         let mut records = Vec::new();
         for (group, (options, is_paused)) in groups {
-            let (topic, group, options) =
-                (partitions[0].topic.name.clone(), group.clone(), GroupRequest::of(options));
+            let topic = partitions[0].topic.name.clone();
+            let group = group.clone();
+            let options = GroupRequest::of(options);
             records.push(BackupRecord::Group(CreateGroup {
                 topic: topic.clone(),
                 group: group.clone(),
@@ -326,7 +327,9 @@ fn write_schedules(cx: &mut Context<'_>, call: CallId, states: &States, known: &
                 Rule::Cron { expression, zone } => (expression, zone, 0),
                 Rule::Every { ms } => (String::new(), String::new(), ms),
             };
-            let (topic, name, bytes) = (topic.clone(), name.clone(), event_bytes(&event) + RECORD_BYTES);
+            let topic = topic.clone();
+            let name = name.clone();
+            let bytes = event_bytes(&event) + RECORD_BYTES;
             // The template holds the options.
             let options = ScheduleOptions::default();
             Ok((
@@ -633,7 +636,8 @@ impl Reading<'_> {
                 }
                 None => (None, None),
             };
-            let (topic, partition_id) = (self.partition.topic.name.clone(), self.partition.id);
+            let topic = self.partition.topic.name.clone();
+            let partition_id = self.partition.id;
             let planned_by = self.planned.get(&event.name).cloned().unwrap_or_default();
             let bytes =
                 event_bytes(&event) + RECORD_BYTES * (endings.len() + 1) + result_backup::bytes_of(&results);

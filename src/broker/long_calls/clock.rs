@@ -60,7 +60,8 @@ pub(crate) fn advance_clock(
         let why = "patience must be 100 ms to 10 minutes".to_owned();
         return Err(Refused::invalid_field(Field::Named("patience"), why).into());
     }
-    let (groups, now) = (cx.once(|shared| shared.event_groups())?, cx.now()?);
+    let groups = cx.once(|shared| shared.event_groups())?;
+    let now = cx.now()?;
     let start = Advance { remaining: *by, jumped_at: now, changed_at: now, ..Advance::default() };
     cx.repeat(start, |cx, advance| {
         let ignored = advance.left_behind.iter().cloned().collect();
@@ -86,8 +87,10 @@ pub(crate) fn advance_clock(
             let timers = advance.seen.iter().filter_map(|of| of.first_event_timer).map(since_1970);
             let jump = timers.map(|at| at.saturating_sub(wall)).fold(advance.remaining, Duration::min);
             cx.once(|shared| shared.scheduler.advance(jump))?;
-            (advance.remaining, advance.jumps) = (advance.remaining - jump, advance.jumps + 1);
-            (advance.seen, advance.jumped_at) = (Arc::default(), now);
+            advance.remaining = advance.remaining - jump;
+            advance.jumps = advance.jumps + 1;
+            advance.seen = Arc::default();
+            advance.jumped_at = now;
         } else if now >= advance.jumped_at + STOP_MAX + patience.saturating_sub(CONSUMER_PATIENCE) {
             return Err(stopped(cx, "a minute in which the cluster did not become idle")?.into());
         } else {

@@ -99,7 +99,8 @@ fn change_map(cx: &mut Context<'_>, request: &ChangeNodes) -> Step<()> {
             return Ok(Next::Done);
         }
         if view.map.version != *version {
-            (*version, *deadline) = (view.map.version, now + request.timeout);
+            *version = view.map.version;
+            *deadline = now + request.timeout;
         } else if now >= *deadline {
             let why = "the change is recorded but makes no progress; see `chronon cluster plan`";
             return Err(Refused::Unavailable(why.to_owned()).into());

@@ -356,7 +356,8 @@ fn send_some(cx: &mut Context<'_>, call: CallId, partition: &Partition, rows: &[
     cx.await_window(call)?;
     let first = found(partition, &rows[0]).read_for(cx, call)?;
     cx.once(|shared| {
-        let (mut events, mut item_bytes) = (vec![(rows[0].seq, first)], 0);
+        let mut events = vec![(rows[0].seq, first)];
+        let mut item_bytes = 0;
         for &KeptView { seq, offset, due_ms, stored, .. } in &rows[1..] {
             let Some((_, event)) = shared.payloads.get(partition.group, stored) else { break };
             let bytes = delivery_bytes(&partition.topic.name, &event);

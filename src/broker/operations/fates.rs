@@ -33,8 +33,8 @@ pub(crate) fn watch(
     cx.send(call, Item::Opened)?;
     cx.repeat((partition, report, Vec::new()), |cx, (partition, report, finished)| {
         let current = fate(cx, partition, report)?;
-        let (is_final, bytes) =
-            (current.report.statuses.event.is_final(), FATE_BYTES * (current.obstacles.len() + 1));
+        let is_final = current.report.statuses.event.is_final();
+        let bytes = FATE_BYTES * (current.obstacles.len() + 1);
         let bytes = bytes + FATE_BYTES * current.report.attempts.iter().map(Vec::len).sum::<usize>();
         cx.emit(call, |_| Ok((Item::Fate(Some(Box::new(current.clone()))), bytes)))?;
         if is_final {
@@ -90,7 +90,8 @@ fn next_report(
 /// Adds to a partition's report what its groups' settings explain: pauses, absent consumers and
 /// filters.
 pub(crate) fn fate(cx: &mut Context<'_>, partition: &Partition, original: &FateReport) -> Step<Fate> {
-    let (mut report, view) = (original.clone(), &original.view);
+    let mut report = original.clone();
+    let view = &original.view;
     let state = if view.deliveries.is_empty() { None } else { topics::partition_view(cx, partition)? };
     let groups = state.as_ref().map_or(&[][..], |state| &state.groups);
     let group = |name: &str| groups.iter().find(|group| group.name == name);

@@ -344,7 +344,8 @@ pub(super) fn cancel_in(
     partition: &Partition,
     event: &EventName,
 ) -> Step<Arc<Vec<u64>>> {
-    let (topic, event) = (partition.state_name(), event.clone());
+    let topic = partition.state_name();
+    let event = event.clone();
     let cancel = ExtendedCommand::Cancel { topic: topic.clone(), event: event.clone() };
     let plain = EventsCommand::Cancel { topic, event };
     let ((), cancelled) =
@@ -377,7 +378,8 @@ fn reschedule_one(
         None => None,
     };
     let ttl_ms = if let Some(Expires::After(ttl_ms)) = expires { Some(ttl_ms) } else { None };
-    let (topic, offset) = (partition.state_name(), report.view.offset);
+    let topic = partition.state_name();
+    let offset = report.view.offset;
     let command = ExtendedCommand::Reschedule { topic, event: event.clone(), offset, due, ttl_ms };
     let plain = || EventsCommand::Reschedule { topic: partition.state_name(), event: event.clone(), due };
     match topics::extended_or(cx, partition, &command, plain)? {

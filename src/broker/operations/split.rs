@@ -42,7 +42,8 @@ fn split(cx: &mut Context<'_>, viewer: &Viewer, request: &SplitTopic, caller: Ca
         }
         topics::finish_split(cx, &known)
     })?;
-    let (number, actual) = (known.topic.number, known.topic.partitions);
+    let number = known.topic.number;
+    let actual = known.topic.partitions;
     let from = from.unwrap_or(actual);
     if !(1..=actual).contains(&from) {
         return Err(Refused::invalid(LayoutError::OtherCount { expected: from, actual }.to_string()).into());

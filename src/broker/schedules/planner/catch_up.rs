@@ -46,7 +46,8 @@ pub(super) fn plan(series: &Series<'_>, until_ms: i64, attendance: &Attendance) 
 
 /// Returns the last occurrence that is due after `from_ms` and up to `to_ms`, by bisection.
 fn last_missed(series: &Series<'_>, mut from_ms: i64, mut to_ms: i64) -> Result<Option<(i64, i64)>, String> {
-    let (mut last, mut probe_ms) = (None, from_ms);
+    let mut last = None;
+    let mut probe_ms = from_ms;
     while from_ms < to_ms {
         match series.due_after(probe_ms, 1)?.first().filter(|(_, due_ms)| *due_ms <= to_ms) {
             Some(found) => (last, from_ms) = (Some(*found), found.1),
@@ -71,11 +72,14 @@ mod tests {
     /// Plans an hourly schedule as a partition asks for it, but not while the cluster is down.
     /// Returns the hours that fire.
     fn fired(options: ScheduleOptions, down: std::ops::Range<i64>) -> Vec<i64> {
-        let (rule, zone) = (Rule::Every { ms: 3_600_000 }, Ok(TimeZone::UTC));
+        let rule = Rule::Every { ms: 3_600_000 };
+        let zone = Ok(TimeZone::UTC);
         let terms =
             Terms::resolve(None, ScheduleOptions { count: Some(8), ..options }, &rule, &zone, 1).unwrap();
         let series = Series { topic: "t", name: "s", rule: &rule, zone: &zone, terms };
-        let (mut fired, mut until_ms, mut now_ms) = (Vec::new(), 1, 1);
+        let mut fired = Vec::new();
+        let mut until_ms = 1;
+        let mut now_ms = 1;
         let mut attendance = Attendance::default();
         let mut skipped = 0;
         loop {
@@ -94,7 +98,8 @@ mod tests {
                 return fired;
             };
             assert!(until > until_ms, "a partition refuses a plan that does not reach further");
-            (until_ms, now_ms) = (until, if next.dues.is_empty() { until } else { now_ms + 1 });
+            until_ms = until;
+            now_ms = if next.dues.is_empty() { until } else { now_ms + 1 };
         }
     }
 

@@ -69,7 +69,8 @@ impl Version {
 impl Review {
     /// Makes the next review due at once, as it is when this node starts to lead the group.
     pub(super) fn restart(&mut self) {
-        (self.due, self.reviewed) = (Duration::ZERO, self.schedules.len());
+        self.due = Duration::ZERO;
+        self.reviewed = self.schedules.len();
         self.list_lasts = None;
     }
 
@@ -93,7 +94,9 @@ impl Review {
             if let Some((op, (schedules, row_count))) =
                 cx.attempt("list recurring schedules for a review", current)?
             {
-                (self.listed_at, self.schedules, self.reviewed) = (op, schedules, 0);
+                self.listed_at = op;
+                self.schedules = schedules;
+                self.reviewed = 0;
                 self.list_lasts = Some((now + REST_OF_ROW * row_count, Arc::clone(&table)));
                 self.settled_before = std::mem::take(&mut self.settled);
             }
@@ -151,7 +154,8 @@ fn review(cx: &mut Context<'_>, group: GroupId, schedule: &RecurringView) -> Ste
 /// Declares the schedule again, which withdraws its plan, and sends a new plan. Returns the new
 /// revision, or `None` if the schedule has changed since `seen`.
 fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<Option<Op>> {
-    let (topic, name) = (topic_of(&seen.topic), &seen.name);
+    let topic = topic_of(&seen.topic);
+    let name = &seen.name;
     let partition = schedules::partition_of_schedule(cx, group, seen)?;
     let definition = Definition::read(cx, group, seen)?;
     let event = &definition.template;

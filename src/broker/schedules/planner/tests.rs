@@ -43,7 +43,8 @@ fn a_plan_without_future_occurrences_is_left_to_catch_up() {
 #[test]
 fn a_drifted_plan_is_replaced_except_between_the_old_and_the_new_instant() {
     for (old, new) in [(120, 60), (60, 120)] {
-        let (planned, new) = (plan(&table("0 9 * * *", old), 0), table("0 9 * * *", new));
+        let planned = plan(&table("0 9 * * *", old), 0);
+        let new = table("0 9 * * *", new);
         let verdicts = [6 * HOUR, 7 * HOUR - 1000, 7 * HOUR, 8 * HOUR - MINUTE, 8 * HOUR]
             .map(|now| judge(&planned, &new, now));
         assert_eq!(
@@ -82,7 +83,8 @@ fn no_moment_of_an_update_loses_or_doubles_an_occurrence() {
         [("0 9 * * *", 1), ("0 9,10 * * *", 2), ("0 9,12 * * *", 2), ("0 9-14 * * *", 6)]
     {
         for minutes in [-180, -60, -30, 30, 60, 120] {
-            let (old, new) = (table(expression, 0), table(expression, minutes));
+            let old = table(expression, 0);
+            let new = table(expression, minutes);
             for (update, forgets) in (0..32).map(|nth| (nth * 47 * MINUTE, nth % 2 == 1)) {
                 let planned = |now: i64| -> Vec<i64> {
                     if forgets { old.after(now).take(23).collect() } else { plan(&old, 0) }

@@ -91,7 +91,8 @@ impl Forwarder {
         if let Some(known) = shared.catalog.get(topic).cloned() {
             return self.enqueue(shared, &known, forward);
         }
-        let (topic, forward) = (topic.to_owned(), Box::new(forward));
+        let topic = topic.to_owned();
+        let forward = Box::new(forward);
         self.tasks.spawn(
             shared,
             move |cx| topics::get(cx, &topic),
@@ -150,8 +151,8 @@ impl Forwarder {
         let ended = std::mem::replace(&mut queue.in_flight, batch.iter().map(|forward| forward.id).collect());
         let Some(settled) = batch.iter().map(|forward| forward.watermark).max() else { return ended };
         let source = Source { partition: route.0.partition.unsigned_abs(), group: route.0.group.clone() };
-        let (target, events) =
-            (queue.target.clone(), batch.into_iter().map(|forward| (forward.grant, forward.event)).collect());
+        let target = queue.target.clone();
+        let events = batch.into_iter().map(|forward| (forward.grant, forward.event)).collect();
         let command = Command { source, settled, events };
         self.queues.insert(route.clone(), queue);
         self.tasks.spawn(

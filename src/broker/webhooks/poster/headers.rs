@@ -92,7 +92,8 @@ fn meta(meta: &[(String, String)]) -> Vec<(String, String)> {
     for (key, _) in meta {
         *spellings.entry(key.to_ascii_lowercase()).or_default() += 1;
     }
-    let (mut headers, mut capitalized) = (Vec::new(), Vec::new());
+    let mut headers = Vec::new();
+    let mut capitalized = Vec::new();
     for (key, text) in meta {
         let is_plain = key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
         let lower = key.to_ascii_lowercase();
@@ -178,7 +179,8 @@ mod tests {
     fn received(topic: &str, event: &EventData) -> BTreeMap<String, String> {
         let mut map = HeaderMap::new();
         for (name, value) in EventHeaders::of(topic, event).unwrap().iter() {
-            let (name, value) = (HeaderName::try_from(name).unwrap(), HeaderValue::try_from(value).unwrap());
+            let name = HeaderName::try_from(name).unwrap();
+            let value = HeaderValue::try_from(value).unwrap();
             assert!(map.insert(&name, value).is_none(), "{name} comes twice");
         }
         map.iter()
@@ -200,7 +202,8 @@ mod tests {
     fn a_receiver_restores_every_text_exactly() {
         let mut random = Prng::from_key([7; 32]);
         for _ in 0..2000 {
-            let (topic, id) = (text(&mut random), text(&mut random) + "x");
+            let topic = text(&mut random);
+            let id = text(&mut random) + "x";
             let meta: BTreeMap<_, _> = (0..6).map(|_| (text(&mut random), text(&mut random))).collect();
             let got = received(&topic, &event(&id, meta.clone()));
             assert_eq!(decoded(&got["chronon-topic"]), topic);

@@ -343,7 +343,9 @@ impl Endpoints {
             let differs = |options: &Arc<GroupOptions>| topics::endpoint_group_differs(&endpoint, options);
             if !lane.is_altering && self.feeds.get(lane.feed).options.as_ref().is_some_and(differs) {
                 lane.is_altering = true;
-                let (endpoint, key, id) = (Arc::clone(&served.endpoint), key.clone(), partition.id);
+                let endpoint = Arc::clone(&served.endpoint);
+                let key = key.clone();
+                let id = partition.id;
                 let action = "apply an endpoint's settings to its consumer group";
                 self.tasks.spawn(
                     shared,
@@ -375,7 +377,8 @@ impl Served {
     }
 
     fn report(&self, shared: &mut Shared, change: EndpointChange) {
-        let (topic, endpoint) = (self.topic.name.clone(), self.endpoint.name.clone());
+        let topic = self.topic.name.clone();
+        let endpoint = self.endpoint.name.clone();
         shared.scheduler.report(Report::Endpoint { topic, endpoint, change });
     }
 
@@ -384,7 +387,8 @@ impl Served {
             Some(until) => breaker::open_report(until - now),
             None => self.breaker.report(now),
         };
-        let (topic, endpoint) = (self.topic.name.clone(), self.endpoint.name.clone());
+        let topic = self.topic.name.clone();
+        let endpoint = self.endpoint.name.clone();
         EndpointReport { topic, endpoint, breaker, failures: self.breaker.failures() }
     }
 }

@@ -75,7 +75,8 @@ pub(super) fn request(
         custom.extract_if(.., |header| header.name.eq_ignore_ascii_case("content-type")).last();
     let event = &event;
     let described = EventHeaders::of(&partition.topic.name, event)?;
-    let (due, attempt) = (delivery.due_ms.to_string(), delivery.attempt.to_string());
+    let due = delivery.due_ms.to_string();
+    let attempt = delivery.attempt.to_string();
     let own = [("Chronon-Due", due.as_str()), ("Chronon-Attempt", attempt.as_str())];
     let all = own.into_iter().chain(described.iter());
     let all = all.chain(custom.iter().map(|header| (header.name.as_str(), header.value.as_str())));

@@ -342,7 +342,8 @@ impl Group {
     /// Takes one of the member's credits. Returns the delivery for [`Self::open_deliveries`].
     #[inline(always)]
     fn assign(&mut self, (seq, attempts, key): (u64, u32, u64), member: MemberId, moment: Moment) -> Open {
-        let (attempt, granted) = (attempts.saturating_add(1), moment.op);
+        let attempt = attempts.saturating_add(1);
+        let granted = moment.op;
         let until = moment.after(self.head.options.ack_timeout);
         // The event may have been discarded before a seek.
         self.unsettled.remove(&seq);

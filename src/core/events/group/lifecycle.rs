@@ -48,7 +48,8 @@ impl Group {
             deferred_at: None,
             ..self.head.clone()
         });
-        (group.dead, group.unsettled) = (self.dead.clone(), self.unsettled.clone());
+        group.dead = self.dead.clone();
+        group.unsettled = self.unsettled.clone();
         group.outcomes = self.outcomes.clone();
         group.records_attempts = self.records_attempts;
         group.gaps = self.gaps.clone();
@@ -57,7 +58,8 @@ impl Group {
         group.jobs.declared = self.jobs.declared.clone();
         group.jobs.task_runs = self.jobs.task_runs.clone();
         group.jobs.workers = self.jobs.workers.clone();
-        (group.successes, group.histories) = (self.successes.clone(), self.histories.clone());
+        group.successes = self.successes.clone();
+        group.histories = self.histories.clone();
         group.cold.dead = self.cold.dead.clone();
         for seq in self.dead_seqs(0) {
             if seq < start {

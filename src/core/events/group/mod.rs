@@ -183,7 +183,8 @@ pub(in crate::events) struct Group {
 
 impl Group {
     pub(in crate::events) fn new(name: String, options: GroupOptions, start: u64, since: Op) -> Self {
-        let (floor, next) = (start, start);
+        let floor = start;
+        let next = start;
         Self::restored(Head {
             name,
             options,

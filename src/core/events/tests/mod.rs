@@ -107,7 +107,9 @@ impl Fixture {
         credits: u32,
         options: GroupOptions,
     ) -> Vec<Delivery> {
-        let (topic, group, member) = ("t".to_string(), group.to_string(), MemberId(member));
+        let topic = "t".to_string();
+        let group = group.to_string();
+        let member = MemberId(member);
         let insists = true;
         match self.ask(Command::Attach { topic, group, options, insists, member, credits, lease: LEASE }) {
             Ok(EventsAnswer::Attached { open, .. }) => open.deliveries,
@@ -117,8 +119,11 @@ impl Fixture {
 
     /// Claims deliveries, and returns their offsets and attempt numbers.
     fn claim(&mut self, group: &str, member: u128, count: u32) -> Vec<(u64, u32)> {
-        let (topic, group, member) = ("t".to_string(), group.to_string(), MemberId(member));
-        let (options, insists) = (options(Mode::Shared), true);
+        let topic = "t".to_string();
+        let group = group.to_string();
+        let member = MemberId(member);
+        let options = options(Mode::Shared);
+        let insists = true;
         match self.ask(Command::Claim { topic, group, options, insists, member, count, lease: LEASE }) {
             Ok(EventsAnswer::Claimed { granted, .. }) => {
                 granted.deliveries.iter().map(|granted| (granted.offset, granted.attempt)).collect()
@@ -140,7 +145,9 @@ impl Fixture {
             ..settlement
         });
         let settlements = settlements.collect();
-        let (topic, group, member) = ("t".to_string(), group.to_string(), MemberId(member));
+        let topic = "t".to_string();
+        let group = group.to_string();
+        let member = MemberId(member);
         match self.ask(Command::Settle { topic, group, member, settlements, after: None })? {
             EventsAnswer::Settled { results, .. } => Ok(results),
             other => panic!("{other:?}"),
@@ -148,7 +155,9 @@ impl Fixture {
     }
 
     pub(super) fn open(&self, group: &str, member: u128) -> Vec<(u64, u32)> {
-        let (topic, group, member) = ("t".to_string(), group.to_string(), MemberId(member));
+        let topic = "t".to_string();
+        let group = group.to_string();
+        let member = MemberId(member);
         let after = GrantId::default();
         match self.state.view(&EventsQuery::Deliveries { topic, group, member, after }) {
             EventsView::Deliveries(open) => {
@@ -173,8 +182,10 @@ pub(super) fn name(id: &str) -> EventName {
 }
 
 pub(super) fn event(id: &str, key: &str, due: Due) -> NewEvent {
-    let (ordering_key, payload) = (key.to_string(), Blob::from(b"x".to_vec()));
-    let (meta, expires) = (Vec::new(), None);
+    let ordering_key = key.to_string();
+    let payload = Blob::from(b"x".to_vec());
+    let meta = Vec::new();
+    let expires = None;
     NewEvent { name: name(id), ordering_key, due, expires, payload, meta, allow_duplicate: false }
 }
 
@@ -300,7 +311,9 @@ fn an_answer_from_before_a_redrive_is_refused() {
     assert_eq!(fixture.ask(redrive), Ok(EventsAnswer::Revived(1)));
     assert_eq!(fixture.open("g", 1), [(0, 1)], "attempts count anew");
     let late = Settlement { granted: before, ..settlement(0, 1, Disposition::Ack) };
-    let (topic, group, settlements) = ("t".to_string(), "g".to_string(), vec![late]);
+    let topic = "t".to_string();
+    let group = "g".to_string();
+    let settlements = vec![late];
     let late = Command::Settle { topic, group, member: MemberId(1), settlements, after: None };
     let answer = fixture.ask(late).expect("a member");
     assert!(
@@ -362,7 +375,9 @@ fn conflicting_options_are_refused_if_required_and_reported_otherwise() {
     let mut fixture = Fixture::new(TopicConfig::default());
     fixture.attach("g", 1, 10, options(Mode::Ordered));
     let mut attach = |insists| {
-        let (topic, group, member) = ("t".to_string(), "g".to_string(), MemberId(2));
+        let topic = "t".to_string();
+        let group = "g".to_string();
+        let member = MemberId(2);
         let options = options(Mode::Shared);
         fixture.ask(Command::Attach { topic, group, options, insists, member, credits: 1, lease: LEASE })
     };
@@ -391,7 +406,8 @@ fn a_later_groups_dead_letter_survives_expiry() {
             fixture.settle(group, 1, acks).expect("a member");
         }
     }
-    let (topic, group) = ("t".to_string(), "later".to_string());
+    let topic = "t".to_string();
+    let group = "later".to_string();
     let EventsView::Dead(dead) = fixture.state.view(&EventsQuery::Dead { topic, group, from: 0 }) else {
         panic!("the group is there");
     };
@@ -412,8 +428,11 @@ fn a_pulling_member_gets_deliveries_only_by_claiming() {
     fixture.pass(60_000);
     assert_eq!(fixture.open("g", 1), [], "the member expired");
     assert_eq!(fixture.claim("g", 2, 1000), [(1, 2), (2, 2), (3, 1)]);
-    let (topic, group, member) = ("t".to_string(), "g".to_string(), MemberId(2));
-    let (options, insists) = (options(Mode::Shared), true);
+    let topic = "t".to_string();
+    let group = "g".to_string();
+    let member = MemberId(2);
+    let options = options(Mode::Shared);
+    let insists = true;
     let none = Command::Claim { topic, group, options, insists, member, count: 0, lease: LEASE };
     let refused = fixture.ask(none).expect_err("a claim of zero is invalid");
     assert_eq!(refused.to_string(), "count must be 1 to 1000");
@@ -432,7 +451,8 @@ fn a_released_delivery_uses_no_attempt() {
         "a released delivery goes to a member with credits as attempt 1"
     );
     fixture.attach("g", 2, 4, once);
-    let (topic, group) = ("t".to_string(), "g".to_string());
+    let topic = "t".to_string();
+    let group = "g".to_string();
     let begun = fixture.deliveries("g", 1)[1].grant;
     fixture.ask(Command::Detach { topic, group, member: MemberId(1), begun }).expect("a member");
     assert_eq!(
@@ -462,7 +482,8 @@ fn an_evicted_dead_letter_is_not_reported_as_processed() {
     fixture.publish("a", "", Due::In(0));
     let term = Disposition::Term { why: "no".to_string() };
     fixture.settle("g", 1, vec![settlement(0, 1, term)]).expect("a member");
-    let (topic, group) = ("t".to_string(), "g".to_string());
+    let topic = "t".to_string();
+    let group = "g".to_string();
     fixture
         .ask(Command::Discard { topic: topic.clone(), group: group.clone(), letters: vec![0] })
         .expect("dead");
@@ -539,7 +560,8 @@ fn scheduled_events_are_listed_in_due_order() {
 fn only_an_event_not_yet_due_can_be_cancelled_or_rescheduled() {
     let mut fixture = Fixture::new(TopicConfig::default());
     fixture.publish("a", "", Due::At(2000));
-    let (topic, event) = ("t".to_string(), name("a"));
+    let topic = "t".to_string();
+    let event = name("a");
     let put_off = Command::Reschedule { topic: topic.clone(), event: event.clone(), due: Due::At(3000) };
     assert_eq!(fixture.ask(put_off), Ok(EventsAnswer::Rescheduled { offset: 0, due_ms: 3000 }));
     fixture.pass(1500);
@@ -577,7 +599,8 @@ fn ready_events_are_listed_with_their_delivery_state() {
     }
     let open = fixture.attach("g", 1, 2, options(Mode::Shared));
     let listed = |fixture: &Fixture, group: &str, from| {
-        let (topic, group) = ("t".to_string(), group.to_string());
+        let topic = "t".to_string();
+        let group = group.to_string();
         match fixture.state.view(&EventsQuery::Kept { topic, group, from: KeptFrom::Seq(from) }) {
             EventsView::Kept { rows, .. } => rows,
             other => panic!("{other:?}"),
@@ -590,7 +613,8 @@ fn ready_events_are_listed_with_their_delivery_state() {
     assert_eq!(open.len(), 2);
     let rest = listed(&fixture, "", 2);
     assert_eq!(rest.iter().map(|row| (row.seq, row.delivery.clone())).collect::<Vec<_>>(), [(2, None)]);
-    let (topic, group) = ("t".to_string(), "other".to_string());
+    let topic = "t".to_string();
+    let group = "other".to_string();
     let from = KeptFrom::Seq(0);
     assert_eq!(fixture.state.view(&EventsQuery::Kept { topic, group, from }), EventsView::Unknown);
 }

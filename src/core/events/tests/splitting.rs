@@ -130,7 +130,9 @@ fn a_forward_that_arrived_before_the_fence_does_not_move() {
 
 #[test]
 fn a_delayed_inheritance_does_not_pause_a_resumed_group() {
-    let (mut child, topic, group) = (partition(), "t".to_string(), "g".to_string());
+    let mut child = partition();
+    let topic = "t".to_string();
+    let group = "g".to_string();
     let groups =
         vec![InheritedGroup { name: group.clone(), options: options(Mode::Shared), is_paused: true }];
     let inherit = ExtendedCommand::Inherit { topic: topic.clone(), id: 1, groups };
