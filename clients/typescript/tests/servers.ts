@@ -113,6 +113,12 @@ export async function faultyProxy(t: TestContext, target: string) {
       faults.push((request, response) => promise.then(() => forward(request, response)));
       return resolve;
     },
+    delayAnswer: (ms: number) =>
+      faults.push(async (request, response) => {
+        const { status, text } = await send(request);
+        await sleep(ms);
+        response.writeHead(status).end(text);
+      }),
     loseAnswer: () => faults.push((request, response) => send(request).then(() => response.destroy())),
     reply: (status: number, body: unknown, headers = {}) =>
       faults.push((_, response) => response.writeHead(status, headers).end(JSON.stringify(body))),

@@ -4,10 +4,10 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { AuthenticationError, Chronon, type Delivery } from "chronon-client";
+import { AuthenticationError, Chronon, type Delivery, Tasks } from "chronon-client";
 import { startNode } from "chronon-client/testing";
 
-import { collect, faultyProxy, newTopic, problem, WAIT_MS_MAX, waitFor } from "./servers.js";
+import { collect, faultyProxy, newTopic, problem, spawnWorker, WAIT_MS_MAX, waitFor } from "./servers.js";
 
 const EXPIRED = problem(401, "unauthenticated", "never");
 const ONCE = { maxAttempts: 1, untilIdle: true, onError: () => {} };
@@ -15,6 +15,31 @@ const ONCE = { maxAttempts: 1, untilIdle: true, onError: () => {} };
 const node = await startNode();
 const { client } = node;
 after(node.stop);
+
+test("a cancelled call is told before the next of its flow starts", async (t) => {
+  const topic = await newTopic(client);
+  const proxy = await faultyProxy(t, node.url);
+  const tasks = new Tasks(topic, { client, lease: "6s" });
+  const deploy = tasks.task("deploy", () => false);
+  await tasks.drain();
+  await client.groups.setLimits(topic, "workers", { flowConcurrency: 1 });
+  const first = await deploy.enqueue();
+  const second = await deploy.enqueue();
+  const program = `
+    exports.tasks = new (require("chronon-client").Tasks)("${topic}", { lease: "6s" });
+    let first;
+    exports.tasks.task("deploy", (_, { signal }) => {
+      if (first) return first.aborted;
+      first = signal;
+      console.error("started");
+      return require("node:events").once(signal, "abort");
+    });`;
+  const worker = spawnWorker(t, program, { CHRONON_URL: proxy.url }, ["--concurrency", "2"]);
+  await waitFor(() => worker.log().includes("started"));
+  await first.cancel();
+  proxy.delayAnswer(100);
+  assert.equal(await second.result({ timeoutMs: WAIT_MS_MAX }), true);
+});
 
 test("any thrown value uses an attempt", async () => {
   const revoked = Proxy.revocable({}, {});

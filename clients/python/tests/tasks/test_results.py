@@ -2,10 +2,15 @@
 
 import asyncio
 import dataclasses
+import threading
+import time
 
 import pytest
 from chronon import CallFailedError, GiveUpError, MissingResultError, Tasks, current_delivery
-from servers import WAIT_SECONDS_MAX, problem
+from chronon._core import leases
+from chronon._core.delivery import Lease
+from chronon._worker.worker import Worker
+from servers import WAIT_SECONDS_MAX, problem, wait_for
 
 
 def test_a_call_overrides_the_options_of_its_task(client, topic):
@@ -95,6 +100,39 @@ def test_a_cancel_interrupts_an_async_task(client, topic):
     assert seen == ["running", True]
     with pytest.raises(CallFailedError, match="cancelled"):
         call.result()
+
+
+def test_a_cancelled_call_is_told_before_the_next_of_its_flow_starts(client, topic, monkeypatch):
+    tasks = Tasks(topic, client=client, lease="6s")
+    deliveries = []
+    lose = Lease.lose
+
+    def lose_late(lease, **arguments):
+        time.sleep(0.3)
+        lose(lease, **arguments)
+
+    monkeypatch.setattr(Lease, "lose", lose_late)
+    monkeypatch.setattr(leases, "RENEWAL_WAIT_SECONDS_MAX", WAIT_SECONDS_MAX)
+
+    @tasks.task(flow="site")
+    def deploy() -> bool:
+        deliveries.append(current_delivery())
+        return deliveries[0].lease_lost if len(deliveries) > 1 else deliveries[0].wait_lost(WAIT_SECONDS_MAX)
+
+    tasks.drain()
+    client.groups.set_limits(topic, "workers", flow_concurrency=1)
+    first = deploy.enqueue()
+    second = deploy.enqueue()
+    worker = Worker(client, topic, tasks._declarations)
+    thread = threading.Thread(target=worker.run, args=[2], daemon=True)
+    thread.start()
+    try:
+        wait_for(lambda: deliveries)
+        first.cancel()
+        assert second.result(timeout=WAIT_SECONDS_MAX) is True
+    finally:
+        worker.stop()
+        thread.join(WAIT_SECONDS_MAX)
 
 
 def test_a_blocking_task_learns_of_its_timeout(client, topic):

@@ -49,6 +49,11 @@ export class Holder<T = unknown> {
     return leases;
   }
 
+  /** As in `Renewer`. */
+  get renewal(): Promise<void> | undefined {
+    return this.#renewer.renewal;
+  }
+
   /** Leaves out the leases that have ended while their deliveries waited for a blocked event loop. */
   async withoutLost(leases: Lease<T>[], loadBefore: EventLoopUtilization): Promise<Lease<T>[]> {
     const busyMs = performance.eventLoopUtilization(loadBefore).active;

@@ -1,13 +1,19 @@
 /** Renews the leases of one consumer, several in a request. */
 
 import { fromProblem } from "../core/problems.js";
+import { sleep } from "../core/timers.js";
 import type { Transport } from "../core/transport.js";
 import type { ChrononError } from "../errors.js";
 import type { Delivery, Lease } from "./delivery.js";
 import { type RenewalResult, renewalCall } from "./renewal.js";
 import { Standby } from "./standby.js";
 
+/** A renewal that takes longer has met an outage, and must not hold up new calls. */
+const RENEWAL_WAIT_MS_MAX = 1000;
+
 export class Renewer<T> {
+  /** While a renewal is under way, a promise of its answer or of the end of a short wait. */
+  renewal: Promise<void> | undefined;
   readonly #transport: Transport;
   readonly #report: (error: unknown, delivery?: Delivery<T>) => void;
   /** A `Set` that changes this often keeps its former members until a full garbage collection. */
@@ -16,7 +22,6 @@ export class Renewer<T> {
   #timer: ReturnType<typeof setTimeout> | undefined;
   /** The time for which the timer is set. */
   #plannedAt = Infinity;
-  #isRenewing = false;
 
   constructor(transport: Transport, report: (error: unknown, delivery?: Delivery<T>) => void) {
     this.#transport = transport;
@@ -55,7 +60,7 @@ export class Renewer<T> {
   /** Has the timer end in time for these leases. */
   #plan(leases: Lease<T>[]): void {
     const soonest = Math.min(...leases.map(({ renewAt }) => renewAt));
-    if (this.#isRenewing || soonest >= this.#plannedAt) return;
+    if (this.renewal || soonest >= this.#plannedAt) return;
     clearTimeout(this.#timer);
     this.#plannedAt = soonest;
     this.#timer = setTimeout(() => void this.#renew(), Math.max(0, soonest - performance.now()));
@@ -68,10 +73,12 @@ export class Renewer<T> {
     const due = held.filter((lease) => lease.renewAt <= now + lease.periodMs / 2);
     for (const lease of due) lease.renewAt = now + lease.periodMs;
     this.#plannedAt = Infinity;
-    this.#isRenewing = true;
+    const answered = new AbortController();
+    this.renewal = sleep(RENEWAL_WAIT_MS_MAX, answered.signal);
     // No other renewal starts while this one retries.
     await this.#send(due, shortestPeriodMs(held));
-    this.#isRenewing = false;
+    answered.abort();
+    this.renewal = undefined;
     this.#plan(this.#renewable());
   }
 

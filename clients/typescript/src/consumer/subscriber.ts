@@ -181,6 +181,8 @@ export class Subscriber {
     let settlement: Settlement | undefined = { action: "release" };
     if (!this.#stopping.signal.aborted && this.#work) {
       this.#freeSlots -= 1;
+      // A cancelled call learns of its end first, because the renewal that tells it also frees its place.
+      if (this.#holder.renewal) await this.#holder.renewal;
       settlement = await this.#work(lease);
       this.#freeSlots += 1;
       this.#dispatch();

@@ -16,6 +16,8 @@ from .values import Fields, path
 
 RENEWALS_PER_LEASE = 3
 RENEWAL_TIMEOUT_SECONDS_MIN = 1.0
+# A renewal that takes longer has met an outage, and must not hold up new calls.
+RENEWAL_WAIT_SECONDS_MAX = 1.0
 
 
 class Leases:
@@ -23,6 +25,9 @@ class Leases:
         self._held: dict[str, BaseDelivery] = {}
         self._unanswered_count = 0
         self._lock = threading.Condition()
+        self._renewal_ended = threading.Event()
+        self._renewal_ended.set()
+        self._renewal_deadline = 0.0
 
     @property
     def held_count(self) -> int:
@@ -80,10 +85,19 @@ class Leases:
             review=review,
             is_abandoned=lambda: all(each._lease.is_settled for each in due),
         )
+        self._renewal_ended.clear()
+        self._renewal_deadline = time.monotonic() + RENEWAL_WAIT_SECONDS_MAX
         try:
             yield request
         except ChrononError as error:
             log.warning("cannot renew %d leases: %s", len(due), error)
+        finally:
+            self._renewal_ended.set()
+
+    def wait_renewed(self) -> None:
+        """Lets a cancelled call learn of its end first, because the renewal that tells it also frees its place."""
+        if not self._renewal_ended.is_set():
+            self._renewal_ended.wait(max(0, self._renewal_deadline - time.monotonic()))
 
     def finish(
         self, delivery: BaseDelivery, error: BaseException | None, *, is_shutdown: bool

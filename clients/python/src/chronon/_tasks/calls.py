@@ -70,6 +70,7 @@ class Calls:
         """Runs a call, unless it may no longer run."""
         terms = self._terms_of(delivery)
         try:
+            self._leases.wait_renewed()
             if delivery.lease_lost:
                 return Over()
             if terms is not None and not terms.has_attempt(delivery, delivery.attempt):
