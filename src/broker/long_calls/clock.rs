@@ -87,8 +87,8 @@ pub(crate) fn advance_clock(
             let timers = advance.seen.iter().filter_map(|of| of.first_event_timer).map(since_1970);
             let jump = timers.map(|at| at.saturating_sub(wall)).fold(advance.remaining, Duration::min);
             cx.once(|shared| shared.scheduler.advance(jump))?;
-            advance.remaining = advance.remaining - jump;
-            advance.jumps = advance.jumps + 1;
+            advance.remaining -= jump;
+            advance.jumps += 1;
             advance.seen = Arc::default();
             advance.jumped_at = now;
         } else if now >= advance.jumped_at + STOP_MAX + patience.saturating_sub(CONSUMER_PATIENCE) {

@@ -114,8 +114,8 @@ pub(crate) fn delete(
     for result in topics::try_commands(cx, &having(&views, true), delete)? {
         match result {
             Ok(EventsAnswer::GroupDeleted { closed, dead }) => {
-                deleted.closed = deleted.closed + closed;
-                deleted.dead = deleted.dead + dead;
+                deleted.closed += closed;
+                deleted.dead += dead;
             }
             Ok(other) => return Err(Refused::unexpected(&other).into()),
             // A concurrent call deleted it first.
