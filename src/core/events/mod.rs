@@ -79,6 +79,7 @@ pub use api::command::{
     GroupOptions, Holder, MemberId, Mode, NewEvent, PastEnd, PastName, RestoredEvent, Rule, Settlement,
     Source, Start, Stored,
 };
+pub use api::declared::DeclaredTask;
 pub use api::error::{EventsError, Refusal, check_name};
 pub use api::job_calls::{
     AttemptDetail, CancelledEvent, CancelledStage, EventOutcome, EventPlace, GroupJobs, JobAnswer,
@@ -101,9 +102,7 @@ pub use api::portions::{
     Amount, Direction, Holding, Holdings, LOANS_PAGE, Moved, MovedPortion, Portion, PortionChange,
     SCOPES_MAX, Scope,
 };
-pub use api::tasks::{
-    DeclaredTask, RUN_TIME_BOUNDS, Step, TASK_KEY, TaskRuns, WORKLOAD_PARTITIONS_MAX, Workload,
-};
+pub use api::tasks::{RUN_TIME_BOUNDS, Step, TASK_KEY, TaskRuns, WORKLOAD_PARTITIONS_MAX, Workload};
 pub use api::trail::{AttemptOutcome, Cancellation, DeliveryAttempt, EventTrail, Redrive};
 pub use api::view::{
     DeadView, DeliveryState, EventState, EventView, EventsQuery, EventsView, GroupView, Held, HeldPlace,

@@ -2,6 +2,7 @@
 
 pub(super) mod answer;
 pub(super) mod command;
+pub(super) mod declared;
 pub(super) mod error;
 pub(super) mod job_calls;
 pub(super) mod jobs;

@@ -1,24 +1,10 @@
-//! Events as calls of tasks: their declared options, their steps, and the counts of their runs.
+//! Events as calls of tasks: their steps, and the counts of their runs.
 
-use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::events::api::jobs::{BadOption, JobOptions, KEY_BYTES_MAX, require};
 use crate::types::{Nanos, Timestamp};
-
-/// The priority and the flow that a consumer group gives to the calls of a task that have none of their own.
-#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct DeclaredTask {
-    /// The task.
-    pub name: String,
-    /// As in [`JobOptions`].
-    pub priority: Option<u8>,
-    /// As in [`JobOptions`].
-    pub flow: String,
-}
 
 /// The place of an event in a fan-out or a chain, which consists of the steps that have one ordering key.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
@@ -56,27 +42,6 @@ pub struct Workload {
     pub waiting_since: Option<Timestamp>,
     /// Each task that has run.
     pub tasks: Vec<(String, TaskRuns)>,
-}
-
-impl DeclaredTask {
-    /// Validates the tasks of one consumer group.
-    ///
-    /// # Errors
-    /// The first value that is out of its range.
-    pub fn check_all(tasks: &[Self]) -> Result<(), BadOption> {
-        require(tasks.len() <= DECLARED_TASKS_MAX, "tasks", "at most 1,000")?;
-        let mut names = BTreeSet::new();
-        for task in tasks {
-            require((1..=KEY_BYTES_MAX).contains(&task.name.len()), "tasks", "named by 1 to 255 bytes")?;
-            require(names.insert(&task.name), "tasks", "named once each")?;
-            task.options().check()?;
-        }
-        Ok(())
-    }
-
-    pub(in crate::events) fn options(&self) -> JobOptions {
-        JobOptions { priority: self.priority, flow: self.flow.clone(), ..JobOptions::default() }
-    }
 }
 
 impl Step {
@@ -126,6 +91,5 @@ pub const RUN_TIME_BOUNDS: [Nanos; 8] = [
 ];
 /// The tasks of a partition whose runs are counted. Later names have their limits, but no counts.
 pub const COUNTED_TASKS_MAX: usize = 256;
-const DECLARED_TASKS_MAX: usize = 1000;
 /// The partitions in one query for workloads.
 pub const WORKLOAD_PARTITIONS_MAX: usize = 256;

@@ -7,6 +7,7 @@ use core::ops::Bound;
 use super::commands::{ExtendedAnswer, ExtendedCommand};
 use crate::events::api::answer::{EventsAnswer, Settled};
 use crate::events::api::command::{Disposition, EventsCommand, Settlement};
+use crate::events::api::declared::DeclaredTask;
 use crate::events::api::error::EventsError;
 use crate::events::api::job_calls::{
     EventPlace, GroupJobs, JobAnswer, JobCommand, JobQuery, JobView, Notice, NoticePage, NoticeSubject,
@@ -15,7 +16,7 @@ use crate::events::api::job_calls::{
 use crate::events::api::jobs::{AttemptReport, BadOption, RESULT_BYTES_MAX};
 use crate::events::api::log_command::LogId;
 use crate::events::api::portions::SCOPES_MAX;
-use crate::events::api::tasks::{DeclaredTask, WORKLOAD_PARTITIONS_MAX, Workload};
+use crate::events::api::tasks::{WORKLOAD_PARTITIONS_MAX, Workload};
 use crate::events::event::FieldTable;
 use crate::events::group::Moment;
 use crate::events::name::NameHash;
