@@ -82,10 +82,19 @@ class Receiver:
         return self.requests.get(timeout=20 * slowdown())
 
 
+class SharedClient(Client):
+    def open(self, method, path, body=None, headers=None):
+        # What a later test restores from this node would lie in the future of any other node.
+        assert path != "/v1/dev/clock", "a test that moves the clock needs a node of its own"
+        return super().open(method, path, body, headers)
+
+
 @functools.cache
 def shared_node():
     """Returns a development node whose clock and access control no test changes."""
-    return Node(atexit.register)
+    node = Node(atexit.register)
+    node.api = SharedClient(node.port)
+    return node
 
 
 class SharedNodeTest(unittest.TestCase):

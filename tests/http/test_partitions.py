@@ -47,18 +47,19 @@ class ManyPartitions(SharedNodeTest):
         self.assertEqual(self.api.get(f"{self.topic}/events")["events"], [])
 
     def test_an_id_whose_window_has_ended_goes_to_the_partition_of_its_new_flow(self):
-        self.api.patch(self.topic, {"dedup_window": "1h"})
+        api = Node(self.addCleanup).api
+        api.put(self.topic, {"partitions": PARTITIONS, "dedup_window": "1h"})
 
         def publish(id, flow):
             event = {"id": id, "flow": flow, "in": "1h"}
-            (published,) = self.api.post(f"{self.topic}/batch", {"events": [event]})["results"]
+            (published,) = api.post(f"{self.topic}/batch", {"events": [event]})["results"]
             return published["status"], published["partition"]
 
         (_, first), (_, second) = publish("a", "paying"), publish("b", "trial")
         self.assertNotEqual(first, second)
         self.assertEqual(publish("a", "trial"), ("duplicate", first))
-        self.api.delete(f"{self.topic}/events/a")
-        advance(self.api, "2h")
+        api.delete(f"{self.topic}/events/a")
+        advance(api, "2h")
         self.assertEqual(publish("a", "trial"), ("accepted", second))
 
     def test_a_count_or_a_name_beyond_the_limits_is_refused(self):

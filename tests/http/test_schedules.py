@@ -1,6 +1,5 @@
 """Recurring schedules lose no occurrence to an edit, a backlog, a full topic or a restore."""
 
-import base64
 import os
 import re
 import time
@@ -85,17 +84,12 @@ class Keys(SharedNodeTest):
                 files.append(self.api.exchange("GET", f"/v1/backup?topic={self.name}").body)
             changes.result()
 
-        source = self.api
         self.api = Node(self.addCleanup).api
         for file in files:
             self.api.post("/v1/restore", file)
             self.assertEqual(self.names(), ["s"])
-            try:
-                until(lambda: len(set(self.occurrences())) == 15)
-            finally:
-                fired_at_source = fired(source, self.name) - len(self.places)
-                evidence = (self.occurrences(), fired_at_source, base64.b64encode(file))
-                self.assertEqual(len(self.occurrences()), 15, evidence)
+            until(lambda: len(set(self.occurrences())) == 15)
+            self.assertEqual(len(self.occurrences()), 15)
             self.api.delete(f"{self.topic}?confirm={self.name}")
 
     def test_concurrent_declarations_with_different_keys_make_one_schedule(self):

@@ -75,11 +75,11 @@ class LimitsByName(QueueTest):
 
 class Calls(QueueTest):
     def test_putting_off_uses_no_attempt(self):
-        queue = self.queue.create(max_attempts=1)
+        queue = Queue(Node(self.addCleanup).api, "t").create(max_attempts=1)
         queue.fill({"id": "a"})
         queue.settle(queue.next(), "release", retry_in="1h")
         self.assertEqual(queue.claim(), [])
-        advance(self.api, "1h")
+        advance(queue.api, "1h")
         self.assertEqual(queue.next()["attempt"], 1)
 
     def test_a_duplicate_is_compared_with_the_event_of_its_id(self):
