@@ -123,7 +123,6 @@ impl Calls {
             Span::LogReader => {
                 // A backup that fails or is cancelled cannot release its states and names itself.
                 shared.router.release_frozen(&mut shared.scheduler, call);
-                shared.backup_names.release(call);
                 self.log_readers -= 1;
                 if self.log_readers == 0 {
                     shared.set_reading_logs(false);
@@ -230,7 +229,7 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         TransferLeader(request) => cluster::transfer(cx, request.group, request.to),
         ChangeNodes(request) => long_calls::change_nodes(cx, call, request),
         DescribePlacement(_) => placement::describe(cx),
-        ChangePlacement(request) => access::activate_for_placement(cx, request).and_then(|()| placement::change(cx, &request.change)),
+        ChangePlacement(request) => placement::change(cx, &request.change),
         Backup(request) => backup::back_up(cx, call, request),
         Restore(request) => backup::restore(cx, request),
 

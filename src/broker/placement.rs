@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
-use chronon_core::model::Feature;
 use chronon_core::node::{About, Freshness, Query, QueryAnswer};
 use chronon_core::placement::{Change, MapQuery, MapView, PlacementCommand, PlacementError};
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
@@ -17,6 +16,7 @@ use crate::membership::{PlanError, map_command};
 use crate::scheduler::Statuses;
 use crate::shared::Shared;
 use crate::task::{Context, Step, encoded, refused};
+use crate::topics;
 
 /// Reads the map linearizably, and updates the broker's copy.
 pub(crate) fn read(cx: &mut Context<'_>) -> Step<Arc<MapView>> {
@@ -49,7 +49,6 @@ pub(crate) fn query(
 
 /// Updates the broker's copy from the catalog's answer to a [`query`].
 pub(crate) fn note_answer(shared: &mut Shared, op: Op, body: &Blob) {
-    // A node of an earlier release has no map.
     let view = codec::decode(body.as_slice()).ok().as_ref().and_then(BuiltinView::placement);
     shared.note_map(op, view.unwrap_or_default().map);
 }
@@ -71,19 +70,15 @@ pub(crate) fn describe(cx: &mut Context<'_>) -> Step<PlacementReport> {
     cx.once(|_| PlacementReport::of(&view, &answered(&statuses)))
 }
 
-/// Records an operator's change. Turning placement on needs the catalog's schema 2.
+/// Records an operator's change.
 pub(crate) fn change(cx: &mut Context<'_>, change: &Change) -> Step<PlacementReport> {
     let command = match (read(cx)?.map.settings, change) {
         (Some(_), _) => map_command(change, &[]),
         (None, Change::Configure { .. }) => map_command(change, &answered(&cx.statuses()?)),
         (None, _) => return Err(Refused::invalid(PlacementError::Off.to_string()).into()),
     };
-    if change.feature() == Feature::Enrolment
-        && !cx.once(|shared| shared.placed.catalog_schema.has(Feature::Enrolment))?
-    {
-        let reason = "this change waits for schema 3, which starts once every node runs this release";
-        return Err(Refused::Unavailable(reason.to_owned()).into());
-    }
+    // Under placement, a new schema has to wait for every node.
+    topics::seek_newest_schema(cx, cx.placement().catalog)?;
     execute(cx, &command)?;
     describe(cx)
 }

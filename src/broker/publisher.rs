@@ -83,8 +83,7 @@ type Found = Result<Arc<KnownTopic>, Refused>;
 enum Event {
     Flush,
     /// The end of a lookup, with the last publish that was waiting when it began.
-    /// The last part says whether the cluster takes events that have options as jobs.
-    TopicFound(String, CallId, Found, Result<(), Refused>),
+    TopicFound(String, CallId, Found),
     Published {
         command: u64,
         group: GroupId,
@@ -166,7 +165,7 @@ impl Publisher {
         match self.tasks.resume(shared, waiter, outcome) {
             None => return,
             Some(Event::Flush) => self.flush(shared),
-            Some(Event::TopicFound(name, last_call, found, jobs)) => {
+            Some(Event::TopicFound(name, last_call, found)) => {
                 let mut singles = self.unrouted.remove(&name).unwrap_or_default();
                 // The topic may have been created between the lookup and a later publish.
                 if matches!(found, Err(Refused::NotFound(_))) {
@@ -175,9 +174,9 @@ impl Publisher {
                     self.look_up(shared, name, singles.split_off(covered));
                 }
                 for single in singles {
-                    match (&found, single.event.job().and(jobs.as_ref().err())) {
-                        (Ok(topic), None) => self.enqueue(shared, topic, single),
-                        (Err(error), _) | (_, Some(error)) => {
+                    match &found {
+                        Ok(topic) => self.enqueue(shared, topic, single),
+                        Err(error) => {
                             shared.publish_bytes -= single.bytes;
                             respond(shared, single.call, Err(error.clone()));
                         }
@@ -242,9 +241,7 @@ impl Publisher {
         if let Some(waiting) = self.unrouted.get_mut(&topic) {
             return waiting.push(single);
         }
-        // An event that an earlier schema must refuse would take the others of its command with it.
-        let may_be_refused = single.event.job().is_some() && !shared.knows_tagged_group();
-        if let Some(known) = shared.catalog.get(&topic).filter(|_| !may_be_refused).cloned() {
+        if let Some(known) = shared.catalog.get(&topic).cloned() {
             return self.enqueue(shared, &known, single);
         }
         self.look_up(shared, topic, vec![single]);
@@ -252,21 +249,12 @@ impl Publisher {
 
     fn look_up(&mut self, shared: &mut Shared, topic: String, singles: Vec<Single>) {
         let Some(last_call) = singles.last().map(|single| single.call) else { return };
-        let has_jobs = singles.iter().any(|single| single.event.job().is_some());
         self.unrouted.insert(topic.clone(), singles);
         let name = topic.clone();
         self.tasks.spawn(
             shared,
-            move |cx| {
-                let known = topics::get(cx, &name)?;
-                let group = cx.placement().nth(&known, 0).group;
-                let is_in_doubt = has_jobs && !cx.once(|shared| shared.knows_tagged_group())?;
-                Ok((known, if is_in_doubt { topics::require_jobs(cx, group).catch()? } else { Ok(()) }))
-            },
-            move |found| {
-                let jobs = found.as_ref().map_or(Ok(()), |(_, jobs)| jobs.clone());
-                Event::TopicFound(topic.clone(), last_call, found.map(|(known, _)| known), jobs)
-            },
+            move |cx| topics::get(cx, &name),
+            move |found| Event::TopicFound(topic.clone(), last_call, found),
         );
     }
 

@@ -169,13 +169,6 @@ impl Refused {
         Self::Overloaded(format!("this node has reached its limit of {max} {what}; retry on another node"))
     }
 
-    /// The error for a feature that needs schema 2 in a cluster that has an earlier release.
-    pub(crate) fn needs_upgrade(feature: &str) -> Self {
-        Self::invalid(format!(
-            "{feature} needs schema 2, which the cluster activates once every node has been upgraded and started; `chronon status` shows the nodes"
-        ))
-    }
-
     pub(crate) fn no_topic(name: &str) -> Self {
         Self::NotFound(format!("no such topic: {name}"))
     }

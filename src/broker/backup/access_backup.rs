@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use chronon_core::catalog::access::{AccessAnswer, AccessCommand, AccessState, SavedAccess, TokenId};
 
-use super::restored_schema::await_catalog;
 use crate::access::refresh;
 use crate::api::{BackupRecord, Refused, RestoreProgress};
 use crate::membership::JOIN_IDENTITY;
@@ -37,12 +36,6 @@ pub(super) fn restore(
 }
 
 fn restore_parts(cx: &mut Context<'_>, progress: &mut RestoreProgress, parts: &[&SavedAccess]) -> Step<()> {
-    if !await_catalog(cx, progress)? {
-        progress
-            .notices
-            .add("identities, tokens and the issuer of JWTs are left out, because they need schema 3");
-        return Ok(());
-    }
     let errors = cx.each(parts, |cx, &part| {
         if *part == SavedAccess::Enabled || is_for_joining(part) {
             return Ok(None);
@@ -79,12 +72,7 @@ fn enable(cx: &mut Context<'_>, progress: &mut RestoreProgress) -> Step<()> {
     if refresh(cx)?.state.is_enabled() {
         return Ok(());
     }
-    let outcome = if await_catalog(cx, progress)? {
-        enable_by(cx, &AccessCommand::Restore(SavedAccess::Enabled)).catch()?
-    } else {
-        Err(Refused::invalid("the cluster lacks schema 3".to_owned()))
-    };
-    match outcome {
+    match enable_by(cx, &AccessCommand::Restore(SavedAccess::Enabled)).catch()? {
         Ok(_) => progress.enables_access = true,
         Err(Refused::Invalid(fault)) => {
             let why = format!(

@@ -1,4 +1,4 @@
-//! Chooses the states that a backup reads. From schema 3 on they are a *cut*: the states of the catalog and of
+//! Takes the *cut* that a backup reads: the states of the catalog and of
 //! the topics' consensus groups, frozen at one instant. [`FreezeRequest`] explains how that instant is found.
 //!
 //! The catalog is paused first, so no further transaction is decided. The groups then apply the decisions that
@@ -16,8 +16,6 @@ use chronon_core::events::{
     EventsQuery, EventsView, FateQuery, FateView, JobQuery, JobView, StagedAckRow, StagedPage,
 };
 use chronon_core::kernel::{FREEZES_MAX, FreezeAnswer, FreezeId, FreezeRequest};
-use chronon_core::model::Form;
-use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, NodeId, Op, Timestamp};
 
 use crate::api::{
@@ -29,14 +27,6 @@ use crate::task::{Catch, Context, Next, Step, encoded};
 use crate::topics::Outage;
 use crate::units::{millis, nanos};
 use crate::{coordination, topics};
-
-/// The states that a backup reads.
-#[derive(Clone)]
-pub(super) enum States {
-    Frozen(Arc<Cut>),
-    /// The current states, which change between two reads. A node of an earlier version cannot freeze one.
-    Live,
-}
 
 /// The frozen states of some groups.
 pub(super) struct Cut {
@@ -51,8 +41,8 @@ pub(super) struct Cut {
 
 pub(super) type Topics = Arc<Vec<Arc<KnownTopic>>>;
 
-/// Returns the states for a backup, and its topics in those states.
-pub(super) fn choose(cx: &mut Context<'_>, call: CallId, request: &Backup) -> Step<(States, Topics)> {
+/// Returns the cut for a backup, and its topics in that cut.
+pub(super) fn choose(cx: &mut Context<'_>, call: CallId, request: &Backup) -> Step<(Arc<Cut>, Topics)> {
     let names = &request.topics;
     let (_, chosen) = cx.repeat((0, None), |cx, (attempts, chosen)| {
         let current = if names.is_empty() {
@@ -64,13 +54,6 @@ pub(super) fn choose(cx: &mut Context<'_>, call: CallId, request: &Backup) -> St
         outage.require_consent(request.coverage, BACKUP_OFFER)?;
         let groups: Arc<[GroupId]> =
             cx.once(|shared| groups_of(shared, &current, &outage).into_iter().collect())?;
-        if !can_freeze(cx, &groups)? {
-            outage.refuse().map_err(|refusal| {
-                Refused::Unavailable(format!("{refusal}; a partial backup needs schema 3"))
-            })?;
-            *chosen = Some((States::Live, current));
-            return Ok(Next::Done);
-        }
         let pause = PAUSES[*attempts];
         *attempts += 1;
         // A group that has lost its quorum unnoticed fails here, before any other group is paused.
@@ -95,13 +78,10 @@ pub(super) fn choose(cx: &mut Context<'_>, call: CallId, request: &Backup) -> St
     Ok(chosen.expect("the loop ends only with a choice"))
 }
 
-impl States {
+impl Cut {
     /// Returns false for a partition that a partial backup leaves out.
     pub(super) fn covers(&self, partition: &Partition) -> bool {
-        match self {
-            Self::Frozen(cut) => cut.outage.spares(partition),
-            Self::Live => true,
-        }
+        self.outage.spares(partition)
     }
 
     /// Returns the partitions of a topic that the backup reads.
@@ -126,10 +106,7 @@ impl States {
         partition: &Partition,
         query: EventsQuery,
     ) -> Step<(Op, Arc<EventsView>)> {
-        let Self::Frozen(cut) = self else {
-            return topics::read(cx, partition.group, Freshness::Linearizable, query);
-        };
-        cx.scope(|cx| match cut.read(cx, partition.group, &BuiltinQuery::Events(query.clone()))? {
+        cx.scope(|cx| match self.read(cx, partition.group, &BuiltinQuery::Events(query.clone()))? {
             (op, BuiltinView::Events(view)) => Ok((op, Arc::new(view))),
             (_, other) => Err(Refused::unexpected(&other).into()),
         })
@@ -141,9 +118,8 @@ impl States {
         partition: &Partition,
         query: &FateQuery,
     ) -> Step<Arc<FateView>> {
-        let Self::Frozen(cut) = self else { return topics::fates(cx, partition, query) };
         cx.scope(|cx| {
-            let (_, view) = cut.read(cx, partition.group, &BuiltinQuery::fates(query))?;
+            let (_, view) = self.read(cx, partition.group, &BuiltinQuery::fates(query))?;
             Ok(view.fates().map(Arc::new).ok_or_else(|| Refused::unexpected(&view))?)
         })
     }
@@ -155,16 +131,9 @@ impl States {
         partitions: &[Partition],
         query: impl Fn(String) -> BuiltinQuery,
     ) -> Step<Arc<Vec<BuiltinView>>> {
-        let Self::Frozen(cut) = self else {
-            return cx.query_each(
-                partitions,
-                |partition| (partition.group, query(partition.state_name())),
-                Ok,
-            );
-        };
         cx.ask_frozen_each(
             partitions,
-            |partition| cut.request(partition.group, &query(partition.state_name())),
+            |partition| self.request(partition.group, &query(partition.state_name())),
             |_, answer| view_in(answer),
         )
     }
@@ -175,9 +144,6 @@ impl States {
         cx: &mut Context<'_>,
         known: &Arc<KnownTopic>,
     ) -> Step<Arc<Vec<ScheduleRecord>>> {
-        if matches!(self, Self::Live) {
-            return schedules::locate_schedules(cx, known, "", usize::MAX, &Outage::default());
-        }
         cx.scope(|cx| {
             let partitions = self.partitions(cx.placement(), known);
             let records = cx.each(&partitions, |cx, partition| {
@@ -199,15 +165,10 @@ impl States {
     }
 
     /// Returns the time of a partition's log. A frozen state has none if the clocks disagreed.
-    pub(super) fn time_ms(&self, cx: &mut Context<'_>, partition: &Partition) -> Step<Option<i64>> {
-        match self {
-            Self::Frozen(cut) => Ok(cut.times.get(&partition.group).copied().map(millis)),
-            Self::Live => topics::log_time_ms(cx, partition).map(Some),
-        }
+    pub(super) fn time_ms(&self, partition: &Partition) -> Option<i64> {
+        self.times.get(&partition.group).copied().map(millis)
     }
-}
 
-impl Cut {
     pub(super) fn ask_coordinator(
         &self,
         cx: &mut Context<'_>,
@@ -299,15 +260,6 @@ fn groups_of(shared: &Shared, topics: &Topics, outage: &Outage) -> SortedSet<Gro
         .collect()
 }
 
-/// Returns true if any group has schema 3, which shows that all nodes are upgraded.
-fn can_freeze(cx: &mut Context<'_>, groups: &[GroupId]) -> Step<bool> {
-    if cx.once(|shared| shared.form(shared.placement.catalog))? == Form::Tagged {
-        return Ok(true);
-    }
-    let forms = cx.each(groups, |cx, group| topics::ask_form(cx, *group, Freshness::Linearizable))?;
-    Ok(forms.contains(&Form::Tagged))
-}
-
 /// Returns the primary of the catalog, and then that of each group.
 fn locate(cx: &mut Context<'_>, groups: &[GroupId]) -> Step<Arc<[(GroupId, NodeId)]>> {
     let all = [&[cx.placement().catalog][..], groups].concat();
@@ -381,7 +333,7 @@ fn without_edits(cx: &mut Context<'_>, cut: Cut, coverage: Coverage) -> Step<Cut
 }
 
 /// Reads the topics from the frozen catalog.
-fn with_topics(cx: &mut Context<'_>, cut: Cut, names: &[String]) -> Step<(States, Topics)> {
+fn with_topics(cx: &mut Context<'_>, cut: Cut, names: &[String]) -> Step<(Arc<Cut>, Topics)> {
     let topics = if names.is_empty() {
         let (_, all) = cx.collect(String::new(), |cx, after, all| {
             let page = cut.topics(cx, &CatalogQuery::TopicsAfter(after.clone()))?;
@@ -406,7 +358,7 @@ fn with_topics(cx: &mut Context<'_>, cut: Cut, names: &[String]) -> Step<(States
     })? {
         return Err(disturbed().into());
     }
-    Ok((States::Frozen(Arc::new(cut)), topics))
+    Ok((Arc::new(cut), topics))
 }
 
 fn view_in(answer: FreezeAnswer) -> Result<BuiltinView, Refused> {

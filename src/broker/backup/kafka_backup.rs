@@ -1,7 +1,6 @@
 //! The part of backups and restores that concerns Kafka clients: settings, offsets and committed offsets.
 //!
-//! Committed offsets are restored after the events. Without a cut they are read before the events, so a restored
-//! group may read a record again, but skips none.
+//! Committed offsets are restored after the events.
 
 use std::sync::Arc;
 
@@ -10,15 +9,14 @@ use chronon_core::coordinator::{
     CoordinatorAnswer, CoordinatorQuery, KafkaSettings, MemberRef, TopicPartition,
 };
 use chronon_core::events::{EventData, FateQuery, FateView, LogCommand, Saving};
-use chronon_core::model::{Form, Retention};
-use chronon_core::node::Freshness;
+use chronon_core::model::Retention;
 
-use super::cut::States;
-use super::{restored_schema, resume};
+use super::cut::Cut;
+use super::resume;
 use crate::access::Viewer;
 use crate::api::{
-    BackupRecord, CommitOffsets, ConfigureLog, DescribeKafkaGroup, KafkaRecord, KnownTopic, Partition,
-    Refused, RestoreProgress, TruncateLog,
+    BackupRecord, CommitOffsets, ConfigureLog, KafkaRecord, KnownTopic, Partition, Refused, RestoreProgress,
+    TruncateLog,
 };
 use crate::coordination::{groups, settings};
 use crate::logs::admin;
@@ -30,56 +28,30 @@ pub(super) fn cluster_settings(cx: &mut Context<'_>) -> Step<Option<BackupRecord
     Ok((settings != KafkaSettings::default()).then_some(BackupRecord::KafkaSettings(settings)))
 }
 
-pub(super) fn restore_cluster_settings(
-    cx: &mut Context<'_>,
-    progress: &mut RestoreProgress,
-    saved: &KafkaSettings,
-) -> Step<()> {
-    if restored_schema::await_catalog(cx, progress)? {
-        return settings::restore(cx, saved);
-    }
-    progress.notices.add("the cluster's settings for Kafka clients are left out, because they need schema 3");
-    Ok(())
-}
-
 /// Returns the committed offsets in some topics.
 pub(super) fn committed_offsets(
     cx: &mut Context<'_>,
-    states: &States,
+    cut: &Cut,
     topics: &[Arc<KnownTopic>],
 ) -> Step<Arc<Vec<KafkaRecord>>> {
     // A partition that is left out begins anew at offset 0, so its old commit would skip new records.
     let is_included = |cx: &Context<'_>, (name, position): &TopicPartition| {
         let topic = topics.iter().find(|known| known.name == *name && *position < known.topic.partitions);
-        topic.is_some_and(|known| states.covers(&cx.placement().nth(known, *position)))
+        topic.is_some_and(|known| cut.covers(&cx.placement().nth(known, *position)))
     };
-    if let States::Frozen(cut) = states {
-        let (_, records) = cx.collect(String::new(), |cx, after, records| {
-            let query = CoordinatorQuery::DecidedOffsetsAfter(after.clone());
-            let (group, mut offsets) = match cut.ask_coordinator(cx, &query)? {
-                CoordinatorAnswer::Offsets(Some(found)) => found,
-                CoordinatorAnswer::Offsets(None) => return Ok(Next::Done),
-                other => return Err(Refused::unexpected(&other).into()),
-            };
-            after.clone_from(&group);
-            offsets.retain(|(at, _)| is_included(cx, at));
-            records.extend((!offsets.is_empty()).then_some(KafkaRecord::Offsets { group, offsets }));
-            Ok(Next::Again)
-        })?;
-        return Ok(records);
-    }
-    cx.scope(|cx| {
-        let all = cx.scope(|cx| groups::list(cx, &Viewer::default()).map(Arc::new))?;
-        let records = cx.each(&all, |cx, group| {
-            let call = DescribeKafkaGroup { group: group.name.clone(), with_bounds: false };
-            let mut offsets = Vec::from_iter(
-                groups::describe(cx, &Viewer::default(), &call)?.into_iter().flat_map(|of| of.group.offsets),
-            );
-            offsets.retain(|(at, _)| is_included(cx, at));
-            Ok((!offsets.is_empty()).then_some(KafkaRecord::Offsets { group: call.group, offsets }))
-        })?;
-        Ok(Arc::new(records.iter().flatten().cloned().collect()))
-    })
+    let (_, records) = cx.collect(String::new(), |cx, after, records| {
+        let query = CoordinatorQuery::DecidedOffsetsAfter(after.clone());
+        let (group, mut offsets) = match cut.ask_coordinator(cx, &query)? {
+            CoordinatorAnswer::Offsets(Some(found)) => found,
+            CoordinatorAnswer::Offsets(None) => return Ok(Next::Done),
+            other => return Err(Refused::unexpected(&other).into()),
+        };
+        after.clone_from(&group);
+        offsets.retain(|(at, _)| is_included(cx, at));
+        records.extend((!offsets.is_empty()).then_some(KafkaRecord::Offsets { group, offsets }));
+        Ok(Next::Again)
+    })?;
+    Ok(records)
 }
 
 /// Returns the topics whose offsets a restore keeps: logs, and those in which a group has committed.
@@ -94,9 +66,9 @@ pub(super) fn numbered_topics(topics: &[Arc<KnownTopic>], committed: &[KafkaReco
     logs.chain(offsets.map(|((name, _), _)| name)).cloned().collect()
 }
 
-pub(super) fn bounds(cx: &mut Context<'_>, states: &States, partition: &Partition) -> Step<KafkaRecord> {
+pub(super) fn bounds(cx: &mut Context<'_>, cut: &Cut, partition: &Partition) -> Step<KafkaRecord> {
     let query = FateQuery::Logs { reads: vec![topics::log_read(partition, 0, 0)], bytes_max: 0 };
-    let view = states.fates(cx, partition, &query)?;
+    let view = cut.fates(cx, partition, &query)?;
     let pages = FateView::clone(&view).into_log_pages().ok_or_else(|| Refused::unexpected(&view))?;
     let page = pages
         .first()
@@ -112,17 +84,12 @@ pub(super) fn bounds(cx: &mut Context<'_>, states: &States, partition: &Partitio
 /// Writes the savings of a log. Without them, its limit of bytes would remove most of the restored records.
 pub(super) fn write_savings(
     cx: &mut Context<'_>,
-    states: &States,
+    cut: &Cut,
     partition: &Partition,
     write: impl Fn(&mut Context<'_>, BackupRecord) -> Step<()>,
 ) -> Step<()> {
-    if !matches!(states, States::Frozen(_))
-        && topics::ask_form(cx, partition.group, Freshness::Linearizable)? == Form::Folded
-    {
-        return Ok(());
-    }
     cx.repeat(0, |cx, page| {
-        let view = states.fates(cx, partition, &FateQuery::Savings(topics::log_id(partition), *page))?;
+        let view = cut.fates(cx, partition, &FateQuery::Savings(topics::log_id(partition), *page))?;
         let FateView::Savings(savings) = &*view else { return Err(Refused::unexpected(&view).into()) };
         let Some(last) = savings.last() else { return Ok(Next::Done) };
         *page = last.page + 1;
@@ -135,7 +102,7 @@ pub(super) fn write_savings(
 
 pub(super) fn restore_savings(
     cx: &mut Context<'_>,
-    progress: &mut RestoreProgress,
+    progress: &RestoreProgress,
     place: &TopicPartition,
     savings: &[Saving],
 ) -> Step<()> {
@@ -144,13 +111,6 @@ pub(super) fn restore_savings(
         return Ok(());
     }
     let partition = topics::at_position(cx, place)?;
-    let has_schema = |cx: &mut Context<'_>| {
-        Ok(topics::ask_form(cx, partition.group, Freshness::Linearizable)? == Form::Tagged)
-    };
-    if !restored_schema::with_newest_schema(cx, progress, partition.group, &has_schema)? {
-        progress.notices.add("retention.bytes counts the restored records without compression, because the cluster lacks schema 3");
-        return Ok(());
-    }
     let command =
         || LogCommand::RestoreSavings { log: topics::log_id(&partition), savings: savings.to_vec() };
     topics::log_command(cx, std::slice::from_ref(&partition), command).map(drop)

@@ -2,14 +2,12 @@
 
 mod access_backup;
 mod cut;
-mod edit_backup;
 mod emit;
 mod kafka_backup;
 mod notice_backup;
 mod restore;
 mod restored_limits;
 mod restored_schedules;
-mod restored_schema;
 mod result_backup;
 mod resume;
 mod save;

@@ -4,30 +4,18 @@
 //! only after the failure topic has its events and ids.
 
 use chronon_core::events::{FateQuery, JobCommand, JobQuery, JobView, WrittenNotice};
-use chronon_core::model::Form;
-use chronon_core::node::Freshness;
 
-use super::cut::States;
+use super::cut::Cut;
 use super::emit::{RECORD_BYTES, emit, item};
-use super::restored_schema::with_newest_schema;
 use super::resume;
 use crate::api::{BackupRecord, CallId, Partition, Refused, RestoreProgress, SavedNotice};
 use crate::task::{Context, Next, Step};
 use crate::{notices, topics};
 
-pub(super) fn write_all(
-    cx: &mut Context<'_>,
-    call: CallId,
-    states: &States,
-    partition: &Partition,
-) -> Step<()> {
-    // Notices need schema 3, and so does a cut.
-    if matches!(states, States::Live) {
-        return Ok(());
-    }
+pub(super) fn write_all(cx: &mut Context<'_>, call: CallId, cut: &Cut, partition: &Partition) -> Step<()> {
     cx.repeat(0, |cx, number| {
         let query = JobQuery::NoticesFrom { topic: partition.state_name(), number: *number };
-        let view = states.fates(cx, partition, &FateQuery::Jobs(query))?;
+        let view = cut.fates(cx, partition, &FateQuery::Jobs(query))?;
         let Some(JobView::Notices(page)) = topics::job_view_in(&view) else {
             return Err(Refused::unexpected(&view).into());
         };
@@ -51,7 +39,7 @@ pub(super) fn write_all(
 /// Returns their number.
 pub(super) fn restore(
     cx: &mut Context<'_>,
-    progress: &mut RestoreProgress,
+    progress: &RestoreProgress,
     first: &SavedNotice,
     records: &[BackupRecord],
 ) -> Step<usize> {
@@ -60,17 +48,7 @@ pub(super) fn restore(
     let known = resume::own_topic(cx, progress, &first.topic)?;
     // The topic may have fewer partitions here. Any of them can publish a notice.
     let partition = cx.placement().nth(&known, first.position % known.topic.partitions);
-    let has_schema = |cx: &mut Context<'_>| {
-        Ok(topics::ask_form(cx, partition.group, Freshness::Linearizable)? == Form::Tagged)
-    };
-    if with_newest_schema(cx, progress, partition.group, &has_schema)? {
-        topics::job_command(cx, &partition, &JobCommand::RestoreNotices(notices))?;
-    } else {
-        let topic = &first.topic;
-        progress
-            .notices
-            .add(&format!("the failure notices of topic {topic} are left out, because they need schema 3"));
-    }
+    topics::job_command(cx, &partition, &JobCommand::RestoreNotices(notices))?;
     Ok(count)
 }
 

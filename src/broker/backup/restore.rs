@@ -8,16 +8,12 @@ use std::sync::Arc;
 use chronon_core::catalog::PARTITIONS_MAX;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
-    Compressed, Due, Encoding, Ending, EventData, EventStatus, EventsAnswer, EventsCommand, Expires,
-    ExtendedAnswer, ExtendedCommand, LogAnswer, LogCommand, PastName, PlacedEvent, Published, Refusal,
-    RestoredEvent, TopicConfig,
+    Compressed, Due, Encoding, Ending, EventData, EventStatus, EventsAnswer, Expires, ExtendedAnswer,
+    ExtendedCommand, LogAnswer, LogCommand, PastName, PlacedEvent, Published, Refusal, RestoredEvent,
 };
-use chronon_core::model::Form;
-use chronon_core::node::Freshness;
 use chronon_core::types::Protocol;
 
 use super::restored_limits::{Demand, with_room};
-use super::restored_schema::with_newest_schema;
 use super::{access_backup, kafka_backup, notice_backup, restored_schedules, resume, transaction_backup};
 use crate::api::{
     BackedUpEvent, BackupRecord, CreateGroup, KnownTopic, Partition, Refused, Restore, RestoreProgress,
@@ -25,7 +21,7 @@ use crate::api::{
 };
 use crate::backup::result_backup::{self, Results};
 use crate::config::KeyHash;
-use crate::coordination::holds;
+use crate::coordination::{holds, settings};
 use crate::format::{Packer, packed};
 use crate::operations::{self, groups};
 use crate::task::{Catch, Context, Next, Step};
@@ -103,9 +99,7 @@ pub(crate) fn restore(
             BackupRecord::KafkaSavings(place, savings) => {
                 kafka_backup::restore_savings(cx, progress, place, savings)?
             }
-            BackupRecord::KafkaSettings(saved) => {
-                kafka_backup::restore_cluster_settings(cx, progress, saved)?
-            }
+            BackupRecord::KafkaSettings(saved) => settings::restore(cx, saved)?,
             BackupRecord::Transaction(record) => transaction_backup::hold(progress, record),
             BackupRecord::Access(_) => *done += access_backup::restore(cx, progress, rest)? - 1,
             BackupRecord::Notice(first) => *done += notice_backup::restore(cx, progress, first, rest)? - 1,
@@ -156,7 +150,7 @@ fn note_fewer_partitions(progress: &mut RestoreProgress, topic: &str) {
         .add(&format!("topic {topic} has fewer partitions, because this cluster cannot hold all"));
 }
 
-fn create_topic(cx: &mut Context<'_>, progress: &mut RestoreProgress, saved: SavedTopic<'_>) -> Step<()> {
+fn create_topic(cx: &mut Context<'_>, progress: &RestoreProgress, saved: SavedTopic<'_>) -> Step<()> {
     let SavedTopic { topic, partitions, token_base, dedicated, .. } = saved;
     // A cluster that cannot have all partitions gets one for each group.
     let count = match operations::topics::prepare_partitions(cx, topic, partitions).catch()? {
@@ -164,14 +158,7 @@ fn create_topic(cx: &mut Context<'_>, progress: &mut RestoreProgress, saved: Sav
         Err(Refused::Invalid(_)) => partitions.min(u32_of(cx.placement().groups.len())),
         Err(error) => return Err(error.into()),
     };
-    let mark = progress.mark;
-    let create =
-        |cx: &mut Context<'_>| topics::create_restored(cx, topic, count, token_base, dedicated, mark);
-    if !with_newest_schema(cx, progress, cx.placement().catalog, &create)? {
-        progress.mark = None;
-        topics::create(cx, topic, count, TopicConfig::default())?;
-    }
-    Ok(())
+    topics::create_restored(cx, topic, count, token_base, dedicated, progress.mark)
 }
 
 /// Repeats a split, so that each event and id returns to its partition. If the cluster cannot have
@@ -301,18 +288,6 @@ fn fill_partitions(
     by_partition: Vec<(Partition, Arc<Vec<Prepared>>)>,
 ) -> Step<()> {
     for (partition, events) in by_partition {
-        let has_origin =
-            |one: &Prepared| one.event.fields.as_ref().is_some_and(|fields| fields.origin.is_some());
-        if events.iter().any(has_origin) {
-            // A replica that lags would make the command drop the origins.
-            let ask = |cx: &mut Context<'_>| {
-                Ok(topics::ask_form(cx, partition.group, Freshness::Linearizable)? == Form::Tagged)
-            };
-            if !with_newest_schema(cx, progress, partition.group, &ask)? {
-                // Without their origins, another attempt could not recognize the events.
-                resume::end(cx, progress)?;
-            }
-        }
         let events = keep_ready(cx, &partition, events)?;
         (*progress, _) = cx.repeat((progress.clone(), events), |cx, (progress, events)| {
             *events = Arc::new(accept(cx, progress, &partition, events)?);
@@ -422,11 +397,9 @@ fn send(
     prepared: &[Prepared],
     revision_max: Option<u64>,
 ) -> Step<Vec<Published>> {
-    topics::form_for(cx, partition.group, prepared.iter().map(|one| &one.event))?;
+    topics::require_schema_for(cx, partition.group, prepared.iter().map(|one| &one.event))?;
     if prepared.iter().any(|one| one.seq.is_some()) {
-        if holds::is_queue(partition)
-            && topics::ask_form(cx, partition.group, Freshness::Stale)? == Form::Tagged
-        {
+        if holds::is_queue(partition) {
             topics::hold_all(cx, partition)?;
         }
         let encode = |packer: &mut Packer| {
@@ -446,23 +419,12 @@ fn send(
             other => Err(Refused::unexpected(&other).into()),
         };
     }
-    let answer = if topics::decide_schema(cx, partition.group)? {
-        let encode = |packer: &mut Packer| {
-            let events = prepared.iter().map(|one| (one.restored(packer), one.statuses.clone())).collect();
-            ExtendedCommand::Restore { topic: partition.state_name(), events }
-        };
-        topics::execute(cx, partition, |encoding| packed(Encoding { revision_max, ..encoding }, encode))?.1
-    } else {
-        let encode = |packer: &mut Packer| {
-            let events = prepared.iter().map(|one| one.restored(packer)).collect();
-            EventsCommand::Restore { topic: partition.state_name(), events }
-        };
-        ExtendedAnswer::Base(
-            topics::execute(cx, partition, |encoding| packed(Encoding { revision_max, ..encoding }, encode))?
-                .1,
-        )
+    let encode = |packer: &mut Packer| {
+        let events = prepared.iter().map(|one| (one.restored(packer), one.statuses.clone())).collect();
+        ExtendedCommand::Restore { topic: partition.state_name(), events }
     };
-    match answer {
+    match topics::execute(cx, partition, |encoding| packed(Encoding { revision_max, ..encoding }, encode))?.1
+    {
         ExtendedAnswer::Base(EventsAnswer::Published(results)) => Ok(results),
         other => Err(Refused::unexpected(&other).into()),
     }
@@ -504,12 +466,10 @@ fn remember(
     };
     let send = |cx: &mut Context<'_>, partition: &Partition| {
         let remember = ExtendedCommand::Remember { topic: partition.state_name(), names: ids.to_vec() };
-        let plain = || EventsCommand::Remember {
-            topic: partition.state_name(),
-            names: ids.iter().map(|(past, _)| *past).collect(),
-        };
-        match topics::extended_or(cx, partition, &remember, plain)? {
-            EventsAnswer::Remembered(taken) => Ok(u64_of(taken.iter().flatten().count())),
+        match topics::extended(cx, partition, &remember)? {
+            ExtendedAnswer::Base(EventsAnswer::Remembered(taken)) => {
+                Ok(u64_of(taken.iter().flatten().count()))
+            }
             other => Err(Refused::unexpected(&other).into()),
         }
     };

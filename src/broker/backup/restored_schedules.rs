@@ -11,7 +11,7 @@ use crate::api::{
 };
 use crate::recurrence::{Terms, instant_of};
 use crate::report::{Report, ScheduleNotice};
-use crate::schedules::{self, Declared};
+use crate::schedules;
 use crate::task::{Context, Step};
 use crate::units::u64_of;
 
@@ -71,11 +71,7 @@ pub(super) fn start_all(cx: &mut Context<'_>, progress: &mut RestoreProgress) ->
 }
 
 /// Declares a schedule whose plan starts after `after_ms`, or else now.
-fn declare(
-    cx: &mut Context<'_>,
-    declaration: &SetSchedule,
-    after_ms: Option<i64>,
-) -> Step<(Schedule, Declared)> {
+fn declare(cx: &mut Context<'_>, declaration: &SetSchedule, after_ms: Option<i64>) -> Step<Schedule> {
     let topic = crate::topics::get(cx, &declaration.topic)?;
     let demand = Demand { payload_bytes: declaration.event.payload.as_slice().len(), ..Demand::default() };
     with_room(cx, &topic, demand, |cx| schedules::restore(cx, declaration, after_ms))
@@ -85,16 +81,13 @@ fn declare(
 fn start(cx: &mut Context<'_>, held: &HeldSchedule) -> Step<bool> {
     let accounted_ms = held.position_ms.max(held.last_restored_ms);
     let after_ms = held.next_ms.map(|next_ms| next_ms - 1).or(accounted_ms).filter(|_| !held.is_paused);
-    let (schedule, declared) = declare(cx, &held.declaration, after_ms)?;
+    let schedule = declare(cx, &held.declaration, after_ms)?;
     if held.is_paused {
         schedules::pause(cx, &PauseSchedule { topic: schedule.topic, name: schedule.name, pauses: true })?;
         return Ok(false);
     }
     let now_ms = cx.wall_ms()?;
-    let has_gap = match after_ms {
-        Some(after_ms) => declared == Declared::StoredFromNow && after_ms < now_ms,
-        None => !schedule.next_ms.is_empty() && !starts_after(held, now_ms),
-    };
+    let has_gap = after_ms.is_none() && !schedule.next_ms.is_empty() && !starts_after(held, now_ms);
     if has_gap {
         let notice = ScheduleNotice::RestoredFromNow;
         cx.report(Report::Schedule { topic: schedule.topic, schedule: schedule.name, notice })?;

@@ -7,7 +7,7 @@ use chronon_core::kernel::Schema;
 use chronon_core::model::Feature;
 use chronon_core::types::Blob;
 
-use super::cut::States;
+use super::cut::Cut;
 use super::resume;
 use crate::api::{BackedUpEvent, Partition, Refused, RestoreProgress};
 use crate::task::{Context, Step};
@@ -27,8 +27,8 @@ pub(super) struct ResultReader {
 }
 
 impl ResultReader {
-    pub(super) fn open(cx: &mut Context<'_>, states: &States, partition: &Partition) -> Step<Self> {
-        let view = states.fates(cx, partition, &FateQuery::Schema)?;
+    pub(super) fn open(cx: &mut Context<'_>, cut: &Cut, partition: &Partition) -> Step<Self> {
+        let view = cut.fates(cx, partition, &FateQuery::Schema)?;
         let may_have_results =
             matches!(*view, FateView::Schema(number) if Schema(number).has(Feature::SafeDefaults));
         Ok(Self { may_have_results, first: 0, ahead: Arc::default() })
@@ -38,7 +38,7 @@ impl ResultReader {
     pub(super) fn read(
         &mut self,
         cx: &mut Context<'_>,
-        states: &States,
+        cut: &Cut,
         partition: &Partition,
         index: usize,
         offsets: impl Iterator<Item = u64>,
@@ -46,7 +46,7 @@ impl ResultReader {
         if self.may_have_results && index >= self.first + self.ahead.len() {
             let offsets = offsets.take(EVENTS_AT_ONCE).collect();
             let query = FateQuery::Jobs(JobQuery::Results { topic: partition.state_name(), offsets });
-            let view = states.fates(cx, partition, &query)?;
+            let view = cut.fates(cx, partition, &query)?;
             let lists = match &*view {
                 FateView::Jobs(JobView::Results(lists)) => lists.clone(),
                 // The topic has been deleted.

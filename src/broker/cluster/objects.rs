@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::events::{
-    ExtendedAnswer, ExtendedCommand, FateQuery, FateView, HistoryCommand, HistoryObject, UnusedObjects,
+    Encoding, ExtendedAnswer, ExtendedCommand, FateQuery, FateView, HistoryCommand, HistoryObject,
+    UnusedObjects,
 };
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
@@ -57,7 +58,8 @@ pub(crate) fn delete_all(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
 
 /// Returns true if the command has had its effect.
 pub(crate) fn execute(cx: &mut Context<'_>, group: GroupId, command: HistoryCommand) -> Step<bool> {
-    let answer = cx.execute(group, |encoding| encoding.encode(ExtendedCommand::History(command.clone())))?;
+    let answer =
+        cx.execute(group, || Encoding::default().encode(ExtendedCommand::History(command.clone())))?;
     match answer.map_err(|failure| refused(&failure))?.1 {
         ExtendedAnswer::History(true) => cx.report(Report::History { group, command }).map(|()| true),
         ExtendedAnswer::History(false) => Ok(false),

@@ -116,7 +116,6 @@ mod tests {
         let topic = shared.placement.known("t".to_owned(), topic, Layout::default());
         shared.catalog.note(Op::new(1), "t", Some(&topic));
         let partition = shared.placement.nth(&topic, 0);
-        shared.tagged_groups.insert(partition.group);
         let delivered = |offset| Delivered {
             partition: partition.clone(),
             membership: Arc::new(Membership {

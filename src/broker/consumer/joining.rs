@@ -48,10 +48,6 @@ impl Join {
         (credits, lease): (u32, Nanos),
         requires_same_options: bool,
     ) -> Step<(Op, GroupOptions)> {
-        if !self.worker.is_empty() {
-            // A subscription may attach only once, and an earlier schema would drop its name.
-            topics::require_jobs(cx, self.partition.group)?;
-        }
         let (topic, group, member) = self.names();
         let options = self.options.clone();
         let attach = EventsCommand::Attach {

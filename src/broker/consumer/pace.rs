@@ -19,8 +19,6 @@ use std::time::Duration;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::GrantId;
 
-use crate::units::usize_of;
-
 /// A delivery, identified by its partition and grant.
 pub(super) type DeliveryKey = (i32, GrantId);
 
@@ -57,11 +55,6 @@ impl Pace {
 
     pub(super) fn limit(&self) -> Option<usize> {
         self.limit
-    }
-
-    /// Returns true if more deliveries have expired than the attempts at one dropped event explain.
-    pub(super) fn has_many_overdue(&self) -> bool {
-        self.overdue.len() > usize_of(IDLE_LEASES) + 1
     }
 
     /// Returns the time at which an idle consumer is taken to have dropped its expired deliveries.

@@ -8,8 +8,6 @@ use chronon_core::events::{
     AttemptReport, Delivery, Disposition, EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand,
     GrantId, JobQuery, JobView, Settled, Settlement,
 };
-use chronon_core::model::Form;
-use chronon_core::node::Freshness;
 use chronon_core::types::Nanos;
 
 use crate::api::{Membership, Refused};
@@ -198,7 +196,6 @@ impl<K> Settler<K> {
             self.tasks.spawn(
                 shared,
                 move |cx| {
-                    let has_lost_reports = !reports.is_empty() && !keeps_reports(cx, &of)?;
                     let answer = settle(cx, &of, &all, &statuses, &reports).catch()?;
                     if is_from_consumer && matches!(answer, Err(Refused::NotAMember)) {
                         cx.attempt("record a former member's late settlement", |cx| note_stale(cx, &of))?;
@@ -207,7 +204,7 @@ impl<K> Settler<K> {
                     let ack_timeout = if tells_lease { read_ack_timeout(cx, &of)? } else { None };
                     let cancelled =
                         if is_from_consumer { read_cancelled(cx, &of, &all, &answer)? } else { Vec::new() };
-                    Ok((answer, Aftermath { ack_timeout, cancelled, has_lost_reports }))
+                    Ok((answer, Aftermath { ack_timeout, cancelled, has_lost_reports: false }))
                 },
                 move |answer| (Arc::clone(&key), Some(answer)),
             );
@@ -257,8 +254,7 @@ pub(super) fn settle(
         let settlements = marked.iter().map(|(one, _)| one.clone()).collect();
         EventsCommand::Settle { topic: topic.clone(), group: group.clone(), member, settlements, after: None }
     };
-    let has_reports = !reports.is_empty() && cx.once(|shared| shared.form(partition.group))? == Form::Tagged;
-    if !has_reports && statuses.is_empty() && !marked.iter().any(|(_, is_filtered)| *is_filtered) {
+    if reports.is_empty() && statuses.is_empty() && !marked.iter().any(|(_, is_filtered)| *is_filtered) {
         return Ok(topics::execute(cx, &partition, |encoding| encoding.encode(plain()))?.1);
     }
     let command = ExtendedCommand::Settle {
@@ -269,9 +265,6 @@ pub(super) fn settle(
         statuses: statuses.to_vec(),
         after: None,
     };
-    if !has_reports {
-        return topics::extended_or(cx, &partition, &command, plain);
-    }
     match topics::execute(cx, &partition, |encoding| {
         encoding.encode_with_reports(command.clone(), reports.to_vec())
     })?
@@ -280,11 +273,6 @@ pub(super) fn settle(
         ExtendedAnswer::Base(answer) => Ok(answer),
         other => Err(Refused::unexpected(&other).into()),
     }
-}
-
-fn keeps_reports(cx: &mut Context<'_>, membership: &Membership) -> Step<bool> {
-    let partition = topics::partition(cx, membership.partition)?;
-    Ok(topics::ask_form(cx, partition.group, Freshness::Linearizable)? == Form::Tagged)
 }
 
 /// Reads which of the stale settlements belong to cancelled events. The results stand even if this fails.
@@ -314,13 +302,9 @@ fn read_cancelled(
 /// Lets other nodes learn that a consumer still works on the deliveries of an earlier stream.
 fn note_stale(cx: &mut Context<'_>, membership: &Membership) -> Step<()> {
     let partition = topics::partition(cx, membership.partition)?;
-    // The command came with the same schema as the tagged form.
-    if topics::ask_form(cx, partition.group, Freshness::Stale)? == Form::Tagged {
-        let command =
-            ExtendedCommand::NoteStale { topic: partition.state_name(), group: membership.group.clone() };
-        topics::extended(cx, &partition, &command)?;
-    }
-    Ok(())
+    let command =
+        ExtendedCommand::NoteStale { topic: partition.state_name(), group: membership.group.clone() };
+    topics::extended(cx, &partition, &command).map(drop)
 }
 
 /// Reads the length of a renewed lease. The settlements stand even if this fails.

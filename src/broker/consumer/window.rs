@@ -196,13 +196,6 @@ impl Window {
         }
     }
 
-    /// Takes many expiries for late settlements, which the partitions cannot report.
-    pub(super) fn presume_stale(&mut self, now: Duration) {
-        if self.pace.has_many_overdue() {
-            self.note_stale_elsewhere(now, Duration::ZERO);
-        }
-    }
-
     /// Frees the slot of a delivery that the consumer has given back unstarted.
     pub(super) fn release(&mut self, key: DeliveryKey) {
         self.open.remove(&key);

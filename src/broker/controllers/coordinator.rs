@@ -56,7 +56,7 @@ fn register(cx: &mut Context<'_>, address: Option<&(String, u16)>, listeners: &L
     }
     if coordination::listeners(cx, Freshness::Linearizable)?.remove(&node).unwrap_or_default() != *listeners {
         let command = CoordinatorCommand::AdvertiseListeners(node, listeners.clone());
-        let answer = coordination::execute_newest(cx, "the key `kafka_listeners`", &command)?;
+        let answer = coordination::execute(cx, &command)?;
         answer.map_err(|error| Refused::invalid(error.to_string()))?;
     }
     Ok(())

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, Positions, TopicPartition};
 use chronon_core::events::{FateQuery, FateView};
-use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
@@ -36,7 +35,7 @@ pub(super) fn run(cx: &mut Context<'_>) -> Step<()> {
         }
         *had_lag = has_lag;
         cx.each(&groups, |cx, group| {
-            if cx.once(|shared| shared.status.leads(*group) && shared.form(*group) == Form::Tagged)? {
+            if cx.leads(*group)? {
                 cx.attempt(holds::ACTION, |cx| holds::follow(cx, *group, &floors))?;
             }
             Ok(())
@@ -50,12 +49,9 @@ pub(super) fn run(cx: &mut Context<'_>) -> Step<()> {
 fn read_positions(cx: &mut Context<'_>) -> Step<Arc<Vec<Positions>>> {
     let (_, pages) = cx.collect(String::new(), |cx, after, pages| {
         let query = CoordinatorQuery::PositionsAfter(after.clone());
-        let Some(CoordinatorAnswer::Positions(page)) =
-            coordination::ask_if_known(cx, Freshness::Stale, &query)?
-        else {
-            return Err(
-                Refused::Unavailable("a holder of the catalog runs an earlier version".to_owned()).into()
-            );
+        let page = match coordination::ask(cx, Freshness::Stale, &query)? {
+            Ok(CoordinatorAnswer::Positions(page)) => page,
+            other => return Err(Refused::unexpected(&other).into()),
         };
         let last = page.groups.last().map(|(name, _)| name.clone());
         pages.push(page);

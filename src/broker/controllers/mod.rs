@@ -44,7 +44,7 @@ impl Controllers {
         tasks.spawn(shared, schema::upgrade_catalog, |ended| ended);
         tasks.spawn(shared, balancer::run, |ended| ended);
         tasks.spawn(shared, planner::finish_changes, |ended| ended);
-        for task in [placement::follow, placement::report, placement::control, schema::follow_forms] {
+        for task in [placement::follow, placement::report, placement::control] {
             tasks.spawn(shared, task, |ended| ended);
         }
         for task in [

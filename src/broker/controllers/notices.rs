@@ -10,7 +10,6 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
     EventData, FateQuery, JobCommand, JobQuery, JobView, NoticePage, Published, Refusal, TopicConfig,
 };
-use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
@@ -48,9 +47,11 @@ pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
             let now = cx.now()?;
             pauses.retain(|_, pause| now < pause.until + PAUSE_MAX);
         }
-        let is_able = cx.once(|shared| shared.status.leads(group) && shared.form(group) == Form::Tagged)?;
-        let page =
-            if is_able { cx.attempt(ACTION, |cx| next_page(cx, group, *after))?.flatten() } else { None };
+        let page = if cx.leads(group)? {
+            cx.attempt(ACTION, |cx| next_page(cx, group, *after))?.flatten()
+        } else {
+            None
+        };
         *after = page.as_ref().map_or(0, |page| page.partition_number);
         if let Some(page) = page {
             *has_published |= cx.attempt(ACTION, |cx| publish_page(cx, group, &page, pauses))? == Some(true);

@@ -18,9 +18,9 @@ use chronon_core::builtin::BuiltinQuery;
 use chronon_core::catalog::{LayoutCommand, Split};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{
-    EventsAnswer, EventsCommand, FateQuery, FateView, KeyHalf, LogAnswer, LogCommand, PartitionFacts,
+    Encoding, EventsAnswer, EventsCommand, FateQuery, FateView, KeyHalf, LogAnswer, LogCommand,
+    PartitionFacts,
 };
-use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
@@ -44,8 +44,7 @@ struct Contents {
 pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
     cx.repeat((None, Arc::<Vec<u64>>::default()), |cx, (clean_at, earlier_transactions)| {
         cx.sleep(cx.config().timeouts.survey)?;
-        // The members of a group without the newest schema may not know the query.
-        if !cx.leads(group)? || cx.once(|shared| shared.form(group))? == Form::Folded {
+        if !cx.leads(group)? {
             return Ok(Next::Again);
         }
         let round = cx.attempt("compare a consensus group with the catalog", |cx| {
@@ -97,7 +96,7 @@ fn bound_lost_topics(cx: &mut Context<'_>, contents: &Contents) -> Step<()> {
     let Some(first_seq) = contents.unbounded_rebuild else { return Ok(()) };
     let topic_id_max = topics::list(cx)?.iter().map(|known| known.topic.number).max().unwrap_or(0);
     let bound = LogCommand::BoundLostTopics { first_seq, topic_id_max };
-    let answer = cx.execute(contents.group, |encoding| encoding.encode(bound.clone()))?;
+    let answer = cx.execute(contents.group, || Encoding::default().encode(bound.clone()))?;
     match answer.map_err(|failure| refused(&failure))?.1 {
         LogAnswer::Done => Ok(()),
         other => Err(Refused::unexpected(&other).into()),
@@ -159,7 +158,7 @@ fn delete_orphans(
     let orphans = Vec::from_iter(before.partitions_of(topic).filter(is_orphan));
     cx.each(&orphans, |cx, facts| {
         let close = EventsCommand::Close { topic: facts.name.clone(), id: facts.topic_id };
-        let closed = cx.execute(before.group, |encoding| encoding.encode(close.clone()))?;
+        let closed = cx.execute(before.group, || Encoding::default().encode(close.clone()))?;
         match closed.map_err(|failure| refused(&failure))?.1 {
             EventsAnswer::Closed { scheduled, ready, dead } => {
                 let repair = Repair::PartitionDeleted { topic: topic.to_owned(), scheduled, ready, dead };

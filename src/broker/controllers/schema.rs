@@ -7,7 +7,7 @@ use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
 use chronon_core::events::{FateQuery, FateView};
 use chronon_core::kernel::Schema;
-use chronon_core::model::{Feature, Form};
+use chronon_core::model::Feature;
 use chronon_core::node::{About, Answer, Freshness, Query, QueryAnswer};
 use chronon_core::types::{GroupId, NodeId};
 
@@ -50,23 +50,6 @@ pub(super) fn upgrade_catalog(cx: &mut Context<'_>) -> Step<()> {
                 committed(topics::request_schema(cx, catalog, Schema::introducing(Feature::NEWEST))?)
             })?;
         }
-        Ok(Next::Again)
-    })
-}
-
-/// Learns the forms of the groups that this broker sends commands to. The node's status shows only
-/// those that the node holds.
-pub(super) fn follow_forms(cx: &mut Context<'_>) -> Step<()> {
-    cx.repeat((), |cx, ()| {
-        cx.sleep(cx.config().timeouts.reconcile)?;
-        let groups: Arc<[GroupId]> = cx.once(|shared| {
-            let is_upgraded = shared.is_placed() && shared.placed.catalog_schema.has(Feature::TaggedForm);
-            let groups = if is_upgraded { shared.event_groups() } else { Arc::default() };
-            let is_unknown =
-                |group: &GroupId| shared.router.has_session(*group) && shared.form(*group) == Form::Folded;
-            groups.iter().copied().filter(is_unknown).collect()
-        })?;
-        topics::learn_forms(cx, &groups)?;
         Ok(Next::Again)
     })
 }

@@ -197,8 +197,7 @@ fn survey_group(cx: &mut Context<'_>, group: GroupId) -> Step<GroupSurvey> {
     let query = || BuiltinQuery::fates(&FateQuery::ForgottenIds);
     let (_, forgotten_ids) = cx.query((group, Freshness::Stale), query, |view| match view.fates() {
         Some(FateView::ForgottenIds(counts)) => Ok(Arc::new(counts)),
-        // A holder of version 0.2.0 does not know the query.
-        _ => Ok(Arc::default()),
+        _ => Err(Refused::unexpected(&view)),
     })?;
     let has_workloads =
         topics::local_schema(cx, group)?.is_some_and(|schema| schema.has(Feature::SafeDefaults));

@@ -12,62 +12,14 @@ use chronon_core::types::NodeId;
 
 use crate::access::Viewer;
 use crate::api::{Refused, Verdict};
-use crate::operations::access::activate_for;
-use crate::task::{Catch, Context, Step, refused};
-use crate::topics;
-
-/// Activates the catalog's schema 2, unless that is known to be active.
-pub(crate) fn activate(cx: &mut Context<'_>) -> Step<()> {
-    if cx.once(|shared| shared.access.is_active)? {
-        return Ok(());
-    }
-    // The obstacle is a node that is down or old, so the client should try again.
-    let activated = activate_for(cx, "use Kafka clients or transactions").catch()?;
-    Ok(activated.map_err(|error| Refused::Unavailable(error.to_string()))?)
-}
+use crate::task::{Context, Step, refused};
 
 pub(crate) fn execute(cx: &mut Context<'_>, command: &CoordinatorCommand) -> Step<Coordinated> {
-    activate(cx)?;
     let executed = cx.execute_in_catalog(|| command.body())?;
     Ok(executed.map_err(|failure| refused(&failure))?.1)
 }
 
-/// Like [`execute`], for a command of schema 3.
-pub(crate) fn execute_newest(
-    cx: &mut Context<'_>,
-    feature: &str,
-    command: &CoordinatorCommand,
-) -> Step<Coordinated> {
-    activate(cx)?;
-    match cx.execute_in_catalog(|| command.body())? {
-        Ok((_, answer)) => Ok(answer),
-        Err(failure) if topics::is_malformed(&failure) => Err(needs_newest_schema(feature).into()),
-        Err(failure) => Err(refused(&failure).into()),
-    }
-}
-
-pub(super) fn needs_newest_schema(feature: &str) -> Refused {
-    Refused::invalid(format!(
-        "{feature} needs schema 3, which the cluster activates once every node has been upgraded and started; \
-         `chronon status` shows the nodes"
-    ))
-}
-
-/// Like [`ask`], for a query that is never refused. Returns `None` if the holder runs version 0.2.0, and lacks it.
-pub(crate) fn ask_if_known(
-    cx: &mut Context<'_>,
-    freshness: Freshness,
-    query: &CoordinatorQuery,
-) -> Step<Option<CoordinatorAnswer>> {
-    let (_, answer) = cx.query(
-        (cx.placement().catalog, freshness),
-        || BuiltinQuery::coordinator(query),
-        |view| Ok(view.coordinator().and_then(Result::ok)),
-    )?;
-    Ok(answer)
-}
-
-pub(super) fn ask(cx: &mut Context<'_>, freshness: Freshness, query: &CoordinatorQuery) -> Step<Coordinated> {
+pub(crate) fn ask(cx: &mut Context<'_>, freshness: Freshness, query: &CoordinatorQuery) -> Step<Coordinated> {
     let (_, answer) = cx.query(
         (cx.placement().catalog, freshness),
         || BuiltinQuery::coordinator(query),
@@ -85,9 +37,8 @@ pub(crate) fn summary(cx: &mut Context<'_>, freshness: Freshness) -> Step<Summar
 
 /// Returns the further listeners of all nodes.
 pub(crate) fn listeners(cx: &mut Context<'_>, freshness: Freshness) -> Step<BTreeMap<NodeId, Listeners>> {
-    match ask_if_known(cx, freshness, &CoordinatorQuery::Listeners)? {
-        Some(CoordinatorAnswer::Listeners(listeners)) => Ok(listeners),
-        None => Ok(BTreeMap::new()),
+    match ask(cx, freshness, &CoordinatorQuery::Listeners)? {
+        Ok(CoordinatorAnswer::Listeners(listeners)) => Ok(listeners),
         other => Err(Refused::unexpected(&other).into()),
     }
 }

@@ -14,7 +14,7 @@ use chronon_core::coordinator::{
 };
 use chronon_core::node::Freshness;
 
-use super::client::{ask, ask_if_known, execute, execute_newest, summary, unwrap_answer};
+use super::client::{ask, execute, summary, unwrap_answer};
 use super::holds;
 use crate::access::Viewer;
 use crate::api::{
@@ -48,8 +48,8 @@ pub(crate) fn sync(cx: &mut Context<'_>, viewer: &Viewer, call: &SyncKafkaGroup)
 pub(crate) fn heartbeat(cx: &mut Context<'_>, call: &KafkaHeartbeat) -> Step<Verdict<()>> {
     let member = (call.group.clone(), call.member.id.clone());
     let query = CoordinatorQuery::Session(call.group.clone(), call.member.clone());
-    let timeout = match ask_if_known(cx, Freshness::Linearizable, &query)? {
-        Some(CoordinatorAnswer::Session(Some(timeout))) => Duration::from_nanos(timeout.as_nanos()),
+    let timeout = match ask(cx, Freshness::Linearizable, &query)? {
+        Ok(CoordinatorAnswer::Session(Some(timeout))) => Duration::from_nanos(timeout.as_nanos()),
         _ => Duration::ZERO,
     };
     let now = cx.now()?;
@@ -136,7 +136,7 @@ pub(crate) fn delete_offsets(
 ) -> Step<Verdict<Vec<Verdict<()>>>> {
     authorize(cx, viewer, Action::Manage, group)?;
     let command = CoordinatorCommand::Group(group.clone(), GroupStep::DeleteOffsets(partitions.clone()));
-    unwrap_answer!(execute_newest(cx, "the deletion of single offsets", &command)?, Each)
+    unwrap_answer!(execute(cx, &command)?, Each)
 }
 
 pub(crate) fn delete(cx: &mut Context<'_>, viewer: &Viewer, call: &DeleteKafkaGroup) -> Step<Verdict<()>> {

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::coordinator::TopicPartition;
-use chronon_core::events::{FateQuery, FateView, Hold, HoldChange, LogAnswer, LogCommand, LogId};
-use chronon_core::model::{Form, Retention};
+use chronon_core::events::{Encoding, FateQuery, FateView, Hold, HoldChange, LogAnswer, LogCommand, LogId};
+use chronon_core::model::Retention;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
@@ -46,10 +46,9 @@ impl Floors {
     }
 }
 
-/// Returns the partition at a position of a cached topic, if it is that of a queue and can have a hold.
-pub(crate) fn queue_at(shared: &mut Shared, at: &TopicPartition) -> Option<Partition> {
-    let partition = partition_at(shared, at)?;
-    (is_queue(&partition) && shared.form(partition.group) == Form::Tagged).then_some(partition)
+/// Returns the partition at a position of a cached topic, if it is that of a queue.
+pub(crate) fn queue_at(shared: &Shared, at: &TopicPartition) -> Option<Partition> {
+    partition_at(shared, at).filter(is_queue)
 }
 
 /// Looks up what [`queue_at`] needs, and a broker may lack if it has not used these partitions yet.
@@ -59,12 +58,7 @@ pub(crate) fn learn_queues(cx: &mut Context<'_>, places: &[&TopicPartition]) -> 
         SortedSet::from_iter(names).into_iter().take(LOOKUPS_MAX).cloned().collect::<Arc<[_]>>()
     })?;
     cx.each(&uncached, |cx, topic| topics::find(cx, topic))?;
-    let folded = cx.once(|shared| {
-        let queues = places.iter().filter_map(|at| partition_at(shared, at)).filter(is_queue);
-        let groups = SortedSet::from_iter(queues.map(|queue| queue.group));
-        groups.into_iter().filter(|group| shared.form(*group) == Form::Folded).collect::<Arc<[_]>>()
-    })?;
-    if folded.is_empty() { Ok(()) } else { topics::learn_forms(cx, &folded) }
+    Ok(())
 }
 
 fn partition_at(shared: &Shared, (topic, position): &TopicPartition) -> Option<Partition> {
@@ -132,8 +126,8 @@ fn send(cx: &mut Context<'_>, moves: &[(GroupId, LogId, HoldChange)], revision: 
     let answers = cx.try_execute_each::<_, LogAnswer>(
         moves,
         |(group, ..)| *group,
-        |(_, log, change), encoding| {
-            encoding.encode(LogCommand::Hold { log: log.clone(), change: *change, revision })
+        |(_, log, change)| {
+            Encoding::default().encode(LogCommand::Hold { log: log.clone(), change: *change, revision })
         },
     )?;
     answers

@@ -9,5 +9,5 @@ pub(crate) mod settings;
 mod staging;
 pub(crate) mod transactions;
 
-pub(crate) use client::{activate, ask_if_known, execute, execute_newest, listeners, summary};
+pub(crate) use client::{ask, execute, listeners, summary};
 pub(crate) use resolution::{abort_in, resolve_in, resolve_pending, unfinished_among};

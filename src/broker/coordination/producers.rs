@@ -10,9 +10,7 @@ use chronon_core::coordinator::{
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
-use super::client::{
-    ask_if_known, execute, may_use, needs_newest_schema, summary, take_step, transaction, unwrap_answer,
-};
+use super::client::{ask, execute, may_use, summary, take_step, transaction, unwrap_answer};
 use super::groups;
 use super::resolution::complete;
 use crate::access::Viewer;
@@ -43,10 +41,7 @@ pub(crate) fn init(
 }
 
 pub(crate) fn add(cx: &mut Context<'_>, viewer: &Viewer, call: &AddToTransaction) -> Step<Verdict<u64>> {
-    let groups = cx.each(&call.partitions, |cx, at| {
-        let group = topics::at_position(cx, at)?.group;
-        topics::require_logs(cx, group).map(|()| group)
-    })?;
+    let groups = cx.each(&call.partitions, |cx, at| Ok(topics::at_position(cx, at)?.group))?;
     let add = TransactionStep::Add(call.producer, BTreeSet::from_iter(groups.iter().copied()));
     Ok(step(cx, viewer, &call.transactional_id, add)?.map(|view| view.number))
 }
@@ -72,10 +67,9 @@ pub(crate) fn list_transactions(
     let count = if call.id.is_some() { 1 } else { u32_of(cx.config().limits.page_items(PAGE_TRANSACTIONS)) };
     let (_, all) = cx.collect(call.id.clone().unwrap_or_default(), |cx, from, all| {
         let query = CoordinatorQuery::KafkaTransactionsFrom(from.clone(), count);
-        let Some(CoordinatorAnswer::KafkaTransactions(page)) =
-            ask_if_known(cx, Freshness::Linearizable, &query)?
-        else {
-            return Err(needs_newest_schema("a list of transactions").into());
+        let page = match ask(cx, Freshness::Linearizable, &query)? {
+            Ok(CoordinatorAnswer::KafkaTransactions(page)) => page,
+            other => return Err(Refused::unexpected(&other).into()),
         };
         let Some(last) = page.last() else { return Ok(Next::Done) };
         // This is the least string after the last id.

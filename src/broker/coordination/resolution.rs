@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chronon_core::coordinator::{
     CoordinatorAnswer, CoordinatorCommand, CoordinatorQuery, Decisions, TransactionView,
 };
-use chronon_core::events::{LogAnswer, LogCommand};
+use chronon_core::events::{Encoding, LogAnswer, LogCommand};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
@@ -83,8 +83,8 @@ fn send(
     cx.try_execute_each(
         groups,
         |(group, _)| **group,
-        |(_, decisions), encoding| {
-            encoding.encode(LogCommand::Resolve { decisions: decisions.to_vec(), floor })
+        |(_, decisions)| {
+            Encoding::default().encode(LogCommand::Resolve { decisions: decisions.to_vec(), floor })
         },
     )
 }

@@ -5,16 +5,14 @@ use chronon_core::coordinator::{
 };
 use chronon_core::node::Freshness;
 
-use super::client::{ask_if_known, execute_newest};
+use super::client::{ask, execute};
 use crate::api::{ConfigureKafka, LogError, Refused, kafka_setting_texts};
 use crate::task::{Context, Step};
 
 pub(crate) fn get(cx: &mut Context<'_>) -> Step<KafkaSettings> {
-    match ask_if_known(cx, Freshness::Linearizable, &CoordinatorQuery::Settings)? {
-        Some(CoordinatorAnswer::Settings(settings)) => Ok(settings),
-        // Nothing can be set while a node of version 0.2.0 is left.
-        None => Ok(KafkaSettings::default()),
-        Some(other) => Err(Refused::unexpected(&other).into()),
+    match ask(cx, Freshness::Linearizable, &CoordinatorQuery::Settings)? {
+        Ok(CoordinatorAnswer::Settings(settings)) => Ok(settings),
+        other => Err(Refused::unexpected(&other).into()),
     }
 }
 
@@ -40,11 +38,7 @@ fn store(cx: &mut Context<'_>, expected: KafkaSettings, settings: KafkaSettings)
     if settings == expected {
         return Ok(());
     }
-    match execute_newest(
-        cx,
-        "a setting for Kafka clients",
-        &CoordinatorCommand::Configure { expected, settings },
-    )? {
+    match execute(cx, &CoordinatorCommand::Configure { expected, settings })? {
         Ok(_) => Ok(()),
         Err(CoordinatorError::Concurrent) => {
             Err(Refused::Unavailable("another call is changing the settings; try again".to_owned()).into())

@@ -38,7 +38,7 @@ struct Walk<'a> {
     enrol: Enrol<'a>,
 }
 
-/// Checks the size of the work, and finds its partitions, whose groups then have schema 2.
+/// Checks the size of the work, and finds its partitions.
 pub(super) fn divide(cx: &mut Context<'_>, work: &Transact) -> Step<Arc<Vec<Share>>> {
     cx.scope(|cx| {
         if u64_of(work.acks.len().max(work.events.len())) > BATCH_MAX || work.bytes() > TRANSACT_BYTES_MAX {
@@ -57,7 +57,6 @@ pub(super) fn divide(cx: &mut Context<'_>, work: &Transact) -> Step<Arc<Vec<Shar
             }
         }
         let shares: Vec<Share> = shares.into_values().collect();
-        cx.each(&shares, |cx, share| topics::require_logs(cx, share.partition.group))?;
         Ok(Arc::new(shares))
     })
 }
@@ -134,7 +133,7 @@ fn send(
 ) -> Step<Vec<Results>> {
     let partitions: Vec<Partition> = shares.iter().map(|share| share.partition.clone()).collect();
     let events = shares.iter().flat_map(|share| &share.events).map(|index| &work.events[*index].1);
-    topics::form_for(cx, partitions[0].group, events)?;
+    topics::require_schema_for(cx, partitions[0].group, events)?;
     let encode = |packer: &mut Packer| {
         let parts = shares.iter().map(|share| share.part(work, packer)).collect();
         LogCommand::Stage { transaction, parts }

@@ -7,7 +7,7 @@ use chronon_core::coordinator::{
     CoordinatorAnswer, CoordinatorCommand, CoordinatorError, CoordinatorQuery, Phase, PreparedTransaction,
     TransactionKey, TransactionStep, TransactionView,
 };
-use chronon_core::events::{LogAnswer, LogCommand, Published, Settled};
+use chronon_core::events::{Encoding, LogAnswer, LogCommand, Published, Settled};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Hash};
 
@@ -175,7 +175,7 @@ fn seal(cx: &mut Context<'_>, number: u64, groups: &BTreeSet<GroupId>) -> Step<b
     let answers = cx.execute_each(
         &Vec::from_iter(groups),
         |group| **group,
-        |_, encoding| encoding.encode(LogCommand::Seal(number)),
+        |_| Encoding::default().encode(LogCommand::Seal(number)),
     )?;
     let answers = answers
         .iter()

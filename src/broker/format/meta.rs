@@ -1,45 +1,15 @@
-//! Optional fields as pairs of the meta: the form of schemas 1 and 2, and of backup format 1.
+//! Reads optional fields that are pairs of the meta: the form of schemas 1 and 2, and of backup format 1.
 //!
 //! Earlier versions let publishers write these keys, so a value may be invalid.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use chronon_core::catalog::HEADERS_MAX;
-use chronon_core::events::{
-    CatchUp, EventData, RECORD_META_KEY, RecordParts, ScheduleOptions, ScheduleTerms,
-};
+use chronon_core::events::{CatchUp, EventData, RECORD_META_KEY, RecordParts, ScheduleTerms};
 
 use crate::records::Record;
-use crate::units::signed;
 
-/// Moves the optional fields that version 0.2.0 knows into the meta, and drops the others.
-pub fn fold(event: &mut EventData) {
-    event.take_field(|fields| &mut fields.origin);
-    event.take_field(|fields| &mut fields.schedule_role);
-    event.take_field(|fields| &mut fields.schedule_left_ms);
-    event.take_field(|fields| &mut fields.schedule_copied_ms);
-    event.take_field(|fields| &mut fields.schedule_early_due);
-    event.take_field(|fields| &mut fields.schedule_anchor_ms);
-    event.take_field(|fields| &mut fields.schedule_owner);
-    event.take_field(|fields| &mut fields.job);
-    event.take_field(|fields| &mut fields.webhook_terms);
-    if let Some(headers) = event.take_field(|fields| &mut fields.webhook_headers) {
-        let lines: Vec<String> = headers.iter().map(|(name, value)| format!("{name}:{value}")).collect();
-        event.meta.insert(0, (HEADERS_KEY.to_owned(), lines.join("\n")));
-    }
-    if let Some(terms) = event.take_field(|fields| &mut fields.schedule_terms) {
-        event.meta.insert(0, (TERMS_KEY.to_owned(), write_terms(terms)));
-    }
-    if let Some(parts) = event.take_field(|fields| &mut fields.kafka_record)
-        && let Some(record) = Record::from_parts(&parts)
-    {
-        let mut bytes = Vec::new();
-        record.put(0, 0, &mut bytes);
-        event.meta.push((RECORD_META_KEY.to_owned(), BASE64.encode(bytes)));
-    }
-}
-
-/// Reverses [`fold`].
+/// Moves such pairs out of the meta, into their fields.
 #[inline]
 pub fn unfold(event: &mut EventData) {
     if event.meta.iter().any(|(key, _)| key.starts_with('\0')) {
@@ -85,21 +55,6 @@ fn read_headers(text: &str) -> Vec<(String, String)> {
 fn read_record(text: &str) -> Option<RecordParts> {
     let bytes = BASE64.decode(text).ok()?;
     Record::take(&mut &bytes[..], 0).map(|(_, record)| record.parts())
-}
-
-fn write_terms(ScheduleTerms { options, from_ms, to_ms }: ScheduleTerms) -> String {
-    let ScheduleOptions { start_ms, end_ms, count, jitter_ms, catch_up, grace_ms } = options;
-    let numbers = [
-        ("start", start_ms),
-        ("end", end_ms),
-        ("count", count.map(i64::from)),
-        ("jitter", Some(signed(jitter_ms))),
-        ("grace", grace_ms.map(signed)),
-        ("from", from_ms),
-        ("to", to_ms),
-    ];
-    let words = numbers.iter().filter_map(|(key, number)| Some(format!(" {key}={}", (*number)?)));
-    format!("catch_up={}{}", catch_up.word(), words.collect::<String>())
 }
 
 fn read_terms(text: &str) -> Option<ScheduleTerms> {

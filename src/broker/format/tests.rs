@@ -2,14 +2,14 @@
 
 use chronon_core::codec;
 use chronon_core::events::{
-    CatchUp, Command, Due, EventData, EventName, EventsCommand, LogCommand, LogId, ScheduleOptions,
+    CatchUp, Command, Due, Encoding, EventData, EventName, EventsCommand, LogCommand, LogId, ScheduleOptions,
     ScheduleTerms, StagedPart,
 };
 use chronon_core::model::PartitionName;
-use chronon_core::types::Prng;
+use chronon_core::types::{Op, Prng};
 
 use super::meta::HEADERS_KEY;
-use super::{Form, fold, hide_headers_in, packed, unfold, unpack, unreadable_terms};
+use super::{hide_headers_in, packed, unfold, unpack, unreadable_terms};
 use crate::api::event_bytes;
 use crate::records::{Headers, Record};
 use crate::units::{u64_of, usize_of};
@@ -41,8 +41,20 @@ fn event(bits: u8) -> EventData {
     event
 }
 
-fn staged(form: Form, events: &[EventData]) -> Vec<u8> {
-    let body = packed(form.into(), |packer| {
+/// Returns `event(7)` as versions 0.1.0 and 0.2.0 stored it.
+fn folded() -> EventData {
+    let meta = [
+        ("\0chronon-schedule", "catch_up=skip count=3 jitter=0 from=5 to=9"),
+        ("\0chronon-headers", "X-Token:a:s3cret\nX-Token:a:s3cret"),
+        ("a", "b"),
+        ("\0chronon-record", "DgACAAJrAQA="),
+    ];
+    let meta = meta.map(|(key, value)| (key.to_owned(), value.to_owned())).to_vec();
+    EventData { meta, fields: None, ..event(7) }
+}
+
+fn staged(events: &[EventData]) -> Vec<u8> {
+    let body = packed(Encoding::default(), |packer| {
         let part = |events: &[EventData]| StagedPart {
             log: LogId { topic: "t".to_owned(), id: 1 },
             events: events.iter().map(|event| packer.pack(event.clone())).collect(),
@@ -53,8 +65,10 @@ fn staged(form: Form, events: &[EventData]) -> Vec<u8> {
     body.0.to_vec()
 }
 
-fn published(form: Form, events: &[EventData]) -> Vec<u8> {
-    EventData::publish_body(form.into(), PartitionName { topic: "t", position: None }, events).0.to_vec()
+fn published(events: &[EventData]) -> Vec<u8> {
+    EventData::publish_body(Encoding::default(), PartitionName { topic: "t", position: None }, events)
+        .0
+        .to_vec()
 }
 
 fn read(body: &[u8]) -> Option<Vec<EventData>> {
@@ -67,42 +81,33 @@ fn has(body: &[u8], text: &str) -> bool {
 }
 
 #[test]
-fn each_event_keeps_its_own_fields_in_both_forms() {
+fn each_event_keeps_its_own_fields() {
     let events: Vec<_> = (0..8).map(event).collect();
-    for form in [Form::Folded, Form::Tagged] {
-        let body = staged(form, &events);
-        assert_eq!(read(&body).unwrap(), events);
-        assert_eq!(has(&body, "chronon-schedule"), form == Form::Folded);
-        assert!(matches!(Command::decode(&body), Ok(Command::Log(LogCommand::Stage { .. }))));
-    }
+    let body = staged(&events);
+    assert_eq!(read(&body).unwrap(), events);
+    assert!(!has(&body, "chronon-schedule"));
 }
 
 #[test]
-fn the_folded_form_is_that_of_the_released_versions() {
-    let mut event = event(7);
-    fold(&mut event);
-    let expected = [
-        ("\0chronon-schedule", "catch_up=skip count=3 jitter=0 from=5 to=9"),
-        ("\0chronon-headers", "X-Token:a:s3cret\nX-Token:a:s3cret"),
-        ("a", "b"),
-        ("\0chronon-record", "DgACAAJrAQA="),
-    ];
-    assert_eq!(event.meta, expected.map(|(key, value)| (key.to_owned(), value.to_owned())));
-    let released =
-        EventsCommand::Publish { topic: "t".to_owned(), events: vec![event.clone().into_parts().0] };
-    assert_eq!(published(Form::Folded, &[event]), codec::encode(&released));
+fn a_folded_command_gives_the_same_fields() {
+    let events = vec![folded().into_parts().0];
+    let body = codec::encode(&EventsCommand::Occur {
+        topic: "t".to_owned(),
+        schedule: "s".to_owned(),
+        revision: Op::GENESIS,
+        after_ms: 0,
+        until_ms: 1,
+        events,
+    });
+    assert_eq!(read(&body).unwrap(), [event(7)]);
 }
 
 #[test]
-fn the_charged_size_covers_both_forms() {
-    let empty = published(Form::Tagged, &[]).len();
-    for tagged in (0..8).map(event) {
-        let charged = event_bytes(&tagged);
-        let mut folded = tagged.clone();
-        fold(&mut folded);
-        for event in [tagged, folded] {
-            assert!(published(Form::Tagged, &[event]).len() <= empty + charged);
-        }
+fn the_charged_size_covers_the_command() {
+    let empty = published(&[]).len();
+    for event in (0..8).map(event) {
+        let charged = event_bytes(&event);
+        assert!(published(&[event]).len() <= empty + charged);
     }
 }
 
@@ -117,23 +122,21 @@ fn unreadable_terms_are_kept() {
 #[test]
 fn whatever_a_damaged_body_decodes_to_can_be_stored_again() {
     let mut random = Prng::from_key([3; 32]);
-    for form in [Form::Folded, Form::Tagged].repeat(300) {
-        let mut body = staged(form, &[event(0), event(7)]);
+    for _ in 0..600 {
+        let mut body = staged(&[event(0), event(7), folded()]);
         let index = usize_of(random.below(u64_of(body.len())));
         assert_eq!(read(&body[..index]), None);
         body[index] ^= 1 << random.below(8);
         if let Some(events) = read(&body) {
-            assert_eq!(read(&staged(Form::Tagged, &events)), Some(events));
+            assert_eq!(read(&staged(&events)), Some(events));
         }
     }
 }
 
 #[test]
 fn only_headers_are_hidden_in_a_valid_command() {
-    let mut folded = event(7);
-    fold(&mut folded);
-    for events in [[event(7)], [folded]] {
-        for mut body in [staged(Form::Tagged, &events), published(Form::Tagged, &events)] {
+    for events in [[event(7)], [folded()]] {
+        for mut body in [staged(&events), published(&events)] {
             assert!(has(&body, "s3cret"));
             hide_headers_in(&mut body);
             assert!(has(&body, "imitation") && !has(&body, "s3cret"));

@@ -35,7 +35,6 @@ pub(crate) fn create(
         Ok(wanted) => wanted,
         Err(why) => return Ok(Err(LogError::BadSetting(why))),
     };
-    coordination::activate(cx)?;
     let partitions = match check_count(cx, name, call.partitions.or(defaults.log_partitions))? {
         Ok(count) => count,
         Err(error) => return Ok(Err(error)),
@@ -66,7 +65,6 @@ pub(crate) fn configure(cx: &mut Context<'_>, call: &ConfigureLog) -> Step<Resul
             Err(why) => return Ok(Err(LogError::BadSetting(why))),
         };
     if !call.validates_only {
-        coordination::activate(cx)?;
         let command = LayoutCommand::Configure {
             name: call.topic.clone(),
             number: known.topic.number,
@@ -87,7 +85,6 @@ pub(crate) fn grow(cx: &mut Context<'_>, viewer: &Viewer, call: &GrowLog) -> Ste
             known.topic.partitions
         ))));
     }
-    coordination::activate(cx)?;
     let checked = check_count(cx, &call.topic, Some(call.partitions))?;
     if checked.is_ok() {
         // The first of several splits must not begin if the last would be refused.

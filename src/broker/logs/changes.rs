@@ -64,7 +64,6 @@ fn find_ids(
 
 /// Appends a batch that has only these changes, so that one command makes them all.
 fn change_in(cx: &mut Context<'_>, holder: &Partition, changes: &[&RecordChange]) -> Step<()> {
-    topics::require_jobs(cx, holder.group)?;
     let carrier = cx.once(|_| Arc::new(ProducedBatch::carrying(changes)))?;
     let numbered = carrier.changes().expect("the broker has made the batch");
     let append = || LogCommand::Append {

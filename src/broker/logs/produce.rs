@@ -97,9 +97,6 @@ fn append(
         );
         first_item += u32_of(batch.records.len());
     }
-    if !changes.is_empty() {
-        topics::require_jobs(cx, partition.group)?;
-    }
     let command = || LogCommand::Append {
         log: topics::log_id(partition),
         transaction,
@@ -150,8 +147,8 @@ fn readmit_producers(
         return Ok(());
     }
     let query = CoordinatorQuery::ProducerAtDeletion(partition.topic.name.clone());
-    let Some(CoordinatorAnswer::ProducerAtDeletion(Some(producer_max))) =
-        coordination::ask_if_known(cx, Freshness::Linearizable, &query)?
+    let Ok(CoordinatorAnswer::ProducerAtDeletion(Some(producer_max))) =
+        coordination::ask(cx, Freshness::Linearizable, &query)?
     else {
         return Ok(());
     };
@@ -163,7 +160,6 @@ fn readmit_producers(
     if indexes.is_empty() {
         return Ok(());
     }
-    topics::require_jobs(cx, partition.group)?;
     let readmit = || LogCommand::Readmit { log: topics::log_id(partition), producer_max };
     topics::log_command(cx, std::slice::from_ref(partition), readmit)?;
     let again = Vec::from_iter(indexes.iter().map(|index| batches[*index]));

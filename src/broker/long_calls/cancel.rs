@@ -50,7 +50,6 @@ pub(crate) fn cancel_matching(
     let partitions = cx.placement().partitions(&known);
     let partitions = Outage::left_out(cx, call, &partitions)?.spared(&partitions);
     let end_offsets = cx.scope(|cx| {
-        cx.each(&partitions, |cx, partition| topics::require_jobs(cx, partition.group))?;
         let views = topics::partition_views(cx, &partitions)?;
         Ok(Arc::new(Vec::from_iter(
             views.iter().map(|view| view.as_ref().map_or(0, |view| view.next_offset)),

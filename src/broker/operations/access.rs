@@ -7,16 +7,14 @@ use chronon_core::catalog::access::{
     AccessAnswer, AccessCommand, AccessError, Allotment, Identity, JwtIssuer, Token, TokenId,
 };
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::node::Answer;
-use chronon_core::placement::Change;
 use chronon_core::types::NodeId;
 
 use crate::access::{Viewer, refresh};
 use crate::api::{
-    AccessDescription, ChangePlacement, CreateToken, DeleteIdentity, EnableAccess, GetScramKeys, KeySource,
-    ListIdentities, Page, Refused, RevokeToken, SetIdentity, SetJwtIssuer, SetScramKeys,
+    AccessDescription, CreateToken, DeleteIdentity, EnableAccess, GetScramKeys, KeySource, ListIdentities,
+    Page, Refused, RevokeToken, SetIdentity, SetJwtIssuer, SetScramKeys,
 };
-use crate::task::{Catch, Context, Next, Step, refused};
+use crate::task::{Context, Next, Step, refused};
 use crate::units::millis;
 use crate::{cluster, placement, topics};
 
@@ -27,12 +25,12 @@ pub(crate) fn enable(cx: &mut Context<'_>, request: &EnableAccess) -> Step<Token
 /// Turns checking on. Every member must first have applied an access command: from then on its broker
 /// refuses calls unless it can read the access state, so none can miss the change.
 pub(crate) fn enable_by(cx: &mut Context<'_>, command: &AccessCommand) -> Step<Option<Token>> {
-    activate(cx)?;
+    topics::seek_newest_schema(cx, cx.placement().catalog)?;
     // No identity has the empty name, so this changes only the revision.
     let first = AccessCommand::DeleteIdentity { name: String::new() };
     let executed = cx.execute_in_catalog::<AccessAnswer>(|| first.body())?;
     let (first_op, _) = executed.map_err(|failure| refused(&failure))?;
-    retry(cx, SETTING_UP, |cx| {
+    retry(cx, |cx| {
         let (statuses, catalog) = (cx.statuses()?, cx.placement().catalog);
         let has_applied = |node| {
             let mut groups = statuses.get(&NodeId::new(node)).into_iter().flatten().flat_map(|of| &of.groups);
@@ -80,7 +78,6 @@ pub(crate) fn set_identity(cx: &mut Context<'_>, request: &SetIdentity) -> Step<
         check_takes_allotment(&identity)?;
         AccessCommand::SetAllottedIdentity { name, identity, allotment }
     };
-    activate(cx)?;
     execute(cx, &command).map(drop)
 }
 
@@ -113,7 +110,6 @@ pub(crate) fn create_token(cx: &mut Context<'_>, request: &CreateToken) -> Step<
         }
         identity => AccessCommand::AddToken { hash, name, identity, lifetime },
     };
-    activate(cx)?;
     added(execute(cx, &command)?)
 }
 
@@ -122,7 +118,7 @@ pub(crate) fn list_tokens(cx: &mut Context<'_>) -> Step<Vec<Token>> {
 }
 
 pub(crate) fn revoke_token(cx: &mut Context<'_>, RevokeToken { id }: &RevokeToken) -> Step<Token> {
-    let revoked = if refresh(cx)?.is_active { execute(cx, &AccessCommand::RevokeToken(*id))? } else { None };
+    let revoked = execute(cx, &AccessCommand::RevokeToken(*id))?;
     let unknown = || Refused::NotFound(format!("no such token: {id}; `chronon token list` shows the ids"));
     Ok(revoked.ok_or_else(unknown)?)
 }
@@ -149,7 +145,6 @@ pub(crate) fn jwt_issuer(cx: &mut Context<'_>) -> Step<Option<JwtIssuer>> {
 }
 
 pub(crate) fn set_jwt_issuer(cx: &mut Context<'_>, request: &SetJwtIssuer) -> Step<()> {
-    activate(cx)?;
     let command = match (request.issuer.clone(), request.source.clone()) {
         (issuer, KeySource::Given) => AccessCommand::SetJwtIssuer(issuer),
         (Some(issuer), KeySource::Url(url)) => AccessCommand::FollowJwtKeys { issuer, url, replaces: None },
@@ -163,75 +158,13 @@ pub(crate) fn set_jwt_issuer(cx: &mut Context<'_>, request: &SetJwtIssuer) -> St
     execute(cx, &command).map(drop)
 }
 
-/// Activates the catalog's schema 2, which its primary declines until every member supports it.
-fn activate(cx: &mut Context<'_>) -> Step<()> {
-    activate_for(cx, SETTING_UP)
-}
-
-/// Like [`activate`], if the call may turn placement on.
-pub(crate) fn activate_for_placement(cx: &mut Context<'_>, request: &ChangePlacement) -> Step<()> {
-    if matches!(request.change, Change::Configure { .. }) {
-        activate_for(cx, "turn placement on")
-    } else {
-        Ok(())
-    }
-}
-
-/// Like [`activate`], for any feature of that schema.
-pub(crate) fn activate_for(cx: &mut Context<'_>, purpose: &str) -> Step<()> {
-    let activated = request_until_active(cx, purpose).catch()?;
-    if let Err(Refused::Invalid(_)) = activated
-        && let Some(why) = absent_member(cx)?
-    {
-        return Err(Refused::invalid(format!("cannot {purpose}: {why}")).into());
-    }
-    Ok(activated?)
-}
-
-/// Describes a member of the catalog that cannot report its schema. The primary cannot tell it from
-/// one with an old build.
-fn absent_member(cx: &mut Context<'_>) -> Step<Option<String>> {
-    let statuses = cx.statuses()?;
-    let members = cluster::latest_report(&statuses, cx.placement().catalog).map_or(&[][..], |of| &of.members);
-    Ok(members.iter().map(|member| member.node).find_map(|node| {
-        let what = match statuses.get(&NodeId::new(node)).and_then(Option::as_ref) {
-            None => "does not answer; start it, or remove it with `chronon cluster remove`",
-            Some(report) if report.amnesia.is_some() => {
-                "has lost its disk; replace it with `chronon cluster replace`"
-            }
-            Some(_) => return None,
-        };
-        Some(format!("every node has to report its version first, but node {node} {what}"))
-    }))
-}
-
-fn request_until_active(cx: &mut Context<'_>, purpose: &str) -> Step<()> {
-    retry(cx, purpose, |cx| {
-        if refresh(cx)?.is_active {
-            return Ok(None);
-        }
-        match topics::request_activation(cx, cx.placement().catalog)? {
-            Ok(Answer::Committed { .. }) => Ok(None),
-            Ok(Answer::Declined { why }) => Ok(Some(format!("not every node supports it: {why}"))),
-            Ok(other) => {
-                Err(Refused::Unavailable(format!("the catalog's primary answered {other:?}")).into())
-            }
-            Err(why) => Err(Refused::Unavailable(why).into()),
-        }
-    })
-}
-
 /// Repeats `attempt` while it returns an obstacle, and fails with one that lasts.
-fn retry(
-    cx: &mut Context<'_>,
-    purpose: &str,
-    attempt: impl Fn(&mut Context<'_>) -> Step<Option<String>>,
-) -> Step<()> {
+fn retry(cx: &mut Context<'_>, attempt: impl Fn(&mut Context<'_>) -> Step<Option<String>>) -> Step<()> {
     let deadline = cx.now()? + OBSTACLE_TIMEOUT;
     cx.repeat((), |cx, ()| {
         let Some(obstacle) = attempt(cx)? else { return Ok(Next::Done) };
         if cx.now()? >= deadline {
-            return Err(Refused::invalid(format!("cannot {purpose}: {obstacle}")).into());
+            return Err(Refused::invalid(format!("cannot set up access control: {obstacle}")).into());
         }
         cx.sleep(cluster::PAUSE)?;
         Ok(Next::Again)
@@ -240,21 +173,14 @@ fn retry(
 
 /// Executes a command, and lets this broker enforce it before the caller gets the answer.
 fn execute(cx: &mut Context<'_>, command: &AccessCommand) -> Step<Option<Token>> {
+    let catalog = cx.placement().catalog;
+    if command.grants_newest_right() {
+        topics::require_newest_schema(cx, catalog)?;
+    } else {
+        topics::seek_newest_schema(cx, catalog)?;
+    }
     let executed = cx.execute_in_catalog::<AccessAnswer>(|| command.body())?;
-    let (_, answer) = executed.map_err(|failure| match (command, refused(&failure)) {
-        // Under an earlier schema, the catalog takes this command for a malformed one.
-        (_, Refused::Invalid(_)) if command.grants_newest_right() => {
-            Refused::Unavailable(NO_NEWEST_RIGHTS.to_owned())
-        }
-        (AccessCommand::FollowJwtKeys { .. }, Refused::Invalid(_)) => {
-            Refused::Unavailable(NO_KEYS_URL.to_owned())
-        }
-        (
-            AccessCommand::SetAllottedIdentity { .. } | AccessCommand::AddAllottedToken { .. },
-            Refused::Invalid(_),
-        ) => Refused::Unavailable(NO_ALLOTMENTS.to_owned()),
-        (_, error) => error,
-    })?;
+    let (_, answer) = executed.map_err(|failure| refused(&failure))?;
     let token = answer.map_err(|error| match error {
         AccessError::UnknownIdentity => Refused::NotFound(error.to_string()),
         _ => Refused::invalid(error.to_string()),
@@ -275,11 +201,7 @@ fn added(token: Option<Token>) -> Step<Token> {
     Ok(token.ok_or_else(|| Refused::Unavailable("the catalog answered without the new token".to_owned()))?)
 }
 
-const NO_KEYS_URL: &str = "keys from a URL need schema 3, which the cluster activates once every node has been upgraded and started";
-const NO_ALLOTMENTS: &str = "quotas of partitions and dedicated groups need schema 3, which the cluster activates once every node has been upgraded and started";
-const NO_NEWEST_RIGHTS: &str = "the rights to monitor and to schedule need schema 4, which the cluster activates once every node has been upgraded and started";
-const SETTING_UP: &str = "set up access control";
-/// The time that a member gets to report its schema, or to apply an entry.
+/// The time that a member gets to apply an entry.
 const OBSTACLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A page of the largest identities has less than 2 MiB.
 const IDENTITIES_PER_PAGE: usize = 100;

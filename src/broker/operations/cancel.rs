@@ -1,8 +1,6 @@
 //! Cancels the events of a message id in any unfinished state.
 
-use chronon_core::events::{BATCH_MAX, CancelledEvent, CancelledStage, JobAnswer, JobCommand};
-use chronon_core::model::Form;
-use chronon_core::node::Freshness;
+use chronon_core::events::{BATCH_MAX, JobAnswer, JobCommand};
 
 use super::ids;
 use crate::api::{CallId, CancelUnfinished, Cancelled, Refused};
@@ -16,16 +14,6 @@ pub(crate) fn unfinished(cx: &mut Context<'_>, call: CallId, request: &CancelUnf
     let partitions = named.partitions_with(|report| !report.statuses.event.is_final());
     let (cancelled, _) = cx.repeat((Cancelled::default(), 0), |cx, (cancelled, index)| {
         let Some(partition) = partitions.get(*index) else { return Ok(Next::Done) };
-        if topics::ask_form(cx, partition.group, Freshness::Linearizable)? == Form::Folded {
-            // An earlier schema can cancel only what is scheduled.
-            if named.partitions_with(ids::is_scheduled).iter().any(|other| other.id == partition.id) {
-                let scheduled =
-                    |offset: &u64| CancelledEvent { offset: *offset, stage: CancelledStage::Scheduled };
-                cancelled.add(&Vec::from_iter(ids::cancel_in(cx, partition, event)?.iter().map(scheduled)));
-            }
-            *index += 1;
-            return Ok(Next::Again);
-        }
         match &*topics::job_command(cx, partition, &JobCommand::CancelNamed(event.clone()))? {
             JobAnswer::Cancelled(events) => {
                 cancelled.add(events);

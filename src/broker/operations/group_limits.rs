@@ -54,11 +54,6 @@ pub(crate) fn describe(
         .filter_map(|view| if let JobView::Group(part) = view { Some(part) } else { None })
         .collect();
     let Some(first) = parts.first() else {
-        // Under an earlier schema, a group exists without limits.
-        let states = topics::partition_views(cx, &partitions)?;
-        if states.iter().flatten().flat_map(|state| &state.groups).any(|known| known.name == *group) {
-            return Ok(GroupJobs::default());
-        }
         outage.refuse()?;
         return Err(Refused::no_group(group).into());
     };

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use chronon_core::collections::sorted::{Order as _, SortedSet};
 use chronon_core::events::{
-    BATCH_MAX, Due, EventData, EventName, EventState, EventStatus, EventsAnswer, EventsCommand, EventsError,
-    Expires, ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, JobQuery, JobView, Published,
-    SplitKey, Stored,
+    BATCH_MAX, Due, EventData, EventName, EventState, EventStatus, EventsAnswer, EventsError, Expires,
+    ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, JobQuery, JobView, Published, SplitKey,
+    Stored,
 };
 use chronon_core::model::PublishOutcome;
 use chronon_core::types::Timestamp;
@@ -344,24 +344,14 @@ pub(super) fn cancel_in(
     partition: &Partition,
     event: &EventName,
 ) -> Step<Arc<Vec<u64>>> {
-    let topic = partition.state_name();
-    let event = event.clone();
-    let cancel = ExtendedCommand::Cancel { topic: topic.clone(), event: event.clone() };
-    let plain = EventsCommand::Cancel { topic, event };
+    let cancel = ExtendedCommand::Cancel { topic: partition.state_name(), event: event.clone() };
     let ((), cancelled) =
         cx.collect((), |cx, (), cancelled| match topics::extended(cx, partition, &cancel)? {
-            Some(ExtendedAnswer::Cancelled(offsets)) => {
+            ExtendedAnswer::Cancelled(offsets) => {
                 cancelled.extend(&offsets);
                 Ok(Next::again_if(u64_of(offsets.len()) >= BATCH_MAX))
             }
-            Some(other) => Err(Refused::unexpected(&other).into()),
-            None => match topics::command(cx, partition, &plain)?.1 {
-                EventsAnswer::Cancelled { offset } => {
-                    cancelled.push(offset);
-                    Ok(Next::Done)
-                }
-                other => Err(Refused::unexpected(&other).into()),
-            },
+            other => Err(Refused::unexpected(&other).into()),
         })?;
     Ok(cancelled)
 }
@@ -381,9 +371,10 @@ fn reschedule_one(
     let topic = partition.state_name();
     let offset = report.view.offset;
     let command = ExtendedCommand::Reschedule { topic, event: event.clone(), offset, due, ttl_ms };
-    let plain = || EventsCommand::Reschedule { topic: partition.state_name(), event: event.clone(), due };
-    match topics::extended_or(cx, partition, &command, plain)? {
-        EventsAnswer::Rescheduled { offset, due_ms } => Ok(Rescheduled { offset, due_ms }),
+    match topics::extended(cx, partition, &command)? {
+        ExtendedAnswer::Base(EventsAnswer::Rescheduled { offset, due_ms }) => {
+            Ok(Rescheduled { offset, due_ms })
+        }
         other => Err(Refused::unexpected(&other).into()),
     }
 }
@@ -418,10 +409,7 @@ impl Routed for Replacement<'_> {
         to: &Partition,
         _: Option<&[usize]>,
     ) -> Step<Vec<Option<Self::Result>>> {
-        if !topics::decide_schema(cx, to.group)? {
-            return topics::refuse_feature(cx, "replacing an event");
-        }
-        topics::form_for(cx, to.group, [&self.event])?;
+        topics::require_schema_for(cx, to.group, [&self.event])?;
         let replace = |packer: &mut Packer| {
             let event = packer.pack(self.event.clone());
             ExtendedCommand::Replace { topic: to.state_name(), event, rearms: self.rearms }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use chronon_core::catalog::{LayoutCommand, LayoutError, PARTITIONS_MAX};
 use chronon_core::collections::sorted::SortedSet;
 
-use super::access;
 use super::topics::prepare_partitions;
 use crate::access::{Viewer, reserve_growth};
 use crate::api::{KnownTopic, Refused, SplitTopic, TopicSplit};
@@ -49,7 +48,6 @@ fn split(cx: &mut Context<'_>, viewer: &Viewer, request: &SplitTopic, caller: Ca
         return Err(Refused::invalid(LayoutError::OtherCount { expected: from, actual }.to_string()).into());
     }
     let parents = positions(&known, partition_ids, from)?;
-    access::activate_for(cx, "split a topic")?;
     // With a lower count, the catalog tells a repeated call from an outdated one.
     if from == actual {
         cx.scope(|cx| check_possible(cx, &known, &parents))?;
@@ -97,10 +95,5 @@ fn check_possible(cx: &mut Context<'_>, known: &Arc<KnownTopic>, parents: &[u32]
     if count > PARTITIONS_MAX {
         return Err(Refused::invalid(LayoutError::TooWide(count.into()).to_string()).into());
     }
-    prepare_partitions(cx, &known.name, count)?;
-    cx.each(parents, |cx, parent| {
-        let is_active = topics::decide_schema(cx, cx.placement().nth(known, *parent).group)?;
-        if is_active { Ok(()) } else { topics::refuse_feature(cx, "splitting a topic") }
-    })?;
-    Ok(())
+    prepare_partitions(cx, &known.name, count)
 }

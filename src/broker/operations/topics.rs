@@ -22,7 +22,6 @@ pub(crate) fn create(cx: &mut Context<'_>, viewer: &Viewer, request: &CreateTopi
     let Some(Dedicated { protocol }) = dedicated else {
         return topics::create(cx, &name, partitions, config);
     };
-    super::access::activate_for(cx, "create a topic with dedicated groups")?;
     let create = LayoutCommand::CreateDedicated { name, partitions, config, protocol };
     let known = topics::change_layout(cx, &request.topic, &create)?;
     // This waits until the groups have started.
@@ -30,7 +29,7 @@ pub(crate) fn create(cx: &mut Context<'_>, viewer: &Viewer, request: &CreateTopi
     Ok(known)
 }
 
-/// Makes sure that every node can serve a topic with this many partitions.
+/// Fails unless the groups can hold a topic with this many partitions.
 pub(crate) fn prepare_partitions(cx: &mut Context<'_>, name: &str, count: u32) -> Step<()> {
     if cx.placement().most_in_a_group(count) <= 1 {
         return Ok(());
@@ -45,8 +44,7 @@ pub(crate) fn prepare_partitions(cx: &mut Context<'_>, name: &str, count: u32) -
     }
     // The limit on a group's partitions is judged by the cached topics.
     topics::list(cx)?;
-    topics::check_partitions(cx, name, count)?;
-    super::access::activate_for(cx, "create more partitions than there are groups of kind `events`")
+    topics::check_partitions(cx, name, count)
 }
 
 pub(crate) fn list(cx: &mut Context<'_>, viewer: &Viewer) -> Step<Vec<Arc<KnownTopic>>> {

@@ -156,7 +156,6 @@ impl Encode for RestoreProgress {
             origins,
             schedules,
             schedules_from_now,
-            has_old_schema,
             mark,
             resumed,
             present,
@@ -173,7 +172,7 @@ impl Encode for RestoreProgress {
         } = self;
         let schedules = Vec::from_iter(schedules.iter());
         let (repartitioned, origins) = (Vec::from_iter(repartitioned.iter()), Vec::from_iter(origins.iter()));
-        (topics, events, expired, ids, repartitioned, origins, schedules, schedules_from_now, has_old_schema)
+        (topics, events, expired, ids, repartitioned, origins, schedules, schedules_from_now)
             .encode(encoder)?;
         (
             mark,
@@ -199,17 +198,8 @@ impl Encode for RestoreProgress {
 
 impl<C> Decode<C> for RestoreProgress {
     fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
-        let (
-            topics,
-            events,
-            expired,
-            ids,
-            repartitioned,
-            origins,
-            schedules,
-            schedules_from_now,
-            has_old_schema,
-        ) = Decode::decode(decoder)?;
+        let (topics, events, expired, ids, repartitioned, origins, schedules, schedules_from_now) =
+            Decode::decode(decoder)?;
         let (mark, resumed, present, removals, foreign_offsets, namesakes) = Decode::decode(decoder)?;
         let (staged, prepared, staged_bytes, enables_access, notices, displaced, is_resumable) =
             Decode::decode(decoder)?;
@@ -223,7 +213,6 @@ impl<C> Decode<C> for RestoreProgress {
             origins,
             schedules: map_of(schedules),
             schedules_from_now,
-            has_old_schema,
             mark,
             resumed: map_of(resumed),
             present: map_of(present),

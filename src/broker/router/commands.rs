@@ -92,11 +92,6 @@ impl Router {
         self.start_command(scheduler, group);
     }
 
-    /// Returns true if this broker has a client session for a group.
-    pub(crate) fn has_session(&self, group: GroupId) -> bool {
-        self.pools.get(&group).is_some_and(|pool| pool.busy > 0 || !pool.idle.is_empty())
-    }
-
     /// Finds out whether an events group answers again, unless a command is already on its way there.
     pub(crate) fn probe(&mut self, scheduler: &mut Scheduler, group: GroupId) {
         if !self.pool(group).is_idle() {

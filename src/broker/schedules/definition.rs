@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::{BuiltinError, BuiltinQuery};
+use chronon_core::builtin::BuiltinError;
 use chronon_core::codec;
 use chronon_core::events::{
     Command, Declaration, Encoding, EventData, EventName, EventsAnswer, EventsCommand, EventsError,
-    EventsQuery, EventsView, ExtendedAnswer, ExtendedCommand, FateQuery, FateView, FieldTable, RecurringView,
-    ScheduleGuard, SchedulePage, ScheduleRole,
+    ExtendedAnswer, ExtendedCommand, FateQuery, FateView, FieldTable, RecurringView, ScheduleGuard,
+    SchedulePage, ScheduleRole,
 };
-use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 
 use super::identity::identify;
@@ -18,8 +17,7 @@ use crate::io::Zone;
 use crate::recurrence::{self, Series, Terms};
 use crate::scheduler::Failure;
 use crate::task::{Context, Next, Patience, Step, refused};
-use crate::topics::{ask_form, decide_schema};
-use crate::topics::{try_execute, view};
+use crate::topics::{fates, try_execute};
 use crate::units::{millis, u32_of};
 
 /// A stored schedule with all that is needed to compute its occurrences.
@@ -48,8 +46,6 @@ pub(crate) enum Revised {
     },
     /// The schedule has another revision than the command expects.
     Overtaken,
-    /// The group's schema lacks the command.
-    Unsupported,
 }
 
 impl Definition {
@@ -170,7 +166,7 @@ fn unplanned_count(
 }
 
 /// Returns the start of a count to which the planner goes back, if a command of schema 2 stores it at `now_ms`.
-pub(crate) fn start_of_young_count(terms: Terms, now_ms: i64) -> Option<i64> {
+fn start_of_young_count(terms: Terms, now_ms: i64) -> Option<i64> {
     let is_young = |after_ms: &i64| now_ms - after_ms <= COMMIT_MS_MAX;
     terms.counted_after(&terms.options).filter(is_young).filter(|_| terms.options.catch_up == CatchUp::All)
 }
@@ -180,17 +176,11 @@ pub(crate) fn find_schedule(
     partition: &Partition,
     name: &str,
 ) -> Step<Option<RecurringView>> {
-    let query =
-        || BuiltinQuery::fates(&FateQuery::Schedule { topic: partition.state_name(), name: name.to_owned() });
-    match cx.query((partition.group, Freshness::Linearizable), query, |view| Ok(view.fates()))?.1 {
-        Some(FateView::Schedule(found)) => Ok(found),
-        Some(FateView::Unknown) => Ok(None),
-        Some(other) => Err(Refused::unexpected(&other).into()),
-        // A holder of version 0.2.0 can only list all schedules.
-        None => match &*view(cx, partition, EventsQuery::Recurring { topic: partition.state_name() })? {
-            EventsView::Recurring(rows) => Ok(rows.iter().find(|row| row.name == name).cloned()),
-            _ => Ok(None),
-        },
+    let query = FateQuery::Schedule { topic: partition.state_name(), name: name.to_owned() };
+    match &*fates(cx, partition, &query)? {
+        FateView::Schedule(found) => Ok(found.clone()),
+        FateView::Unknown => Ok(None),
+        other => Err(Refused::unexpected(other).into()),
     }
 }
 
@@ -234,8 +224,6 @@ pub(crate) fn command_if(
     guard: ScheduleGuard,
     command: &EventsCommand,
 ) -> Step<bool> {
-    // The folded form has no room for the guard. A group that takes no other has no schedule that moves.
-    ask_form(cx, partition.group, Freshness::Linearizable)?;
     let body = |encoding: Encoding| Encoding { guard: Some(guard), ..encoding }.encode(command.clone());
     let Err(failure) = try_execute::<EventsAnswer>(cx, partition, body)? else { return Ok(true) };
     if let Failure::Refused(error) = &failure
@@ -252,29 +240,7 @@ pub(crate) fn revise(
     declaration: &Declaration,
     fields: &FieldTable,
 ) -> Step<Revised> {
-    store(cx, partition, &ExtendedCommand::Declare(declaration.clone()), fields)
-}
-
-/// Like [`revise`], with the command of schema 2. That drops the occurrences that have not fired.
-pub(crate) fn revise_from_now(
-    cx: &mut Context<'_>,
-    partition: &Partition,
-    declaration: &Declaration,
-    fields: &FieldTable,
-) -> Step<Revised> {
-    let Declaration { topic, schedule, rule, event, revision, .. } = declaration.clone();
-    store(cx, partition, &ExtendedCommand::Recur { topic, schedule, rule, event, revision }, fields)
-}
-
-fn store(
-    cx: &mut Context<'_>,
-    partition: &Partition,
-    command: &ExtendedCommand,
-    fields: &FieldTable,
-) -> Step<Revised> {
-    if !decide_schema(cx, partition.group)? {
-        return Ok(Revised::Unsupported);
-    }
+    let command = ExtendedCommand::Declare(declaration.clone());
     let failure =
         match try_execute(cx, partition, |encoding| encoding.encode_with(command.clone(), fields.clone()))? {
             Ok((_, ExtendedAnswer::Base(EventsAnswer::Recurs { revision, until_ms, .. }))) => {
@@ -286,7 +252,6 @@ fn store(
     let Failure::Refused(error) = &failure else { return Err(refused(&failure).into()) };
     match codec::decode(error.as_slice()) {
         Ok(BuiltinError::Events(EventsError::StalePlan(_))) => Ok(Revised::Overtaken),
-        Ok(BuiltinError::Events(EventsError::Malformed)) => Ok(Revised::Unsupported),
         _ => Err(refused(&failure).into()),
     }
 }
@@ -296,7 +261,7 @@ pub(crate) const PLAN_INSTANTS: usize = 16;
 /// A clock that lags no further behind a schedule's previous partition catches up before an outage is noticed.
 const LEAD_MS_MAX: i64 = 2_000;
 /// The longest time that a declaration is expected to take.
-pub(crate) const COMMIT_MS_MAX: i64 = 60_000;
+const COMMIT_MS_MAX: i64 = 60_000;
 /// The plans that the instants of that time fill at the shortest interval, 100 ms.
 const LATE_PLANS_MAX: usize = 600 / PLAN_INSTANTS + 1;
 /// With their planned occurrences, the rows of a page stay far below the size of a reply.

@@ -11,20 +11,14 @@ pub(crate) mod planner;
 mod records;
 mod runs;
 
-pub(crate) use calls::{
-    Declared, backfill, delete, get, list, pause, restore, set, set_in_any_topic, trigger, update,
-};
+pub(crate) use calls::{backfill, delete, get, list, pause, restore, set, set_in_any_topic, trigger, update};
 pub(crate) use definition::{
-    COMMIT_MS_MAX, Definition, PLAN_INSTANTS, Revised, all_schedules, command_if, find_schedule, revise,
-    revise_from_now, start_of_young_count,
+    Definition, PLAN_INSTANTS, Revised, all_schedules, command_if, find_schedule, revise,
 };
-pub(crate) use edit_intents::{
-    AtRisk, EditIntent, EditStage, FINISH_EDIT, Repair, Version, discard_intents, finish_edit, finish_edits,
-    finish_edits_of_all, follow_change, publish_unplanned, store_intent,
-};
+pub(crate) use edit_intents::{FINISH_EDIT, Repair, finish_edit, finish_edits};
 pub(crate) use identity::{created_ms, new_identity};
 pub(crate) use moves::{
-    awaits_move, forget_schedule, gather_for_edit, gather_occurrences, hasten_occurrence, require_tagged,
+    awaits_move, forget_schedule, gather_for_edit, gather_occurrences, hasten_occurrence,
     reserve_for_schedule, settle_schedule, tidy_schedule,
 };
 pub(crate) use occurrence_ids::{event_view, fired_elsewhere, id_life_ms, known_occurrences};

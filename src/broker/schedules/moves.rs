@@ -22,8 +22,6 @@
 use chronon_core::events::{
     Declaration, EarlyDue, EventData, EventsCommand, RecurringView, Rule, ScheduleRole, Transfer,
 };
-use chronon_core::model::Form;
-use chronon_core::node::Freshness;
 use chronon_core::types::Op;
 
 use super::definition::{Definition, Revised, command_if, revise};
@@ -35,7 +33,6 @@ use crate::recurrence::{Series, instant_of};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics::log_time_ms;
-use crate::topics::{ask_form, decide_schema, prompt_form, require_jobs};
 use crate::units::signed;
 
 /// A record to store, apart from its place.
@@ -64,8 +61,7 @@ enum Revision {
     Hastened { early_due: EarlyDue, jittered_ms: i64 },
 }
 
-/// Returns a schedule's running record, once that is in the partition of its key. Under an older schema it
-/// stays where it is.
+/// Returns a schedule's running record, once that is in the partition of its key.
 pub(crate) fn settle_schedule(cx: &mut Context<'_>, topic: &str, name: &str) -> Step<Option<ScheduleRecord>> {
     let deadline = cx.now()? + cx.config().timeouts.request;
     cx.repeat(None, |cx, settled| {
@@ -135,15 +131,12 @@ fn copy_ids_ahead(cx: &mut Context<'_>, record: &ScheduleRecord) -> Step<()> {
     }
 }
 
-/// Returns true if the planner must leave a schedule to [`tidy_schedule`]. It waits little for other groups.
-pub(crate) fn awaits_move(cx: &mut Context<'_>, partition: &Partition, schedule: &Definition) -> Step<bool> {
+/// Returns true if the planner must leave a schedule to [`tidy_schedule`].
+pub(crate) fn awaits_move(cx: &Context<'_>, partition: &Partition, schedule: &Definition) -> bool {
     if schedule.role.is_some() {
-        return Ok(!ScheduleRole::runs(schedule.role));
+        return !ScheduleRole::runs(schedule.role);
     }
-    let Some(target) = target_of(cx, partition, &schedule.view.name, &schedule.template)? else {
-        return Ok(false);
-    };
-    Ok(schedule.is_readable() && prompt_form(cx, target.group)? != Some(Form::Folded))
+    target_of(cx, partition, &schedule.view.name, &schedule.template).is_some() && schedule.is_readable()
 }
 
 /// Fails unless the partition of a declaration's key has room for the schedule, which `holder` is about to store.
@@ -154,30 +147,14 @@ pub(crate) fn reserve_for_schedule(
     rule: &Rule,
     template: &EventData,
 ) -> Step<()> {
-    prepare_groups(cx, holder, template)?;
-    let Some(target) = target_of(cx, holder, name, template)? else { return Ok(()) };
+    let Some(target) = target_of(cx, holder, name, template) else { return Ok(()) };
     let is_home = cx.placement().partition_of(&holder.topic, name).id == target.id;
-    if !is_home && takes_schedules(cx, &target)? {
+    if !is_home {
         let content =
             Content { name, rule, template, role: None, left_ms: None, copied_ms: None, early_due: None };
         reserve(cx, &target, content)?;
     }
     Ok(())
-}
-
-/// Activates the cluster's schema in groups that were just founded. A schedule would otherwise start in the partition
-/// of its name, and its first occurrence could fire there.
-fn prepare_groups(cx: &mut Context<'_>, holder: &Partition, template: &EventData) -> Step<()> {
-    let target = cx.placement().partition_for(&holder.topic, template);
-    if template.ordering_key.is_empty() || target.id == holder.id {
-        return Ok(());
-    }
-    // Under placement, no group gets schema 3 before all nodes support it.
-    if cx.once(|shared| shared.is_placed() && shared.knows_tagged_group())? {
-        require_jobs(cx, holder.group)?;
-        return require_jobs(cx, target.group);
-    }
-    decide_schema(cx, holder.group).map(drop)
 }
 
 /// Prepares the partition in which a restored schedule will run. The backup may have met it amid a move, with
@@ -191,20 +168,15 @@ pub(crate) fn gather_occurrences(
     template: &EventData,
     after_ms: Option<i64>,
 ) -> Step<Option<i64>> {
-    let away = target_of(cx, home, series.name, template)?;
+    let away = target_of(cx, home, series.name, template);
     let target = away.as_ref().unwrap_or(home);
     let mut sources = cx.placement().partitions(&home.topic);
     sources.retain(|partition| partition.id != target.id);
-    // A node of version 0.1.0 cannot answer the question.
-    if sources.is_empty() || !decide_schema(cx, target.group)? {
+    if sources.is_empty() {
         return Ok(None);
     }
     IdCopy { series, sources: &sources, target, after_ms, stopped_ms: i64::MIN, left_ms: None }
         .run(cx, &|_| Ok(true))?;
-    // An older schema can neither store that time nor reset its own.
-    if ask_form(cx, home.group, Freshness::Linearizable)? == Form::Folded {
-        return Ok(None);
-    }
     let now_ms = log_time_ms(cx, target)?;
     Ok(Some(after_ms.unwrap_or(now_ms).min(now_ms)))
 }
@@ -213,9 +185,7 @@ pub(crate) fn gather_occurrences(
 /// whose clock is ahead. Once that time has passed here too, the edit works while other partitions are down.
 pub(crate) fn gather_for_edit(cx: &mut Context<'_>, record: &ScheduleRecord, series: Series<'_>) -> Step<()> {
     let target = &record.partition;
-    if target.topic.topic.partitions == 1
-        || ask_form(cx, target.group, Freshness::Linearizable)? == Form::Folded
-    {
+    if target.topic.topic.partitions == 1 {
         return Ok(());
     }
     let sources = answering_siblings(cx, target)?;
@@ -234,28 +204,15 @@ pub(crate) fn forget_schedule(cx: &mut Context<'_>, record: &ScheduleRecord) -> 
     command_if(cx, &record.partition, record.guard(), &forget)
 }
 
-/// Returns the partition of a schedule's key, if that is not `holder`, and `holder` can let the schedule go.
-fn target_of(
-    cx: &mut Context<'_>,
-    holder: &Partition,
-    name: &str,
-    template: &EventData,
-) -> Step<Option<Partition>> {
+/// Returns the partition of a schedule's key, if that is not `holder`.
+fn target_of(cx: &Context<'_>, holder: &Partition, name: &str, template: &EventData) -> Option<Partition> {
     // A schedule without a key stays at its home, even if a split moves keys.
     let target = if template.ordering_key.is_empty() {
         cx.placement().partition_of(&holder.topic, name)
     } else {
         cx.placement().partition_for(&holder.topic, template)
     };
-    // A broker of version 0.2.0 looks for a schedule only at its home. Schema 3 shows that none is left.
-    let may_leave =
-        target.id != holder.id && ask_form(cx, holder.group, Freshness::Linearizable)? == Form::Tagged;
-    Ok(may_leave.then_some(target))
-}
-
-fn takes_schedules(cx: &mut Context<'_>, partition: &Partition) -> Step<bool> {
-    Ok(decide_schema(cx, partition.group)?
-        && ask_form(cx, partition.group, Freshness::Linearizable)? == Form::Tagged)
+    (target.id != holder.id).then_some(target)
 }
 
 /// Returns the partition to which a running schedule has to move.
@@ -264,7 +221,7 @@ fn destination(cx: &mut Context<'_>, record: &ScheduleRecord) -> Step<Option<Par
         return Ok(None);
     }
     let template = record.template(cx)?;
-    let Some(target) = target_of(cx, &record.partition, &record.view.name, &template)? else {
+    let Some(target) = target_of(cx, &record.partition, &record.view.name, &template) else {
         return Ok(None);
     };
     // An operator must be able to change or delete a schedule that this node cannot evaluate.
@@ -273,7 +230,7 @@ fn destination(cx: &mut Context<'_>, record: &ScheduleRecord) -> Step<Option<Par
         Err(Refused::Invalid(_)) => false,
         Err(error) => return Err(error.into()),
     };
-    Ok((is_readable && takes_schedules(cx, &target)?).then_some(target))
+    Ok(is_readable.then_some(target))
 }
 
 fn begin_leaving(cx: &mut Context<'_>, home: &ScheduleRecord, target: &Partition) -> Step<()> {
@@ -418,7 +375,6 @@ impl<'a> Content<'a> {
         revision: Option<Op>,
         complete: impl FnOnce(&mut Declaration),
     ) -> Step<bool> {
-        require_tagged(cx, partition)?;
         let mut event = self.template.clone();
         if self.role.is_some() {
             event.fields_mut().schedule_role = self.role;
@@ -432,7 +388,7 @@ impl<'a> Content<'a> {
         if self.early_due.is_some() {
             event.fields_mut().schedule_early_due = self.early_due;
         }
-        let mut packer = Packer::new(Form::Tagged);
+        let mut packer = Packer::default();
         let mut declaration = Declaration {
             topic: partition.state_name(),
             schedule: self.name.to_owned(),
@@ -448,19 +404,6 @@ impl<'a> Content<'a> {
         match revise(cx, partition, &declaration, &packer.fields)? {
             Revised::Stored { .. } => Ok(true),
             Revised::Overtaken => Ok(false),
-            Revised::Unsupported => Err(lagging(partition).into()),
         }
     }
-}
-
-/// Fails unless a partition's group accepts the fields of a schedule that moves.
-pub(crate) fn require_tagged(cx: &mut Context<'_>, partition: &Partition) -> Step<()> {
-    if ask_form(cx, partition.group, Freshness::Linearizable)? != Form::Tagged {
-        return Err(lagging(partition).into());
-    }
-    Ok(())
-}
-
-fn lagging(partition: &Partition) -> Refused {
-    Refused::Unavailable(format!("group {} has yet to activate schema 3", partition.group))
 }

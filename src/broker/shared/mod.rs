@@ -1,7 +1,6 @@
 //! The state that all parts of the broker use: the router, the caches and the memory budget.
 
 mod access;
-mod backup_names;
 mod bucket;
 mod catalog;
 mod grant_size;
@@ -20,8 +19,6 @@ use std::time::Duration;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::coordinator::Listeners;
 use chronon_core::events::{Delivery, Published};
-use chronon_core::kernel::Schema;
-use chronon_core::model::{Feature, Form};
 use chronon_core::types::{GroupId, Nanos, NodeId, Timestamp};
 
 use crate::api::{Acknowledgement, CallId, Partition, Refused};
@@ -33,7 +30,6 @@ use crate::scheduler::{Outcome, Scheduler, Waiter};
 use crate::shared::heartbeats::Heartbeats;
 use crate::trace_context::Traced;
 pub(crate) use access::{AccessCopy, AccessUse};
-use backup_names::BackupNames;
 pub(crate) use bucket::Bucket;
 pub(crate) use catalog::{Catalog, Placement};
 pub(crate) use grant_size::{DeliverySize, count_to_ask};
@@ -63,18 +59,11 @@ pub(crate) struct Shared {
     pub payloads: PayloadCache,
     pub read_ahead: ReadAhead,
     pub responses: Responses,
-    pub backup_names: BackupNames,
     pub zones: Zones,
     /// The bytes of published events that are not committed yet.
     pub publish_bytes: usize,
-    /// The groups in which schema 2 is known to be active.
-    pub tracking_fates: SortedSet<GroupId>,
-    /// The groups that are known to accept [`Form::Tagged`].
-    pub tagged_groups: SortedSet<GroupId>,
     /// The groups that are known to have the newest schema.
     pub upgraded_groups: SortedSet<GroupId>,
-    /// The time until which the last answer counts that a group accepts only [`Form::Folded`].
-    pub folded_until: Duration,
     /// The last known ack timeout of the groups that workers claim from, by partition and name.
     pub ack_timeouts: SortedMap<(i32, String), Nanos>,
     /// The size of their last deliveries, if an answer has room for fewer than a claim wanted.
@@ -136,13 +125,9 @@ impl Shared {
             payloads: PayloadCache::new(config.buffers.cache),
             read_ahead: ReadAhead::default(),
             responses: Responses::new(&config),
-            backup_names: BackupNames::default(),
             zones: Zones::default(),
             publish_bytes: 0,
-            tracking_fates: SortedSet::new(),
-            tagged_groups: SortedSet::new(),
             upgraded_groups: SortedSet::new(),
-            folded_until: Duration::ZERO,
             ack_timeouts: SortedMap::new(),
             large_deliveries: SortedMap::new(),
             prompt_claims: PromptClaims::default(),
@@ -167,8 +152,6 @@ impl Shared {
         self.catalog = Catalog::default();
         self.payloads = PayloadCache::new(self.config.buffers.cache);
         self.read_ahead.runs.clear();
-        self.tracking_fates = SortedSet::new();
-        self.tagged_groups = SortedSet::new();
         self.upgraded_groups = SortedSet::new();
         self.placed.forget_catalog_op();
         self.router.forget_logs();
@@ -181,24 +164,6 @@ impl Shared {
         assert!(self.usages.is_empty(), "only the borrower charges the usages");
         self.usages = usages;
         result
-    }
-
-    /// Returns the newest form that a group is known to accept. Only a rebuild makes it fall.
-    pub(crate) fn form(&mut self, group: GroupId) -> Form {
-        if !self.tagged_groups.contains(&group) {
-            if !self.status.group(group).is_some_and(|report| Schema(report.schema).has(Feature::TaggedForm))
-            {
-                return Form::Folded;
-            }
-            self.tagged_groups.insert(group);
-        }
-        Form::Tagged
-    }
-
-    /// Returns true if any group is known to accept the tagged form.
-    pub(crate) fn knows_tagged_group(&self) -> bool {
-        let mut schemas = self.status.report.groups.iter().map(|report| Schema(report.schema));
-        !self.tagged_groups.is_empty() || schemas.any(|schema| schema.has(Feature::TaggedForm))
     }
 
     /// Charges a publish to the budget. One larger than the whole share is admitted if it is alone.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
-use chronon_core::events::{Encoding, FamilyAnswer};
+use chronon_core::events::FamilyAnswer;
 use chronon_core::kernel::{FreezeAnswer, FreezeRequest};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
@@ -85,7 +85,7 @@ impl Context<'_> {
         &mut self,
         items: &[I],
         group: impl Fn(&I) -> GroupId,
-        body: impl Fn(&I, Encoding) -> Blob,
+        body: impl Fn(&I) -> Blob,
     ) -> Step<Arc<Vec<Result<A, Failure>>>> {
         self.in_rounds(items, Patience::Full, executing(group, body), |answer| {
             match decoded_answer(answer, A::from_body) {
@@ -102,7 +102,7 @@ impl Context<'_> {
         &mut self,
         items: &[I],
         group: impl Fn(&I) -> GroupId,
-        body: impl Fn(&I, Encoding) -> Blob,
+        body: impl Fn(&I) -> Blob,
     ) -> Step<Arc<Vec<Result<A, Failure>>>> {
         self.in_rounds(items, Patience::Full, executing(group, body), |answer| {
             Ok(decoded_answer(answer, A::from_body).map(|(_, answer)| answer))
@@ -160,18 +160,15 @@ fn querying<I>(
 
 fn freeze_answer(answer: Answered) -> Result<(Op, FreezeAnswer), Refused> {
     let (op, body) = answer.map_err(|failure| refused(&failure))?;
-    let outdated = || Refused::Unavailable("a node runs an earlier version; upgrade it".to_owned());
-    Ok((op, FreezeAnswer::from_body(body.as_slice()).ok_or_else(outdated)?))
+    Ok((op, FreezeAnswer::from_body(body.as_slice()).ok_or_else(|| Refused::unexpected(&body))?))
 }
 
 fn executing<I>(
     group: impl Fn(&I) -> GroupId,
-    body: impl Fn(&I, Encoding) -> Blob,
+    body: impl Fn(&I) -> Blob,
 ) -> impl Fn(&mut Shared, Waiter, &I) {
     move |shared, waiter, item| {
-        let group = group(item);
-        let body = body(item, shared.form(group).into());
-        shared.router.command(&mut shared.scheduler, waiter, group, body);
+        shared.router.command(&mut shared.scheduler, waiter, group(item), body(item));
     }
 }
 

@@ -4,7 +4,6 @@ use std::iter;
 use std::sync::Arc;
 
 use chronon_core::events::{EventData, Stored};
-use chronon_core::model::{Feature, Form};
 use chronon_core::types::slices::ItemRun;
 use chronon_core::types::{Entry, GroupId, Op, Timestamp};
 
@@ -94,10 +93,6 @@ impl Context<'_> {
         let plan = |shared: &mut Shared| {
             let mut upcoming = upcoming.peekable();
             let read_ahead = upcoming.peek().map_or(0, |_| shared.config.limits.read_ahead_bytes);
-            // Under placement, the broker may not know the form of a group that it only reads.
-            if shared.form(group) == Form::Folded && !shared.placed.catalog_schema.has(Feature::TaggedForm) {
-                return (Vec::new(), read_ahead);
-            }
             (shared.payloads.missing_runs(group, iter::once((stored, 1)).chain(upcoming)), read_ahead)
         };
         self.look_up((group, stored.op), plan, patience, |shared, data| {

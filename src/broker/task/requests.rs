@@ -7,7 +7,7 @@ use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::catalog::CatalogError;
 use chronon_core::codec::wire::{Decode, Encode};
 use chronon_core::codec::{self, CodecError};
-use chronon_core::events::{Encoding, EventsAnswer, EventsError, FamilyAnswer};
+use chronon_core::events::{EventsAnswer, EventsError, FamilyAnswer};
 use chronon_core::node::{AdminRequest, Answer, Freshness};
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
 
@@ -73,15 +73,15 @@ impl Context<'_> {
         &mut self,
         body: impl FnOnce() -> Vec<u8>,
     ) -> Step<Result<(Op, A), Failure>> {
-        self.command(self.placement().catalog, |_| body().into(), codec::decode)
+        self.command(self.placement().catalog, || body().into(), codec::decode)
     }
 
-    /// Executes a command in an events group. `body` gets the encoding that the group accepts.
+    /// Executes a command in an events group.
     #[track_caller]
     pub(crate) fn execute<A: FamilyAnswer + Value>(
         &mut self,
         group: GroupId,
-        body: impl FnOnce(Encoding) -> Blob,
+        body: impl FnOnce() -> Blob,
     ) -> Step<Result<(Op, A), Failure>> {
         self.command(group, body, A::from_body)
     }
@@ -92,13 +92,12 @@ impl Context<'_> {
         &mut self,
         group: GroupId,
         membership: &Arc<Membership>,
-        body: impl FnOnce(Encoding) -> Blob,
+        body: impl FnOnce() -> Blob,
     ) -> Step<Result<(Op, EventsAnswer), Failure>> {
         self.wait(
             |shared, waiter| {
-                let claim = body(shared.form(group).into());
                 shared.prompt_claims.begin(waiter, group, Arc::clone(membership));
-                shared.router.command(&mut shared.scheduler, waiter, group, claim);
+                shared.router.command(&mut shared.scheduler, waiter, group, body());
                 let is_slow = shared.prompt_claims.slow_groups.contains(&group);
                 (!is_slow).then(|| shared.now() + shared.router.stalls.threshold())
             },
@@ -110,14 +109,13 @@ impl Context<'_> {
     fn command<A: Value>(
         &mut self,
         group: GroupId,
-        body: impl FnOnce(Encoding) -> Blob,
+        body: impl FnOnce() -> Blob,
         decode: Decoder<A>,
     ) -> Step<Result<(Op, A), Failure>> {
         let patience = self.patience;
         self.wait(
             |shared, waiter| {
-                let body = body(shared.form(group).into());
-                shared.router.command(&mut shared.scheduler, waiter, group, body);
+                shared.router.command(&mut shared.scheduler, waiter, group, body());
                 (patience == Patience::Short).then(|| shared.now() + shared.router.stalls.threshold())
             },
             |_, outcome| unless_stalled(group, outcome, decode),

@@ -4,18 +4,18 @@ use std::sync::Arc;
 
 use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::catalog::{
-    CatalogCommand, CatalogError, CatalogQuery, ChangeAnswer, Layout, LayoutCommand, LayoutError,
-    PARTITIONS_MAX, Topic, TopicChange, TopicEntry,
+    CatalogCommand, CatalogError, CatalogQuery, ChangeAnswer, LayoutCommand, LayoutError, PARTITIONS_MAX,
+    Topic, TopicChange, TopicEntry,
 };
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{Encoding, EventsAnswer, EventsCommand, NAME_BYTES_MAX, TopicConfig};
-use chronon_core::model::{Form, PartitionName};
+use chronon_core::model::PartitionName;
 use chronon_core::node::Freshness;
 use chronon_core::placement::PlacementError;
 use chronon_core::types::{GroupId, NODE_REPLICAS_MAX, Op};
 
-use super::activation::ask_form;
+use super::schema::seek_newest_schema;
 use crate::api::{DeletedCounts, Field, KnownTopic, Partition, Refused, error_text};
 use crate::cluster::objects;
 use crate::format::blamed_field;
@@ -102,8 +102,6 @@ pub(crate) fn named_or_all(cx: &mut Context<'_>, name: Option<&str>) -> Step<Lis
 }
 
 /// Creates a topic, or returns the existing one. With 0 `partitions`, it gets the default.
-/// Brokers of an earlier release would merge the partitions that share a group, so for more the caller
-/// must have activated the catalog's schema 2.
 pub(crate) fn create(
     cx: &mut Context<'_>,
     name: &str,
@@ -166,52 +164,31 @@ pub(crate) fn check_partitions(cx: &mut Context<'_>, name: &str, count: u32) -> 
 
 /// Executes a catalog command, and returns the topic as it is afterwards.
 pub(crate) fn change(cx: &mut Context<'_>, name: &str, command: &CatalogCommand) -> Step<Arc<KnownTopic>> {
-    let changed = execute(cx, name, command)?;
-    after_change(cx, name, &changed)
+    let (op, answer) = submit(cx, &command.clone().into())?.map_err(|failure| refused(&failure))?;
+    remember(cx, op, changed_entry(name, answer)?)
 }
 
-/// Reads a topic again after a command. The folded answer has no room for the layout.
-pub(super) fn after_change(cx: &mut Context<'_>, name: &str, changed: &Topic) -> Step<Arc<KnownTopic>> {
-    let same = find_entry(cx, name)?.filter(|known| known.topic.number == changed.number);
-    Ok(same.ok_or_else(|| Refused::NotFound(format!("topic {name} has just been deleted")))?)
-}
-
-/// Like [`change`], for a command that needs the catalog's schema 2.
+/// Like [`change`], for a command about splits, settings or dedicated groups.
 pub(crate) fn change_layout(
     cx: &mut Context<'_>,
     name: &str,
     command: &LayoutCommand,
 ) -> Step<Arc<KnownTopic>> {
-    if catalog_form(cx)? == Form::Tagged {
-        let (op, answer) = submit(cx, &command.clone().into())?.map_err(|failure| refused(&failure))?;
-        return remember(cx, op, changed_entry(name, answer)?);
-    }
-    let executed = cx.execute_in_catalog::<Result<(Topic, Layout), LayoutError>>(|| command.body())?;
-    let (op, answer) = executed.map_err(|failure| refused(&failure))?;
-    let (topic, layout) = answer.map_err(|error| layout_refusal(name, error))?;
-    let token_base = match command {
-        LayoutCommand::CreateDedicated { .. } | LayoutCommand::CreateWithSettings { .. } => 0,
-        // The folded answer has no room for the base.
-        _ => token_base_of(cx, name, topic.number)?,
-    };
-    remember(cx, op, TopicEntry { name: name.to_owned(), topic, layout, token_base, restore: None })
+    let (op, answer) = submit(cx, &command.clone().into())?.map_err(|failure| refused(&failure))?;
+    remember(cx, op, changed_entry(name, answer)?)
 }
 
-/// Returns true if the catalog's schema lacks the command.
+/// Returns true if the catalog's schema lacks the command, which came with schema 4.
 pub(crate) fn is_malformed(failure: &Failure) -> bool {
     let Failure::Refused(error) = failure else { return false };
     matches!(codec::decode(error.as_slice()), Ok(BuiltinError::Catalog(CatalogError::Malformed)))
 }
 
-pub(super) fn catalog_form(cx: &mut Context<'_>) -> Step<Form> {
-    cx.once(|shared| shared.form(shared.placement.catalog))
-}
-
-/// Executes a change in the tagged form.
 pub(super) fn submit(
     cx: &mut Context<'_>,
     change: &TopicChange,
 ) -> Step<Result<(Op, ChangeAnswer), Failure>> {
+    seek_newest_schema(cx, cx.placement().catalog)?;
     cx.execute_in_catalog(|| change.body())
 }
 
@@ -246,14 +223,6 @@ fn layout_refusal(name: &str, error: LayoutError) -> Refused {
     }
 }
 
-fn token_base_of(cx: &mut Context<'_>, name: &str, number: u32) -> Step<u64> {
-    let known = match cx.once(|shared| shared.catalog.by_number(number).cloned())? {
-        Some(cached) => Some(cached),
-        None => find(cx, name)?.filter(|found| found.topic.number == number),
-    };
-    Ok(known.ok_or_else(|| Refused::no_topic(name))?.token_base)
-}
-
 pub(super) fn remember(cx: &mut Context<'_>, op: Op, entry: TopicEntry) -> Step<Arc<KnownTopic>> {
     cx.once(|shared| {
         let known = shared.placement.resolve(entry);
@@ -263,9 +232,6 @@ pub(super) fn remember(cx: &mut Context<'_>, op: Op, entry: TopicEntry) -> Step<
 }
 
 fn execute(cx: &mut Context<'_>, name: &str, command: &CatalogCommand) -> Step<Topic> {
-    if catalog_form(cx)? == Form::Folded {
-        return Ok(cx.execute_in_catalog(|| codec::encode(command))?.map_err(|failure| refused(&failure))?.1);
-    }
     let (_, answer) = submit(cx, &command.clone().into())?.map_err(|failure| refused(&failure))?;
     Ok(changed_entry(name, answer)?.topic)
 }
@@ -273,7 +239,7 @@ fn execute(cx: &mut Context<'_>, name: &str, command: &CatalogCommand) -> Step<T
 /// Removes the partitions of a deleted topic, then frees its name. This is idempotent.
 pub(crate) fn finish_deletion(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> Step<DeletedCounts> {
     let deleted = close_partitions(cx, topic)?;
-    // A folded publish only names its topic, and a new topic of this name has other partitions. So the
+    // A query only names its topic, and a new topic of this name has other partitions. So the
     // other brokers get time to drop this one from their caches.
     if cx.once(|shared| shared.status.nodes.len() > 1)? {
         cx.sleep(cx.config().timeouts.reconcile * 2)?;
@@ -284,8 +250,8 @@ pub(crate) fn finish_deletion(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> 
 pub(crate) fn close_partitions(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> Step<DeletedCounts> {
     let id = topic.topic.number;
     let mut deleted = DeletedCounts::default();
-    let close = |partition: &Partition, encoding: Encoding| {
-        encoding.encode(EventsCommand::Close { topic: partition.state_name(), id })
+    let close = |partition: &Partition| {
+        Encoding::default().encode(EventsCommand::Close { topic: partition.state_name(), id })
     };
     for closed in
         cx.execute_each(&cx.placement().planned_partitions(topic), |partition| partition.group, close)?.iter()
@@ -301,9 +267,7 @@ pub(crate) fn close_partitions(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) ->
     }
     if topic.layout.dedicated.is_some() && cx.once(|shared| shared.router.objects.settings.is_some())? {
         cx.each(&cx.placement().planned_partitions(topic), |cx, partition| {
-            if partition.is_first_in_group
-                && ask_form(cx, partition.group, Freshness::Linearizable)? == Form::Tagged
-            {
+            if partition.is_first_in_group {
                 objects::delete_all(cx, partition.group)?;
             }
             Ok(())
@@ -339,18 +303,9 @@ fn ask(cx: &mut Context<'_>, query: CatalogQuery, freshness: Freshness) -> Step<
     let resolve = |entries: Vec<TopicEntry>| -> Listing {
         Arc::new(entries.into_iter().map(|entry| placement.resolve(entry)).collect())
     };
-    let replica = (placement.catalog, freshness);
-    let select = |view: BuiltinView| Ok(view.topic_entries().map(resolve));
-    if let (op, Some(listing)) = cx.query(replica, || BuiltinQuery::topic_entries(&query), select)? {
-        return Ok((op, listing));
-    }
-    // The holder runs version 0.2.0, so the catalog lacks schema 3 and no topic has a base.
-    let select = |view: BuiltinView| {
-        let topics = view.layouts().ok_or_else(|| Refused::unexpected(&view))?;
-        let entry = |(name, topic, layout)| TopicEntry { name, topic, layout, token_base: 0, restore: None };
-        Ok(resolve(topics.into_iter().map(entry).collect()))
-    };
-    cx.query(replica, || BuiltinQuery::layouts(&query), select)
+    let select =
+        |view: BuiltinView| view.topic_entries().map(resolve).ok_or_else(|| Refused::unexpected(&view));
+    cx.query((placement.catalog, freshness), || BuiltinQuery::topic_entries(&query), select)
 }
 
 fn check_name(name: &str) -> Result<(), Refused> {

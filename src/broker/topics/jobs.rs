@@ -1,4 +1,4 @@
-//! Sends the commands and queries about jobs to partitions. They need schema 3.
+//! Sends the commands and queries about jobs to partitions.
 
 use std::sync::Arc;
 
@@ -6,13 +6,12 @@ use chronon_core::events::{
     ExtendedAnswer, ExtendedCommand, FateQuery, FateView, GroupLimits, JobAnswer, JobCommand, JobQuery,
     JobView, Share, WORKLOAD_PARTITIONS_MAX, Workload,
 };
-use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
-use super::activation::{ask_form, fates_as, has_newest_schema, require_jobs, require_newest_schema};
+use super::fates::{fates, fates_as, fates_of_all};
 use super::partition::execute;
-use super::schema::{fates, fates_of_all};
+use super::schema::{has_newest_schema, require_newest_schema};
 use crate::api::{Partition, Refused};
 use crate::task::{Catch, Context, Step};
 
@@ -22,7 +21,6 @@ pub(crate) fn job_command(
     command: &JobCommand,
 ) -> Step<Arc<JobAnswer>> {
     cx.scope(|cx| {
-        require_jobs(cx, partition.group)?;
         let command = || ExtendedCommand::Job { topic: partition.state_name(), command: command.clone() };
         match execute(cx, partition, |encoding| encoding.encode(command()))?.1 {
             ExtendedAnswer::Job(answer) => Ok(Arc::new(answer)),
@@ -31,15 +29,12 @@ pub(crate) fn job_command(
     })
 }
 
-/// Returns `None` if the partition lacks the subject of the query, or its consensus group lacks schema 3.
+/// Returns `None` if the partition lacks the subject of the query.
 pub(crate) fn job_view(
     cx: &mut Context<'_>,
     partition: &Partition,
     query: JobQuery,
 ) -> Step<Option<JobView>> {
-    if ask_form(cx, partition.group, Freshness::Linearizable)? == Form::Folded {
-        return Ok(None);
-    }
     Ok(job_view_in(&*fates(cx, partition, &FateQuery::Jobs(query))?).cloned())
 }
 
@@ -49,12 +44,7 @@ pub(crate) fn history_view(
     partition: &Partition,
     query: JobQuery,
 ) -> Step<Option<JobView>> {
-    if ask_form(cx, partition.group, Freshness::Linearizable)? == Form::Folded
-        || !has_newest_schema(cx, partition.group)?
-    {
-        return Ok(None);
-    }
-    Ok(job_view_in(&*fates(cx, partition, &FateQuery::Jobs(query))?).cloned())
+    if has_newest_schema(cx, partition.group)? { job_view(cx, partition, query) } else { Ok(None) }
 }
 
 /// Like [`job_view`], for many partitions at once. `query` gets each partition's name in the state.
@@ -63,11 +53,7 @@ pub(crate) fn job_views(
     partitions: &[Partition],
     query: impl Fn(String) -> JobQuery,
 ) -> Step<Vec<JobView>> {
-    let forms =
-        cx.each(partitions, |cx, partition| ask_form(cx, partition.group, Freshness::Linearizable))?;
-    let able = partitions.iter().zip(forms.iter()).filter(|(_, form)| **form == Form::Tagged);
-    let able: Vec<Partition> = able.map(|(partition, _)| partition.clone()).collect();
-    let views = fates_of_all(cx, &able, |topic| FateQuery::Jobs(query(topic)))?;
+    let views = fates_of_all(cx, partitions, |topic| FateQuery::Jobs(query(topic)))?;
     Ok(views.iter().filter_map(job_view_in).cloned().collect())
 }
 

@@ -2,18 +2,16 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::{BuiltinError, BuiltinQuery};
-use chronon_core::codec;
+use chronon_core::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::TopicPartition;
 use chronon_core::events::{
-    Encoding, EventsError, FateQuery, FateView, HoldChange, LogAnswer, LogCommand, LogId, LogRead, StablePage,
+    Encoding, FateQuery, FateView, HoldChange, LogAnswer, LogCommand, LogId, LogRead, StablePage,
 };
 use chronon_core::types::{Blob, GroupId};
 
-use super::activation::activate_schema;
 use super::catalog::{existing, find};
-use super::partition::{current, open_all};
+use super::partition::{current, lacks_partition, open_all};
 use crate::api::{Partition, Refused, topic_of};
 use crate::scheduler::Failure;
 use crate::task::{Context, Patience, Step, refused};
@@ -38,14 +36,6 @@ pub(crate) fn log_read(partition: &Partition, from: u64, bytes_max: u32) -> LogR
     LogRead { log: log_id(partition), from, since_ms: None, bytes_max }
 }
 
-/// Makes sure that a group accepts a [`LogCommand`]. The client may retry a failure.
-pub(crate) fn require_logs(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
-    if activate_schema(cx, group)? {
-        return Ok(());
-    }
-    Err(Refused::Overloaded(Refused::needs_upgrade("a Kafka client or a transaction").to_string()).into())
-}
-
 /// Executes a command that concerns some partitions of one group, and opens them if necessary.
 pub(crate) fn log_command(
     cx: &mut Context<'_>,
@@ -68,11 +58,10 @@ pub(crate) fn execute_log(
     body: &dyn Fn(Encoding) -> Blob,
 ) -> Step<LogAnswer> {
     let group = partitions[0].group;
-    require_logs(cx, group)?;
+    let body = || body(Encoding::default());
     let mut executed = cx.execute(group, body)?;
     if let Err(Failure::Refused(error)) = &executed
-        && let Ok(BuiltinError::Events(EventsError::UnknownTopic(_) | EventsError::OtherTopic { .. })) =
-            codec::decode(error.as_slice())
+        && lacks_partition(error)
     {
         let renewed =
             cx.each(partitions, |cx, of| Ok(Partition { topic: current(cx, &of.topic)?, ..of.clone() }))?;

@@ -1,8 +1,8 @@
 //! Procedures on topics and partitions, which all calls and controllers build on.
 
-mod activation;
 mod catalog;
 mod endpoint_groups;
+mod fates;
 mod jobs;
 mod logs;
 mod outage;
@@ -16,34 +16,32 @@ mod split;
 mod update;
 mod webhooks;
 
-pub(crate) use activation::{
-    ask_form, catalog_schema, decide_schema, fates_as, form_for, learn_forms, local_schema,
-    note_catalog_schema, prompt_form, refuse_feature, request_activation, request_schema, require_jobs,
-    require_newest_schema,
-};
 pub(crate) use catalog::{
     GROUP_PARTITIONS_MAX, catalog_refusal, change, change_layout, check_new, check_partitions,
     close_partitions, create, existing, find, find_entry, finish_deletion, free_name, get, get_uncached,
     is_malformed, list, list_stale, list_with_prefix, named_or_all,
 };
 pub(crate) use endpoint_groups::{alter_endpoint_groups, endpoint_group_differs, reconcile_endpoint_group};
+pub(crate) use fates::{fates, fates_as, fates_of_all};
 pub(crate) use jobs::{
     divide_limits, history_view, job_command, job_view, job_view_in, job_views, workloads,
 };
 pub(crate) use logs::{
     at_position, execute_log, hold_all, log_command, log_id, log_queries, log_read, read_log, read_logs,
-    require_logs,
 };
 pub(crate) use outage::Outage;
 pub(crate) use partition::{
-    applied_op, command, commands, current, execute, group_view, log_time_ms, long_poll, open, open_all,
-    partition_view, partition_views, prompt_claim, prompt_views, read, recreated, try_commands, try_execute,
-    view, views,
+    applied_op, command, commands, current, execute, extended, group_view, log_time_ms, long_poll, open,
+    open_all, partition_view, partition_views, prompt_claim, prompt_views, read, recreated, try_commands,
+    try_execute, view, views,
 };
 pub(crate) use publish::{PublishCommand, publish, publish_all, publish_occurrences, repeat_at};
 pub(crate) use restores::{create_restored, end_restore, resume_restore};
 pub(crate) use routing::{Routed, may_know, partly_stored, route};
-pub(crate) use schema::{extended, extended_or, fates, fates_of_all};
+pub(crate) use schema::{
+    catalog_schema, local_schema, note_catalog_schema, request_activation, request_schema,
+    require_newest_schema, require_schema_for, seek_newest_schema,
+};
 pub(crate) use selection::{
     at_most_one, cached_group, means_all, partition, replayed_partitions, select, select_all, some_partitions,
 };

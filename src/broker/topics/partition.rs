@@ -7,14 +7,14 @@ use chronon_core::catalog::Topic;
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::{
-    Encoding, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, FamilyAnswer, GroupView,
-    PartitionView,
+    Encoding, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, ExtendedAnswer,
+    ExtendedCommand, FamilyAnswer, GroupView, PartitionView,
 };
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, Op};
 
-use super::activation::{activate_schema, confirm_form};
 use super::catalog::existing;
+use super::schema::seek_newest_schema;
 use crate::api::{KnownTopic, Membership, Partition, Refused};
 use crate::scheduler::Failure;
 use crate::task::{Context, Patience, Step, Value, refused};
@@ -29,6 +29,15 @@ pub(crate) fn command(
     execute(cx, partition, |encoding| encoding.encode(command.clone()))
 }
 
+/// Like [`command`], for the family of fates, schedules and splits.
+pub(crate) fn extended(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    command: &ExtendedCommand,
+) -> Step<ExtendedAnswer> {
+    Ok(execute(cx, partition, |encoding| encoding.encode(command.clone()))?.1)
+}
+
 /// Like [`command`], for a claim that can go on with other consensus groups.
 pub(crate) fn prompt_claim(
     cx: &mut Context<'_>,
@@ -37,8 +46,7 @@ pub(crate) fn prompt_claim(
     body: impl Fn(Encoding) -> Blob,
 ) -> Step<(Op, EventsAnswer)> {
     let group = partition.group;
-    confirm_form(cx, group)?;
-    match cx.claim_promptly(group, membership, |form| body(addressed_to(partition, form)))? {
+    match cx.claim_promptly(group, membership, || body(addressed_to(partition)))? {
         Err(Failure::Refused(error)) if lacks_partition(&error) => execute(cx, partition, body),
         claimed => Ok(claimed.map_err(|failure| refused(&failure))?),
     }
@@ -59,8 +67,7 @@ pub(crate) fn try_execute<A: FamilyAnswer + Value>(
     partition: &Partition,
     body: impl Fn(Encoding) -> Blob,
 ) -> Step<Result<(Op, A), Failure>> {
-    confirm_form(cx, partition.group)?;
-    let body = |encoding| body(addressed_to(partition, encoding));
+    let body = || body(addressed_to(partition));
     let mut executed = cx.execute(partition.group, body)?;
     if matches!(&executed, Err(Failure::Refused(error)) if lacks_partition(error)) {
         let current = current(cx, &partition.topic)?;
@@ -77,9 +84,7 @@ pub(crate) fn try_commands(
     partitions: &[Partition],
     command: impl Fn(String) -> EventsCommand,
 ) -> Step<Vec<Result<EventsAnswer, Refused>>> {
-    let body = |partition: &Partition, encoding: Encoding| {
-        addressed_to(partition, encoding).encode(command(partition.state_name()))
-    };
+    let body = |partition: &Partition| addressed_to(partition).encode(command(partition.state_name()));
     let mut results = cx.execute_each(partitions, group_of, body)?.to_vec();
     let is_unopened =
         |index: &usize| matches!(&results[*index], Err(Failure::Refused(error)) if lacks_partition(error));
@@ -122,24 +127,19 @@ pub(crate) fn recreated(name: &str) -> Refused {
 
 /// Like [`open`], for many partitions at a time.
 pub(crate) fn open_all(cx: &mut Context<'_>, partitions: &[Partition]) -> Step<()> {
+    let groups: SortedSet<GroupId> = partitions.iter().map(|partition| partition.group).collect();
+    cx.each(&Vec::from_iter(groups), |cx, group| seek_newest_schema(cx, *group))?;
     let opened = cx.execute_each::<_, EventsAnswer>(partitions, group_of, open_command)?;
     for (partition, result) in partitions.iter().zip(opened.iter()) {
         result.as_ref().map_err(|failure| open_refusal(partition, failure))?;
     }
-    let groups: SortedSet<GroupId> = partitions.iter().map(|partition| partition.group).collect();
-    groups.into_iter().try_for_each(|group| track_fates(cx, group))
+    Ok(())
 }
 
 /// Opens a partition in its group, or updates its configuration there.
 pub(crate) fn open(cx: &mut Context<'_>, partition: &Partition) -> Step<()> {
-    execute_open(cx, partition)?;
-    track_fates(cx, partition.group)
-}
-
-/// In a new cluster, this tracks fates from the first event on.
-fn track_fates(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
-    cx.attempt("activate the schema that tracks the fates of events", |cx| activate_schema(cx, group))?;
-    Ok(())
+    seek_newest_schema(cx, partition.group)?;
+    execute_open(cx, partition).map(drop)
 }
 
 /// Returns the current time of a partition's log. Only a new entry shows it, so this commits a
@@ -151,7 +151,7 @@ pub(crate) fn log_time_ms(cx: &mut Context<'_>, partition: &Partition) -> Step<i
 }
 
 fn execute_open(cx: &mut Context<'_>, partition: &Partition) -> Step<Op> {
-    let opened = cx.execute::<EventsAnswer>(partition.group, |encoding| open_command(partition, encoding))?;
+    let opened = cx.execute::<EventsAnswer>(partition.group, || open_command(partition))?;
     Ok(opened.map_err(|failure| open_refusal(partition, &failure))?.0)
 }
 
@@ -171,17 +171,17 @@ fn open_refusal(partition: &Partition, failure: &Failure) -> Refused {
 }
 
 /// Makes the group refuse a command if it holds a later topic of the same name.
-pub(super) fn addressed_to(partition: &Partition, encoding: Encoding) -> Encoding {
-    Encoding { topic_id: Some(partition.topic.topic.number), ..encoding }
+pub(super) fn addressed_to(partition: &Partition) -> Encoding {
+    Encoding { topic_id: Some(partition.topic.topic.number), ..Encoding::default() }
 }
 
 fn group_of(partition: &Partition) -> GroupId {
     partition.group
 }
 
-fn open_command(partition: &Partition, encoding: Encoding) -> Blob {
+fn open_command(partition: &Partition) -> Blob {
     let Topic { config, number, .. } = &partition.topic.topic;
-    encoding.encode(EventsCommand::Open {
+    Encoding::default().encode(EventsCommand::Open {
         topic: partition.state_name(),
         config: config.clone(),
         id: *number,
@@ -291,9 +291,12 @@ pub(crate) fn group_view(
 }
 
 /// Returns true if a partition was never opened, or belongs to a topic that is gone.
-fn lacks_partition(error: &Blob) -> bool {
+pub(super) fn lacks_partition(error: &Blob) -> bool {
+    // In a new group, a primary of version 0.3.0 reads no command until a broker has activated schema 3.
     matches!(
         codec::decode(error.as_slice()),
-        Ok(BuiltinError::Events(EventsError::UnknownTopic(_) | EventsError::OtherTopic { .. }))
+        Ok(BuiltinError::Events(
+            EventsError::UnknownTopic(_) | EventsError::OtherTopic { .. } | EventsError::Malformed
+        ))
     )
 }

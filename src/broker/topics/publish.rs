@@ -9,14 +9,13 @@ use chronon_core::events::{
     MovedEvent, NAME_BYTES_MAX, NameHash, OptionalFields, PackedEvents, Published, PublishedEvents,
     RestoredEvent, ScheduleGuard, SplitKey,
 };
-use chronon_core::model::{Form, PublishOutcome};
-use chronon_core::node::Freshness;
+use chronon_core::model::PublishOutcome;
 use chronon_core::types::Blob;
 
-use super::activation::{ask_form, form_for, has_newest_schema, require_jobs, require_newest_schema};
+use super::fates::{fates, fates_of_all};
 use super::partition::{addressed_to, execute};
 use super::routing::{Routed, may_know, partly_stored, route};
-use super::schema::{fates, fates_of_all};
+use super::schema::{has_newest_schema, require_newest_schema};
 use crate::api::{Partition, Receipt, Refused, packed_bytes};
 use crate::format;
 use crate::shared::Shared;
@@ -28,12 +27,8 @@ use crate::units::{u64_of, usize_of};
 #[derive(Clone, Debug)]
 pub(crate) struct PublishCommand {
     body: Blob,
-    form: Form,
     count: usize,
-    /// True if an event has optional fields. The body is then tagged, even if the group may not accept that.
-    has_fields: bool,
-    /// True if an event has a field that only the tagged form can hold.
-    has_jobs: bool,
+    /// True if an event has a field of the newest schema.
     needs_newest: bool,
     /// The index and the name of each event whose flow has chosen its partition among several.
     routed_by_flow: Vec<(usize, NameHash)>,
@@ -43,16 +38,11 @@ pub(crate) struct PublishCommand {
 
 impl PublishCommand {
     /// Encodes events in their order, in as few commands as hold them.
-    pub(crate) fn of(shared: &mut Shared, partition: &Partition, events: Vec<EventData>) -> Vec<Self> {
+    pub(crate) fn of(shared: &Shared, partition: &Partition, events: Vec<EventData>) -> Vec<Self> {
         Self::within(shared, partition, &events, events_bytes_max())
     }
 
-    fn within(
-        shared: &mut Shared,
-        partition: &Partition,
-        events: &[EventData],
-        bytes_max: usize,
-    ) -> Vec<Self> {
+    fn within(shared: &Shared, partition: &Partition, events: &[EventData], bytes_max: usize) -> Vec<Self> {
         let mut packed = PackedEvents::of(events);
         Self::prepare(shared, &mut packed);
         let indexes = Vec::from_iter(0..events.len());
@@ -71,7 +61,7 @@ impl PublishCommand {
 
     /// Like [`Self::of`], for some events of a list.
     pub(crate) fn of_packed(
-        shared: &mut Shared,
+        shared: &Shared,
         partition: &Partition,
         events: &PackedEvents,
         indexes: &[usize],
@@ -82,18 +72,16 @@ impl PublishCommand {
             .collect()
     }
 
-    fn new(shared: &mut Shared, partition: &Partition, events: &PackedEvents, indexes: &[usize]) -> Self {
+    fn new(shared: &Shared, partition: &Partition, events: &PackedEvents, indexes: &[usize]) -> Self {
         let mut traced = Vec::new();
         if events.has_meta() {
             let items = indexes.iter().enumerate();
             traced.extend(items.filter_map(|(item, index)| Some((item, Traced::of(&events.get(*index))?))));
         }
         let fields = || indexes.iter().filter_map(|index| events.fields(*index));
-        let has_fields = events.has_fields() && fields().next().is_some();
-        let has_jobs = has_fields && fields().any(OptionalFields::need_tagged_form);
-        let needs_newest = has_jobs && fields().any(OptionalFields::need_newest_schema);
-        let form = if has_fields { Form::Tagged } else { shared.form(partition.group) };
-        let encoding = addressed_to(partition, form.into());
+        let has_jobs = events.has_fields() && fields().any(|fields| fields.job.is_some());
+        let needs_newest = events.has_fields() && fields().any(OptionalFields::need_newest_schema);
+        let encoding = addressed_to(partition);
         // Every node takes a command of the size of a batch, so the hashes make none too long.
         let body = events.publish_body(encoding, partition.name(), indexes, shared.config.limits.batch_bytes);
         let mut routed_by_flow = Vec::new();
@@ -108,26 +96,20 @@ impl PublishCommand {
                 }
             }
         }
-        Self { body, form, count: indexes.len(), has_fields, has_jobs, needs_newest, routed_by_flow, traced }
+        Self { body, count: indexes.len(), needs_newest, routed_by_flow, traced }
     }
 
     /// Returns a command with some of the events.
-    fn part(&self, shared: &mut Shared, partition: &Partition, subset: &[usize]) -> Self {
+    fn part(&self, shared: &Shared, partition: &Partition, subset: &[usize]) -> Self {
         let events = PackedEvents::of(&Vec::from_iter(self.events(subset.iter().copied())));
         Self::new(shared, partition, &events, &Vec::from_iter(0..subset.len()))
     }
 
     fn body(&self, partition: &Partition, encoding: Encoding) -> Blob {
-        let is_folded = encoding.form == Form::Folded;
-        let is_encoded = encoding.form == self.form && (is_folded || encoding.guard.is_none());
-        if is_encoded {
+        if encoding.guard.is_none() {
             return self.body.clone();
         }
-        let mut events: Vec<EventData> = self.events(0..self.count).collect();
-        if is_folded {
-            events.iter_mut().for_each(format::fold);
-        }
-        EventData::publish_body(encoding, partition.name(), &events)
+        EventData::publish_body(encoding, partition.name(), &Vec::from_iter(self.events(0..self.count)))
     }
 
     /// Decodes some of the events, once the iterator is used.
@@ -267,15 +249,11 @@ pub(crate) fn publish_occurrences(
 ) -> Step<Vec<Receipt>> {
     // Somebody has asked for exactly these runs, so none is skipped for an earlier one.
     events.iter_mut().for_each(|event| event.edit_job(|job| job.singleton.clear()));
-    if guard.is_some() {
-        ask_form(cx, partition.group, Freshness::Linearizable)?;
-    }
     let commands = cx.once(|shared| Arc::new(PublishCommand::of(shared, partition, events)))?;
     let receipts = cx.each(&commands, |cx, command| {
         let mut receipts = publish_one(cx, partition, command, guard)?;
         for (index, receipt) in receipts.iter_mut().enumerate().filter(|(_, receipt)| receipt.is_none()) {
             let event = command.events(index..index + 1).next().expect("each receipt has an event");
-            form_for(cx, partition.group, [&event])?;
             // The fence does not apply to a restore.
             let restore = |encoding: Encoding| {
                 format::packed(Encoding { guard, ..encoding }, |packer| {
@@ -304,11 +282,6 @@ fn publish_one(
 ) -> Step<Vec<Option<Receipt>>> {
     if command.needs_newest {
         require_newest_schema(cx, partition.group)?;
-    }
-    if command.has_jobs {
-        require_jobs(cx, partition.group)?;
-    } else if command.has_fields {
-        ask_form(cx, partition.group, Freshness::Stale)?;
     }
     let body = |encoding: Encoding| command.body(partition, Encoding { guard, ..encoding });
     let results = match execute(cx, partition, body)?.1 {
@@ -389,7 +362,7 @@ fn events_bytes_max() -> usize {
 mod tests {
     use chronon_core::consensus::Limits;
     use chronon_core::events::{Due, EventName, Expires};
-    use chronon_core::model::{Form, PartitionName};
+    use chronon_core::model::PartitionName;
 
     use super::{Encoding, EventData, NAME_BYTES_MAX, PackedEvents, events_bytes_max, split, usize_of};
     use crate::api::event_bytes;
@@ -422,7 +395,7 @@ mod tests {
         let events = vec![expiring, event(rest)];
         assert_eq!(lengths(events.clone()), [2]);
         let topic = &"t".repeat(usize_of(NAME_BYTES_MAX));
-        let encoding = Encoding { form: Form::Tagged, topic_id: Some(1), guard: None, revision_max: None };
+        let encoding = Encoding { topic_id: Some(1), ..Encoding::default() };
         let body = EventData::publish_body(encoding, PartitionName { topic, position: Some(3) }, &events);
         assert_eq!(body.0.len(), usize_of(Limits::default().command_bytes_max));
     }

@@ -3,11 +3,11 @@
 use chronon_core::catalog::{ChangeAnswer, LayoutError, RestoreMark, TopicChange};
 use chronon_core::types::Protocol;
 
-use super::catalog::{changed_entry, check_new, is_malformed, remember, submit};
+use super::catalog::{changed_entry, check_new, remember, submit};
 use crate::task::{Context, Step, refused};
 
 /// Creates a topic whose fencing tokens count from `token_base`. It shares consensus groups if the cluster cannot
-/// found dedicated ones. Returns false, and creates nothing, if the catalog lacks schema 3.
+/// found dedicated ones.
 pub(crate) fn create_restored(
     cx: &mut Context<'_>,
     name: &str,
@@ -15,18 +15,14 @@ pub(crate) fn create_restored(
     token_base: u64,
     dedicated: Option<Protocol>,
     mark: Option<RestoreMark>,
-) -> Step<bool> {
+) -> Step<()> {
     let partitions = check_new(cx, name, partitions)?;
     let create = TopicChange::create_restored(name.to_owned(), partitions, dedicated, token_base, mark);
-    let (op, answer) = match submit(cx, &create)? {
-        Err(failure) if is_malformed(&failure) => return Ok(false),
-        executed => executed.map_err(|failure| refused(&failure))?,
-    };
+    let (op, answer) = submit(cx, &create)?.map_err(|failure| refused(&failure))?;
     if dedicated.is_some() && matches!(answer, ChangeAnswer::Refused(LayoutError::Placement(_))) {
         return create_restored(cx, name, partitions, token_base, None, mark);
     }
-    remember(cx, op, changed_entry(name, answer)?)?;
-    Ok(true)
+    remember(cx, op, changed_entry(name, answer)?).map(drop)
 }
 
 /// Takes a topic over from an unfinished restore of the same backup. Returns false if it belongs to none.
@@ -36,11 +32,8 @@ pub(crate) fn resume_restore(cx: &mut Context<'_>, name: &str, mark: RestoreMark
     Ok(matches!(answer, ChangeAnswer::Changed(_)))
 }
 
-/// Removes a mark from its topics. Returns false if the catalog lacks schema 3, and so has no marks.
-pub(crate) fn end_restore(cx: &mut Context<'_>, mark: RestoreMark) -> Step<bool> {
-    match submit(cx, &TopicChange::end_restore(mark))? {
-        Ok(_) => Ok(true),
-        Err(failure) if is_malformed(&failure) => Ok(false),
-        Err(failure) => Err(refused(&failure).into()),
-    }
+/// Removes a mark from its topics.
+pub(crate) fn end_restore(cx: &mut Context<'_>, mark: RestoreMark) -> Step<()> {
+    submit(cx, &TopicChange::end_restore(mark))?.map_err(|failure| refused(&failure))?;
+    Ok(())
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{FateQuery, FateView, MovedEvent, Source, SplitKey};
 
-use super::schema::fates;
+use super::fates::fates;
 use super::split::settled;
 use crate::api::{KnownTopic, Partition, Refused};
 use crate::task::{Catch, Context, Next, Step, Value};

@@ -15,16 +15,16 @@ use std::sync::Arc;
 
 use chronon_core::catalog::{LayoutCommand, Split};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{ExtendedAnswer, ExtendedCommand, GroupView, InheritedGroup, JobQuery, JobView};
-use chronon_core::model::{Form, Retention};
-use chronon_core::node::Freshness;
+use chronon_core::events::{
+    Encoding, ExtendedAnswer, ExtendedCommand, GroupView, InheritedGroup, JobQuery, JobView,
+};
+use chronon_core::model::Retention;
 
-use super::activation::{activate_schema, ask_form};
 use super::catalog::change_layout;
 use super::jobs::{divide_limits, job_views};
 use super::logs::hold_all;
 use super::partition::{current, open_all, partition_views};
-use crate::api::{KnownTopic, Partition, Refused};
+use crate::api::{KnownTopic, Partition};
 use crate::task::{Context, Next, Step, refused};
 
 /// Opens the children of the pending splits, fences their parents, and puts the splits in force.
@@ -51,7 +51,7 @@ pub(crate) fn take_split_steps(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, sp
             (cx.placement().nth(topic, *parent), cx.placement().nth(topic, *child))
         })
         .unzip();
-    cx.scope(|cx| open_with_schema(cx, &[&parents[..], &children[..]].concat()))?;
+    cx.scope(|cx| open_all(cx, &[&parents[..], &children[..]].concat()))?;
     cx.scope(|cx| {
         let views = partition_views(cx, &parents)?;
         execute_all(cx, &children, |index, topic| {
@@ -96,7 +96,7 @@ pub(crate) fn across_splits(
 /// Lets the child of a queue keep its first events. Its primary's broker ends that hold unless a Kafka group needs it.
 fn hold_for_kafka_groups(cx: &mut Context<'_>, child: &Partition) -> Step<()> {
     let is_queue = child.topic.topic.config.retention() != Retention::Log;
-    if is_queue && ask_form(cx, child.group, Freshness::Linearizable)? == Form::Tagged {
+    if is_queue {
         hold_all(cx, child)?;
     }
     Ok(())
@@ -120,27 +120,6 @@ fn divide_group_limits(
     Ok(())
 }
 
-fn open_with_schema(cx: &mut Context<'_>, partitions: &[Partition]) -> Step<()> {
-    open_all(cx, partitions)?;
-    // The members of a group that was just founded need a moment to report their schemas.
-    let deadline = cx.now()? + cx.config().timeouts.attempt;
-    cx.repeat(0, |cx, index| {
-        let Some(Partition { group, .. }) = partitions.get(*index) else { return Ok(Next::Done) };
-        if activate_schema(cx, *group)? {
-            *index += 1;
-            return Ok(Next::Again);
-        }
-        if cx.now()? < deadline {
-            return cx.sleep(cx.config().timeouts.reconcile / 2).map(|()| Next::Again);
-        }
-        Err(Refused::Unavailable(format!(
-            "a split of the topic waits for group {group} to activate schema 2, which needs all of its nodes"
-        ))
-        .into())
-    })?;
-    Ok(())
-}
-
 /// Executes a command in each partition. `command` gets its index and its name in the state.
 fn execute_all(
     cx: &mut Context<'_>,
@@ -151,7 +130,7 @@ fn execute_all(
     let answers = cx.execute_each::<_, ExtendedAnswer>(
         &indexed,
         |(_, partition)| partition.group,
-        |(index, partition), encoding| encoding.encode(command(*index, partition.state_name())),
+        |(index, partition)| Encoding::default().encode(command(*index, partition.state_name())),
     )?;
     answers
         .iter()

@@ -60,13 +60,8 @@ pub(super) fn prepare(
         options.start = Start::Earliest;
     }
     let serves_many = hosts.is_some_and(Hosts::are_many);
-    let needs_jobs = serves_many || !options.filter.is_empty();
     if is_new {
         topics::across_splits(cx, &known, |cx, partitions| {
-            if needs_jobs {
-                // A node of an earlier version would post every event, or none.
-                cx.each(partitions, |cx, partition| topics::require_jobs(cx, partition.group))?;
-            }
             topics::alter_endpoint_groups(cx, partitions, endpoint)?;
             groups::make(cx, partitions, &group, &options)
         })?;

@@ -3,8 +3,6 @@
 use std::sync::Arc;
 
 use chronon_core::events::EventName;
-use chronon_core::model::Form;
-use chronon_core::node::Freshness;
 use chronon_core::types::Hash;
 use chronon_text::shell_word;
 
@@ -14,7 +12,7 @@ use crate::api::{
     Hosts, KnownTopic, Refused, SendWebhook, SetEndpoint, WEBHOOK_ENDPOINT, WEBHOOK_OVERFLOW_TOPIC,
     WEBHOOK_TENANT_PREFIX, WEBHOOK_URL_KEY, WebhookTiming, WebhookUrl,
 };
-use crate::operations::{access, ids};
+use crate::operations::ids;
 use crate::scheduler::id_of;
 use crate::task::{Context, Step};
 use crate::topics::{self, too_many_origins, too_many_tenants};
@@ -99,17 +97,13 @@ pub(super) fn reaches_public_hosts(cx: &mut Context<'_>, tenant: &str) -> Step<b
 }
 
 /// Returns true if a call must use the id without a scope, as version 0.2.0 did. It may repeat a call from before the
-/// upgrade, or be repeated at a node of that version.
+/// upgrade.
 fn continues_unscoped(
     cx: &mut Context<'_>,
     topic: &Arc<KnownTopic>,
     url: &WebhookUrl,
     id: &str,
 ) -> Step<bool> {
-    let group = cx.placement().nth(topic, 0).group;
-    if topics::ask_form(cx, group, Freshness::Linearizable)? == Form::Folded {
-        return Ok(true);
-    }
     let name = EventName { partition_key: String::new(), message_id: id.to_owned() };
     let named = ids::find(cx, None, &topic.name, &name)?;
     let Some((partition, report)) = named.events.first() else { return Ok(false) };
@@ -132,7 +126,6 @@ fn prepare(cx: &mut Context<'_>, name: &str) -> Step<Option<Arc<KnownTopic>>> {
     if let Some(known) = cx.once(|shared| shared.catalog.get(name).cloned())?.filter(is_served) {
         return Ok(Some(known));
     }
-    access::activate_for(cx, "schedule a webhook")?;
     match topics::find(cx, name)? {
         Some(known) if is_served(&known) => return Ok(Some(known)),
         Some(known) if known.topic.endpoints.iter().any(|endpoint| endpoint.name == WEBHOOK_ENDPOINT) => {

@@ -19,7 +19,7 @@ use crate::kernel::{
 };
 use crate::model::Feature;
 use crate::types::slices::{ExcerptRequest, Slicer};
-use crate::types::{Blob, GroupInit, Op, TimeReset, Timestamp};
+use crate::types::{GroupInit, Op, TimeReset, Timestamp};
 pub use format::{BuiltinQuery, BuiltinView};
 use model::{Query, View};
 
@@ -165,6 +165,17 @@ impl ChrApplication for Builtin {
         }
     }
 
+    fn least_schema(&self, state: &BuiltinState) -> Schema {
+        match state {
+            BuiltinState::Catalog(state) => Catalog.least_schema(state),
+            BuiltinState::Events(state) => Events.least_schema(state),
+            BuiltinState::Bank(_)
+            | BuiltinState::Post(_)
+            | BuiltinState::Register(_)
+            | BuiltinState::Unknown => Schema::FIRST,
+        }
+    }
+
     fn reset_time(&self, state: &mut BuiltinState, reset: TimeReset) {
         match state {
             BuiltinState::Catalog(state) => state.reset_time(reset),
@@ -184,16 +195,6 @@ impl ChrApplication for Builtin {
             | BuiltinState::Post(_)
             | BuiltinState::Register(_)
             | BuiltinState::Unknown => {}
-        }
-    }
-
-    fn needs_screening(&self, state: &BuiltinState, command: &[u8]) -> bool {
-        matches!(state, BuiltinState::Events(state) if Events.needs_screening(state, command))
-    }
-
-    fn screen(&self, state: &BuiltinState, commands: &mut [&mut Blob], now: Timestamp) {
-        if let BuiltinState::Events(state) = state {
-            Events.screen(state, commands, now);
         }
     }
 

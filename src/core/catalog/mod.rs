@@ -264,6 +264,10 @@ impl ChrApplication for Catalog {
     type QueryResponse = Vec<(String, Topic)>;
     type Error = CatalogError;
 
+    fn least_schema(&self, _state: &CatalogState) -> Schema {
+        Schema::introducing(Feature::LEAST)
+    }
+
     fn genesis(&self, _group: &GroupInit) -> CatalogState {
         CatalogState::default()
     }

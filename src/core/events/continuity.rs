@@ -6,26 +6,21 @@
 //! * A plan for which the partition lacks room is refused whole, so the schedule still asks for it.
 //!   So is a plan with an id that an open transaction holds, which may yet abort.
 //!
-//! Earlier schemas accept such a plan, and drop the occurrences that do not fit. Their rules cannot change, so there
-//! the primary keeps the plan out of the log.
+//! Earlier schemas accept such a plan, and drop the occurrences that do not fit.
 //!
 //! The rules are in `apply`, because a broker that made up for a loss afterwards could crash first.
 
 use alloc::vec::Vec;
 
 use super::{EventsState, OCCURRENCES_MAX};
-use crate::collections::sorted::SortedMap;
 use crate::events::api::command::{EventsCommand, NewEvent};
 use crate::events::api::error::EventsError;
 use crate::events::api::planning::{PlanCursor, Room, ScheduleGuard, SchedulePage, UnplannedPage};
-use crate::events::format::Encoding;
 use crate::events::group::Moment;
-use crate::events::model::Command;
 use crate::events::name::NameHash;
-use crate::events::partition::{IDS_FORGOTTEN_AT_ONCE, Partition, due_ms_from};
+use crate::events::partition::{Partition, due_ms_from};
 use crate::events::schedule::at_ms;
-use crate::model::{Feature, Form};
-use crate::types::{Blob, Timestamp, u64_of, usize_of};
+use crate::types::{Timestamp, u64_of, usize_of};
 
 impl EventsState {
     /// Prepares or refuses a command of schema 1 that would lose occurrences.
@@ -36,7 +31,7 @@ impl EventsState {
     ) -> Result<(), EventsError> {
         if let EventsCommand::Occur { topic, schedule, events, .. } = command
             && let Some(partition) = self.partition_of(topic)
-            && partition.room_after(partition.room(moment.now), events, moment.now).is_none()
+            && !partition.has_room_for(events, moment.now)
         {
             return Err(EventsError::StalePlan(schedule.clone()));
         }
@@ -48,46 +43,6 @@ impl EventsState {
             partition.detach_occurrences(number, &[], moment);
         }
         Ok(())
-    }
-
-    /// Returns true for a plan that this schema would accept without its occurrences.
-    pub(super) fn is_unprotected_plan(&self, body: &[u8]) -> bool {
-        !self.schema.has(Feature::ScheduleContinuity)
-            && matches!(Command::decode_folded_plan(body), Some(EventsCommand::Occur { events, .. }) if !events.is_empty())
-    }
-
-    /// Replaces each plan that does not fit with one that every version refuses as stale. Its sender thus gets the
-    /// answer of schema 3, and its session stays in step.
-    pub(super) fn void_overflowing_plans(&self, bodies: &mut [&mut Blob], now: Timestamp) {
-        // The activation may have come while the plans waited.
-        if self.schema.has(Feature::ScheduleContinuity) {
-            return;
-        }
-        let mut rooms = SortedMap::new();
-        for body in bodies {
-            let Some(EventsCommand::Occur { topic, schedule, revision, after_ms, events, .. }) =
-                Command::decode_folded_plan(body.as_slice())
-            else {
-                continue;
-            };
-            let Some(partition) = self.partition_of(&topic) else { continue };
-            let room = rooms.entry(partition.number).or_insert_with(|| partition.room(now));
-            match partition.room_after(*room, &events, now) {
-                Some(rest) => *room = rest,
-                None => {
-                    let events = Vec::new();
-                    let stale = EventsCommand::Occur {
-                        topic,
-                        schedule,
-                        revision,
-                        after_ms,
-                        until_ms: after_ms,
-                        events,
-                    };
-                    **body = Encoding::from(Form::Folded).encode(stale);
-                }
-            }
-        }
     }
 
     /// Refuses the command of a broker that has missed a change, a move or the deletion of a schedule.
@@ -138,29 +93,17 @@ impl Partition {
     fn room(&self, now: Timestamp) -> Room {
         let limits = self.id_limits();
         let pending = self.config.pending_max.saturating_sub(self.schedule.len());
-        if self.schema.has(Feature::ScheduleContinuity) || self.ids.len() <= limits.ids_max {
-            let ids = self.ids.room(now, limits, usize_of(OCCURRENCES_MAX));
-            return Room { pending, ids, idle_publishes: 0 };
-        }
-        let ids = self.ids.room_above_limit(now, limits, IDS_FORGOTTEN_AT_ONCE, OCCURRENCES_MAX);
-        let old_ids = if ids == 0 { self.ids.count_old(now, limits.window, OLD_IDS_MAX) } else { 0 };
-        Room { pending, ids, idle_publishes: old_ids.div_ceil(u64_of(IDS_FORGOTTEN_AT_ONCE)) }
+        Room::new(pending, self.ids.room(now, limits, usize_of(OCCURRENCES_MAX)))
     }
 
-    /// Returns what a plan leaves of `room`, or `None` if it does not fit.
-    fn room_after(&self, room: Room, events: &[NewEvent], now: Timestamp) -> Option<Room> {
+    fn has_room_for(&self, events: &[NewEvent], now: Timestamp) -> bool {
         if events.iter().any(|event| self.log.staged_as(NameHash::of(&event.name)).is_some()) {
-            return None;
+            return false;
         }
+        let room = self.room(now);
         let pending = events.iter().filter(|event| at_ms(due_ms_from(event.due, now)) > now).count();
-        Some(Room {
-            pending: room.pending.checked_sub(u64_of(pending))?,
-            ids: room.ids.checked_sub(u64_of(events.len()))?,
-            ..room
-        })
+        u64_of(pending) <= room.pending && u64_of(events.len()) <= room.ids
     }
 }
 
 const ROWS_MAX: u32 = 1000;
-/// Each row of a page may count so many ids.
-const OLD_IDS_MAX: usize = 4096;

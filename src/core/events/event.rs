@@ -167,12 +167,6 @@ impl<'a> EventRef<'a> {
 }
 
 impl OptionalFields {
-    /// Returns true if the folded form would drop a field, although that decides the event's fate.
-    #[inline]
-    pub fn need_tagged_form(&self) -> bool {
-        self.job.is_some() || self.webhook_terms.is_some()
-    }
-
     /// Returns true if only builds that support schema 4 can read a field.
     #[inline]
     pub fn need_newest_schema(&self) -> bool {
@@ -222,12 +216,6 @@ impl EventData {
     #[inline]
     pub fn job(&self) -> Option<&JobOptions> {
         self.fields.as_ref()?.job.as_ref()
-    }
-
-    /// See [`OptionalFields::need_tagged_form`].
-    #[inline]
-    pub fn needs_tagged_form(&self) -> bool {
-        self.fields.as_deref().is_some_and(OptionalFields::need_tagged_form)
     }
 
     /// Changes the event's options as a job. If none is left, the event has no such field.

@@ -71,7 +71,7 @@ use crate::collections::PersistentMap;
 use crate::kernel::runs::{Needs, Tiered, Upcoming};
 use crate::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
 use crate::model::{Feature, Form};
-use crate::types::{Blob, GroupInit, Nanos, Op, Timestamp};
+use crate::types::{GroupInit, Nanos, Op, Timestamp};
 use agenda::Agenda;
 pub use api::answer::{Deliveries, Delivery, EventsAnswer, Published, Settled};
 pub use api::command::{
@@ -214,12 +214,8 @@ impl ChrApplication for Events {
         state.activate(to);
     }
 
-    fn needs_screening(&self, state: &EventsState, command: &[u8]) -> bool {
-        state.is_unprotected_plan(command)
-    }
-
-    fn screen(&self, state: &EventsState, commands: &mut [&mut Blob], now: Timestamp) {
-        state.void_overflowing_plans(commands, now);
+    fn least_schema(&self, _state: &EventsState) -> Schema {
+        Schema::introducing(Feature::LEAST)
     }
 
     /// Allows the commands that let consumers progress or that free space.

@@ -14,8 +14,8 @@
 //! | `OptionalFields` | The meta keys `\0chronon-headers`, `\0chronon-schedule` and `\0chronon-record`; no origin |
 //! | `BackedUpEvent::kafka_offset`, in backup format 1 | The meta key `\0chronon-offset` |
 //!
-//! Every schema accepts a folded command, and answers it in that form, so programs of earlier versions keep
-//! working. A broker sends tagged commands once a replica has shown it schema 3. Queries are not stored, and keep
+//! Every schema accepts a folded command, and answers it in that form, because old entries replay and a broker of
+//! version 0.3.0 may send one. This version writes only tagged commands. Queries are not stored, and keep
 //! the folded form.
 
 pub(crate) mod fields;

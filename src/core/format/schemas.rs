@@ -6,6 +6,9 @@ impl Feature {
     /// A feature of the newest schema. A consensus group that has it has all others.
     pub const NEWEST: Self = Self::SafeDefaults;
 
+    /// A feature of the oldest schema under which a node serves.
+    pub const LEAST: Self = Self::TaggedForm;
+
     pub(crate) const fn first_schema(self) -> u32 {
         match self {
             Self::Fates

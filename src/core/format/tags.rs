@@ -7,8 +7,6 @@
 // Commands of the event database.
 /// The variant index of `EventsCommand::Publish`, which is decoded in place.
 pub(crate) const PUBLISH: u32 = 1;
-/// The variant index of `EventsCommand::Occur`, which a primary screens before schema 3.
-pub(crate) const OCCUR: u32 = 5;
 /// The variant indexes of the other commands that are cut into slices, each within its family.
 pub(crate) const CARRY: u32 = 24;
 pub(crate) const EXTENDED_RESTORE: u32 = 5;

@@ -13,7 +13,7 @@ use crate::kernel::side_effect::{Place, SideEffect, SideEffectId, SideEffectOutc
 use crate::model::Feature;
 use crate::types::slices::{ExcerptRequest, Slicer};
 use crate::types::{
-    Blob, GroupId, GroupInit, Hash, Notation, NotationError, Op, Prng, Scanner, TimeReset, Timestamp,
+    GroupId, GroupInit, Hash, Notation, NotationError, Op, Prng, Scanner, TimeReset, Timestamp,
 };
 
 /// A version of an application's behaviour. A group changes it only through an activation entry in
@@ -236,6 +236,15 @@ pub trait ChrApplication: Clone {
     /// method must be deterministic, like `apply`. The default does nothing.
     fn migrate(&self, _state: &mut Self::State, _from: Schema, _to: Schema) {}
 
+    /// Returns the oldest schema under which the group serves. The default is [`Schema::FIRST`].
+    ///
+    /// A primary activates it before any other entry, without asking which builds the members run, and linearizable
+    /// queries wait for that. Older entries still replay under their own schema. The result must not change during
+    /// the life of a group.
+    fn least_schema(&self, _state: &Self::State) -> Schema {
+        Schema::FIRST
+    }
+
     /// Returns true (the default) if the log archive retains its configured number of chunks even
     /// when the state refers to none of them.
     ///
@@ -263,19 +272,6 @@ pub trait ChrApplication: Clone {
     /// Unstable: tells the state that the group was rebuilt, and may have lost committed entries at this point.
     #[doc(hidden)]
     fn note_rebuild(&self, _state: &mut Self::State, _now: Timestamp) {}
-
-    /// Unstable: returns true if the primary must pass this command to [`Self::screen`] before it enters the log.
-    /// The group's pipeline drains for that, so it suits only rare commands.
-    #[doc(hidden)]
-    fn needs_screening(&self, _state: &Self::State, _command: &[u8]) -> bool {
-        false
-    }
-
-    /// Unstable: lets the primary replace the first commands of an entry. They will be applied to exactly this state,
-    /// at `now`. A newer build can thus avoid a harmful outcome of an old schema, whose rules it must not change.
-    /// No command may grow.
-    #[doc(hidden)]
-    fn screen(&self, _state: &Self::State, _commands: &mut [&mut Blob], _now: Timestamp) {}
 
     /// Unstable: returns the request for a frozen state that a query carries. The node then answers it.
     #[doc(hidden)]

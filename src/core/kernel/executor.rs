@@ -416,25 +416,18 @@ impl<A: ChrApplication> Executor<A> {
             || self.application.allowed_when_disk_full(&self.state, command.body.as_slice())
     }
 
-    pub(crate) fn needs_screening(&self, command: &Command) -> bool {
-        !command.is_registration() && self.application.needs_screening(&self.state, command.body.as_slice())
-    }
-
-    /// Screens the first commands of the next entry. Those that their sessions refuse never reach the application.
-    pub(crate) fn screen(&self, commands: &mut [Command], now: Timestamp) {
-        let executed = commands
-            .iter_mut()
-            .filter(|command| self.sessions.admit(&command.in_place()) == Admission::Execute);
-        self.application.screen(
-            &self.state,
-            &mut Vec::from_iter(executed.map(|command| &mut command.body)),
-            now,
-        );
-    }
-
     /// Returns the active schema.
     pub fn schema(&self) -> Schema {
         self.schema
+    }
+
+    pub(crate) fn least_schema(&self) -> Schema {
+        self.application.least_schema(&self.state)
+    }
+
+    /// Returns true until the log has activated [`ChrApplication::least_schema`].
+    pub(crate) fn lacks_least_schema(&self) -> bool {
+        self.schema < self.least_schema()
     }
 
     /// Returns the pending and the dead-lettered side effects.

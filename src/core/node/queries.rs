@@ -1,7 +1,7 @@
 //! Answers read-only queries of a group's state.
 //!
 //! A stale query is answered at once. A linearizable query waits for a read index, and then for the
-//! state to reach that index. A long poll waits until the application reports it as ready, or until
+//! state to reach that index and the least schema. A long poll waits until the application reports it as ready, or until
 //! its timeout. A request for a frozen state waits in the same ways. Any of them may then wait for rows on disk.
 
 use alloc::collections::VecDeque;
@@ -153,7 +153,7 @@ impl<A: ChrApplication> Queries<A> {
                 marks.hit(Mark::QueryWaitsToBeApplied);
                 false
             }
-            index => index.is_some(),
+            index => index.is_some() && !executor.lacks_least_schema(),
         };
         while let Some(Waiting { route, number, request, .. }) = self.waiting.pop_front_if(&mut is_ready) {
             if let DecodedQuery::Freeze(FreezeRequest::Confirm(id)) = &request {

@@ -197,8 +197,6 @@ pub struct RestoreProgress {
     pub ids: u64,
     /// Running schedules that could not catch up with the time since the backup.
     pub schedules_from_now: u64,
-    /// True if a consensus group lacked schema 3, without which tokens and delivery keys start anew.
-    pub has_old_schema: bool,
     /// The schedules that wait for the end of the restore, by topic and name.
     pub(crate) schedules: PersistentMap<(String, String), HeldSchedule>,
     /// The topics whose partition count or key hash differs from the backup's.
@@ -267,15 +265,9 @@ impl RestoreProgress {
                 self.schedules_from_now
             ));
         }
-        if self.has_old_schema {
-            warnings.push(OLD_SCHEMA.to_owned());
-        }
         (!warnings.is_empty()).then(|| warnings.join("; also, "))
     }
 }
-
-const OLD_SCHEMA: &str = "the cluster has not activated schema 3, so fencing tokens may start low and events may have \
-    new delivery keys; to keep both, upgrade and start all nodes, delete the topics and restore again";
 
 /// A part of a prepared transaction.
 #[derive(Clone, Debug, Encode, Decode)]

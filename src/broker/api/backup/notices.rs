@@ -17,7 +17,7 @@ pub(crate) struct Notices {
 impl RestoreProgress {
     /// Returns true if the restore has left something out or changed it. [`Self::warning`] says what.
     pub fn is_incomplete(&self) -> bool {
-        self.notices.has_loss || self.schedules_from_now > 0 || self.has_old_schema
+        self.notices.has_loss || self.schedules_from_now > 0
     }
 }
 

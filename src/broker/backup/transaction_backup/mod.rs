@@ -15,11 +15,9 @@ use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, PreparedTra
 use chronon_core::events::{Due, EventData, Expires, StagedRow};
 use chronon_core::types::GroupId;
 
-use super::cut::{Cut, States, Topics};
+use super::cut::{Cut, Topics};
 use super::emit::{RECORD_BYTES, emit, item, write};
-use super::restored_schema::await_catalog;
 use super::resume;
-use crate::access::Viewer;
 use crate::api::{
     BackupRecord, CallId, KnownTopic, Refused, RestoreProgress, SavedAck, StagedWork, Transact,
     TransactionRecord, event_bytes,
@@ -40,20 +38,10 @@ struct Reading<'a> {
 pub(super) fn write_all(
     cx: &mut Context<'_>,
     call: CallId,
-    states: &States,
+    cut: &Cut,
     topics: &Topics,
     is_whole: bool,
 ) -> Step<()> {
-    let States::Frozen(cut) = states else {
-        // The old builds cannot tell which topics a transaction concerns.
-        if is_whole {
-            let prepared = transactions::list_prepared(cx, &Viewer::default())?;
-            cx.each(&prepared, |cx, transaction| {
-                leave_out(cx, call, transaction, "the old cluster lacked schema 3")
-            })?;
-        }
-        return Ok(());
-    };
     cx.repeat(0, |cx, after| {
         let page = match cut.ask_coordinator(cx, &CoordinatorQuery::PreparedAfter(*after))? {
             CoordinatorAnswer::Prepared(page) => page,
@@ -130,8 +118,7 @@ pub(super) fn prepare_all(cx: &mut Context<'_>, progress: &mut RestoreProgress) 
         held.remove(id);
         note_left_out(progress, id, "another event has taken the message id of one that it acknowledges");
     }
-    if held.is_empty() || !await_catalog(cx, progress)? {
-        held.iter().for_each(|(id, _)| note_left_out(progress, id, "it needs schema 3"));
+    if held.is_empty() {
         return resume::end(cx, progress);
     }
     let now_ms = cx.wall_ms()?;

@@ -1,14 +1,12 @@
 //! Learns of late settlements that a consumer has sent to other nodes.
 //!
 //! A window sees only that its deliveries expire, as it would if the consumer dropped them. The
-//! partitions know the difference, so the subscription asks them after an expiry. Before schema 3 they do not,
-//! and many expiries count as lateness.
+//! partitions know the difference, so the subscription asks them after an expiry.
 
 use std::sync::Arc;
 
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::events::{FateQuery, FateView};
-use chronon_core::model::Form;
 use chronon_core::types::Timestamp;
 
 use super::{Event, Subscription, Subscriptions};
@@ -40,13 +38,7 @@ impl Subscriptions {
     pub(super) fn on_lateness(&mut self, shared: &mut Shared, call: CallId, stale_at: Option<Timestamp>) {
         let Some(subscription) = self.open.get_mut(&call) else { return };
         subscription.lateness_read = None;
-        let Some(stale_at) = stale_at else {
-            let mut groups = subscription.feeds.iter().map(|feed| self.feeds.get(*feed).join.partition.group);
-            if groups.any(|group| shared.form(group) == Form::Folded) {
-                subscription.window.presume_stale(shared.now());
-            }
-            return;
-        };
+        let Some(stale_at) = stale_at else { return };
         // This node's clock may differ from the cluster's by more than a short lease. The deadline of
         // the newest grant is in the cluster's time, and at most one lease away.
         let deadlines = subscription.feeds.iter().map(|feed| self.feeds.get(*feed).newest_deadline);
@@ -57,7 +49,7 @@ impl Subscriptions {
 }
 
 /// Returns the time of the last late settlement in any partition that answers. The next expiry asks the
-/// others again, and a replica of version 0.2.0 does not know the query.
+/// others again.
 fn last_stale_settlement(cx: &mut Context<'_>, joins: &[Arc<Join>]) -> Step<Option<Timestamp>> {
     let query = |join: &Arc<Join>| {
         let (topic, group, _) = join.names();

@@ -16,7 +16,6 @@ use std::time::Duration;
 use chronon_core::collections::PersistentMap;
 use chronon_core::engine::{At, LogLookup, LookupResult, Overlong};
 use chronon_core::events::{FateQuery, FateView, HistoryCommand, HistoryObject, HistoryView};
-use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::{Archiving, Blob, GroupId, Op};
 
@@ -59,7 +58,7 @@ pub(in crate::controllers) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<
             return Ok(Next::Again);
         }
         let has_uploaded = cx.attempt("move events to object storage", |cx| {
-            let Some(view) = view_of(cx, group)? else { return Ok(false) };
+            let view = view_of(cx, group)?;
             // Each may fail alone: a bucket at its quota takes only deletions.
             if view.objects > 0 {
                 cx.attempt("delete unused objects", |cx| delete_unused(cx, group, settings, rounds))?;
@@ -101,15 +100,14 @@ pub(super) fn compaction_limit(cx: &mut Context<'_>, group: GroupId) -> Step<Opt
         return Ok(None);
     }
     let view = view_of(cx, group)?;
-    let has_uploaded_history =
-        |view: &Arc<HistoryView>| view.first_with_history.is_some_and(|first| first < view.uploaded);
-    Ok(view.filter(has_uploaded_history).and_then(|view| view.next_to_upload))
+    let has_uploaded_history = view.first_with_history.is_some_and(|first| first < view.uploaded);
+    Ok(if has_uploaded_history { view.next_to_upload } else { None })
 }
 
-/// Returns true if the group's settled events can leave the disk for object storage.
-pub(super) fn can_upload(shared: &mut Shared, group: GroupId) -> bool {
+/// Returns true if settled events can leave the disk for object storage.
+pub(super) fn can_upload(shared: &Shared) -> bool {
     let objects = &shared.router.objects;
-    objects.settings.is_some() && objects.problem.is_none() && shared.form(group) != Form::Folded
+    objects.settings.is_some() && objects.problem.is_none()
 }
 
 /// Returns true if a group may still list objects.
@@ -117,23 +115,18 @@ pub(in crate::controllers) fn has_objects(cx: &mut Context<'_>, group: GroupId) 
     if cx.once(|shared| shared.router.objects.settings.is_none())? {
         return Ok(false);
     }
-    topics::ask_form(cx, group, Freshness::Stale)?;
-    Ok(view_of(cx, group)?.is_some_and(|view| view.objects > 0))
+    Ok(view_of(cx, group)?.objects > 0)
 }
 
-/// Returns `None` until the group has the schema for objects.
-fn view_of(cx: &mut Context<'_>, group: GroupId) -> Step<Option<Arc<HistoryView>>> {
-    if cx.once(|shared| shared.form(group))? == Form::Folded {
-        return Ok(None);
-    }
+fn view_of(cx: &mut Context<'_>, group: GroupId) -> Step<Arc<HistoryView>> {
     match &*topics::fates_as(cx, group, Freshness::Stale, &FateQuery::History)? {
-        FateView::History(view) => Ok(Some(Arc::new(view.clone()))),
+        FateView::History(view) => Ok(Arc::new(view.clone())),
         other => Err(Refused::unexpected(other).into()),
     }
 }
 
 fn require_no_objects(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
-    let Some(view) = view_of(cx, group)? else { return Ok(()) };
+    let view = view_of(cx, group)?;
     let lacks_events = view.first_reference.is_some_and(|first| first < view.released);
     let problem = "settled events are there, but this node lacks the key `history_url` and cannot read them";
     cx.once(|Shared { router, scheduler, .. }| {

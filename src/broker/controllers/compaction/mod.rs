@@ -63,7 +63,7 @@ pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
         if awaits_runs {
             return Ok(Next::Again);
         }
-        let can_upload = lacks_space && cx.once(|shared| history::can_upload(shared, group))?;
+        let can_upload = lacks_space && cx.once(|shared| history::can_upload(shared))?;
         if can_upload {
             planner.spare_settled();
         }
@@ -272,11 +272,7 @@ fn relocate(
     let known = topics::find(cx, topic_of(topic))?.filter(|known| known.topic.number == *id);
     // The deletion of a topic drops its references anyway.
     if let Some(partition) = known.and_then(|known| cx.placement().partition_in(&known, group, topic)) {
-        let appended = moves.iter().filter_map(|one| match one {
-            Move::Append { event, .. } => Some(event),
-            Move::Drop { .. } => None,
-        });
-        let mut packer = Packer::new(topics::form_for(cx, group, appended)?);
+        let mut packer = Packer::default();
         let mut events = Vec::new();
         let mut ended = Vec::new();
         for one in moves.iter() {

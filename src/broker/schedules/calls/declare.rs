@@ -10,30 +10,21 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{
-    Declaration, Due, EarlyDue, EventData, EventName, EventsAnswer, EventsCommand, FieldTable, Rule,
-    TopicConfig,
-};
-use chronon_core::model::Form;
-use chronon_core::node::Freshness;
+use chronon_core::events::{Declaration, Due, EarlyDue, EventData, EventName, Rule, TopicConfig};
 
-use super::older_schema::{Preparation, Succession};
-use super::outstanding::{Moment, Outstanding};
 use super::stored::{await_planner, describe, settled};
 use crate::access::Viewer;
-use crate::api::{Partition, Refused, Retry, Schedule, ScheduleOptions, SetSchedule};
+use crate::api::{Partition, Refused, Schedule, ScheduleOptions, SetSchedule};
 use crate::format::Packer;
 use crate::recurrence::{self, Series, Terms};
-use crate::schedules::{self, Definition, EditIntent, EditStage, Revised, ScheduleRecord, Version};
-use crate::task::{Catch, Context, Next, Step};
+use crate::schedules::{self, Definition, Revised, ScheduleRecord};
+use crate::task::{Context, Next, Step};
 use crate::topics;
 
 /// The result of one attempt.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Declared {
+enum Declared {
     Stored,
-    /// The group's schema is older than 3, so the schedule runs from now on.
-    StoredFromNow,
     /// The schedule has changed first, or an occurrence has fired that the edit would repeat.
     Overtaken,
 }
@@ -56,8 +47,6 @@ struct Handover {
     spent_ms: Option<i64>,
     /// The instants after this time get other due times, so one that fires before the commit may be due again.
     shifted_after_ms: Option<i64>,
-    /// True if the occurrences are prepared for the command of schema 2, which an activation must not replace.
-    is_for_schema_2: bool,
 }
 
 /// Stores the schedule that `wanted` derives from the current one.
@@ -68,25 +57,24 @@ pub(super) fn declare(
     name: &str,
     past: Past,
     wanted: impl Fn(&mut Context<'_>, Option<&Definition>) -> Step<(SetSchedule, Rule)>,
-) -> Step<(Schedule, Declared)> {
+) -> Step<Schedule> {
     let known = topics::get(cx, topic)?;
     // A new schedule starts at its home, which lets only one of several concurrent declarations create it.
     let home = cx.placement().partition_of(&known, name);
     let deadline = cx.now()? + cx.config().timeouts.request;
-    let outcome = cx.repeat(Declared::Overtaken, |cx, outcome| {
+    cx.repeat((), |cx, ()| {
         schedules::check_patience(cx, deadline, name)?;
         let record = schedules::settle_schedule(cx, topic, name)?;
         let partition = record.as_ref().map_or(&home, |record| &record.partition);
         let before =
             record.as_ref().map(|record| Definition::read(cx, partition.group, &record.view)).transpose()?;
         let (request, rule) = wanted(cx, before.as_deref())?;
-        *outcome =
+        let outcome =
             Edit { viewer, partition, before, record: record.as_ref(), request, rule }.store(cx, past)?;
-        Ok(Next::again_if(*outcome == Declared::Overtaken))
+        Ok(Next::again_if(outcome == Declared::Overtaken))
     })?;
     let record = settled(cx, topic, name)?;
-    schedules::follow_change(cx, &record.partition, name)?;
-    Ok((describe(cx, &record)?, outcome))
+    describe(cx, &record)
 }
 
 struct Edit<'a> {
@@ -103,16 +91,11 @@ impl Edit<'_> {
         let Some(mut event) = self.template(cx)? else { return Ok(Declared::Stored) };
         schedules::finish_edits(cx, &self.partition.topic.name, &self.request.name)?;
         if let Some((name, _)) = self.viewer.tenant() {
-            // The folded form drops the owner, so neither a group that is new nor a stale answer may choose it.
-            topics::decide_schema(cx, self.partition.group)?;
-            topics::ask_form(cx, self.partition.group, Freshness::Linearizable)?;
             event.fields_mut().schedule_owner = Some(name.clone());
         }
         schedules::reserve_for_schedule(cx, self.partition, &self.request.name, &self.rule, &event)?;
         cx.scope(|cx| self.gather_ids(cx, &event))?;
         if let Some(left_ms) = self.record.and_then(|record| record.left_ms).max(past.left_ms) {
-            // The folded form would drop the field.
-            schedules::require_tagged(cx, self.partition)?;
             event.fields_mut().schedule_left_ms = Some(left_ms);
         }
         let terms = Terms::of(&event).map_err(Refused::invalid)?;
@@ -129,7 +112,8 @@ impl Edit<'_> {
         // A restore goes back on purpose, and brings the ids.
         let repeatable_after_ms =
             after_ms.into_iter().chain(handover.shifted_after_ms).min().filter(|_| past.after_ms.is_none());
-        let mut packer = Packer::new(topics::form_for(cx, self.partition.group, [&event])?);
+        topics::require_schema_for(cx, self.partition.group, [&event])?;
+        let mut packer = Packer::default();
         let declaration = Declaration {
             topic: self.partition.state_name(),
             schedule: self.request.name.clone(),
@@ -141,13 +125,9 @@ impl Edit<'_> {
             kept: handover.kept,
             transfer: None,
         };
-        if handover.is_for_schema_2 {
-            return self.store_from_now(cx, declaration, &packer.fields, terms);
-        }
         match schedules::revise(cx, self.partition, &declaration, &packer.fields)? {
             Revised::Stored { .. } => Ok(Declared::Stored),
             Revised::Overtaken => Ok(Declared::Overtaken),
-            Revised::Unsupported => self.store_from_now(cx, declaration, &packer.fields, terms),
         }
     }
 
@@ -250,11 +230,7 @@ impl Edit<'_> {
         let has_same_rule = recurrence::is_same(&before.view.rule, &self.rule)
             && before.terms.unbounded() == terms.unbounded();
         let keeps_times = has_same_rule && before.terms.options == self.request.options;
-        let has_jitter = terms.options.jitter_ms > 0 || before.terms.options.jitter_ms > 0;
-        let has_young_count = schedules::start_of_young_count(terms, now_ms).is_some();
-        let is_for_schema_2 =
-            (has_young_count || (has_jitter && !keeps_times)) && self.is_under_schema_2(cx)?;
-        if keeps_times && !is_for_schema_2 {
+        if keeps_times {
             let kept = before.begun(now_ms);
             return Ok(Some(Handover { kept, after_ms: past.after_ms, ..Handover::default() }));
         }
@@ -263,10 +239,6 @@ impl Edit<'_> {
             Handover { kept: current.begun(now_ms), after_ms: past.after_ms, ..Handover::default() };
         let zone = cx.zone(recurrence::zone_name(&self.rule))?;
         let series = Series { rule: &self.rule, zone: &zone, terms, ..current.series() };
-        if is_for_schema_2 {
-            let preparation = Succession { record, stored: &current, next: series, now_ms }.prepare(cx)?;
-            return Ok((preparation == Preparation::Done).then_some(Handover { is_for_schema_2, ..handover }));
-        }
         if terms.options.jitter_ms > 0 {
             handover.spent_ms = first_spent(&series, &current, now_ms);
             handover.shifted_after_ms = Some(now_ms);
@@ -285,13 +257,6 @@ impl Edit<'_> {
         Ok(Some(handover))
     }
 
-    /// Schema 1 stores no options, so neither version of a schedule has a jitter or a count there.
-    fn is_under_schema_2(&self, cx: &mut Context<'_>) -> Step<bool> {
-        let group = self.partition.group;
-        Ok(topics::decide_schema(cx, group)?
-            && topics::ask_form(cx, group, Freshness::Linearizable)? == Form::Folded)
-    }
-
     fn require_planned(
         &self,
         cx: &mut Context<'_>,
@@ -305,151 +270,6 @@ impl Edit<'_> {
             self.request.name, remaining.from
         ))
         .into())
-    }
-
-    /// Uses the command of an older schema, and makes up for the occurrences that it drops.
-    fn store_from_now(
-        &self,
-        cx: &mut Context<'_>,
-        declaration: Declaration,
-        fields: &FieldTable,
-        terms: Terms,
-    ) -> Step<Declared> {
-        let is_fenced = topics::decide_schema(cx, self.partition.group)?;
-        // A leader of version 0.1.0 would ignore the options.
-        if terms != Terms::default() && !is_fenced {
-            return topics::refuse_feature(
-                cx,
-                "a schedule with a start, end, count, jitter or catch-up policy",
-            );
-        }
-        if self.before.is_none() && is_fenced {
-            return self.execute_from_now(cx, declaration, fields);
-        }
-        let zone = cx.zone(recurrence::zone_name(&self.rule))?;
-        let moment = Moment { asked_at: cx.now()?, now_ms: topics::log_time_ms(cx, self.partition)? };
-        let mut outstanding = None;
-        if let Some(before) = &self.before {
-            let next = Series { rule: &self.rule, zone: &zone, terms, ..before.series() };
-            let Some(found) = self.read_outstanding(cx, before, next, moment)? else {
-                return Ok(Declared::Overtaken);
-            };
-            found.check(cx)?;
-            outstanding = Some(found);
-        }
-        let at_risk = outstanding.as_ref().map(|found| found.at_risk(cx)).transpose()?.flatten();
-        // The command of schema 1 may commit behind a later version, and drop that one's occurrences.
-        let first = cx.once(|_| recurrence::instants(&self.rule, &zone, moment.now_ms, 1).ok()?.pop())?;
-        let endangers_later = !is_fenced && first.is_some_and(|at| at <= moment.horizon_ms());
-        if at_risk.is_none() && !endangers_later {
-            return self.execute_from_now(cx, declaration, fields);
-        }
-        let intent = EditIntent {
-            topic: self.partition.topic.name.clone(),
-            topic_id: self.partition.topic.topic.number,
-            schedule: self.request.name.clone(),
-            number: 0,
-            started_ms: moment.now_ms,
-            is_fenced,
-            version: self.before.as_ref().map(|before| Version::of(&before.view)),
-            at_risk,
-            owed: Vec::new(),
-        };
-        let holder = schedules::store_intent(cx, &intent)?;
-        let is_ready = self.is_ready(cx, &intent, outstanding.as_ref(), moment).catch()?;
-        let declared = match is_ready {
-            Ok(true) => self.execute_from_now(cx, declaration, fields).catch()?,
-            Ok(false) => Ok(Declared::Overtaken),
-            Err(ref error) => Err(error.clone()),
-        };
-        cx.attempt(schedules::FINISH_EDIT, |cx| match &declared {
-            Ok(Declared::Overtaken) => schedules::discard_intents(cx, &holder),
-            Err(_) if is_ready.is_err() => schedules::discard_intents(cx, &holder),
-            // The command may yet commit, so a controller deals with the intent.
-            Err(error) if error.retry() != Retry::Never => Ok(()),
-            Ok(_) | Err(_) => schedules::finish_edit(cx, &holder, EditStage::Ended).map(drop),
-        })?;
-        Ok(declared?)
-    }
-
-    /// Returns `None` if the edit must read the schedule again.
-    fn read_outstanding<'a>(
-        &'a self,
-        cx: &mut Context<'_>,
-        before: &Arc<Definition>,
-        next: Series<'a>,
-        moment: Moment,
-    ) -> Step<Option<Outstanding<'a>>> {
-        self.require_planned(cx, before, moment.now_ms)?;
-        let view = schedules::find_schedule(cx, self.partition, &self.request.name)?;
-        let Some(view) = view.filter(|view| view.revision == before.view.revision) else { return Ok(None) };
-        let stored = Definition::read(cx, self.partition.group, &view)?;
-        let outstanding = Outstanding::read(cx, self.partition, stored, next, moment)?;
-        if outstanding.has_overdue() {
-            cx.sleep(cx.config().timeouts.reconcile / 10)?;
-            return Ok(None);
-        }
-        Ok(Some(outstanding))
-    }
-
-    /// Repeats the checks of an edit, because storing its intent may have taken long. Returns false if the edit must
-    /// read the schedule again.
-    fn is_ready(
-        &self,
-        cx: &mut Context<'_>,
-        intent: &EditIntent,
-        outstanding: Option<&Outstanding<'_>>,
-        moment: Moment,
-    ) -> Step<bool> {
-        // A change that has come before the intent has stored no successor.
-        let view = schedules::find_schedule(cx, self.partition, &self.request.name)?;
-        if view.as_ref().map(Version::of) != intent.version {
-            return Ok(false);
-        }
-        match outstanding {
-            Some(outstanding) => outstanding.check(cx)?,
-            None => _ = moment.commit_limit_ms(cx, &self.request.name)?,
-        }
-        Ok(true)
-    }
-
-    fn execute_from_now(
-        &self,
-        cx: &mut Context<'_>,
-        declaration: Declaration,
-        fields: &FieldTable,
-    ) -> Step<Declared> {
-        match schedules::revise_from_now(cx, self.partition, &declaration, fields)? {
-            Revised::Stored { .. } => Ok(Declared::StoredFromNow),
-            Revised::Overtaken => Ok(Declared::Overtaken),
-            Revised::Unsupported => {
-                self.store_under_schema_1(cx, declaration, fields).map(|()| Declared::StoredFromNow)
-            }
-        }
-    }
-
-    fn store_under_schema_1(
-        &self,
-        cx: &mut Context<'_>,
-        Declaration { topic, schedule, rule, event, .. }: Declaration,
-        fields: &FieldTable,
-    ) -> Step<()> {
-        // The command of schema 1 ends a pause.
-        let pause = EventsCommand::Pause { topic: topic.clone(), schedule: schedule.clone(), pauses: true };
-        let recur = EventsCommand::Recur { topic, schedule, rule, event };
-        topics::execute::<EventsAnswer>(cx, self.partition, |encoding| {
-            encoding.encode_with(recur.clone(), fields.clone())
-        })?;
-        if self.before.as_ref().is_some_and(|before| before.view.is_paused)
-            && let Err(error) = topics::command(cx, self.partition, &pause).catch()?
-        {
-            let name = &self.request.name;
-            return Err(Refused::invalid(format!(
-                "schedule {name} is changed, but may no longer be paused; pause it again: {error}"
-            ))
-            .into());
-        }
-        Ok(())
     }
 }
 

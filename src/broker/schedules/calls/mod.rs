@@ -2,8 +2,6 @@
 
 mod declare;
 mod merge;
-mod older_schema;
-mod outstanding;
 mod stored;
 
 use std::sync::Arc;
@@ -25,7 +23,6 @@ use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
 use crate::topics::Outage;
 use crate::units::{u32_of, usize_of};
-pub(crate) use declare::Declared;
 use declare::{Past, declare};
 use stored::{await_planner, describe, existing, settled, unknown};
 
@@ -42,23 +39,21 @@ pub(crate) fn set_in_any_topic(
     request: &SetSchedule,
 ) -> Step<Schedule> {
     let rule = check(cx, request)?;
-    Ok(declare(cx, viewer, &request.topic, &request.name, Past::default(), |_, _| {
+    declare(cx, viewer, &request.topic, &request.name, Past::default(), |_, _| {
         Ok((request.clone(), rule.clone()))
-    })?
-    .0)
+    })
 }
 
 pub(crate) fn update(cx: &mut Context<'_>, viewer: &Viewer, change: &UpdateSchedule) -> Step<Schedule> {
     let UpdateSchedule { topic, name, .. } = change;
     topics::existing(cx, topic)?.check_holds_no_webhooks()?;
-    let (schedule, _) = declare(cx, viewer, topic, name, Past::default(), |cx, stored| {
+    declare(cx, viewer, topic, name, Past::default(), |cx, stored| {
         let stored = stored.ok_or_else(|| unknown(topic, name))?;
         merge::check_current(stored, change)?;
         let request = merge::merged(stored, change);
         let rule = check(cx, &request)?;
         Ok((request, rule))
-    })?;
-    Ok(schedule)
+    })
 }
 
 pub(crate) fn get(
@@ -103,11 +98,7 @@ fn check(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Rule> {
 
 /// Creates a schedule from a backup, whose rule may be one that is refused for new schedules. Its
 /// template has its terms, with the period that a count came to.
-pub(crate) fn restore(
-    cx: &mut Context<'_>,
-    request: &SetSchedule,
-    after_ms: Option<i64>,
-) -> Step<(Schedule, Declared)> {
+pub(crate) fn restore(cx: &mut Context<'_>, request: &SetSchedule, after_ms: Option<i64>) -> Step<Schedule> {
     let rule = rule_of(request)?;
     let terms = Terms::of(&request.event).map_err(Refused::invalid)?;
     let zone = cx.zone(recurrence::zone_name(&rule))?;
@@ -153,21 +144,11 @@ pub(crate) fn pause(
         if *pauses { stop(cx, record, execute) } else { execute(cx) }
     })?;
     let record = existing(cx, topic, name)?;
-    if *pauses {
-        cx.attempt(schedules::FINISH_EDIT, |cx| schedules::follow_change(cx, &record.partition, name))?;
-    } else {
-        // No caller may count on occurrences that a late edit could still drop unnoticed.
-        schedules::follow_change(cx, &record.partition, name)?;
-    }
     describe(cx, &record)
 }
 
 pub(crate) fn delete(cx: &mut Context<'_>, DeleteSchedule { topic, name }: &DeleteSchedule) -> Step<()> {
-    change(cx, topic, name, |cx, record| {
-        let is_deleted = stop(cx, record, |cx| schedules::forget_schedule(cx, record))?;
-        cx.attempt(schedules::FINISH_EDIT, |cx| schedules::follow_change(cx, &record.partition, name))?;
-        Ok(is_deleted)
-    })?;
+    change(cx, topic, name, |cx, record| stop(cx, record, |cx| schedules::forget_schedule(cx, record)))?;
     // This removes the pointer of a schedule that ran away from its home. So does any later call for the name.
     cx.attempt("free the name of a deleted schedule", |cx| schedules::settle_schedule(cx, topic, name))?;
     Ok(())

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::events::{Due, EventData, EventsQuery, EventsView, Published, Rule};
+use chronon_core::events::{Due, EventData, Published, Rule};
 
 use crate::api::{CatchUp, Refused, error_text};
-use crate::recurrence::{self, Series, Terms, label, occurrence, occurrence_name};
+use crate::recurrence::{self, Series, Terms, label, occurrence};
 use crate::report::{Report, ScheduleNotice, Skipped};
 use crate::schedules::definition::{Definition, PLAN_INSTANTS};
 use crate::schedules::occurrence_ids::{id_life_ms, known_occurrences};
@@ -20,7 +19,7 @@ use crate::units::{span_ms, u64_of};
 /// Consecutive instants of a rule, each of which must have an occurrence.
 #[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
-pub(crate) struct AtRisk {
+pub(super) struct AtRisk {
     pub rule: Rule,
     pub first_ms: i64,
     pub last_ms: i64,
@@ -31,7 +30,7 @@ pub(crate) struct AtRisk {
 }
 
 /// Publishes occurrences of a schedule outside its plan. Each has an instant and a due time.
-pub(crate) fn publish_unplanned(
+fn publish_unplanned(
     cx: &mut Context<'_>,
     record: &ScheduleRecord,
     schedule: &Definition,
@@ -55,35 +54,15 @@ pub(crate) fn publish_unplanned(
 }
 
 impl AtRisk {
-    /// Returns the instants of a schedule from its current plan up to `last_ms`, if it has any.
-    pub(super) fn of_unfired(
-        cx: &mut Context<'_>,
-        record: &ScheduleRecord,
-        accepted_ms: i64,
-        last_ms: i64,
-    ) -> Step<Option<Self>> {
-        let ScheduleRecord { partition, view, .. } = record;
-        if view.is_paused {
-            return Ok(None);
-        }
-        let schedule = Definition::read(cx, partition.group, view)?;
-        // A rule that cannot be evaluated is not planned.
-        let unplanned = cx.once(|_| schedule.first_unplanned().unwrap_or_default())?.map(|(at, _)| at);
-        let first_ms = view.planned.iter().filter_map(recurrence::instant_of).chain(unplanned).min();
-        Ok(first_ms.filter(|first_ms| *first_ms <= last_ms).map(|first_ms| Self {
-            rule: view.rule.clone(),
-            first_ms,
-            last_ms,
-            accepted_ms,
-            id_life_ms: id_life_ms(&partition.topic.topic.config),
-        }))
-    }
-
     pub(super) fn publish_dropped(&self, cx: &mut Context<'_>, record: &ScheduleRecord) -> Step<()> {
         let partition = &record.partition;
         let current = Definition::read(cx, partition.group, &record.view)?;
         let left_behind = self.left_behind(cx, &current)?;
-        let known = are_known(cx, record, &Vec::from_iter(left_behind.iter().map(|(at, _)| *at)))?;
+        // The schedule may have moved since the edit.
+        let mut holders = cx.placement().partitions(&partition.topic);
+        holders.retain(|holder| holder.id == partition.id || record.left_ms.is_some());
+        let instants = Vec::from_iter(left_behind.iter().map(|(at, _)| *at));
+        let known = known_occurrences(cx, &holders, &record.view.name, &instants)?;
         let missing = left_behind.iter().zip(known).filter(|(_, is_known)| !is_known);
         let missing = Vec::from_iter(missing.map(|(due, _)| *due));
         if missing.is_empty() {
@@ -131,22 +110,6 @@ fn instants_between(series: &Series<'_>, first_ms: i64, last_ms: i64) -> Result<
         instants.append(&mut next);
     }
     Ok(instants)
-}
-
-/// Returns for each instant whether the id of its occurrence is known.
-fn are_known(cx: &mut Context<'_>, record: &ScheduleRecord, instants: &[i64]) -> Step<Vec<bool>> {
-    let ScheduleRecord { partition, view, left_ms, .. } = record;
-    if left_ms.is_some() {
-        // The upgrade has ended since the edit, and the schedule has moved.
-        return known_occurrences(cx, &cx.placement().partitions(&partition.topic), &view.name, instants);
-    }
-    // A holder of version 0.1.0 has no query for many ids.
-    let query = |at: &i64| {
-        let event = occurrence_name(&view.name, *at);
-        (partition.group, BuiltinQuery::Events(EventsQuery::Event { topic: partition.state_name(), event }))
-    };
-    let is_known = |view| Ok(matches!(view, BuiltinView::Events(EventsView::Event(Some(_)))));
-    Ok(cx.query_each(instants, query, is_known)?.to_vec())
 }
 
 /// Returns true if the catch-up policy no longer fires an occurrence at `now_ms`.

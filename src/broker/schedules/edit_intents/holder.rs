@@ -1,15 +1,13 @@
-//! Stores the intents of one edit as the events of a hidden topic, which older versions replicate like any other.
+//! The hidden topic whose events are the intents of one edit.
 //!
-//! Its name is `__chronon_edit.HASH.ID`. Upgraded nodes leave it out of listings and backups, and let only
-//! administrators use it. They delete it when the edit is finished, or after a minute if the edit never commits.
+//! Its name is `__chronon_edit.HASH.ID`. Nodes leave it out of listings and backups, let only administrators use it,
+//! and delete it when the edit is finished.
 
 use std::sync::Arc;
 
 use chronon_core::catalog::CatalogCommand;
 use chronon_core::codec;
-use chronon_core::events::{
-    Due, EventData, EventName, EventView, EventsQuery, EventsView, Published, TopicConfig,
-};
+use chronon_core::events::{Due, EventData, EventName, EventView, EventsQuery, EventsView, Published};
 use chronon_core::types::Hash;
 
 use super::{EditIntent, FINISH_EDIT};
@@ -18,29 +16,13 @@ use crate::scheduler::id_of;
 use crate::task::{Catch, Context, Next, Step, encoded};
 use crate::topics::prompt_views;
 use crate::topics::publish_all;
-use crate::topics::{change, close_partitions, create, free_name, list_with_prefix};
+use crate::topics::{change, close_partitions, free_name, list_with_prefix};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Appended {
     Stored,
     /// Another broker has stored an intent with this number, or has deleted the topic.
     Overtaken,
-}
-
-/// Stores the first intent of an edit, and returns the topic that holds it.
-pub(crate) fn store_intent(cx: &mut Context<'_>, intent: &EditIntent) -> Step<Arc<KnownTopic>> {
-    assert_eq!(intent.number, 0, "a successor joins the topic of the first intent");
-    let id = cx.once(|shared| shared.scheduler.random_id())?;
-    let name = format!("{}{id:032x}", prefix_of(&intent.topic, &intent.schedule));
-    let holder = create(cx, &name, 1, TopicConfig::default())?;
-    let error = match append(cx, &holder, intent).catch()? {
-        Ok(Appended::Stored) => return Ok(holder),
-        Ok(Appended::Overtaken) => Refused::Unavailable(format!("topic {name} has been deleted; try again")),
-        Err(error) => error,
-    };
-    // Its group may be down, and the topic of a retry gets another.
-    cx.attempt(FINISH_EDIT, |cx| change(cx, &name, &CatalogCommand::Delete { name: name.clone() }))?;
-    Err(error.into())
 }
 
 pub(super) fn append(cx: &mut Context<'_>, holder: &Arc<KnownTopic>, intent: &EditIntent) -> Step<Appended> {
@@ -86,7 +68,7 @@ pub(super) fn read_last(cx: &mut Context<'_>, holder: &Arc<KnownTopic>) -> Step<
 }
 
 /// Deletes the topic of an edit's intents. Its name is never used again, so no cache has to forget it first.
-pub(crate) fn discard_intents(cx: &mut Context<'_>, holder: &KnownTopic) -> Step<()> {
+pub(super) fn discard(cx: &mut Context<'_>, holder: &KnownTopic) -> Step<()> {
     let deleted =
         match change(cx, &holder.name, &CatalogCommand::Delete { name: holder.name.clone() }).catch()? {
             Err(Refused::NotFound(_)) => return Ok(()),
@@ -98,18 +80,10 @@ pub(crate) fn discard_intents(cx: &mut Context<'_>, holder: &KnownTopic) -> Step
 
 /// Lists the topics that hold the intents of one schedule.
 pub(super) fn list(cx: &mut Context<'_>, topic: &str, schedule: &str) -> Step<Arc<Vec<Arc<KnownTopic>>>> {
-    list_by_prefix(cx, &prefix_of(topic, schedule))
+    list_with_prefix(cx, &prefix_of(topic, schedule))
 }
 
-pub(super) fn list_by_prefix(cx: &mut Context<'_>, prefix: &str) -> Step<Arc<Vec<Arc<KnownTopic>>>> {
-    // The first group activates schema 3 when all nodes are upgraded, so no call needs to ask the catalog afterwards.
-    match cx.once(|shared| shared.knows_tagged_group())? {
-        true => cx.once(|shared| Arc::new(shared.catalog.with_prefix(prefix).cloned().collect())),
-        false => list_with_prefix(cx, prefix),
-    }
-}
-
-pub(super) fn prefix_of(topic: &str, schedule: &str) -> String {
+fn prefix_of(topic: &str, schedule: &str) -> String {
     let hash = id_of(&Hash::of_pieces(&[topic.as_bytes(), b"\0", schedule.as_bytes()]));
     format!("{INTENT_TOPIC_PREFIX}{hash:032x}.")
 }

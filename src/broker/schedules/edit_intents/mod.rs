@@ -1,58 +1,51 @@
-//! Finishes an edit of a schedule under schema 1 or 2, even if its call has broken off.
+//! Finishes an edit of a schedule that an earlier release began under schema 1 or 2.
 //!
-//! Those schemas' edit withdraws each occurrence that has not fired, and plans only later due times. It cannot refuse
-//! to commit late. So the broker first stores an *intent*, which names the instants at risk. After the commit, any
-//! broker publishes those whose ids are missing.
-//!
-//! The command of schema 1 replaces any version, even that of its own retry. While it may still commit, a broker that
-//! sees a new version therefore stores a *successor*, which names the instants at risk in that version.
+//! Those schemas' edit withdraws each occurrence that has not fired, and plans only later due times. So that release
+//! first stored an *intent*, which names the instants at risk. Any broker publishes those whose ids are missing.
+//! If the topic refuses some, a *successor* keeps them for a later attempt.
 
 mod at_risk;
 mod holder;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::RecurringView;
 use chronon_core::types::Op;
 
-use super::definition::{COMMIT_MS_MAX, Definition};
+use super::definition::Definition;
 use super::moves::settle_schedule;
 use super::records::ScheduleRecord;
-use crate::api::{INTENT_TOPIC_PREFIX, KnownTopic, Partition, Refused};
+use crate::api::{KnownTopic, Refused};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step};
-use crate::topics::decide_schema;
-use crate::units::span_ms;
-pub(crate) use at_risk::{AtRisk, publish_unplanned};
+use at_risk::AtRisk;
 use holder::Appended;
-pub(crate) use holder::{discard_intents, store_intent};
 
 /// The version of a schedule that an edit may replace.
 #[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
-pub(crate) struct EditIntent {
-    pub topic: String,
-    pub topic_id: u32,
-    pub schedule: String,
+struct EditIntent {
+    topic: String,
+    topic_id: u32,
+    schedule: String,
     /// The number of earlier intents of this edit.
-    pub number: u32,
+    number: u32,
     /// A time of the log before the first intent.
-    pub started_ms: i64,
+    started_ms: i64,
     /// True if the edit's command fails once the schedule has another version. That of schema 1 replaces any.
-    pub is_fenced: bool,
+    is_fenced: bool,
     /// `None` if the schedule does not exist.
-    pub version: Option<Version>,
+    version: Option<Version>,
     /// The instants that a replacement of this version may drop.
-    pub at_risk: Option<AtRisk>,
+    at_risk: Option<AtRisk>,
     /// The instants that earlier replacements may have dropped, and that the topic has refused so far.
-    pub owed: Vec<AtRisk>,
+    owed: Vec<AtRisk>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
-pub(crate) struct Version {
+struct Version {
     /// A pause and a resumption change it too.
     revision: Op,
     /// The op that has stored the rule and the template.
@@ -67,61 +60,28 @@ pub(crate) enum Repair {
     Refused,
 }
 
-/// Tells whether the command of an edit may still commit.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum EditStage {
-    Open,
-    /// It has been answered, or is too old.
-    Ended,
-}
-
 /// Brings the intents of one schedule up to date. A call does that before it changes the schedule, because only the
 /// current version shows when an edit has committed.
 pub(crate) fn finish_edits(cx: &mut Context<'_>, topic: &str, schedule: &str) -> Step<()> {
     let holders = holder::list(cx, topic, schedule)?;
-    cx.each(&holders, |cx, holder| finish_edit(cx, holder, EditStage::Open)).map(drop)
-}
-
-/// Like [`finish_edits`], for many schedules. Returns the name of one whose dropped occurrences are still missing.
-pub(crate) fn finish_edits_of_all(
-    cx: &mut Context<'_>,
-    topic: &str,
-    schedules: &[RecurringView],
-) -> Step<Option<String>> {
-    let holders = holder::list_by_prefix(cx, INTENT_TOPIC_PREFIX)?;
-    let unfinished = cx.each(&holders, |cx, holder| {
-        let is_meant = |view: &&RecurringView| holder.name.starts_with(&holder::prefix_of(topic, &view.name));
-        let Some(name) = cx.once(|_| schedules.iter().find(is_meant).map(|view| view.name.clone()))? else {
-            return Ok(None);
-        };
-        Ok((finish_edit(cx, holder, EditStage::Open)? == Repair::Refused).then_some(name))
-    })?;
-    Ok(unfinished.iter().flatten().next().cloned())
-}
-
-/// Stores the successors that a change needs under schema 1, before its caller can count on the new version.
-pub(crate) fn follow_change(cx: &mut Context<'_>, partition: &Partition, schedule: &str) -> Step<()> {
-    if cx.once(|shared| shared.knows_tagged_group())? || decide_schema(cx, partition.group)? {
-        return Ok(());
-    }
-    finish_edits(cx, &partition.topic.name, schedule)
+    cx.each(&holders, |cx, holder| finish_edit(cx, holder)).map(drop)
 }
 
 /// Publishes what an edit has dropped. Deletes the topic of its intents unless they are still needed.
-pub(crate) fn finish_edit(cx: &mut Context<'_>, holder: &Arc<KnownTopic>, stage: EditStage) -> Step<Repair> {
+///
+/// The edit's command cannot commit later: all nodes of that release have stopped since.
+pub(crate) fn finish_edit(cx: &mut Context<'_>, holder: &Arc<KnownTopic>) -> Step<Repair> {
     let (repair, _) = cx.repeat((Repair::Done, None), |cx, (repair, handled)| {
         let Some(intent) = holder::read_last(cx, holder)? else {
-            if stage == EditStage::Ended {
-                discard_intents(cx, holder)?;
-            }
-            return Ok(Next::Done);
+            return holder::discard(cx, holder).map(|()| Next::Done);
         };
         // An administrator has cancelled the event of the successor, whose id stays taken.
         if handled.replace(intent.number) == Some(intent.number) {
             return Ok(Next::Done);
         }
         let record = intent.locate(cx)?;
-        let is_current = record.as_ref().map(|record| Version::of(&record.view)) == intent.version;
+        let version = record.as_ref().map(|record| Version::of(&record.view));
+        let is_current = version == intent.version;
         // After a delay of this broker, the record may be several versions newer than the intent.
         if !is_current && holder::read_last(cx, holder)?.is_none_or(|last| last.number != intent.number) {
             return Ok(Next::Again);
@@ -130,34 +90,18 @@ pub(crate) fn finish_edit(cx: &mut Context<'_>, holder: &Arc<KnownTopic>, stage:
             Some(record) => intent.make_up(cx, record)?,
             None => Vec::new(),
         };
-        *repair = if owed.is_empty() { Repair::Done } else { Repair::Refused };
-        let may_commit = stage == EditStage::Open && (is_current || !intent.is_fenced);
-        if !may_commit && owed.is_empty() {
-            return discard_intents(cx, holder).map(|()| Next::Done);
+        if owed.is_empty() {
+            *repair = Repair::Done;
+            return holder::discard(cx, holder).map(|()| Next::Done);
         }
+        *repair = Repair::Refused;
         if is_current {
             return Ok(Next::Done);
         }
-        let successor = EditIntent {
-            number: intent.number + 1,
-            version: record.as_ref().map(|record| Version::of(&record.view)),
-            at_risk: match record.as_ref().filter(|_| may_commit) {
-                Some(record) => intent.next_at_risk(cx, record)?,
-                None => None,
-            },
-            owed,
-            ..intent
-        };
+        let successor = EditIntent { number: intent.number + 1, version, at_risk: None, owed, ..intent };
         Ok(Next::again_if(holder::append(cx, holder, &successor)? == Appended::Overtaken))
     })?;
     Ok(repair)
-}
-
-impl EditStage {
-    /// Returns the stage of an unanswered edit that is at least `age` old.
-    pub(crate) fn at(age: Duration) -> Self {
-        if span_ms(age) > COMMIT_MS_MAX { Self::Ended } else { Self::Open }
-    }
 }
 
 impl EditIntent {
@@ -191,17 +135,10 @@ impl EditIntent {
             Err(error) => Err(error.into()),
         }
     }
-
-    fn next_at_risk(&self, cx: &mut Context<'_>, record: &ScheduleRecord) -> Step<Option<AtRisk>> {
-        // The new version has been planned since the start, unless it has taken over a plan.
-        let accepted_ms =
-            self.at_risk.iter().map(|at_risk| at_risk.accepted_ms).fold(self.started_ms, i64::min);
-        AtRisk::of_unfired(cx, record, accepted_ms, self.started_ms + COMMIT_MS_MAX)
-    }
 }
 
 impl Version {
-    pub(crate) fn of(view: &RecurringView) -> Self {
+    fn of(view: &RecurringView) -> Self {
         Self { revision: view.revision, made: view.made.op }
     }
 }

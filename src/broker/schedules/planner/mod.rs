@@ -22,7 +22,7 @@ use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
 use crate::api::INTENT_TOPIC_PREFIX;
-use crate::schedules::{self, EditStage, Repair};
+use crate::schedules::{self, Repair};
 use crate::task::{Context, Next, Step};
 use crate::units::nanos;
 use review::Review;
@@ -56,7 +56,7 @@ pub(crate) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
     Ok(())
 }
 
-/// Moves the schedules that the planners have passed over, and finishes the edits whose calls have broken off. A
+/// Moves the schedules that the planners have passed over, and finishes the edits of older schemas. A
 /// planner must not wait for other groups itself.
 pub(crate) fn finish_changes(cx: &mut Context<'_>) -> Step<()> {
     cx.repeat(Sightings::default(), |cx, sightings| {
@@ -85,22 +85,16 @@ struct Sighting {
     due_at: Duration,
 }
 
-/// Every broker does this, because the primaries may run an earlier version.
 fn finish_edits(cx: &mut Context<'_>, sightings: &mut Sightings) -> Step<()> {
     let now = cx.now()?;
     let holders: Arc<[_]> =
         cx.once(|shared| shared.catalog.with_prefix(INTENT_TOPIC_PREFIX).cloned().collect())?;
     let updated = cx.each(&holders, |cx, holder| {
         let id = holder.topic.number;
-        // Most calls finish their own edits before a second sighting.
-        let Some(mut sighting) = sightings.get(&id).copied() else {
-            return Ok((id, Sighting { first_at: now, due_at: now }));
-        };
+        let mut sighting = sightings.get(&id).copied().unwrap_or(Sighting { first_at: now, due_at: now });
         if sighting.due_at <= now {
             let age = now - sighting.first_at;
-            let repair = cx.attempt(schedules::FINISH_EDIT, |cx| {
-                schedules::finish_edit(cx, holder, EditStage::at(age))
-            })?;
+            let repair = cx.attempt(schedules::FINISH_EDIT, |cx| schedules::finish_edit(cx, holder))?;
             if repair == Some(Repair::Refused) {
                 sighting.due_at = now + age.min(REPAIR_BACKOFF_MAX);
             }

@@ -11,7 +11,6 @@ use crate::format::Packer;
 use crate::recurrence::instant_of;
 use crate::schedules::{self, Definition};
 use crate::task::{Context, Step};
-use crate::topics;
 
 /// Declares the schedule again, which withdraws its plan. The partition refuses that if a user has changed the
 /// schedule meanwhile, and the next sweep then reads it again.
@@ -27,7 +26,7 @@ pub(super) fn recount(
     if schedule.left_ms.is_some() {
         template.fields_mut().schedule_left_ms = schedule.left_ms;
     }
-    let mut packer = Packer::new(topics::form_for(cx, partition.group, [&template])?);
+    let mut packer = Packer::default();
     let declaration = Declaration {
         topic: partition.state_name(),
         schedule: schedule.view.name.clone(),

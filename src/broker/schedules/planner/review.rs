@@ -167,11 +167,11 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
     }
 
     // A plan would publish in the wrong partition, and the move makes a new one anyway.
-    if schedules::awaits_move(cx, &partition, &definition)? {
+    if schedules::awaits_move(cx, &partition, &definition) {
         return sweep::pass_over(cx, &partition, name).map(|()| None);
     }
 
-    let mut packer = Packer::new(topics::form_for(cx, group, [event])?);
+    let mut packer = Packer::default();
     // The revision makes the partition refuse this if a user has changed the schedule meanwhile.
     let declaration = Declaration {
         topic: partition.state_name(),
@@ -184,10 +184,7 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
         kept: definition.begun(cx.wall_ms()?),
         transfer: None,
     };
-    let mut revised = schedules::revise(cx, &partition, &declaration, &packer.fields)?;
-    if revised == Revised::Unsupported {
-        revised = schedules::revise_from_now(cx, &partition, &declaration, &packer.fields)?;
-    }
+    let revised = schedules::revise(cx, &partition, &declaration, &packer.fields)?;
     // Otherwise a later review replaces the plan.
     let Revised::Stored { revision, until_ms } = revised else { return Ok(None) };
     let count = if exceptions.is_empty() { AT_ONCE } else { 2 * AT_ONCE };

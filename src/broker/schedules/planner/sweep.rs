@@ -7,11 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::events::{
-    Due, EventName, EventsAnswer, EventsCommand, Expires, FateQuery, FateView, NewEvent, PlanCursor,
-    RecurringView, Room, ScheduleRole,
+    Encoding, EventsAnswer, FateQuery, FateView, PlanCursor, RecurringView, Room, ScheduleRole,
 };
 use chronon_core::node::Freshness;
-use chronon_core::types::{Blob, GroupId};
+use chronon_core::types::GroupId;
 
 use super::attendance::Attendance;
 use super::catch_up::Plan;
@@ -22,7 +21,7 @@ use crate::report::{Report, ScheduleNotice};
 use crate::schedules::{self, Definition};
 use crate::task::{Catch, Context, Next, Step, refused};
 use crate::topics;
-use crate::units::{u32_of, usize_of};
+use crate::units::u32_of;
 
 /// The planner's state in one consensus group.
 #[derive(Clone, Default)]
@@ -86,9 +85,6 @@ impl Sweep {
             let Some((view, partition_room)): Option<&Row> = rows.get(*index) else { return Ok(Next::Done) };
             if *index == 0 || rows[*index - 1].0.topic != view.topic {
                 *room = *partition_room;
-                if room.idle_publishes > 0 {
-                    cx.attempt(ACTION, |cx| forget_old_ids(cx, group, view, partition_room.idle_publishes))?;
-                }
             }
             *index += 1;
             let planned = match plannable(cx, group, view, self.attendance.now_ms()).catch()? {
@@ -140,7 +136,7 @@ fn plannable(
 ) -> Step<Option<Arc<Definition>>> {
     let schedule = Definition::read(cx, group, view)?;
     let partition = schedules::partition_of_schedule(cx, group, view)?;
-    if !is_pointer(&schedule) && schedules::awaits_move(cx, &partition, &schedule)? {
+    if !is_pointer(&schedule) && schedules::awaits_move(cx, &partition, &schedule) {
         return pass_over(cx, &partition, &view.name).map(|()| None);
     }
     if !is_pointer(&schedule) && schedule.terms.counts_from_wrong_time(now_ms) {
@@ -151,24 +147,6 @@ fn plannable(
         pass_over(cx, &partition, &view.name)?;
     }
     Ok(Some(schedule))
-}
-
-/// Before schema 3, only a publish makes a partition forget old ids. One that is above a lowered limit, and has no other
-/// publisher, would never get room. These events have expired, so the partition refuses each after that step.
-fn forget_old_ids(cx: &mut Context<'_>, group: GroupId, view: &RecurringView, count: u64) -> Step<()> {
-    let partition = schedules::partition_of_schedule(cx, group, view)?;
-    let expired = NewEvent {
-        name: EventName { partition_key: String::new(), message_id: view.name.clone() },
-        ordering_key: String::new(),
-        due: Due::In(0),
-        expires: Some(Expires::At(1)),
-        payload: Blob::default(),
-        meta: Vec::new(),
-        allow_duplicate: false,
-    };
-    let publish =
-        EventsCommand::Publish { topic: partition.state_name(), events: vec![expired; usize_of(count)] };
-    topics::command(cx, &partition, &publish).map(drop)
 }
 
 fn is_pointer(schedule: &Definition) -> bool {
@@ -206,11 +184,11 @@ fn log_time_ms(cx: &mut Context<'_>, group: GroupId, rows: &[Row]) -> Step<i64> 
 }
 
 fn commit(cx: &mut Context<'_>, group: GroupId, plans: &[Planned]) -> Step<()> {
-    topics::form_for(cx, group, plans.iter().map(|(schedule, _)| &schedule.template))?;
+    topics::require_schema_for(cx, group, plans.iter().map(|(schedule, _)| &schedule.template))?;
     let answers = cx.try_execute_each::<_, EventsAnswer>(
         plans,
         |_| group,
-        |(schedule, plan), encoding| plan::command(&schedule.view, &schedule.template, plan, encoding),
+        |(schedule, plan)| plan::command(&schedule.view, &schedule.template, plan, Encoding::default()),
     )?;
     for ((schedule, plan), answer) in plans.iter().zip(answers.iter()) {
         match answer {

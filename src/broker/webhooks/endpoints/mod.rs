@@ -15,14 +15,14 @@ use crate::api::{
     EndpointState, Field, Header, Hosts, ListEndpoints, Refused, RemoveEndpoint, SetEndpoint,
     WEBHOOK_ENDPOINT, WebhookUrl, signing_key,
 };
-use crate::operations::{access, groups};
+use crate::operations::groups;
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
 
 /// Runs a change once no other call on this node changes the endpoint. The task must run to its end.
 ///
-/// A change reads the endpoint, and replaces all of it. Before schema 3, nothing else keeps two changes
-/// from overwriting each other.
+/// A change reads the endpoint, and replaces all of it. Of concurrent ones, the catalog takes one, and all others
+/// would have to start again.
 pub(crate) fn in_turn<T>(
     cx: &mut Context<'_>,
     topic: &str,
@@ -113,10 +113,6 @@ fn change(
         let has_headers = !endpoint.decoded_secrets().headers.is_empty();
         if has_headers {
             check_headers_fit(&request, before)?;
-        }
-        if has_headers || endpoint.origin().is_some() {
-            // An earlier release would post without the headers, or reveal those of an event.
-            access::activate_for(cx, "use custom headers or scheduled webhooks")?;
         }
         endpoint_groups::prepare(cx, &request.topic, (&endpoint, before.is_none()), intake)?;
         let command = CatalogCommand::SetEndpoint { topic: request.topic, endpoint: endpoint.clone() };

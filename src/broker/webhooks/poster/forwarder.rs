@@ -190,7 +190,7 @@ impl Routed for Command {
         to: &Partition,
         subset: Option<&[usize]>,
     ) -> Step<Vec<Option<Self::Result>>> {
-        topics::form_for(cx, to.group, self.events.iter().map(|(_, event)| event))?;
+        topics::require_schema_for(cx, to.group, self.events.iter().map(|(_, event)| event))?;
         let body = |encoding| {
             packed(encoding, |packer| {
                 let pack = |(grant, event): &(GrantId, EventData)| Forwarded {

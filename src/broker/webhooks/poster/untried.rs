@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use chronon_core::events::{FateQuery, JobQuery, JobView};
-use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 
 use super::breaker::FRESH_BACKOFF_MAX;
@@ -38,8 +37,7 @@ impl Endpoints {
             |lane: &&Lane| lane.queue.count(Kind::Retry) > 0 && lane.queue.count(Kind::Fresh) == 0;
         let partitions =
             served.lanes.values().filter(has_only_retries).map(|lane| lane.join.partition.clone());
-        let partitions =
-            Vec::from_iter(partitions.filter(|partition| shared.form(partition.group) == Form::Tagged));
+        let partitions = Vec::from_iter(partitions);
         if partitions.is_empty() || now < due {
             return (!partitions.is_empty()).then_some(due);
         }

@@ -109,8 +109,14 @@ pub struct Room {
     pub pending: u64,
     /// By its limit of message ids. This is a lower bound.
     pub ids: u64,
-    /// The publishes that would only forget old ids, while those leave no room. It is zero from schema 3 on.
-    pub idle_publishes: u64,
+    /// Version 0.3.0 expects these bytes, which are zero.
+    reserved: u64,
+}
+
+impl Room {
+    pub(in crate::events) fn new(pending: u64, ids: u64) -> Self {
+        Self { pending, ids, reserved: 0 }
+    }
 }
 
 /// The declared options of a schedule, and the period that they came to when they were declared.

@@ -1,4 +1,4 @@
-//! Encodes the three families of commands in either form.
+//! Encodes the three families of commands in the tagged form.
 
 use alloc::string::String;
 use alloc::vec;
@@ -13,7 +13,6 @@ use crate::events::api::planning::ScheduleGuard;
 use crate::events::event::FieldTable;
 use crate::events::fates::ExtendedCommand;
 use crate::format::tags;
-use crate::model::Form;
 use crate::types::Blob;
 
 /// A family of positional commands.
@@ -27,23 +26,15 @@ pub trait Family: wire::Encode {
     fn carriers(&mut self) -> Carriers<'_>;
 }
 
-/// The way in which a command is encoded for one group.
-#[derive(Clone, Copy, Debug)]
+/// The conditions under which a partition executes a command.
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Encoding {
-    /// The form that the group accepts.
-    pub form: Form,
-    /// The id of the topic that the sender means. Only the tagged form has room for it.
+    /// The id of the topic that the sender means.
     pub topic_id: Option<u32>,
-    /// The schedule that the sender has read. Likewise, only the tagged form has room for it.
+    /// The schedule that the sender has read.
     pub guard: Option<ScheduleGuard>,
-    /// The revision of the topic that the sender has read, if a later one must refuse the command. Likewise.
+    /// The revision of the topic that the sender has read, if a later one must refuse the command.
     pub revision_max: Option<u64>,
-}
-
-impl From<Form> for Encoding {
-    fn from(form: Form) -> Self {
-        Self { form, topic_id: None, guard: None, revision_max: None }
-    }
 }
 
 impl Encoding {
@@ -53,60 +44,32 @@ impl Encoding {
     }
 
     /// Returns the body of a command, with the optional fields of its events.
-    ///
-    /// # Panics
-    /// If there are such fields, and the form is not [`Form::Tagged`].
     pub fn encode_with<F: Family>(self, command: F, events: FieldTable) -> Blob {
         self.encode_in(Envelope { events, ..Envelope::default() }, command)
     }
 
-    /// Returns the body of a claim that names its worker. The folded form drops the name.
+    /// Returns the body of a claim that names its worker.
     pub fn encode_for_worker(self, command: EventsCommand, worker: &str) -> Blob {
         let worker =
             worker.get(..worker.floor_char_boundary(WORKER_BYTES_MAX)).filter(|name| !name.is_empty());
         self.encode_in(Envelope { worker: worker.map(String::from), ..Envelope::default() }, command)
     }
 
-    /// Returns the body of settlements with their reports. The folded form drops the reports.
+    /// Returns the body of settlements with their reports.
     pub fn encode_with_reports(self, command: ExtendedCommand, reports: Vec<AttemptReport>) -> Blob {
         self.encode_in(Envelope { reports, ..Envelope::default() }, command)
     }
 
-    /// Returns the body of batches of which some records change scheduled events. Only the tagged form can name those.
-    pub fn encode_with_changes(mut self, command: LogCommand, changes: Vec<RecordChange>) -> Blob {
-        if !changes.is_empty() {
-            self.form = Form::Tagged;
-        }
+    /// Returns the body of batches of which some records change scheduled events.
+    pub fn encode_with_changes(self, command: LogCommand, changes: Vec<RecordChange>) -> Blob {
         self.encode_in(Envelope { changes, ..Envelope::default() }, command)
     }
 
-    fn encode_in<F: Family>(
-        self,
-        Envelope { events, worker, reports, changes, .. }: Envelope,
-        mut command: F,
-    ) -> Blob {
-        match self.form {
-            Form::Folded => {
-                assert!(
-                    events.0.is_empty() && changes.is_empty(),
-                    "only the tagged form has optional fields"
-                );
-                codec::encode(&(F::PREFIX, &command)).into()
-            }
-            Form::Tagged => {
-                let envelope = Envelope {
-                    events,
-                    topic_id: self.topic_id,
-                    guard: self.guard,
-                    revision_max: self.revision_max,
-                    worker,
-                    reports,
-                    changes,
-                    ..Envelope::lift(command.carriers())
-                };
-                codec::encode(&(tags::TAGGED, &envelope, F::PREFIX, &command)).into()
-            }
-        }
+    fn encode_in<F: Family>(self, content: Envelope, mut command: F) -> Blob {
+        let Envelope { positions, is_log, .. } = Envelope::lift(command.carriers());
+        let Self { topic_id, guard, revision_max } = self;
+        let envelope = Envelope { positions, is_log, topic_id, guard, revision_max, ..content };
+        codec::encode(&(tags::TAGGED, &envelope, F::PREFIX, &command)).into()
     }
 }
 

@@ -19,7 +19,6 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use crate::codec::{self, CodecError};
-use crate::events::api::command::EventsCommand;
 use crate::events::api::log_command::LogCommand;
 use crate::events::event::FieldTable;
 use crate::events::fates::ExtendedCommand;
@@ -110,12 +109,6 @@ impl<'a> Command<'a> {
         let mut command: LogCommand = codec::decode(tags::strip(body, tags::LOG)?).ok()?;
         envelope.fold(command.carriers()).ok()?;
         Some(command)
-    }
-
-    /// Decodes a valid [`EventsCommand::Occur`] in the folded form. It decodes no other command.
-    pub(super) fn decode_folded_plan(body: &[u8]) -> Option<EventsCommand> {
-        tags::strip(body, tags::OCCUR)?;
-        codec::decode(body).ok()
     }
 
     /// Returns the name of the first partition that the command concerns.

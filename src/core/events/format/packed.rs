@@ -14,7 +14,7 @@ use crate::events::event::{EventData, EventRef, FieldTable, OptionalFields};
 use crate::events::in_place::EventInPlace;
 use crate::events::name::{EventHashes, EventName};
 use crate::format::tags;
-use crate::model::{Form, PartitionName};
+use crate::model::PartitionName;
 use crate::types::Blob;
 
 /// A list of events. Each method that takes an index panics if the list has no such event.
@@ -121,9 +121,6 @@ impl PackedEvents {
 
     /// Returns the body of a command that publishes some of the events. It has their hashes if the list is hashed,
     /// and if they and the events take at most `hashed_bytes_max`.
-    ///
-    /// # Panics
-    /// If one of them has optional fields, and the form is not [`Form::Tagged`].
     pub fn publish_body(
         &self,
         encoding: Encoding,
@@ -146,17 +143,18 @@ impl PackedEvents {
                 envelope.events.0.push(row.moved_to(item));
             }
         }
-        let mut body = if encoding.form == Form::Folded {
-            assert!(envelope.events.0.is_empty(), "only the tagged form has optional fields");
-            codec::encode(&(tags::PUBLISH, partition.encode(), indexes.len()))
-        } else {
-            let hashed_bytes = event_bytes + field_bytes + indexes.len() * EventHashes::BYTES;
-            if !self.hashes.is_empty() && hashed_bytes <= hashed_bytes_max {
-                envelope.hashes = indexes.iter().map(|index| self.hashes[*index]).collect();
-            }
-            envelope.positions.extend(partition.position.map(Some));
-            codec::encode(&(tags::TAGGED, envelope.to_bytes(), tags::PUBLISH, partition.topic, indexes.len()))
-        };
+        let hashed_bytes = event_bytes + field_bytes + indexes.len() * EventHashes::BYTES;
+        if !self.hashes.is_empty() && hashed_bytes <= hashed_bytes_max {
+            envelope.hashes = indexes.iter().map(|index| self.hashes[*index]).collect();
+        }
+        envelope.positions.extend(partition.position.map(Some));
+        let mut body = codec::encode(&(
+            tags::TAGGED,
+            envelope.to_bytes(),
+            tags::PUBLISH,
+            partition.topic,
+            indexes.len(),
+        ));
         body.reserve_exact(event_bytes);
         indexes.iter().for_each(|index| body.extend_from_slice(self.encoded(*index)));
         body.into()
@@ -189,9 +187,6 @@ impl PackedEvent {
 
 impl EventData {
     /// Returns the body of a command that publishes events, without their hashes.
-    ///
-    /// # Panics
-    /// If an event has optional fields, and the form is not [`Form::Tagged`].
     pub fn publish_body(encoding: Encoding, partition: PartitionName<'_>, events: &[Self]) -> Blob {
         PackedEvents::of(events).publish_body(encoding, partition, &Vec::from_iter(0..events.len()), 0)
     }

@@ -82,10 +82,11 @@ mod tests {
 
     use super::{EventData, FieldTable, PublishedEvents};
     use crate::codec;
+    use crate::events::format::Encoding;
     use crate::events::format::PackedEvents;
     use crate::events::model::Command;
     use crate::events::{Due, EventName, EventsCommand, Expires, NewEvent};
-    use crate::model::{Form, PartitionName};
+    use crate::model::PartitionName;
     use crate::types::Blob;
 
     fn event(message_id: &str) -> NewEvent {
@@ -126,11 +127,9 @@ mod tests {
         };
         let events = vec![event("a"), plain, NewEvent { expires: Some(Expires::At(-2)), ..event("c") }];
         let working: Vec<_> = events.iter().map(|event| EventData::from_parts(event.clone(), None)).collect();
-        let body = EventData::publish_body(Form::Folded.into(), PARTITION, &working);
-        assert_eq!(
-            body.as_slice(),
-            codec::encode(&EventsCommand::Publish { topic: "t".to_string(), events })
-        );
+        let body = EventData::publish_body(Encoding::default(), PARTITION, &working);
+        let derived = Encoding::default().encode(EventsCommand::Publish { topic: "t".to_string(), events });
+        assert_eq!(body, derived);
         let published = PublishedEvents::of(&body.0).expect("it publishes");
         assert!((0..).map_while(|item| published.packed(item)).map(|event| event.decode()).eq(working));
     }
@@ -142,7 +141,7 @@ mod tests {
         let mut packed = PackedEvents::of(&events);
         packed.hash_all();
         for (bytes_max, hash_count) in [(1000, 2), (200, 0)] {
-            let body = packed.publish_body(Form::Tagged.into(), PARTITION, &[0, 2], bytes_max);
+            let body = packed.publish_body(Encoding::default(), PARTITION, &[0, 2], bytes_max);
             let Ok((Command::Publish(read), envelope)) = Command::decode_with_envelope(&body.0) else {
                 panic!("it publishes")
             };

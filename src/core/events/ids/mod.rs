@@ -390,30 +390,6 @@ impl Ids {
         oldest.take_while(|named| named.is_over(now, window)).map(|_| 1).sum()
     }
 
-    /// Returns the number of publishes, up to `count_max`, that succeed in a row while the table is above its limit.
-    /// Each first forgets up to `forgotten_max` old names, which uses them up faster than [`Self::room`] expects.
-    pub(in crate::events) fn room_above_limit(
-        &self,
-        now: Timestamp,
-        limits: IdLimits,
-        forgotten_max: usize,
-        count_max: u64,
-    ) -> u64 {
-        let mut oldest = self.ended.values().filter_map(|name| self.names.get(name)).peekable();
-        let mut length = self.len();
-        for count in 0..count_max {
-            for _ in 0..forgotten_max {
-                length -= u64::from(oldest.next_if(|named| named.is_over(now, limits.window)).is_some());
-            }
-            if length < limits.ids_max {
-                length += 1;
-            } else if limits.is_strict || oldest.next().is_none() {
-                return count;
-            }
-        }
-        count_max
-    }
-
     /// Returns the snapshot rows after `after`, in ascending order.
     pub(in crate::events) fn saved(
         &self,

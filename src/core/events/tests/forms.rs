@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use super::{Fixture, event};
 use crate::codec;
-use crate::events::format::{Encoding, FamilyAnswer};
+use crate::events::format::{Encoding, Family, FamilyAnswer};
 use crate::events::{
     Due, Events, EventsAnswer, EventsCommand, EventsError, EventsState, ExtendedAnswer, ExtendedCommand,
     Forwarded, GrantId, KeyHalf, LogAnswer, LogCommand, LogId, Published, Refusal, Source, StagedPart,
@@ -33,6 +33,13 @@ impl Run {
     }
 }
 
+fn encoded<F: Family>(form: Form, command: F) -> Blob {
+    match form {
+        Form::Folded => codec::encode(&(F::PREFIX, command)).into(),
+        Form::Tagged => Encoding::default().encode(command),
+    }
+}
+
 fn name() -> String {
     PartitionName { topic: "t", position: Some(3) }.encode()
 }
@@ -41,9 +48,8 @@ fn name() -> String {
 fn run(form: Form) -> (Run, Vec<Published>) {
     let mut run = Run { fixture: Fixture::new(TopicConfig::default()), form, stored: Vec::new() };
     run.fixture.upgrade();
-    let encoding = Encoding::from(form);
     let config = TopicConfig { kept_max: LOG_KEPT_MAX, ..TopicConfig::default() };
-    run.apply::<EventsAnswer>(&encoding.encode(EventsCommand::Open { topic: name(), config, id: 1 }));
+    run.apply::<EventsAnswer>(&encoded(form, EventsCommand::Open { topic: name(), config, id: 1 }));
 
     let part = |topic| StagedPart {
         log: LogId { topic, id: 1 },
@@ -51,7 +57,7 @@ fn run(form: Form) -> (Run, Vec<Published>) {
         acks: Vec::new(),
     };
     let stage = LogCommand::Stage { transaction: Some(1), parts: vec![part("t".to_string()), part(name())] };
-    run.apply::<LogAnswer>(&encoding.encode(stage));
+    run.apply::<LogAnswer>(&encoded(form, stage));
     let grant = GrantId { op: Op::new(1), seq: 1 };
     let forward = EventsCommand::Forward {
         topic: name(),
@@ -59,14 +65,14 @@ fn run(form: Form) -> (Run, Vec<Published>) {
         settled: GrantId::default(),
         events: vec![Forwarded { grant, event: event("held", "", Due::In(0)) }],
     };
-    let EventsAnswer::Forwarded(forwarded) = run.apply(&encoding.encode(forward)) else {
+    let EventsAnswer::Forwarded(forwarded) = run.apply(&encoded(form, forward)) else {
         panic!("it forwards")
     };
 
     let half = KeyHalf { bit: 0, moves_keys: true };
-    run.apply::<ExtendedAnswer>(&encoding.encode(ExtendedCommand::Fence { topic: name(), id: 1, half }));
+    run.apply::<ExtendedAnswer>(&encoded(form, ExtendedCommand::Fence { topic: name(), id: 1, half }));
     let events = (0..16).map(|number| event(&number.to_string(), "", Due::In(0))).collect();
-    let publish = encoding.encode(EventsCommand::Publish { topic: name(), events });
+    let publish = encoded(form, EventsCommand::Publish { topic: name(), events });
     let EventsAnswer::Published(published) = run.apply(&publish) else { panic!("it publishes") };
     (run, forwarded.into_iter().flatten().chain(published).collect())
 }
@@ -124,10 +130,7 @@ fn a_name_that_only_resembles_a_position_is_kept() {
     let topic = "t\0partition-03".to_string();
     let open = EventsCommand::Open { topic: topic.clone(), config: TopicConfig::default(), id: 2 };
     let moment = fixture.moment();
-    fixture
-        .state
-        .apply(Encoding::from(Form::Tagged).encode(open).as_slice(), 0, moment)
-        .expect("a new topic");
+    fixture.state.apply(Encoding::default().encode(open).as_slice(), 0, moment).expect("a new topic");
     assert!(fixture.state.number_of(&topic).is_some());
 }
 
@@ -137,8 +140,7 @@ fn a_command_for_an_earlier_topic_of_the_same_name_is_refused() {
     fixture.upgrade();
     let mut publish = |topic_id| {
         let events = vec![event("a", "", Due::In(0))];
-        let encoding =
-            Encoding { form: Form::Tagged, topic_id: Some(topic_id), guard: None, revision_max: None };
+        let encoding = Encoding { topic_id: Some(topic_id), ..Encoding::default() };
         let body = encoding.encode(EventsCommand::Publish { topic: "t".to_string(), events });
         let moment = fixture.moment();
         let answer = fixture.state.apply(body.as_slice(), 0, moment)?;

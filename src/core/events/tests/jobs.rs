@@ -13,7 +13,6 @@ use crate::events::{
     FieldTable, GroupLimits, GroupOptions, JobAnswer, JobCommand, JobOptions, JobQuery, JobView, MemberId,
     Mode, OptionalFields, Published, Rate, Rule, Settled, Settlement, Share, Start, TopicConfig, snapshot,
 };
-use crate::model::Form;
 use crate::types::{Blob, Nanos, TimeReset, Timestamp};
 
 impl Fixture {
@@ -116,8 +115,7 @@ impl Fixture {
     }
 }
 
-pub(super) const TAGGED: Encoding =
-    Encoding { form: Form::Tagged, topic_id: None, guard: None, revision_max: None };
+pub(super) const TAGGED: Encoding = Encoding { topic_id: None, guard: None, revision_max: None };
 
 pub(super) fn fields(job: JobOptions) -> FieldTable {
     let mut table = FieldTable::default();

@@ -7,14 +7,11 @@ use alloc::vec::Vec;
 use proptest::{prop_assert_eq, proptest};
 
 use super::{Fixture, event};
-use crate::codec;
-use crate::events::api::command::EventsCommand as Command;
 use crate::events::{
     Declaration, Due, Encoding, EventName, EventState, EventsAnswer, EventsError, EventsQuery, EventsView,
-    ExtendedAnswer, ExtendedCommand, NameHash, NewEvent, PlanCursor, Published, Rule, ScheduleGuard,
-    TopicConfig, Transfer,
+    ExtendedAnswer, ExtendedCommand, FamilyAnswer, NameHash, NewEvent, PlanCursor, Published, Rule,
+    ScheduleGuard, TopicConfig, Transfer,
 };
-use crate::model::Form;
 use crate::types::{Blob, Nanos, Op, usize_of};
 
 impl Fixture {
@@ -302,7 +299,7 @@ fn due_plan(fixture: &Fixture, count: u64) -> Blob {
     let until_ms = after_ms + 1;
     let plan =
         Command::Occur { topic: "t".into(), schedule: "s".into(), revision, after_ms, until_ms, events };
-    Encoding::from(Form::Folded).encode(plan)
+    Encoding::default().encode(plan)
 }
 
 /// Returns a partition with a new schedule, and with ids that are old, finished and in use, in this order.
@@ -325,13 +322,10 @@ fn with_ids(config: TopicConfig, [old, finished, scheduled]: [u64; 3]) -> Fixtur
     fixture
 }
 
-/// Screens a plan as a primary does, and applies it. Returns the number of accepted occurrences, unless it is stale.
-fn commit(mut fixture: Fixture, mut plan: Blob) -> Option<usize> {
+/// Applies a plan. Returns the number of accepted occurrences, unless it is stale.
+fn commit(mut fixture: Fixture, plan: &Blob) -> Option<usize> {
     let moment = fixture.moment();
-    if fixture.state.is_unprotected_plan(plan.as_slice()) {
-        fixture.state.void_overflowing_plans(&mut [&mut plan], moment.now);
-    }
-    match fixture.state.apply(plan.as_slice(), 0, moment).map(|answer| codec::decode(&answer)) {
+    match fixture.state.apply(plan.as_slice(), 0, moment).map(|answer| EventsAnswer::from_body(&answer)) {
         Ok(Ok(EventsAnswer::Occurred { published, .. })) => {
             Some(published.iter().filter(|result| matches!(result, Published::Accepted { .. })).count())
         }
@@ -346,28 +340,14 @@ proptest! {
         counts in [0..40_u64, 0..8_u64, 0..8_u64],
         dedup_ids_max in 1..50_u64,
         strict: bool,
-        is_upgraded: bool,
         count in 1..=16_u64,
     ) {
         let mut fixture = with_ids(TopicConfig { dedup_ids_max, strict, ..TopicConfig::default() }, counts);
-        if is_upgraded {
-            fixture.upgrade();
-        }
+        fixture.upgrade();
         let (_, room) = fixture.state.unplanned(PlanCursor::default(), 1, 12_000).rows[0];
         let plan = due_plan(&fixture, count);
-        prop_assert_eq!(commit(fixture, plan), (count <= room.ids).then_some(usize_of(count)));
+        prop_assert_eq!(commit(fixture, &plan), (count <= room.ids).then_some(usize_of(count)));
     }
-}
-
-#[test]
-fn the_plans_of_one_entry_share_the_room() {
-    let mut fixture =
-        with_ids(TopicConfig { dedup_ids_max: 5, strict: true, ..TopicConfig::default() }, [0; 3]);
-    let plans = [3, 3, 2].map(|count| due_plan(&fixture, count));
-    let mut screened = plans.clone();
-    let now = fixture.moment().now;
-    fixture.state.void_overflowing_plans(&mut screened.each_mut(), now);
-    assert_eq!([0, 1, 2].map(|index| screened[index] == plans[index]), [true, false, true]);
 }
 
 #[test]
@@ -386,7 +366,7 @@ fn a_transfer_sets_the_end_of_the_plan_and_a_guard_refuses_a_command_that_has_mi
     let mut deletes = |name, revision| {
         let guard = ScheduleGuard { name: NameHash::of_schedule(name), revision };
         let forget = Command::Forget { topic: "t".to_string(), schedule: "s".to_string() };
-        let body = Encoding { guard: Some(guard), ..Encoding::from(Form::Tagged) }.encode(forget);
+        let body = Encoding { guard: Some(guard), ..Encoding::default() }.encode(forget);
         let moment = fixture.moment();
         fixture.state.apply(body.as_slice(), 0, moment).is_ok()
     };

@@ -15,7 +15,6 @@ use crate::events::{
 };
 use crate::kernel::runs::Tuning;
 use crate::kernel::runs::tests::twins::Twins;
-use crate::model::Form;
 use crate::types::{Nanos, Op, Prng, Timestamp};
 
 struct Users {
@@ -156,8 +155,7 @@ impl Users {
     }
 }
 
-pub(super) const TAGGED: Encoding =
-    Encoding { form: Form::Tagged, topic_id: None, guard: None, revision_max: None };
+pub(super) const TAGGED: Encoding = Encoding { topic_id: None, guard: None, revision_max: None };
 
 pub(super) fn body(command: EventsCommand) -> Vec<u8> {
     TAGGED.encode(command).as_slice().to_vec()

@@ -153,9 +153,9 @@ impl<A: ChrApplication> Group<A> {
         }
         match least.filter(|(_, known)| *known < Some(to)) {
             None => Ok(()),
-            Some((node, None)) => declined(format!(
-                "node {node} has not said which schema it knows, as no build of protocol version 1 does"
-            )),
+            Some((node, None)) => {
+                declined(format!("node {node} has not said which schema it knows: start it"))
+            }
             Some((node, Some(known))) => {
                 declined(format!("node {node} knows schema {known} at most: start a newer build there"))
             }

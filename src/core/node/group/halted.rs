@@ -5,7 +5,6 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use super::queue::Queue;
-use super::screening::Screening;
 use super::{Group, Replay};
 use crate::codec;
 use crate::consensus::Context;
@@ -44,7 +43,6 @@ impl<A: ChrApplication> Group<A> {
         self.executor.lose_state();
         self.executed.clear();
         self.queue = Queue::default();
-        self.screening = Screening::default();
         self.waking = None;
         self.runs.stop_building();
         for (client, (number, route)) in core::mem::take(&mut self.waiting) {

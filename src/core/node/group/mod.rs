@@ -6,7 +6,6 @@ pub(super) mod chunk_cursor;
 mod halted;
 mod queue;
 mod runs;
-mod screening;
 pub(super) mod state_reads;
 mod time;
 mod work;
@@ -16,8 +15,8 @@ use alloc::vec::Vec;
 
 use queue::Queue;
 use runs::GroupRuns;
-use screening::Screening;
 
+use crate::codec;
 use crate::collections::sorted::SortedMap;
 use crate::consensus::{Beat, Context, Discard, Limits, Replica};
 use crate::engine::Engine;
@@ -35,7 +34,7 @@ use crate::node::status::{ArchiveRot, GroupStatus, Role};
 use crate::types::slices::Slicer;
 use crate::types::{
     ClientId, EntryHeader, EntryKind, Epoch, GroupId, Hash, Mark, Marks, Monotonic, Nanos, NodeId, Op,
-    Quorums, RequestNumber, Timestamp, u64_of, usize_of,
+    Quorums, RequestNumber, Timestamp, View, u64_of, usize_of,
 };
 
 /// Time for which a replica may hold the floor back before it takes a snapshot that its own journal
@@ -52,11 +51,12 @@ pub(in crate::node) struct Group<A: ChrApplication> {
     executor: Executor<A>,
     /// Requests that are not in an entry yet.
     queue: Queue,
-    screening: Screening,
     /// The number and reply route of each client's queued or prepared request.
     waiting: SortedMap<ClientId, (RequestNumber, Route)>,
     /// The op of the wake-up entry that is prepared but not yet applied.
     waking: Option<Op>,
+    /// The last view in which this replica has prepared the activation of the least schema.
+    activated_in: Option<View>,
     led: bool,
     /// Time since which this replica has kept other members from freeing journal segments.
     holds_floor_since: Option<Monotonic>,
@@ -122,9 +122,9 @@ impl<A: ChrApplication> Group<A> {
             comparison: Comparison::new(checkpoint(&executor)),
             executor,
             queue: Queue::default(),
-            screening: Screening::default(),
             waiting: SortedMap::new(),
             waking: None,
+            activated_in: None,
             led: false,
             holds_floor_since: None,
             known_release: None,
@@ -341,8 +341,6 @@ impl<A: ChrApplication> Group<A> {
         let in_flight = before.is_some_and(|(number, _)| number == command.number);
         if in_flight {
             marks.hit(Mark::RetryUnderWay);
-        } else if self.executor.needs_screening(&command) {
-            self.screening.queue.push(command);
         } else {
             self.queue.push(command);
         }
@@ -399,7 +397,7 @@ impl<A: ChrApplication> Group<A> {
             marks.hit(Mark::OutboxFull);
             return Some(Answer::Busy);
         }
-        if u64_of(self.queue.len() + self.screening.queue.len()) >= u64::from(limits.queue_requests_max) {
+        if u64_of(self.queue.len()) >= u64::from(limits.queue_requests_max) {
             marks.hit(Mark::QueueFull);
             return Some(Answer::Busy);
         }
@@ -438,10 +436,17 @@ impl<A: ChrApplication> Group<A> {
     }
 
     fn has_work(&self) -> bool {
-        if self.screening.is_waiting() {
-            return self.has_applied_head();
-        }
-        self.side_effects.wants_to_report() || self.may_take_batch() || self.runs.has_work()
+        self.side_effects.wants_to_report()
+            || self.may_take_batch()
+            || self.runs.has_work()
+            || self.owes_activation()
+    }
+
+    /// Returns true if the next entry of this primary must activate the application's least schema.
+    ///
+    /// An earlier activation may be in the log and not yet applied. A second one changes nothing.
+    fn owes_activation(&self) -> bool {
+        self.executor.lacks_least_schema() && self.activated_in != Some(self.replica.views().0)
     }
 
     fn may_take_batch(&self) -> bool {
@@ -450,13 +455,12 @@ impl<A: ChrApplication> Group<A> {
 
     /// Returns the consensus time at which this primary must prepare a wake-up entry.
     pub(in crate::node) fn wakeup(&self) -> Option<Timestamp> {
-        let is_held = self.runs.holds_timers() || self.screening.holds_timers();
-        let is_idle = self.waking.is_none() && self.halted.is_none() && !is_held;
+        let is_idle = self.waking.is_none() && self.halted.is_none() && !self.runs.holds_timers();
         let may_wake = is_idle && self.replica.leads() && !self.awaits_handshake();
         if may_wake { self.executor.next_wakeup() } else { None }
     }
 
-    /// Prepares at most one entry. In order of priority: a due wake-up, screened commands, side effect
+    /// Prepares at most one entry. In order of priority: the least schema, a due wake-up, side effect
     /// outcomes, a change of a run, or a batch of queued commands.
     pub(in crate::node) fn propose(&mut self, ctx: &mut Context<'_>, pace: Pace) {
         if self.halted.is_some() || self.is_paused() {
@@ -475,22 +479,24 @@ impl<A: ChrApplication> Group<A> {
             ctx.marks.hit(Mark::ClockHeldBack);
             return;
         };
+        if self.owes_activation() {
+            // Every peer supports this schema, so no member has to report it.
+            let payload = codec::encode(&self.executor.least_schema()).into();
+            self.replica.propose_entry(ctx, time, EntryKind::Activation, payload);
+            self.activated_in = Some(self.replica.views().0);
+            return;
+        }
         if self.wakeup().is_some_and(|at| at <= time) {
             self.waking = Some(self.replica.propose_entry(ctx, time, EntryKind::Wakeup, bytes::Bytes::new()));
             self.note_wakeup(ctx.now.monotonic, time);
-            self.screening.note_wakeup();
             return;
         }
-        if self.screening.is_waiting() {
-            if !self.has_applied_head() {
-                return;
-            }
-            self.screen(ctx.limits, time);
-        } else if self.side_effects.wants_to_report() {
+        if self.side_effects.wants_to_report() {
             let payload = self.side_effects.report(pace);
             self.replica.propose_entry(ctx, time, EntryKind::SideEffects, payload);
             return;
-        } else if self.propose_run_change(ctx, time) || !self.may_take_batch() {
+        }
+        if self.propose_run_change(ctx, time) || !self.may_take_batch() {
             return;
         }
         let Some(batch) = self.queue.take_batch(ctx.limits) else { return };
@@ -503,7 +509,7 @@ impl<A: ChrApplication> Group<A> {
 
     /// Returns the size of the queued commands in bytes.
     pub(in crate::node) fn queued_bytes(&self) -> usize {
-        self.queue.bytes() + self.screening.queue.bytes()
+        self.queue.bytes()
     }
 
     /// Applies committed entries and answers the clients that wait for them. Redirects waiting
@@ -615,8 +621,7 @@ impl<A: ChrApplication> Group<A> {
         if !self.queue.is_empty() {
             marks.hit(Mark::QueueTurnedAway);
         }
-        let unscreened = core::mem::take(&mut self.screening).queue.take_all();
-        for command in self.queue.take_all().into_iter().chain(unscreened) {
+        for command in self.queue.take_all() {
             if let Some((number, route)) = self.waiting.remove(&command.client) {
                 let reply = self.reply(command.client, number, answer.clone());
                 effects.push(NodeEffect::Reply { route, reply });

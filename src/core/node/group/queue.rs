@@ -1,7 +1,6 @@
 //! The queue of client commands that wait on the primary to be batched into a log entry.
 
 use alloc::collections::VecDeque;
-use alloc::vec::Vec;
 
 use bytes::Bytes;
 
@@ -46,21 +45,6 @@ impl Queue {
             self.commands.drain(..count).for_each(|command| batch.push(&command));
             batch.finish()
         })
-    }
-
-    /// Removes the commands that [`Self::take_batch`] would take.
-    pub(super) fn take_commands(&mut self, limits: &Limits) -> Vec<Command> {
-        let (count, bytes) = self.measure_batch(limits);
-        self.bytes -= bytes;
-        self.commands.drain(..count).collect()
-    }
-
-    /// Puts commands before all others.
-    pub(super) fn prepend(&mut self, commands: Vec<Command>) {
-        for command in commands.into_iter().rev() {
-            self.bytes += batched_bytes(&command);
-            self.commands.push_front(command);
-        }
     }
 
     /// Returns the number of commands in the next batch, and their size.
