@@ -202,7 +202,8 @@ impl<A: ChrApplication> Runtime<A> {
         let timeout = Duration::from_nanos(config.node.timeouts.attempt.as_nanos());
         let webhooks = Webhooks::new(config.node.cluster, config.webhooks, timeout, wake.clone())
             .map_err(io("start webhooks"))?;
-        let (profile, roster) = (profile_of(&directory), Roster::load(directory.path()));
+        let profile = profile_of(&directory);
+        let roster = Roster::load(directory.path());
         let anchor = ClockAnchor::load(directory.path());
         let tokens = config.nodes.tokens().clone();
         let gate = Gate::load(directory.path(), config.node.node, tokens, status.rights().clone())
@@ -214,7 +215,8 @@ impl<A: ChrApplication> Runtime<A> {
         let mut entropy = [0; 32];
         getrandom::fill(&mut entropy).map_err(RuntimeError::Entropy)?;
         let identity = Greeting { cluster: config.node.cluster, node: config.node.node };
-        let (now, broker) = (Instant::now(), status.local_queue());
+        let now = Instant::now();
+        let broker = status.local_queue();
         broker.attach(wake.clone());
         let clients = Clients::new(identity, config.clients_max, config.nodes.tls().cloned());
         Ok(Self {
@@ -440,7 +442,7 @@ impl<A: ChrApplication> Runtime<A> {
         let mut inbox = std::mem::take(&mut self.inbox);
         self.disk.poll(&mut inbox.disk);
         self.peers.receive(&mut self.scratch, &mut inbox.messages, Instant::now());
-        self.gate.refresh(self.peers.has_link_without_tokens());
+        self.gate.refresh();
         if !self.gate.members().are_known() {
             // The node may have finished its recovery since the last status.
             self.follow_members(&self.report());
@@ -567,7 +569,8 @@ impl<A: ChrApplication> Runtime<A> {
 
     fn report(&self) -> StatusReport {
         // The configuration may still name a node that was decommissioned.
-        let (mut peers, listed) = (self.peers.report(), &self.roster.nodes);
+        let mut peers = self.peers.report();
+        let listed = &self.roster.nodes;
         peers.retain(|peer| peer.linked || listed.is_empty() || listed.contains_key(&NodeId::new(peer.node)));
         let report = StatusReport::of(self.identity.cluster, self.identity.node, &self.node, peers);
         StatusReport { endpoints: self.status.endpoints(), ..report }
@@ -580,8 +583,9 @@ impl<A: ChrApplication> Runtime<A> {
     fn security_report(&self) -> SecurityReport {
         let tls = self.peers.tls();
         let expires = tls.and_then(NodeTls::expires).and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+        let mode = tls.map_or(TlsMode::Off, NodeTls::mode);
         SecurityReport {
-            node_tls: Some(tls.map_or(TlsMode::Off, NodeTls::mode).name().to_owned()),
+            node_tls: Some(mode.name().to_owned()),
             tls_peers: self.peers.linked_over_tls(),
             certificate_expires: expires.map(|since| since.as_secs()),
             warnings: self
@@ -590,7 +594,7 @@ impl<A: ChrApplication> Runtime<A> {
                 .cloned()
                 .chain(tls.into_iter().flat_map(NodeTls::warnings))
                 .chain(self.status.history_warning())
-                .chain(self.gate.warnings().filter(|_| tls.is_none_or(|tls| tls.mode() != TlsMode::Require)))
+                .chain(if mode == TlsMode::Require { None } else { self.gate.warning() })
                 .collect(),
         }
     }

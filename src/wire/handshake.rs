@@ -1,4 +1,4 @@
-//! The peer handshake since version 5, in which two nodes compare their consensus protocols.
+//! The peer handshake, in which two nodes agree on a version and compare their consensus protocols.
 //!
 //! ```text
 //! dialler  -- HELLO, its newest version --------->  acceptor
@@ -7,8 +7,7 @@
 //! ```
 //!
 //! Only the header of a hello carries a number above 4, so `ProtocolVersion` has no variant for it.
-//! An older node reads such a hello as one of its own version and answers in that version. Below
-//! version 5, no profiles follow.
+//! A node that is offered less than `PeerProtocol::OLDEST` sends a `REFUSAL` in place of its profile.
 
 use chronon_core::codec::frame::{FRAME_HEADER_BYTES, ProtocolVersion};
 use chronon_core::codec::wire::{DecodeDerive, EncodeDerive};
@@ -18,12 +17,10 @@ use crate::protocol::{HELLO, Hello, write_one};
 
 /// Frame kind of [`Profile`].
 pub const PROFILE: u16 = 16;
-/// Frame kind of a batch of peer messages since version 6.
-pub const TAGGED_MESSAGES: u16 = 20;
-/// Frame kind of a peer's node token, since version 6.
+/// Frame kind of a peer's node token.
 pub const NODE_TOKEN: u16 = 22;
-/// The first version of the handshake that has profiles, and of the nodes that know Raft.
-pub const PROFILE_VERSION: u16 = 5;
+/// The version of a hello that only asks who listens at an address. It gets an answer, but never a link.
+pub const PROBE_VERSION: u16 = 5;
 
 /// A node's consensus settings.
 #[derive(Clone, Debug, Default, Eq, PartialEq, EncodeDerive, DecodeDerive)]
@@ -40,10 +37,10 @@ pub struct Profile {
 #[non_exhaustive]
 pub enum Incompatible {
     #[error(
-        "node {peer} runs a release without Raft (peer protocol {version}), and group {group} uses Raft; \
-         upgrade node {peer} and format it like this node, or format every node with --consensus vsr"
+        "node {peer} runs a release before 0.3.0 (peer protocol {version}), with which later builds do not link; \
+         stop all nodes and start the new build, or first upgrade the cluster to 0.3.0"
     )]
-    NoRaft { peer: NodeId, version: u16, group: GroupId },
+    TooOld { peer: NodeId, version: u16 },
     #[error(
         "node {peer} was formatted with {theirs} for group {group}, and this node with {own}; format the \
          newer of the two again, with the --consensus and --consensus-group flags of the cluster"
@@ -52,14 +49,6 @@ pub enum Incompatible {
 }
 
 impl Profile {
-    /// Checks a peer whose `version` has no profiles.
-    pub fn check_older(&self, peer: NodeId, version: ProtocolVersion) -> Result<(), Incompatible> {
-        match self.groups.iter().find(|(_, protocol)| *protocol != Protocol::Vsr) {
-            Some(&(group, _)) => Err(Incompatible::NoRaft { peer, version: version.number(), group }),
-            None => Ok(()),
-        }
-    }
-
     /// Checks that every group that both nodes have runs the same protocol on both.
     pub fn check(&self, peer: NodeId, other: &Self) -> Result<(), Incompatible> {
         self.groups.iter().try_for_each(|&(group, own)| {
@@ -69,16 +58,6 @@ impl Profile {
             }
         })
     }
-}
-
-/// Appends a hello that offers to exchange profiles.
-pub fn write_hello(hello: &Hello, out: &mut Vec<u8>) {
-    write_offer(PROFILE_VERSION, hello, out);
-}
-
-/// Returns true if the hello at the start of `stream` offers to exchange profiles.
-pub fn offers_profile(stream: &[u8]) -> bool {
-    offered_version(stream).is_some_and(|version| version >= PROFILE_VERSION)
 }
 
 /// Appends a hello that offers the versions up to `version`.

@@ -6,8 +6,9 @@
 //!   dialler  -- HELLO --------------->  acceptor
 //!   dialler  <-------------- HELLO ---  acceptor      (also on rejection, so both can log why)
 //!            <== PROFILE ==============>                (kind 16; see `handshake`)
-//!            <== LISTENING ============>                (since version 3; once, at the start)
-//!            <== MESSAGES, many / frame ==>             (kind 20 since version 6; see `handshake`)
+//!            <== LISTENING ============>                (once, at the start)
+//!            <== NODE_TOKEN ===========>                (once, at the start)
+//!            <== MESSAGES, many / frame ==>
 //!
 //! native requests (port 9100)
 //!   client   -- CREDENTIAL ---------->                (only inside TLS; the client then waits)
@@ -29,8 +30,7 @@
 //! Either port may run inside TLS. A node that does not admit a connection sends one `REFUSAL`.
 //!
 //! The protocol version is in the header of every frame, so there is none in the bodies. Two nodes
-//! use the version of the older one. Clients always use version 1, because their messages have not
-//! changed since.
+//! agree on theirs in the hellos. Clients always use version 1.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
@@ -46,8 +46,8 @@ pub const CLIENTS: ProtocolVersion = ProtocolVersion::V1;
 
 /// Frame kind of [`Hello`], sent in both directions on a new peer link.
 pub const HELLO: u16 = 1;
-/// Frame kind of a batch of `Message`s between peers.
-pub const MESSAGES: u16 = 2;
+/// Frame kind of a batch of messages between peers. Releases before 0.3.0 used kind 2, which stays unassigned.
+pub const MESSAGES: u16 = 20;
 /// Frame kind of [`Greeting`], which a node sends to every client that connects.
 pub const GREETING: u16 = 3;
 /// Frame kind of a batch of client `Request`s.

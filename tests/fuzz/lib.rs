@@ -11,10 +11,9 @@ use std::process::ExitCode;
 use std::str::FromStr;
 
 use bytes::BytesMut;
-use chronon_core::codec::frame::{ProtocolVersion, read_frame};
+use chronon_core::codec::frame::read_frame;
 use chronon_core::codec::{decode, encode, wire};
-use chronon_core::node::versions::{Worded, read_messages};
-use chronon_core::node::{PeerMessage, PeerProtocol, Reply, Request, decode_frame, for_frame};
+use chronon_core::node::{PeerMessage, Reply, Request, decode_frame, for_frame};
 use chronon_core::types::{Entry, EntryHeader};
 pub use disk::{chunks, directories};
 pub use histories::histories;
@@ -30,7 +29,6 @@ pub fn frames(data: &[u8]) {
         assert!(stream.len() < before, "a frame takes its bytes from the stream");
         before = stream.len();
         messages(&frame.body);
-        is_canonical_in(frame.version, &frame.body);
     }
     assert_eq!(stream.len(), before, "a failed read must consume nothing");
 }
@@ -48,21 +46,13 @@ pub fn messages(data: &[u8]) {
 
 /// Checks that tagged peer messages encode back to the same bytes, or to fewer with the same meaning.
 fn loses_only_skipped_fields(data: &[u8]) {
-    let protocol = PeerProtocol::NEWEST;
-    let Ok(messages) = decode_frame(protocol, data) else { return };
+    let Ok(messages) = decode_frame(data) else { return };
     let meaning = format!("{messages:?}");
-    let items: Vec<_> = messages.into_iter().filter_map(|message| for_frame(protocol, message)).collect();
+    let items: Vec<_> = messages.into_iter().map(for_frame).collect();
     let bytes = encode(&items);
     assert!(bytes == data || bytes.len() < data.len(), "{meaning}");
-    let decoded = decode_frame(protocol, &bytes).expect("the decoder reads what the encoder writes");
+    let decoded = decode_frame(&bytes).expect("the decoder reads what the encoder writes");
     assert_eq!(format!("{decoded:?}"), meaning);
-}
-
-/// Checks that peer messages of this protocol version encode back to the same bytes.
-fn is_canonical_in(version: ProtocolVersion, data: &[u8]) {
-    let Ok(messages) = read_messages(version, data) else { return };
-    let again: Vec<_> = messages.iter().map(|message| Worded(version, message)).collect();
-    assert_eq!(encode(&again), data, "{version:?} {messages:?}");
 }
 
 fn is_canonical<T>(data: &[u8])

@@ -22,17 +22,17 @@ use super::BODY_BYTES_MAX;
 /// Size of a frame's header, in bytes.
 pub const FRAME_HEADER_BYTES: usize = 20;
 
-/// The protocol versions that this build supports. The version determines the encoding of a frame's
-/// body.
+/// The versions that a frame's header may state. Clients write 1, and peers 4. Only a hello states a higher number,
+/// which is a `PeerProtocol`.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum ProtocolVersion {
-    /// The initial version.
+    /// The version of the requests protocol.
     V1,
-    /// Heartbeats carry the newest schema that the sender supports.
+    /// No node writes it.
     V2,
-    /// Nodes exchange the addresses on which they serve clients.
+    /// No node writes it.
     V3,
-    /// Replicas compare their digests.
+    /// The version of the frames on a peer link.
     V4,
 }
 

@@ -62,7 +62,7 @@ pub struct Heartbeat {
     pub flush: u64,
     /// True if the sender's disk is full.
     pub full: bool,
-    /// The latest schema that the sender's build supports. `None` under protocol version 1.
+    /// The latest schema that the sender's build supports. A node always states it.
     pub schema: Option<Schema>,
     /// The sender's clock readings.
     pub clock: ClockBeat,

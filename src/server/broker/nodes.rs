@@ -15,6 +15,7 @@ use chronon_core::codec::wire::Decode;
 use chronon_core::node::Reply;
 use chronon_core::types::NodeId;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 
 use super::handle::{Outbox, feed};
@@ -22,7 +23,7 @@ use crate::net::address_book::AddressBook;
 use crate::net::connection::set_user_timeout;
 use crate::net::link::Link;
 use crate::net::local::LocalQueue;
-use crate::net::tls::{NodeTls, dial};
+use crate::net::tls::{NodeTls, Stream, dial};
 use chronon_wire::protocol::{
     CLIENTS, GREETING, LookUp, ORDER, ORDER_IN_EPOCH, REFUSAL, REPLIES, STATUS_ANSWER, STATUS_QUESTION,
     read_refusal, write_one,
@@ -90,7 +91,8 @@ impl Nodes {
         if std::mem::replace(&mut self.trust_epoch, trust_epoch) != trust_epoch {
             self.links.clear();
         }
-        let (links, driver) = (Arc::clone(self.links.entry(to).or_default()), self.driver.clone());
+        let links = Arc::clone(self.links.entry(to).or_default());
+        let driver = self.driver.clone();
         let addresses = matches!(request, NodeRequest::Status).then(|| self.addresses.clone());
         tokio::spawn(async move {
             // The broker keeps the same timeout, and needs no answer after it.
@@ -167,9 +169,12 @@ impl Links {
 
 impl Target {
     async fn link(&self) -> io::Result<Link> {
-        dial(self.node, self.address, self.book.tls(), self.book.credential_for(self.node), set_user_timeout)
-            .await
-            .map(Link::over)
+        self.dial(set_user_timeout).await.map(Link::over)
+    }
+
+    async fn dial(&self, prepare: fn(&TcpStream) -> io::Result<()>) -> io::Result<Box<dyn Stream>> {
+        let credential = self.book.tokens().credential_for(self.node);
+        dial(self.node, self.address, self.book.tls(), credential, prepare).await
     }
 }
 
@@ -180,11 +185,7 @@ async fn ask_admin(target: &Target, frame: &[u8]) -> io::Result<NodeReply> {
 
 /// Sends a frame over a new connection, and decodes the first frame of kind `answer`.
 async fn ask<T: Decode<()>>(target: &Target, frame: &[u8], answer: u16) -> io::Result<T> {
-    let mut stream =
-        dial(target.node, target.address, target.book.tls(), target.book.credential_for(target.node), |_| {
-            Ok(())
-        })
-        .await?;
+    let mut stream = target.dial(|_| Ok(())).await?;
     stream.write_all(frame).await?;
     stream.flush().await?;
     let mut incoming = BytesMut::new();

@@ -1,7 +1,7 @@
 //! Tracks the address on which each node accepts client requests. A configured address overrides
 //! the one that a node announces.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -19,8 +19,6 @@ pub struct AddressBook {
     announced: Arc<Mutex<BTreeMap<NodeId, SocketAddr>>>,
     tls: Option<NodeTls>,
     tokens: NodeTokens,
-    /// The peers whose last link was to a release that takes no credential without TLS.
-    old_peers: Arc<Mutex<BTreeSet<NodeId>>>,
     pub(super) may_have_moved: bool,
 }
 
@@ -32,7 +30,6 @@ impl AddressBook {
             announced: Arc::default(),
             tls: None,
             tokens: NodeTokens::default(),
-            old_peers: Arc::default(),
             may_have_moved: false,
         }
     }
@@ -56,21 +53,6 @@ impl AddressBook {
 
     pub(crate) fn tokens(&self) -> &NodeTokens {
         &self.tokens
-    }
-
-    pub(super) fn note_release(&self, peer: NodeId, takes_tokens: bool) {
-        let mut old_peers = self.old_peers.lock().unwrap_or_else(PoisonError::into_inner);
-        if takes_tokens {
-            old_peers.remove(&peer)
-        } else {
-            old_peers.insert(peer)
-        };
-    }
-
-    /// Returns the credential with which a broker reaches a node without TLS.
-    pub(crate) fn credential_for(&self, node: NodeId) -> Option<String> {
-        let is_old = self.old_peers.lock().unwrap_or_else(PoisonError::into_inner).contains(&node);
-        (!is_old).then(|| self.tokens.credential_for(node))
     }
 
     /// Returns a node's address, if known.
@@ -138,7 +120,9 @@ mod tests {
 
     #[test]
     fn a_configured_address_takes_precedence() {
-        let (one, two, three) = (NodeId::new(1), NodeId::new(2), NodeId::new(3));
+        let one = NodeId::new(1);
+        let two = NodeId::new(2);
+        let three = NodeId::new(3);
         let book = AddressBook::new(BTreeMap::from([(one, at("10.0.0.1:1")), (two, at("10.0.0.2:1"))]));
         assert_eq!(book.find(three), None);
         for node in [two, three] {

@@ -87,7 +87,6 @@ mod tests {
     use super::{BLOCK_BYTES, BulkReader, BytesMut, LoneEntry, PeerFrame};
 
     const GROUP: GroupId = GroupId::new(7);
-    const PROTOCOL: PeerProtocol = PeerProtocol::NEWEST;
 
     /// Returns an entry in a message of each protocol.
     fn messages(payload_bytes: usize) -> [PeerMessage; 2] {
@@ -120,17 +119,17 @@ mod tests {
     }
 
     fn encoded(messages: &[PeerMessage]) -> Vec<u8> {
-        codec::encode(&Vec::from_iter(messages.iter().map(|message| for_frame(PROTOCOL, message.clone()))))
+        codec::encode(&Vec::from_iter(messages.iter().cloned().map(for_frame)))
     }
 
     #[test]
     fn large_entries_arrive_aligned_and_in_order_wherever_the_reads_end() {
         let sent = [10, 70_000, 20_000, 65_536, 10].map(messages).concat();
         let mut stream = Vec::new();
-        let mut packer = Packer::new(PROTOCOL.frame_version(), 0);
+        let mut packer = Packer::new(PeerProtocol::FRAME_VERSION, 0);
         for message in &sent {
             let push = if LoneEntry::is_in(message) { Packer::push_alone } else { Packer::push };
-            assert!(push(&mut packer, &for_frame(PROTOCOL, message.clone()).unwrap(), &mut stream));
+            assert!(push(&mut packer, &for_frame(message.clone()), &mut stream));
         }
         packer.finish(&mut stream);
 
@@ -145,7 +144,7 @@ mod tests {
                 buffer.extend_from_slice(rest.split_off(..room.min(read_bytes).min(rest.len())).unwrap());
                 while let Some(PeerFrame { frame, lone_entry }) = reader.next_frame(&mut shared).unwrap() {
                     let Some(entry) = lone_entry else {
-                        received.extend(decode_frame(PROTOCOL, &frame.body).unwrap());
+                        received.extend(decode_frame(&frame.body).unwrap());
                         continue;
                     };
                     assert_eq!(frame.body[entry.payload_start()..].as_ptr().addr() % BLOCK_BYTES, 0);

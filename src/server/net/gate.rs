@@ -23,8 +23,6 @@ pub(crate) struct Gate {
     tokens: NodeTokens,
     rights: Rights,
     is_protected: bool,
-    /// True while a linked peer runs a release whose broker presents no credential.
-    has_old_peer: bool,
 }
 
 impl Gate {
@@ -42,7 +40,7 @@ impl Gate {
             read => Some(read?),
         };
         rights.remember(stored.is_some());
-        let gate = Self { file, node, tokens, rights, is_protected: stored.is_some(), has_old_peer: false };
+        let gate = Self { file, node, tokens, rights, is_protected: stored.is_some() };
         if !stored.is_some_and(|token| gate.tokens.note(node, token.trim())) {
             gate.tokens.note(node, &NodeTokens::draw().map_err(|error| io::Error::other(error.to_string()))?);
             if gate.is_protected {
@@ -53,8 +51,7 @@ impl Gate {
     }
 
     /// Follows the broker's knowledge of access control.
-    pub(crate) fn refresh(&mut self, has_old_peer: bool) {
-        self.has_old_peer = has_old_peer;
+    pub(crate) fn refresh(&mut self) {
         let is_on = self.rights.is_protected();
         if std::mem::replace(&mut self.is_protected, is_on) != is_on {
             self.rights.remember(is_on);
@@ -67,7 +64,7 @@ impl Gate {
     }
 
     pub(super) fn asks(&self) -> bool {
-        self.is_protected && !self.has_old_peer
+        self.is_protected
     }
 
     /// Starts to judge the credential that a client has sent.
@@ -78,10 +75,9 @@ impl Gate {
         self.rights.ask(client.address(), client.layer().identity(), credential)
     }
 
-    /// Returns the warnings for a node that does not require TLS.
-    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
-        let open = [OPEN_PEER_PORT].into_iter().chain(self.has_old_peer.then_some(OPEN_REQUESTS_PORT));
-        open.filter(|_| self.is_protected).map(str::to_owned)
+    /// Returns the warning for a node that does not require TLS.
+    pub(crate) fn warning(&self) -> Option<String> {
+        self.is_protected.then(|| OPEN_PEER_PORT.to_owned())
     }
 
     fn store(&self) {
@@ -102,5 +98,3 @@ impl Gate {
 const FILE: &str = "node-token";
 pub(crate) const OPEN_PEER_PORT: &str = "the peer port is still open, so whoever reaches it can pose as a node and \
     bypass access control; run `chronon tls init`, and require TLS with `node_certificate`, `node_key` and `node_ca`";
-const OPEN_REQUESTS_PORT: &str =
-    "the requests port is still open, because a peer runs an earlier release; upgrade it";

@@ -3,7 +3,6 @@
 use std::io;
 
 use chronon_core::codec;
-use chronon_core::node::PeerProtocol;
 use chronon_core::types::NodeId;
 use chronon_wire::handshake::{Incompatible, offered_version};
 use chronon_wire::protocol::{HELLO, Hello, REFUSAL, read_refusal};
@@ -21,8 +20,8 @@ pub(super) enum HelloError {
     #[error(transparent)]
     Incompatible(#[from] Incompatible),
     #[error(
-        "it closed the connection during the TLS handshake; if it runs a release without TLS, upgrade it, or \
-         set node_tls = \"prefer\" here"
+        "it closed the connection during the TLS handshake; if it runs release 0.1.0, stop all nodes and \
+         start the new build, or first upgrade the cluster to 0.3.0"
     )]
     NoHandshake,
     #[error("it announces an unusable RaftService: {0}")]
@@ -55,7 +54,8 @@ impl HelloError {
         )
     }
 
-    /// A node with TLS off answers a handshake with a refusal. One of an older release hangs up.
+    /// A node with TLS off answers a handshake with a refusal. Release 0.1.0 hangs up, and states its version only
+    /// in plain TCP.
     pub(super) fn shows_no_tls(&self) -> bool {
         match self {
             Self::Connection(ConnectionError::Tls(TlsFailure::Protocol(error))) => is_plain_text(error),
@@ -64,16 +64,23 @@ impl HelloError {
     }
 }
 
-/// Returns the hello of a new connection, once it has arrived, and the newest protocol of both sides.
+/// A hello, with the newest version of the peer protocol that its sender supports.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Offer {
+    pub hello: Hello,
+    pub version: u16,
+}
+
+/// Returns the hello of a new connection, once it has arrived.
 pub(super) fn read_hello(
     connection: &mut Connection,
     scratch: &mut [u8],
-) -> Result<Option<(PeerProtocol, Hello)>, ConnectionError> {
+) -> Result<Option<Offer>, ConnectionError> {
     // A TLS handshake has output before the hello arrives.
     let received = connection.receive(scratch).and_then(|()| connection.flush());
-    let protocol = offered_version(connection.input()).and_then(PeerProtocol::shared);
+    let version = offered_version(connection.input());
     let Some(hello) = take_frame(connection, HELLO)? else { return received.map(|()| None) };
-    Ok(Some((protocol.expect("a valid frame has a version of at least 1"), hello)))
+    Ok(Some(Offer { hello, version: version.expect("a whole frame has a version") }))
 }
 
 pub(super) fn is_hangup(error: &ConnectionError) -> bool {

@@ -3,8 +3,8 @@
 //! The node with the higher id dials, and redials with exponential backoff. A link is up once both
 //! sides have exchanged hellos with matching cluster and node ids. The dialler's hello uses its
 //! latest protocol version. The response uses the latest version that both support, and so does the
-//! link. Nodes that know Raft also compare their profiles first, and a node with a Raft group refuses
-//! a peer that has none to show. Each side then announces its address for client requests.
+//! link. A peer older than release 0.3.0 is refused. The two sides then compare their profiles, and
+//! announce their addresses for client requests and their node tokens.
 //!
 //! Over TLS, each side's certificate must name the node id of its hello. A dialler that only prefers
 //! TLS dials again in plain TCP if the other side does not answer in TLS.
@@ -18,8 +18,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use chronon_core::codec;
-use chronon_core::codec::frame::ProtocolVersion;
-use chronon_core::node::{LinkFeature, LoneEntry, PeerMessage, PeerProtocol, decode_frame, for_frame};
+use chronon_core::node::{LoneEntry, PeerMessage, PeerProtocol, decode_frame, for_frame};
 use chronon_core::types::{ClusterId, NodeId};
 use mio::event::Event;
 use mio::net::TcpStream;
@@ -28,12 +27,12 @@ use mio::{Registry, Token};
 use super::address_book::AddressBook;
 use super::bulk::PeerFrame;
 use super::connection::{Connection, ConnectionError, set_user_timeout};
-use super::hello::{HelloError, is_hangup, read_hello, take_frame};
+use super::hello::{HelloError, Offer, is_hangup, read_hello, take_frame};
 use super::log_limit::LogLimit;
 use super::peer_resolver::{PeerResolver, Place};
 use super::raft_carrier::{RaftCarrier, RaftPort};
 use super::tls::{Layer, NodeTls, Port, TlsFailure, TlsMode};
-use chronon_wire::handshake::{NODE_TOKEN, PROFILE, Profile, TAGGED_MESSAGES, write_offer};
+use chronon_wire::handshake::{Incompatible, NODE_TOKEN, PROBE_VERSION, PROFILE, Profile, write_offer};
 use chronon_wire::protocol::{Hello, LISTENING, Listening, MESSAGES, Packer, write_one};
 use chronon_wire::status::PeerReport;
 use chronon_wire::tls::Identity;
@@ -88,8 +87,8 @@ enum LinkState {
     Down { redial: Option<Instant> },
     /// Waiting for the other side's next frame of the handshake.
     Handshake { connection: Connection, deadline: Instant, awaits: Awaited },
-    /// Connected, with the protocol of this connection. The next one may find another build.
-    Up { protocol: PeerProtocol, connection: Connection },
+    /// Connected.
+    Up { connection: Connection },
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -109,13 +108,12 @@ impl Peers {
         let others = places.iter().filter(|(peer, _)| **peer != own.node);
         let links = others.map(|(peer, place)| (*peer, Link::new(place.clone(), own.node > *peer, now)));
         let links = links.collect();
-        let (unidentified, unknown_logged, failures) = Default::default();
         Self {
             own,
             links,
-            unidentified,
-            unknown_logged,
-            failures,
+            unidentified: Vec::new(),
+            unknown_logged: BTreeSet::new(),
+            failures: LogLimit::default(),
             configured: places.keys().copied().collect(),
         }
     }
@@ -141,12 +139,9 @@ impl Peers {
 
     /// Returns the peers whose link is up and uses TLS.
     pub(crate) fn linked_over_tls(&self) -> Vec<u64> {
-        let is_tls = |link: &Link| matches!(&link.state, LinkState::Up { connection, .. } if connection.layer().is_tls());
+        let is_tls =
+            |link: &Link| matches!(&link.state, LinkState::Up { connection } if connection.layer().is_tls());
         self.links.iter().filter(|(_, link)| is_tls(link)).map(|(peer, _)| peer.get()).collect()
-    }
-
-    pub(crate) fn has_link_without_tokens(&self) -> bool {
-        self.links.values().any(|link| matches!(link.state, LinkState::Up { protocol, .. } if !protocol.has(LinkFeature::NodeTokens)))
     }
 
     /// Adds a link to a node that has joined the cluster. A configured address takes precedence.
@@ -157,10 +152,12 @@ impl Peers {
         match address.parse::<Place>() {
             Ok(place) => {
                 tracing::info!(%peer, address, "a node joins");
-                let refusal =
-                    self.tls().filter(|tls| !tls.names_its_node()).map(|_| NO_NODE_CERTIFICATE.to_owned());
-                refusal.iter().for_each(|reason| tracing::error!(%peer, "peer refused: {reason}"));
-                self.links.insert(peer, Link { refusal, ..Link::new(place, self.own.node > peer, now) });
+                let mut link = Link::new(place, self.own.node > peer, now);
+                if self.tls().is_some_and(|tls| !tls.names_its_node()) {
+                    tracing::error!(%peer, "peer refused: {NO_NODE_CERTIFICATE}");
+                    link.refusal = Some(NO_NODE_CERTIFICATE.to_owned());
+                }
+                self.links.insert(peer, link);
             }
             Err(error) => {
                 tracing::warn!(%peer, address, %error, "cannot connect to a joining node: its address is invalid")
@@ -212,9 +209,9 @@ impl Peers {
     ) {
         if self.unidentified.len() >= UNIDENTIFIED_MAX {
             // The oldest makes room, so that silent connections cannot keep a real peer out.
-            let why =
+            let reason =
                 format!("{UNIDENTIFIED_MAX} connections are in their handshake, so the oldest is closed");
-            self.failures.warn(CLOSED, self.unidentified.remove(0).connection.address(), &why);
+            self.failures.warn(CLOSED, self.unidentified.remove(0).connection.address(), &reason);
         }
         let layer = Layer::Undecided { tls: self.tls().cloned(), port: Port::Peers };
         match set_user_timeout(&stream)
@@ -252,7 +249,7 @@ impl Peers {
                 LinkState::Handshake { deadline, .. } if *deadline <= now => {
                     link.lost(*peer, &self.own, &"the handshake timed out", now);
                 }
-                LinkState::Up { connection, .. } if connection.layer().is_outdated(self.own.book.tls()) => {
+                LinkState::Up { connection } if connection.layer().is_outdated(self.own.book.tls()) => {
                     link.lost(
                         *peer,
                         &self.own,
@@ -286,7 +283,7 @@ impl Peers {
     pub(crate) fn is_readable(&self) -> bool {
         let linked = self.links.values().any(|link| match &link.state {
             LinkState::Down { .. } => false,
-            LinkState::Handshake { connection, .. } | LinkState::Up { connection, .. } => {
+            LinkState::Handshake { connection, .. } | LinkState::Up { connection } => {
                 connection.is_readable()
             }
         });
@@ -360,7 +357,7 @@ impl Peers {
             let mut connection = self.unidentified.remove(index).connection;
             let address = connection.address();
             match hello.map_err(HelloError::from).and_then(|hello| self.check_hello(hello, &mut connection)) {
-                Ok((peer, protocol)) => self.adopt(peer, protocol, connection, now),
+                Ok(offer) => self.adopt(offer, connection, now),
                 Err(error @ HelloError::Unknown { found }) if !self.unknown_logged.insert(found) => {
                     tracing::debug!(%address, "peer connection closed: {error}");
                 }
@@ -372,15 +369,10 @@ impl Peers {
         }
     }
 
-    /// Validates and answers a hello. Returns the peer's id and the link's protocol.
-    fn check_hello(
-        &self,
-        hello: Option<(PeerProtocol, Hello)>,
-        connection: &mut Connection,
-    ) -> Result<(NodeId, PeerProtocol), HelloError> {
-        let Some((protocol, Hello { cluster, from, to })) = hello else {
-            return Err(ConnectionError::Closed.into());
-        };
+    /// Validates and answers a hello.
+    fn check_hello(&self, offer: Option<Offer>, connection: &mut Connection) -> Result<Offer, HelloError> {
+        let offer = offer.ok_or(ConnectionError::Closed)?;
+        let Hello { cluster, from, to } = offer.hello;
         if let Some(holder) = connection.layer().identity().filter(|holder| **holder != Identity::Node(from))
         {
             let reason = format!(
@@ -395,11 +387,10 @@ impl Peers {
             return Err(HelloError::Unknown { found: from });
         }
         let answer = Hello { cluster: own.cluster, from: own.node, to: from };
-        // An older node that will be refused gets no response either, for the same reason.
-        if protocol.has(LinkFeature::Profiles)
-            || own.profile.check_older(from, protocol.frame_version()).is_ok()
-        {
-            write_offer(protocol.number(), &answer, &mut connection.outgoing);
+        // A probe waits for the answer. Release 0.1.0 would take it for a link, and redial without backing off.
+        if offer.version >= PROBE_VERSION {
+            let version = offer.version.min(PeerProtocol::NEWEST.number());
+            write_offer(version, &answer, &mut connection.outgoing);
         }
         connection.flush()?;
         if cluster != own.cluster {
@@ -408,14 +399,15 @@ impl Peers {
         if to != own.node {
             return Err(HelloError::Address { wanted: to, own: own.node });
         }
-        Ok((from, protocol))
+        Ok(offer)
     }
 
     /// Replaces the peer's old connection, if any. A peer dials only after it has abandoned the old
     /// one.
-    fn adopt(&mut self, peer: NodeId, protocol: PeerProtocol, connection: Connection, now: Instant) {
+    fn adopt(&mut self, offer: Offer, connection: Connection, now: Instant) {
+        let peer = offer.hello.from;
         if let Some(link) = self.links.get_mut(&peer)
-            && let Err(error) = link.greeted(&self.own, peer, protocol, connection, now)
+            && let Err(error) = link.greeted(&self.own, offer, connection, now)
         {
             link.fail(peer, &self.own, &error, now);
         }
@@ -443,67 +435,63 @@ impl Link {
             falls_back: false,
             was_closed: false,
             messages: VecDeque::new(),
-            packer: Packer::new(ProtocolVersion::LATEST, MESSAGES),
+            packer: Packer::new(PeerProtocol::FRAME_VERSION, MESSAGES),
         }
     }
 
     fn connection(&mut self) -> Option<&mut Connection> {
         match &mut self.state {
             LinkState::Down { .. } => None,
-            LinkState::Handshake { connection, .. } | LinkState::Up { connection, .. } => Some(connection),
+            LinkState::Handshake { connection, .. } | LinkState::Up { connection } => Some(connection),
         }
     }
 
-    /// Continues the handshake after the hellos.
+    /// Continues the handshake after the hellos, unless the peer is too old.
     fn greeted(
         &mut self,
         own: &LocalNode,
-        peer: NodeId,
-        protocol: PeerProtocol,
+        offer: Offer,
         mut connection: Connection,
         now: Instant,
     ) -> Result<(), HelloError> {
-        if protocol.has(LinkFeature::Profiles) {
-            // Sent at once, so that a refused peer learns the reason too.
-            write_one(protocol.frame_version(), PROFILE, &own.profile, &mut connection.outgoing);
-            connection.flush()?;
-            let awaits = Awaited::Profile(protocol);
-            self.state = LinkState::Handshake { connection, deadline: now + HELLO_WAIT, awaits };
-        } else {
-            own.profile.check_older(peer, protocol.frame_version())?;
-            self.up(own, peer, protocol, connection);
-        }
+        let Some(protocol) = PeerProtocol::shared(offer.version) else {
+            let error = Incompatible::TooOld { peer: offer.hello.from, version: offer.version };
+            // Release 0.2.0 logs the reason, so the operator finds it on either node.
+            connection.refuse(TlsFailure::Refusal(error.to_string()));
+            return Err(error.into());
+        };
+        // Sent at once, so that a refused peer learns the reason too.
+        write_one(PeerProtocol::FRAME_VERSION, PROFILE, &own.profile, &mut connection.outgoing);
+        connection.flush()?;
+        let awaits = Awaited::Profile(protocol);
+        self.state = LinkState::Handshake { connection, deadline: now + HELLO_WAIT, awaits };
         Ok(())
     }
 
     fn up(&mut self, own: &LocalNode, peer: NodeId, protocol: PeerProtocol, mut connection: Connection) {
         let address = connection.address();
         let tls = connection.layer().is_tls();
-        tracing::info!(%peer, %address, protocol = protocol.message_version(), tls, "peer link is up");
-        let version = protocol.frame_version();
-        let kind = if protocol.has(LinkFeature::TaggedMessages) { TAGGED_MESSAGES } else { MESSAGES };
-        self.packer = Packer::new(version, kind);
+        tracing::info!(%peer, %address, protocol = protocol.number(), tls, "peer link is up");
+        let version = PeerProtocol::FRAME_VERSION;
+        self.packer = Packer::new(version, MESSAGES);
         self.messages.clear();
         self.pause = PAUSE_MIN;
         self.outage_logged = false;
         self.refusal = None;
-        if protocol.has(LinkFeature::RequestAddresses) {
-            write_one(version, LISTENING, &Listening::at(own.requests), &mut connection.outgoing);
-        }
-        own.book.note_release(peer, protocol.has(LinkFeature::NodeTokens));
-        if let Some(token) = own.book.tokens().of(own.node).filter(|_| protocol.has(LinkFeature::NodeTokens))
-        {
+        write_one(version, LISTENING, &Listening::at(own.requests), &mut connection.outgoing);
+        if let Some(token) = own.book.tokens().of(own.node) {
             write_one(version, NODE_TOKEN, &token, &mut connection.outgoing);
         }
-        self.state = LinkState::Up { protocol, connection };
+        self.state = LinkState::Up { connection };
     }
 
     fn dial(&mut self, own: &LocalNode, peer: NodeId, token: Token, registry: &Registry, now: Instant) {
         let address =
             self.place.address().ok_or_else(|| io::Error::other("its host name has not been resolved yet"));
-        let layer = match own.book.tls().filter(|_| !std::mem::take(&mut self.falls_back)) {
-            Some(tls) => Layer::dialling(tls, peer).map_err(io::Error::other),
-            None => Ok(Layer::Plain),
+        let falls_back = std::mem::take(&mut self.falls_back);
+        let layer = match own.book.tls() {
+            Some(tls) if !falls_back => Layer::dialling(tls, peer).map_err(io::Error::other),
+            Some(_) | None => Ok(Layer::Plain),
         };
         match address.and_then(|address| Connection::dial(address, layer?, token, registry)) {
             Ok(mut connection) => {
@@ -521,13 +509,15 @@ impl Link {
         let may_fall_back = own.book.tls().is_some_and(|tls| tls.mode() != TlsMode::Require);
         if may_fall_back && error.shows_no_tls() && matches!(self.state, LinkState::Handshake { .. }) {
             tracing::debug!(%peer, "the peer does not answer in TLS, so it is dialled in plain TCP");
-            (self.falls_back, self.state) = (true, LinkState::Down { redial: Some(now) });
+            self.falls_back = true;
+            self.state = LinkState::Down { redial: Some(now) };
             return;
         }
         let reason = error.to_string();
         if error.is_refusal() && self.refusal.as_ref() != Some(&reason) {
             tracing::error!(%peer, address = %self.place, "peer refused: {reason}");
-            (self.refusal, self.outage_logged) = (Some(reason), true);
+            self.refusal = Some(reason);
+            self.outage_logged = true;
         }
         self.lost(peer, own, error, now);
     }
@@ -560,7 +550,8 @@ impl Link {
                 _ if connection.layer().is_dialling() && is_hangup(&error) => HelloError::NoHandshake,
                 _ => error.into(),
             });
-            let Some((protocol, hello)) = read? else { return Ok(()) };
+            let Some(offer) = read? else { return Ok(()) };
+            let hello = offer.hello;
             if hello.cluster != own.cluster {
                 return Err(HelloError::Cluster { found: hello.cluster.get(), own: own.cluster.get() });
             }
@@ -572,7 +563,7 @@ impl Link {
             }
             let down = LinkState::Down { redial: None };
             if let LinkState::Handshake { connection, .. } = std::mem::replace(&mut self.state, down) {
-                self.greeted(own, peer, protocol, connection, now)?;
+                self.greeted(own, offer, connection, now)?;
             }
         }
         if let LinkState::Handshake { ref mut connection, awaits: Awaited::Profile(protocol), .. } =
@@ -600,32 +591,25 @@ impl Link {
         now: Instant,
     ) -> Result<(), HelloError> {
         self.shake_hands(own, peer, scratch, now)?;
-        let LinkState::Up { protocol, connection } = &mut self.state else { return Ok(()) };
+        let LinkState::Up { connection } = &mut self.state else { return Ok(()) };
         let peer_ip = connection.address().ip();
         let received = connection.receive_frames(scratch, |PeerFrame { frame, lone_entry }| {
-            let layout = match frame.kind {
-                MESSAGES => frame.version.into(),
-                TAGGED_MESSAGES if protocol.has(LinkFeature::TaggedMessages) => {
-                    if let Some(message) = lone_entry.and_then(|entry| entry.into_message(&frame.body)) {
-                        messages.push((peer, message));
-                        return Ok(());
+            match frame.kind {
+                MESSAGES => match lone_entry.and_then(|entry| entry.into_message(&frame.body)) {
+                    Some(message) => messages.push((peer, message)),
+                    None => {
+                        messages.extend(decode_frame(&frame.body)?.into_iter().map(|message| (peer, message)))
                     }
-                    *protocol
-                }
+                },
                 LISTENING => {
-                    let said: Listening = codec::decode(&frame.body)?;
-                    own.book.note(peer, said.address(), peer_ip);
-                    return Ok(());
+                    let listening: Listening = codec::decode(&frame.body)?;
+                    own.book.note(peer, listening.address(), peer_ip);
                 }
                 NODE_TOKEN
                     if codec::decode::<String>(&frame.body)
-                        .is_ok_and(|token| own.book.tokens().note(peer, &token)) =>
-                {
-                    return Ok(());
-                }
+                        .is_ok_and(|token| own.book.tokens().note(peer, &token)) => {}
                 kind => return Err(ConnectionError::Kind { kind }),
-            };
-            messages.extend(decode_frame(layout, &frame.body)?.into_iter().map(|message| (peer, message)));
+            }
             Ok(())
         });
         let received =
@@ -634,16 +618,16 @@ impl Link {
     }
 
     fn flush(&mut self) -> Result<(), ConnectionError> {
-        let (messages, packer) = (&mut self.messages, &mut self.packer);
+        let messages = &mut self.messages;
+        let packer = &mut self.packer;
         match &mut self.state {
             LinkState::Down { .. } => Ok(()),
             LinkState::Handshake { connection, .. } => connection.flush(),
-            LinkState::Up { protocol, connection } => {
+            LinkState::Up { connection } => {
                 while connection.backlog() + packer.bytes() < OUTGOING_BYTES_MAX {
                     let Some(message) = messages.pop_front() else { break };
                     let push = if LoneEntry::is_in(&message) { Packer::push_alone } else { Packer::push };
-                    let Some(item) = for_frame(*protocol, message) else { continue };
-                    if !push(packer, &item, &mut connection.outgoing) {
+                    if !push(packer, &for_frame(message), &mut connection.outgoing) {
                         tracing::error!(
                             "a message to a peer exceeds the maximum frame size and was dropped, so the \
                              peer will not receive it"

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use chronon::cli::local_cluster::{CLUSTER, LocalCluster};
 use chronon::client::events::{Events, NewEvent};
-use chronon::server::protocol::{CLIENTS, HELLO, Hello, write_one};
-use chronon_core::codec::frame::ProtocolVersion;
+use chronon::server::protocol::{CLIENTS, Hello};
 use chronon_core::types::{ClusterId, NodeId};
+use chronon_wire::handshake::write_offer;
 
 use crate::common::folder::{CHRONON, Folder, log_of};
 use crate::common::launch::{cluster_of_three, nodes_of, program_after, started};
@@ -72,7 +72,7 @@ fn an_unknown_peer_is_refused_with_the_reason() {
     ];
     for (hello, words) in cases {
         let mut bytes = Vec::new();
-        write_one(ProtocolVersion::LATEST, HELLO, &hello, &mut bytes);
+        write_offer(6, &hello, &mut bytes);
         let logged = send_until_closed(&cluster, cluster.peer_address(0), &bytes);
         assert!(logged.contains(words), "{hello:?}: it logs {logged:?}");
     }

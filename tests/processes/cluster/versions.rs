@@ -6,54 +6,74 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use chronon::cli::local_cluster::LocalCluster;
-use chronon::server::protocol::{HELLO, Hello, MESSAGES, write_one};
-use chronon_core::codec::decode;
-use chronon_core::codec::frame::{Frame, ProtocolVersion, read_timeless_frame, write_frame};
-use chronon_core::node::PeerMessage;
-use chronon_core::node::versions::read_messages;
-use chronon_wire::handshake::TAGGED_MESSAGES;
+use chronon::cli::local_cluster::{CLUSTER, LocalCluster};
+use chronon::server::config::parse_cluster;
+use chronon::server::protocol::{HELLO, Hello, MESSAGES, REFUSAL};
+use chronon_core::codec::frame::{ProtocolVersion, read_timeless_frame, write_frame};
+use chronon_core::types::NodeId;
+use chronon_server::net::preflight;
+use chronon_wire::handshake::write_offer;
 
 use crate::common::folder::{CHRONON, Folder, log_of};
 use crate::support::assert_logged;
 use crate::support::peer_link::{RESTARTS, link_as};
 
-fn next_frame(stream: &mut TcpStream, incoming: &mut BytesMut) -> Frame {
-    let mut scratch = [0; 4096];
-    loop {
-        if let Some(frame) = read_timeless_frame(incoming).unwrap() {
-            return frame;
-        }
-        let read = stream.read(&mut scratch).unwrap();
-        assert!(read > 0, "the node closed the link");
-        incoming.extend_from_slice(&scratch[..read]);
+/// Greets node 2 as `node` with `version`. Returns the kinds of the frames that node 2 sends before it hangs up.
+fn greet(stream: TcpStream, node: u64, version: u16) -> Vec<u16> {
+    let mut stream = bounded(stream);
+    let hello =
+        Hello { cluster: parse_cluster(CLUSTER).unwrap(), from: NodeId::new(node), to: NodeId::new(2) };
+    let mut sent = Vec::new();
+    write_offer(version, &hello, &mut sent);
+    if node < 2 {
+        // The dialler speaks first.
+        stream.peek(&mut [0]).unwrap();
     }
+    stream.write_all(&sent).unwrap();
+    let mut received = Vec::new();
+    stream.take(4096).read_to_end(&mut received).unwrap();
+    let mut received = BytesMut::from(&received[..]);
+    std::iter::from_fn(|| read_timeless_frame(&mut received).unwrap()).map(|frame| frame.kind).collect()
 }
 
 #[test]
-fn a_node_uses_the_protocol_version_of_an_older_peer() {
+fn a_peer_older_than_0_3_0_is_refused_and_logged_once_whichever_side_dials() {
     let folder = Folder::new("versions");
-    let mut cluster = LocalCluster::format(Path::new(CHRONON), folder.path(), 2).unwrap();
-    // This test plays node 1, an older build. Node 2 connects to it.
-    let older = TcpListener::bind(cluster.peer_address(0)).unwrap();
+    let mut cluster = LocalCluster::format(Path::new(CHRONON), folder.path(), 3).unwrap();
+    let listener = TcpListener::bind(cluster.peer_address(0)).unwrap();
     cluster.start(1).unwrap();
-    let (mut stream, _) = older.accept().unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
-
-    let mut incoming = BytesMut::new();
-    let frame = next_frame(&mut stream, &mut incoming);
-    assert_eq!((frame.version, frame.kind), (ProtocolVersion::LATEST, HELLO));
-    let Hello { cluster: id, from, to } = decode(&frame.body).unwrap();
-    let mut answer = Vec::new();
-    write_one(ProtocolVersion::V1, HELLO, &Hello { cluster: id, from: to, to: from }, &mut answer);
-    stream.write_all(&answer).unwrap();
-
-    let frame = next_frame(&mut stream, &mut incoming);
-    assert_eq!((frame.version, frame.kind), (ProtocolVersion::V1, MESSAGES));
-    let messages = read_messages(ProtocolVersion::V1, &frame.body).unwrap();
-    assert!(matches!(messages[..], [PeerMessage::Heartbeat(_), ..]), "{messages:?}");
+    assert_logged(&cluster, 1, "serving");
+    let dial = || TcpStream::connect(cluster.peer_address(1)).unwrap();
+    for _ in 0..3 {
+        assert_eq!(greet(listener.accept().unwrap().0, 1, 5), [HELLO, REFUSAL]);
+        assert_eq!(greet(dial(), 3, 5), [HELLO, REFUSAL]);
+    }
+    // Release 0.1.0 would take a hello for a link.
+    assert_eq!(greet(dial(), 3, 4), [REFUSAL]);
+    assert_logged(&cluster, 1, "node 3 runs a release before 0.3.0 (peer protocol 4)");
     let log = log_of(&cluster, 1);
-    assert!(log.contains("peer link is up") && log.contains("protocol=1"), "{log}");
+    for node in [1, 3] {
+        let cause = format!("node {node} runs a release before 0.3.0 (peer protocol 5)");
+        assert_eq!(log.matches(&cause).count(), 1, "{log}");
+    }
+    assert!(
+        log.contains("stop all nodes and start the new build, or first upgrade the cluster to 0.3.0"),
+        "{log}"
+    );
+    assert!(!log.contains("peer link is up"), "{log}");
+
+    // The same peer is welcome after its upgrade.
+    link_as(&mut bounded(dial()), 3, 2, 6);
+}
+
+#[test]
+fn a_probe_learns_which_node_listens() {
+    let folder = Folder::new("versions-probe");
+    let mut cluster = LocalCluster::format(Path::new(CHRONON), folder.path(), 2).unwrap();
+    cluster.start(0).unwrap();
+    assert_logged(&cluster, 0, "serving");
+    let found = preflight::identify(&cluster.peer_address(0).into()).unwrap();
+    assert_eq!(found, Some((parse_cluster(CLUSTER).unwrap(), NodeId::new(1))));
 }
 
 fn bounded(stream: TcpStream) -> TcpStream {
@@ -78,7 +98,7 @@ fn each_connection_agrees_on_its_own_version_whichever_side_dials() {
         abandoned.push(stream);
     }
     assert_logged(&cluster, 1, "protocol=6");
-    assert!(!log_of(&cluster, 1).contains("protocol=5"));
+    assert!(!log_of(&cluster, 1).contains("protocol=7"));
 }
 
 #[test]
@@ -91,11 +111,16 @@ fn a_node_skips_an_optional_field_and_closes_a_link_that_it_cannot_understand() 
     for tag in [1, 2] {
         // One `ChunkGone` for a group that the node lacks, with one empty field.
         let body = [&1_u64.to_le_bytes()[..], &[6], &[9; 12], &[5, 0, 0, 0], &[tag, 0, 0, 0, 0]].concat();
-        write_frame(ProtocolVersion::V4, TAGGED_MESSAGES, &body, &mut frames);
+        write_frame(ProtocolVersion::V4, MESSAGES, &body, &mut frames);
     }
-    for (version, reason) in [(6, "field 2 is unknown to this version"), (5, "unexpected frame of kind 20")] {
+    // An empty batch of the kind that releases before 0.3.0 sent.
+    let mut retired = Vec::new();
+    write_frame(ProtocolVersion::V4, 2, &[0; 8], &mut retired);
+    for (frames, reason) in
+        [(frames, "field 2 is unknown to this version"), (retired, "unexpected frame of kind 2")]
+    {
         let mut stream = bounded(TcpStream::connect(cluster.peer_address(0)).unwrap());
-        link_as(&mut stream, 2, 1, version);
+        link_as(&mut stream, 2, 1, 6);
         stream.write_all(&frames).unwrap();
         assert_logged(&cluster, 0, reason);
     }

@@ -1,18 +1,17 @@
-//! Plays a peer of any protocol version, and checks the frames that a real node sends to it.
+//! Plays a peer of release 0.3.0 or of a later build, and checks the frames that a real node sends to it.
 
 use std::io::{Read, Write};
 
 use chronon::cli::local_cluster::CLUSTER;
 use chronon::server::config::parse_cluster;
 use chronon_core::codec::frame::{FRAME_HEADER_BYTES, ProtocolVersion};
-use chronon_core::node::versions::read_messages;
-use chronon_core::node::{PeerProtocol, decode_frame};
+use chronon_core::node::decode_frame;
 use chronon_core::types::NodeId;
-use chronon_wire::handshake::{NODE_TOKEN, PROFILE, Profile, TAGGED_MESSAGES, write_offer};
+use chronon_wire::handshake::{NODE_TOKEN, PROFILE, Profile, write_offer};
 use chronon_wire::protocol::{HELLO, Hello, LISTENING, MESSAGES, write_one};
 
-/// The versions with which a peer restarts: each change between 0.1.0, 0.2.0 and this build, then a later build.
-pub const RESTARTS: [u16; 8] = [4, 5, 6, 4, 6, 5, 4, 7];
+/// The versions with which a peer restarts: that of 0.3.0, a later one, and back.
+pub const RESTARTS: [u16; 3] = [6, 7, 6];
 
 /// Links to node `to` as node `from`, whose newest version is `version`. The higher id has dialled.
 pub fn link_as(stream: &mut (impl Read + Write), from: u64, to: u64, version: u16) {
@@ -22,25 +21,19 @@ pub fn link_as(stream: &mut (impl Read + Write), from: u64, to: u64, version: u1
     write_offer(version, &hello, &mut bytes);
     if from > to {
         stream.write_all(&bytes).unwrap();
-        expect_frame(stream, version.min(6), HELLO);
+        expect_frame(stream, 6, HELLO);
     } else {
         expect_frame(stream, 6, HELLO);
         stream.write_all(&bytes).unwrap();
     }
-    if version >= 5 {
-        bytes.clear();
-        write_one(ProtocolVersion::V4, PROFILE, &Profile::default(), &mut bytes);
-        stream.write_all(&bytes).unwrap();
-        expect_frame(stream, 4, PROFILE);
-    }
+    bytes.clear();
+    write_one(ProtocolVersion::V4, PROFILE, &Profile::default(), &mut bytes);
+    stream.write_all(&bytes).unwrap();
+    expect_frame(stream, 4, PROFILE);
     expect_frame(stream, 4, LISTENING);
-    let count = if version >= 6 {
-        expect_frame(stream, 4, NODE_TOKEN);
-        decode_frame(PeerProtocol::NEWEST, &expect_frame(stream, 4, TAGGED_MESSAGES)).unwrap().len()
-    } else {
-        read_messages(ProtocolVersion::V4, &expect_frame(stream, 4, MESSAGES)).unwrap().len()
-    };
-    assert!(count > 0, "an empty frame in version {version}");
+    expect_frame(stream, 4, NODE_TOKEN);
+    let messages = decode_frame(&expect_frame(stream, 4, MESSAGES)).unwrap();
+    assert!(!messages.is_empty(), "an empty frame in version {version}");
 }
 
 /// Returns the body of the next frame, whose header must have this version and kind.

@@ -6,9 +6,10 @@ use std::net::TcpListener;
 use bytes::BytesMut;
 use chronon::cli::local_cluster::CLUSTER;
 use chronon::server::config::parse_cluster;
-use chronon::server::protocol::{HELLO, Hello, REFUSAL, write_one};
-use chronon_core::codec::frame::{ProtocolVersion, read_frame};
+use chronon::server::protocol::{HELLO, Hello, REFUSAL};
+use chronon_core::codec::frame::read_timeless_frame;
 use chronon_core::types::NodeId;
+use chronon_wire::handshake::write_offer;
 use chronon_wire::tls;
 use rustls::{ServerConfig, ServerConnection};
 
@@ -22,14 +23,15 @@ use crate::support::peer_link::{RESTARTS, link_as};
 /// Greets node 1 as node 2. Returns the reason if the answer is not a hello.
 fn greet(mut stream: impl Read + Write) -> Result<(), String> {
     let hello = Hello { cluster: parse_cluster(CLUSTER).unwrap(), from: NodeId::new(2), to: NodeId::new(1) };
-    let (mut bytes, mut incoming) = (Vec::new(), BytesMut::new());
-    write_one(ProtocolVersion::LATEST, HELLO, &hello, &mut bytes);
+    let mut bytes = Vec::new();
+    let mut incoming = BytesMut::new();
+    write_offer(6, &hello, &mut bytes);
     stream.write_all(&bytes).map_err(|error| error.to_string())?;
     loop {
         let count = stream.read(&mut bytes).map_err(|error| error.to_string())?;
         assert!(count > 0, "the node closed the connection without a reason");
         incoming.extend_from_slice(&bytes[..count]);
-        match read_frame(&mut incoming).unwrap() {
+        match read_timeless_frame(&mut incoming).unwrap() {
             Some(frame) if frame.kind == HELLO => return Ok(()),
             Some(frame) if frame.kind == REFUSAL => {
                 return Err(String::from_utf8_lossy(&frame.body).into_owned());
@@ -48,7 +50,8 @@ fn only_the_certificate_of_the_claimed_node_gets_a_link() {
     cluster.format_node(0).unwrap();
     cluster.start(0).unwrap();
     assert_logged(&cluster, 0, "serving");
-    let (address, admin) = (cluster.peer_address(0), connector(&folder, "tls/admin"));
+    let address = cluster.peer_address(0);
+    let admin = connector(&folder, "tls/admin");
     // More silent connections than the port holds do not keep anyone out.
     let _silent = Vec::from_iter((0..70).map(|_| plain(address)));
     assert_logged(&cluster, 0, "64 connections are in their handshake");
@@ -68,7 +71,7 @@ fn only_the_certificate_of_the_claimed_node_gets_a_link() {
     assert_eq!(security(&admin, cluster.addresses()[0]).unwrap().tls_peers, [0_u64; 0]);
 
     let mut rightful = dial(client_config(&folder, Some("tls/node-2")), address);
-    greet(&mut rightful).unwrap();
+    link_as(&mut rightful, 2, 1, 6);
     assert_eq!(security(&admin, cluster.addresses()[0]).unwrap().tls_peers, [2]);
     for version in RESTARTS {
         link_as(&mut dial(client_config(&folder, Some("tls/node-2")), address), 2, 1, version);
@@ -103,7 +106,8 @@ fn a_dialling_node_refuses_another_node_at_its_peers_address() {
     let listener = TcpListener::bind(cluster.peer_address(0)).unwrap();
     cluster.start(1).unwrap();
     let [certificate, key, _] = files_of(&folder, "tls/node-3");
-    let (chain, key) = (tls::certificates(&certificate), tls::private_key(&key));
+    let chain = tls::certificates(&certificate);
+    let key = tls::private_key(&key);
     let config = ServerConfig::builder_with_provider(chronon_wire::tls::provider())
         .with_safe_default_protocol_versions()
         .unwrap()
@@ -121,7 +125,7 @@ fn a_node_that_prefers_tls_dials_again_without_it_after_a_hangup() {
     let mut cluster = protect(nodes(&folder, 2), &folder, &["node"]);
     cluster.add_serve_flags(1, ["--node-tls=prefer"]);
     cluster.format_node(1).unwrap();
-    // Like a node of the release, this reads a frame's header and closes the connection.
+    // Like release 0.1.0, this reads a frame's header and closes the connection.
     let listener = TcpListener::bind(cluster.peer_address(0)).unwrap();
     cluster.start(1).unwrap();
     assert_logged(&cluster, 1, "serving");

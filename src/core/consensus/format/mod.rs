@@ -1,4 +1,4 @@
-//! The envelope in which peer protocols up to 5 and the Raft library carry Raft's messages.
+//! The envelope in which `RaftService`'s `Step` call and the Raft library carry Raft's messages.
 //!
 //! They know only [`VsrMessage`]. A Raft message is a [`VsrMessage::Entries`] there, whose first entry
 //! is an envelope: an entry of kind `Genesis` that holds the message's fields. Log entries follow it

@@ -1,4 +1,4 @@
-//! Reads a frame of protocol 6 whose only message carries one large entry, without copying the payload.
+//! Reads a frame whose only message carries one large entry, without copying the payload.
 //!
 //! A sender gives such a message a frame of its own. The receiver can then keep the frame's buffer as the
 //! payload, and holds no other message in memory with it.

@@ -1,4 +1,4 @@
-//! The layout of a message since peer protocol 6.
+//! The layout of a message on a peer link. `tagged.txt` has the bytes of each kind.
 //!
 //! ```text
 //! kind            u8
@@ -9,7 +9,7 @@
 //!
 //! A body never changes, and has no length, so entries go straight into the frame in one pass. New data
 //! becomes a field; each kind has its own tags, and none is assigned yet. A field with an odd tag may go
-//! to any peer. An even tag or a new kind needs a `LinkFeature`, because an older reader refuses it.
+//! to any peer. An even tag or a new kind needs a new `PeerProtocol`, because an older reader refuses it.
 //!
 //! The kinds are 0 heartbeat, 1 VSR, 2 snapshot request, 3 snapshot chunk, 4 archive request, 5 archive piece, 6
 //! archive chunk gone, 7 digests and 8 Raft. For kinds 1 and 8, the body begins with a group as `u32`. Raft groups

@@ -4,18 +4,20 @@ use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::{LinkFeature, LoneEntry, PeerProtocol, decode_frame, decode_packet, encode_packet, for_frame};
-use crate::codec::{CodecError, encode, fields};
+use super::tagged::RAFT;
+use super::{
+    LoneEntry, PeerProtocol, decode_frame, decode_packet, decode_single, encode_packet, encode_single,
+    for_frame,
+};
+use crate::codec::{encode, fields};
 use crate::consensus::GroupMessage;
 use crate::node::PeerMessage;
 use crate::types::Prng;
 
-const NEWEST: PeerProtocol = PeerProtocol::NEWEST;
-
 /// Returns one message of each kind, with its expected bytes.
 fn samples() -> Vec<(PeerMessage, Vec<u8>)> {
     let mut samples = Vec::new();
-    for line in include_str!("versions/6.txt").lines() {
+    for line in include_str!("tagged.txt").lines() {
         let (text, hex) = line.rsplit_once(' ').expect("each line has a message and its encoding");
         let byte = |start: usize| u8::from_str_radix(&hex[start..start + 2], 16).unwrap();
         samples.push((text.parse().expect(text), (0..hex.len()).step_by(2).map(byte).collect()));
@@ -27,47 +29,35 @@ fn frame_of(items: &[&[u8]]) -> Vec<u8> {
     [encode(&items.len()), items.concat()].concat()
 }
 
-fn read(frame: &[u8]) -> Result<Vec<PeerMessage>, CodecError> {
-    decode_frame(NEWEST, frame)
-}
-
 fn below(prng: &mut Prng, bound: usize) -> usize {
     usize::try_from(prng.below(u64::try_from(bound).unwrap())).unwrap()
 }
 
 #[test]
-fn a_link_has_only_the_features_of_its_older_node() {
-    assert_eq!(PeerProtocol::shared(0), None);
-    for (offer, versions, expected) in [
-        (2, [2, 2, 2], [false, false, false]),
-        (3, [3, 3, 3], [true, false, false]),
-        (4, [4, 4, 4], [true, false, false]),
-        (5, [5, 4, 4], [true, true, false]),
-        (6, [6, 4, 6], [true, true, true]),
-        (700, [6, 4, 6], [true, true, true]),
-    ] {
-        let link = PeerProtocol::shared(offer).unwrap();
-        assert_eq!([link.number(), link.frame_version().number(), link.message_version()], versions);
-        let features = [LinkFeature::RequestAddresses, LinkFeature::Profiles, LinkFeature::TaggedMessages];
-        assert_eq!(features.map(|feature| link.has(feature)), expected, "{offer}");
-    }
+fn a_link_uses_the_newest_shared_protocol_and_none_below_6() {
+    let agreed = [0, 1, 5, 6, 7, 700].map(|offer| PeerProtocol::shared(offer).map(PeerProtocol::number));
+    assert_eq!(agreed, [None, None, None, Some(6), Some(6), Some(6)]);
 }
 
 #[test]
 fn the_bytes_of_protocol_6_never_change() {
     for (message, bytes) in samples() {
-        assert_eq!(encode(&for_frame(NEWEST, message.clone()).unwrap()), bytes, "{message}");
-        assert_eq!(encode_packet(NEWEST, message.clone()), bytes);
-        assert_eq!(decode_packet(NEWEST, &bytes).as_ref(), Ok(&message));
-        assert_eq!(read(&frame_of(&[&bytes, &bytes])), Ok(vec![message; 2]));
+        assert_eq!(encode(&for_frame(message.clone())), bytes, "{message}");
+        assert_eq!(encode_packet(message.clone()), bytes);
+        assert_eq!(decode_packet(&bytes).as_ref(), Ok(&message));
+        assert_eq!(decode_frame(&frame_of(&[&bytes, &bytes])), Ok(vec![message; 2]));
     }
 }
 
 #[test]
-fn protocols_4_and_5_keep_the_released_bytes() {
-    for (message, _) in samples() {
-        for protocol in [4, 5].map(|number| PeerProtocol::shared(number).unwrap()) {
-            assert_eq!(encode(&for_frame(protocol, message.clone()).unwrap()), encode(&message));
+fn a_single_message_is_its_kind_as_u32_and_its_body() {
+    for (message, bytes) in samples() {
+        let single = encode_single(&message);
+        assert_eq!(decode_single(&single).as_ref(), Ok(&message));
+        // A Raft message travels in an envelope instead.
+        if bytes[0] != RAFT {
+            let body = &bytes[1..bytes.len() - 4];
+            assert_eq!(single, [&[bytes[0], 0, 0, 0], body].concat(), "{message}");
         }
     }
 }
@@ -77,14 +67,14 @@ fn protocol_6_opens_no_envelope() {
     let message: PeerMessage = "group{group=1 body=timeout-now{term=2}}".parse().unwrap();
     let PeerMessage::Group { group, body } = message else { panic!("{message}") };
     let envelope = PeerMessage::Group { group, body: GroupMessage::Vsr(body.into()) };
-    let bytes = encode(&for_frame(NEWEST, envelope).unwrap());
-    let decoded = decode_frame(NEWEST, &frame_of(&[&bytes])).unwrap();
+    let bytes = encode(&for_frame(envelope));
+    let decoded = decode_frame(&frame_of(&[&bytes])).unwrap();
     assert!(matches!(decoded[..], [PeerMessage::Group { body: GroupMessage::Vsr(_), .. }]), "{decoded:?}");
 }
 
 #[test]
 fn an_unknown_kind_is_refused_by_its_number() {
-    let error = read(&frame_of(&[&[9, 0, 0, 0, 0]])).unwrap_err().to_string();
+    let error = decode_frame(&frame_of(&[&[9, 0, 0, 0, 0]])).unwrap_err().to_string();
     assert!(error.contains("message kind 9 is unknown"), "{error}");
 }
 
@@ -103,9 +93,9 @@ fn a_reader_skips_exactly_the_ascending_odd_fields_of_any_message() {
             let may_skip =
                 tags.iter().all(|tag| tag % 2 == 1) && tags.is_sorted_by(|left, right| left < right);
             let expected = may_skip.then(|| vec![message.clone(); 2]);
-            assert_eq!(read(&frame_of(&[&extended, &bytes])).ok(), expected, "{message} {tags:?}");
+            assert_eq!(decode_frame(&frame_of(&[&extended, &bytes])).ok(), expected, "{message} {tags:?}");
             let cut = below(&mut prng, extended.len());
-            assert!(read(&frame_of(&[&extended[..cut]])).is_err(), "{message} {tags:?} cut at {cut}");
+            assert!(decode_frame(&frame_of(&[&extended[..cut]])).is_err(), "{message} {tags:?} cut at {cut}");
         }
     }
 }
@@ -123,10 +113,10 @@ fn a_damaged_frame_is_an_error_or_the_encoding_of_other_messages() {
             if let Some(sliced) =
                 LoneEntry::read(&frame).and_then(|head| head.into_message(&frame.clone().into()))
             {
-                assert_eq!(read(&frame), Ok(vec![sliced]));
+                assert_eq!(decode_frame(&frame), Ok(vec![sliced]));
             }
-            let Ok(decoded) = decode_frame(NEWEST, &frame) else { continue };
-            let items: Vec<_> = decoded.into_iter().filter_map(|other| for_frame(NEWEST, other)).collect();
+            let Ok(decoded) = decode_frame(&frame) else { continue };
+            let items: Vec<_> = decoded.into_iter().map(for_frame).collect();
             assert_eq!(encode(&items), frame, "{message}");
         }
     }

@@ -24,7 +24,7 @@ pub(crate) async fn dial(
     node: NodeId,
     address: SocketAddr,
     tls: Option<&NodeTls>,
-    credential: Option<String>,
+    credential: String,
     prepare: fn(&TcpStream) -> io::Result<()>,
 ) -> io::Result<Box<dyn Stream>> {
     let connect = async || {
@@ -44,10 +44,8 @@ pub(crate) async fn dial(
         }
     }
     let mut stream = connect().await?;
-    if let Some(credential) = credential {
-        let mut frame = Vec::new();
-        write_frame(CLIENTS, CREDENTIAL, credential.as_bytes(), &mut frame);
-        stream.write_all(&frame).await?;
-    }
+    let mut frame = Vec::new();
+    write_frame(CLIENTS, CREDENTIAL, credential.as_bytes(), &mut frame);
+    stream.write_all(&frame).await?;
     Ok(Box::new(stream))
 }
