@@ -110,7 +110,7 @@ pub struct Route(pub u64);
 
 notation_newtype!(Route);
 
-/// A message between nodes. Its own encoding is that of peer protocols 4 and 5, and of the Raft library.
+/// A message between nodes. Its own encoding is that of `RaftService`'s `Step` call and of the Raft library.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 #[allow(missing_docs, reason = "each variant describes its fields")]

@@ -41,8 +41,8 @@ use core::num::NonZeroU64;
 pub use config::{NodeConfig, NodeConfigError, flush_bytes_least};
 pub use digests::{Checkpoint, Digests};
 pub use format::{
-    LinkFeature, LoneEntry, PeerProtocol, decode_frame, decode_packet, decode_single, encode_packet,
-    encode_single, for_frame, versions,
+    LoneEntry, PeerProtocol, decode_frame, decode_packet, decode_single, encode_packet, encode_single,
+    for_frame,
 };
 use group::Group;
 use heartbeat::Heartbeats;

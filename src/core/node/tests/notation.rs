@@ -11,7 +11,6 @@ use core::str::FromStr;
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use crate::codec::frame::ProtocolVersion;
 use crate::codec::{CodecError, decode, encode, wire};
 use crate::consensus::{DoViewChange, GroupMessage, SuffixEntry, VsrMessage};
 use crate::engine::{
@@ -22,7 +21,6 @@ use crate::kernel::{
     Attempt, AttemptDone, AttemptResult, Batch, Command, EventPlace, FencingToken, Halt, Held, Outcome,
     Place, Retry, Schema, SideEffect, SideEffectId,
 };
-use crate::node::versions::{Worded, read_messages};
 use crate::node::{
     About, AdminOp, AdminRequest, Answer, Checkpoint, ChunkGone, ClockBeat, Digests, Freshness, GroupBeat,
     HaltReason, Heartbeat, NodeEffect, NodeInput, PeerMessage, Query, QueryAnswer, Reply, Request,
@@ -501,18 +499,12 @@ proptest! {
     }
 
     #[test]
-    fn frames_up_to_protocol_4_hold_the_positional_bytes(message in messages().boxed()) {
+    fn messages_survive_a_frame_and_a_step_call(message in messages().boxed()) {
         let single = encode_single(&message);
         prop_assert_eq!(&single, &encode(&message));
         prop_assert_eq!(decode_single(&single), Ok(message.clone()));
-        for version in [ProtocolVersion::V1, ProtocolVersion::V2, ProtocolVersion::V3, ProtocolVersion::V4] {
-            let item = for_frame(version.into(), message.clone());
-            prop_assert_eq!(item.is_some(), message.is_known_to(version));
-            let Some(item) = item else { continue };
-            let frame = encode(&vec![item]);
-            prop_assert_eq!(&frame, &encode(&vec![Worded(version, &message)]));
-            prop_assert_eq!(decode_frame(version.into(), &frame), read_messages(version, &frame));
-        }
+        let frame = encode(&vec![for_frame(message.clone())]);
+        prop_assert_eq!(decode_frame(&frame), Ok(vec![message]));
     }
 
     #[test]
