@@ -8,7 +8,7 @@ use proptest::{prop_assert_eq, proptest};
 
 use super::{Fixture, event};
 use crate::events::{
-    Declaration, Due, Encoding, EventName, EventState, EventsAnswer, EventsError, EventsQuery, EventsView,
+    Declaration, Due, Encoding, EventName, EventState, EventsAnswer, EventsCommand as Command, EventsError, EventsQuery, EventsView,
     ExtendedAnswer, ExtendedCommand, FamilyAnswer, NameHash, NewEvent, PlanCursor, Published, Rule,
     ScheduleGuard, TopicConfig, Transfer,
 };
