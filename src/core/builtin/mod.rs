@@ -118,18 +118,14 @@ impl ChrApplication for Builtin {
             Query::Access(state, query) => View::Access(state.access_page(&query)),
             Query::Balance(state, account) => View::Balance(Bank.query(state, account, ctx)),
             Query::Coordinator(state, query) => View::Coordinator(state.ask_coordinator(&query)),
-            Query::Events(state, query) => View::Events(state.view(query)),
-            Query::Fates(state, query) => View::Fates(state.fates(&query)),
+            Query::Events(state, query) => View::Events(state.view(&query)),
             Query::Entries(state, query) => View::Entries(state.entries(Catalog.query(state, query, ctx))),
-            Query::Layouts(state, query) => {
-                View::Layouts(state.with_layouts(Catalog.query(state, query, ctx)))
-            }
             Query::Letter(state, letter) => View::Letter(Post.query(state, letter, ctx)),
             Query::Placement(state, query) => View::Placement(state.map_view(query)),
             Query::Register(state, key) => View::Register(Registers.query(state, key.clone(), ctx)),
             Query::Topics(state, query) => View::Topics(Catalog.query(state, query.clone(), ctx)),
         };
-        view.encode()
+        view.encode(&request)
     }
 
     fn snapshot(&self, state: &BuiltinState, from: Cursor, out: &mut Chunk) -> Option<Cursor> {
@@ -245,8 +241,7 @@ impl ChrApplication for Builtin {
     fn is_query_ready(&self, state: &BuiltinState, request: &BuiltinQuery) -> bool {
         match Query::decode(state, request) {
             Some(Query::Coordinator(state, query)) => state.has_coordinator_news(&query),
-            Some(Query::Events(state, query)) => Events.is_query_ready(state, query),
-            Some(Query::Fates(state, query)) => state.has_fate_news(&query),
+            Some(Query::Events(state, query)) => state.is_query_ready(&query),
             _ => true,
         }
     }
@@ -290,17 +285,14 @@ impl ChrApplication for Builtin {
     }
 
     fn declare_for_query(&self, state: &BuiltinState, request: &BuiltinQuery, needs: &mut Needs) {
-        match Query::decode(state, request) {
-            Some(Query::Events(state, query)) => Events.declare_for_query(state, query, needs),
-            Some(Query::Fates(state, query)) => state.declare_for_fates(&query, needs),
-            _ => {}
+        if let Some(Query::Events(state, query)) = Query::decode(state, request) {
+            state.declare_for_query(&query, needs);
         }
     }
 
     fn watched_parts(&self, state: &BuiltinState, request: &BuiltinQuery) -> Option<Vec<u32>> {
         match Query::decode(state, request)? {
-            Query::Events(state, query) => state.watched_by(query),
-            Query::Fates(state, query) => state.watched_by_fates(&query),
+            Query::Events(state, query) => state.watched_by(&query),
             _ => None,
         }
     }

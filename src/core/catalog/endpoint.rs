@@ -34,9 +34,8 @@ pub struct Endpoint {
     pub rest: Nanos,
     /// The maximum backoff.
     pub rest_max: Nanos,
-    /// Signing secrets: the newest first, then older ones that receivers may still use. From schema
-    /// 2 on, the custom headers follow.
-    pub secrets: Vec<String>,
+    /// Its signing secrets and custom headers.
+    pub secrets: EndpointSecrets,
     /// The maximum number of events per second over all partitions; 0 means no limit. Each node
     /// enforces it for its own requests.
     pub rate: u32,

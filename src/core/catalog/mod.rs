@@ -300,8 +300,12 @@ impl ChrApplication for Catalog {
                 let mut bytes = 0;
                 let rows = topics.range(Bound::Excluded(&name)).take(ROWS_MAX).take_while(|(_, topic)| {
                     let had_room = bytes < PAGE_SECRET_BYTES;
-                    bytes +=
-                        topic.endpoints.iter().flat_map(|of| &of.secrets).map(String::len).sum::<usize>();
+                    bytes += topic
+                        .endpoints
+                        .iter()
+                        .flat_map(|endpoint| endpoint.secrets.entries())
+                        .map(|entry| entry.len())
+                        .sum::<usize>();
                     had_room
                 });
                 rows.map(|(name, topic)| (name.clone(), topic.clone())).collect()

@@ -10,7 +10,7 @@ use alloc::collections::BTreeSet;
 use core::ops::Bound;
 
 use crate::collections::{NumberRun, PersistentMap};
-use crate::events::api::command::MemberId;
+use crate::events::api::values::MemberId;
 use crate::events::seqs::PackedQueue;
 use crate::types::Timestamp;
 

@@ -26,7 +26,7 @@ impl Bounds {
     /// Returns the bounds of a topic's configuration.
     pub(in crate::events) fn of(config: &TopicConfig, now: Timestamp) -> Self {
         Self {
-            kept_max: match config.retention() {
+            kept_max: match config.retention {
                 Retention::Queue(kept_max) => Some(kept_max),
                 Retention::Log => None,
             },
@@ -34,7 +34,7 @@ impl Bounds {
             since: config.retain_age.and_then(|age| before(now, age)),
             backdating_max: config
                 .retain_age
-                .filter(|_| config.retention() == Retention::Log)
+                .filter(|_| config.retention == Retention::Log)
                 .map(|age| Nanos::from_nanos(age.as_nanos().saturating_sub(OLD_RECORDS_KEPT.as_nanos()))),
             bytes: config.retain_bytes,
             below: None,

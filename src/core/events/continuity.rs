@@ -13,13 +13,15 @@
 use alloc::vec::Vec;
 
 use super::{EventsState, OCCURRENCES_MAX};
-use crate::events::api::command::{EventsCommand, NewEvent};
+use crate::events::api::command::EventsCommand;
 use crate::events::api::error::EventsError;
 use crate::events::api::planning::{PlanCursor, Room, ScheduleGuard, SchedulePage, UnplannedPage};
+use crate::events::api::values::NewEvent;
 use crate::events::group::Moment;
 use crate::events::name::NameHash;
 use crate::events::partition::{Partition, due_ms_from};
 use crate::events::schedule::at_ms;
+use crate::model::PartitionName;
 use crate::types::{Timestamp, u64_of, usize_of};
 
 impl EventsState {
@@ -46,7 +48,11 @@ impl EventsState {
     }
 
     /// Refuses the command of a broker that has missed a change, a move or the deletion of a schedule.
-    pub(super) fn require_schedule(&self, topic: &str, guard: ScheduleGuard) -> Result<(), EventsError> {
+    pub(super) fn require_schedule(
+        &self,
+        topic: &PartitionName,
+        guard: ScheduleGuard,
+    ) -> Result<(), EventsError> {
         let is_met = self.partition_of(topic).is_some_and(|partition| {
             partition.recurring.with_hash(guard.name).is_some_and(|known| known.revision == guard.revision)
         });
@@ -58,7 +64,12 @@ impl EventsState {
     }
 
     /// Returns up to `count` schedules whose names follow `after`.
-    pub(super) fn schedules_after(&self, topic: &str, after: &str, count: u32) -> Option<SchedulePage> {
+    pub(super) fn schedules_after(
+        &self,
+        topic: &PartitionName,
+        after: &str,
+        count: u32,
+    ) -> Option<SchedulePage> {
         let partition = self.partition_of(topic)?;
         let mut later = partition.recurring.after_name(after);
         let page = later.by_ref().take(usize_of(u64::from(count.clamp(1, ROWS_MAX))));

@@ -9,9 +9,9 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::events::api::command::{Due, Expires, NewEvent};
 use crate::events::api::jobs::JobOptions;
 use crate::events::api::planning::{EarlyDue, ScheduleRole, ScheduleTerms};
+use crate::events::api::values::{Due, Expires, NewEvent};
 use crate::events::name::EventName;
 use crate::types::{Blob, Timestamp};
 

@@ -13,10 +13,11 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::ops::Bound;
 
+use crate::events::api::answer::Published;
+use crate::events::api::error::Refusal;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
-use crate::events::api::command::{GrantId, Source};
-use crate::model::{PublishOutcome, Rejection};
+use crate::events::api::values::{GrantId, Source};
 use crate::types::Op;
 
 /// The deduplication state for one source.
@@ -46,7 +47,7 @@ pub(in crate::events) struct Received {
     pub granted: Op,
     /// The reason, if the event was refused. Earlier deliveries are then ignored, and a later one
     /// may be accepted.
-    pub refused: Option<Box<Rejection>>,
+    pub refused: Option<Box<Refusal>>,
 }
 
 impl ForwardDedup {
@@ -101,11 +102,11 @@ impl ForwardDedup {
 
     /// Returns the result for a delivery if it is already decided. The inner `None` means that the
     /// event has arrived or the delivery has finished; no forwarder waits for a finished one.
-    pub(in crate::events) fn known(&mut self, grant: GrantId) -> Option<Option<PublishOutcome>> {
+    pub(in crate::events) fn known(&mut self, grant: GrantId) -> Option<Option<Published>> {
         match self.received.get_mut(&grant.seq) {
             Some(Received { granted, refused: Some(why) }) => match grant.op.cmp(granted) {
                 Ordering::Less => Some(None),
-                Ordering::Equal => Some(Some(PublishOutcome::Refused(Rejection::clone(why)))),
+                Ordering::Equal => Some(Some(Published::Refused(Refusal::clone(why)))),
                 Ordering::Greater => None,
             },
             Some(last) => {
@@ -123,7 +124,7 @@ impl ForwardDedup {
     }
 
     /// Records that a delivery's event was accepted or refused.
-    pub(in crate::events) fn note(&mut self, grant: GrantId, refused: Option<Rejection>) {
+    pub(in crate::events) fn note(&mut self, grant: GrantId, refused: Option<Refusal>) {
         self.restore(grant.seq, Received { granted: grant.op, refused: refused.map(Box::new) });
     }
 

@@ -3,20 +3,18 @@
 //! Publishing is the most frequent command, and a partition stores none of an event's strings or
 //! payload. These types therefore borrow from the log entry.
 
-use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use crate::codec::wire::{self, BorrowDecodeDerive as BorrowDecode};
-use crate::events::api::command::{Due, Expires, NewEvent};
 use crate::events::api::jobs::JobOptions;
+use crate::events::api::values::{Due, Expires, NewEvent};
 use crate::events::event::{EventRef, FieldRow, FieldTable, OptionalFields};
 use crate::events::name::{EventHashes, EventName, NameHash, ordering_hash};
+use crate::model::PartitionName;
 use crate::types::usize_of;
 
-/// A borrowed [`NewEvent`] with the same encoding.
-#[derive(Clone, Debug, Eq, PartialEq, BorrowDecode)]
-#[bincode(crate = "crate::codec::wire")]
+/// A borrowed [`NewEvent`].
+#[derive(Clone, Debug, Eq, PartialEq)]
 pub(in crate::events) struct EventInPlace<'a> {
     pub partition_key: &'a str,
     pub message_id: &'a str,
@@ -30,17 +28,9 @@ pub(in crate::events) struct EventInPlace<'a> {
     pub job: JobField,
 }
 
-/// The size of an event's optional fields. It comes from the command's [`FieldTable`], so decoding reads nothing.
+/// The size of an event's optional fields. It comes from the command's [`FieldTable`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(in crate::events) struct FieldBytes(pub u32);
-
-impl<'a, C> wire::de::BorrowDecode<'a, C> for FieldBytes {
-    fn borrow_decode<D: wire::BorrowDecoder<'a, Context = C>>(
-        _: &mut D,
-    ) -> Result<Self, wire::error::DecodeError> {
-        Ok(Self(0))
-    }
-}
 
 /// The optional fields that a partition acts on. They too come from the [`FieldTable`].
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -55,20 +45,13 @@ impl JobField {
     }
 }
 
-impl<'a, C> wire::de::BorrowDecode<'a, C> for JobField {
-    fn borrow_decode<D: wire::BorrowDecoder<'a, Context = C>>(
-        _: &mut D,
-    ) -> Result<Self, wire::error::DecodeError> {
-        Ok(Self::default())
-    }
-}
-
 /// The borrowed fields of [`EventsCommand::Publish`](super::EventsCommand::Publish).
-#[derive(Debug, BorrowDecode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct PublishInPlace<'a> {
-    pub(in crate::events) topic: Cow<'a, str>,
-    pub(in crate::events) events: Vec<EventInPlace<'a>>,
+#[derive(Debug)]
+pub(in crate::events) struct PublishInPlace<'a> {
+    pub topic: PartitionName,
+    pub events: Vec<EventInPlace<'a>>,
+    /// Empty, or the hashes of each event, which the broker has computed for all replicas.
+    pub hashes: Vec<EventHashes>,
 }
 
 impl<'a> EventInPlace<'a> {

@@ -1,4 +1,4 @@
-//! Executes a [`LogCommand`] across the partitions of a consensus group. See `docs/internals/events.md`.
+//! Executes the commands of Kafka logs and transactions across the partitions of a consensus group. See `docs/internals/events.md`.
 //!
 //! Invariants:
 //! * Staging makes every check, so a commit cannot fail.
@@ -9,102 +9,22 @@ use alloc::vec::Vec;
 use super::{BATCH_MAX, EventsState, check_range};
 use crate::collections::sorted::SortedSet;
 use crate::events::agenda::Agenda;
-use crate::events::api::answer::{Published, Settled};
-use crate::events::api::command::Stored;
+use crate::events::api::answer::{Published, Settled, EventsAnswer};
 use crate::events::api::error::EventsError;
-use crate::events::api::log_command::{
-    AppendError, LogAnswer, LogCommand, LogId, RECORDS_MAX, RecordBatch, RecordChange, Saving, StagedPart,
+use crate::events::api::log_values::{
+    AppendError, LogId, RECORDS_MAX, RecordBatch, RecordChange, Saving, StagedPart,
 };
 use crate::events::api::log_view::{Hold, LogPage, LogRead, ProducerView};
+use crate::events::api::values::Stored;
 use crate::events::event::FieldTable;
 use crate::events::group::Moment;
 use crate::events::name::NameHash;
 use crate::events::partition::{Changes, Partition};
 use crate::events::schedule::Slot;
-use crate::model::{Feature, PublishOutcome};
+use crate::model::Feature;
 use crate::types::{u64_of, usize_of};
 
 impl EventsState {
-    pub(super) fn execute_log(
-        &mut self,
-        command: LogCommand,
-        fields: &FieldTable,
-        index: u32,
-        moment: Moment,
-    ) -> Result<LogAnswer, EventsError> {
-        let first = Stored { op: moment.op, index, item: 0 };
-        match command {
-            LogCommand::Append { log, transaction, batches } => {
-                self.append(&log, transaction, &batches, &[], first, moment)
-            }
-            LogCommand::Stage { transaction, parts } => {
-                self.stage(transaction, &parts, fields, first, moment)
-            }
-            LogCommand::Seal(transaction) => {
-                Ok(self.transactions.join(transaction).map_or(LogAnswer::TransactionOver, |own| {
-                    own.is_sealed = true;
-                    LogAnswer::Sealed(!own.has_refusal)
-                }))
-            }
-            LogCommand::Resolve { decisions, floor } => {
-                for (transaction, commits) in decisions {
-                    let partitions = self.transactions.resolve(transaction);
-                    self.resolve(partitions, (transaction, commits), moment);
-                }
-                self.transactions.raise_floor(floor);
-                Ok(LogAnswer::Done)
-            }
-            LogCommand::Truncate { log, below } => {
-                let (partition, agenda) = self.log(&log)?;
-                Ok(LogAnswer::Truncated(partition.truncate(below, moment, agenda)))
-            }
-            LogCommand::Compact { log, superseded, tombstones, retention } => {
-                check_range("events", u64_of(superseded.len().max(tombstones.len())), 0, BATCH_MAX)?;
-                let (partition, agenda) = self.log(&log)?;
-                Ok(LogAnswer::Compacted(partition.compact(
-                    &superseded,
-                    (&tombstones, retention),
-                    moment,
-                    agenda,
-                )))
-            }
-            LogCommand::Cleaned { log, below, has_tombstones, ended } => {
-                self.log(&log)?.0.note_cleaned(below, has_tombstones, ended, moment.now);
-                Ok(LogAnswer::Done)
-            }
-            LogCommand::Restore { log, events, end } => {
-                check_range("events", u64_of(events.len()), 0, BATCH_MAX)?;
-                let highest = events.iter().map(|event| event.seq).fold(end, u64::max);
-                check_range("a sequence number", highest, 0, SEQ_MAX)?;
-                let (partition, agenda) = self.log(&log)?;
-                partition.restore_log(&events, fields, end, first, moment, agenda).map(LogAnswer::Restored)
-            }
-            LogCommand::Hold { log, change, revision } => {
-                let (partition, agenda) = self.log(&log)?;
-                partition.move_hold(change, revision, moment, agenda);
-                Ok(LogAnswer::Done)
-            }
-            LogCommand::RestoreSavings { log, savings } => {
-                check_range("savings", u64_of(savings.len()), 0, BATCH_MAX)?;
-                for saving in &savings {
-                    check_range("a page", saving.page, 0, SEQ_MAX)?;
-                    check_range("expanded bytes", saving.expanded_bytes, saving.saved_bytes, PAGE_BYTES_MAX)?;
-                }
-                let partition = self.log(&log)?.0;
-                savings.into_iter().for_each(|saving| partition.backlog.savings.set(saving));
-                Ok(LogAnswer::Done)
-            }
-            LogCommand::BoundLostTopics { first_seq, topic_id_max } => {
-                self.rebuilds.bound(first_seq, topic_id_max);
-                Ok(LogAnswer::Done)
-            }
-            LogCommand::Readmit { log, producer_max } => {
-                self.log(&log)?.0.log.producers.readmit(producer_max);
-                Ok(LogAnswer::Done)
-            }
-        }
-    }
-
     /// Answers reads in their order. Those after the first `bytes_max` get no runs.
     pub(super) fn read_logs(&self, reads: &[LogRead], bytes_max: u32) -> Vec<LogPage> {
         let (mut bytes, mut runs) = (u64::from(bytes_max), RUNS_MAX);
@@ -165,7 +85,7 @@ impl EventsState {
         changes: &[RecordChange],
         mut stored: Stored,
         moment: Moment,
-    ) -> Result<LogAnswer, EventsError> {
+    ) -> Result<EventsAnswer, EventsError> {
         let records = batches.iter().map(|batch| u64_of(batch.records.len().max(1))).sum();
         check_range("records", records, 1, u64_of(RECORDS_MAX))?;
         let number = self.log(log)?.0.number;
@@ -199,11 +119,7 @@ impl EventsState {
         }
         let (partition, agenda) = self.log(log)?;
         partition.grant(None, moment, agenda);
-        Ok(if missed.is_empty() {
-            LogAnswer::Appended(results)
-        } else {
-            LogAnswer::AppendedWithMisses(results, missed)
-        })
+        Ok(EventsAnswer::Appended { results, misses: missed })
     }
 
     /// Returns true if it has cancelled or moved an event below `next_offset`. A later one has come after the change.
@@ -231,20 +147,20 @@ impl EventsState {
         true
     }
 
-    fn stage(
+    pub(super) fn stage(
         &mut self,
         transaction: Option<u64>,
         parts: &[StagedPart],
         fields: &FieldTable,
         mut stored: Stored,
         moment: Moment,
-    ) -> Result<LogAnswer, EventsError> {
+    ) -> Result<EventsAnswer, EventsError> {
         check_range("events", parts.iter().map(|part| u64_of(part.events.len())).sum(), 0, BATCH_MAX)?;
         check_range("settlements", parts.iter().map(|part| u64_of(part.acks.len())).sum(), 0, BATCH_MAX)?;
         let numbers = parts.iter().map(|part| Ok(self.log(&part.log)?.0.number));
         let numbers = numbers.collect::<Result<Vec<u32>, EventsError>>()?;
         if transaction.is_some_and(|transaction| !self.enrol(transaction, &numbers)) {
-            return Ok(LogAnswer::TransactionOver);
+            return Ok(EventsAnswer::TransactionOver);
         }
         let (before, own) = (transaction.is_none().then(|| self.clone()), transaction.unwrap_or(AT_ONCE));
         let mut results: Vec<(Vec<Published>, Vec<Settled>)> = Vec::new();
@@ -256,12 +172,12 @@ impl EventsState {
                 let outcome =
                     partition.stage_event(own, &fields.in_place(event, stored.item), stored, moment);
                 has_refusal |= match outcome {
-                    PublishOutcome::Accepted { .. } | PublishOutcome::Duplicate { .. } => false,
+                    Published::Accepted { .. } | Published::Duplicate { .. } => false,
                     // The broker stages a moved event in the child, which one command cannot do.
-                    PublishOutcome::KeyMoved => transaction.is_none(),
-                    PublishOutcome::Refused(_) => true,
+                    Published::KeyMoved => transaction.is_none(),
+                    Published::Refused(_) => true,
                 };
-                published.push(outcome.into());
+                published.push(outcome);
                 stored.item += 1;
             }
             results.push((
@@ -276,7 +192,7 @@ impl EventsState {
             Some(_) => self.resolve(numbers, (own, true), moment),
             None => self.transactions.join(own).into_iter().for_each(|own| own.has_refusal |= has_refusal),
         }
-        Ok(LogAnswer::Staged(results))
+        Ok(EventsAnswer::Staged(results))
     }
 
     /// Records that a transaction stages work in some partitions. Returns false if it may not.
@@ -285,7 +201,12 @@ impl EventsState {
         own.map(|own| own.partitions.extend(partitions)).is_some()
     }
 
-    fn resolve(&mut self, partitions: impl IntoIterator<Item = u32>, decision: (u64, bool), moment: Moment) {
+    pub(super) fn resolve(
+        &mut self,
+        partitions: impl IntoIterator<Item = u32>,
+        decision: (u64, bool),
+        moment: Moment,
+    ) {
         for number in partitions {
             if let Some(partition) = self.partitions.get_mut(&number).filter(|known| known.closes.is_none()) {
                 partition.resolve(decision, moment, &mut self.agenda);
@@ -293,7 +214,10 @@ impl EventsState {
         }
     }
 
-    fn log(&mut self, LogId { topic, id }: &LogId) -> Result<(&mut Partition, &mut Agenda), EventsError> {
+    pub(super) fn log(
+        &mut self,
+        LogId { topic, id }: &LogId,
+    ) -> Result<(&mut Partition, &mut Agenda), EventsError> {
         match self.partition(topic)? {
             (other, _) if other.id != *id => {
                 Err(EventsError::OtherTopic { topic: topic.clone(), id: other.id })
@@ -308,6 +232,6 @@ const AT_ONCE: u64 = 0;
 /// The runs in one answer.
 const RUNS_MAX: usize = 20_000;
 /// Leaves room to count on within Kafka's signed offsets.
-const SEQ_MAX: u64 = 1 << 62;
+pub(super) const SEQ_MAX: u64 = 1 << 62;
 /// 1,024 records of 16 MiB.
-const PAGE_BYTES_MAX: u64 = 1 << 34;
+pub(super) const PAGE_BYTES_MAX: u64 = 1 << 34;

@@ -27,6 +27,7 @@
 //! * A consumer group's floor never passes an event that is neither settled nor dead.
 
 mod agenda;
+mod answering;
 mod api;
 mod backlog;
 mod bounds;
@@ -44,17 +45,15 @@ mod in_place;
 mod job_state;
 mod log;
 mod log_state;
-mod model;
 mod name;
 mod partition;
-mod query;
+mod reading;
 mod rebuild;
 mod recurring;
 mod references;
 mod schedule;
 mod seqs;
 mod snapshot;
-mod split;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -63,35 +62,33 @@ mod timers;
 mod topic;
 
 use alloc::collections::BTreeMap;
-use alloc::string::String;
 
 use bytes::Bytes;
 
 use crate::collections::PersistentMap;
 use crate::kernel::runs::{Needs, Tiered, Upcoming};
 use crate::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
-use crate::model::{Feature, Form};
+use crate::model::{Feature, Form, PartitionName};
 use crate::types::{GroupInit, Nanos, Op, Timestamp};
 use agenda::Agenda;
-pub use api::answer::{Deliveries, Delivery, EventsAnswer, Published, Settled};
-pub use api::command::{
-    Carried, DeadLetter, Disposition, Due, Ending, EventsCommand, Expires, Forwarded, GrantId, GroupChange,
-    GroupOptions, Holder, MemberId, Mode, NewEvent, PastEnd, PastName, RestoredEvent, Rule, Settlement,
-    Source, Start, Stored,
-};
+pub use api::answer::{Deliveries, Delivery, EventsAnswer, Published, Settled, answer};
+pub use api::command::{EventsCommand, SettleNotes, Succession, command};
 pub use api::declared::DeclaredTask;
 pub use api::error::{EventsError, Refusal, check_name};
-pub use api::job_calls::{
-    AttemptDetail, CancelledEvent, CancelledStage, EventOutcome, EventPlace, GroupJobs, JobAnswer,
-    JobCommand, JobQuery, JobView, Notice, NoticePage, NoticeSubject, StagedAckRow, WrittenNotice,
+pub use api::fate_view::{Activity, FateReport, GroupActivity, NamedEvents, StagedPage, StagedRow, Statuses};
+pub use api::history::{HistoryCommand, HistoryObject, HistoryView, UnusedObjects};
+pub use api::inventory::{Inventory, PartitionFacts, Payloads};
+pub use api::job_values::{
+    AttemptDetail, CancelledEvent, CancelledStage, EventOutcome, EventPlace, GroupJobs, Notice, NoticePage,
+    NoticeSubject, StagedAckRow, WrittenNotice,
 };
 pub use api::jobs::{
     AttemptReport, BadOption, GroupLimits, JobOptions, NamedLimit, PRIORITY_LOWEST, RESULT_BYTES_MAX, Rate,
     Share, TRACE_BYTES_MAX, WORKER_BYTES_MAX,
 };
-pub use api::log_command::{
-    AppendError, Grace, HoldChange, LogAnswer, LogCommand, LogId, MarkedRecord, PlacedEvent,
-    ProducerSequence, RECORDS_MAX, RecordBatch, RecordChange, STAGED_MAX, Saving, StagedAck, StagedPart,
+pub use api::log_values::{
+    AppendError, Grace, HoldChange, LogId, MarkedRecord, PlacedEvent, ProducerSequence, RECORDS_MAX,
+    RecordBatch, RecordChange, STAGED_MAX, Saving, StagedAck, StagedPart,
 };
 pub use api::log_view::{Cleaning, Hold, LogPage, LogRead, LogRun, ProducerView, StablePage};
 pub use api::planning::{
@@ -102,40 +99,40 @@ pub use api::portions::{
     Amount, Direction, Holding, Holdings, LOANS_PAGE, Moved, MovedPortion, Portion, PortionChange,
     SCOPES_MAX, Scope,
 };
+pub use api::query::{EventsQuery, query};
+pub use api::query_answer::{EventsView, view};
+pub use api::split::{InheritedGroup, KeyHalf, MovedEvent, SPLIT_DEPTH_MAX, SplitKey};
 pub use api::tasks::{RUN_TIME_BOUNDS, Step, TASK_KEY, TaskRuns, WORKLOAD_PARTITIONS_MAX, Workload};
 pub use api::trail::{AttemptOutcome, Cancellation, DeliveryAttempt, EventTrail, Redrive};
-pub use api::view::{
-    DeadView, DeliveryState, EventState, EventView, EventsQuery, EventsView, GroupView, Held, HeldPlace,
-    KeptFrom, KeptView, PartitionView, RecurringView, ScheduledView,
+pub use api::typed::{Request, Variant};
+pub use api::values::{
+    Carried, DeadLetter, Disposition, Due, Ending, Expires, Forwarded, GrantId, GroupChange, GroupOptions,
+    Holder, MemberId, Mode, NewEvent, PastEnd, PastName, RestoredEvent, Rule, Settlement, Source, Start,
+    Stored,
 };
-use bounds::Bounds;
+pub use api::view::{
+    DeadView, DeliveryState, EventState, EventView, GroupView, Held, HeldPlace, KeptFrom, KeptView,
+    PartitionView, RecurringView, ScheduledView,
+};
 pub use event::{
     EventData, EventOrigin, EventRef, FieldRow, FieldTable, OptionalFields, RecordParts, WebhookTerms,
 };
-pub use fates::{
-    Activity, ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, GroupActivity, NamedEvents,
-    StagedPage, StagedRow, Statuses,
-};
+pub(crate) use format::Later;
 pub use format::RECORD_META_KEY;
+use format::{Body, Content};
 pub use format::{
-    Carriers, Compressed, Encoding, Envelope, ExcerptContent, Family, FamilyAnswer, PackedEvent,
-    PackedEvents, PublishedEvents,
+    Compressed, Encoding, Envelope, ExcerptContent, First, PackedEvent, PackedEvents, PublishedEvents,
 };
 use group::Moment;
 pub use group::{ATTEMPT_REASON_BYTES_MAX, ATTEMPTS_KEPT};
 use history::History;
-pub use history::api::{HistoryCommand, HistoryObject, HistoryView, UnusedObjects};
 pub use job_state::flow_hash;
 use log_state::Participants;
-pub use model::{AppendOutcome, Command, CommandAnswer};
 pub use name::{EventName, NameHash, ordering_hash};
 use partition::Partition;
 use partition::table::Partitions;
 use rebuild::Rebuilds;
-pub use rebuild::{Inventory, PartitionFacts};
 pub use recurring::RECURRING_PAYLOAD_BYTES_MAX;
-pub use references::Payloads;
-pub use split::{InheritedGroup, KeyHalf, MovedEvent, SPLIT_DEPTH_MAX, SplitKey};
 pub use status::EventStatus;
 pub use timers::Timers;
 pub use topic::{
@@ -149,7 +146,7 @@ pub struct Events;
 /// The partitions of one consensus group.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct EventsState {
-    numbers: PersistentMap<String, u32>,
+    numbers: PersistentMap<PartitionName, u32>,
     partitions: Partitions,
     /// The most recently deleted topic ids, with the op of each deletion. They keep a gateway with
     /// a stale catalog from reopening a topic.
@@ -164,8 +161,8 @@ pub struct EventsState {
 impl ChrApplication for Events {
     const SCHEMA: Schema = Schema::introducing(Feature::NEWEST);
     type State = EventsState;
-    type QueryRequest = EventsQuery;
-    type QueryResponse = EventsView;
+    type QueryRequest = First<EventsQuery>;
+    type QueryResponse = First<EventsView>;
     type Error = EventsError;
 
     fn genesis(&self, _group: &GroupInit) -> EventsState {
@@ -193,12 +190,17 @@ impl ChrApplication for Events {
         }
     }
 
-    fn query(&self, state: &EventsState, request: EventsQuery, _ctx: &mut QueryContext) -> EventsView {
-        state.view(&request)
+    fn query(
+        &self,
+        state: &EventsState,
+        request: First<EventsQuery>,
+        _ctx: &mut QueryContext,
+    ) -> First<EventsView> {
+        First(state.view(&request.0))
     }
 
-    fn is_query_ready(&self, state: &EventsState, request: &EventsQuery) -> bool {
-        state.is_query_ready(request)
+    fn is_query_ready(&self, state: &EventsState, request: &First<EventsQuery>) -> bool {
+        state.is_query_ready(&request.0)
     }
 
     fn snapshot(&self, state: &EventsState, from: Cursor, out: &mut Chunk) -> Option<Cursor> {
@@ -220,7 +222,7 @@ impl ChrApplication for Events {
 
     /// Allows the commands that let consumers progress or that free space.
     fn allowed_when_disk_full(&self, _state: &EventsState, command: &[u8]) -> bool {
-        Command::decode(command).is_ok_and(|command| command.frees_space())
+        matches!(Body::decode(command), Ok(Body { content: Content::Other(command), .. }) if command.frees_space())
     }
 
     fn oldest_referenced_op(&self, state: &EventsState) -> Option<Op> {
@@ -245,8 +247,8 @@ impl ChrApplication for Events {
         state.declare_for_entry(events, now, needs);
     }
 
-    fn declare_for_query(&self, state: &EventsState, request: &EventsQuery, needs: &mut Needs) {
-        state.declare_for_query(request, needs);
+    fn declare_for_query(&self, state: &EventsState, request: &First<EventsQuery>, needs: &mut Needs) {
+        state.declare_for_query(&request.0, needs);
     }
 
     fn keeps_history(&self, _state: &EventsState) -> bool {
@@ -259,8 +261,8 @@ impl ChrApplication for Events {
 }
 
 impl EventsState {
-    fn partition(&mut self, topic: &str) -> Result<(&mut Partition, &mut Agenda), EventsError> {
-        let unknown = || EventsError::UnknownTopic(String::from(topic));
+    fn partition(&mut self, topic: &PartitionName) -> Result<(&mut Partition, &mut Agenda), EventsError> {
+        let unknown = || EventsError::UnknownTopic(topic.clone());
         let number = self.number_of(topic).ok_or_else(unknown)?;
         let partition = self.partitions.get_mut(&number).ok_or_else(unknown)?;
         assert!(partition.closes.is_none(), "no command reaches a deleted partition");
@@ -268,7 +270,7 @@ impl EventsState {
     }
 
     /// Refuses the command of a broker that has missed the deletion of a topic and the creation of another.
-    fn require_topic_id(&self, name: &String, id: u32) -> Result<(), EventsError> {
+    fn require_topic_id(&self, name: &PartitionName, id: u32) -> Result<(), EventsError> {
         match self.numbers.get(name).and_then(|number| self.partitions.get(number)) {
             Some(other) if other.id != id => {
                 Err(EventsError::OtherTopic { topic: name.clone(), id: other.id })
@@ -278,13 +280,13 @@ impl EventsState {
     }
 
     /// Refuses the late command of a restore that another one has taken over.
-    fn require_revision(&self, name: &str, revision: u64) -> Result<(), EventsError> {
+    fn require_revision(&self, name: &PartitionName, revision: u64) -> Result<(), EventsError> {
         let current = self.partition_of(name).map_or(0, |partition| partition.config.revision);
         check_range("the revision of the topic", current, 0, revision)
     }
 
-    fn number_of(&self, topic: &str) -> Option<u32> {
-        self.numbers.get(&String::from(topic)).copied()
+    fn number_of(&self, topic: &PartitionName) -> Option<u32> {
+        self.numbers.get(topic).copied()
     }
 }
 

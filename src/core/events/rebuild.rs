@@ -3,14 +3,12 @@
 //! Invariant: a sequence number that a lost entry has given to an event is never given to another. The targets of
 //! forwards would drop the new event as a repeat, and Kafka consumers would pass over it.
 
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::ops::Bound;
 
 use super::EventsState;
-use super::split::KeyHalf;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::model::{Feature, NUMBERS_SKIPPED, UNFINISHED_MAX};
+use crate::events::api::inventory::{Inventory, PartitionFacts};
+use crate::model::{Feature, NUMBERS_SKIPPED, PartitionName, UNFINISHED_MAX};
 
 /// The start of the partitions that lost entries may have opened.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
@@ -20,32 +18,6 @@ pub(super) struct Rebuilds {
     /// broker has asked it.
     topic_id_max: Option<u32>,
     first_seq: u64,
-}
-
-/// Unstable: the parts of a consensus group's state that must agree with the catalog.
-#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct Inventory {
-    /// A page of the partitions, by name. An empty page is the last.
-    pub partitions: Vec<PartitionFacts>,
-    /// The oldest transactions that have work here.
-    pub transactions: Vec<u64>,
-    /// The first sequence number after the last rebuild, until a command has bounded the topics that it concerns.
-    pub unbounded_rebuild: Option<u64>,
-}
-
-/// Unstable: one partition of an [`Inventory`].
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct PartitionFacts {
-    /// Its name in the group.
-    pub name: String,
-    /// The id of its topic.
-    pub topic_id: u32,
-    /// The keys that it has handed to its children.
-    pub fence: Vec<KeyHalf>,
-    /// True if it has copied the consumer groups of its parent.
-    pub has_inherited: bool,
 }
 
 impl Rebuilds {
@@ -79,7 +51,7 @@ impl EventsState {
         }
     }
 
-    pub(super) fn inventory(&self, after: &String) -> Inventory {
+    pub(super) fn inventory(&self, after: &PartitionName) -> Inventory {
         let numbers = self.numbers.range(Bound::Excluded(after)).take(PAGE_PARTITIONS);
         let partitions = numbers.filter_map(|(_, number)| self.partitions.get(number));
         let facts = partitions.map(|partition| PartitionFacts {

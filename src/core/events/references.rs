@@ -9,8 +9,8 @@
 
 use core::ops::Bound;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
+use crate::events::api::inventory::Payloads;
 use crate::types::Op;
 
 /// The number of references to each span of the log.
@@ -20,16 +20,6 @@ pub(in crate::events) struct References(PersistentMap<u64, u64>);
 /// The references of the events on disk. They cannot be derived from the rows in memory, so snapshots have them.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct ColdReferences(PersistentMap<u64, Payloads>);
-
-/// Unstable: some events, and the bytes of their payloads and meta.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct Payloads {
-    /// Their number.
-    pub events: u64,
-    /// Their total size.
-    pub bytes: u64,
-}
 
 impl ColdReferences {
     pub(in crate::events) fn add(&mut self, op: Op, bytes: u32) {

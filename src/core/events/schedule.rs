@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{Numbered, RadixMap};
-use crate::events::api::command::Stored;
+use crate::events::api::values::Stored;
 use crate::events::name::NameTag;
 use crate::types::{Op, Timestamp, u64_of};
 

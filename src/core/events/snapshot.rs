@@ -18,7 +18,6 @@
 //! rebuilds the agenda from the rows.
 
 use alloc::boxed::Box;
-use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -46,7 +45,7 @@ use crate::events::schedule::{Record, Slot};
 use crate::events::seqs::{SavedStretch, parts_of};
 use crate::events::topic::TopicConfig;
 use crate::kernel::{Chunk, Cursor, NoRows, Schema, read_rows, write_rows};
-use crate::model::{Feature, Rejection};
+use crate::model::{Feature, PartitionName};
 use crate::types::{Op, TimeReset, Timestamp};
 
 /// A snapshot row. Rows are numerous and often moved, so large, rare variants are boxed.
@@ -111,7 +110,7 @@ impl Accepted {
 #[bincode(crate = "crate::codec::wire")]
 struct Head {
     number: u32,
-    name: String,
+    name: PartitionName,
     config: TopicConfig,
     next_offset: u64,
     next_seq: u64,
@@ -439,7 +438,7 @@ fn received_row(schema: Schema, seq: u64, received: Received) -> Row {
     if schema.has(Feature::TaggedForm) {
         return Row::Received(seq, received);
     }
-    let refusal = received.refused.map(|rejection| Box::new(Refusal::from(*rejection)));
+    let refusal = received.refused.map(|refusal| Box::new(refusal.folded()));
     Row::FoldedReceived(seq, received.granted, refusal)
 }
 
@@ -481,7 +480,7 @@ fn take(state: &mut EventsState, schema: Schema, row: Row) -> Option<()> {
     }
     if let Row::Partition(tagged) = row {
         let (mut head, envelope) = *tagged;
-        envelope.fold(head.carriers()).ok()?;
+        envelope.fill(head.carriers()).ok()?;
         take_partition(state, head);
         return Some(());
     }
@@ -542,7 +541,7 @@ fn take(state: &mut EventsState, schema: Schema, row: Row) -> Option<()> {
         }
         Row::Received(seq, received) => partition.sources.last_entry()?.get_mut().restore(seq, received),
         Row::FoldedReceived(seq, granted, refusal) => {
-            let refused = refusal.map(|refusal| Box::new(Rejection::from(&*refusal)));
+            let refused = refusal.map(|refusal| Box::new(refusal.unfolded()));
             partition.sources.last_entry()?.get_mut().restore(seq, Received { granted, refused });
         }
         Row::Group(number, head) => {

@@ -1,6 +1,6 @@
 //! A standalone timer store, for benchmarking the schedule without a partition.
 
-use crate::events::api::command::Stored;
+use crate::events::api::values::Stored;
 use crate::events::ids::PREFETCH_MAX;
 use crate::events::name::NameTag;
 use crate::events::schedule::{Record, Schedule, Slot};

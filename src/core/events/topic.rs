@@ -1,6 +1,7 @@
 //! Topic configuration, and the size limits of names and events.
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::model::Retention;
 use crate::types::Nanos;
 
 /// The configuration of a topic. It is the same in all partitions.
@@ -20,9 +21,8 @@ pub struct TopicConfig {
     pub dedup_ids_max: u64,
     /// True to refuse events at `dedup_ids_max`, instead of evicting ids.
     pub strict: bool,
-    /// The maximum number of fully settled events that a partition retains for future consumer
-    /// groups. The oldest is removed first.
-    pub kept_max: u64,
+    /// The rule for the events that every consumer group has settled.
+    pub retention: Retention,
     /// The maximum number of dead letters of a consumer group in a partition. The oldest is dropped
     /// first. The default is more than a partition can hold.
     pub dead_max: u32,
@@ -46,7 +46,7 @@ impl Default for TopicConfig {
             dedup_window: Nanos::from_secs(7 * 24 * 3600),
             dedup_ids_max: COUNT_UNLIMITED,
             strict: false,
-            kept_max: 100_000,
+            retention: Retention::Queue(100_000),
             dead_max: u32::MAX,
             retain_age: None,
             retain_bytes: None,

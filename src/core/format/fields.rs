@@ -1,19 +1,21 @@
-//! Values that are stored in a field of version 0.1.0, which had none of their own for them.
+//! Values whose bytes are those of a field of version 0.1.0, which had none of their own for them.
 
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::codec::wire::error::{DecodeError, EncodeError};
+use crate::codec::wire::{Decode, Decoder, Encode, Encoder, impl_borrow_decode};
 use crate::model::{EndpointSecrets, PartitionName, Retention};
 
 impl Retention {
-    /// Reads a topic's `kept_max`.
-    pub const fn decode(kept_max: u64) -> Self {
+    /// Reads the number that a backup or a client has for a topic's `kept_max`.
+    pub const fn of_number(kept_max: u64) -> Self {
         if kept_max == LOG_KEPT_MAX { Self::Log } else { Self::Queue(kept_max) }
     }
 
-    /// Returns the value for a topic's `kept_max`.
-    pub const fn encode(self) -> u64 {
+    /// Reverses [`Self::of_number`].
+    pub const fn number(self) -> u64 {
         match self {
             Self::Queue(kept_max) => kept_max,
             Self::Log => LOG_KEPT_MAX,
@@ -21,80 +23,101 @@ impl Retention {
     }
 }
 
-impl<'a> PartitionName<'a> {
-    /// Reads the `topic` of a command, a query or an answer.
-    pub fn decode(name: &'a str) -> Self {
-        if let Some((topic, position)) = name.rsplit_once(POSITION_MARK)
-            && let Ok(position) = position.parse()
-        {
-            return Self { topic, position: Some(position) };
-        }
-        Self { topic: name, position: None }
+impl Encode for Retention {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        self.number().encode(encoder)
     }
+}
 
-    /// Returns the value for the `topic` of a command or a query.
-    pub fn encode(self) -> String {
-        match self.position {
-            Some(position) => format!("{}{POSITION_MARK}{position}", self.topic),
-            None => self.topic.into(),
-        }
+impl<C> Decode<C> for Retention {
+    fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        u64::decode(decoder).map(Self::of_number)
     }
+}
 
+impl_borrow_decode!(Retention);
+
+impl PartitionName {
     /// Returns the part of a topic's name that would make the names of its partitions ambiguous.
     pub fn reserved_in(topic: &str) -> Option<&'static str> {
         topic.contains(POSITION_MARK).then_some(POSITION_MARK)
     }
-}
 
-impl<'a> EndpointSecrets<'a> {
-    /// Reads the `secrets` of an endpoint in the catalog or in a backup.
-    pub fn decode(entries: &'a [String]) -> Self {
-        let mut secrets = Self::default();
-        for entry in entries {
-            match decode_header(entry) {
-                Some(header) => secrets.headers.push(header),
-                None => secrets.signing.push(entry),
-            }
+    /// Returns the bytes that count against the limit of a name.
+    pub fn stored_bytes(&self) -> usize {
+        self.text().len()
+    }
+
+    pub(crate) fn of_text(mut text: String) -> Self {
+        let marked = text.rsplit_once(POSITION_MARK).and_then(|(topic, digits)| {
+            let position: u32 = digits.parse().ok()?;
+            // Any other spelling of a number is a part of the topic.
+            (format!("{position}") == digits).then_some((topic.len(), position))
+        });
+        let Some((topic_bytes, position)) = marked else { return Self { topic: text, position: None } };
+        text.truncate(topic_bytes);
+        Self { topic: text, position: Some(position) }
+    }
+
+    pub(crate) fn text(&self) -> String {
+        match self.position {
+            Some(position) => format!("{}{POSITION_MARK}{position}", self.topic),
+            None => self.topic.clone(),
         }
-        secrets
-    }
-
-    /// Returns the value for an endpoint's `secrets`.
-    pub fn encode(&self) -> Vec<String> {
-        let headers = self.headers.iter().map(|(name, value)| encode_header(name, value));
-        self.signing.iter().copied().map(String::from).chain(headers).collect()
     }
 }
 
-/// Removes the position from a partition's name, and returns it. [`fold_position`] restores the same text.
-pub(crate) fn lift_position(name: &mut String) -> Option<u32> {
-    let decoded = PartitionName::decode(name);
-    let position = decoded.position.filter(|_| decoded.encode() == *name)?;
-    let topic_bytes = decoded.topic.len();
-    name.truncate(topic_bytes);
-    Some(position)
-}
-
-pub(crate) fn fold_position(topic: &mut String, position: u32) {
-    *topic = PartitionName { topic, position: Some(position) }.encode();
-}
-
-/// Removes the headers from the end of an endpoint's `secrets`, and returns them in their order.
-pub(crate) fn lift_headers(entries: &mut Vec<String>) -> Vec<(String, String)> {
-    let mut headers = Vec::new();
-    while let Some((name, value)) = entries.last().and_then(|entry| decode_header(entry)) {
-        headers.push((name.into(), value.into()));
-        entries.pop();
+impl Encode for PartitionName {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        match self.position {
+            Some(_) => self.text().encode(encoder),
+            None => self.topic.encode(encoder),
+        }
     }
-    headers.reverse();
-    headers
 }
 
-pub(crate) fn encode_header(name: &str, value: &str) -> String {
-    format!("{HEADER_PREFIX}{name}:{value}")
+impl<C> Decode<C> for PartitionName {
+    fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        String::decode(decoder).map(Self::of_text)
+    }
 }
 
-pub(crate) fn decode_header(entry: &str) -> Option<(&str, &str)> {
+impl_borrow_decode!(PartitionName);
+
+impl EndpointSecrets {
+    /// Reads one list of secrets, which ends with the headers.
+    pub fn of_entries(mut signing: Vec<String>) -> Self {
+        let mut headers = Vec::new();
+        while let Some((name, value)) = signing.last().and_then(|entry| header_in(entry)) {
+            headers.push((name.into(), value.into()));
+            signing.pop();
+        }
+        headers.reverse();
+        Self { signing, headers }
+    }
+
+    /// Reverses [`Self::of_entries`].
+    pub fn entries(&self) -> Vec<String> {
+        let headers = self.headers.iter().map(|(name, value)| format!("{HEADER_PREFIX}{name}:{value}"));
+        self.signing.iter().cloned().chain(headers).collect()
+    }
+}
+
+impl Encode for EndpointSecrets {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        self.entries().encode(encoder)
+    }
+}
+
+impl<C> Decode<C> for EndpointSecrets {
+    fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        Vec::decode(decoder).map(Self::of_entries)
+    }
+}
+
+impl_borrow_decode!(EndpointSecrets);
+
+fn header_in(entry: &str) -> Option<(&str, &str)> {
     entry.strip_prefix(HEADER_PREFIX)?.split_once(':')
 }
 

@@ -28,7 +28,6 @@ pub(crate) const PLACEMENT: u32 = 0x50 << 16;
 
 // Queries of the catalog. An access query has no tag, and starts with 0 or 1.
 pub(crate) const COORDINATOR_QUERY: u8 = b'K';
-pub(crate) const LAYOUT_QUERY: u8 = b'L';
 pub(crate) const PLACEMENT_QUERY: u8 = b'P';
 pub(crate) const ENTRIES_QUERY: u8 = b'T';
 

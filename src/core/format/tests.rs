@@ -10,42 +10,42 @@ use crate::builtin::BuiltinQuery;
 use crate::catalog::access::AccessCommand;
 use crate::catalog::{CatalogQuery, LayoutCommand};
 use crate::coordinator::{CoordinatorCommand, CoordinatorQuery};
-use crate::events::{Command, ExtendedCommand, LogCommand, Published, Refusal};
+use crate::events::{Command, EventsCommand, Published, Refusal};
 use crate::kernel::Schema;
-use crate::model::{EndpointSecrets, Feature, PartitionName, PublishOutcome, Rejection, Retention};
+use crate::model::{EndpointSecrets, Feature, PartitionName, Published, Rejection, Retention};
 use crate::placement::MapQuery;
 use crate::types::Hash;
 
 #[test]
 fn each_outcome_has_its_stored_refusal() {
-    let refused = PublishOutcome::Refused;
+    let refused = Published::Refused;
     let pairs = [
+        (Published::KeyMoved, Refusal::NameTooLong { what: "a key that a split has moved".into(), max: 0 }),
+        (refused(Refusal::IdInTransaction), Refusal::TooManyIds { max: u64::MAX }),
+        (refused(Refusal::TooManyStaged), Refusal::TooManyPending { max: u64::MAX }),
         (
-            PublishOutcome::KeyMoved,
-            Refusal::NameTooLong { what: "a key that a split has moved".into(), max: 0 },
+            refused(Refusal::NameTooLong { what: "id".into(), max: 7 }),
+            Refusal::NameTooLong { what: "id".into(), max: 7 },
         ),
-        (refused(Rejection::IdInTransaction), Refusal::TooManyIds { max: u64::MAX }),
-        (refused(Rejection::TooManyStaged), Refusal::TooManyPending { max: u64::MAX }),
-        (refused(Rejection::NameTooLong("id".into(), 7)), Refusal::NameTooLong { what: "id".into(), max: 7 }),
-        (refused(Rejection::TooManyIds(7)), Refusal::TooManyIds { max: 7 }),
-        (refused(Rejection::TooManyPending(7)), Refusal::TooManyPending { max: 7 }),
-        (refused(Rejection::PayloadTooLong(7)), Refusal::PayloadTooLong { max: 7 }),
-        (refused(Rejection::MetaTooLong(7)), Refusal::MetaTooLong { max: 7 }),
-        (refused(Rejection::NoMessageId), Refusal::NoMessageId),
-        (refused(Rejection::ExpiresTooEarly), Refusal::ExpiresTooEarly),
+        (refused(Refusal::TooManyIds { max: 7 }), Refusal::TooManyIds { max: 7 }),
+        (refused(Refusal::TooManyPending { max: 7 }), Refusal::TooManyPending { max: 7 }),
+        (refused(Refusal::PayloadTooLong { max: 7 }), Refusal::PayloadTooLong { max: 7 }),
+        (refused(Refusal::MetaTooLong { max: 7 }), Refusal::MetaTooLong { max: 7 }),
+        (refused(Refusal::NoMessageId), Refusal::NoMessageId),
+        (refused(Refusal::ExpiresTooEarly), Refusal::ExpiresTooEarly),
     ];
     for (outcome, refusal) in pairs {
         let published = Published::Refused(refusal);
-        assert_eq!(PublishOutcome::from(&published), outcome);
-        assert_eq!(Published::from(outcome), published);
+        assert_eq!(published, outcome);
+        assert_eq!(outcome, published);
     }
 }
 
 #[test]
 fn each_family_keeps_its_tag() {
     let bodies = [
-        (ExtendedCommand::Remember { topic: String::new(), names: vec![] }.body(), 2),
-        (LogCommand::Seal(1).body(), 3),
+        (EventsCommand::Remember { topic: String::new(), names: vec![] }.body(), 2),
+        (EventsCommand::Seal(1).body(), 3),
         (AccessCommand::Enable { hash: Hash::ZERO }.body(), 2),
         (LayoutCommand::EndSplit { name: String::new(), number: 1, from: 1 }.body(), 5),
         (CoordinatorCommand::NewProducer.body(), 6),
@@ -56,7 +56,6 @@ fn each_family_keeps_its_tag() {
     assert_eq!(super::tags::PLACEMENT.to_le_bytes(), [0, 0, 0x50, 0]);
     let queries = [
         (BuiltinQuery::coordinator(&CoordinatorQuery::Summary), b'K'),
-        (BuiltinQuery::layouts(&CatalogQuery::Topic(String::new())), b'L'),
         (BuiltinQuery::placement(MapQuery::Full), b'P'),
     ];
     for (query, tag) in queries {
@@ -66,8 +65,8 @@ fn each_family_keeps_its_tag() {
 
 #[test]
 fn a_tagged_command_decodes_only_when_it_is_whole() {
-    let body = LogCommand::Seal(7).body();
-    assert!(matches!(Command::decode(&body), Ok(Command::Log(LogCommand::Seal(7)))));
+    let body = EventsCommand::Seal(7).body();
+    assert!(matches!(Command::decode(&body), Ok(EventsCommand::Seal(7))));
     assert!((0..body.len()).all(|length| Command::decode(&body[..length]).is_err()));
 }
 

@@ -1,14 +1,12 @@
 //! Unstable types for the other crates of Chronon. They may change in any release.
 //!
-//! These types say what a value means. The `format` modules convert them to stored bytes, and the
-//! `released` modules to the public types of earlier versions.
+//! These types say what a value means. The `format` modules convert them to stored bytes.
 
 mod endpoint_groups;
 mod endpoint_secrets;
 mod feature;
 mod form;
 mod partition_name;
-mod publish;
 mod rebuild;
 mod retention;
 mod transactions;
@@ -18,7 +16,6 @@ pub use endpoint_secrets::EndpointSecrets;
 pub use feature::Feature;
 pub use form::Form;
 pub use partition_name::PartitionName;
-pub use publish::{PublishOutcome, Rejection};
 pub(crate) use rebuild::{IDS_SKIPPED, NUMBERS_SKIPPED};
 pub use retention::Retention;
 pub(crate) use transactions::UNFINISHED_MAX;

@@ -5,16 +5,16 @@
 
 mod queries;
 
-use alloc::string::String;
+use alloc::borrow::Cow;
 use alloc::vec::Vec;
 
 use super::BuiltinState;
 use super::model::{Query, View};
 use crate::catalog::access::{AccessPage, AccessQuery};
-use crate::catalog::{CatalogQuery, Layout, Topic, TopicEntry};
+use crate::catalog::{CatalogQuery, TopicEntry};
 use crate::codec;
 use crate::coordinator::{Coordinated, CoordinatorQuery};
-use crate::events::{FateQuery, FateView};
+use crate::events::{EventsQuery, EventsView, First, Later};
 use crate::format::tags;
 use crate::kernel::FreezeRequest;
 use crate::placement::{MapQuery, MapView};
@@ -32,13 +32,15 @@ impl<'a> Query<'a> {
             (BuiltinState::Catalog(state), BuiltinQuery::Value { key }) => match key.as_slice() {
                 [tags::COORDINATOR_QUERY, rest @ ..] => Self::Coordinator(state, codec::decode(rest).ok()?),
                 [tags::ENTRIES_QUERY, rest @ ..] => Self::Entries(state, codec::decode(rest).ok()?),
-                [tags::LAYOUT_QUERY, rest @ ..] => Self::Layouts(state, codec::decode(rest).ok()?),
                 [tags::PLACEMENT_QUERY, rest @ ..] => Self::Placement(state, codec::decode(rest).ok()?),
                 untagged => Self::Access(state, codec::decode(untagged).ok()?),
             },
-            (BuiltinState::Events(state), BuiltinQuery::Events(query)) => Self::Events(state, query),
+            (BuiltinState::Events(state), BuiltinQuery::Events(First(query))) => {
+                Self::Events(state, Cow::Borrowed(query))
+            }
             (BuiltinState::Events(state), BuiltinQuery::Value { key }) => {
-                Self::Fates(state, codec::decode(key.as_slice()).ok()?)
+                let Later(query) = codec::decode(key.as_slice()).ok()?;
+                Self::Events(state, Cow::Owned(query))
             }
             (BuiltinState::Post(state), BuiltinQuery::Letter { letter }) => Self::Letter(state, *letter),
             (BuiltinState::Register(state), BuiltinQuery::Value { key }) => Self::Register(state, key),
@@ -48,16 +50,17 @@ impl<'a> Query<'a> {
 }
 
 impl View {
-    pub(super) fn encode(self) -> BuiltinView {
+    pub(super) fn encode(self, request: &BuiltinQuery) -> BuiltinView {
         let value = |bytes: Vec<u8>| BuiltinView::Value(Some(Blob::from(bytes)));
         match self {
             Self::Access(page) => value(codec::encode(&page)),
             Self::Balance(balance) => BuiltinView::Balance(balance),
             Self::Coordinator(answer) => value(codec::encode(&answer)),
             Self::Entries(topics) => value(codec::encode(&topics)),
-            Self::Events(view) => BuiltinView::Events(view),
-            Self::Fates(view) => value(codec::encode(&view)),
-            Self::Layouts(topics) => value(codec::encode(&topics)),
+            Self::Events(view) if matches!(request, BuiltinQuery::Events(_)) => {
+                BuiltinView::Events(First(view))
+            }
+            Self::Events(view) => value(codec::encode(&Later(&view))),
             Self::Letter(letter) => BuiltinView::Letter(letter),
             Self::Placement(view) => value(codec::encode(&view)),
             Self::Register(content) => BuiltinView::Value(content),
@@ -67,9 +70,22 @@ impl View {
 }
 
 impl BuiltinQuery {
-    /// Wraps a fate query. It travels as a `Value` query because this enum cannot gain a variant.
-    pub fn fates(query: &FateQuery) -> Self {
-        Self::Value { key: Blob::from(codec::encode(query)) }
+    /// Wraps a query for an events group. Those that version 0.1.0 lacks travel as a `Value` query.
+    pub fn events(query: impl Into<EventsQuery>) -> Self {
+        let query = query.into();
+        if query.is_of_first_family() {
+            return Self::Events(First(query));
+        }
+        Self::Value { key: Blob::from(codec::encode(&Later(&query))) }
+    }
+
+    /// Unwraps [`Self::events`]. Only the kind of the group tells whether a query is one.
+    pub fn events_query(&self) -> Option<EventsQuery> {
+        match self {
+            Self::Events(First(query)) => Some(query.clone()),
+            Self::Value { key } => codec::decode(key.as_slice()).ok().map(|Later(query)| query),
+            Self::Balance { .. } | Self::Catalog(_) | Self::Letter { .. } => None,
+        }
     }
 
     /// Wraps a query for the catalog's placement map in the same way.
@@ -83,12 +99,7 @@ impl BuiltinQuery {
         matches!(codec::decode::<(_, MapQuery)>(key.as_slice()), Ok((tags::PLACEMENT_QUERY, _)))
     }
 
-    /// Wraps a query for topics in the same way, so that the answer includes their layouts.
-    pub fn layouts(query: &CatalogQuery) -> Self {
-        Self::Value { key: Blob::from(codec::encode(&(tags::LAYOUT_QUERY, query))) }
-    }
-
-    /// Like [`Self::layouts`], for whole entries. Only builds that support schema 3 know this query.
+    /// Wraps a query for topics in the same way, so that the answer has their whole entries.
     pub fn topic_entries(query: &CatalogQuery) -> Self {
         Self::Value { key: Blob::from(codec::encode(&(tags::ENTRIES_QUERY, query))) }
     }
@@ -98,7 +109,7 @@ impl BuiltinQuery {
         Self::Value { key: Blob::from(codec::encode(&(tags::COORDINATOR_QUERY, query))) }
     }
 
-    /// Wraps a request for a frozen state in the same way. Only builds that support schema 3 know it.
+    /// Wraps a request for a frozen state in the same way.
     pub fn freeze(request: &FreezeRequest) -> Self {
         Self::Value { key: Blob::from(codec::encode(&(tags::FREEZE_QUERY, request))) }
     }
@@ -109,7 +120,7 @@ impl BuiltinQuery {
         codec::decode(key.as_slice().strip_prefix(&[tags::FREEZE_QUERY])?).ok()
     }
 
-    /// Wraps a request for items of the log in the same way. Only builds that support schema 3 know it.
+    /// Wraps a request for items of the log in the same way.
     pub fn excerpts(request: &ExcerptRequest) -> Self {
         Self::Value { key: Blob::from(codec::encode(&(tags::EXCERPT_QUERY, request))) }
     }
@@ -127,20 +138,22 @@ impl BuiltinQuery {
 }
 
 impl BuiltinView {
-    /// Unwraps the answer to [`BuiltinQuery::fates`]. Returns `None` for any other answer.
-    pub fn fates(&self) -> Option<FateView> {
-        let Self::Value(Some(value)) = self else { return None };
-        codec::decode(value.as_slice()).ok()
+    /// Wraps the answer of an events group in the form that `request` expects.
+    pub fn of_events(view: EventsView, request: &BuiltinQuery) -> Self {
+        View::Events(view).encode(request)
+    }
+
+    /// Unwraps the answer to [`BuiltinQuery::events`]. Returns `None` for any other answer.
+    pub fn events(self) -> Option<EventsView> {
+        match self {
+            Self::Events(First(view)) => Some(view),
+            Self::Value(Some(value)) => codec::decode(value.as_slice()).ok().map(|Later(view)| view),
+            _ => None,
+        }
     }
 
     /// Unwraps the answer to [`BuiltinQuery::placement`]. Returns `None` for any other answer.
     pub fn placement(&self) -> Option<MapView> {
-        let Self::Value(Some(value)) = self else { return None };
-        codec::decode(value.as_slice()).ok()
-    }
-
-    /// Unwraps the answer to [`BuiltinQuery::layouts`]. Returns `None` for any other answer.
-    pub fn layouts(&self) -> Option<Vec<(String, Topic, Layout)>> {
         let Self::Value(Some(value)) = self else { return None };
         codec::decode(value.as_slice()).ok()
     }

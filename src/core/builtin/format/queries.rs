@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use crate::catalog::{CatalogQuery, Topic};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::demos::post::Letter;
-use crate::events::{EventsQuery, EventsView};
+use crate::events::{EventsQuery, EventsView, First};
 use crate::kernel::SideEffectId;
 use crate::types::Blob;
 
@@ -21,9 +21,9 @@ pub enum BuiltinQuery {
     },
     /// Queries the catalog of the event database.
     Catalog(CatalogQuery),
-    /// Queries a partition of the event database.
-    Events(EventsQuery),
-    /// Reads a register. A group of kind `events` decodes the key as a `FateQuery`, and one of
+    /// Queries a partition of the event database. [`Self::events`] makes one.
+    Events(First<EventsQuery>),
+    /// Reads a register. A group of kind `events` decodes the key as a later `EventsQuery`, and one of
     /// kind `catalog` as an `AccessQuery`.
     Value {
         /// The register's key.
@@ -45,9 +45,9 @@ pub enum BuiltinView {
     /// Topics with their names.
     Topics(Vec<(String, Topic)>),
     /// The answer from a partition of the event database.
-    Events(EventsView),
+    Events(First<EventsView>),
     /// The register's value, if it is set. A group of kind `events` answers with an encoded
-    /// `FateView`, and one of kind `catalog` with an `AccessPage`.
+    /// `EventsView`, and one of kind `catalog` with an `AccessPage`.
     Value(Option<Blob>),
     /// The letter, if it is still retained.
     Letter(Option<Letter>),

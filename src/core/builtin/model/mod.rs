@@ -1,15 +1,16 @@
 //! Every query of the built-in applications, and its answer.
 
+use alloc::borrow::Cow;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::catalog::access::{AccessPage, AccessQuery};
-use crate::catalog::{CatalogQuery, CatalogState, Layout, Topic, TopicEntry};
+use crate::catalog::{CatalogQuery, CatalogState, Topic, TopicEntry};
 use crate::coordinator::{Coordinated, CoordinatorQuery};
 use crate::demos::bank::BankState;
 use crate::demos::post::{Letter, PostState};
 use crate::demos::register::RegisterState;
-use crate::events::{EventsQuery, EventsState, EventsView, FateQuery, FateView};
+use crate::events::{EventsQuery, EventsState, EventsView};
 use crate::kernel::SideEffectId;
 use crate::placement::{MapQuery, MapView};
 use crate::types::Blob;
@@ -19,9 +20,7 @@ pub(super) enum Query<'a> {
     Access(&'a CatalogState, AccessQuery),
     Balance(&'a BankState, u64),
     Coordinator(&'a CatalogState, CoordinatorQuery),
-    Events(&'a EventsState, &'a EventsQuery),
-    Fates(&'a EventsState, FateQuery),
-    Layouts(&'a CatalogState, CatalogQuery),
+    Events(&'a EventsState, Cow<'a, EventsQuery>),
     Entries(&'a CatalogState, CatalogQuery),
     Letter(&'a PostState, SideEffectId),
     Placement(&'a CatalogState, MapQuery),
@@ -35,8 +34,6 @@ pub(super) enum View {
     Balance(Option<u64>),
     Coordinator(Coordinated),
     Events(EventsView),
-    Fates(FateView),
-    Layouts(Vec<(String, Topic, Layout)>),
     Entries(Vec<TopicEntry>),
     Letter(Option<Letter>),
     Placement(MapView),

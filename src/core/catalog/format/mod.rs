@@ -4,7 +4,6 @@ mod tagged;
 #[cfg(test)]
 mod tests;
 
-use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::access::AccessCommand;
@@ -66,16 +65,11 @@ impl PlacementCommand {
 }
 
 impl Endpoint {
-    /// Returns the signing secrets and the custom headers.
-    pub fn decoded_secrets(&self) -> EndpointSecrets<'_> {
-        EndpointSecrets::decode(&self.secrets)
-    }
-
     /// Reads the secrets as a schema does. Without headers, every entry is a signing secret.
-    pub(super) fn secrets_under(&self, schema: Schema) -> EndpointSecrets<'_> {
+    pub(super) fn secrets_under(&self, schema: Schema) -> EndpointSecrets {
         if schema.has(Feature::EndpointHeaders) {
-            return self.decoded_secrets();
+            return self.secrets.clone();
         }
-        EndpointSecrets { signing: self.secrets.iter().map(String::as_str).collect(), headers: Vec::new() }
+        EndpointSecrets { signing: self.secrets.entries(), headers: Vec::new() }
     }
 }

@@ -27,7 +27,6 @@ use crate::codec::wire::error::{DecodeError, EncodeError};
 use crate::codec::wire::{self, Decode, Decoder, Encode, Encoder};
 use crate::codec::{self, CodecError};
 use crate::events::TopicConfig;
-use crate::format::fields::{encode_header, lift_headers};
 use crate::format::tags;
 use crate::model::Retention;
 use crate::types::Blob;
@@ -56,8 +55,11 @@ impl Carriers<'_> {
         if self.config.is_some_and(TopicConfig::lift_log_retention) {
             put(&mut fields, LOG_RETENTION, &());
         }
-        let headers: Headers =
-            self.endpoints.iter_mut().map(|endpoint| lift_headers(&mut endpoint.secrets)).collect();
+        let headers: Headers = self
+            .endpoints
+            .iter_mut()
+            .map(|endpoint| core::mem::take(&mut endpoint.secrets.headers))
+            .collect();
         if headers.iter().any(|pairs| !pairs.is_empty()) {
             put(&mut fields, HEADERS, &headers);
         }
@@ -68,14 +70,14 @@ impl Carriers<'_> {
     fn fold(self, fields: &mut Fields<'_>) -> Result<(), CodecError> {
         if fields.take::<()>(LOG_RETENTION)?.is_some() {
             let no_config = || CodecError::Malformed("a retention belongs to no configuration".into());
-            self.config.ok_or_else(no_config)?.set_retention(Retention::Log);
+            self.config.ok_or_else(no_config)?.retention = Retention::Log;
         }
         let Some(headers) = fields.take::<Headers>(HEADERS)? else { return Ok(()) };
         if headers.len() != self.endpoints.len() {
             return Err(CodecError::Malformed("the headers do not match the endpoints".into()));
         }
         for (endpoint, pairs) in self.endpoints.iter_mut().zip(headers) {
-            endpoint.secrets.extend(pairs.iter().map(|(name, value)| encode_header(name, value)));
+            endpoint.secrets.headers.extend(pairs);
         }
         Ok(())
     }

@@ -50,11 +50,6 @@ impl CatalogState {
         });
         page.map(|(name, topic)| self.entry(name, topic)).collect()
     }
-
-    /// Like [`Self::entries`], with the parts that version 0.2.0 knows.
-    pub(crate) fn with_layouts(&self, topics: Vec<(String, Topic)>) -> Vec<(String, Topic, Layout)> {
-        self.entries(topics).into_iter().map(|entry| (entry.name, entry.topic, entry.layout)).collect()
-    }
 }
 
 /// The partitions of the topics in one answer. Each takes at most 36 bytes, with a pending child.

@@ -1,628 +1,597 @@
-//! Commands of the events application, and the types that they carry.
+//! The commands of a consensus group of kind `events`. `format/commands.rs` has their bytes.
 
-use alloc::format;
 use alloc::string::String;
+use alloc::vec;
 use alloc::vec::Vec;
-use core::fmt;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::events::name::{EventName, NameHash};
+use super::answer::{EventsAnswer, answer};
+use super::declared::DeclaredTask;
+use super::job_values::{EventPlace, WrittenNotice};
+use super::jobs::{AttemptReport, GroupLimits, Share};
+use super::log_values::{
+    Grace, HoldChange, LogId, PlacedEvent, RecordBatch, RecordChange, Saving, StagedPart,
+};
+use super::planning::Declaration;
+use super::portions::PortionChange;
+use super::typed::requests;
+use super::values::{
+    Carried, Due, Forwarded, GrantId, GroupChange, GroupOptions, MemberId, Mode, NewEvent, PastName,
+    RestoredEvent, Rule, Settlement, Source, Start,
+};
+use crate::events::api::history::HistoryCommand;
+use crate::events::api::split::{InheritedGroup, KeyHalf};
+use crate::events::name::EventName;
+use crate::events::status::EventStatus;
 use crate::events::topic::TopicConfig;
-use crate::types::{Blob, Nanos, Op, Timestamp};
+use crate::model::{Feature, PartitionName};
+use crate::types::{Blob, Nanos, Op};
 
-/// A member of a consumer group. The consumer chooses the id, normally a new one for each run.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct MemberId(pub u128);
+requests! {
+    /// A command to a consensus group of kind `events`.
+    pub enum EventsCommand in command -> EventsAnswer in answer {
+        // Partitions
+        /// Creates the topic's partition in this group, or updates its configuration. The configuration
+        /// with the highest revision wins.
+        Open {
+            topic: PartitionName,
+            config: TopicConfig,
+            /// The topic's id. A topic that is recreated under the same name has a higher one.
+            id: u32,
+        } -> Opened,
+        /// Deletes the topic's partition with its events, timers, recurring schedules and consumer
+        /// groups. A topic with this id cannot be opened again.
+        Close { topic: PartitionName, id: u32 } -> Closed,
+        /// Gives the child of a split the consumer groups of its parent. Only the first one has an effect.
+        Inherit {
+            topic: PartitionName,
+            id: u32,
+            /// At most 256.
+            groups: Vec<InheritedGroup>,
+        } -> Inherited,
+        /// Makes the parent of a split answer new events of some keys with `Published::KeyMoved`.
+        Fence { topic: PartitionName, id: u32, half: KeyHalf } -> Fenced,
+        /// Lets the topics that are created after a rebuild begin at sequence number 0.
+        BoundLostTopics {
+            /// The rebuild, by the first sequence number of the partitions that its lost entries may have opened.
+            first_seq: u64,
+            /// The highest id of a topic, as read after that rebuild.
+            topic_id_max: u32,
+        } -> Done,
 
-/// A command to a consensus group of kind `events`. Its body is `codec::encode` of this value.
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub enum EventsCommand {
-    /// Creates the topic's partition in this group, or updates its configuration. The configuration
-    /// with the highest revision wins.
-    Open {
-        /// The topic.
-        topic: String,
-        /// The topic's configuration.
-        config: TopicConfig,
-        /// The topic's id. A topic that is recreated under the same name has a higher one.
-        id: u32,
-    },
-    /// Publishes events. Each has its own result.
-    Publish {
-        /// The topic.
-        topic: String,
-        /// At most 4,096 events.
-        events: Vec<NewEvent>,
-    },
-    /// Cancels an event that is not due yet.
-    Cancel {
-        /// The topic.
-        topic: String,
-        /// The event.
-        event: EventName,
-    },
-    /// Moves an event that is not due yet to another time.
-    Reschedule {
-        /// The topic.
-        topic: String,
-        /// The event.
-        event: EventName,
-        /// The new due time.
-        due: Due,
-    },
-    /// Creates a recurring schedule. An existing one of this name is replaced, and its planned
-    /// occurrences are cancelled.
-    Recur {
-        /// The topic.
-        topic: String,
-        /// The schedule's name.
-        schedule: String,
-        /// The rule that gives the times of the occurrences.
-        rule: Rule,
-        /// The template for each occurrence. The occurrence supplies the name and the due time.
-        event: NewEvent,
-    },
-    /// Publishes the next occurrences of a schedule that needs a plan.
-    Occur {
-        /// The topic.
-        topic: String,
-        /// The schedule.
-        schedule: String,
-        /// The schedule's current revision. A plan for another revision is refused.
-        revision: Op,
-        /// The end of the previous plan, in milliseconds since the Unix epoch.
-        after_ms: i64,
-        /// The end of this plan; [`i64::MAX`] if the rule has no more occurrences.
-        until_ms: i64,
-        /// One event for each occurrence, at most 64.
-        events: Vec<NewEvent>,
-    },
-    /// Pauses a recurring schedule and cancels its planned occurrences, or resumes it from now.
-    Pause {
-        /// The topic.
-        topic: String,
-        /// The schedule.
-        schedule: String,
-        /// True to pause, false to resume.
-        pauses: bool,
-    },
-    /// Deletes a recurring schedule and cancels its planned occurrences.
-    Forget {
-        /// The topic.
-        topic: String,
-        /// The schedule.
-        schedule: String,
-    },
-    /// Creates a consumer group. If it exists, it must have these options.
-    MakeGroup {
-        /// The topic.
-        topic: String,
-        /// The consumer group.
-        group: String,
-        /// Its options.
-        options: GroupOptions,
-    },
-    /// Joins a consumer group, creating the group if necessary. An existing member keeps its open
-    /// deliveries.
-    Attach {
-        /// The topic.
-        topic: String,
-        /// The consumer group.
-        group: String,
-        /// The consumer group's options, used if this command creates it.
-        options: GroupOptions,
-        /// True to refuse the command if the group exists with other options.
-        insists: bool,
-        /// The member.
-        member: MemberId,
-        /// The limit on the member's open deliveries. With 0 it is granted nothing more.
-        credits: u32,
-        /// The membership lasts this long after the member's last command: 100 ms to 1 hour.
-        lease: Nanos,
-    },
-    /// Pulls buffered deliveries. This attaches the member with no credits, so nothing is pushed to
-    /// it.
-    Claim {
-        /// The topic.
-        topic: String,
-        /// The consumer group.
-        group: String,
-        /// The consumer group's options, used if this command creates it.
-        options: GroupOptions,
-        /// True to refuse the command if the group exists with other options.
-        insists: bool,
-        /// The member.
-        member: MemberId,
-        /// The maximum number of new deliveries, 1 to 1,000.
-        count: u32,
-        /// As in [`EventsCommand::Attach`].
-        lease: Nanos,
-    },
-    /// Reports the outcomes of deliveries and renews the member's lease. With no settlements it is
-    /// a heartbeat. Schema 2 also accepts the acknowledgement of an attempt that has timed out,
-    /// even from a former member, if no later attempt has begun.
-    Settle {
-        /// The topic.
-        topic: String,
-        /// The consumer group.
-        group: String,
-        /// The member.
-        member: MemberId,
-        /// At most 4,096 settlements.
-        settlements: Vec<Settlement>,
-        /// The reply lists the member's grants after this one.
-        after: Option<GrantId>,
-    },
-    /// Leaves a consumer group. The member's open deliveries become available to any member.
-    Detach {
-        /// The topic.
-        topic: String,
-        /// The consumer group.
-        group: String,
-        /// The member.
-        member: MemberId,
-        /// The last grant that the member began to process. Later grants use no attempt.
-        begun: GrantId,
-    },
-    /// Delivers dead letters again, with their attempt counts reset.
-    Redrive {
-        /// The topic.
-        topic: String,
-        /// The consumer group.
-        group: String,
-        /// Sequence numbers, at most 4,096.
-        letters: Vec<u64>,
-    },
-    /// Removes the oldest ready events that exceed any of the given bounds. Unsettled events stay,
-    /// unless the topic has `expires_unsettled`.
-    Retain {
-        /// The topic.
-        topic: String,
-        /// Removes events that have been ready for this long.
-        age: Option<Nanos>,
-        /// Removes events while the partition retains more bytes than this.
-        bytes: Option<u64>,
-        /// Removes events below this sequence number.
-        below: Option<u64>,
-    },
-    /// Deletes dead letters.
-    Discard {
-        /// The topic.
-        topic: String,
-        /// The consumer group.
-        group: String,
-        /// Sequence numbers, at most 4,096.
-        letters: Vec<u64>,
-    },
-    /// Pauses or resumes a consumer group. A paused group gets no grants, but can settle its open
-    /// deliveries.
-    PauseGroup {
-        /// The topic.
-        topic: String,
-        /// The consumer group.
-        group: String,
-        /// True to pause, false to resume.
-        pauses: bool,
-    },
-    /// Moves a consumer group to another position. Open deliveries are revoked, and late
-    /// settlements for them are refused. Events from that position on are delivered, again if
-    /// necessary, with their attempt counts reset. Dead letters stay dead.
-    Seek {
-        /// The topic.
-        topic: String,
-        /// The consumer group.
-        group: String,
-        /// The new position.
-        to: Start,
-    },
-    /// Changes a consumer group's options. Open deliveries keep their deadlines.
-    AlterGroup {
-        /// The topic.
-        topic: String,
-        /// The consumer group.
-        group: String,
-        /// The change.
-        change: GroupChange,
-    },
-    /// Deletes a consumer group with its deliveries and dead letters. An event that no other group
-    /// has settled waits for a future group, like one published to a topic without groups.
-    DeleteGroup {
-        /// The topic.
-        topic: String,
-        /// The consumer group.
-        group: String,
-        /// True to delete the group even if it has members.
-        force: bool,
-    },
-    /// Deletes the topic's partition with its events, timers, recurring schedules and consumer
-    /// groups. A topic with this id cannot be opened again.
-    Close {
-        /// The topic.
-        topic: String,
-        /// The topic's id.
-        id: u32,
-    },
-    /// Accepts events from a backup, with their earlier delivery outcomes. Each has its own result.
-    Restore {
-        /// The topic.
-        topic: String,
-        /// At most 4,096 events.
-        events: Vec<RestoredEvent>,
-    },
-    /// Accepts events from a partition of another topic, each exactly once, regardless of the
-    /// deduplication window.
-    Forward {
-        /// The topic.
-        topic: String,
-        /// The source of the events.
-        source: Source,
-        /// The source's watermark: below its `seq`, every grant up to its `op` has finished.
-        settled: GrantId,
-        /// At most 4,096 events.
-        events: Vec<Forwarded>,
-    },
-    /// Restores the message ids of finished events from a backup, for the rest of their
-    /// deduplication window.
-    Remember {
-        /// The topic.
-        topic: String,
-        /// At most 4,096 ids.
-        names: Vec<PastName>,
-    },
-    /// Compacts the archive. It re-appends events to the log, so that their old entries are no
-    /// longer needed; their state does not change. It also removes finished events that were
-    /// retained only for future consumer groups.
-    Carry {
-        /// The topic.
-        topic: String,
-        /// The topic's id.
-        id: u32,
-        /// The events to relocate, at most 4,096.
-        events: Vec<Carried>,
-        /// The sequence numbers of the finished events to remove, at most 4,096.
-        ended: Vec<u64>,
-    },
+        // Events
+        /// Publishes events. Each has its own result.
+        Publish {
+            topic: PartitionName,
+            /// At most 4,096 events.
+            events: Vec<NewEvent>,
+        } -> Published,
+        /// Accepts events from a partition of another topic, each exactly once, regardless of the
+        /// deduplication window.
+        Forward {
+            topic: PartitionName,
+            /// The source of the events.
+            source: Source,
+            /// The source's watermark: below its `seq`, every grant up to its `op` has finished.
+            settled: GrantId,
+            /// At most 4,096 events.
+            events: Vec<Forwarded>,
+        } -> Forwarded,
+        /// Publishes an event and cancels the scheduled events of its name.
+        ///
+        /// The answer is a duplicate if the name's last event has already become due. A retry after a
+        /// lost answer therefore never causes a second delivery, unless it `rearms`.
+        Replace {
+            topic: PartitionName,
+            /// The new event. Its `allow_duplicate` is not consulted.
+            event: NewEvent,
+            /// True to publish it even if the last event of its name has become due.
+            rearms: bool,
+        } -> Replaced,
+        /// Cancels the scheduled events of a name, at most 4,096 of them.
+        Cancel { topic: PartitionName, event: EventName } -> Cancelled,
+        /// Cancels the unfinished events of a name, at most 4,096 of them.
+        CancelUnfinished { topic: PartitionName, event: EventName } -> CancelledUnfinished,
+        /// Cancels those of at most 4,096 events that are still unfinished at these places.
+        CancelAt { topic: PartitionName, places: Vec<EventPlace> } -> CancelledUnfinished,
+        /// Moves one scheduled event to another time.
+        Reschedule {
+            topic: PartitionName,
+            event: EventName,
+            /// The event's offset, which selects it among the events of that name.
+            offset: u64,
+            due: Due,
+            /// The time to live that the event was published with. It then counts from the new due
+            /// time. `None` leaves the expiry time as it is.
+            ttl_ms: Option<u64>,
+        } -> Rescheduled,
+
+        // Recurring schedules
+        /// Creates or changes a recurring schedule, and loses no occurrence.
+        Declare(Declaration) -> Recurs,
+        /// Publishes the next occurrences of a schedule that needs a plan.
+        Occur {
+            topic: PartitionName,
+            schedule: String,
+            /// The schedule's current revision. A plan for another revision is refused.
+            revision: Op,
+            /// The end of the previous plan, in milliseconds since the Unix epoch.
+            after_ms: i64,
+            /// The end of this plan; [`i64::MAX`] if the rule has no more occurrences.
+            until_ms: i64,
+            /// One event for each occurrence, at most 64.
+            events: Vec<NewEvent>,
+        } -> Occurred,
+        /// Pauses a recurring schedule and cancels its planned occurrences, or resumes it from now.
+        Pause {
+            topic: PartitionName,
+            schedule: String,
+            /// True to pause, false to resume.
+            pauses: bool,
+        } -> Recurs,
+        /// Deletes a recurring schedule and cancels its planned occurrences.
+        Forget { topic: PartitionName, schedule: String } -> Forgotten,
+
+        // Consumer groups
+        /// Creates a consumer group. If it exists, it must have these options.
+        MakeGroup { topic: PartitionName, group: String, options: GroupOptions } -> GroupMade,
+        /// Changes a consumer group's options. Open deliveries keep their deadlines.
+        AlterGroup { topic: PartitionName, group: String, change: GroupChange } -> GroupChanged,
+        /// Pauses or resumes a consumer group. A paused group gets no grants, but can settle its open
+        /// deliveries.
+        PauseGroup {
+            topic: PartitionName,
+            group: String,
+            /// True to pause, false to resume.
+            pauses: bool,
+        } -> GroupChanged,
+        /// Moves a consumer group to another position. Open deliveries are revoked, and late
+        /// settlements for them are refused. Events from that position on are delivered, again if
+        /// necessary, with their attempt counts reset. Dead letters stay dead.
+        Seek { topic: PartitionName, group: String, to: Start } -> Sought,
+        /// Deletes a consumer group with its deliveries and dead letters. An event that no other group
+        /// has settled waits for a future group, like one published to a topic without groups.
+        DeleteGroup {
+            topic: PartitionName,
+            group: String,
+            /// True to delete the group even if it has members.
+            force: bool,
+        } -> GroupDeleted,
+        /// Replaces the limits of a consumer group.
+        Limit {
+            topic: PartitionName,
+            group: String,
+            limits: GroupLimits,
+            /// The partition's share of them.
+            share: Share,
+            /// True for the copy that a split makes. It replaces no limits, and only raises the share's count.
+            is_copy: bool,
+        } -> Done,
+        /// Changes the partition's portions of a consumer group's limits. It needs schema 4.
+        MovePortions { topic: PartitionName, group: String, change: PortionChange } -> Moved,
+        /// Replaces the declared tasks of a consumer group. It needs schema 4.
+        DeclareTasks {
+            topic: PartitionName,
+            group: String,
+            /// The tasks that have a priority or a flow.
+            tasks: Vec<DeclaredTask>,
+        } -> Done,
+
+        // Deliveries
+        /// Joins a consumer group, creating the group if necessary. An existing member keeps its open
+        /// deliveries.
+        Attach {
+            topic: PartitionName,
+            group: String,
+            /// The consumer group's options, used if this command creates it.
+            options: GroupOptions,
+            /// True to refuse the command if the group exists with other options.
+            insists: bool,
+            member: MemberId,
+            /// The limit on the member's open deliveries. With 0 it is granted nothing more.
+            credits: u32,
+            /// The membership lasts this long after the member's last command: 100 ms to 1 hour.
+            lease: Nanos,
+            /// The member's name for operators.
+            worker: Option<String>,
+        } -> Attached,
+        /// Pulls buffered deliveries. This attaches the member with no credits, so nothing is pushed to
+        /// it.
+        Claim {
+            topic: PartitionName,
+            group: String,
+            /// The consumer group's options, used if this command creates it.
+            options: GroupOptions,
+            /// True to refuse the command if the group exists with other options.
+            insists: bool,
+            member: MemberId,
+            /// The maximum number of new deliveries, 1 to 1,000.
+            count: u32,
+            /// As in `Attach`.
+            lease: Nanos,
+            /// The member's name for operators.
+            worker: Option<String>,
+        } -> Claimed,
+        /// Reports the outcomes of deliveries and renews the member's lease. With no settlements it is a heartbeat.
+        /// It accepts the acknowledgement of an attempt that has timed out, even from a former member, if no
+        /// later attempt has begun.
+        Settle {
+            topic: PartitionName,
+            group: String,
+            member: MemberId,
+            /// At most 4,096 settlements.
+            settlements: Vec<Settlement>,
+            /// The reply lists the member's grants after this one.
+            after: Option<GrantId>,
+            notes: SettleNotes,
+        } -> Settled,
+        /// Leaves a consumer group. The member's open deliveries become available to any member.
+        Detach {
+            topic: PartitionName,
+            group: String,
+            member: MemberId,
+            /// The last grant that the member began to process. Later grants use no attempt.
+            begun: GrantId,
+        } -> Detached,
+        /// Records that a former member has settled too late. Its settlement was refused, and so could record nothing.
+        NoteStale { topic: PartitionName, group: String } -> Noted,
+        /// Delivers dead letters again, with their attempt counts reset.
+        Redrive {
+            topic: PartitionName,
+            group: String,
+            /// Sequence numbers, at most 4,096.
+            letters: Vec<u64>,
+        } -> Revived,
+        /// Deletes dead letters.
+        Discard {
+            topic: PartitionName,
+            group: String,
+            /// Sequence numbers, at most 4,096.
+            letters: Vec<u64>,
+        } -> Revived,
+        /// Queues a notice that an endpoint is being paused, if its group has a failure topic and still runs.
+        NoticePause {
+            topic: PartitionName,
+            /// The endpoint's consumer group.
+            group: String,
+            /// The cause.
+            why: String,
+        } -> Done,
+        /// Removes the notices with these numbers, which are published.
+        Noticed { topic: PartitionName, numbers: Vec<u64> } -> Done,
+
+        // Kafka logs and transactions
+        /// Accepts record batches, each as a whole or not at all.
+        Append {
+            log: LogId,
+            /// The number of the transaction that stages the records, if any.
+            transaction: Option<u64>,
+            /// At most `RECORDS_MAX` records in all. `Stored::item` counts across the batches.
+            batches: Vec<RecordBatch>,
+            /// The records that change scheduled events, in ascending order. A transaction has none.
+            changes: Vec<RecordChange>,
+        } -> Appended,
+        /// Stages events and acknowledgements.
+        Stage {
+            /// The transaction's number. With `None` they take effect at once, unless one is refused.
+            transaction: Option<u64>,
+            /// At most 4,096 events and as many acknowledgements. `Stored::item` counts across the parts.
+            parts: Vec<StagedPart>,
+        } -> Whole,
+        /// Refuses all further staging of the transaction with this number.
+        Seal(u64) -> Whole,
+        /// Applies the coordinator's decisions. Those that are already applied have no effect.
+        Resolve {
+            /// Transaction numbers in the order of their decisions, with true for a commit.
+            decisions: Vec<(u64, bool)>,
+            /// Every transaction below this number is complete.
+            floor: u64,
+        } -> Done,
+        /// Raises the start of a log.
+        Truncate {
+            log: LogId,
+            /// The new start. `None` means the end of the log.
+            below: Option<u64>,
+        } -> Truncated,
+        /// Removes ready events for key compaction, except those that a consumer group still needs.
+        Compact {
+            log: LogId,
+            /// At most 4,096 events whose key has a later ready event.
+            superseded: Vec<u64>,
+            /// At most 4,096 tombstones. They stay unless the partition's grace period covers them and has ended.
+            tombstones: Vec<u64>,
+            /// The length of a grace period.
+            retention: Nanos,
+        } -> Compacted,
+        /// Records the end of a pass of key compaction.
+        Cleaned {
+            log: LogId,
+            /// Below this sequence number, each key has at most one event.
+            below: u64,
+            /// True if tombstones remain there.
+            has_tombstones: bool,
+            /// The grace period whose tombstones the pass has removed.
+            ended: Option<Grace>,
+        } -> Done,
+        /// Moves the point from which the limit on the count of settled events removes none.
+        Hold {
+            log: LogId,
+            change: HoldChange,
+            /// The coordinator's revision from whose offsets the move follows.
+            revision: u64,
+        } -> Done,
+        /// Lets unknown producers go on at any sequence number.
+        Readmit {
+            log: LogId,
+            /// The highest id of a producer that may have written to an earlier topic of the same name.
+            producer_max: i64,
+        } -> Done,
+
+        // Retention and storage
+        /// Removes the oldest ready events that exceed any of the given bounds. Unsettled events stay,
+        /// unless the topic has `expires_unsettled`.
+        Retain {
+            topic: PartitionName,
+            /// Removes events that have been ready for this long.
+            age: Option<Nanos>,
+            /// Removes events while the partition retains more bytes than this.
+            bytes: Option<u64>,
+            /// Removes events below this sequence number.
+            below: Option<u64>,
+        } -> Retained,
+        /// Compacts the archive. It re-appends events to the log, so that their old entries are no
+        /// longer needed; their state does not change. It also removes finished events that were
+        /// retained only for future consumer groups.
+        Carry {
+            topic: PartitionName,
+            id: u32,
+            /// The events to relocate, at most 4,096.
+            events: Vec<Carried>,
+            /// The sequence numbers of the finished events to remove, at most 4,096.
+            ended: Vec<u64>,
+        } -> Carried,
+        /// Changes the list of objects, which concerns all topics.
+        History(HistoryCommand) -> History,
+
+        // Restores
+        /// Accepts events from a backup.
+        Restore {
+            topic: PartitionName,
+            /// At most 4,096, each with the status of each of its endings.
+            events: Vec<(RestoredEvent, Vec<EventStatus>)>,
+        } -> Published,
+        /// Accepts the names of finished events from a backup.
+        Remember {
+            topic: PartitionName,
+            /// At most 4,096, each with its event's final status.
+            names: Vec<(PastName, EventStatus)>,
+        } -> Remembered,
+        /// Accepts events from a backup at their former sequence numbers, as far as those are free.
+        RestoreLog {
+            log: LogId,
+            /// At most 4,096, by ascending sequence number.
+            events: Vec<PlacedEvent>,
+            /// Later events get at least this sequence number.
+            end: u64,
+        } -> Published,
+        /// Lets the records of a backup count at their former size. It precedes them.
+        RestoreSavings {
+            log: LogId,
+            /// At most 4,096.
+            savings: Vec<Saving>,
+        } -> Done,
+        /// Queues at most 4,096 notices from a backup, except those that already wait.
+        RestoreNotices { topic: PartitionName, notices: Vec<WrittenNotice> } -> Done,
+        /// Adds at most 4,096 results from a backup, each with its event's offset and its consumer group. It needs schema 4.
+        RestoreResults { topic: PartitionName, rows: Vec<(u64, String, Blob)> } -> Done,
+        /// Grants certain events to a member, for a transaction that a restore brings back.
+        Reserve {
+            topic: PartitionName,
+            group: String,
+            member: MemberId,
+            /// The offsets of at most 4,096 events.
+            offsets: Vec<u64>,
+        } -> Reserved,
+
+        // Only the logs of earlier releases have these.
+        /// Cancels the event that holds a name, if it is not due yet.
+        CancelHolder { topic: PartitionName, event: EventName } -> CancelledHolder,
+        /// Moves that event to another time.
+        RescheduleHolder { topic: PartitionName, event: EventName, due: Due } -> Rescheduled,
+        /// Creates or replaces a recurring schedule, and withdraws the occurrences that have not fired.
+        Recur {
+            topic: PartitionName,
+            schedule: String,
+            /// The rule that gives the times of the occurrences.
+            rule: Rule,
+            /// The template for each occurrence. The occurrence supplies the name and the due time.
+            event: NewEvent,
+            succession: Succession,
+        } -> Recurs,
+    }
 }
 
-/// The part of a partition's state that refers to a payload in the log.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub enum Holder {
-    /// A recurring schedule.
-    Recurring {
-        /// The schedule's number.
-        schedule: u32,
-        /// The op that last created or changed the schedule.
-        revision: Op,
-    },
-    /// An event that is not due yet.
-    Scheduled {
-        /// The due time, in milliseconds since the Unix epoch.
-        due_ms: i64,
-        /// The event's offset.
-        offset: u64,
-    },
-    /// An event that is ready.
-    Ready {
-        /// The event's sequence number.
-        seq: u64,
-    },
+/// What a settlement may say beside its disposition. Each list may be empty.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct SettleNotes {
+    /// For each settlement, true if it is an `Ack` for an event that a filter left out.
+    pub filtered: Vec<bool>,
+    /// For each settlement, the HTTP status with which a receiver answered.
+    pub statuses: Vec<Option<u16>>,
+    /// The results and stack traces of some.
+    pub reports: Vec<AttemptReport>,
 }
 
-/// An event that compaction re-appends to the log.
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct Carried {
-    /// The state that refers to the event.
-    pub holder: Holder,
-    /// The time at which the event was first accepted.
-    pub accepted_at: Timestamp,
-    /// The event as it was published.
-    pub event: NewEvent,
+/// The way in which [`EventsCommand::Recur`] treats the schedule that it replaces.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum Succession {
+    /// It replaces any revision, and ends a pause.
+    #[default]
+    Resumes,
+    /// A paused schedule stays paused. With a revision, the command is refused unless the schedule has that one.
+    KeepsPause(Option<Op>),
 }
 
-/// The source of forwarded events.
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct Source {
-    /// The partition's id, which no other partition of the cluster has or had.
-    pub partition: u32,
-    /// The consumer group in that partition whose member forwards the events.
-    pub group: String,
-}
-
-/// An event that a forwarder received from its source.
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct Forwarded {
-    /// The delivery at the source. All deliveries of one event have the same `seq`.
-    pub grant: GrantId,
-    /// The event to publish.
-    pub event: NewEvent,
-}
-
-/// The message id of a finished event that is no longer retained.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct PastName {
-    /// The hash of the partition key and message id.
-    pub name: NameHash,
-    /// The time at which the event was accepted.
-    pub accepted_at: Timestamp,
-    /// The event's final state.
-    pub end: PastEnd,
-}
-
-/// The final state of an event that is no longer retained.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub enum PastEnd {
-    /// All consumer groups settled it.
-    Settled,
-    /// It was cancelled.
-    Cancelled,
-    /// It expired, or retention removed it before it was settled.
-    Expired,
-}
-
-/// An event from a backup.
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct RestoredEvent {
-    /// The event as it was published.
-    pub event: NewEvent,
-    /// The consumer groups that have finished with it. All others receive it, starting at attempt
-    /// 1.
-    pub endings: Vec<Ending>,
-}
-
-/// A delivery that had finished when its event was backed up.
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct Ending {
-    /// The consumer group.
-    pub group: String,
-    /// The dead letter, if the group dead-lettered the event.
-    pub dead: Option<DeadLetter>,
-}
-
-/// A delivery that is no longer retried.
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct DeadLetter {
-    /// The number of attempts made.
-    pub attempts: u32,
-    /// The time at which it was dead-lettered.
-    pub at: Timestamp,
-    /// The reason for the last failure.
-    pub why: String,
-}
-
-/// An event as a publisher submits it.
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct NewEvent {
-    /// The partition key and message id.
-    pub name: EventName,
-    /// An ordered consumer group receives events with the same key one at a time, in order.
-    pub ordering_key: String,
-    /// The due time.
-    pub due: Due,
-    /// The expiry time, after which the event is no longer delivered.
-    pub expires: Option<Expires>,
-    /// Opaque bytes for consumers.
-    pub payload: Blob,
-    /// Key-value pairs for consumers.
-    pub meta: Vec<(String, String)>,
-    /// True to accept the event even if its message id is already known.
-    pub allow_duplicate: bool,
-}
-
-/// An event's due time, in consensus time.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub enum Due {
-    /// Milliseconds since the Unix epoch. A time in the past means now.
-    At(i64),
-    /// Milliseconds after the event is accepted.
-    In(u64),
-}
-
-/// An event's expiry time, in consensus time.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub enum Expires {
-    /// Milliseconds since the Unix epoch.
-    At(i64),
-    /// Milliseconds after the event is due.
-    After(u64),
-}
-
-/// The rule that gives the occurrence times of a recurring schedule.
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub enum Rule {
-    /// A cron expression in the local time of a zone. The planner evaluates it, outside the core.
-    Cron {
-        /// The expression.
-        expression: String,
-        /// The zone's name in the IANA database.
-        zone: String,
-    },
-    /// Every multiple of an interval since the Unix epoch.
-    Every {
-        /// The interval, in milliseconds.
-        ms: u64,
-    },
-}
-
-/// The options of a consumer group. `mode`, `start` and `filter` are fixed at creation.
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct GroupOptions {
-    /// The ordering guarantee.
-    pub mode: Mode,
-    /// The starting position.
-    pub start: Start,
-    /// A delivery fails unless it is settled within this time.
-    pub ack_timeout: Nanos,
-    /// The number of attempts before a delivery is dead-lettered. 0 means no limit.
-    pub attempts_max: u32,
-    /// The backoff after the first failure. It doubles after each further failure.
-    pub rest: Nanos,
-    /// The maximum backoff.
-    pub rest_max: Nanos,
-    /// The group receives only events whose meta has all of these pairs, sorted by key. The state
-    /// holds no meta, so the gateway applies the filter and acknowledges the other events.
-    pub filter: Vec<(String, String)>,
-}
-
-impl GroupOptions {
-    /// Describes each difference from `wanted`, ignoring `start`. The texts become part of a
-    /// replicated reply.
-    pub(in crate::events) fn others(&self, wanted: &Self) -> Vec<String> {
-        let Self { mode, start: _, ack_timeout, attempts_max, rest, rest_max, filter } = self;
-        let mut others = Vec::new();
-        let mut compare = |what: &str, is: &dyn fmt::Debug, wanted: &dyn fmt::Debug, is_same: bool| {
-            if !is_same {
-                others.push(format!("{what} {is:?} and not {wanted:?}"));
-            }
-        };
-        let ms = |span: Nanos| span.as_nanos() / 1_000_000;
-        compare("mode", mode, &wanted.mode, *mode == wanted.mode);
-        compare("filter", filter, &wanted.filter, *filter == wanted.filter);
-        let counts = [
-            ("attempts", u64::from(*attempts_max), u64::from(wanted.attempts_max)),
-            ("ack timeout in ms", ms(*ack_timeout), ms(wanted.ack_timeout)),
-            ("back-off in ms", ms(*rest), ms(wanted.rest)),
-            ("longest back-off in ms", ms(*rest_max), ms(wanted.rest_max)),
-        ];
-        for (what, is, wanted) in counts {
-            compare(what, &is, &wanted, is == wanted);
+impl EventsCommand {
+    /// Returns the events in the order of their `Stored::item`, unless they are in record batches.
+    pub fn events_mut(&mut self) -> Vec<&mut NewEvent> {
+        match self {
+            Self::Publish { events, .. } | Self::Occur { events, .. } => events.iter_mut().collect(),
+            Self::Recur { event, .. } | Self::Replace { event, .. } => vec![event],
+            Self::Declare(declaration) => vec![&mut declaration.event],
+            Self::Forward { events, .. } => events.iter_mut().map(|row| &mut row.event).collect(),
+            Self::Carry { events, .. } => events.iter_mut().map(|row| &mut row.event).collect(),
+            Self::Restore { events, .. } => events.iter_mut().map(|(row, _)| &mut row.event).collect(),
+            Self::RestoreLog { events, .. } => events.iter_mut().map(|row| &mut row.restored.event).collect(),
+            Self::Stage { parts, .. } => parts.iter_mut().flat_map(|part| &mut part.events).collect(),
+            _ => Vec::new(),
         }
-        others
     }
 
-    /// Returns true if the event matches the group's filter.
-    pub fn want(&self, event: &NewEvent) -> bool {
-        self.filter.iter().all(|wanted| event.meta.contains(wanted))
+    /// Returns the partitions that the command names.
+    pub fn partitions_mut(&mut self) -> Vec<&mut PartitionName> {
+        match self {
+            Self::Open { topic, .. }
+            | Self::Close { topic, .. }
+            | Self::Inherit { topic, .. }
+            | Self::Fence { topic, .. }
+            | Self::Publish { topic, .. }
+            | Self::Forward { topic, .. }
+            | Self::Replace { topic, .. }
+            | Self::Cancel { topic, .. }
+            | Self::CancelUnfinished { topic, .. }
+            | Self::CancelAt { topic, .. }
+            | Self::Reschedule { topic, .. }
+            | Self::Occur { topic, .. }
+            | Self::Pause { topic, .. }
+            | Self::Forget { topic, .. }
+            | Self::MakeGroup { topic, .. }
+            | Self::AlterGroup { topic, .. }
+            | Self::PauseGroup { topic, .. }
+            | Self::Seek { topic, .. }
+            | Self::DeleteGroup { topic, .. }
+            | Self::Limit { topic, .. }
+            | Self::MovePortions { topic, .. }
+            | Self::DeclareTasks { topic, .. }
+            | Self::Attach { topic, .. }
+            | Self::Claim { topic, .. }
+            | Self::Settle { topic, .. }
+            | Self::Detach { topic, .. }
+            | Self::NoteStale { topic, .. }
+            | Self::Redrive { topic, .. }
+            | Self::Discard { topic, .. }
+            | Self::NoticePause { topic, .. }
+            | Self::Noticed { topic, .. }
+            | Self::Retain { topic, .. }
+            | Self::Carry { topic, .. }
+            | Self::Restore { topic, .. }
+            | Self::Remember { topic, .. }
+            | Self::RestoreNotices { topic, .. }
+            | Self::RestoreResults { topic, .. }
+            | Self::Reserve { topic, .. }
+            | Self::CancelHolder { topic, .. }
+            | Self::RescheduleHolder { topic, .. }
+            | Self::Recur { topic, .. } => vec![topic],
+            Self::Append { log, .. }
+            | Self::Truncate { log, .. }
+            | Self::Compact { log, .. }
+            | Self::Cleaned { log, .. }
+            | Self::Hold { log, .. }
+            | Self::Readmit { log, .. }
+            | Self::RestoreLog { log, .. }
+            | Self::RestoreSavings { log, .. } => vec![&mut log.topic],
+            Self::Declare(declaration) => vec![&mut declaration.topic],
+            Self::Stage { parts, .. } => parts.iter_mut().map(|part| &mut part.log.topic).collect(),
+            Self::Seal(_) | Self::Resolve { .. } | Self::BoundLostTopics { .. } | Self::History(_) => {
+                Vec::new()
+            }
+        }
     }
-}
 
-/// A change to a consumer group's options. A field that is `None` keeps its value.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct GroupChange {
-    /// As in [`GroupOptions`].
-    pub ack_timeout: Option<Nanos>,
-    /// As in [`GroupOptions`].
-    pub attempts_max: Option<u32>,
-    /// As in [`GroupOptions`].
-    pub rest: Option<Nanos>,
-    /// As in [`GroupOptions`].
-    pub rest_max: Option<Nanos>,
-}
-
-/// The ordering guarantee of a consumer group.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub enum Mode {
-    /// No ordering: a work queue.
-    Shared,
-    /// At most one open delivery for each ordering key. A failed delivery blocks its key until it
-    /// is acknowledged or dead-lettered.
-    Ordered,
-    /// A work queue that a member of a Kafka share group has made. As in Kafka, it does not hold back the
-    /// retention or the compaction of a log.
-    Kafka,
-}
-
-/// The starting position of a consumer group.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub enum Start {
-    /// The oldest retained event.
-    Earliest,
-    /// The next event that becomes ready.
-    Latest,
-    /// This sequence number, or the oldest retained event if that is later.
-    At(u64),
-    /// The first event that became ready at or after this time.
-    Since(Timestamp),
-}
-
-/// A consumer's report on one delivery.
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct Settlement {
-    /// The event's sequence number.
-    pub seq: u64,
-    /// The attempt number. Any attempt but the current one is refused.
-    pub attempt: u32,
-    /// The op that granted the attempt. It tells attempts apart after a redrive has reset the
-    /// count.
-    pub granted: Op,
-    /// The outcome.
-    pub disposition: Disposition,
-}
-
-/// The outcome of a delivery attempt.
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub enum Disposition {
-    /// The consumer processed the event.
-    Ack,
-    /// The attempt failed. The delivery is retried after a backoff.
-    Nack {
-        /// A backoff to use instead of the group's.
-        rest: Option<Nanos>,
-        /// The consumer's reason.
-        why: String,
-    },
-    /// The attempt failed permanently. The delivery is dead-lettered.
-    Term {
-        /// The consumer's reason.
-        why: String,
-    },
-    /// The consumer is still working. The ack timeout restarts.
-    InProgress,
-    /// The consumer has not started. Any member may receive the event, and no attempt is used.
-    Release,
-    /// The consumer wants the event again after a wait, and no attempt is used. It needs schema 4.
-    Postpone {
-        /// The wait.
-        wait: Nanos,
-    },
-}
-
-impl Disposition {
-    /// Returns true if the delivery ends without using an attempt.
-    pub fn gives_back(&self) -> bool {
-        matches!(self, Self::Release | Self::Postpone { .. })
+    /// Returns the feature of schema 3 or later without which the command is malformed, as it is for an earlier build.
+    pub(in crate::events) fn feature(&self) -> Option<Feature> {
+        match self {
+            Self::MakeGroup { options, .. } | Self::Attach { options, .. } | Self::Claim { options, .. } => {
+                (options.mode == Mode::Kafka).then_some(Feature::SafeDefaults)
+            }
+            Self::MovePortions { .. } | Self::RestoreResults { .. } | Self::DeclareTasks { .. } => {
+                Some(Feature::SafeDefaults)
+            }
+            Self::CancelUnfinished { .. }
+            | Self::CancelAt { .. }
+            | Self::Limit { .. }
+            | Self::NoticePause { .. }
+            | Self::Noticed { .. }
+            | Self::Reserve { .. }
+            | Self::RestoreNotices { .. } => Some(Feature::Jobs),
+            Self::Declare(_) => Some(Feature::ScheduleContinuity),
+            Self::NoteStale { .. } => Some(Feature::StaleSettlements),
+            Self::History(_) => Some(Feature::History),
+            Self::Hold { .. } | Self::Readmit { .. } => Some(Feature::LogHolds),
+            Self::RestoreSavings { .. } => Some(Feature::RecordRetention),
+            Self::BoundLostTopics { .. } => Some(Feature::Rebuilds),
+            _ => None,
+        }
     }
-}
 
-/// Identifies a grant, the assignment of a delivery to a member. Ordered by op, then by sequence
-/// number.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct GrantId {
-    /// The op that made the grant.
-    pub op: Op,
-    /// The event's sequence number.
-    pub seq: u64,
-}
-
-/// The location of a published event in the log. The replicated state holds no payloads.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub struct Stored {
-    /// The log entry.
-    pub op: Op,
-    /// The command's index in the entry.
-    pub index: u32,
-    /// The event's index in the command.
-    pub item: u32,
+    /// Returns true if the command is accepted while a quorum's disks are full: it frees space, or lets consumers
+    /// go on.
+    pub(in crate::events) fn frees_space(&self) -> bool {
+        match self {
+            Self::Open { .. }
+            | Self::Close { .. }
+            | Self::BoundLostTopics { .. }
+            | Self::Cancel { .. }
+            | Self::CancelHolder { .. }
+            | Self::CancelUnfinished { .. }
+            | Self::CancelAt { .. }
+            | Self::Forget { .. }
+            | Self::MakeGroup { .. }
+            | Self::Seek { .. }
+            | Self::DeleteGroup { .. }
+            | Self::Limit { .. }
+            | Self::MovePortions { .. }
+            | Self::DeclareTasks { .. }
+            | Self::Attach { .. }
+            | Self::Claim { .. }
+            | Self::Settle { .. }
+            | Self::Detach { .. }
+            | Self::NoteStale { .. }
+            | Self::Discard { .. }
+            | Self::Noticed { .. }
+            | Self::Seal(_)
+            | Self::Resolve { .. }
+            | Self::Truncate { .. }
+            | Self::Compact { .. }
+            | Self::Cleaned { .. }
+            | Self::Hold { .. }
+            | Self::Readmit { .. }
+            | Self::Retain { .. }
+            | Self::Carry { .. }
+            | Self::History(_)
+            | Self::RestoreSavings { .. } => true,
+            Self::Inherit { .. }
+            | Self::Fence { .. }
+            | Self::Publish { .. }
+            | Self::Forward { .. }
+            | Self::Replace { .. }
+            | Self::Reschedule { .. }
+            | Self::RescheduleHolder { .. }
+            | Self::Declare(_)
+            | Self::Recur { .. }
+            | Self::Occur { .. }
+            | Self::Pause { .. }
+            | Self::AlterGroup { .. }
+            | Self::PauseGroup { .. }
+            | Self::Redrive { .. }
+            | Self::NoticePause { .. }
+            | Self::Append { .. }
+            | Self::Stage { .. }
+            | Self::Restore { .. }
+            | Self::Remember { .. }
+            | Self::RestoreLog { .. }
+            | Self::RestoreNotices { .. }
+            | Self::RestoreResults { .. }
+            | Self::Reserve { .. } => false,
+        }
+    }
 }

@@ -4,6 +4,7 @@ use alloc::string::{String, ToString};
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::topic::NAME_BYTES_MAX;
+use crate::model::PartitionName;
 use crate::types::u64_of;
 
 /// The reason that a command was refused. The state is unchanged.
@@ -19,15 +20,15 @@ pub enum EventsError {
     Malformed,
     /// The group has no partition of this topic.
     #[error("no such topic here: {0}")]
-    UnknownTopic(String),
+    UnknownTopic(PartitionName),
     /// The topic was deleted.
     #[error("topic {0} was deleted")]
-    TopicDeleted(String),
+    TopicDeleted(PartitionName),
     /// The group has another topic with this name.
     #[error("topic {topic} was deleted or recreated: this partition has it with id {id}; retry")]
     OtherTopic {
         /// The topic's name.
-        topic: String,
+        topic: PartitionName,
         /// The id of the existing topic.
         id: u32,
     },
@@ -150,4 +151,10 @@ pub enum Refusal {
         /// The limit.
         max: u64,
     },
+    /// An open transaction holds the message id. A retry after its end gets a final answer.
+    #[error("an open transaction holds this message id; try again")]
+    IdInTransaction,
+    /// The partition has no room for another event of an open transaction.
+    #[error("open transactions hold as many events as a partition may have; try again")]
+    TooManyStaged,
 }

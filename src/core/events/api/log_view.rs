@@ -3,8 +3,8 @@
 use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::events::api::command::Stored;
-use crate::events::api::log_command::{Grace, LogId};
+use crate::events::api::log_values::{Grace, LogId};
+use crate::events::api::values::Stored;
 use crate::types::Timestamp;
 
 /// A read of one partition.

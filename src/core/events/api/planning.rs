@@ -3,10 +3,11 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::command::{NewEvent, Rule};
+use super::values::{NewEvent, Rule};
 use super::view::RecurringView;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::name::{EventName, NameHash};
+use crate::model::PartitionName;
 use crate::types::Op;
 
 /// A new or changed schedule that continues where its predecessor's plan ends.
@@ -14,7 +15,7 @@ use crate::types::Op;
 #[bincode(crate = "crate::codec::wire")]
 pub struct Declaration {
     /// The topic.
-    pub topic: String,
+    pub topic: PartitionName,
     /// The schedule's name.
     pub schedule: String,
     /// The instants that it means.

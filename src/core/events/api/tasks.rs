@@ -4,6 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::model::PartitionName;
 use crate::types::{Nanos, Timestamp};
 
 /// The place of an event in a fan-out or a chain, which consists of the steps that have one ordering key.
@@ -35,7 +36,7 @@ pub struct TaskRuns {
 #[bincode(crate = "crate::codec::wire")]
 pub struct Workload {
     /// The partition's name.
-    pub partition: String,
+    pub partition: PartitionName,
     /// The consumer group.
     pub group: String,
     /// The time at which the oldest event fell due that waits for a consumer or a limit.

@@ -4,7 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::events::api::command::Stored;
+use crate::events::api::values::Stored;
 use crate::types::Timestamp;
 
 /// An attempt to deliver an event to a consumer group, once it has ended.

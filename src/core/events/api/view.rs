@@ -1,121 +1,14 @@
-//! Read-only queries of the events application, and their results.
+//! The rows and states that queries return.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::events::api::answer::Deliveries;
-use crate::events::api::command::{
-    DeadLetter, Ending, GrantId, GroupOptions, Holder, MemberId, PastName, Rule, Stored,
-};
+use crate::events::api::values::{DeadLetter, GroupOptions, Holder, MemberId, Rule, Stored};
 use crate::events::name::EventName;
 use crate::events::topic::TopicConfig;
+use crate::model::PartitionName;
 use crate::types::{Op, Timestamp};
-
-/// A query to a consensus group of kind `events`.
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub enum EventsQuery {
-    /// Lists a member's open deliveries after a grant. As a long poll, it waits until there is one.
-    Deliveries {
-        /// The topic.
-        topic: String,
-        /// The consumer group.
-        group: String,
-        /// The member.
-        member: MemberId,
-        /// The last grant that the member has seen.
-        after: GrantId,
-    },
-    /// Checks for events that wait to be granted. As a long poll, it waits until there is one.
-    Buffered {
-        /// The topic.
-        topic: String,
-        /// The consumer group.
-        group: String,
-    },
-    /// Reads the state of an event.
-    Event {
-        /// The topic.
-        topic: String,
-        /// The event.
-        event: EventName,
-    },
-    /// Reads the state of an event. As a long poll, it waits until the state differs from `known`.
-    Watch {
-        /// The topic.
-        topic: String,
-        /// The event.
-        event: EventName,
-        /// The last result that the caller has seen.
-        known: Option<EventView>,
-    },
-    /// Reads a partition's counters and consumer groups.
-    Partition {
-        /// The topic.
-        topic: String,
-    },
-    /// Lists the partitions whose topic names sort after this one.
-    PartitionsAfter(String),
-    /// Lists the topics that have a partition in this group.
-    Topics,
-    /// Lists events that are not due yet, by due time and then by offset.
-    Scheduled {
-        /// The topic.
-        topic: String,
-        /// The last row of the previous page: its due time, in milliseconds since the Unix epoch,
-        /// and its offset.
-        after: Option<(i64, u64)>,
-    },
-    /// Lists retained ready events, in sequence order.
-    Kept {
-        /// The topic.
-        topic: String,
-        /// A consumer group whose delivery state each row includes, or empty for none.
-        group: String,
-        /// The position of the first row.
-        from: KeptFrom,
-    },
-    /// Lists retained ready events in sequence order, each with the consumer groups that have
-    /// finished with it.
-    Endings {
-        /// The topic.
-        topic: String,
-        /// The sequence number of the first row.
-        from: u64,
-    },
-    /// Lists the message ids of finished events that are no longer retained, in offset order.
-    Past {
-        /// The topic.
-        topic: String,
-        /// The last offset of the previous page.
-        after: Option<u64>,
-    },
-    /// Lists the recurring schedules of a topic.
-    Recurring {
-        /// The topic.
-        topic: String,
-    },
-    /// Lists the recurring schedules of all topics that need a plan. As a long poll, it waits until
-    /// there is one.
-    Unplanned,
-    /// Lists the dead letters of a consumer group.
-    Dead {
-        /// The topic.
-        topic: String,
-        /// The consumer group.
-        group: String,
-        /// The sequence number of the first row.
-        from: u64,
-    },
-    /// Lists the payloads below an op that any topic still refers to. Compaction uses it.
-    Held {
-        /// The exclusive upper bound.
-        below: Op,
-        /// The cursor from the previous page.
-        after: Option<HeldPlace>,
-    },
-}
 
 /// The start of a listing of retained events.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
@@ -125,63 +18,6 @@ pub enum KeptFrom {
     Seq(u64),
     /// The first event that became ready at or after this time.
     Time(Timestamp),
-}
-
-/// The result of an [`EventsQuery`].
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub enum EventsView {
-    /// The group has no partition of this topic, or the partition has no such consumer group.
-    Unknown,
-    /// The member never joined the consumer group, or is no longer in it.
-    NotAMember,
-    /// The member's open deliveries.
-    Deliveries(Deliveries),
-    /// True if an event waits to be granted.
-    Buffered(bool),
-    /// The event's state, or `None` if its message id is not known.
-    Event(Option<EventView>),
-    /// The partition.
-    Partition(PartitionView),
-    /// Partitions by topic.
-    Partitions {
-        /// The time of the group's next timer.
-        next_alarm: Option<Timestamp>,
-        /// One page of partitions.
-        partitions: Vec<(String, PartitionView)>,
-    },
-    /// The names of the topics.
-    Topics(Vec<String>),
-    /// One page of events that are not due yet.
-    Scheduled(Vec<ScheduledView>),
-    /// One page of retained ready events.
-    Kept {
-        /// The events, in sequence order.
-        rows: Vec<KeptView>,
-        /// True if no later event is ready yet.
-        is_end: bool,
-    },
-    /// One page of retained ready events, with their finished deliveries.
-    Endings {
-        /// The events in sequence order, each with the consumer groups that will not receive it, or
-        /// not again.
-        rows: Vec<(KeptView, Vec<Ending>)>,
-        /// True if no later event is ready yet.
-        is_end: bool,
-    },
-    /// One page of message ids, each with its event's offset.
-    Past(Vec<(u64, PastName)>),
-    /// One page of recurring schedules.
-    Recurring(Vec<RecurringView>),
-    /// One page of dead letters.
-    Dead(Vec<DeadView>),
-    /// References into the log.
-    Held {
-        /// One page of references.
-        held: Vec<Held>,
-        /// The cursor for the next page, or `None` at the end.
-        next: Option<HeldPlace>,
-    },
 }
 
 /// The state of an event and of its deliveries.
@@ -233,7 +69,7 @@ pub enum DeliveryState {
     Expired,
     /// An operator discarded the dead letter.
     Discarded,
-    /// The group is done with it. [`FateQuery`](crate::events::FateQuery) tells an acknowledgement
+    /// The group is done with it. [`EventsQuery`](crate::events::EventsQuery) tells an acknowledgement
     /// from a filtered delivery and from a dropped dead letter.
     Processed,
 }
@@ -312,7 +148,7 @@ pub struct ScheduledView {
 #[bincode(crate = "crate::codec::wire")]
 pub struct RecurringView {
     /// Its topic.
-    pub topic: String,
+    pub topic: PartitionName,
     /// Its name.
     pub name: String,
     /// The rule that gives the times of its occurrences.
@@ -369,7 +205,7 @@ pub struct DeadView {
 #[bincode(crate = "crate::codec::wire")]
 pub struct Held {
     /// The topic.
-    pub topic: String,
+    pub topic: PartitionName,
     /// The topic's id.
     pub id: u32,
     /// The state that holds the reference.

@@ -12,7 +12,7 @@ mod stamps;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::IntervalSet;
-use crate::events::api::command::Stored;
+use crate::events::api::values::Stored;
 use crate::events::bounds::Bounds;
 use crate::events::schedule::{Due, Record};
 use crate::types::{TimeReset, Timestamp};

@@ -12,7 +12,7 @@ use core::{fmt, iter};
 
 use super::Ready;
 use crate::collections::PersistentMap;
-use crate::events::api::command::Stored;
+use crate::events::api::values::Stored;
 use crate::events::name::NameTag;
 use crate::events::schedule::Record;
 use crate::types::{Timestamp, u64_of, usize_of};

@@ -5,7 +5,7 @@
 use core::ops::Bound;
 
 use crate::collections::PersistentMap;
-use crate::events::api::log_command::{RecordBatch, Saving};
+use crate::events::api::log_values::{RecordBatch, Saving};
 use crate::types::{u64_of, usize_of};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]

@@ -1,52 +1,18 @@
 //! The work that a consensus group still has to do, for a broker that moves the clock forward.
 
 use alloc::string::String;
-use alloc::vec::Vec;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::sorted::SortedSet;
 use crate::events::EventsState;
 use crate::events::agenda::Alarm;
+use crate::events::api::fate_view::{Activity, GroupActivity};
 use crate::events::partition::Partition;
-use crate::types::{Timestamp, u64_of};
-
-/// The timers and unfinished deliveries of a consensus group.
-#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
-pub struct Activity {
-    /// The time of the first timer of any kind.
-    pub first_timer: Option<Timestamp>,
-    /// The time of the first timer that concerns an event. Members' leases do not.
-    pub first_event_timer: Option<Timestamp>,
-    /// True if a recurring schedule waits for its next plan.
-    pub needs_plan: bool,
-    /// The consumer groups that have a subscriber or a delivery to make.
-    pub groups: Vec<GroupActivity>,
-}
-
-/// The unfinished deliveries of a consumer group in one partition.
-#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
-pub struct GroupActivity {
-    /// The topic.
-    pub topic: String,
-    /// The consumer group.
-    pub group: String,
-    /// True if a member has credits, so that events are pushed to it.
-    pub has_subscriber: bool,
-    /// True if an event could be granted now.
-    pub has_buffered: bool,
-    /// The number of open deliveries.
-    pub open: u64,
-    /// The number of unsettled events that are not backing off or waiting for a limit.
-    pub unfinished: u64,
-}
+use crate::model::PartitionName;
+use crate::types::u64_of;
 
 impl EventsState {
-    pub(super) fn activity(&self, ignored: &[(String, String)]) -> Activity {
-        let numbers = |(topic, group): &(String, String)| {
+    pub(in crate::events) fn activity(&self, ignored: &[(PartitionName, String)]) -> Activity {
+        let numbers = |(topic, group): &(PartitionName, String)| {
             let partition = self.partition_of(topic)?;
             Some((partition.number, partition.group_named(group).ok()?))
         };

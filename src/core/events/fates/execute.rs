@@ -1,14 +1,14 @@
-//! Activation of schemas, and execution of an [`ExtendedCommand`].
+//! Activation of schemas, and the changes of events by their names.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::ops::Bound;
 
-use super::{EventStatus, ExtendedAnswer, ExtendedCommand};
+use super::EventStatus;
+use crate::events::api::answer::Published;
 use crate::events::agenda::Agenda;
-use crate::events::api::answer::EventsAnswer;
-use crate::events::api::command::{Due, Expires, NewEvent, PastEnd, PastName, Stored};
-use crate::events::api::error::EventsError;
+use crate::events::api::error::{EventsError, Refusal};
+use crate::events::api::values::{Due, Expires, NewEvent, PastEnd, PastName, Stored};
 use crate::events::event::FieldTable;
 use crate::events::group::Moment;
 use crate::events::ids::{Fate, Named};
@@ -16,11 +16,10 @@ use crate::events::in_place::EventInPlace;
 use crate::events::name::{EventName, NameHash};
 use crate::events::partition::{Partition, due_ms, expires_ms};
 use crate::events::schedule::{Slot, at_ms};
-use crate::events::split::SPLIT_DEPTH_MAX;
-use crate::events::{BATCH_MAX, EventsState, check_range};
+use crate::events::{BATCH_MAX, EventsState};
 use crate::kernel::Schema;
-use crate::model::{Feature, PublishOutcome, Rejection};
-use crate::types::{Timestamp, u64_of, usize_of};
+use crate::model::{Feature, PartitionName};
+use crate::types::{Timestamp, usize_of};
 
 impl EventsState {
     /// Switches to a later schema, and builds the state that its features need.
@@ -48,97 +47,11 @@ impl EventsState {
         }
     }
 
-    pub(in crate::events) fn execute_extended(
+    pub(in crate::events) fn partition_with_id(
         &mut self,
-        command: ExtendedCommand,
-        fields: &FieldTable,
-        index: u32,
-        moment: Moment,
-    ) -> Result<ExtendedAnswer, EventsError> {
-        match command {
-            ExtendedCommand::Settle { topic, group, member, settlements, statuses, after } => self
-                .settle((&topic, &group), member, (settlements, &statuses), after, moment)
-                .map(ExtendedAnswer::Base),
-            ExtendedCommand::Cancel { topic, event } => {
-                let (partition, agenda) = self.partition(&topic)?;
-                Ok(ExtendedAnswer::Cancelled(partition.cancel_named(
-                    NameHash::of(&event),
-                    None,
-                    moment.now,
-                    agenda,
-                )))
-            }
-            ExtendedCommand::Reschedule { topic, event, offset, due, ttl_ms } => {
-                let (partition, agenda) = self.partition(&topic)?;
-                let due_ms = partition.reschedule_one((&event, offset), (due, ttl_ms), moment, agenda)?;
-                partition.grant(None, moment, agenda);
-                self.note_rescheduled(&topic, Slot { due_ms, offset });
-                Ok(ExtendedAnswer::Base(EventsAnswer::Rescheduled { offset, due_ms }))
-            }
-            ExtendedCommand::Replace { topic, event, rearms } => {
-                let (partition, agenda) = self.partition(&topic)?;
-                let stored = Stored { op: moment.op, index, item: 0 };
-                let (published, cancelled) =
-                    partition.replace((&event, rearms), fields, stored, moment, agenda);
-                partition.grant(None, moment, agenda);
-                Ok(ExtendedAnswer::Replaced { published: published.into(), cancelled })
-            }
-            ExtendedCommand::Recur { topic, schedule, rule, event, revision } => {
-                let (partition, agenda) = self.partition(&topic)?;
-                let known = partition.recurring.named(&schedule);
-                if revision.is_some() && revision != known.map(|known| known.revision) {
-                    return Err(EventsError::StalePlan(schedule));
-                }
-                let was_paused = known.is_some_and(|known| known.is_paused);
-                let made = Stored { op: moment.op, index, item: 0 };
-                let answer = partition.recur(schedule.clone(), rule, (&event, made), moment, agenda)?;
-                if was_paused {
-                    partition.pause(&schedule, true, moment, agenda)?;
-                }
-                Ok(ExtendedAnswer::Base(answer))
-            }
-            ExtendedCommand::Declare(declaration) => {
-                let (partition, agenda) = self.partition(&declaration.topic)?;
-                let made = Stored { op: moment.op, index, item: 0 };
-                partition.declare(declaration, made, moment, agenda).map(ExtendedAnswer::Base)
-            }
-            ExtendedCommand::NoteStale { topic, group } => {
-                let (partition, _) = self.partition(&topic)?;
-                let number = partition.group_named(&group)?;
-                partition.groups.get_mut(&number).expect("the group was just found").stale_at =
-                    Some(moment.now);
-                Ok(ExtendedAnswer::Noted)
-            }
-            ExtendedCommand::History(command) => {
-                Ok(ExtendedAnswer::History(self.change_history(command, moment.op)))
-            }
-            ExtendedCommand::Job { topic, command } => {
-                self.execute_job(&topic, command, moment).map(ExtendedAnswer::Job)
-            }
-            ExtendedCommand::Restore { topic, events } => {
-                let statuses = events.iter().flat_map(|(_, statuses)| statuses);
-                check_final(statuses.copied())?;
-                self.restore(&topic, &events, fields, index, moment).map(ExtendedAnswer::Base)
-            }
-            ExtendedCommand::Remember { topic, names } => {
-                check_range("names", u64_of(names.len()), 1, BATCH_MAX)?;
-                check_final(names.iter().map(|(_, status)| *status))?;
-                let (partition, _) = self.partition(&topic)?;
-                let taken = names.iter().map(|(past, status)| partition.remember_as(past, *status, moment));
-                Ok(ExtendedAnswer::Base(EventsAnswer::Remembered(taken.collect())))
-            }
-            ExtendedCommand::Inherit { topic, id, groups } => {
-                self.partition_with_id(topic, id)?.inherit(&groups, moment).map(ExtendedAnswer::Inherited)
-            }
-            ExtendedCommand::Fence { topic, id, half } => {
-                check_range("a split's bit", u64::from(half.bit), 0, u64::from(SPLIT_DEPTH_MAX - 1))?;
-                self.partition_with_id(topic, id)?.fence(half, moment.now);
-                Ok(ExtendedAnswer::Fenced)
-            }
-        }
-    }
-
-    fn partition_with_id(&mut self, topic: String, id: u32) -> Result<&mut Partition, EventsError> {
+        topic: PartitionName,
+        id: u32,
+    ) -> Result<&mut Partition, EventsError> {
         let (partition, _) = self.partition(&topic)?;
         if partition.id == id {
             Ok(partition)
@@ -166,7 +79,7 @@ impl Partition {
 
     /// Cancels the scheduled events of a name, except the one at offset `spared`. Returns their
     /// offsets.
-    fn cancel_named(
+    pub(in crate::events) fn cancel_named(
         &mut self,
         name: NameHash,
         spared: Option<u64>,
@@ -178,7 +91,7 @@ impl Partition {
         slots.into_iter().filter_map(|slot| self.cancel_slot(slot, now, agenda).ok()).collect()
     }
 
-    fn reschedule_one(
+    pub(in crate::events) fn reschedule_one(
         &mut self,
         (event, offset): (&EventName, u64),
         (due, ttl_ms): (Due, Option<u64>),
@@ -199,14 +112,14 @@ impl Partition {
         self.move_slot(slot, due_ms, moment, agenda).map(|(_, due_ms)| due_ms)
     }
 
-    fn replace(
+    pub(in crate::events) fn replace(
         &mut self,
         (event, rearms): (&NewEvent, bool),
         fields: &FieldTable,
         stored: Stored,
         moment: Moment,
         agenda: &mut Agenda,
-    ) -> (PublishOutcome, Vec<u64>) {
+    ) -> (Published, Vec<u64>) {
         let mut event = EventInPlace { allow_duplicate: true, ..fields.in_place(event, stored.item) };
         let name = event.name();
         let has_fired =
@@ -215,7 +128,7 @@ impl Partition {
             && self.ids.scheduled(name).next().is_none()
             && let Some(fired) = self.ids.newest(name).filter(has_fired)
         {
-            return (PublishOutcome::Duplicate { offset: fired.offset }, Vec::new());
+            return (Published::Duplicate { offset: fired.offset }, Vec::new());
         }
         // The replacement of a moved key stays beside the events of its id, so that it is atomic.
         let has_moved = self.has_moved(&event);
@@ -223,17 +136,14 @@ impl Partition {
         if has_moved && self.ids.scheduled(name).next().is_none() && self.ids.newest(name).is_none_or(is_over)
         {
             let is_staged = self.schema.has(Feature::StagedIdsStay) && self.log.staged_as(name).is_some();
-            let outcome = if is_staged {
-                PublishOutcome::Refused(Rejection::IdInTransaction)
-            } else {
-                PublishOutcome::KeyMoved
-            };
+            let outcome =
+                if is_staged { Published::Refused(Refusal::IdInTransaction) } else { Published::KeyMoved };
             return (outcome, Vec::new());
         }
         let debounced_since = self.limit_wait(&mut event, name, moment);
         // Publishing comes first: a refused event must leave the scheduled one in place.
         let published = self.publish((&event, event.hashes()), stored, moment, agenda);
-        let PublishOutcome::Accepted { offset, .. } = published else { return (published, Vec::new()) };
+        let Published::Accepted { offset, .. } = published else { return (published, Vec::new()) };
         self.ids.give_name_to(name, offset);
         if let Some((job, since)) = self.jobs.pending.get_mut(&offset).zip(debounced_since) {
             job.set_debounced_since(since);
@@ -244,7 +154,12 @@ impl Partition {
         (published, self.cancel_named(name, Some(offset), moment.now, agenda))
     }
 
-    fn remember_as(&mut self, past: &PastName, status: EventStatus, moment: Moment) -> Option<u64> {
+    pub(in crate::events) fn remember_as(
+        &mut self,
+        past: &PastName,
+        status: EventStatus,
+        moment: Moment,
+    ) -> Option<u64> {
         let offset = self.remember(past, moment.now)?;
         if past.end == PastEnd::Settled && status != EventStatus::Processed {
             self.ids.moved(past.name.tag(), offset, Fate::Unprocessed(status));
@@ -254,7 +169,9 @@ impl Partition {
 }
 
 /// Refuses a backup that gives a finished event or delivery an unfinished status.
-fn check_final(mut statuses: impl Iterator<Item = EventStatus>) -> Result<(), EventsError> {
+pub(in crate::events) fn check_final(
+    mut statuses: impl Iterator<Item = EventStatus>,
+) -> Result<(), EventsError> {
     if statuses.all(EventStatus::is_final) {
         return Ok(());
     }

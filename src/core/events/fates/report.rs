@@ -2,123 +2,30 @@
 
 use alloc::vec::Vec;
 
-use super::{EventStatus, FateQuery, FateReport, FateView, NamedEvents, StagedPage, StagedRow, Statuses};
+use super::EventStatus;
+use crate::events::api::query_answer::EventsView;
+use crate::events::api::fate_view::{Statuses, FateReport, NamedEvents, StagedRow, StagedPage};
 use crate::collections::sorted::Order as _;
 use crate::events::api::log_view::{LogRead, StablePage};
-use crate::events::api::view::{EventsQuery, EventsView};
 use crate::events::group::delivery_status;
 use crate::events::ids::{Fate, Named};
 use crate::events::log_state::Owner;
 use crate::events::name::{EventName, NameHash};
 use crate::events::partition::Partition;
 use crate::events::{EventsState, LogId};
-use crate::kernel::Schema;
-use crate::model::Feature;
 
 impl EventsState {
-    /// Answers a query about fates.
-    pub fn fates(&self, query: &FateQuery) -> FateView {
-        let view = match query {
-            FateQuery::Schema => Some(FateView::Schema(self.schema.0)),
-            FateQuery::SupportedSchema => Some(FateView::Schema(Schema::introducing(Feature::NEWEST).0)),
-            FateQuery::Jobs(query) => self.job_view(query).map(FateView::Jobs),
-            FateQuery::Holds(wanted) => Some(FateView::Holds(self.holds(wanted))),
-            FateQuery::Producers(log) => Some(FateView::Producers(self.producers(log))),
-            FateQuery::ColdPayloads(ops) => Some(FateView::ColdPayloads(self.cold_payloads_below(ops))),
-            FateQuery::History => Some(FateView::History(self.history_view())),
-            FateQuery::HistoryObject(op) => Some(FateView::HistoryObject(self.history.object_of(*op))),
-            FateQuery::UnusedObjects(after) => Some(FateView::UnusedObjects(self.unused_objects(*after))),
-            FateQuery::ForgottenIds => Some(self.forgotten_ids()),
-            FateQuery::Staged { transaction, after } => {
-                Some(FateView::Staged(self.staged(*transaction, *after)))
-            }
-            FateQuery::InventoryAfter(name) => Some(FateView::Inventory(self.inventory(name))),
-            FateQuery::IsTracking => Some(FateView::IsTracking(self.schema.has(Feature::Fates))),
-            FateQuery::Named { topic, event } => {
-                self.partition_of(topic).map(|partition| FateView::Named(partition.named(event)))
-            }
-            FateQuery::Event { topic, event, offset, .. } => self.partition_of(topic).map(|partition| {
-                let named = partition.ids.event(NameHash::of(event).tag(), *offset);
-                FateView::Event(named.map(|named| partition.report(named)))
-            }),
-            FateQuery::Cancelled { topic, offsets } => self.partition_of(topic).map(|partition| {
-                let cancelled = offsets.iter().filter(|offset| partition.is_name_cancelled(**offset));
-                FateView::Cancelled(cancelled.copied().collect())
-            }),
-            FateQuery::Rows(query) => self.rows(query),
-            FateQuery::Logs { reads, bytes_max } => Some(self.logs_view(reads, *bytes_max)),
-            FateQuery::Savings(log, page) => Some(FateView::Savings(self.savings(log, *page))),
-            FateQuery::MayKnow { topic, source, events } => {
-                self.partition_of(topic).map(|partition| FateView::MayKnow {
-                    events: events.iter().map(|event| partition.may_know(source.as_ref(), event)).collect(),
-                    holds_moved_ids: partition.holds_moved_ids(),
-                })
-            }
-            FateQuery::Activity { ignored } => Some(FateView::Activity(self.activity(ignored))),
-            FateQuery::Unplanned { after, count, now_ms } => {
-                Some(FateView::Unplanned(self.unplanned(*after, *count, *now_ms)))
-            }
-            FateQuery::StaleSettlement { topic, group } => self.partition_of(topic).map(|partition| {
-                let found = partition.present().find(|(_, known)| known.head.name == *group);
-                FateView::StaleSettlement(found.and_then(|(_, known)| known.stale_at))
-            }),
-            FateQuery::Schedule { topic, name } => self.partition_of(topic).map(|partition| {
-                FateView::Schedule(
-                    partition.recurring.named(name).map(|known| partition.recurring_seen(known)),
-                )
-            }),
-            FateQuery::Schedules { topic, after, count } => {
-                self.schedules_after(topic, after, *count).map(FateView::Schedules)
-            }
-            FateQuery::Arrived { topic, source, seqs } => self.partition_of(topic).map(|partition| {
-                let arrivals = partition.sources.values().find(|known| known.from.source == *source);
-                let has_arrived = |seq: &u64| arrivals.is_some_and(|known| known.has_accepted(*seq));
-                FateView::Arrived(seqs.iter().copied().filter(has_arrived).collect())
-            }),
-        };
-        view.unwrap_or(FateView::Unknown)
-    }
-
-    /// Returns true once a long poll with this query has something to report.
-    pub fn has_fate_news(&self, query: &FateQuery) -> bool {
-        if let FateQuery::Logs { reads, .. } = query {
-            return reads.iter().any(|read| self.has_log_news(read));
-        }
-        if let FateQuery::Unplanned { .. } = query {
-            return self.is_query_ready(&EventsQuery::Unplanned);
-        }
-        let FateQuery::Event { known, .. } = query else { return true };
-        !matches!(self.fates(query), FateView::Event(report) if report == *known)
-    }
-
-    /// Returns the only partitions whose change can give this query news.
-    pub(crate) fn watched_by_fates(&self, query: &FateQuery) -> Option<Vec<u32>> {
-        match query {
-            FateQuery::Event { topic, .. } => Some(Vec::from([self.number_of(topic)?])),
-            FateQuery::Logs { reads, .. } => {
-                let number = |log: &LogId| {
-                    Some(self.partition_of(&log.topic).filter(|known| known.id == log.id)?.number)
-                };
-                reads.iter().map(|read| number(&read.log)).collect()
-            }
-            _ => None,
-        }
-    }
-
-    fn logs_view(&self, reads: &[LogRead], bytes_max: u32) -> FateView {
+    pub(in crate::events) fn logs_view(&self, reads: &[LogRead], bytes_max: u32) -> EventsView {
         let pages = self.read_logs(reads, bytes_max);
         let first_open = |read: &LogRead| self.partition_with(&read.log)?.log.uncommitted.first();
-        if reads.iter().all(|read| first_open(read).is_none()) {
-            return FateView::Logs(pages);
-        }
         let pages = pages.into_iter().zip(reads).map(|(page, read)| StablePage {
             stable_end: first_open(read).map_or(page.end, |first| first.max(page.start)),
             page,
         });
-        FateView::StableLogs(pages.collect())
+        EventsView::Logs(pages.collect())
     }
 
-    fn staged(&self, transaction: u64, after: Option<(u32, u64)>) -> StagedPage {
+    pub(in crate::events) fn staged(&self, transaction: u64, after: Option<(u32, u64)>) -> StagedPage {
         let mut page = StagedPage::default();
         let partitions =
             self.transactions.partitions(transaction).filter_map(|number| self.partitions.get(number));
@@ -147,39 +54,17 @@ impl EventsState {
         page
     }
 
-    fn forgotten_ids(&self) -> FateView {
+    pub(in crate::events) fn forgotten_ids(&self) -> EventsView {
         let crowded =
             self.partitions.values().filter(|known| known.ids.forgotten_early > 0 && known.closes.is_none());
-        FateView::ForgottenIds(crowded.map(|known| (known.name.clone(), known.ids.forgotten_early)).collect())
-    }
-
-    fn rows(&self, query: &EventsQuery) -> Option<FateView> {
-        let (topic, group) = match query {
-            EventsQuery::Kept { topic, group, .. } => (topic, group.as_str()),
-            EventsQuery::Endings { topic, .. } | EventsQuery::Past { topic, .. } => (topic, ""),
-            _ => return None,
-        };
-        let (partition, view) = (self.partition_of(topic)?, self.view(query));
-        let statuses = match &view {
-            EventsView::Kept { rows, .. } => {
-                rows.iter().map(|row| partition.statuses_of_row(row.seq, [group].into_iter())).collect()
-            }
-            EventsView::Endings { rows, .. } => (rows.iter())
-                .map(|(row, endings)| {
-                    partition.statuses_of_row(row.seq, endings.iter().map(|ending| ending.group.as_str()))
-                })
-                .collect(),
-            EventsView::Past(rows) => {
-                rows.iter().map(|(_, past)| partition.statuses_of_name(past.name)).collect()
-            }
-            _ => return None,
-        };
-        Some(FateView::Rows(view, statuses))
+        EventsView::ForgottenIds(
+            crowded.map(|known| (known.name.clone(), known.ids.forgotten_early)).collect(),
+        )
     }
 }
 
 impl Partition {
-    fn named(&self, event: &EventName) -> NamedEvents {
+    pub(in crate::events) fn named(&self, event: &EventName) -> NamedEvents {
         let name = NameHash::of(event);
         let (tag, duplicates) = (name.tag(), &self.ids.duplicates);
         let is_scheduled = |named: &&Named| matches!(named.fate, Fate::Scheduled { .. });
@@ -196,7 +81,7 @@ impl Partition {
         }
     }
 
-    fn report(&self, named: &Named) -> FateReport {
+    pub(in crate::events) fn report(&self, named: &Named) -> FateReport {
         let retained = match named.fate {
             Fate::Ready { seq } | Fate::Expired { seq } => self.backlog.get(seq).map(|ready| (seq, ready)),
             Fate::Scheduled { .. } | Fate::Settled | Fate::Cancelled | Fate::Unprocessed(_) => None,
@@ -212,7 +97,11 @@ impl Partition {
         FateReport { view: self.event_view(named), statuses, attempts: attempts.collect() }
     }
 
-    fn statuses_of_row<'a>(&self, seq: u64, groups: impl Iterator<Item = &'a str>) -> Statuses {
+    pub(in crate::events) fn statuses_of_row<'a>(
+        &self,
+        seq: u64,
+        groups: impl Iterator<Item = &'a str>,
+    ) -> Statuses {
         let Some(ready) = self.backlog.get(seq) else {
             return Statuses { event: EventStatus::Ready, deliveries: Vec::new() };
         };
@@ -225,13 +114,13 @@ impl Partition {
     }
 
     /// A backup holds one status for a name: that of its newest event.
-    fn statuses_of_name(&self, name: NameHash) -> Statuses {
+    pub(in crate::events) fn statuses_of_name(&self, name: NameHash) -> Statuses {
         let newest = self.ids.newest(name).filter(|named| named.fate.is_end()).or_else(|| self.ids.get(name));
         let event = newest.map_or(EventStatus::Processed, |named| self.status(named.fate));
         Statuses { event, deliveries: Vec::new() }
     }
 
-    fn is_name_cancelled(&self, offset: u64) -> bool {
+    pub(in crate::events) fn is_name_cancelled(&self, offset: u64) -> bool {
         let Some(name) = self.ids.finished_name(offset) else { return false };
         let events = self.ids.get(name).into_iter().chain(self.ids.duplicates.of(name.tag()));
         self.ids.scheduled(name).next().is_none()

@@ -8,7 +8,7 @@ use super::EventStatus::{
     Buffered, Cancelled, Dead, Discarded, Dropped, Expired, Filtered, Open, Processed, Ready, Scheduled,
     Skipped,
 };
-use super::{EventStatus, ExtendedAnswer, ExtendedCommand, FateQuery, FateView, NamedEvents};
+use super::{EventStatus, EventsAnswer, EventsCommand, EventsQuery, EventsView, NamedEvents};
 use crate::codec;
 use crate::events::tests::{Fixture, event, name, options, settlement};
 use crate::events::{
@@ -26,8 +26,8 @@ fn tracking(kept_max: u64, config: TopicConfig) -> Fixture {
 impl Fixture {
     pub(in crate::events) fn extended(
         &mut self,
-        command: ExtendedCommand,
-    ) -> Result<ExtendedAnswer, EventsError> {
+        command: EventsCommand,
+    ) -> Result<EventsAnswer, EventsError> {
         let moment = self.moment();
         self.state.apply(&command.body(), 0, moment).map(|answer| codec::decode(&answer).expect("an answer"))
     }
@@ -35,8 +35,8 @@ impl Fixture {
     fn named(&self, event: EventName) -> NamedEvents {
         assert!(snapshot::resumes_anywhere(&self.state));
         assert_eq!(self.restored(), self.state);
-        match self.state.fates(&FateQuery::Named { topic: "t".to_string(), event }) {
-            FateView::Named(named) => named,
+        match self.state.fates(&EventsQuery::Named { topic: "t".to_string(), event }) {
+            EventsView::Named(named) => named,
             other => panic!("{other:?}"),
         }
     }
@@ -63,7 +63,7 @@ impl Fixture {
         let grant = self.deliveries(group, 1)[0].grant;
         let settlement = Settlement { granted: grant.op, ..settlement(grant.seq, 1, Disposition::Ack) };
         let (topic, group, settlements) = ("t".to_string(), group.to_string(), vec![(settlement, true)]);
-        let settle = ExtendedCommand::Settle {
+        let settle = EventsCommand::Settle {
             topic,
             group,
             member: MemberId(1),
@@ -84,13 +84,13 @@ impl Fixture {
         self.ask(retain).expect("a topic");
     }
 
-    fn cancel_all(&mut self, id: &str) -> Result<ExtendedAnswer, EventsError> {
-        self.extended(ExtendedCommand::Cancel { topic: "t".to_string(), event: name(id) })
+    fn cancel_all(&mut self, id: &str) -> Result<EventsAnswer, EventsError> {
+        self.extended(EventsCommand::Cancel { topic: "t".to_string(), event: name(id) })
     }
 
     fn replace(&mut self, event: NewEvent) -> (Published, Vec<u64>) {
-        match self.extended(ExtendedCommand::Replace { topic: "t".to_string(), event, rearms: false }) {
-            Ok(ExtendedAnswer::Replaced { published, cancelled }) => (published, cancelled),
+        match self.extended(EventsCommand::Replace { topic: "t".to_string(), event, rearms: false }) {
+            Ok(EventsAnswer::Replaced { published, cancelled }) => (published, cancelled),
             other => panic!("{other:?}"),
         }
     }
@@ -188,9 +188,9 @@ fn a_cancel_removes_every_scheduled_event_with_the_id_even_from_schema_1() {
     fixture.upgrade();
     fixture.send(duplicate("a", Due::In(6000)));
     assert_eq!(fixture.all("a"), [(2, Scheduled), (1, Scheduled), (0, Ready)]);
-    assert_eq!(fixture.cancel_all("a"), Ok(ExtendedAnswer::Cancelled(vec![2, 1])));
+    assert_eq!(fixture.cancel_all("a"), Ok(EventsAnswer::Cancelled(vec![2, 1])));
     assert_eq!(fixture.all("a"), [(2, Cancelled), (1, Cancelled), (0, Ready)]);
-    assert_eq!(fixture.cancel_all("a"), Ok(ExtendedAnswer::Cancelled(vec![])));
+    assert_eq!(fixture.cancel_all("a"), Ok(EventsAnswer::Cancelled(vec![])));
 }
 
 #[test]
@@ -224,14 +224,14 @@ fn a_replacement_takes_over_the_id_and_never_fires_twice() {
 fn an_id_counts_as_cancelled_only_while_all_its_events_are() {
     let mut fixture = tracking(10, TopicConfig::default());
     let cancelled = |fixture: &Fixture| {
-        fixture.state.fates(&FateQuery::Cancelled { topic: "t".to_string(), offsets: vec![0] })
+        fixture.state.fates(&EventsQuery::Cancelled { topic: "t".to_string(), offsets: vec![0] })
     };
     fixture.publish("a", "", Due::At(5000));
-    assert_eq!(cancelled(&fixture), FateView::Cancelled(vec![]));
+    assert_eq!(cancelled(&fixture), EventsView::Cancelled(vec![]));
     fixture.cancel_all("a").expect("a topic");
-    assert_eq!(cancelled(&fixture), FateView::Cancelled(vec![0]));
+    assert_eq!(cancelled(&fixture), EventsView::Cancelled(vec![0]));
     fixture.send(duplicate("a", Due::At(5000)));
-    assert_eq!(cancelled(&fixture), FateView::Cancelled(vec![]));
+    assert_eq!(cancelled(&fixture), EventsView::Cancelled(vec![]));
 }
 
 #[test]
@@ -242,7 +242,7 @@ fn a_time_to_live_moves_with_its_event_and_an_expiry_time_does_not() {
     fixture.send(NewEvent { expires: Some(Expires::At(2100)), ..event("fixed", "", Due::At(2000)) });
     let mut reschedule = |id, offset, ttl_ms| {
         let (topic, event, due) = ("t".to_string(), name(id), Due::At(3000));
-        fixture.extended(ExtendedCommand::Reschedule { topic, event, offset, due, ttl_ms }).map(|_| ())
+        fixture.extended(EventsCommand::Reschedule { topic, event, offset, due, ttl_ms }).map(|_| ())
     };
     assert_eq!(reschedule("ttl", 0, Some(100)), Ok(()));
     assert_eq!(reschedule("fixed", 1, None), Err(EventsError::ExpiresEarlier(2100)));
@@ -259,7 +259,7 @@ fn a_scheduled_event_with_a_partition_key_is_found_by_its_bare_id() {
     let keyed = EventName { partition_key: "u".to_string(), ..name("a") };
     fixture.send(NewEvent { name: keyed.clone(), ..event("a", "", Due::At(2000)) });
     let reschedule =
-        EventsCommand::Reschedule { topic: "t".to_string(), event: keyed.clone(), due: Due::At(3000) };
+        EventsCommand::RescheduleHolder { topic: "t".to_string(), event: keyed.clone(), due: Due::At(3000) };
     fixture.ask(reschedule).expect("it is scheduled");
     assert_eq!(fixture.named(name("a")).under_other_keys.len(), 1);
     assert_eq!(fixture.named(keyed).under_other_keys, []);
@@ -272,10 +272,9 @@ fn a_changed_schedule_stays_paused_and_a_stale_change_is_refused() {
     let mut fixture = tracking(10, TopicConfig::default());
     let recur = |revision| {
         let (topic, schedule, rule) = ("t".to_string(), "s".to_string(), Rule::Every { ms: 1000 });
-        ExtendedCommand::Recur { topic, schedule, rule, event: event("s", "", Due::In(0)), revision }
+        EventsCommand::Recur { topic, schedule, rule, event: event("s", "", Due::In(0)), revision }
     };
-    let Ok(ExtendedAnswer::Base(EventsAnswer::Recurs { revision, .. })) = fixture.extended(recur(None))
-    else {
+    let Ok(EventsAnswer::Recurs { revision, .. }) = fixture.extended(recur(None)) else {
         panic!("no schedule")
     };
     let pause = EventsCommand::Pause { topic: "t".to_string(), schedule: "s".to_string(), pauses: true };
@@ -288,7 +287,7 @@ fn a_changed_schedule_stays_paused_and_a_stale_change_is_refused() {
 
 #[test]
 fn a_build_of_schema_1_cannot_mistake_an_extended_command_for_its_own() {
-    let command = ExtendedCommand::Cancel { topic: "t".to_string(), event: name("a") };
+    let command = EventsCommand::Cancel { topic: "t".to_string(), event: name("a") };
     assert!(codec::decode::<EventsCommand>(&command.body()).is_err());
-    assert_eq!(ExtendedCommand::read(&command.body()), Some(Ok(command)));
+    assert_eq!(EventsCommand::read(&command.body()), Some(Ok(command)));
 }

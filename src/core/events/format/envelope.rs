@@ -33,14 +33,13 @@ use crate::codec::wire::error::{DecodeError, EncodeError};
 use crate::codec::wire::{self, Decode, Decoder, Encode, Encoder};
 use crate::codec::{self, CodecError};
 use crate::events::api::jobs::AttemptReport;
-use crate::events::api::log_command::RecordChange;
+use crate::events::api::log_values::RecordChange;
 use crate::events::api::planning::ScheduleGuard;
 use crate::events::event::FieldTable;
 use crate::events::name::EventHashes;
 use crate::events::topic::TopicConfig;
-use crate::format::fields::{fold_position, lift_position};
 use crate::format::tags;
-use crate::model::{Form, Retention};
+use crate::model::{Form, PartitionName, Retention};
 use crate::types::Blob;
 
 // The tags are even, because a build that skipped one of these fields would misread the command.
@@ -56,6 +55,17 @@ const REPORTS: u8 = 16;
 const HASHES: u8 = 17;
 const CHANGES: u8 = 18;
 
+/// The conditions under which a partition executes a command.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Encoding {
+    /// The id of the topic that the sender means. A later topic of the same name routes keys differently.
+    pub topic_id: Option<u32>,
+    /// The schedule that the sender has read.
+    pub guard: Option<ScheduleGuard>,
+    /// The revision of the topic that the sender has read, if a later one must refuse the command.
+    pub revision_max: Option<u64>,
+}
+
 /// The tagged fields of a command.
 #[derive(Clone, Debug, Default)]
 pub struct Envelope {
@@ -65,26 +75,20 @@ pub struct Envelope {
     pub(super) is_log: bool,
     /// The optional fields of the command's events.
     pub events: FieldTable,
-    /// The id that the command's topic must have. A later topic of the same name routes keys differently.
-    pub(in crate::events) topic_id: Option<u32>,
-    /// The schedule that the command's partition must have.
-    pub(in crate::events) guard: Option<ScheduleGuard>,
-    /// The highest revision that the partition's configuration may have.
-    pub(in crate::events) revision_max: Option<u64>,
+    pub(super) conditions: Encoding,
     /// The name of the member that claims or attaches.
-    pub worker: Option<String>,
-    /// The reports that go with the settlements of an `ExtendedCommand::Settle`.
-    pub reports: Vec<AttemptReport>,
+    pub(super) worker: Option<String>,
+    /// The reports that go with the settlements of a `Settle`.
+    pub(super) reports: Vec<AttemptReport>,
     /// Empty, or the hashes of each event of a publish.
-    pub(in crate::events) hashes: Vec<EventHashes>,
-    /// The records of a `LogCommand::Append` that change scheduled events, in ascending order.
-    pub changes: Vec<RecordChange>,
+    pub(super) hashes: Vec<EventHashes>,
+    /// The records of an `Append` that change scheduled events, in ascending order.
+    pub(super) changes: Vec<RecordChange>,
 }
 
-/// The values of a command into which the folded form puts the fields of an [`Envelope`].
-#[derive(Default)]
-pub struct Carriers<'a> {
-    pub(in crate::events) names: Vec<&'a mut String>,
+/// The values of which an [`Envelope`] holds a part, so that their own bytes hide nothing.
+pub(in crate::events) struct Carriers<'a> {
+    pub(in crate::events) names: Vec<&'a mut PartitionName>,
     pub(in crate::events) config: Option<&'a mut TopicConfig>,
 }
 
@@ -119,9 +123,10 @@ impl Envelope {
         body.into()
     }
 
-    /// Takes the folded values out of their carriers.
+    /// Takes those parts out of their carriers.
     pub(in crate::events) fn lift(carriers: Carriers<'_>) -> Self {
-        let mut positions: Vec<Option<u32>> = carriers.names.into_iter().map(lift_position).collect();
+        let mut positions: Vec<Option<u32>> =
+            carriers.names.into_iter().map(|name| name.position.take()).collect();
         if positions.iter().all(Option::is_none) {
             positions.clear();
         }
@@ -130,23 +135,23 @@ impl Envelope {
     }
 
     /// Reverses [`Self::lift`].
-    pub(in crate::events) fn fold(&self, carriers: Carriers<'_>) -> Result<(), CodecError> {
+    pub(in crate::events) fn fill(&self, carriers: Carriers<'_>) -> Result<(), CodecError> {
         if !self.positions.is_empty() && self.positions.len() != carriers.names.len() {
             return Err(CodecError::Malformed("the positions do not match the partitions".into()));
         }
         for (name, position) in carriers.names.into_iter().zip(&self.positions) {
-            if let Some(position) = position {
-                fold_position(name, *position);
+            if position.is_some() {
+                *name = PartitionName { topic: name.text(), position: *position };
             }
         }
         if self.is_log {
             let no_config = || CodecError::Malformed("a retention belongs to no configuration".into());
-            carriers.config.ok_or_else(no_config)?.set_retention(Retention::Log);
+            carriers.config.ok_or_else(no_config)?.retention = Retention::Log;
         }
         Ok(())
     }
 
-    /// Returns true if [`Self::fold`] has anything to do.
+    /// Returns true if [`Self::fill`] has anything to do.
     pub(super) fn has_lifted_values(&self) -> bool {
         self.is_log || !self.positions.is_empty()
     }
@@ -156,9 +161,7 @@ impl Envelope {
             positions,
             is_log,
             events,
-            topic_id,
-            guard,
-            revision_max,
+            conditions: Encoding { topic_id, guard, revision_max },
             worker,
             reports,
             hashes,
@@ -215,9 +218,7 @@ impl Envelope {
             positions,
             is_log,
             events: events.unwrap_or_default(),
-            topic_id,
-            guard,
-            revision_max,
+            conditions: Encoding { topic_id, guard, revision_max },
             worker,
             reports,
             hashes,
@@ -255,9 +256,9 @@ impl Form {
 impl TopicConfig {
     /// Returns true if this configures a Kafka log, and then clears the field that says so.
     pub(crate) fn lift_log_retention(&mut self) -> bool {
-        let is_log = self.retention() == Retention::Log;
+        let is_log = self.retention == Retention::Log;
         if is_log {
-            self.set_retention(Retention::Queue(0));
+            self.retention = Retention::Queue(0);
         }
         is_log
     }

@@ -6,8 +6,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::envelope::Envelope;
-use super::families::Encoding;
+use super::envelope::{Encoding, Envelope};
 use super::positional::{put_event, take_event};
 use crate::codec;
 use crate::events::event::{EventData, EventRef, FieldTable, OptionalFields};
@@ -124,16 +123,11 @@ impl PackedEvents {
     pub fn publish_body(
         &self,
         encoding: Encoding,
-        partition: PartitionName<'_>,
+        partition: &PartitionName,
         indexes: &[usize],
         hashed_bytes_max: usize,
     ) -> Blob {
-        let mut envelope = Envelope {
-            topic_id: encoding.topic_id,
-            guard: encoding.guard,
-            revision_max: encoding.revision_max,
-            ..Envelope::default()
-        };
+        let mut envelope = Envelope { conditions: encoding, ..Envelope::default() };
         let mut event_bytes = 0;
         let mut field_bytes = 0;
         for (item, &index) in (0..).zip(indexes) {
@@ -152,7 +146,7 @@ impl PackedEvents {
             tags::TAGGED,
             envelope.to_bytes(),
             tags::PUBLISH,
-            partition.topic,
+            &partition.topic,
             indexes.len(),
         ));
         body.reserve_exact(event_bytes);
@@ -187,7 +181,7 @@ impl PackedEvent {
 
 impl EventData {
     /// Returns the body of a command that publishes events, without their hashes.
-    pub fn publish_body(encoding: Encoding, partition: PartitionName<'_>, events: &[Self]) -> Blob {
+    pub fn publish_body(encoding: Encoding, partition: &PartitionName, events: &[Self]) -> Blob {
         PackedEvents::of(events).publish_body(encoding, partition, &Vec::from_iter(0..events.len()), 0)
     }
 }

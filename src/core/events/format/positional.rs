@@ -7,17 +7,18 @@ use crate::events::event::EventRef;
 use crate::events::in_place::JobField;
 use crate::events::in_place::{EventInPlace, FieldBytes, PublishInPlace};
 use crate::events::{Due, Expires};
+use crate::model::PartitionName;
 use crate::types::u64_of;
 
 /// Decodes a `Publish` command after its tag.
 pub(super) fn publish(mut rest: &[u8]) -> Option<PublishInPlace<'_>> {
-    let topic = take_text(&mut rest)?.into();
+    let topic = PartitionName::of_text(take_text(&mut rest)?.into());
     let count = take_length(&mut rest).filter(|count| *count <= rest.len() / EVENT_BYTES_MIN)?;
     let mut events = Vec::with_capacity(count);
     for _ in 0..count {
         events.push(take_event(&mut rest)?);
     }
-    rest.is_empty().then_some(PublishInPlace { topic, events })
+    rest.is_empty().then_some(PublishInPlace { topic, events, hashes: Vec::new() })
 }
 
 #[inline]

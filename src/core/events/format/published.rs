@@ -8,7 +8,7 @@ use super::envelope::Envelope;
 use super::packed::{PackedEvent, owned};
 use super::positional::take_event;
 use crate::codec;
-use crate::events::api::command::NewEvent;
+use crate::events::api::values::NewEvent;
 use crate::events::event::{EventData, FieldTable};
 use crate::format::tags;
 
@@ -164,7 +164,7 @@ mod tests {
     #[test]
     fn other_commands_are_left_alone() {
         let event = EventName { partition_key: String::new(), message_id: "a".to_string() };
-        let body = codec::encode(&EventsCommand::Cancel { topic: "t".to_string(), event });
-        assert!(matches!(Command::decode(&body), Ok(Command::Base(EventsCommand::Cancel { .. }))));
+        let body = codec::encode(&EventsCommand::CancelHolder { topic: "t".to_string(), event });
+        assert!(matches!(Command::decode(&body), Ok(EventsCommand::CancelHolder { .. })));
     }
 }

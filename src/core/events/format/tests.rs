@@ -12,8 +12,8 @@ use crate::codec;
 use crate::events::event::OptionalFields;
 use crate::events::in_place::PublishInPlace;
 use crate::events::{
-    Carried, Due, Ending, EventName, EventStatus, EventsCommand, Expires, ExtendedCommand, Holder,
-    LogCommand, LogId, NewEvent, RecordBatch, RestoredEvent, StagedPart,
+    Carried, Due, Ending, EventName, EventStatus, EventsCommand, Expires, Holder, LogId, NewEvent,
+    RecordBatch, RestoredEvent, StagedPart,
 };
 use crate::kernel::{Batch, Command};
 use crate::types::slices::{Excerpt, ItemPlace, ItemRun, SLICE_BYTES};
@@ -64,8 +64,8 @@ fn commands(events: &[NewEvent]) -> [Vec<u8>; 4] {
             events: events.iter().map(carried).collect(),
             ended: vec![3],
         }),
-        ExtendedCommand::Restore { topic: "t".into(), events: events.iter().map(restored).collect() }.body(),
-        LogCommand::Stage { transaction: Some(4), parts: events.chunks(17).map(part).collect() }.body(),
+        EventsCommand::Restore { topic: "t".into(), events: events.iter().map(restored).collect() }.body(),
+        EventsCommand::Stage { transaction: Some(4), parts: events.chunks(17).map(part).collect() }.body(),
     ]
 }
 
@@ -128,7 +128,7 @@ fn a_kafka_batch_is_one_unit() {
         marked: Vec::new(),
     };
     let body =
-        LogCommand::Append { log: log(), transaction: None, batches: [1, 2, 3].map(batch).into() }.body();
+        EventsCommand::Append { log: log(), transaction: None, batches: [1, 2, 3].map(batch).into() }.body();
     let (_, excerpt) = read(&body.into(), 4).unwrap();
     assert_eq!(excerpt.run.items(), 3..6);
     assert!(

@@ -9,7 +9,7 @@ use super::sorting::{Candidate, SORTED_MAX, Sorting};
 use super::{Group, GroupKey, Moment, Open};
 use crate::collections::NumberRun;
 use crate::events::agenda::{Agenda, Alarm};
-use crate::events::api::command::{GrantId, MemberId, Mode};
+use crate::events::api::values::{GrantId, MemberId, Mode};
 use crate::events::job_state::{Job, JobState, Lanes};
 use crate::events::seqs::Queued;
 use crate::types::{Timestamp, u64_of, usize_of};

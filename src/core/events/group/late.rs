@@ -14,7 +14,7 @@ use super::{Ended, Group, GroupKey, Moment, Open};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::BATCH_MAX;
 use crate::events::agenda::Agenda;
-use crate::events::api::command::{Disposition, MemberId, Settlement};
+use crate::events::api::values::{Disposition, MemberId, Settlement};
 use crate::types::{Op, Timestamp};
 
 /// An attempt that ended without a settlement from its member.

@@ -7,8 +7,8 @@ use core::ops::Bound;
 use super::{Group, GroupKey, Moment};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
-use crate::events::api::command::{GrantId, MemberId};
 use crate::events::api::error::EventsError;
+use crate::events::api::values::{GrantId, MemberId};
 use crate::types::{Nanos, Op, Timestamp, u64_of};
 
 /// A member and its open deliveries.

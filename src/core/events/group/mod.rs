@@ -59,9 +59,9 @@ pub(in crate::events) use status::{delivery_state, delivery_status};
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{IntervalSet, PersistentMap, RunMap};
-use crate::events::api::command::{DeadLetter, GrantId, GroupOptions, MemberId};
 use crate::events::api::error::EventsError;
 use crate::events::api::trail::DeliveryAttempt;
+use crate::events::api::values::{DeadLetter, GrantId, GroupOptions, MemberId};
 use crate::events::gaps::Gaps;
 use crate::events::status::EventStatus;
 use crate::types::{Nanos, Op, Timestamp, u64_of};

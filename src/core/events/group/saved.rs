@@ -13,7 +13,7 @@ use super::{
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{IntervalSet, PersistentMap, RunMap};
 use crate::events::agenda::{Agenda, Alarm};
-use crate::events::api::command::MemberId;
+use crate::events::api::values::MemberId;
 use crate::events::seqs::{SavedStretch, SetPart, parts_of};
 use crate::events::status::EventStatus;
 use crate::kernel::Schema;

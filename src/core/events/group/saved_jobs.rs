@@ -16,9 +16,9 @@ use super::stopping::Stopping;
 use super::{Group, GroupKey};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Agenda;
-use crate::events::api::command::MemberId;
 use crate::events::api::jobs::PRIORITY_LOWEST;
 use crate::events::api::tasks::TaskRuns;
+use crate::events::api::values::MemberId;
 use crate::events::job_state::{Lane, Rows, rows_after};
 use crate::types::TimeReset;
 

@@ -7,7 +7,7 @@
 
 use super::Group;
 use super::flows::Place;
-use crate::events::api::command::Mode;
+use crate::events::api::values::Mode;
 use crate::events::job_state::JobState;
 
 /// The maximum number of events that one log entry sorts. It exceeds what a command can publish.

@@ -5,9 +5,9 @@
 
 use super::{Ended, Group, GroupKey, Moment, Open};
 use crate::events::agenda::{Agenda, Alarm};
-use crate::events::api::command::{Disposition, GrantId, MemberId, Settlement};
-use crate::events::api::log_command::StagedAck;
+use crate::events::api::log_values::StagedAck;
 use crate::events::api::trail::AttemptOutcome;
+use crate::events::api::values::{Disposition, GrantId, MemberId, Settlement};
 use crate::types::Timestamp;
 
 impl Group {

@@ -10,8 +10,8 @@
 use super::Group;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
-use crate::events::api::command::Mode;
 use crate::events::api::tasks::Step;
+use crate::events::api::values::Mode;
 use crate::events::job_state::{Job, KeyedStep};
 
 /// The steps that a group has reached, and not finished with.

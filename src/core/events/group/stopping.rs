@@ -8,7 +8,7 @@ use core::num::NonZeroU64;
 use super::{Group, GroupKey};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
-use crate::events::api::command::MemberId;
+use crate::events::api::values::MemberId;
 use crate::types::Timestamp;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]

@@ -23,7 +23,6 @@
 //!
 //! A group has the only list of its objects, so it is retired only once the listed ones are deleted.
 
-pub(super) mod api;
 #[cfg(test)]
 mod tests;
 
@@ -38,9 +37,9 @@ use super::references::span_end;
 use super::schedule::Slot;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
-use crate::model::Retention;
+use crate::events::api::history::{HistoryCommand, HistoryObject, HistoryView, UnusedObjects};
+use crate::model::{PartitionName, Retention};
 use crate::types::{Op, u64_of};
-use api::{HistoryCommand, HistoryObject, HistoryView, UnusedObjects};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(super) struct History {
@@ -138,7 +137,7 @@ impl EventsState {
     }
 
     /// Notes that an event has moved to this slot of a topic's schedule.
-    pub(super) fn note_rescheduled(&mut self, topic: &str, slot: Slot) {
+    pub(super) fn note_rescheduled(&mut self, topic: &PartitionName, slot: Slot) {
         let record = self.partition_of(topic).and_then(|partition| partition.schedule.get(slot));
         let progress = &mut self.history.progress;
         if let Some(op) = record.map(|record| record.stored.op).filter(|op| *op < progress.uploaded) {
@@ -184,7 +183,7 @@ impl Partition {
     /// without a consumer group has none.
     pub(super) fn first_awaited(&self) -> u64 {
         let without_groups =
-            if self.config.retention() == Retention::Log { self.backlog.next_seq() } else { 0 };
+            if self.config.retention == Retention::Log { self.backlog.next_seq() } else { 0 };
         self.present().map(|(_, group)| Group::first_unfinished(group)).min().unwrap_or(without_groups)
     }
 

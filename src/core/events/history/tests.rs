@@ -89,7 +89,7 @@ fn a_release_stops_at_the_uploads_and_at_an_event_that_has_moved_during_its_scan
     execute(
         &mut state,
         90,
-        EventsCommand::Reschedule { topic: "t".to_string(), event: name("timer"), due: Due::In(500) },
+        EventsCommand::RescheduleHolder { topic: "t".to_string(), event: name("timer"), due: Due::In(500) },
     );
 
     assert_eq!(release(&mut state, 60, 1), Some(48));

@@ -15,7 +15,7 @@ use core::ops::Bound;
 use crate::codec;
 use crate::codec::wire::{self, DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
-use crate::events::api::job_calls::AttemptDetail;
+use crate::events::api::job_values::AttemptDetail;
 use crate::types::{Blob, u64_of};
 
 /// A note that a [`Journal`] can hold.

@@ -22,8 +22,8 @@ use core::num::NonZeroU64;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
-use crate::events::api::command::GrantId;
 use crate::events::api::tasks::COUNTED_TASKS_MAX;
+use crate::events::api::values::GrantId;
 use notices::Notices;
 use trails::Trails;
 

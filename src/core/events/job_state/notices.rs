@@ -6,7 +6,7 @@ use core::ops::Bound;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
-use crate::events::api::job_calls::{Notice, NoticeSubject, WrittenNotice};
+use crate::events::api::job_values::{Notice, NoticeSubject, WrittenNotice};
 use crate::types::Timestamp;
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]

@@ -11,7 +11,7 @@ use super::notices::NoticeCounts;
 use super::{JobHead, JobState};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
-use crate::events::api::job_calls::Notice;
+use crate::events::api::job_values::Notice;
 use crate::events::api::trail::{Cancellation, Redrive};
 use crate::types::TimeReset;
 

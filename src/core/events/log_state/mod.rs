@@ -1,4 +1,4 @@
-//! The state behind [`LogCommand`](crate::events::LogCommand). All of it is empty under schema 1.
+//! The state behind [`EventsCommand`](crate::events::EventsCommand). All of it is empty under schema 1.
 
 mod participants;
 mod producers;
@@ -9,7 +9,7 @@ use core::ops::{Bound, Range};
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
-use crate::events::api::log_command::Saving;
+use crate::events::api::log_values::Saving;
 use crate::events::api::log_view::{Cleaning, Hold};
 use crate::events::backlog::Backlog;
 use crate::events::name::{NameHash, NameTag};

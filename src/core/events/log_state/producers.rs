@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
-use crate::events::api::log_command::{AppendError, ProducerSequence};
+use crate::events::api::log_values::{AppendError, ProducerSequence};
 use crate::events::api::log_view::ProducerView;
 use crate::types::{Nanos, Timestamp};
 

@@ -3,8 +3,8 @@
 use crate::events::BATCH_MAX;
 use crate::events::agenda::Agenda;
 use crate::events::api::answer::EventsAnswer;
-use crate::events::api::command::{GroupChange, Start};
 use crate::events::api::error::EventsError;
+use crate::events::api::values::{GroupChange, Start};
 use crate::events::group::{Group, GroupKey, Moment, Retirement};
 use crate::events::partition::{GROUPS_MAX, Partition, check_options};
 use crate::model::Feature;

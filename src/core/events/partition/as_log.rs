@@ -4,10 +4,10 @@ use alloc::vec::Vec;
 
 use crate::events::agenda::Agenda;
 use crate::events::api::answer::Published;
-use crate::events::api::command::Stored;
 use crate::events::api::error::EventsError;
-use crate::events::api::log_command::{Grace, HoldChange, PlacedEvent};
+use crate::events::api::log_values::{Grace, HoldChange, PlacedEvent};
 use crate::events::api::log_view::{LogPage, LogRead, LogRun};
+use crate::events::api::values::Stored;
 use crate::events::backlog::Ready;
 use crate::events::event::FieldTable;
 use crate::events::gaps::{GAP_MIN, Gaps};

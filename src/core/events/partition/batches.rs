@@ -3,15 +3,15 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use crate::events::api::error::Refusal;
 use crate::events::agenda::Agenda;
-use crate::events::api::command::{Due, Stored};
-use crate::events::api::log_command::{AppendError, RecordBatch, RecordChange, STAGED_MAX};
+use crate::events::api::log_values::{AppendError, RecordBatch, RecordChange, STAGED_MAX};
+use crate::events::api::values::{Due, Stored};
 use crate::events::group::Moment;
 use crate::events::log_state::{Incoming, Owner};
 use crate::events::name::NameHash;
 use crate::events::partition::{IDS_FORGOTTEN_AT_ONCE, Partition, due_ms};
 use crate::events::schedule::{EVENT_BYTES_MAX, Record, at_ms};
-use crate::model::Rejection;
 use crate::types::u64_of;
 
 /// The records of one command that change scheduled events.
@@ -53,7 +53,7 @@ impl Partition {
         }
         let stager = transaction.filter(|transaction| !self.appends_at_once(*transaction, batch));
         if transaction.is_some() && self.log.uncommitted.stretch_count() >= STAGED_MAX {
-            return Err(AppendError::Refused(Rejection::TooManyStaged.into()));
+            return Err(AppendError::Refused(Refusal::TooManyStaged.into()));
         }
         let duplicates = self
             .check_batch(batch, stager, moment)
@@ -102,13 +102,13 @@ impl Partition {
         batch: &RecordBatch,
         transaction: Option<u64>,
         moment: Moment,
-    ) -> Result<BTreeSet<u32>, Rejection> {
+    ) -> Result<BTreeSet<u32>, Refusal> {
         let max = self.config.payload_bytes_max.min(EVENT_BYTES_MAX);
         if batch.records.iter().any(|(_, bytes)| *bytes > max) {
-            return Err(Rejection::PayloadTooLong(max));
+            return Err(Refusal::PayloadTooLong { max });
         }
         if transaction.is_some() && self.log.staged_count() + batch.records.len() > STAGED_MAX {
-            return Err(Rejection::TooManyStaged);
+            return Err(Refusal::TooManyStaged);
         }
         self.forget_old_ids(moment.now, IDS_FORGOTTEN_AT_ONCE * batch.marked.len());
         let (mut names, mut duplicates, mut scheduled) = (BTreeSet::new(), BTreeSet::new(), 0);

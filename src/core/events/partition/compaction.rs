@@ -8,13 +8,13 @@
 use alloc::vec::Vec;
 use core::ops::{Bound, Range};
 
+use crate::events::api::inventory::Payloads;
 use crate::events::EventsState;
 use crate::events::agenda::Agenda;
-use crate::events::api::command::{Carried, Holder, Stored};
+use crate::events::api::values::{Carried, Holder, Stored};
 use crate::events::api::view::{Held, HeldPlace};
 use crate::events::backlog::Ready;
 use crate::events::partition::Partition;
-use crate::events::references::Payloads;
 use crate::events::schedule::Slot;
 use crate::model::Retention;
 use crate::types::Op;
@@ -171,7 +171,7 @@ impl Partition {
             stored: record.stored,
             bytes: record.bytes,
             ended: ended
-                && self.config.retention() != Retention::Log
+                && self.config.retention != Retention::Log
                 && self.log.hold.from.is_none_or(|from| seq < from),
             is_covered: is_covered(&event),
         });

@@ -4,13 +4,13 @@
 //! forwarding consumer group backwards requests events again. They are then accepted again, unless
 //! their record or message id is still known.
 
+use crate::events::api::answer::Published;
 use crate::events::agenda::Agenda;
-use crate::events::api::command::{Forwarded, GrantId, Source, Stored};
+use crate::events::api::values::{Forwarded, GrantId, Source, Stored};
 use crate::events::event::FieldTable;
 use crate::events::forwarding_dedup::ForwardDedup;
 use crate::events::group::Moment;
 use crate::events::partition::Partition;
-use crate::model::PublishOutcome;
 
 impl Partition {
     /// Advances a source's watermark, adding the source if it is new. Returns its number.
@@ -49,7 +49,7 @@ impl Partition {
         stored: Stored,
         moment: Moment,
         agenda: &mut Agenda,
-    ) -> Option<PublishOutcome> {
+    ) -> Option<Published> {
         let Forwarded { grant, event } = forwarded;
         if let Some(known) = self.sources.get_mut(&source).and_then(|arrivals| arrivals.known(*grant)) {
             return known;
@@ -57,10 +57,10 @@ impl Partition {
         let event = fields.in_place(event, stored.item);
         let published = self.publish_routed((&event, event.hashes()), stored, moment, agenda);
         let refused = match &published {
-            PublishOutcome::Accepted { .. } | PublishOutcome::Duplicate { .. } => None,
-            PublishOutcome::Refused(rejection) => Some(rejection.clone()),
+            Published::Accepted { .. } | Published::Duplicate { .. } => None,
+            Published::Refused(rejection) => Some(rejection.clone()),
             // The child records the arrival.
-            PublishOutcome::KeyMoved => return Some(published),
+            Published::KeyMoved => return Some(published),
         };
         if let Some(arrivals) = self.sources.get_mut(&source) {
             arrivals.note(*grant, refused);

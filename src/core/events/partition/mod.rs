@@ -23,16 +23,16 @@ mod trails;
 
 use alloc::collections::BTreeMap;
 use alloc::format;
-use alloc::string::{String, ToString};
+use alloc::string::{ToString};
 use alloc::vec::Vec;
 
 use crate::collections::{IntervalSet, PersistentMap};
 use crate::events::agenda::{Agenda, Alarm};
-use crate::events::api::answer::Deliveries;
-use crate::events::api::command::{
+use crate::events::api::answer::{Deliveries, Published};
+use crate::events::api::error::{EventsError, check_name, Refusal};
+use crate::events::api::values::{
     Due, Ending, Expires, GroupOptions, MemberId, Mode, PastName, RestoredEvent, Start, Stored,
 };
-use crate::events::api::error::{EventsError, check_name};
 use crate::events::backlog::Backlog;
 use crate::events::event::{FIELDS_BYTES_MAX, FieldTable};
 use crate::events::forwarding_dedup::ForwardDedup;
@@ -49,7 +49,7 @@ use crate::events::schedule::{self, Record, Schedule, Slot, at_ms};
 use crate::events::status::EventStatus;
 use crate::events::topic::{KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, TopicConfig};
 use crate::kernel::Schema;
-use crate::model::{Feature, PublishOutcome, Rejection};
+use crate::model::{Feature, PartitionName};
 use crate::types::{Nanos, Timestamp, u64_of};
 pub(in crate::events) use batches::Changes;
 use singletons::Overlap;
@@ -58,7 +58,7 @@ use singletons::Overlap;
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(in crate::events) struct Partition {
     pub(in crate::events) number: u32,
-    pub(in crate::events) name: String,
+    pub(in crate::events) name: PartitionName,
     /// The topic's id, which tells apart topics that have had the same name.
     pub(in crate::events) id: u32,
     /// Set once the topic is deleted: the time at which the next batch of state is freed.
@@ -99,7 +99,7 @@ enum IdRoom {
 impl Partition {
     pub(in crate::events) fn new(
         number: u32,
-        (name, id): (String, u32),
+        (name, id): (PartitionName, u32),
         config: TopicConfig,
         schema: Schema,
     ) -> Self {
@@ -164,11 +164,11 @@ impl Partition {
         stored: Stored,
         moment: Moment,
         agenda: &mut Agenda,
-    ) -> PublishOutcome {
+    ) -> Published {
         let outcome = self.publish_with(IdRoom::Unchecked, event, stored, moment, agenda);
         // A trigger and a backfill publish their occurrences like any other event.
         if self.recurring.len() > 0
-            && matches!(outcome, PublishOutcome::Accepted { due_ms, .. } if at_ms(due_ms) <= moment.now)
+            && matches!(outcome, Published::Accepted { due_ms, .. } if at_ms(due_ms) <= moment.now)
         {
             self.note_run(event.0.message_id);
         }
@@ -182,32 +182,32 @@ impl Partition {
         stored: Stored,
         moment: Moment,
         agenda: &mut Agenda,
-    ) -> PublishOutcome {
+    ) -> Published {
         if let Some(refusal) = self.refusal(event) {
-            return PublishOutcome::Refused(refusal);
+            return Published::Refused(refusal);
         }
         self.forget_old_ids(moment.now, IDS_FORGOTTEN_AT_ONCE);
         self.ids.duplicates.forget_old(moment.now, &self.config, IDS_FORGOTTEN_AT_ONCE);
         let known = self.holder_of(name, moment.now).map(|named| named.offset);
         if let Some(offset) = known.filter(|_| !event.allow_duplicate) {
-            return PublishOutcome::Duplicate { offset };
+            return Published::Duplicate { offset };
         }
         if known.is_none() && self.log.staged_as(name).is_some() {
-            return PublishOutcome::Refused(Rejection::IdInTransaction);
+            return Published::Refused(Refusal::IdInTransaction);
         }
         let lacks_room = known.is_none() && !self.ids.make_room(self.id_limits(), moment.now);
         if lacks_room && id_room == IdRoom::Unchecked {
-            return PublishOutcome::Refused(Rejection::TooManyIds(self.config.dedup_ids_max));
+            return Published::Refused(Refusal::TooManyIds { max: self.config.dedup_ids_max });
         }
         let due_ms = due_ms(event.due, moment);
         let (offset, bytes) = (self.next_offset, u32::try_from(event.bytes()).unwrap_or(u32::MAX));
         let record = Record { offset, due_ms, stored, name: name.tag(), key, bytes };
         let expires = expires_ms(event.expires, record.due().max(moment.now));
         if expires.is_some_and(|expires| at_ms(expires) <= record.due().max(moment.now)) {
-            return PublishOutcome::Refused(Rejection::ExpiresTooEarly);
+            return Published::Refused(Refusal::ExpiresTooEarly);
         }
         if record.due() > moment.now && self.schedule.len() >= self.config.pending_max {
-            return PublishOutcome::Refused(Rejection::TooManyPending(self.config.pending_max));
+            return Published::Refused(Refusal::TooManyPending { max: self.config.pending_max });
         }
         self.next_offset += 1;
         self.references.add(stored.op);
@@ -228,7 +228,7 @@ impl Partition {
         {
             self.ids.keyed.add(NameHash::new("", event.message_id).tag(), record.slot());
         }
-        PublishOutcome::Accepted { offset: record.offset, due_ms }
+        Published::Accepted { offset: record.offset, due_ms }
     }
 
     /// Accepts an event from a backup. Consumer groups that had finished with it do not receive it.
@@ -242,7 +242,7 @@ impl Partition {
         stored: Stored,
         moment: Moment,
         agenda: &mut Agenda,
-    ) -> Result<PublishOutcome, EventsError> {
+    ) -> Result<Published, EventsError> {
         let seq = self.backlog.next_seq();
         let event = fields.in_place(&restored.event, stored.item);
         self.spare_restored(&event, moment);
@@ -609,10 +609,10 @@ impl Partition {
         Ok(record)
     }
 
-    fn refusal(&self, event: &EventInPlace<'_>) -> Option<Rejection> {
+    fn refusal(&self, event: &EventInPlace<'_>) -> Option<Refusal> {
         let EventInPlace { partition_key, message_id, ordering_key, .. } = event;
         if message_id.is_empty() {
-            return Some(Rejection::NoMessageId);
+            return Some(Refusal::NoMessageId);
         }
         let names = [
             ("message_id", message_id, MESSAGE_ID_BYTES_MAX),
@@ -621,19 +621,19 @@ impl Partition {
         ];
         for (what, name, max) in names {
             if u64_of(name.len()) > u64::from(max) {
-                return Some(Rejection::NameTooLong(what.to_string(), max));
+                return Some(Refusal::NameTooLong { what: what.to_string(), max });
             }
         }
         let max = self.config.payload_bytes_max;
         if u64_of(event.payload.len()) > u64::from(max) {
-            return Some(Rejection::PayloadTooLong(max));
+            return Some(Refusal::PayloadTooLong { max });
         }
         if event.field_bytes.0 > FIELDS_BYTES_MAX {
-            return Some(Rejection::MetaTooLong(FIELDS_BYTES_MAX));
+            return Some(Refusal::MetaTooLong { max: FIELDS_BYTES_MAX });
         }
         let exempt = if self.schema.has(Feature::Logs) { event.folded_record_bytes() } else { 0 };
         (u64_of(event.meta_bytes() - exempt) > u64::from(META_BYTES_MAX))
-            .then_some(Rejection::MetaTooLong(META_BYTES_MAX))
+            .then_some(Refusal::MetaTooLong { max: META_BYTES_MAX })
     }
 }
 

@@ -6,10 +6,10 @@ use alloc::vec::Vec;
 
 use crate::collections::sorted::Order as _;
 use crate::events::agenda::{Agenda, Alarm};
-use crate::events::api::answer::EventsAnswer;
-use crate::events::api::command::{NewEvent, Rule, Stored};
+use crate::events::api::answer::{EventsAnswer, Published};
 use crate::events::api::error::{EventsError, check_name};
 use crate::events::api::planning::Declaration;
+use crate::events::api::values::{NewEvent, Rule, Stored};
 use crate::events::event::FieldTable;
 use crate::events::group::Moment;
 use crate::events::ids::Fate;
@@ -20,7 +20,7 @@ use crate::events::recurring::{
     SCHEDULES_MAX_BEFORE_SCHEMA_4,
 };
 use crate::events::schedule::at_ms;
-use crate::model::{Feature, PublishOutcome};
+use crate::model::Feature;
 use crate::types::{Timestamp, u64_of};
 
 impl Partition {
@@ -170,7 +170,7 @@ impl Partition {
             let hashes = in_place.hashes();
             let result = self.publish_with(id_room, (&in_place, hashes), stored(item), moment, agenda);
             self.protect_occurrence(hashes.name, at_ms(due_ms(event.due, moment)));
-            if let PublishOutcome::Accepted { due_ms, .. } = result {
+            if let Published::Accepted { due_ms, .. } = result {
                 planned.push(event.name.clone());
                 dues.push(due_ms);
             }

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 
 use crate::events::BATCH_MAX;
 use crate::events::agenda::{Agenda, Alarm};
-use crate::events::api::command::Mode;
+use crate::events::api::values::Mode;
 use crate::events::backlog::Ready;
 use crate::events::bounds::Bounds;
 use crate::events::group::{Ended, Group, GroupKey, Moment};
@@ -62,7 +62,7 @@ impl Partition {
     /// Returns true if new records count by their timestamps and their compressed size.
     #[inline]
     pub(super) fn retains_as_kafka(&self) -> bool {
-        self.schema.has(Feature::RecordRetention) && self.config.retention() == Retention::Log
+        self.schema.has(Feature::RecordRetention) && self.config.retention == Retention::Log
     }
 
     pub(in crate::events) fn retention_bounds(&self, now: Timestamp) -> Bounds {
@@ -98,7 +98,7 @@ impl Partition {
 
     /// Returns true if this is a log with a group that does not hold back its retention.
     pub(in crate::events) fn has_share_group(&self) -> bool {
-        self.config.retention() == Retention::Log && self.groups.values().any(is_share_group)
+        self.config.retention == Retention::Log && self.groups.values().any(is_share_group)
     }
 
     /// Returns true if a share group has the record, and all other groups have settled it.
@@ -121,7 +121,7 @@ impl Partition {
         agenda: &mut Agenda,
     ) -> (u64, u64) {
         let mut gone = Vec::new();
-        let keeps_order = self.schema.has(Feature::OldestFirst) && self.config.retention() == Retention::Log;
+        let keeps_order = self.schema.has(Feature::OldestFirst) && self.config.retention == Retention::Log;
         while u64_of(gone.len()) < most && !self.awaits_disk(bounds) {
             // Kafka's consumers settle nothing, so they may still need an event that has ended.
             if keeps_order {

@@ -7,16 +7,16 @@
 
 use alloc::vec::Vec;
 
+use crate::events::api::answer::Published;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Agenda;
-use crate::events::api::command::{Source, Stored};
-use crate::events::api::error::EventsError;
+use crate::events::api::error::{EventsError, Refusal};
+use crate::events::api::split::{InheritedGroup, KeyHalf, MovedEvent, SplitKey};
+use crate::events::api::values::{Source, Stored};
 use crate::events::group::Moment;
 use crate::events::in_place::EventInPlace;
 use crate::events::name::EventHashes;
 use crate::events::partition::{IDS_FORGOTTEN_AT_ONCE, Partition};
-use crate::events::split::{InheritedGroup, KeyHalf, MovedEvent, SplitKey};
-use crate::model::{PublishOutcome, Rejection};
 use crate::types::Timestamp;
 
 /// The splits that a partition has taken part in. The default has none.
@@ -72,7 +72,7 @@ impl Partition {
         stored: Stored,
         moment: Moment,
         agenda: &mut Agenda,
-    ) -> PublishOutcome {
+    ) -> Published {
         let name = hashes.name;
         let window = self.config.dedup_window;
         let older = self.ids.older;
@@ -82,14 +82,14 @@ impl Partition {
             && self.log.staged_as(name).is_some()
             && self.holder_of(name, moment.now).is_none()
         {
-            return PublishOutcome::Refused(Rejection::IdInTransaction);
+            return Published::Refused(Refusal::IdInTransaction);
         }
         if !event.job.is_foreign && !self.has_moved(event) {
             return self.publish((event, hashes), stored, moment, agenda);
         }
         self.forget_old_ids(moment.now, IDS_FORGOTTEN_AT_ONCE);
         let original = self.holder_of(name, moment.now).filter(|_| !event.allow_duplicate);
-        original.map_or(PublishOutcome::KeyMoved, |named| PublishOutcome::Duplicate { offset: named.offset })
+        original.map_or(Published::KeyMoved, |named| Published::Duplicate { offset: named.offset })
     }
 
     /// Returns true if the event's key is behind the fence.

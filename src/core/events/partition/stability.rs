@@ -9,7 +9,7 @@
 use super::Partition;
 use super::retention::EVENTS_AT_ONCE;
 use crate::events::agenda::Agenda;
-use crate::events::api::log_command::RecordBatch;
+use crate::events::api::log_values::RecordBatch;
 use crate::events::backlog::Ready;
 use crate::events::log_state::Owner;
 use crate::model::{Feature, Retention};
@@ -40,7 +40,7 @@ impl Partition {
     /// and the later batches must not overtake that one.
     pub(super) fn appends_at_once(&self, transaction: u64, batch: &RecordBatch) -> bool {
         self.schema.has(Feature::StableOffsets)
-            && self.config.retention() == Retention::Log
+            && self.config.retention == Retention::Log
             && batch.marked.is_empty()
             && self.log.staged_from(transaction, 0).next().is_none()
     }

@@ -2,10 +2,11 @@
 
 use alloc::format;
 
+use crate::events::api::error::Refusal;
 use crate::events::agenda::Agenda;
-use crate::events::api::answer::Settled;
-use crate::events::api::command::Stored;
-use crate::events::api::log_command::{STAGED_MAX, StagedAck};
+use crate::events::api::answer::{Settled, Published};
+use crate::events::api::log_values::{STAGED_MAX, StagedAck};
+use crate::events::api::values::Stored;
 use crate::events::group::Moment;
 use crate::events::ids::{Fate, Named};
 use crate::events::in_place::EventInPlace;
@@ -13,7 +14,6 @@ use crate::events::log_state::Incoming;
 use crate::events::name::NameHash;
 use crate::events::partition::{IDS_FORGOTTEN_AT_ONCE, Partition, due_ms, expires_ms};
 use crate::events::schedule::{Record, at_ms};
-use crate::model::{PublishOutcome, Rejection};
 use crate::types::{Op, Timestamp, u64_of};
 
 impl Partition {
@@ -24,8 +24,8 @@ impl Partition {
         event: &EventInPlace<'_>,
         stored: Stored,
         moment: Moment,
-    ) -> PublishOutcome {
-        self.try_stage(transaction, event, stored, moment).unwrap_or_else(PublishOutcome::Refused)
+    ) -> Published {
+        self.try_stage(transaction, event, stored, moment).unwrap_or_else(Published::Refused)
     }
 
     pub(in crate::events) fn stage_ack(
@@ -118,22 +118,22 @@ impl Partition {
         name: NameHash,
         transaction: Option<u64>,
         now: Timestamp,
-    ) -> Result<Option<u64>, Rejection> {
+    ) -> Result<Option<u64>, Refusal> {
         match (self.holder_of(name, now), self.log.staged_as(name)) {
             (Some(named), _) => Ok(Some(named.offset)),
-            (None, Some((other, _))) if Some(other) != transaction => Err(Rejection::IdInTransaction),
+            (None, Some((other, _))) if Some(other) != transaction => Err(Refusal::IdInTransaction),
             (None, own) => Ok(own.map(|(_, offset)| offset)),
         }
     }
 
     /// Checks that further names and scheduled events fit. Each staged event counts as both.
-    pub(super) fn check_room(&self, names: u64, scheduled: u64) -> Result<(), Rejection> {
+    pub(super) fn check_room(&self, names: u64, scheduled: u64) -> Result<(), Refusal> {
         let staged = u64_of(self.log.staged_count());
         if names > 0 && !self.ids.has_room_for(names + staged, self.id_limits()) {
-            return Err(Rejection::TooManyIds(self.config.dedup_ids_max));
+            return Err(Refusal::TooManyIds { max: self.config.dedup_ids_max });
         }
         if scheduled > 0 && self.schedule.len() + scheduled + staged > self.config.pending_max {
-            return Err(Rejection::TooManyPending(self.config.pending_max));
+            return Err(Refusal::TooManyPending { max: self.config.pending_max });
         }
         Ok(())
     }
@@ -151,7 +151,7 @@ impl Partition {
         event: &EventInPlace<'_>,
         stored: Stored,
         moment: Moment,
-    ) -> Result<PublishOutcome, Rejection> {
+    ) -> Result<Published, Refusal> {
         self.refusal(event).map_or(Ok(()), Err)?;
         self.forget_old_ids(moment.now, IDS_FORGOTTEN_AT_ONCE);
         self.ids.duplicates.forget_old(moment.now, &self.config, IDS_FORGOTTEN_AT_ONCE);
@@ -159,19 +159,19 @@ impl Partition {
         if let Some(offset) =
             self.original_of(name, Some(transaction), moment.now)?.filter(|_| !event.allow_duplicate)
         {
-            return Ok(PublishOutcome::Duplicate { offset });
+            return Ok(Published::Duplicate { offset });
         }
         if self.has_moved(event) {
-            return Ok(PublishOutcome::KeyMoved);
+            return Ok(Published::KeyMoved);
         }
         let due_ms = due_ms(event.due, moment);
         let due = at_ms(due_ms).max(moment.now);
         let expires_ms = expires_ms(event.expires, due);
         if expires_ms.is_some_and(|expires| at_ms(expires) <= due) {
-            return Err(Rejection::ExpiresTooEarly);
+            return Err(Refusal::ExpiresTooEarly);
         }
         if self.log.staged_count() >= STAGED_MAX {
-            return Err(Rejection::TooManyStaged);
+            return Err(Refusal::TooManyStaged);
         }
         self.check_room(1, u64::from(due > moment.now))?;
         let (offset, bytes) = (self.take_offset(stored.op), u32::try_from(event.bytes()).unwrap_or(u32::MAX));
@@ -180,6 +180,6 @@ impl Partition {
         let bare_id = (!event.partition_key.is_empty()).then(|| NameHash::new("", event.message_id).tag());
         self.log
             .stage(transaction, Incoming { record, name: Some(name), bare_id, expires_ms, timestamp: None });
-        Ok(PublishOutcome::Accepted { offset, due_ms })
+        Ok(Published::Accepted { offset, due_ms })
     }
 }

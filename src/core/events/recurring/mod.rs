@@ -20,8 +20,8 @@ use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::answer::EventsAnswer;
-use crate::events::api::command::{Rule, Stored};
 use crate::events::api::error::{EventsError, check_name};
+use crate::events::api::values::{Rule, Stored};
 use crate::events::name::EventName;
 use crate::types::{Op, TimeReset, Timestamp};
 pub(in crate::events) use table::Schedules;

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use super::retention::kept;
 use super::{Fixture, MS, event, nack, options, settlement};
-use crate::events::api::command::EventsCommand as Command;
+use crate::events::api::values::EventsCommand;
 use crate::events::{
     DeadLetter, Disposition, Due, Ending, EventsAnswer, EventsError, EventsQuery, EventsView, GroupChange,
     GroupOptions, GroupView, KeptFrom, MemberId, Mode, NameHash, PastEnd, PastName, Published, RestoredEvent,
@@ -31,19 +31,19 @@ fn patient() -> GroupOptions {
 
 fn pause(fixture: &mut Fixture, pauses: bool) {
     let (topic, group) = ("t".to_string(), "g".to_string());
-    let answer = fixture.ask(Command::PauseGroup { topic, group, pauses });
+    let answer = fixture.ask(EventsCommand::PauseGroup { topic, group, pauses });
     assert_eq!(answer, Ok(EventsAnswer::GroupChanged { options: patient(), is_paused: pauses }));
 }
 
 fn seek(fixture: &mut Fixture, to: Start) -> (u64, u64) {
-    match fixture.ask(Command::Seek { topic: "t".to_string(), group: "g".to_string(), to }) {
+    match fixture.ask(EventsCommand::Seek { topic: "t".to_string(), group: "g".to_string(), to }) {
         Ok(EventsAnswer::Sought { seq, closed }) => (seq, closed),
         other => panic!("{other:?}"),
     }
 }
 
 fn delete(fixture: &mut Fixture, force: bool) -> Result<EventsAnswer, EventsError> {
-    fixture.ask(Command::DeleteGroup { topic: "t".to_string(), group: "g".to_string(), force })
+    fixture.ask(EventsCommand::DeleteGroup { topic: "t".to_string(), group: "g".to_string(), force })
 }
 
 fn ack(fixture: &mut Fixture, seq: u64) -> Vec<Settled> {
@@ -86,7 +86,7 @@ fn a_seek_ends_open_deliveries_and_resumes_at_the_position() {
         .map(|open| Settlement { granted: open.grant.op, ..settlement(open.grant.seq, 1, Disposition::Ack) })
         .collect();
     let (topic, group, member) = ("t".to_string(), "g".to_string(), MemberId(1));
-    match fixture.ask(Command::Settle { topic, group, member, settlements: late, after: None }) {
+    match fixture.ask(EventsCommand::Settle { topic, group, member, settlements: late, after: None }) {
         Ok(EventsAnswer::Settled { results, .. }) => {
             let is_named = |result: &Settled| match result {
                 Settled::Stale { why } => why.contains("set to another place"),
@@ -122,7 +122,9 @@ fn a_seek_goes_to_a_time_and_to_the_end() {
     // The seek skipped b and c, so they are retained like settled events.
     assert_eq!(kept(&fixture, KeptFrom::Seq(0)), [0, 1, 2, 3]);
     let config = TopicConfig { revision: 1, kept_max: 0, ..TopicConfig::default() };
-    fixture.ask(Command::Open { topic: "t".to_string(), config, id: 1 }).expect("another configuration");
+    fixture
+        .ask(EventsCommand::Open { topic: "t".to_string(), config, id: 1 })
+        .expect("another configuration");
     assert_eq!(kept(&fixture, KeptFrom::Seq(0)), [3]);
 }
 
@@ -143,7 +145,7 @@ fn dead_letters_survive_a_seek_and_need_a_redrive() {
         );
         assert_eq!(fixture.restored(), fixture.state);
         let (topic, group, letters) = ("t".to_string(), "g".to_string(), vec![1]);
-        let redriven = fixture.ask(Command::Redrive { topic, group, letters });
+        let redriven = fixture.ask(EventsCommand::Redrive { topic, group, letters });
         assert_eq!(redriven, Ok(EventsAnswer::Revived(1)));
         assert_eq!(fixture.open("g", 1), [(1, 1)]);
         assert_eq!(ack(&mut fixture, 1), [Settled::Done]);
@@ -169,7 +171,7 @@ fn a_recreated_group_starts_fresh() {
     assert!(open.iter().all(|open| open.grant > late[1].grant), "{open:?}");
     let late = Settlement { granted: late[0].grant.op, ..settlement(late[0].grant.seq, 1, Disposition::Ack) };
     let (topic, group, member) = ("t".to_string(), "g".to_string(), MemberId(1));
-    match fixture.ask(Command::Settle { topic, group, member, settlements: vec![late], after: None }) {
+    match fixture.ask(EventsCommand::Settle { topic, group, member, settlements: vec![late], after: None }) {
         Ok(EventsAnswer::Settled { results, .. }) => {
             assert!(matches!(results[..], [Settled::Stale { .. }]), "{results:?}");
         }
@@ -187,7 +189,9 @@ fn deleting_a_group_frees_events_that_the_others_settled() {
     }
     ack(&mut fixture, 0);
     let config = TopicConfig { revision: 1, kept_max: 0, ..TopicConfig::default() };
-    fixture.ask(Command::Open { topic: "t".to_string(), config, id: 1 }).expect("another configuration");
+    fixture
+        .ask(EventsCommand::Open { topic: "t".to_string(), config, id: 1 })
+        .expect("another configuration");
     assert_eq!(kept(&fixture, KeptFrom::Seq(0)), [1, 2, 3]);
     delete(&mut fixture, true).expect("forced");
     assert_eq!(kept(&fixture, KeptFrom::Seq(0)), []);
@@ -196,7 +200,7 @@ fn deleting_a_group_frees_events_that_the_others_settled() {
 #[test]
 fn changed_group_options_apply_from_then_on() {
     let mut fixture = four();
-    let alter = |change| Command::AlterGroup { topic: "t".to_string(), group: "g".to_string(), change };
+    let alter = |change| EventsCommand::AlterGroup { topic: "t".to_string(), group: "g".to_string(), change };
     let change = GroupChange { attempts_max: Some(1), ..GroupChange::default() };
     let options = GroupOptions { attempts_max: 1, ..patient() };
     assert_eq!(fixture.ask(alter(change)), Ok(EventsAnswer::GroupChanged { options, is_paused: false }));
@@ -212,7 +216,7 @@ fn a_long_seek_spans_several_entries() {
     for batch in 0..3 {
         let new = |number: u64| event(&(batch * 4096 + number).to_string(), "", Due::In(0));
         let events = (0..4096).map(new).collect();
-        fixture.ask(Command::Publish { topic: "t".to_string(), events }).expect("a topic");
+        fixture.ask(EventsCommand::Publish { topic: "t".to_string(), events }).expect("a topic");
     }
     fixture.attach("g", 1, 10_000, patient());
     assert_eq!(seek(&mut fixture, Start::Latest), (12_288, 4096));
@@ -231,7 +235,7 @@ fn a_topic_that_pauses_accepts_and_fires_and_delivers_nothing() {
     let mut fixture = four();
     let open = |revision, is_paused| {
         let config = TopicConfig { revision, is_paused, kept_max: 100, ..TopicConfig::default() };
-        Command::Open { topic: "t".to_string(), config, id: 1 }
+        EventsCommand::Open { topic: "t".to_string(), config, id: 1 }
     };
     fixture.ask(open(1, true)).expect("another configuration");
     assert_eq!(ack(&mut fixture, 0), [Settled::Done]);
@@ -249,11 +253,11 @@ fn deleting_a_topic_removes_its_contents_and_frees_its_name() {
     fixture.publish("later", "", Due::In(500));
     let term = Disposition::Term { why: "never".to_string() };
     fixture.settle("g", 1, vec![settlement(0, 1, term)]).expect("a member");
-    let close = Command::Close { topic: "t".to_string(), id: 1 };
+    let close = EventsCommand::Close { topic: "t".to_string(), id: 1 };
     assert_eq!(fixture.ask(close.clone()), Ok(EventsAnswer::Closed { scheduled: 1, ready: 4, dead: 1 }));
     assert_eq!(fixture.state.view(&EventsQuery::Partition { topic: "t".to_string() }), EventsView::Unknown);
     assert_eq!(fixture.restored(), fixture.state);
-    let open = |id| Command::Open { topic: "t".to_string(), config: TopicConfig::default(), id };
+    let open = |id| EventsCommand::Open { topic: "t".to_string(), config: TopicConfig::default(), id };
     assert_eq!(fixture.ask(open(1)), Err(EventsError::TopicDeleted("t".to_string())));
     assert_eq!(fixture.ask(close), Ok(EventsAnswer::Closed { scheduled: 0, ready: 0, dead: 0 }));
     assert_eq!(fixture.ask(open(2)), Ok(EventsAnswer::Opened));
@@ -273,10 +277,10 @@ fn deleting_a_large_topic_spans_several_entries() {
     for batch in 0..3 {
         let new = |number: u64| event(&(batch * 4096 + number).to_string(), "", Due::In(number % 2 * 60_000));
         let events = (0..4096).map(new).collect();
-        fixture.ask(Command::Publish { topic: "t".to_string(), events }).expect("a topic");
+        fixture.ask(EventsCommand::Publish { topic: "t".to_string(), events }).expect("a topic");
     }
     fixture.attach("g", 1, 10_000, patient());
-    fixture.ask(Command::Close { topic: "t".to_string(), id: 1 }).expect("always");
+    fixture.ask(EventsCommand::Close { topic: "t".to_string(), id: 1 }).expect("always");
     let mut entries = 0;
     while fixture.state.partitions.last().is_some() {
         assert_eq!(fixture.restored(), fixture.state);
@@ -304,7 +308,7 @@ fn a_restored_event_skips_groups_that_had_finished_it() {
         restored("a", Due::In(0), vec![("g", None)]),
     ];
     let topic = || "t".to_string();
-    match fixture.ask(Command::Restore { topic: topic(), events }) {
+    match fixture.ask(EventsCommand::Restore { topic: topic(), events }) {
         Ok(EventsAnswer::Published(results)) => {
             let offsets: Vec<_> = results
                 .iter()
@@ -329,8 +333,8 @@ fn a_restored_event_skips_groups_that_had_finished_it() {
     fixture.pass(1100);
     assert_eq!(fixture.open("h", 2).last(), Some(&(6, 1)), "no group had finished the scheduled event");
     let endings = vec![("nobody", None)];
-    let refused =
-        fixture.ask(Command::Restore { topic: topic(), events: vec![restored("i", Due::In(0), endings)] });
+    let refused = fixture
+        .ask(EventsCommand::Restore { topic: topic(), events: vec![restored("i", Due::In(0), endings)] });
     assert_eq!(refused, Err(EventsError::UnknownGroup("nobody".to_string())));
 }
 
@@ -358,7 +362,7 @@ fn restored_ids_keep_their_original_dedup_window() {
         past("d", now_ms - 1000, PastEnd::Settled),
         past("e", now_ms + 9000, PastEnd::Cancelled),
     ];
-    let taken = fixture.ask(Command::Remember { topic: topic(), names: names.clone() });
+    let taken = fixture.ask(EventsCommand::Remember { topic: topic(), names: names.clone() });
     assert_eq!(taken, Ok(EventsAnswer::Remembered(vec![None, Some(2), None, Some(3)])));
     assert_eq!(fixture.restored(), fixture.state);
     let told = fixture.state.view(&EventsQuery::Past { topic: topic(), after: None });

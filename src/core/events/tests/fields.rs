@@ -10,8 +10,8 @@ use crate::codec;
 use crate::events::event::{EventOrigin, FIELDS_BYTES_MAX, FieldTable, OptionalFields};
 use crate::events::format::{Envelope, FamilyAnswer};
 use crate::events::{
-    Due, EventsAnswer, EventsCommand, EventsError, ExtendedCommand, Forwarded, GrantId, LogCommand, LogId,
-    Published, Refusal, RestoredEvent, Source, StagedPart, TopicConfig,
+    Due, EventsAnswer, EventsCommand, EventsError, Forwarded, GrantId, LogId, Published, Refusal,
+    RestoredEvent, Source, StagedPart, TopicConfig,
 };
 use crate::kernel::Schema;
 use crate::types::{Blob, Timestamp};
@@ -33,8 +33,8 @@ fn commands() -> [Vec<u8>; 5] {
             settled: GrantId::default(),
             events: vec![forwarded],
         }),
-        ExtendedCommand::Replace { topic: topic(), event: event(), rearms: false }.body(),
-        LogCommand::Stage { transaction: None, parts: vec![part] }.body(),
+        EventsCommand::Replace { topic: topic(), event: event(), rearms: false }.body(),
+        EventsCommand::Stage { transaction: None, parts: vec![part] }.body(),
     ]
 }
 

@@ -8,9 +8,8 @@ use super::{Fixture, event};
 use crate::codec;
 use crate::events::format::{Encoding, Family, FamilyAnswer};
 use crate::events::{
-    Due, Events, EventsAnswer, EventsCommand, EventsError, EventsState, ExtendedAnswer, ExtendedCommand,
-    Forwarded, GrantId, KeyHalf, LogAnswer, LogCommand, LogId, Published, Refusal, Source, StagedPart,
-    TopicConfig,
+    Due, Events, EventsAnswer, EventsCommand, EventsError, EventsState, Forwarded, GrantId, KeyHalf, LogId,
+    Published, Refusal, Source, StagedPart, TopicConfig,
 };
 use crate::format::fields::LOG_KEPT_MAX;
 use crate::kernel::{ChrApplication, Cursor, Schema};
@@ -56,8 +55,9 @@ fn run(form: Form) -> (Run, Vec<Published>) {
         events: vec![event("held", "", Due::In(0))],
         acks: Vec::new(),
     };
-    let stage = LogCommand::Stage { transaction: Some(1), parts: vec![part("t".to_string()), part(name())] };
-    run.apply::<LogAnswer>(&encoded(form, stage));
+    let stage =
+        EventsCommand::Stage { transaction: Some(1), parts: vec![part("t".to_string()), part(name())] };
+    run.apply::<EventsAnswer>(&encoded(form, stage));
     let grant = GrantId { op: Op::new(1), seq: 1 };
     let forward = EventsCommand::Forward {
         topic: name(),
@@ -70,7 +70,7 @@ fn run(form: Form) -> (Run, Vec<Published>) {
     };
 
     let half = KeyHalf { bit: 0, moves_keys: true };
-    run.apply::<ExtendedAnswer>(&encoded(form, ExtendedCommand::Fence { topic: name(), id: 1, half }));
+    run.apply::<EventsAnswer>(&encoded(form, EventsCommand::Fence { topic: name(), id: 1, half }));
     let events = (0..16).map(|number| event(&number.to_string(), "", Due::In(0))).collect();
     let publish = encoded(form, EventsCommand::Publish { topic: name(), events });
     let EventsAnswer::Published(published) = run.apply(&publish) else { panic!("it publishes") };
@@ -85,7 +85,7 @@ fn snapshot(state: &EventsState) -> Vec<u8> {
 
 /// Counts the kinds of folded values in some bytes.
 fn folded_kinds(bytes: &[u8]) -> usize {
-    let staged_id = codec::encode(&Refusal::ID_IS_STAGED);
+    let staged_id = codec::encode(&Refusal::IdInTransaction);
     let signs = [&b"\0partition-"[..], b"a split has moved", &LOG_KEPT_MAX.to_le_bytes(), &staged_id];
     signs.into_iter().filter(|sign| bytes.windows(sign.len()).any(|window| window == *sign)).count()
 }
@@ -94,7 +94,7 @@ fn folded_kinds(bytes: &[u8]) -> usize {
 fn both_forms_give_the_same_answers_and_state() {
     let (folded, folded_results) = run(Form::Folded);
     let (tagged, tagged_results) = run(Form::Tagged);
-    assert_eq!(tagged_results[0], Published::Refused(Refusal::ID_IS_STAGED));
+    assert_eq!(tagged_results[0], Published::Refused(Refusal::IdInTransaction));
     assert!(tagged_results.iter().any(Published::is_moved));
     assert_eq!(tagged_results, folded_results);
     assert_eq!(tagged.fixture.state, folded.fixture.state);

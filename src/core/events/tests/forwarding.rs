@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use proptest::prelude::*;
 
 use super::{Fixture, event, nack, options, settlement};
-use crate::events::api::command::EventsCommand as Command;
+use crate::events::api::values::EventsCommand;
 use crate::events::{
     Delivery, Disposition, Due, EventsAnswer, Forwarded, GrantId, GroupOptions, MemberId, Mode, NewEvent,
     Published, Settled, Settlement, Source, Start, TopicConfig,
@@ -33,7 +33,8 @@ impl Fixture {
         let payload = Blob::from(vec![b'x'; if is_long { 9 } else { 1 }]);
         let event = NewEvent { payload, ..event(&format!("9:{}", grant.seq), "", Due::In(0)) };
         let events = vec![Forwarded { grant, event }];
-        let came = match self.ask(Command::Forward { topic: "t".to_string(), source, settled, events }) {
+        let came = match self.ask(EventsCommand::Forward { topic: "t".to_string(), source, settled, events })
+        {
             Ok(EventsAnswer::Forwarded(results)) => match results.as_slice() {
                 [None | Some(Published::Duplicate { .. })] => Came::Known,
                 [Some(Published::Accepted { .. })] => Came::New,
@@ -56,7 +57,8 @@ impl Fixture {
         let GrantId { op: granted, seq } = delivery.grant;
         let settlement = Settlement { granted, ..settlement(seq, delivery.attempt, disposition) };
         let (topic, group, member) = ("t".to_string(), "f".to_string(), MemberId(1));
-        let settle = Command::Settle { topic, group, member, settlements: vec![settlement], after: None };
+        let settle =
+            EventsCommand::Settle { topic, group, member, settlements: vec![settlement], after: None };
         match self.ask(settle) {
             Ok(EventsAnswer::Settled { results, in_hand, .. }) => (results == [Settled::Done], in_hand),
             _ => (false, GrantId::default()),
@@ -204,7 +206,7 @@ proptest! {
                 Step::Redrive if attempts_max > 0 => {}
                 Step::Redrive => {
                     let (topic, group, letters) = ("t".to_string(), "f".to_string(), (0..200).collect());
-                    let revived = source.ask(Command::Redrive { topic, group, letters });
+                    let revived = source.ask(EventsCommand::Redrive { topic, group, letters });
                     prop_assert!(matches!(revived, Ok(EventsAnswer::Revived(_))), "{revived:?}");
                 }
                 Step::Stay => source.stay(),

@@ -26,7 +26,7 @@ impl Fixture {
     }
 
     fn cancel_id(&mut self, id: &str) {
-        self.ask(EventsCommand::Cancel { topic: "t".to_string(), event: name(id) }).unwrap();
+        self.ask(EventsCommand::CancelHolder { topic: "t".to_string(), event: name(id) }).unwrap();
     }
 
     fn id_count(&self) -> u64 {

@@ -9,9 +9,9 @@ use alloc::vec::Vec;
 use super::{Fixture, LEASE, event, nack, name, options, settlement};
 use crate::events::{
     AttemptReport, CancelledStage, Disposition, Due, Encoding, EventPlace, EventState, EventStatus,
-    EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand, FamilyAnswer, FateQuery, FateView,
-    FieldTable, GroupLimits, GroupOptions, JobAnswer, JobCommand, JobOptions, JobQuery, JobView, MemberId,
-    Mode, OptionalFields, Published, Rate, Rule, Settled, Settlement, Share, Start, TopicConfig, snapshot,
+    EventsAnswer, EventsCommand, EventsQuery, EventsView, FamilyAnswer, FieldTable, GroupLimits,
+    GroupOptions, JobOptions, MemberId, Mode, OptionalFields, Published, Rate, Rule, Settled, Settlement,
+    Share, Start, TopicConfig, snapshot,
 };
 use crate::types::{Blob, Nanos, TimeReset, Timestamp};
 
@@ -39,16 +39,14 @@ impl Fixture {
         );
     }
 
-    pub(super) fn job_command(&mut self, command: JobCommand) -> JobAnswer {
-        let command = ExtendedCommand::Job { topic: "t".to_string(), command };
-        let ExtendedAnswer::Job(answer) = self.run_body(&TAGGED.encode(command)) else {
-            panic!("another answer")
-        };
+    pub(super) fn job_command(&mut self, command: EventsCommand) -> EventsAnswer {
+        let command = EventsCommand::Job { topic: "t".to_string(), command };
+        let answer = self.run_body(&TAGGED.encode(command)) else { panic!("another answer") };
         answer
     }
 
     pub(super) fn limit(&mut self, limits: GroupLimits) {
-        self.job_command(JobCommand::Limit {
+        self.job_command(EventsCommand::Limit {
             group: "g".to_string(),
             limits,
             share: Share { position: 0, count: 1 },
@@ -90,15 +88,13 @@ impl Fixture {
     }
 
     fn status_of(&self, id: &str) -> EventStatus {
-        let query = FateQuery::Named { topic: "t".to_string(), event: name(id) };
-        let FateView::Named(named) = self.state.fates(&query) else { panic!("another answer") };
+        let query = EventsQuery::Named { topic: "t".to_string(), event: name(id) };
+        let EventsView::Named(named) = self.state.fates(&query) else { panic!("another answer") };
         named.events[0].statuses.event
     }
 
-    pub(super) fn job_view(&self, query: JobQuery) -> JobView {
-        let FateView::Jobs(view) = self.state.fates(&FateQuery::Jobs(query)) else {
-            panic!("another answer")
-        };
+    pub(super) fn job_view(&self, query: EventsQuery) -> EventsView {
+        let view = self.state.fates(&query) else { panic!("another answer") };
         view
     }
 
@@ -150,7 +146,9 @@ fn an_event_is_cancelled_in_each_unfinished_state() {
     fixture.end_attempt(0, 1, Disposition::Ack);
     fixture.end_attempt(1, 1, nack());
     let stages = ["done", "resting", "running", "buffered", "scheduled"].map(|id| {
-        let JobAnswer::Cancelled(events) = fixture.job_command(JobCommand::CancelNamed(name(id))) else {
+        let EventsAnswer::CancelledUnfinished(events) =
+            fixture.job_command(EventsCommand::CancelUnfinished { event: name(id) })
+        else {
             panic!("another answer")
         };
         events.first().map(|event| event.stage)
@@ -159,8 +157,8 @@ fn an_event_is_cancelled_in_each_unfinished_state() {
     assert_eq!(stages, [None, Some(Waiting), Some(Running), Some(Waiting), Some(Scheduled)]);
     assert_ne!(fixture.end_attempt(2, 1, Disposition::InProgress), Settled::Done);
     assert_eq!(
-        fixture.job_view(JobQuery::Revoked { topic: "t".to_string(), seqs: vec![1, 2] }),
-        JobView::Revoked(vec![2])
+        fixture.job_view(EventsQuery::Revoked { topic: "t".to_string(), seqs: vec![1, 2] }),
+        EventsView::Revoked(vec![2])
     );
     fixture.assert_survives_a_snapshot();
     fixture.pass(6000);
@@ -176,7 +174,7 @@ fn a_watermark_stays_below_a_grant_that_its_own_entry_has_cancelled() {
     fixture.publish("a", "", Due::In(0));
     assert_eq!(fixture.claim_seqs(1), [0]);
     fixture.stay();
-    fixture.job_command(JobCommand::CancelNamed(name("a")));
+    fixture.job_command(EventsCommand::CancelUnfinished { event: name("a") });
     fixture.stay();
     let watermarks = [(); 2].map(|()| {
         let settle = EventsCommand::Settle {
@@ -388,12 +386,12 @@ fn lost_leases_have_their_own_limit_and_a_dead_letter_gets_a_notice() {
         assert_eq!(fixture.status_of("lost"), status);
         fixture.assert_survives_a_snapshot();
     }
-    let JobView::Notices(Some(page)) = fixture.job_view(JobQuery::Notices { after: 0 }) else {
+    let EventsView::Notices(Some(page)) = fixture.job_view(EventsQuery::Notices { after: 0 }) else {
         panic!("no notice")
     };
     assert_eq!(page.rows.len(), 1);
-    fixture.job_command(JobCommand::Noticed(vec![page.rows[0].0]));
-    assert_eq!(fixture.job_view(JobQuery::Notices { after: 0 }), JobView::Notices(None));
+    fixture.job_command(EventsCommand::Noticed { numbers: vec![page.rows[0].0] });
+    assert_eq!(fixture.job_view(EventsQuery::Notices { after: 0 }), EventsView::Notices(None));
 }
 
 #[test]
@@ -402,12 +400,12 @@ fn a_debounce_fires_after_its_longest_wait() {
     let job = JobOptions { wait_max: Some(Nanos::from_millis(1000)), ..JobOptions::default() };
     for _ in 0..3 {
         assert_eq!(fixture.claim_seqs(1), []);
-        let replace = ExtendedCommand::Replace {
+        let replace = EventsCommand::Replace {
             topic: "t".to_string(),
             event: event("d", "", Due::In(600)),
             rearms: true,
         };
-        fixture.run_body::<ExtendedAnswer>(&TAGGED.encode_with(replace, fields(job.clone())));
+        fixture.run_body::<EventsAnswer>(&TAGGED.encode_with(replace, fields(job.clone())));
         fixture.pass(340);
     }
     assert_eq!(fixture.claim_seqs(2), [0]);
@@ -446,7 +444,7 @@ fn an_outcome_has_the_result_and_each_attempts_worker_duration_and_trace() {
         fixture.pass(50);
         let granted = fixture.deliveries("g", 1)[0].grant.op;
         let settlements = vec![(Settlement { granted, ..settlement(0, attempt, disposition) }, false)];
-        let settle = ExtendedCommand::Settle {
+        let settle = EventsCommand::Settle {
             topic: "t".to_string(),
             group: "g".to_string(),
             member: MemberId(1),
@@ -454,11 +452,12 @@ fn an_outcome_has_the_result_and_each_attempts_worker_duration_and_trace() {
             statuses: Vec::new(),
             after: None,
         };
-        fixture.run_body::<ExtendedAnswer>(&TAGGED.encode_with_reports(settle, vec![report]));
+        fixture.run_body::<EventsAnswer>(&TAGGED.encode_with_reports(settle, vec![report]));
         fixture.pass(200);
     }
     fixture.assert_survives_a_snapshot();
-    let JobView::Outcome(outcome) = fixture.job_view(JobQuery::Outcome { topic: "t".to_string(), offset: 0 })
+    let EventsView::Outcome(outcome) =
+        fixture.job_view(EventsQuery::Outcome { topic: "t".to_string(), offset: 0 })
     else {
         panic!("another answer")
     };
@@ -492,7 +491,7 @@ fn a_run_of_acknowledgements_names_a_worker_that_got_its_name_after_the_grant() 
 
     let granted = fixture.deliveries("g", 1)[0].grant.op;
     let acks = [0, 1].map(|seq| (Settlement { granted, ..settlement(seq, 1, Disposition::Ack) }, false));
-    let settle = ExtendedCommand::Settle {
+    let settle = EventsCommand::Settle {
         topic: "t".to_string(),
         group: "g".to_string(),
         member: MemberId(1),
@@ -500,11 +499,11 @@ fn a_run_of_acknowledgements_names_a_worker_that_got_its_name_after_the_grant() 
         statuses: Vec::new(),
         after: None,
     };
-    fixture.run_body::<ExtendedAnswer>(&TAGGED.encode(settle));
+    fixture.run_body::<EventsAnswer>(&TAGGED.encode(settle));
 
     for offset in [0, 1] {
-        let query = JobQuery::Outcome { topic: "t".to_string(), offset };
-        let JobView::Outcome(outcome) = fixture.job_view(query) else { panic!("another answer") };
+        let query = EventsQuery::Outcome { topic: "t".to_string(), offset };
+        let EventsView::Outcome(outcome) = fixture.job_view(query) else { panic!("another answer") };
         assert_eq!(Vec::from_iter(outcome.attempts.iter().map(|detail| detail.worker.as_str())), ["w"]);
     }
 }
@@ -516,8 +515,8 @@ fn a_reservation_takes_only_its_events_and_none_that_another_member_holds() {
         fixture.publish(id, "", Due::In(0));
     }
     assert_eq!(fixture.claim_seqs(1), [0]);
-    let reserve = JobCommand::Reserve { group: "g".to_string(), member: MemberId(9), offsets: vec![0, 2] };
-    let JobAnswer::Reserved(held) = fixture.job_command(reserve) else { panic!("another answer") };
+    let reserve = EventsCommand::Reserve { group: "g".to_string(), member: MemberId(9), offsets: vec![0, 2] };
+    let EventsAnswer::Reserved(held) = fixture.job_command(reserve) else { panic!("another answer") };
     assert_eq!(Vec::from_iter(held.iter().map(|delivery| delivery.offset)), [2]);
     assert_eq!(fixture.claim_seqs(5), [1, 3]);
 }
@@ -533,14 +532,14 @@ fn a_cancelled_job_keeps_its_place_until_its_worker_is_told_or_its_lease_ends() 
         fixture.limit(limits);
         ["a", "b", "c"].into_iter().for_each(|id| fixture.publish_job(id, "", Due::In(0), in_flow("site")));
         assert_eq!(fixture.claim_seqs(3), [0]);
-        fixture.job_command(JobCommand::CancelNamed(name("a")));
+        fixture.job_command(EventsCommand::CancelUnfinished { event: name("a") });
         assert_eq!(fixture.claim_seqs(3), []);
         fixture.assert_survives_a_snapshot();
 
         assert!(matches!(fixture.end_attempt(0, 1, Disposition::InProgress), Settled::Stale { .. }));
         assert_eq!(fixture.claim_seqs(3), [1]);
 
-        fixture.job_command(JobCommand::CancelNamed(name("b")));
+        fixture.job_command(EventsCommand::CancelUnfinished { event: name("b") });
         fixture.pass(499);
         assert_eq!(fixture.claim_seqs(3), []);
         fixture.pass(2);
@@ -567,8 +566,8 @@ fn an_idle_group_skips_runs_for_itself_alone() {
 fn an_event_keeps_its_redrives_and_attempts_beyond_its_cancel_and_names_its_worker() {
     let mut fixture = with_flows("a");
     let trail = |fixture: &Fixture, seq| {
-        let query = JobQuery::Trail { topic: "t".to_string(), offset: 0, seq };
-        let JobView::Trail(trail) = fixture.job_view(query) else { panic!("another answer") };
+        let query = EventsQuery::Trail { topic: "t".to_string(), offset: 0, seq };
+        let EventsView::Trail(trail) = fixture.job_view(query) else { panic!("another answer") };
         trail
     };
     fixture.claim_seqs(1);
@@ -578,11 +577,11 @@ fn an_event_keeps_its_redrives_and_attempts_beyond_its_cancel_and_names_its_work
     let letters = vec![0, 0];
     let redrive = EventsCommand::Redrive { topic: "t".to_string(), group: "g".to_string(), letters };
     assert_eq!(fixture.ask(redrive), Ok(EventsAnswer::Revived(1)));
-    fixture.job_command(JobCommand::CancelAt(vec![EventPlace::Ready(0)]));
+    fixture.job_command(EventsCommand::CancelAt { places: vec![EventPlace::Ready(0)] });
     for number in 0..=1000 {
         let id = format!("waiting {number}");
         fixture.publish(&id, "", Due::In(5000));
-        fixture.job_command(JobCommand::CancelNamed(name(&id)));
+        fixture.job_command(EventsCommand::CancelUnfinished { event: name(&id) });
     }
     assert!(fixture.equals_its_rows());
 
@@ -603,7 +602,7 @@ fn a_schedule_remembers_its_last_runs_until_it_is_deleted() {
         event: event("", "", Due::In(0)),
     };
     let id = |second: u32| format!("s@2027-01-05T09:00:{second:02}Z");
-    let runs = || JobQuery::Runs { topic: "t".to_string(), schedule: "s".to_string() };
+    let runs = || EventsQuery::Runs { topic: "t".to_string(), schedule: "s".to_string() };
     fixture.ask(declare()).unwrap();
     for second in (10..30).chain([1]) {
         fixture.publish(&id(second), "", Due::In(0));
@@ -611,10 +610,10 @@ fn a_schedule_remembers_its_last_runs_until_it_is_deleted() {
     fixture.publish("s@no time", "", Due::In(0));
     fixture.publish(&id(59), "", Due::In(5000));
     fixture.ask(declare()).unwrap();
-    assert_eq!(fixture.job_view(runs()), JobView::Runs((14..30).rev().map(id).collect()));
+    assert_eq!(fixture.job_view(runs()), EventsView::Runs((14..30).rev().map(id).collect()));
     fixture.assert_survives_a_snapshot();
 
     fixture.ask(EventsCommand::Forget { topic: "t".to_string(), schedule: "s".to_string() }).unwrap();
     fixture.ask(declare()).unwrap();
-    assert_eq!(fixture.job_view(runs()), JobView::Runs(Vec::new()));
+    assert_eq!(fixture.job_view(runs()), EventsView::Runs(Vec::new()));
 }

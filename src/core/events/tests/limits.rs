@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use super::{Command, Fixture, LEASE, options};
 use crate::events::{
-    CLAIM_MAX, Events, EventsError, EventsState, ExtendedCommand, MemberId, Mode, TopicConfig,
+    CLAIM_MAX, Events, EventsCommand, EventsError, EventsState, MemberId, Mode, TopicConfig,
 };
 use crate::kernel::ChrApplication;
 use crate::types::Nanos;
@@ -40,7 +40,7 @@ fn a_member_attaches_with_a_lease_of_100_ms_to_an_hour() {
 #[test]
 fn a_full_disk_allows_the_settlements_of_a_filtered_group() {
     let (topic, group) = ("t".to_string(), "g".to_string());
-    let settle = ExtendedCommand::Settle {
+    let settle = EventsCommand::Settle {
         topic,
         group,
         member: MemberId(1),

@@ -7,8 +7,8 @@ use super::Fixture;
 use super::tasks::{call, own_limit, with_calls};
 use crate::events::job_state::task_hash;
 use crate::events::{
-    Amount, Direction, Disposition, GroupLimits, Holdings, JobAnswer, JobCommand, JobQuery, JobView, Moved,
-    PortionChange, Share, flow_hash,
+    Amount, Direction, Disposition, EventsAnswer, EventsCommand, EventsQuery, EventsView, GroupLimits,
+    Holdings, Moved, PortionChange, Share, flow_hash,
 };
 use crate::types::Nanos;
 
@@ -19,10 +19,10 @@ impl Fixture {
     fn divide(&mut self, limits: GroupLimits, hash: u64, is_home: bool) {
         let position = u32::from(hash.is_multiple_of(2) != is_home);
         let share = Share { position, count: 2 };
-        self.job_command(JobCommand::Limit { group: "g".to_string(), limits, share, is_copy: false });
+        self.job_command(EventsCommand::Limit { group: "g".to_string(), limits, share, is_copy: false });
         let change =
             PortionChange { round: self.holdings(hash).round + 1, direction: LOWER, amounts: vec![] };
-        self.job_command(JobCommand::Move { group: "g".to_string(), change });
+        self.job_command(EventsCommand::MovePortions { group: "g".to_string(), change });
     }
 
     /// Runs a whole round that leaves the partition with these slots.
@@ -31,16 +31,16 @@ impl Fixture {
         let amount = Amount { scope: Some(hash), slots, rate_units: 0, paced_for: Nanos::default() };
         for direction in [LOWER, Direction::Raise] {
             let change = PortionChange { round, direction, amounts: vec![amount] };
-            let answer = self.job_command(JobCommand::Move { group: "g".to_string(), change });
-            assert!(matches!(answer, JobAnswer::Moved(Moved::Done(_))), "{answer:?}");
+            let answer = self.job_command(EventsCommand::MovePortions { group: "g".to_string(), change });
+            assert!(matches!(answer, EventsAnswer::Moved(Moved::Done(_))), "{answer:?}");
         }
     }
 
     fn holdings(&self, hash: u64) -> Holdings {
         let scopes = vec![Some(hash)];
         let query =
-            JobQuery::Holdings { topic: "t".to_string(), group: "g".to_string(), scopes, loans_from: 0 };
-        let JobView::Holdings(holdings) = self.job_view(query) else { panic!("another answer") };
+            EventsQuery::Holdings { topic: "t".to_string(), group: "g".to_string(), scopes, loans_from: 0 };
+        let EventsView::Holdings(holdings) = self.job_view(query) else { panic!("another answer") };
         holdings
     }
 }

@@ -26,7 +26,7 @@ use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::api::command::EventsCommand as Command;
+use super::api::values::EventsCommand;
 use super::{
     Delivery, DeliveryState, Disposition, Due, EventName, EventState, EventView, EventsAnswer, EventsError,
     EventsQuery, EventsState, EventsView, Expires, GrantId, GroupOptions, KeptFrom, MemberId, Mode, Moment,
@@ -55,7 +55,7 @@ impl Fixture {
     pub(super) fn keeping(kept_max: u64, config: TopicConfig) -> Self {
         let config = TopicConfig { kept_max, ..config };
         let mut fixture = Self { state: EventsState::default(), op: 0, now_ms: 1000, stays: false };
-        fixture.ask(Command::Open { topic: "t".to_string(), config, id: 1 }).expect("a new topic");
+        fixture.ask(EventsCommand::Open { topic: "t".to_string(), config, id: 1 }).expect("a new topic");
         fixture
     }
 
@@ -74,7 +74,7 @@ impl Fixture {
         Moment { now: Timestamp::from_nanos(self.now_ms * MS + self.op), op: Op::new(self.op) }
     }
 
-    pub(super) fn ask(&mut self, command: Command) -> Result<EventsAnswer, EventsError> {
+    pub(super) fn ask(&mut self, command: EventsCommand) -> Result<EventsAnswer, EventsError> {
         let moment = self.moment();
         self.state.execute(command, &Default::default(), 0, moment)
     }
@@ -94,7 +94,7 @@ impl Fixture {
 
     pub(super) fn publish(&mut self, id: &str, key: &str, due: Due) -> Published {
         let events = vec![event(id, key, due)];
-        match self.ask(Command::Publish { topic: "t".to_string(), events }) {
+        match self.ask(EventsCommand::Publish { topic: "t".to_string(), events }) {
             Ok(EventsAnswer::Published(mut results)) => results.remove(0),
             other => panic!("{other:?}"),
         }
@@ -111,7 +111,15 @@ impl Fixture {
         let group = group.to_string();
         let member = MemberId(member);
         let insists = true;
-        match self.ask(Command::Attach { topic, group, options, insists, member, credits, lease: LEASE }) {
+        match self.ask(EventsCommand::Attach {
+            topic,
+            group,
+            options,
+            insists,
+            member,
+            credits,
+            lease: LEASE,
+        }) {
             Ok(EventsAnswer::Attached { open, .. }) => open.deliveries,
             other => panic!("{other:?}"),
         }
@@ -124,7 +132,7 @@ impl Fixture {
         let member = MemberId(member);
         let options = options(Mode::Shared);
         let insists = true;
-        match self.ask(Command::Claim { topic, group, options, insists, member, count, lease: LEASE }) {
+        match self.ask(EventsCommand::Claim { topic, group, options, insists, member, count, lease: LEASE }) {
             Ok(EventsAnswer::Claimed { granted, .. }) => {
                 granted.deliveries.iter().map(|granted| (granted.offset, granted.attempt)).collect()
             }
@@ -148,7 +156,7 @@ impl Fixture {
         let topic = "t".to_string();
         let group = group.to_string();
         let member = MemberId(member);
-        match self.ask(Command::Settle { topic, group, member, settlements, after: None })? {
+        match self.ask(EventsCommand::Settle { topic, group, member, settlements, after: None })? {
             EventsAnswer::Settled { results, .. } => Ok(results),
             other => panic!("{other:?}"),
         }
@@ -243,7 +251,9 @@ fn a_partition_reports_its_dedup_horizon_once_ids_are_evicted() {
     let [roomy, full, later] = ["a", "b", "c"].map(|id| {
         fixture.pass(5_000);
         fixture.publish(id, "", Due::At(1 << 40));
-        fixture.ask(Command::Cancel { topic: "t".to_string(), event: name(id) }).expect("not due yet");
+        fixture
+            .ask(EventsCommand::CancelHolder { topic: "t".to_string(), event: name(id) })
+            .expect("not due yet");
         match fixture.state.view(&EventsQuery::Partition { topic: "t".to_string() }) {
             EventsView::Partition(view) => view.ids_since,
             other => panic!("{other:?}"),
@@ -261,7 +271,9 @@ fn the_id_of_an_open_event_is_never_forgotten() {
     fixture.publish("b", "", Due::At(1 << 40));
     let refused = Published::Refused(Refusal::TooManyIds { max: 2 });
     assert_eq!(fixture.publish("c", "", Due::In(0)), refused);
-    fixture.ask(Command::Cancel { topic: "t".to_string(), event: name("b") }).expect("not due yet");
+    fixture
+        .ask(EventsCommand::CancelHolder { topic: "t".to_string(), event: name("b") })
+        .expect("not due yet");
     assert!(matches!(fixture.publish("c", "", Due::In(0)), Published::Accepted { .. }));
     assert_eq!(fixture.publish("a", "", Due::In(0)), Published::Duplicate { offset: 0 });
 }
@@ -281,7 +293,8 @@ fn a_delivery_out_of_attempts_is_dead_until_redriven() {
     assert!(
         matches!(&deliveries[0].1, DeliveryState::FailedTerminal(dead) if dead.attempts == 3 && dead.why == "no")
     );
-    let redrive = Command::Redrive { topic: "t".to_string(), group: "g".to_string(), letters: vec![0, 7] };
+    let redrive =
+        EventsCommand::Redrive { topic: "t".to_string(), group: "g".to_string(), letters: vec![0, 7] };
     assert_eq!(fixture.ask(redrive), Ok(EventsAnswer::Revived(1)));
     assert_eq!(fixture.open("g", 1), [(0, 1)]);
     fixture.settle("g", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
@@ -307,14 +320,14 @@ fn an_answer_from_before_a_redrive_is_refused() {
     fixture.publish("a", "", Due::In(0));
     let before = fixture.deliveries("g", 1)[0].grant.op;
     fixture.pass(600);
-    let redrive = Command::Redrive { topic: "t".to_string(), group: "g".to_string(), letters: vec![0] };
+    let redrive = EventsCommand::Redrive { topic: "t".to_string(), group: "g".to_string(), letters: vec![0] };
     assert_eq!(fixture.ask(redrive), Ok(EventsAnswer::Revived(1)));
     assert_eq!(fixture.open("g", 1), [(0, 1)], "attempts count anew");
     let late = Settlement { granted: before, ..settlement(0, 1, Disposition::Ack) };
     let topic = "t".to_string();
     let group = "g".to_string();
     let settlements = vec![late];
-    let late = Command::Settle { topic, group, member: MemberId(1), settlements, after: None };
+    let late = EventsCommand::Settle { topic, group, member: MemberId(1), settlements, after: None };
     let answer = fixture.ask(late).expect("a member");
     assert!(
         matches!(answer, EventsAnswer::Settled { results, .. } if matches!(&results[0], Settled::Stale { .. }))
@@ -379,7 +392,15 @@ fn conflicting_options_are_refused_if_required_and_reported_otherwise() {
         let group = "g".to_string();
         let member = MemberId(2);
         let options = options(Mode::Shared);
-        fixture.ask(Command::Attach { topic, group, options, insists, member, credits: 1, lease: LEASE })
+        fixture.ask(EventsCommand::Attach {
+            topic,
+            group,
+            options,
+            insists,
+            member,
+            credits: 1,
+            lease: LEASE,
+        })
     };
     let others = "mode Ordered and not Shared".to_string();
     assert_eq!(attach(true), Err(EventsError::OtherOptions { group: "g".to_string(), others }));
@@ -392,7 +413,7 @@ fn a_later_groups_dead_letter_survives_expiry() {
     let mut fixture = Fixture::keeping(1, TopicConfig::default());
     fixture.attach("first", 1, 10, options(Mode::Shared));
     let events = vec![NewEvent { expires: Some(Expires::After(500)), ..event("a", "", Due::In(0)) }];
-    fixture.ask(Command::Publish { topic: "t".to_string(), events }).expect("it is accepted");
+    fixture.ask(EventsCommand::Publish { topic: "t".to_string(), events }).expect("it is accepted");
     fixture.settle("first", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
     fixture.attach("later", 1, 10, options(Mode::Shared));
     let term = Disposition::Term { why: "no".to_string() };
@@ -433,7 +454,7 @@ fn a_pulling_member_gets_deliveries_only_by_claiming() {
     let member = MemberId(2);
     let options = options(Mode::Shared);
     let insists = true;
-    let none = Command::Claim { topic, group, options, insists, member, count: 0, lease: LEASE };
+    let none = EventsCommand::Claim { topic, group, options, insists, member, count: 0, lease: LEASE };
     let refused = fixture.ask(none).expect_err("a claim of zero is invalid");
     assert_eq!(refused.to_string(), "count must be 1 to 1000");
 }
@@ -454,7 +475,7 @@ fn a_released_delivery_uses_no_attempt() {
     let topic = "t".to_string();
     let group = "g".to_string();
     let begun = fixture.deliveries("g", 1)[1].grant;
-    fixture.ask(Command::Detach { topic, group, member: MemberId(1), begun }).expect("a member");
+    fixture.ask(EventsCommand::Detach { topic, group, member: MemberId(1), begun }).expect("a member");
     assert_eq!(
         fixture.open("g", 2),
         [(0, 1), (3, 1)],
@@ -485,11 +506,11 @@ fn an_evicted_dead_letter_is_not_reported_as_processed() {
     let topic = "t".to_string();
     let group = "g".to_string();
     fixture
-        .ask(Command::Discard { topic: topic.clone(), group: group.clone(), letters: vec![0] })
+        .ask(EventsCommand::Discard { topic: topic.clone(), group: group.clone(), letters: vec![0] })
         .expect("dead");
     assert_eq!(fixture.event("a").deliveries, [("g".to_string(), DeliveryState::Discarded)]);
     assert_eq!(fixture.restored(), fixture.state);
-    fixture.ask(Command::Seek { topic, group, to: Start::Earliest }).expect("a group");
+    fixture.ask(EventsCommand::Seek { topic, group, to: Start::Earliest }).expect("a group");
     fixture.settle("g", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
     assert_eq!(fixture.event("a").deliveries, [("g".to_string(), DeliveryState::Processed)]);
 }
@@ -535,7 +556,7 @@ fn an_allowed_duplicate_has_its_own_due_time() {
     let mut fixture = Fixture::new(TopicConfig::default());
     assert_eq!(fixture.publish("a", "", Due::At(3000)), Published::Accepted { offset: 0, due_ms: 3000 });
     let events = vec![NewEvent { allow_duplicate: true, ..event("a", "", Due::At(2000)) }];
-    fixture.ask(Command::Publish { topic: "t".to_string(), events }).expect("it is allowed");
+    fixture.ask(EventsCommand::Publish { topic: "t".to_string(), events }).expect("it is allowed");
     fixture.pass(1500);
     assert_eq!(fixture.event("a").state, EventState::Scheduled);
     fixture.pass(1000);
@@ -562,13 +583,14 @@ fn only_an_event_not_yet_due_can_be_cancelled_or_rescheduled() {
     fixture.publish("a", "", Due::At(2000));
     let topic = "t".to_string();
     let event = name("a");
-    let put_off = Command::Reschedule { topic: topic.clone(), event: event.clone(), due: Due::At(3000) };
+    let put_off =
+        EventsCommand::RescheduleHolder { topic: topic.clone(), event: event.clone(), due: Due::At(3000) };
     assert_eq!(fixture.ask(put_off), Ok(EventsAnswer::Rescheduled { offset: 0, due_ms: 3000 }));
     fixture.pass(1500);
     assert_eq!(fixture.event("a").state, EventState::Scheduled);
     fixture.pass(500);
     assert_eq!(fixture.event("a").state, EventState::Ready { seq: 0 });
-    let taken = fixture.ask(Command::Cancel { topic, event });
+    let taken = fixture.ask(EventsCommand::CancelHolder { topic, event });
     assert_eq!(taken, Err(EventsError::NotScheduled("ready".to_string())));
 }
 

@@ -8,16 +8,16 @@ use proptest::{prop_assert_eq, proptest};
 
 use super::{Fixture, event};
 use crate::events::{
-    Declaration, Due, Encoding, EventName, EventState, EventsAnswer, EventsCommand as Command, EventsError, EventsQuery, EventsView,
-    ExtendedAnswer, ExtendedCommand, FamilyAnswer, NameHash, NewEvent, PlanCursor, Published, Rule,
-    ScheduleGuard, TopicConfig, Transfer,
+    Declaration, Due, Encoding, EventName, EventState, EventsAnswer, EventsCommand, EventsError, EventsQuery,
+    EventsView, FamilyAnswer, NameHash, NewEvent, PlanCursor, Published, Rule, ScheduleGuard, TopicConfig,
+    Transfer,
 };
 use crate::types::{Blob, Nanos, Op, usize_of};
 
 impl Fixture {
     fn recurs(&mut self, every_ms: u64) -> (Op, i64, Vec<u64>) {
         let (topic, schedule, rule) = ("t".to_string(), "s".to_string(), Rule::Every { ms: every_ms });
-        match self.ask(Command::Recur { topic, schedule, rule, event: event("", "", Due::In(0)) }) {
+        match self.ask(EventsCommand::Recur { topic, schedule, rule, event: event("", "", Due::In(0)) }) {
             Ok(EventsAnswer::Recurs { revision, until_ms, withdrawn }) => (revision, until_ms, withdrawn),
             other => panic!("{other:?}"),
         }
@@ -37,7 +37,7 @@ impl Fixture {
         };
         let (topic, schedule, events) = ("t".to_string(), "s".to_string(), (1..=count).map(new).collect());
         let until_ms = after_ms + count * every_ms;
-        match self.ask(Command::Occur { topic, schedule, revision, after_ms, until_ms, events })? {
+        match self.ask(EventsCommand::Occur { topic, schedule, revision, after_ms, until_ms, events })? {
             EventsAnswer::Occurred { until_ms, published } => {
                 assert!(published.iter().all(|result| matches!(result, Published::Accepted { .. })));
                 Ok(until_ms)
@@ -55,7 +55,7 @@ impl Fixture {
 
     /// Returns the revision and plan end of the schedule that needs a plan.
     fn wanting(&self) -> (Op, i64) {
-        match self.state.view(&EventsQuery::Unplanned) {
+        match self.state.view(&EventsQuery::AllUnplanned) {
             EventsView::Recurring(rows) => (rows[0].revision, rows[0].until_ms),
             other => panic!("{other:?}"),
         }
@@ -63,9 +63,9 @@ impl Fixture {
 
     fn wants_plans(&self) -> usize {
         assert_eq!(self.restored(), self.state);
-        match self.state.view(&EventsQuery::Unplanned) {
+        match self.state.view(&EventsQuery::AllUnplanned) {
             EventsView::Recurring(rows) => {
-                assert_eq!(self.state.is_query_ready(&EventsQuery::Unplanned), !rows.is_empty());
+                assert_eq!(self.state.is_query_ready(&EventsQuery::AllUnplanned), !rows.is_empty());
                 rows.len()
             }
             other => panic!("{other:?}"),
@@ -107,7 +107,7 @@ fn pausing_or_changing_a_schedule_cancels_its_plan() {
     let (revision, until, _) = fixture.recurs(100);
     fixture.plans((revision, until), 100, 4).expect("a plan");
     fixture.pass(150);
-    let pause = |pauses| Command::Pause { topic: "t".to_string(), schedule: "s".to_string(), pauses };
+    let pause = |pauses| EventsCommand::Pause { topic: "t".to_string(), schedule: "s".to_string(), pauses };
     match fixture.ask(pause(true)) {
         Ok(EventsAnswer::Recurs { withdrawn, .. }) => assert_eq!(withdrawn, [1, 2, 3]),
         other => panic!("{other:?}"),
@@ -131,7 +131,7 @@ fn pausing_or_changing_a_schedule_cancels_its_plan() {
     assert_eq!(fixture.state_of(occurrence(until_ms + 100)), Some(EventState::Scheduled));
     let (_, _, withdrawn) = fixture.recurs(200);
     assert_eq!(withdrawn.len(), 1);
-    let forget = Command::Forget { topic: "t".to_string(), schedule: "s".to_string() };
+    let forget = EventsCommand::Forget { topic: "t".to_string(), schedule: "s".to_string() };
     assert!(matches!(fixture.ask(forget.clone()), Ok(EventsAnswer::Forgotten { .. })));
     assert_eq!(fixture.ask(forget), Err(EventsError::UnknownSchedule("s".to_string())));
     assert_eq!(fixture.wants_plans(), 0);
@@ -142,7 +142,7 @@ fn an_exhausted_rule_requests_no_more_plans() {
     let mut fixture = Fixture::new(TopicConfig::default());
     let (revision, after_ms, _) = fixture.recurs(100);
     let (topic, schedule, until_ms) = ("t".to_string(), "s".to_string(), i64::MAX);
-    let over = Command::Occur { topic, schedule, revision, after_ms, until_ms, events: Vec::new() };
+    let over = EventsCommand::Occur { topic, schedule, revision, after_ms, until_ms, events: Vec::new() };
     assert!(matches!(fixture.ask(over), Ok(EventsAnswer::Occurred { .. })));
     fixture.pass(1_000_000);
     assert_eq!(fixture.wants_plans(), 0);
@@ -151,7 +151,7 @@ fn an_exhausted_rule_requests_no_more_plans() {
 #[test]
 fn invalid_schedules_are_refused() {
     let mut fixture = Fixture::new(TopicConfig::default());
-    let recur = |schedule: &str, rule, payload: usize| Command::Recur {
+    let recur = |schedule: &str, rule, payload: usize| EventsCommand::Recur {
         topic: "t".to_string(),
         schedule: schedule.to_string(),
         rule,
@@ -183,14 +183,14 @@ fn a_cancelled_occurrence_stays_cancelled_after_replanning() {
     fixture.plans((revision, until), 100, 4).expect("a plan");
     let event = occurrence(until + 300);
     fixture
-        .ask(Command::Cancel { topic: "t".to_string(), event: event.clone() })
+        .ask(EventsCommand::CancelHolder { topic: "t".to_string(), event: event.clone() })
         .expect("the event is still scheduled");
     let (revision, after, withdrawn) = fixture.recurs(100);
     assert_eq!(withdrawn, [0, 1, 3]);
     let at = |nth| NewEvent { name: occurrence(until + nth), ..event_at(until + nth) };
     let events = [100, 200, 300, 400].map(at).to_vec();
     let (topic, schedule, until_ms) = ("t".to_string(), "s".to_string(), until + 400);
-    match fixture.ask(Command::Occur { topic, schedule, revision, after_ms: after, until_ms, events }) {
+    match fixture.ask(EventsCommand::Occur { topic, schedule, revision, after_ms: after, until_ms, events }) {
         Ok(EventsAnswer::Occurred { published, .. }) => {
             assert!(matches!(
                 published[..],
@@ -220,9 +220,9 @@ fn a_declaration_keeps_due_occurrences_and_unplanned_instants() {
         let (revision, start_ms, _) = fixture.recurs(100);
         assert_eq!(fixture.plans((revision, start_ms), 100, 4), Ok(1400));
         fixture.now_ms = now_ms;
-        let declare = ExtendedCommand::Declare(edit_of(revision));
+        let declare = EventsCommand::Declare(edit_of(revision));
         let moment = fixture.moment();
-        let answer = ExtendedAnswer::Base(EventsAnswer::Recurs { revision: moment.op, until_ms, withdrawn });
+        let answer = EventsAnswer::Recurs { revision: moment.op, until_ms, withdrawn };
         assert_eq!(
             fixture.state.execute_extended(declare.clone(), &Default::default(), 0, moment),
             Ok(answer)
@@ -243,7 +243,7 @@ fn a_declaration_does_not_take_the_plan_back_over_an_instant_that_has_fired() {
         let (revision, start_ms, _) = fixture.recurs(100);
         assert_eq!(fixture.plans((revision, start_ms), 100, 4), Ok(1400));
         fixture.now_ms = now_ms;
-        let declare = ExtendedCommand::Declare(Declaration {
+        let declare = EventsCommand::Declare(Declaration {
             after_ms: Some(stale_from_ms - 1),
             stale_from_ms: Some(stale_from_ms),
             ..edit_of(revision)
@@ -277,7 +277,7 @@ fn schema_3_refuses_a_plan_that_does_not_fit_and_spares_due_occurrences() {
     let moment = fixture.moment();
     for (due_ms, fits) in [(1150, true), (1300, false)] {
         let events = alloc::vec![event("next", "", Due::At(due_ms))];
-        let plan = Command::Occur {
+        let plan = EventsCommand::Occur {
             topic: "t".into(),
             schedule: "s".into(),
             revision,
@@ -287,7 +287,7 @@ fn schema_3_refuses_a_plan_that_does_not_fit_and_spares_due_occurrences() {
         };
         assert_eq!(fixture.state.protect_occurrences(&plan, moment).is_ok(), fits);
     }
-    let delete = Command::Forget { topic: "t".into(), schedule: "s".into() };
+    let delete = EventsCommand::Forget { topic: "t".into(), schedule: "s".into() };
     assert_eq!(fixture.state.protect_occurrences(&delete, moment), Ok(()));
     assert_eq!(fixture.ask(delete), Ok(EventsAnswer::Forgotten { withdrawn: alloc::vec![1] }));
 }
@@ -297,8 +297,14 @@ fn due_plan(fixture: &Fixture, count: u64) -> Blob {
     let (revision, after_ms) = fixture.wanting();
     let events = (0..count).map(|nth| event(&format!("s@{nth}"), "", Due::At(1))).collect();
     let until_ms = after_ms + 1;
-    let plan =
-        Command::Occur { topic: "t".into(), schedule: "s".into(), revision, after_ms, until_ms, events };
+    let plan = EventsCommand::Occur {
+        topic: "t".into(),
+        schedule: "s".into(),
+        revision,
+        after_ms,
+        until_ms,
+        events,
+    };
     Encoding::default().encode(plan)
 }
 
@@ -312,12 +318,12 @@ fn with_ids(config: TopicConfig, [old, finished, scheduled]: [u64; 3]) -> Fixtur
         fixture.publish(&id, "", Due::In(3_600_000));
         if index < old + finished {
             let event = event(&id, "", Due::In(0)).name;
-            fixture.ask(Command::Cancel { topic: "t".into(), event }).expect("a scheduled event");
+            fixture.ask(EventsCommand::CancelHolder { topic: "t".into(), event }).expect("a scheduled event");
         }
     }
     fixture.now_ms = 12_000;
     let config = TopicConfig { dedup_window, kept_max: 0, revision: 1, ..config };
-    fixture.ask(Command::Open { topic: "t".into(), config, id: 1 }).expect("a later revision");
+    fixture.ask(EventsCommand::Open { topic: "t".into(), config, id: 1 }).expect("a later revision");
     fixture.recurs(100);
     fixture
 }
@@ -355,7 +361,7 @@ fn a_transfer_sets_the_end_of_the_plan_and_a_guard_refuses_a_command_that_has_mi
     let mut fixture = Fixture::new(TopicConfig::default());
     fixture.upgrade();
     let (first_revision, ..) = fixture.recurs(100);
-    let declare = ExtendedCommand::Declare(Declaration {
+    let declare = EventsCommand::Declare(Declaration {
         transfer: Some(Transfer { until_ms: Some(77_000), is_paused: false }),
         ..edit_of(first_revision)
     });
@@ -365,7 +371,7 @@ fn a_transfer_sets_the_end_of_the_plan_and_a_guard_refuses_a_command_that_has_mi
 
     let mut deletes = |name, revision| {
         let guard = ScheduleGuard { name: NameHash::of_schedule(name), revision };
-        let forget = Command::Forget { topic: "t".to_string(), schedule: "s".to_string() };
+        let forget = EventsCommand::Forget { topic: "t".to_string(), schedule: "s".to_string() };
         let body = Encoding { guard: Some(guard), ..Encoding::default() }.encode(forget);
         let moment = fixture.moment();
         fixture.state.apply(body.as_slice(), 0, moment).is_ok()
@@ -383,7 +389,12 @@ fn a_partition_holds_more_schedules_than_one_page_lists() {
     for schedule in names.iter().rev().cloned() {
         let rule = Rule::Every { ms: 1000 };
         fixture
-            .ask(Command::Recur { topic: "t".to_string(), schedule, rule, event: event("", "", Due::In(0)) })
+            .ask(EventsCommand::Recur {
+                topic: "t".to_string(),
+                schedule,
+                rule,
+                event: event("", "", Due::In(0)),
+            })
             .unwrap();
     }
     let first = fixture.state.schedules_after("t", "", u32::MAX).unwrap();

@@ -6,7 +6,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::{Fixture, event, name, options, settlement};
-use crate::events::api::command::EventsCommand as Command;
+use crate::events::api::values::EventsCommand;
 use crate::events::{
     Carried, Disposition, Due, EventsAnswer, EventsError, EventsQuery, EventsView, Held, Holder, Mode, Rule,
     TopicConfig,
@@ -34,7 +34,7 @@ impl Fixture {
             event: event("", "", Due::In(0)),
         });
         let (events, ended) = (carried.collect(), ended.collect());
-        match self.ask(Command::Carry { topic: "t".to_string(), id, events, ended })? {
+        match self.ask(EventsCommand::Carry { topic: "t".to_string(), id, events, ended })? {
             EventsAnswer::Carried(moved) => Ok(moved),
             other => panic!("{other:?}"),
         }
@@ -43,7 +43,10 @@ impl Fixture {
     /// Advances the op counter without changing the state.
     fn idle(&mut self, ops: u64) {
         for _ in 0..ops {
-            assert!(self.ask(Command::Cancel { topic: "t".to_string(), event: name("nobody") }).is_err());
+            assert!(
+                self.ask(EventsCommand::CancelHolder { topic: "t".to_string(), event: name("nobody") })
+                    .is_err()
+            );
         }
     }
 }
@@ -60,7 +63,7 @@ fn the_log_is_needed_from_the_oldest_unfinished_event() {
     fixture.publish("near", "", Due::In(0));
     assert_eq!(fixture.state.oldest_referenced_op(), Some(far));
     fixture
-        .ask(Command::Cancel { topic: "t".to_string(), event: name("far") })
+        .ask(EventsCommand::CancelHolder { topic: "t".to_string(), event: name("far") })
         .expect("the event is still scheduled");
     let near = fixture.state.oldest_referenced_op().expect("an event is ready");
     assert!(near > far);
@@ -80,7 +83,7 @@ fn compaction_changes_only_the_log_location() {
     fixture.publish("far", "", Due::In(1_000_000));
     let (topic, schedule, rule) = ("t".to_string(), "s".to_string(), Rule::Every { ms: 60_000 });
     fixture
-        .ask(Command::Recur { topic, schedule, rule, event: event("", "", Due::In(0)) })
+        .ask(EventsCommand::Recur { topic, schedule, rule, event: event("", "", Due::In(0)) })
         .expect("a schedule");
     fixture.idle(200);
     let before = [fixture.event("open"), fixture.event("far")];

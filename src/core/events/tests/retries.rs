@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use super::{Fixture, nack, options, settlement};
 use crate::events::{
-    Disposition, Due, FateQuery, FateView, GroupOptions, Mode, Settlement, TopicConfig, snapshot,
+    Disposition, Due, EventsQuery, EventsView, GroupOptions, Mode, Settlement, TopicConfig, snapshot,
 };
 use crate::types::{Nanos, Op};
 
@@ -85,9 +85,9 @@ fn a_group_records_when_a_consumer_settled_too_late() {
         assert_eq!(fixture.restored(), fixture.state);
         match fixture
             .state
-            .fates(&FateQuery::StaleSettlement { topic: "t".to_string(), group: "g".to_string() })
+            .fates(&EventsQuery::StaleSettlement { topic: "t".to_string(), group: "g".to_string() })
         {
-            FateView::StaleSettlement(at) => at.map(|at| at.as_nanos() / super::MS),
+            EventsView::StaleSettlement(at) => at.map(|at| at.as_nanos() / super::MS),
             other => panic!("{other:?}"),
         }
     };

@@ -10,8 +10,8 @@ use super::{LEASE, event, options};
 use crate::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
 use crate::events::{
     Carried, Disposition, Due, Encoding, EventName, EventPlace, EventsCommand, EventsQuery, EventsView,
-    Expires, ExtendedCommand, FateQuery, FieldTable, GrantId, Held, Holder, JobCommand, JobOptions, MemberId,
-    Mode, NewEvent, OptionalFields, Settlement, TopicConfig, snapshot,
+    Expires, FieldTable, GrantId, Held, Holder, JobOptions, MemberId, Mode, NewEvent, OptionalFields,
+    Settlement, TopicConfig, snapshot,
 };
 use crate::kernel::runs::Tuning;
 use crate::kernel::runs::tests::twins::Twins;
@@ -57,22 +57,22 @@ impl Users {
 
     fn command(&mut self) -> Vec<u8> {
         let topic = ["t", "t", "u"][usize::try_from(self.draw.below(3)).unwrap()].to_string();
-        let extended = |command: ExtendedCommand| TAGGED.encode(command).as_slice().to_vec();
+        let extended = |command: EventsCommand| TAGGED.encode(command).as_slice().to_vec();
         match self.draw.below(20) {
             0 => self.open(&topic),
-            1 => body(EventsCommand::Cancel { topic, event: self.name() }),
-            2 => body(EventsCommand::Reschedule { topic, event: self.name(), due: self.due() }),
-            3 => extended(ExtendedCommand::Cancel { topic, event: self.name() }),
-            4 => extended(ExtendedCommand::Replace {
+            1 => body(EventsCommand::CancelHolder { topic, event: self.name() }),
+            2 => body(EventsCommand::RescheduleHolder { topic, event: self.name(), due: self.due() }),
+            3 => extended(EventsCommand::Cancel { topic, event: self.name() }),
+            4 => extended(EventsCommand::Replace {
                 topic,
                 event: self.new_event(),
                 rearms: self.draw.chance(1, 2),
             }),
-            5 => extended(ExtendedCommand::Job { topic, command: JobCommand::CancelNamed(self.name()) }),
+            5 => extended(EventsCommand::CancelUnfinished { topic, event: self.name() }),
             6 => {
                 let places =
                     self.some_slots(&topic).map(|(due_ms, offset)| EventPlace::Scheduled { due_ms, offset });
-                extended(ExtendedCommand::Job { command: JobCommand::CancelAt(places.collect()), topic })
+                extended(EventsCommand::CancelAt { topic, places: places.collect() })
             }
             7 => {
                 let carried = self.some_slots(&topic).map(|(due_ms, offset)| Carried {
@@ -144,12 +144,13 @@ impl Users {
             0 => BuiltinQuery::Events(EventsQuery::Event { topic, event: self.name() }),
             1 => BuiltinQuery::Events(EventsQuery::Partition { topic }),
             2 => BuiltinQuery::Events(EventsQuery::Held { below: Op::new(offset * 10), after: None }),
-            3 => BuiltinQuery::fates(&FateQuery::Rows(EventsQuery::Past { topic, after: Some(offset / 4) })),
-            4 => {
-                BuiltinQuery::fates(&FateQuery::Cancelled { topic, offsets: (offset..offset + 30).collect() })
-            }
-            5 => BuiltinQuery::fates(&FateQuery::Rows(EventsQuery::Endings { topic, from: 0 })),
-            _ => BuiltinQuery::fates(&FateQuery::Named { topic, event: self.name() }),
+            3 => BuiltinQuery::events(&EventsQuery::Past { topic, after: Some(offset / 4) }),
+            4 => BuiltinQuery::events(&EventsQuery::Cancelled {
+                topic,
+                offsets: (offset..offset + 30).collect(),
+            }),
+            5 => BuiltinQuery::events(&EventsQuery::Endings { topic, from: 0 }),
+            _ => BuiltinQuery::events(&EventsQuery::Named { topic, event: self.name() }),
         };
         self.twins.query(&query);
     }
@@ -276,7 +277,7 @@ fn the_wait_of_a_debounced_event_on_disk_follows_a_time_reset() {
     let mut fields = FieldTable::default();
     fields.push(0, Box::new(OptionalFields { job: Some(job), ..OptionalFields::default() }));
     let event = event("debounced", "", Due::In(1000));
-    let replace = ExtendedCommand::Replace { topic: "t1".to_string(), event, rearms: true };
+    let replace = EventsCommand::Replace { topic: "t1".to_string(), event, rearms: true };
     twins.execute(&[TAGGED.encode_with(replace, fields).as_slice().to_vec()]);
     twins.build_all();
     assert!(twins.tiered.tiered().unwrap().tables().iter().all(|(_, hot_rows)| *hot_rows == 0));

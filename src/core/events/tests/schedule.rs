@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use proptest::prelude::*;
 
-use crate::events::api::command::Stored;
+use crate::events::api::values::Stored;
 use crate::events::name::NameTag;
 use crate::events::schedule::{Record, Schedule, Slot};
 use crate::types::{Op, Timestamp};

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use proptest::prelude::*;
 
 use super::{Fixture, LEASE, event, nack, name, options, settlement};
-use crate::events::api::command::EventsCommand as Command;
+use crate::events::api::values::EventsCommand;
 use crate::events::group::Group;
 use crate::events::{
     Delivery, Disposition, Due, Events, EventsQuery, EventsState, EventsView, Expires, Forwarded, GrantId,
@@ -165,20 +165,20 @@ impl Fixture {
                     expires,
                     ..event(&format!("{}", id.wrapping_add(n)), &format!("k{key}"), Due::In(delay_ms))
                 };
-                Command::Publish { topic, events: (0..count).map(new).collect() }
+                EventsCommand::Publish { topic, events: (0..count).map(new).collect() }
             }
             Step::Claim { group, count } => {
                 let mode = if group == 0 { Mode::Shared } else { Mode::Ordered };
                 let (options, member) = (options(mode), MemberId(u128::from(CLAIMER)));
                 let (group, insists) = (group_name(group), false);
-                Command::Claim { topic, group, options, insists, member, count, lease: LEASE }
+                EventsCommand::Claim { topic, group, options, insists, member, count, lease: LEASE }
             }
             Step::Attach { group, member } => {
                 let mode = if group == 0 { Mode::Shared } else { Mode::Ordered };
                 let credits = u32::from(member) + 2;
                 let (options, member) = (options(mode), MemberId(u128::from(member)));
                 let (group, insists) = (group_name(group), false);
-                Command::Attach { topic, group, options, insists, member, credits, lease: LEASE }
+                EventsCommand::Attach { topic, group, options, insists, member, credits, lease: LEASE }
             }
             Step::Settle { group, member, which, how } => {
                 let (group, member) = (group_name(group), u128::from(member));
@@ -196,32 +196,36 @@ impl Fixture {
                     ..settlement(open.grant.seq, open.attempt, disposition.clone())
                 };
                 let (settlements, after) = (chosen.map(of).into_iter().collect(), Some(GrantId::default()));
-                Command::Settle { topic, group, member: MemberId(member), settlements, after }
+                EventsCommand::Settle { topic, group, member: MemberId(member), settlements, after }
             }
             Step::Detach { group, member, begun } => {
                 let (group, member) = (group_name(group), u128::from(member));
                 let open = self.deliveries(&group, member);
                 let begun =
                     open.iter().take(begun).next_back().map(|delivery| delivery.grant).unwrap_or_default();
-                Command::Detach { topic, group, member: MemberId(member), begun }
+                EventsCommand::Detach { topic, group, member: MemberId(member), begun }
             }
-            Step::Cancel { id } => Command::Cancel { topic, event: name(&format!("{id}")) },
-            Step::Reschedule { id, delay_ms } => {
-                Command::Reschedule { topic, event: name(&format!("{id}")), due: Due::In(delay_ms) }
-            }
+            Step::Cancel { id } => EventsCommand::CancelHolder { topic, event: name(&format!("{id}")) },
+            Step::Reschedule { id, delay_ms } => EventsCommand::RescheduleHolder {
+                topic,
+                event: name(&format!("{id}")),
+                due: Due::In(delay_ms),
+            },
             Step::Redrive { group, seq } => {
-                Command::Redrive { topic, group: group_name(group), letters: vec![seq] }
+                EventsCommand::Redrive { topic, group: group_name(group), letters: vec![seq] }
             }
             Step::Discard { group, seq } => {
-                Command::Discard { topic, group: group_name(group), letters: vec![seq] }
+                EventsCommand::Discard { topic, group: group_name(group), letters: vec![seq] }
             }
-            Step::Retain { below } => Command::Retain { topic, age: None, bytes: None, below: Some(below) },
+            Step::Retain { below } => {
+                EventsCommand::Retain { topic, age: None, bytes: None, below: Some(below) }
+            }
             Step::Recur => {
                 let (schedule, rule) = ("s".to_string(), Rule::Every { ms: 100 });
-                Command::Recur { topic, schedule, rule, event: event("", "k0", Due::In(0)) }
+                EventsCommand::Recur { topic, schedule, rule, event: event("", "k0", Due::In(0)) }
             }
             Step::Occur { count, lies } => {
-                let EventsView::Recurring(rows) = self.state.view(&EventsQuery::Unplanned) else { return };
+                let EventsView::Recurring(rows) = self.state.view(&EventsQuery::AllUnplanned) else { return };
                 let Some(known) = rows.first() else { return };
                 let (revision, schedule) = (known.revision, "s".to_string());
                 let after_ms = known.until_ms + i64::from(lies);
@@ -232,31 +236,31 @@ impl Fixture {
                 };
                 let events = (1..=count).map(occurrence).collect();
                 let until_ms = after_ms + i64::from(count) * 100;
-                Command::Occur { topic, schedule, revision, after_ms, until_ms, events }
+                EventsCommand::Occur { topic, schedule, revision, after_ms, until_ms, events }
             }
-            Step::Pause { pauses } => Command::Pause { topic, schedule: "s".to_string(), pauses },
-            Step::Forget => Command::Forget { topic, schedule: "s".to_string() },
+            Step::Pause { pauses } => EventsCommand::Pause { topic, schedule: "s".to_string(), pauses },
+            Step::Forget => EventsCommand::Forget { topic, schedule: "s".to_string() },
             Step::PauseGroup { group, pauses } => {
-                Command::PauseGroup { topic, group: group_name(group), pauses }
+                EventsCommand::PauseGroup { topic, group: group_name(group), pauses }
             }
-            Step::Seek { group, to } => Command::Seek { topic, group: group_name(group), to },
+            Step::Seek { group, to } => EventsCommand::Seek { topic, group: group_name(group), to },
             Step::AlterGroup { group, attempts_max } => {
                 let change = GroupChange { attempts_max: Some(attempts_max), ..GroupChange::default() };
-                Command::AlterGroup { topic, group: group_name(group), change }
+                EventsCommand::AlterGroup { topic, group: group_name(group), change }
             }
             Step::DeleteGroup { group, force } => {
-                Command::DeleteGroup { topic, group: group_name(group), force }
+                EventsCommand::DeleteGroup { topic, group: group_name(group), force }
             }
             Step::Forward { group, grant, settled } => {
                 let place = |(op, seq): (u64, u64)| GrantId { op: Op::new(op), seq };
                 let source = Source { partition: 7, group: format!("{group}") };
                 let event = event(&format!("from {group}, {}", grant.1), "", Due::In(0));
                 let events = vec![Forwarded { grant: place(grant), event }];
-                Command::Forward { topic, source, settled: place(settled), events }
+                EventsCommand::Forward { topic, source, settled: place(settled), events }
             }
             Step::Close => {
                 let id = self.id();
-                Command::Close { topic, id }
+                EventsCommand::Close { topic, id }
             }
             Step::Open { is_paused } => {
                 let anew = TopicConfig { kept_max: 0, ..TopicConfig::default() };
@@ -264,7 +268,7 @@ impl Fixture {
                 let (id, config) = known.map_or((self.id() + 1, anew), |known| {
                     (known.id, TopicConfig { revision: known.config.revision + 1, ..known.config.clone() })
                 });
-                Command::Open { topic, config: TopicConfig { is_paused, ..config }, id }
+                EventsCommand::Open { topic, config: TopicConfig { is_paused, ..config }, id }
             }
             Step::Pass { ms } => return self.pass(ms),
         };

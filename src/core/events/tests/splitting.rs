@@ -7,11 +7,10 @@ use alloc::vec::Vec;
 
 use super::{Command, Fixture, event, name, options};
 use crate::events::{
-    Due, EventsAnswer, ExtendedAnswer, ExtendedCommand, FateQuery, FateView, Forwarded, GrantId,
-    InheritedGroup, KeyHalf, LogCommand, LogId, Mode, Published, Refusal, Source, SplitKey, StagedPart,
-    TopicConfig, snapshot,
+    Due, EventsAnswer, EventsCommand, EventsQuery, EventsView, Forwarded, GrantId, InheritedGroup, KeyHalf,
+    LogId, Mode, Published, Refusal, Source, SplitKey, StagedPart, TopicConfig, snapshot,
 };
-use crate::model::PublishOutcome;
+use crate::model::Published;
 use crate::types::{Nanos, Op};
 
 const HALF: KeyHalf = KeyHalf { bit: 0, moves_keys: false };
@@ -33,8 +32,8 @@ fn ids<const N: usize>(are_moved: bool) -> [String; N] {
 
 fn fence(parent: &mut Fixture, half: KeyHalf) {
     assert_eq!(
-        parent.extended(ExtendedCommand::Fence { topic: "t".to_string(), id: 1, half }),
-        Ok(ExtendedAnswer::Fenced)
+        parent.extended(EventsCommand::Fence { topic: "t".to_string(), id: 1, half }),
+        Ok(EventsAnswer::Fenced)
     );
     assert!(snapshot::resumes_anywhere(&parent.state));
     assert_eq!(parent.restored(), parent.state);
@@ -57,15 +56,15 @@ fn a_replacement_of_a_moved_key_does_not_pass_its_staged_id() {
     let log = LogId { topic: "t".to_string(), id: 1 };
     let parts = vec![StagedPart { log, events: vec![event(&id, "", LATER)], acks: Vec::new() }];
     let moment = parent.moment();
-    let stage = LogCommand::Stage { transaction: Some(7), parts };
+    let stage = EventsCommand::Stage { transaction: Some(7), parts };
     parent.state.execute_log(stage, &Default::default(), 0, moment).unwrap();
     fence(&mut parent, HALF);
     let replace =
-        ExtendedCommand::Replace { topic: "t".to_string(), event: event(&id, "", LATER), rearms: false };
-    let Ok(ExtendedAnswer::Replaced { published, .. }) = parent.extended(replace) else {
+        EventsCommand::Replace { topic: "t".to_string(), event: event(&id, "", LATER), rearms: false };
+    let Ok(EventsAnswer::Replaced { published, .. }) = parent.extended(replace) else {
         panic!("another answer")
     };
-    assert_eq!(published, Published::Refused(Refusal::ID_IS_STAGED));
+    assert_eq!(published, Published::Refused(Refusal::IdInTransaction));
 }
 
 #[test]
@@ -85,8 +84,8 @@ fn a_parent_holds_moved_ids_until_its_last_old_event_is_forgotten() {
     let holds_after = |parent: &mut Fixture, id| {
         parent.pass(2000);
         parent.publish(id, "", LATER);
-        let query = FateQuery::MayKnow { topic: "t".to_string(), source: None, events: Vec::new() };
-        matches!(parent.state.fates(&query), FateView::MayKnow { holds_moved_ids: true, .. })
+        let query = EventsQuery::MayKnow { topic: "t".to_string(), source: None, events: Vec::new() };
+        matches!(parent.state.fates(&query), EventsView::MayKnow { holds_moved_ids: true, .. })
     };
     assert!(holds_after(&mut parent, &staying[0]), "the event is still scheduled");
     parent.ask(Command::Cancel { topic: "t".to_string(), event: name(&old) }).expect("it is scheduled");
@@ -101,9 +100,9 @@ fn a_replacement_stays_with_the_event_that_it_replaces() {
     fence(&mut parent, HALF);
     let mut replace = |id| {
         let command =
-            ExtendedCommand::Replace { topic: "t".to_string(), event: event(id, "", LATER), rearms: false };
+            EventsCommand::Replace { topic: "t".to_string(), event: event(id, "", LATER), rearms: false };
         match parent.extended(command) {
-            Ok(ExtendedAnswer::Replaced { published, cancelled }) => (published.is_moved(), cancelled),
+            Ok(EventsAnswer::Replaced { published, cancelled }) => (published.is_moved(), cancelled),
             other => panic!("{other:?}"),
         }
     };
@@ -124,7 +123,7 @@ fn a_forward_that_arrived_before_the_fence_does_not_move() {
     assert_eq!(parent.ask(forward(&old, 0)), Ok(EventsAnswer::Forwarded(vec![None])));
     assert_eq!(
         parent.ask(forward(&new, 1)),
-        Ok(EventsAnswer::Forwarded(vec![Some(PublishOutcome::KeyMoved.into())]))
+        Ok(EventsAnswer::Forwarded(vec![Some(Published::KeyMoved.into())]))
     );
 }
 
@@ -135,11 +134,11 @@ fn a_delayed_inheritance_does_not_pause_a_resumed_group() {
     let group = "g".to_string();
     let groups =
         vec![InheritedGroup { name: group.clone(), options: options(Mode::Shared), is_paused: true }];
-    let inherit = ExtendedCommand::Inherit { topic: topic.clone(), id: 1, groups };
-    assert_eq!(child.extended(inherit.clone()), Ok(ExtendedAnswer::Inherited(true)));
+    let inherit = EventsCommand::Inherit { topic: topic.clone(), id: 1, groups };
+    assert_eq!(child.extended(inherit.clone()), Ok(EventsAnswer::Inherited(true)));
     child.publish("a", "", Due::In(0));
     assert_eq!(child.claim("g", 1, 1), []);
     child.ask(Command::PauseGroup { topic, group, pauses: false }).expect("the group exists");
-    assert_eq!(child.extended(inherit), Ok(ExtendedAnswer::Inherited(false)));
+    assert_eq!(child.extended(inherit), Ok(EventsAnswer::Inherited(false)));
     assert_eq!(child.claim("g", 1, 1), [(0, 1)]);
 }

@@ -8,9 +8,9 @@ use super::jobs::{TAGGED, fields};
 use super::{Fixture, event, nack, options};
 use crate::codec;
 use crate::events::{
-    AttemptReport, DeclaredTask, Disposition, Due, EventsAnswer, EventsCommand, ExtendedAnswer,
-    ExtendedCommand, GroupLimits, JobCommand, JobOptions, JobQuery, JobView, MemberId, Mode, NamedLimit,
-    NewEvent, RESULT_BYTES_MAX, Rate, Settlement, Step, TASK_KEY,
+    AttemptReport, DeclaredTask, Disposition, Due, EventsAnswer, EventsCommand, EventsQuery, EventsView,
+    GroupLimits, JobOptions, MemberId, Mode, NamedLimit, NewEvent, RESULT_BYTES_MAX, Rate, Settlement, Step,
+    TASK_KEY,
 };
 use crate::types::Nanos;
 
@@ -68,7 +68,7 @@ fn the_results_of_parts_outlast_their_events_while_the_final_step_waits() {
             continue;
         }
         let granted = fixture.deliveries("g", 1)[0].grant.op;
-        let settle = ExtendedCommand::Settle {
+        let settle = EventsCommand::Settle {
             topic: "t".to_string(),
             group: "g".to_string(),
             member: MemberId(1),
@@ -81,9 +81,10 @@ fn the_results_of_parts_outlast_their_events_while_the_final_step_waits() {
         };
         let report =
             AttemptReport { result: Some(vec![7; RESULT_BYTES_MAX].into()), ..AttemptReport::default() };
-        let _: ExtendedAnswer = fixture.run_body(&TAGGED.encode_with_reports(settle, vec![report]));
+        let _: EventsAnswer = fixture.run_body(&TAGGED.encode_with_reports(settle, vec![report]));
     }
-    let JobView::Outcome(outcome) = fixture.job_view(JobQuery::Outcome { topic: "t".to_string(), offset: 0 })
+    let EventsView::Outcome(outcome) =
+        fixture.job_view(EventsQuery::Outcome { topic: "t".to_string(), offset: 0 })
     else {
         panic!("another answer")
     };
@@ -130,7 +131,7 @@ fn a_declared_priority_and_flow_hold_for_calls_without_their_own() {
     let mut fixture = Fixture::for_jobs(options(Mode::Shared));
     let tasks =
         vec![DeclaredTask { name: "urgent".to_string(), priority: Some(1), flow: "shared".to_string() }];
-    fixture.job_command(JobCommand::Declare { group: "g".to_string(), tasks });
+    fixture.job_command(EventsCommand::DeclareTasks { group: "g".to_string(), tasks });
     fixture.limit(GroupLimits { flow_concurrency: Some(1), ..GroupLimits::default() });
     fixture.assert_survives_a_snapshot();
     let own = JobOptions { priority: Some(3), flow: "own".to_string(), ..JobOptions::default() };
@@ -146,7 +147,8 @@ fn a_group_counts_the_runs_of_each_task() {
     fixture.pass(50);
     fixture.end_attempt(0, 1, Disposition::Ack);
     fixture.end_attempt(1, 1, nack());
-    let JobView::Workloads(workloads) = fixture.job_view(JobQuery::Workloads(vec!["t".to_string()])) else {
+    let EventsView::Workloads(workloads) = fixture.job_view(EventsQuery::Workloads(vec!["t".to_string()]))
+    else {
         panic!("another answer")
     };
     let [(name, runs)] = &workloads[0].tasks[..] else { panic!("{workloads:?}") };

@@ -7,20 +7,17 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::events::api::command::EventsCommand;
+use crate::events::format::Content;
 use crate::events::agenda::Alarm;
-use crate::events::api::command::{
-    Disposition, EventsCommand, GrantId, GroupOptions, Holder, Settlement, Start,
-};
-use crate::events::api::job_calls::{EventPlace, JobCommand};
-use crate::events::api::log_command::LogCommand;
+use crate::events::api::job_values::{EventPlace, };
+use crate::events::api::values::{Disposition, GrantId, GroupOptions, Holder, Settlement, Start};
 use crate::events::backlog::Stage;
 use crate::events::backlog::cold::PAGE_EVENTS;
 use crate::events::bounds::Bounds;
-use crate::events::fates::ExtendedCommand;
 use crate::events::group::{Endings, Group, SORTED_MAX};
 use crate::events::job_state::Lanes;
 use crate::events::log_state::Owner;
-use crate::events::model::Command;
 use crate::events::partition::Partition;
 use crate::events::partition::jobs::SCANNED_MAX;
 use crate::events::partition::retention::EVENTS_AT_ONCE;
@@ -114,17 +111,17 @@ impl<'a> BacklogUses<'a> {
     }
 
     /// `has_jobs` tells whether the command's events have options.
-    pub(super) fn add_command(&mut self, command: &mut Command<'_>, has_jobs: bool) {
+    pub(super) fn add_command(&mut self, content: &mut Content<'_>, has_jobs: bool) {
         let state = self.state;
-        match &*command {
-            Command::Log(LogCommand::Stage { parts, .. }) => {
+        match &*content {
+            Content::Other(EventsCommand::Stage { parts, .. }) => {
                 for part in parts {
                     let Some(effect) = self.effect_on(state.partition_of(&part.log.topic)) else { continue };
                     effect.finish_others(u64_of(part.acks.len()));
                     effect.may_add_lanes |= has_jobs;
                 }
             }
-            Command::Log(LogCommand::Resolve { decisions, .. }) => {
+            Content::Other(EventsCommand::Resolve { decisions, .. }) => {
                 for &(transaction, commits) in decisions {
                     let numbers = state.transactions.partitions(transaction);
                     for partition in numbers.filter_map(|number| state.partitions.get(number)) {
@@ -137,10 +134,12 @@ impl<'a> BacklogUses<'a> {
                 }
             }
             _ => {
-                let partition = command.partition_name().and_then(|topic| state.partition_of(topic));
+                let partition = content.partition().and_then(|topic| state.partition_of(topic));
                 if let Some((effect, partition)) = self.effect_on(partition).zip(partition) {
                     effect.may_add_lanes |= has_jobs;
-                    effect.add(partition, command);
+                    if let Content::Other(command) = content {
+                        effect.add(partition, command);
+                    }
                 }
             }
         }
@@ -242,18 +241,7 @@ impl BacklogUse {
         self.has_other_endings |= count > 0;
     }
 
-    fn add(&mut self, partition: &Partition, command: &Command<'_>) {
-        match command {
-            Command::Publish(publish) => {
-                self.may_add_lanes |= publish.events.iter().any(|event| event.job.options.is_some());
-            }
-            Command::Base(command) => self.add_base(partition, command),
-            Command::Extended(command) => self.add_extended(command),
-            Command::Log(command) => self.add_log(command),
-        }
-    }
-
-    fn add_base(&mut self, partition: &Partition, command: &EventsCommand) {
+    fn add(&mut self, partition: &Partition, command: &EventsCommand) {
         match command {
             EventsCommand::Attach { group, options, credits: count, .. }
             | EventsCommand::Claim { group, options, count, .. } => self.join(group, options, *count),
@@ -286,84 +274,64 @@ impl BacklogUse {
             EventsCommand::Seek { group, to, .. } => self.retired.push((group.clone(), Some(*to))),
             EventsCommand::DeleteGroup { group, .. } => self.retired.push((group.clone(), None)),
             EventsCommand::Open { .. } | EventsCommand::PauseGroup { .. } => self.is_unpredictable = true,
-            EventsCommand::Close { .. }
-            | EventsCommand::Publish { .. }
-            | EventsCommand::Forward { .. }
-            | EventsCommand::Remember { .. }
-            | EventsCommand::Cancel { .. }
-            | EventsCommand::Reschedule { .. }
-            | EventsCommand::Recur { .. }
-            | EventsCommand::Occur { .. }
-            | EventsCommand::Pause { .. }
-            | EventsCommand::Forget { .. }
-            | EventsCommand::AlterGroup { .. } => {}
-        }
-    }
-
-    fn add_extended(&mut self, command: &ExtendedCommand) {
-        match command {
-            ExtendedCommand::Settle { settlements, .. } => {
-                settlements.iter().for_each(|(settlement, _)| self.settle(settlement))
-            }
-            ExtendedCommand::Restore { events, .. } => self.finish_others(u64_of(events.len())),
-            ExtendedCommand::Inherit { groups, .. } => {
+            EventsCommand::Inherit { groups, .. } => {
                 groups.iter().for_each(|group| self.join(&group.name, &group.options, 0));
             }
-            ExtendedCommand::Job { command, .. } => self.add_job(command),
-            ExtendedCommand::Cancel { .. }
-            | ExtendedCommand::Reschedule { .. }
-            | ExtendedCommand::Replace { .. }
-            | ExtendedCommand::Recur { .. }
-            | ExtendedCommand::Remember { .. }
-            | ExtendedCommand::Fence { .. }
-            | ExtendedCommand::Declare(_)
-            | ExtendedCommand::History(_)
-            | ExtendedCommand::NoteStale { .. } => {}
-        }
-    }
-
-    fn add_job(&mut self, command: &JobCommand) {
-        match command {
-            JobCommand::CancelNamed(_) => self.finish_others(EVENTS_OF_A_NAME),
-            JobCommand::CancelAt(places) => {
+            EventsCommand::CancelUnfinished { .. } => self.finish_others(EVENTS_OF_A_NAME),
+            EventsCommand::CancelAt { places, .. } => {
                 self.finish_others(u64_of(places.len()));
                 self.seqs.extend(places.iter().filter_map(|place| match *place {
                     EventPlace::Ready(seq) => Some(seq),
                     EventPlace::Scheduled { .. } => None,
                 }));
             }
-            JobCommand::Limit { .. } | JobCommand::Move { .. } | JobCommand::Declare { .. } => {
+            EventsCommand::Limit { .. }
+            | EventsCommand::MovePortions { .. }
+            | EventsCommand::DeclareTasks { .. } => {
                 self.may_add_lanes = true;
                 self.has_other_endings = true;
             }
-            JobCommand::Reserve { group, offsets, .. } => {
+            EventsCommand::Reserve { group, offsets, .. } => {
                 self.has_other_endings = true;
                 self.searched.extend(offsets.iter().max().map(|offset| (group.clone(), *offset)));
             }
-            JobCommand::NoticePause { .. }
-            | JobCommand::Noticed(_)
-            | JobCommand::RestoreNotices(_)
-            | JobCommand::RestoreResults(_) => {}
-        }
-    }
-
-    fn add_log(&mut self, command: &LogCommand) {
-        match command {
-            LogCommand::Compact { superseded, tombstones, .. } => {
+            EventsCommand::Compact { superseded, tombstones, .. } => {
                 self.compacts = true;
                 self.seqs.extend(superseded.iter().chain(tombstones));
                 self.finish_others(u64_of(superseded.len() + tombstones.len()));
             }
-            LogCommand::Restore { events, .. } => self.finish_others(u64_of(events.len())),
-            LogCommand::Truncate { .. } | LogCommand::Hold { .. } => self.is_unpredictable = true,
-            LogCommand::Append { .. }
-            | LogCommand::Stage { .. }
-            | LogCommand::Seal(_)
-            | LogCommand::Resolve { .. }
-            | LogCommand::Cleaned { .. }
-            | LogCommand::RestoreSavings { .. }
-            | LogCommand::BoundLostTopics { .. }
-            | LogCommand::Readmit { .. } => {}
+            EventsCommand::RestoreLog { events, .. } => self.finish_others(u64_of(events.len())),
+            EventsCommand::Truncate { .. } | EventsCommand::Hold { .. } => self.is_unpredictable = true,
+            EventsCommand::Close { .. }
+            | EventsCommand::Fence { .. }
+            | EventsCommand::BoundLostTopics { .. }
+            | EventsCommand::Publish { .. }
+            | EventsCommand::Forward { .. }
+            | EventsCommand::Replace { .. }
+            | EventsCommand::Cancel { .. }
+            | EventsCommand::CancelHolder { .. }
+            | EventsCommand::Reschedule { .. }
+            | EventsCommand::RescheduleHolder { .. }
+            | EventsCommand::Declare(_)
+            | EventsCommand::Recur { .. }
+            | EventsCommand::Occur { .. }
+            | EventsCommand::Pause { .. }
+            | EventsCommand::Forget { .. }
+            | EventsCommand::AlterGroup { .. }
+            | EventsCommand::NoteStale { .. }
+            | EventsCommand::NoticePause { .. }
+            | EventsCommand::Noticed { .. }
+            | EventsCommand::Append { .. }
+            | EventsCommand::Stage { .. }
+            | EventsCommand::Seal(_)
+            | EventsCommand::Resolve { .. }
+            | EventsCommand::Cleaned { .. }
+            | EventsCommand::Readmit { .. }
+            | EventsCommand::History(_)
+            | EventsCommand::Remember { .. }
+            | EventsCommand::RestoreSavings { .. }
+            | EventsCommand::RestoreNotices { .. }
+            | EventsCommand::RestoreResults { .. } => {}
         }
     }
 

@@ -4,19 +4,19 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use super::backlogs::BacklogUses;
-use crate::events::api::command::{EventsCommand, Holder, NewEvent};
-use crate::events::api::job_calls::{EventPlace, JobCommand};
-use crate::events::api::log_command::LogCommand;
-use crate::events::fates::ExtendedCommand;
+use crate::events::api::command::EventsCommand;
+use crate::events::format::{Content, Body};
+use crate::events::api::job_values::{EventPlace, };
+use crate::events::api::values::{Holder, NewEvent};
 use crate::events::ids::Sweep;
 use crate::events::in_place::EventInPlace;
-use crate::events::model::Command;
 use crate::events::name::{EventName, NameHash};
 use crate::events::partition::cold::{FINISHED, SCHEDULED, finished_key};
 use crate::events::partition::{IDS_FORGOTTEN_AT_ONCE, Partition};
 use crate::events::schedule::Slot;
 use crate::events::{ALARMS_MAX, EventsState, OCCURRENCES_MAX};
 use crate::kernel::runs::{Needs, Upcoming};
+use crate::model::PartitionName;
 use crate::types::{Timestamp, u64_of, usize_of};
 
 struct Declaration<'a> {
@@ -108,46 +108,47 @@ impl Partition {
 
 impl<'a> Declaration<'a> {
     fn add_command(&mut self, body: &[u8]) {
-        let Ok((mut command, envelope)) = Command::decode_with_envelope(body) else { return };
-        self.backlogs.add_command(&mut command, envelope.events.0.iter().any(|row| row.fields.job.is_some()));
-        if let Some(topic) = command.partition_name() {
+        let Ok(Body { mut content, fields, .. }) = Body::decode(body) else { return };
+        self.backlogs.add_command(&mut content, fields.0.iter().any(|row| row.fields.job.is_some()));
+        if let Some(topic) = content.partition() {
             self.id_table(topic);
-            envelope.changes.iter().for_each(|change| self.add_change(topic, &change.event));
         }
-        match command {
-            Command::Publish(publish) if envelope.hashes.is_empty() => {
+        match content {
+            Content::Publish(publish) if publish.hashes.is_empty() => {
                 self.add_names(&publish.topic, publish.events.iter().map(EventInPlace::name));
             }
-            Command::Publish(publish) => {
-                self.add_names(&publish.topic, envelope.hashes.iter().map(|hashes| hashes.name))
+            Content::Publish(publish) => {
+                self.add_names(&publish.topic, publish.hashes.iter().map(|hashes| hashes.name))
             }
-            Command::Base(command) => self.add_base(&command),
-            Command::Extended(command) => self.add_extended(&command),
-            Command::Log(command) => self.add_log(&command),
+            Content::Other(command) => self.add_other(&command),
         }
     }
 
-    fn add_base(&mut self, command: &EventsCommand) {
+    fn add_other(&mut self, command: &EventsCommand) {
         match command {
+            EventsCommand::Open { topic, .. } => _ = self.unpredictable(topic),
             EventsCommand::Publish { topic, events } => self.add_events(topic, events.iter()),
             EventsCommand::Forward { topic, events, .. } => {
                 self.add_events(topic, events.iter().map(|row| &row.event))
             }
-            EventsCommand::Restore { topic, events } => {
-                self.add_events(topic, events.iter().map(|row| &row.event))
+            EventsCommand::Replace { topic, event, .. } => {
+                self.unpredictable(topic);
+                self.add_events(topic, core::iter::once(event));
             }
-            EventsCommand::Remember { topic, names } => {
-                self.add_names(topic, names.iter().map(|past| past.name))
-            }
-            EventsCommand::Cancel { topic, event } | EventsCommand::Reschedule { topic, event, .. } => {
-                self.add_change(topic, event);
-            }
-            EventsCommand::Carry { topic, events, .. } => {
-                let slots = events.iter().filter_map(|carried| match carried.holder {
-                    Holder::Scheduled { due_ms, offset } => Some(Slot { due_ms, offset }),
-                    Holder::Recurring { .. } | Holder::Ready { .. } => None,
+            EventsCommand::Cancel { topic, event }
+            | EventsCommand::CancelHolder { topic, event }
+            | EventsCommand::CancelUnfinished { topic, event }
+            | EventsCommand::Reschedule { topic, event, .. }
+            | EventsCommand::RescheduleHolder { topic, event, .. } => self.add_change(topic, event),
+            EventsCommand::CancelAt { topic, places } => {
+                let slots = places.iter().filter_map(|place| match *place {
+                    EventPlace::Scheduled { due_ms, offset } => Some(Slot { due_ms, offset }),
+                    EventPlace::Ready(_) => None,
                 });
                 self.add_slots(topic, slots);
+            }
+            EventsCommand::Declare(declaration) => {
+                self.add_schedule(&declaration.topic, &declaration.schedule)
             }
             EventsCommand::Occur { topic, schedule, events, .. } => {
                 self.add_schedule(topic, schedule);
@@ -159,83 +160,17 @@ impl<'a> Declaration<'a> {
             EventsCommand::Recur { topic, schedule, .. }
             | EventsCommand::Pause { topic, schedule, .. }
             | EventsCommand::Forget { topic, schedule } => self.add_schedule(topic, schedule),
-            EventsCommand::Open { topic, .. } => _ = self.unpredictable(topic),
-            EventsCommand::Close { .. }
-            | EventsCommand::MakeGroup { .. }
-            | EventsCommand::Attach { .. }
-            | EventsCommand::Claim { .. }
-            | EventsCommand::Settle { .. }
-            | EventsCommand::Detach { .. }
-            | EventsCommand::Redrive { .. }
-            | EventsCommand::Retain { .. }
-            | EventsCommand::PauseGroup { .. }
-            | EventsCommand::Seek { .. }
-            | EventsCommand::AlterGroup { .. }
-            | EventsCommand::DeleteGroup { .. }
-            | EventsCommand::Discard { .. } => {}
-        }
-    }
-
-    fn add_extended(&mut self, command: &ExtendedCommand) {
-        match command {
-            ExtendedCommand::Cancel { topic, event }
-            | ExtendedCommand::Reschedule { topic, event, .. }
-            | ExtendedCommand::Job { topic, command: JobCommand::CancelNamed(event) } => {
-                self.add_change(topic, event)
-            }
-            ExtendedCommand::Replace { topic, event, .. } => {
-                self.unpredictable(topic);
-                self.add_events(topic, core::iter::once(event));
-            }
-            ExtendedCommand::Recur { topic, schedule, .. } => self.add_schedule(topic, schedule),
-            ExtendedCommand::Declare(declaration) => {
-                self.add_schedule(&declaration.topic, &declaration.schedule)
-            }
-            ExtendedCommand::Restore { topic, events } => {
-                self.add_events(topic, events.iter().map(|(row, _)| &row.event))
-            }
-            ExtendedCommand::Remember { topic, names } => {
-                self.add_names(topic, names.iter().map(|(past, _)| past.name))
-            }
-            ExtendedCommand::Job { topic, command: JobCommand::CancelAt(places) } => {
-                let slots = places.iter().filter_map(|place| match *place {
-                    EventPlace::Scheduled { due_ms, offset } => Some(Slot { due_ms, offset }),
-                    EventPlace::Ready(_) => None,
-                });
-                self.add_slots(topic, slots);
-            }
-            ExtendedCommand::Job {
-                command:
-                    JobCommand::Limit { .. }
-                    | JobCommand::Move { .. }
-                    | JobCommand::Declare { .. }
-                    | JobCommand::NoticePause { .. }
-                    | JobCommand::Noticed(_)
-                    | JobCommand::RestoreNotices(_)
-                    | JobCommand::RestoreResults(_)
-                    | JobCommand::Reserve { .. },
-                ..
-            }
-            | ExtendedCommand::Settle { .. }
-            | ExtendedCommand::NoteStale { .. }
-            | ExtendedCommand::History(_)
-            | ExtendedCommand::Inherit { .. }
-            | ExtendedCommand::Fence { .. } => {}
-        }
-    }
-
-    fn add_log(&mut self, command: &LogCommand) {
-        match command {
-            LogCommand::Append { log, batches, .. } => {
+            EventsCommand::Append { log, batches, changes, .. } => {
+                changes.iter().for_each(|change| self.add_change(&log.topic, &change.event));
                 // A mark without an id counts for the forgetting too.
                 let marks = batches.iter().flat_map(|batch| &batch.marked);
                 let ids = marks.map(|mark| mark.message_id.as_deref().unwrap_or_default());
                 self.add_names(&log.topic, ids.map(|id| NameHash::new("", id)));
             }
-            LogCommand::Stage { parts, .. } => {
+            EventsCommand::Stage { parts, .. } => {
                 parts.iter().for_each(|part| self.add_events(&part.log.topic, part.events.iter()));
             }
-            LogCommand::Resolve { decisions, .. } => {
+            EventsCommand::Resolve { decisions, .. } => {
                 let state = self.state;
                 for (transaction, _) in decisions.iter().filter(|(_, commits)| *commits) {
                     let numbers = state.transactions.partitions(*transaction);
@@ -245,26 +180,64 @@ impl<'a> Declaration<'a> {
                     }
                 }
             }
-            LogCommand::Restore { log, events, .. } => {
+            EventsCommand::RestoreLog { log, events, .. } => {
                 self.add_events(&log.topic, events.iter().map(|row| &row.restored.event));
             }
-            LogCommand::Seal(_)
-            | LogCommand::Truncate { .. }
-            | LogCommand::Compact { .. }
-            | LogCommand::Cleaned { .. }
-            | LogCommand::Hold { .. }
-            | LogCommand::RestoreSavings { .. }
-            | LogCommand::BoundLostTopics { .. }
-            | LogCommand::Readmit { .. } => {}
+            EventsCommand::Carry { topic, events, .. } => {
+                let slots = events.iter().filter_map(|carried| match carried.holder {
+                    Holder::Scheduled { due_ms, offset } => Some(Slot { due_ms, offset }),
+                    Holder::Recurring { .. } | Holder::Ready { .. } => None,
+                });
+                self.add_slots(topic, slots);
+            }
+            EventsCommand::Restore { topic, events } => {
+                self.add_events(topic, events.iter().map(|(row, _)| &row.event))
+            }
+            EventsCommand::Remember { topic, names } => {
+                self.add_names(topic, names.iter().map(|(past, _)| past.name))
+            }
+            EventsCommand::Close { .. }
+            | EventsCommand::Inherit { .. }
+            | EventsCommand::Fence { .. }
+            | EventsCommand::BoundLostTopics { .. }
+            | EventsCommand::MakeGroup { .. }
+            | EventsCommand::AlterGroup { .. }
+            | EventsCommand::PauseGroup { .. }
+            | EventsCommand::Seek { .. }
+            | EventsCommand::DeleteGroup { .. }
+            | EventsCommand::Limit { .. }
+            | EventsCommand::MovePortions { .. }
+            | EventsCommand::DeclareTasks { .. }
+            | EventsCommand::Attach { .. }
+            | EventsCommand::Claim { .. }
+            | EventsCommand::Settle { .. }
+            | EventsCommand::Detach { .. }
+            | EventsCommand::NoteStale { .. }
+            | EventsCommand::Redrive { .. }
+            | EventsCommand::Discard { .. }
+            | EventsCommand::NoticePause { .. }
+            | EventsCommand::Noticed { .. }
+            | EventsCommand::Seal(_)
+            | EventsCommand::Truncate { .. }
+            | EventsCommand::Compact { .. }
+            | EventsCommand::Cleaned { .. }
+            | EventsCommand::Hold { .. }
+            | EventsCommand::Readmit { .. }
+            | EventsCommand::Retain { .. }
+            | EventsCommand::History(_)
+            | EventsCommand::RestoreSavings { .. }
+            | EventsCommand::RestoreNotices { .. }
+            | EventsCommand::RestoreResults { .. }
+            | EventsCommand::Reserve { .. } => {}
         }
     }
 
-    fn add_events<'b>(&mut self, topic: &str, events: impl Iterator<Item = &'b NewEvent>) {
+    fn add_events<'b>(&mut self, topic: &PartitionName, events: impl Iterator<Item = &'b NewEvent>) {
         self.add_names(topic, events.map(|event| NameHash::of(&event.name)));
     }
 
     /// Adds names that the entry may give to new events.
-    fn add_names(&mut self, topic: &str, names: impl Iterator<Item = NameHash>) {
+    fn add_names(&mut self, topic: &PartitionName, names: impl Iterator<Item = NameHash>) {
         let Some(partition) = self.state.cold_partition(topic) else { return };
         let id_table = self.id_tables.entry(partition.number).or_default();
         for name in names {
@@ -273,33 +246,33 @@ impl<'a> Declaration<'a> {
         }
     }
 
-    fn add_change(&mut self, topic: &str, event: &EventName) {
+    fn add_change(&mut self, topic: &PartitionName, event: &EventName) {
         if let Some(partition) = self.unpredictable(topic) {
             partition.declare_name(NameHash::of(event), self.needs);
         }
     }
 
-    fn add_slots(&mut self, topic: &str, slots: impl Iterator<Item = Slot>) {
+    fn add_slots(&mut self, topic: &PartitionName, slots: impl Iterator<Item = Slot>) {
         if let Some(partition) = self.unpredictable(topic) {
             slots.for_each(|slot| partition.declare_slot(slot, self.needs));
         }
     }
 
     /// Adds the planned occurrences of a recurring schedule.
-    fn add_schedule(&mut self, topic: &str, name: &str) {
+    fn add_schedule(&mut self, topic: &PartitionName, name: &str) {
         let Some(partition) = self.unpredictable(topic) else { return };
         for occurrence in partition.recurring.named(name).into_iter().flat_map(|schedule| &schedule.planned) {
             partition.declare_name(NameHash::of(occurrence), self.needs);
         }
     }
 
-    fn unpredictable(&mut self, topic: &str) -> Option<&'a Partition> {
+    fn unpredictable(&mut self, topic: &PartitionName) -> Option<&'a Partition> {
         let (partition, id_table) = self.id_table(topic)?;
         id_table.is_unpredictable = true;
         Some(partition)
     }
 
-    fn id_table(&mut self, topic: &str) -> Option<(&'a Partition, &mut IdTableUse)> {
+    fn id_table(&mut self, topic: &PartitionName) -> Option<(&'a Partition, &mut IdTableUse)> {
         let partition = self.state.cold_partition(topic)?;
         Some((partition, self.id_tables.entry(partition.number).or_default()))
     }

@@ -21,6 +21,7 @@ use super::partition::cold::rows::ROW_EVENTS_MAX;
 use super::partition::cold::{SCHEDULED, key_of, lane_of, name_tag};
 use super::schedule::Slot;
 use crate::kernel::runs::{ColdTable, Needs, Row, RowBatch, RowKey, Tiered};
+use crate::model::PartitionName;
 use crate::types::Timestamp;
 
 impl Tiered for EventsState {
@@ -83,7 +84,7 @@ impl EventsState {
     }
 
     /// Returns the partition of this name, if it has runs.
-    fn cold_partition(&self, topic: &str) -> Option<&Partition> {
+    fn cold_partition(&self, topic: &PartitionName) -> Option<&Partition> {
         self.partition_of(topic).filter(|partition| !partition.cold.table.is_empty())
     }
 }

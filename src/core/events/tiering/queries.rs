@@ -3,24 +3,26 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use crate::events::api::command::Holder;
-use crate::events::api::job_calls::{JobQuery, Notice};
+use crate::events::api::query::EventsQuery;
+use crate::events::api::job_values::{Notice};
 use crate::events::api::log_view::LogRead;
-use crate::events::api::view::{EventsQuery, HeldPlace, KeptFrom};
+use crate::events::api::values::Holder;
+use crate::events::api::view::{HeldPlace, KeptFrom};
 use crate::events::backlog::cold::PAGE_EVENTS;
-use crate::events::fates::{FateQuery, NAMED_EVENTS_MAX};
+use crate::events::fates::{NAMED_EVENTS_MAX};
 use crate::events::name::{EventName, NameHash};
 use crate::events::partition::Partition;
 use crate::events::partition::cold::{FINISHED, SCHEDULED, bare_id_tag, finished_key, key_of};
 use crate::events::partition::compaction::{COLD_PARTITIONS_MAX, COLD_ROWS_MAX};
-use crate::events::query::ROWS_MAX;
+use crate::events::reading::ROWS_MAX;
 use crate::events::schedule::Slot;
 use crate::events::{EventsState, OCCURRENCES_MAX};
 use crate::kernel::runs::Needs;
+use crate::model::PartitionName;
 use crate::types::{Op, u64_of};
 
 impl EventsState {
-    pub(in crate::events) fn declare_for_query(&self, query: &EventsQuery, needs: &mut Needs) {
+    pub(crate) fn declare_for_query(&self, query: &EventsQuery, needs: &mut Needs) {
         match query {
             EventsQuery::Event { topic, event } | EventsQuery::Watch { topic, event, .. } => {
                 self.declare_event(topic, event, needs);
@@ -65,19 +67,7 @@ impl EventsState {
                     partition.declare_seqs(group.dead_seqs(*from).take(ROWS_MAX), needs);
                 }
             }
-            EventsQuery::Topics
-            | EventsQuery::Deliveries { .. }
-            | EventsQuery::Buffered { .. }
-            | EventsQuery::Partition { .. }
-            | EventsQuery::PartitionsAfter(_)
-            | EventsQuery::Recurring { .. }
-            | EventsQuery::Unplanned => {}
-        }
-    }
-
-    pub(crate) fn declare_for_fates(&self, query: &FateQuery, needs: &mut Needs) {
-        match query {
-            FateQuery::Event { topic, event, offset, .. } => {
+            EventsQuery::Fate { topic, event, offset, .. } => {
                 self.declare_event(topic, event, needs);
                 if let Some(partition) = self.cold_partition(topic)
                     && let Some(duplicate) = partition.ids.duplicates.get(NameHash::of(event).tag(), *offset)
@@ -85,26 +75,25 @@ impl EventsState {
                     partition.declare_expired(duplicate, needs);
                 }
             }
-            FateQuery::Named { topic, event } => {
+            EventsQuery::Named { topic, event } => {
                 self.declare_event(topic, event, needs);
                 if let Some(partition) = self.cold_partition(topic) {
                     let id = NameHash::new("", &event.message_id).tag();
                     needs.tagged(partition.table_id(), bare_id_tag(id), u64_of(NAMED_EVENTS_MAX));
                 }
             }
-            FateQuery::Cancelled { topic, offsets } => {
+            EventsQuery::Cancelled { topic, offsets } => {
                 let Some(partition) = self.cold_partition(topic) else { return };
                 for offset in offsets.iter().filter(|offset| partition.ids.finished_name(**offset).is_none())
                 {
                     needs.row(partition.table_id(), FINISHED, finished_key(*offset));
                 }
             }
-            FateQuery::MayKnow { topic, events, .. } => {
+            EventsQuery::MayKnow { topic, events, .. } => {
                 let Some(partition) = self.cold_partition(topic) else { return };
                 events.iter().for_each(|event| partition.declare_name(event.name, needs));
             }
-            FateQuery::Rows(query) => self.declare_for_query(query, needs),
-            FateQuery::Unplanned { after, count, .. } => {
+            EventsQuery::Unplanned { after, count, .. } => {
                 // Only a strict topic counts the ids whose window has passed.
                 let mut last_number = None;
                 for (number, _) in self.unplanned_page(*after, *count) {
@@ -116,61 +105,64 @@ impl EventsState {
                     last_number = Some(number);
                 }
             }
-            FateQuery::Logs { reads, bytes_max } => self.declare_reads(reads, *bytes_max, needs),
-            FateQuery::Jobs(JobQuery::InWindow { topic, event, .. }) => {
-                self.declare_event(topic, event, needs)
-            }
-            FateQuery::Jobs(JobQuery::Outcome { topic, offset }) => {
+            EventsQuery::Logs { reads, bytes_max } => self.declare_reads(reads, *bytes_max, needs),
+            EventsQuery::InWindow { topic, event, .. } => self.declare_event(topic, event, needs),
+            EventsQuery::Outcome { topic, offset } => {
                 self.cold_partition(topic)
                     .into_iter()
                     .for_each(|partition| partition.declare_notes(*offset, needs));
             }
-            FateQuery::Jobs(JobQuery::Results { topic, offsets }) => {
+            EventsQuery::Results { topic, offsets } => {
                 let Some(partition) = self.cold_partition(topic) else { return };
                 offsets.iter().for_each(|offset| partition.declare_notes(*offset, needs));
             }
-            FateQuery::Jobs(JobQuery::Workloads(topics)) => {
+            EventsQuery::Workloads(topics) => {
                 for partition in topics.iter().filter_map(|topic| self.cold_partition(topic)) {
                     partition.declare_seqs(partition.oldest_waiting(), needs);
                 }
             }
-            FateQuery::Jobs(JobQuery::Notices { after }) => {
+            EventsQuery::Notices { after } => {
                 let Some(partition) = self.partition_with_notices(*after) else { return };
                 declare_failed(partition, &partition.jobs.notices.oldest(), needs);
             }
-            FateQuery::Jobs(JobQuery::NoticesFrom { topic, number }) => {
+            EventsQuery::NoticesFrom { topic, number } => {
                 let Some(partition) = self.partition_of(topic) else { return };
                 declare_failed(partition, &partition.jobs.notices.page_from(*number), needs);
             }
-            FateQuery::Jobs(
-                JobQuery::Limits(_)
-                | JobQuery::Group { .. }
-                | JobQuery::Revoked { .. }
-                | JobQuery::Trail { .. }
-                | JobQuery::Runs { .. }
-                | JobQuery::Untried { .. }
-                | JobQuery::Holdings { .. }
-                | JobQuery::Divided { .. }
-                | JobQuery::StagedAcks { .. },
-            )
-            | FateQuery::IsTracking
-            | FateQuery::Activity { .. }
-            | FateQuery::Schedule { .. }
-            | FateQuery::Schema
-            | FateQuery::SupportedSchema
-            | FateQuery::Schedules { .. }
-            | FateQuery::StaleSettlement { .. }
-            | FateQuery::Arrived { .. }
-            | FateQuery::ForgottenIds
-            | FateQuery::Staged { .. }
-            | FateQuery::InventoryAfter(_)
-            | FateQuery::Holds(_)
-            | FateQuery::Producers(_)
-            | FateQuery::Savings(..)
-            | FateQuery::History
-            | FateQuery::HistoryObject(_)
-            | FateQuery::UnusedObjects(_)
-            | FateQuery::ColdPayloads(_) => {}
+            EventsQuery::Topics
+            | EventsQuery::Deliveries { .. }
+            | EventsQuery::Buffered { .. }
+            | EventsQuery::Partition { .. }
+            | EventsQuery::PartitionsAfter(_)
+            | EventsQuery::Recurring { .. }
+            | EventsQuery::AllUnplanned
+            | EventsQuery::Limits(_)
+            | EventsQuery::GroupJobs { .. }
+            | EventsQuery::Revoked { .. }
+            | EventsQuery::Trail { .. }
+            | EventsQuery::Runs { .. }
+            | EventsQuery::Untried { .. }
+            | EventsQuery::Holdings { .. }
+            | EventsQuery::Divided { .. }
+            | EventsQuery::StagedAcks { .. }
+            | EventsQuery::IsTracking
+            | EventsQuery::Activity { .. }
+            | EventsQuery::Schedule { .. }
+            | EventsQuery::Schema
+            | EventsQuery::SupportedSchema
+            | EventsQuery::Schedules { .. }
+            | EventsQuery::StaleSettlement { .. }
+            | EventsQuery::Arrived { .. }
+            | EventsQuery::ForgottenIds
+            | EventsQuery::Staged { .. }
+            | EventsQuery::InventoryAfter(_)
+            | EventsQuery::Holds(_)
+            | EventsQuery::Producers(_)
+            | EventsQuery::Savings { .. }
+            | EventsQuery::History
+            | EventsQuery::HistoryObject(_)
+            | EventsQuery::UnusedObjects(_)
+            | EventsQuery::ColdPayloads(_) => {}
         }
     }
 
@@ -197,7 +189,7 @@ impl EventsState {
         }
     }
 
-    fn declare_event(&self, topic: &str, event: &EventName, needs: &mut Needs) {
+    fn declare_event(&self, topic: &PartitionName, event: &EventName, needs: &mut Needs) {
         let Some(partition) = self.cold_partition(topic) else { return };
         let name = NameHash::of(event);
         partition.declare_name(name, needs);

@@ -26,7 +26,7 @@ use alloc::vec::Vec;
 
 use super::super::NANOS_PER_MS;
 use crate::codec::{self, wire};
-use crate::events::api::command::Stored;
+use crate::events::api::values::Stored;
 use crate::events::backlog::{Ready, Stage};
 use crate::events::group::DeliveryRow;
 use crate::events::ids::{Fate, Named};

@@ -10,9 +10,8 @@ use crate::events::tests::runs::{TAGGED, ask, body};
 use crate::events::tests::{LEASE, event, nack, name, options};
 use crate::events::{
     Carried, Delivery, Disposition, Due, EventPlace, EventStatus, EventsCommand, EventsQuery, EventsView,
-    Expires, ExtendedCommand, FateQuery, FateView, GrantId, GroupOptions, Holder, JobCommand, KeptFrom,
-    LogCommand, LogId, LogRead, MemberId, Mode, NewEvent, PartitionView, RecordBatch, Settlement, Start,
-    TopicConfig, snapshot,
+    Expires, GrantId, GroupOptions, Holder, KeptFrom, LogId, LogRead, MemberId, Mode, NewEvent,
+    PartitionView, RecordBatch, Settlement, Start, TopicConfig, snapshot,
 };
 use crate::format::fields::LOG_KEPT_MAX;
 use crate::kernel::runs::tests::twins::Twins;
@@ -74,10 +73,9 @@ impl Users {
         let group = ["shared", "shared", "ordered"][usize::try_from(self.draw.below(3)).unwrap()].to_string();
         let mode = if group == "shared" { Mode::Shared } else { Mode::Ordered };
         let options = GroupOptions { start: self.start(), attempts_max: 2, ..options(mode) };
-        let job = |command| {
-            TAGGED.encode(ExtendedCommand::Job { topic: topic.clone(), command }).as_slice().to_vec()
-        };
-        let of_log = |command: LogCommand| TAGGED.encode(command).as_slice().to_vec();
+        let job =
+            |command| TAGGED.encode(EventsCommand::Job { topic: topic.clone(), command }).as_slice().to_vec();
+        let of_log = |command: EventsCommand| TAGGED.encode(command).as_slice().to_vec();
         match self.draw.below(60) {
             0 => self.open(),
             1 => body(EventsCommand::Seek { topic, group, to: self.start() }),
@@ -86,11 +84,11 @@ impl Users {
             4 => body(EventsCommand::Retain { topic, age: None, bytes: None, below: Some(self.seq() / 2) }),
             5 => body(EventsCommand::Redrive { topic, group, letters: (0..=self.published).collect() }),
             6 => body(EventsCommand::Discard { topic, group, letters: vec![self.seq(), self.seq()] }),
-            7 | 8 => job(JobCommand::CancelAt(vec![EventPlace::Ready(self.seq())])),
-            9 | 10 => job(JobCommand::CancelNamed(name(&format!("e{}", self.seq())))),
-            11 => job(JobCommand::Reserve { group, member: MEMBER, offsets: vec![self.seq()] }),
-            12 => of_log(LogCommand::Truncate { log: log(), below: Some(self.seq() / 2) }),
-            13 | 14 => of_log(LogCommand::Compact {
+            7 | 8 => job(EventsCommand::CancelAt { places: vec![EventPlace::Ready(self.seq())] }),
+            9 | 10 => job(EventsCommand::CancelUnfinished { event: name(&format!("e{}", self.seq())) }),
+            11 => job(EventsCommand::Reserve { group, member: MEMBER, offsets: vec![self.seq()] }),
+            12 => of_log(EventsCommand::Truncate { log: log(), below: Some(self.seq() / 2) }),
+            13 | 14 => of_log(EventsCommand::Compact {
                 log: log(),
                 superseded: vec![self.seq(), self.seq()],
                 tombstones: vec![self.seq()],
@@ -135,7 +133,7 @@ impl Users {
 
     fn query(&mut self) {
         let topic = topic();
-        let rows = |query| BuiltinQuery::fates(&FateQuery::Rows(query));
+        let rows = |query| BuiltinQuery::events(&query);
         let query = match self.draw.below(7) {
             0 => rows(EventsQuery::Kept {
                 topic,
@@ -149,7 +147,9 @@ impl Users {
                 BuiltinQuery::Events(EventsQuery::Held { below: Op::new(self.draw.below(2000)), after: None })
             }
             5 => read_from(self.seq()),
-            _ => BuiltinQuery::fates(&FateQuery::Named { topic, event: name(&format!("e{}", self.seq())) }),
+            _ => {
+                BuiltinQuery::events(&EventsQuery::Named { topic, event: name(&format!("e{}", self.seq())) })
+            }
         };
         self.twins.query(&query);
     }
@@ -165,11 +165,11 @@ pub(in crate::events::tests) fn log() -> LogId {
     LogId { topic: topic(), id: 1 }
 }
 
-fn append(count: usize) -> LogCommand {
+fn append(count: usize) -> EventsCommand {
     append_in(None, count)
 }
 
-fn append_in(transaction: Option<u64>, count: usize) -> LogCommand {
+fn append_in(transaction: Option<u64>, count: usize) -> EventsCommand {
     let batch = RecordBatch {
         bytes: Blob::default(),
         producer: None,
@@ -177,12 +177,12 @@ fn append_in(transaction: Option<u64>, count: usize) -> LogCommand {
         records: vec![(0, 10); count],
         marked: Vec::new(),
     };
-    LogCommand::Append { log: log(), transaction, batches: vec![batch] }
+    EventsCommand::Append { log: log(), transaction, batches: vec![batch] }
 }
 
 fn read_from(from: u64) -> BuiltinQuery {
     let read = LogRead { log: log(), from, since_ms: None, bytes_max: 5000 };
-    BuiltinQuery::fates(&FateQuery::Logs { reads: vec![read], bytes_max: 5000 })
+    BuiltinQuery::events(&EventsQuery::Logs { reads: vec![read], bytes_max: 5000 })
 }
 
 pub(in crate::events::tests) fn claim(group: &str, options: GroupOptions, count: u32) -> Vec<u8> {
@@ -397,8 +397,8 @@ fn a_reservation_admits_no_more_than_the_events_between_the_floor_and_its_own() 
     let options = GroupOptions { start: Start::At(10_000), ..options(Mode::Shared) };
     twins.execute(&[body(EventsCommand::MakeGroup { topic: topic(), group: "g".to_string(), options })]);
     twins.build_all();
-    let command = JobCommand::Reserve { group: "g".to_string(), member: MEMBER, offsets: vec![10_500] };
-    twins.execute(&[TAGGED.encode(ExtendedCommand::Job { topic: topic(), command }).as_slice().to_vec()]);
+    let command = EventsCommand::Reserve { group: "g".to_string(), member: MEMBER, offsets: vec![10_500] };
+    twins.execute(&[TAGGED.encode(EventsCommand::Job { topic: topic(), command }).as_slice().to_vec()]);
 
     assert_eq!(open_deliveries(&mut twins, "g")[0].grant.seq, 10_500);
     assert!(hot_rows(&twins) < 5000, "{} rows are in memory", hot_rows(&twins));
@@ -448,7 +448,7 @@ fn the_pages_of_a_log_on_disk_have_each_record_once() {
     let mut from = 0;
     while from < 7008 {
         let view: BuiltinView = twins.query_tiered(&read_from(from));
-        let Some(FateView::Logs(pages)) = view.fates() else { panic!("another answer") };
+        let Some(EventsView::Logs(pages)) = view.events() else { panic!("another answer") };
         seqs.extend(pages[0].runs.iter().flat_map(|run| run.seq..run.seq + u64::from(run.count)));
         assert!(pages[0].next > from);
         from = pages[0].next;
@@ -543,12 +543,12 @@ fn expired_events_and_their_ids_leave_memory_and_keep_their_fates() {
     let mut twins = with_expired_events();
     assert_eq!(hot_rows(&twins), 0);
 
-    let named = BuiltinQuery::fates(&FateQuery::Named { topic: topic(), event: name("e7") });
-    let Some(FateView::Named(found)) = twins.query(&named).fates() else { panic!("another answer") };
+    let named = BuiltinQuery::events(&EventsQuery::Named { topic: topic(), event: name("e7") });
+    let Some(EventsView::Named(found)) = twins.query(&named).events() else { panic!("another answer") };
     assert_eq!(found.events[0].statuses.event, EventStatus::Expired);
     assert!(found.events[0].view.open.is_some(), "the report refers to the retained payload");
     let kept = EventsQuery::Kept { topic: topic(), group: String::new(), from: KeptFrom::Seq(500) };
-    twins.query(&BuiltinQuery::fates(&FateQuery::Rows(kept)));
+    twins.query(&BuiltinQuery::events(&kept));
     twins.assert_equal_states();
 }
 

@@ -6,11 +6,11 @@ use alloc::vec::Vec;
 
 use super::backlog::{MEMBER, claim, hot_rows, open_deliveries, topic, with_cold_backlog};
 use crate::builtin::{Builtin, BuiltinQuery};
-use crate::events::api::job_calls::{EventOutcome, JobQuery, JobView};
+use crate::events::api::job_values::{EventOutcome, EventsQuery, EventsView};
 use crate::events::api::jobs::AttemptReport;
 use crate::events::tests::options;
 use crate::events::tests::runs::TAGGED;
-use crate::events::{Disposition, ExtendedCommand, FateQuery, FateView, Mode, Settlement, TopicConfig};
+use crate::events::{Disposition, EventsCommand, EventsQuery, EventsView, Mode, Settlement, TopicConfig};
 use crate::kernel::runs::bytes_in_runs;
 use crate::kernel::runs::tests::twins::Twins;
 
@@ -25,7 +25,7 @@ fn finish_next(twins: &mut Twins<Builtin>) {
     let grant = open_deliveries(twins, "g")[0].grant;
     let settlement =
         Settlement { seq: grant.seq, attempt: 1, granted: grant.op, disposition: Disposition::Ack };
-    let command = ExtendedCommand::Settle {
+    let command = EventsCommand::Settle {
         topic: topic(),
         group: "g".to_string(),
         member: MEMBER,
@@ -39,9 +39,9 @@ fn finish_next(twins: &mut Twins<Builtin>) {
 }
 
 fn outcome(twins: &mut Twins<Builtin>, offset: u64) -> EventOutcome {
-    let query = FateQuery::Jobs(JobQuery::Outcome { topic: topic(), offset });
-    match twins.query(&BuiltinQuery::fates(&query)).fates() {
-        Some(FateView::Jobs(JobView::Outcome(outcome))) => outcome,
+    let query = EventsQuery::Outcome { topic: topic(), offset };
+    match twins.query(&BuiltinQuery::events(&query)).events() {
+        Some(EventsView::Outcome(outcome)) => outcome,
         other => panic!("{other:?}"),
     }
 }

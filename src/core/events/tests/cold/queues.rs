@@ -13,8 +13,8 @@ use crate::events::tests::runs::{TAGGED, ask, body};
 use crate::events::tests::{LEASE, event, nack, name, options};
 use crate::events::{
     Delivery, Disposition, Due, EventPlace, EventsCommand, EventsQuery, EventsState, EventsView, Expires,
-    ExtendedCommand, FateQuery, FieldTable, GrantId, GroupOptions, JobCommand, JobOptions, Mode, NewEvent,
-    OptionalFields, Start, TopicConfig, snapshot,
+    FieldTable, GrantId, GroupOptions, JobOptions, Mode, NewEvent, OptionalFields, Start, TopicConfig,
+    snapshot,
 };
 use crate::kernel::runs::tests::twins::Twins;
 use crate::types::{Nanos, Prng};
@@ -86,7 +86,7 @@ impl Workers {
             }),
             4 => body(EventsCommand::Discard { topic, group, letters: (0..=self.seq() / 2).collect() }),
             5 => body(EventsCommand::Detach { topic, group, member: MEMBER, begun: GrantId::default() }),
-            6 => job(JobCommand::CancelNamed(name(&format!("e{}", self.seq())))),
+            6 => job(EventsCommand::CancelUnfinished { event: name(&format!("e{}", self.seq())) }),
             7 | 8 => {
                 let late = core::mem::replace(&mut self.kept, open_deliveries(&mut self.twins, "g"));
                 settle("g", &late, &Disposition::Ack)
@@ -101,7 +101,7 @@ impl Workers {
                     lost_leases_max: Some(2),
                     ..GroupLimits::default()
                 };
-                job(JobCommand::Limit {
+                job(EventsCommand::Limit {
                     group,
                     limits,
                     share: Share { position: 0, count: 1 },
@@ -121,8 +121,10 @@ impl Workers {
                 from: self.seq() / 2,
             }),
             1 => BuiltinQuery::Events(EventsQuery::Partition { topic }),
-            2 => BuiltinQuery::fates(&FateQuery::Activity { ignored: Vec::new() }),
-            _ => BuiltinQuery::fates(&FateQuery::Named { topic, event: name(&format!("e{}", self.seq())) }),
+            2 => BuiltinQuery::events(&EventsQuery::Activity { ignored: Vec::new() }),
+            _ => {
+                BuiltinQuery::events(&EventsQuery::Named { topic, event: name(&format!("e{}", self.seq())) })
+            }
         };
         self.twins.query(&query);
     }
@@ -152,8 +154,8 @@ fn publish(numbers: Range<u64>, event_of: impl FnMut(u64) -> (NewEvent, Option<J
     TAGGED.encode_with(EventsCommand::Publish { topic: topic(), events }, fields).as_slice().to_vec()
 }
 
-fn job(command: JobCommand) -> Vec<u8> {
-    TAGGED.encode(ExtendedCommand::Job { topic: topic(), command }).as_slice().to_vec()
+fn job(command: EventsCommand) -> Vec<u8> {
+    TAGGED.encode(EventsCommand::Job { topic: topic(), command }).as_slice().to_vec()
 }
 
 fn attach(group: &str, options: GroupOptions, credits: u32) -> Vec<u8> {
@@ -287,7 +289,9 @@ fn a_key_passes_to_its_next_event_on_disk() {
 
     // A cancel does not name the key, so a wake-up makes the grant.
     twins.may_lag = true;
-    twins.execute(&[job(JobCommand::CancelAt(vec![EventPlace::Ready(5), EventPlace::Ready(6)]))]);
+    twins.execute(&[job(EventsCommand::CancelAt {
+        places: vec![EventPlace::Ready(5), EventPlace::Ready(6)],
+    })]);
     let granted = |twins: &Twins<Builtin>| {
         Vec::from_iter(
             state(twins).partition_of("t").unwrap().groups[&1].in_flight_of(MEMBER, GrantId::default()),

@@ -3,13 +3,13 @@
 use alloc::vec;
 
 use crate::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
-use crate::events::api::log_command::Saving;
+use crate::events::api::log_values::Saving;
 use crate::events::tests::cold::backlog::{claim, hot_rows, log, open_deliveries, topic, with_cold_backlog};
 use crate::events::tests::options;
 use crate::events::tests::runs::TAGGED;
 use crate::events::{
-    EventsQuery, EventsView, FateQuery, KeptFrom, LogCommand, LogRead, Mode, RecordBatch, StablePage,
-    TopicConfig, snapshot,
+    EventsCommand, EventsQuery, EventsView, KeptFrom, LogRead, Mode, RecordBatch, StablePage, TopicConfig,
+    snapshot,
 };
 use crate::format::fields::LOG_KEPT_MAX;
 use crate::kernel::runs::tests::twins::Twins;
@@ -24,7 +24,7 @@ fn new_log(retain_age: Option<Nanos>, retain_bytes: Option<u64>) -> Twins<Builti
     )
 }
 
-fn run(twins: &mut Twins<Builtin>, command: LogCommand) {
+fn run(twins: &mut Twins<Builtin>, command: EventsCommand) {
     twins.execute(&[TAGGED.encode(command).as_slice().to_vec()]);
 }
 
@@ -37,14 +37,14 @@ fn append(twins: &mut Twins<Builtin>, transaction: Option<u64>, count: usize, ti
         records: vec![(0, 10); count],
         marked: vec![],
     };
-    run(twins, LogCommand::Append { log: log(), transaction, batches: vec![batch] });
+    run(twins, EventsCommand::Append { log: log(), transaction, batches: vec![batch] });
 }
 
 fn head(twins: &mut Twins<Builtin>) -> StablePage {
     let reads = vec![LogRead { log: log(), from: 0, since_ms: None, bytes_max: 0 }];
     twins
-        .query(&BuiltinQuery::fates(&FateQuery::Logs { reads, bytes_max: 0 }))
-        .fates()
+        .query(&BuiltinQuery::events(&EventsQuery::Logs { reads, bytes_max: 0 }))
+        .events()
         .unwrap()
         .into_log_pages()
         .unwrap()
@@ -63,7 +63,7 @@ fn an_open_transaction_waits_on_disk_and_its_abort_takes_several_entries() {
     let mut twins = new_log(None, None);
     append(&mut twins, Some(1), 20_000, -1);
     append(&mut twins, Some(2), 1, -1);
-    run(&mut twins, LogCommand::Resolve { decisions: vec![(2, true)], floor: 0 });
+    run(&mut twins, EventsCommand::Resolve { decisions: vec![(2, true)], floor: 0 });
     freeze_and_restart(&mut twins);
     assert_eq!(hot_rows(&twins), 0);
     assert_eq!(head(&mut twins).stable_end, 0);
@@ -77,7 +77,7 @@ fn an_open_transaction_waits_on_disk_and_its_abort_takes_several_entries() {
     twins.execute(&[claim("g", options(Mode::Shared), 5)]);
     assert_eq!(open_deliveries(&mut twins, "g"), []);
 
-    run(&mut twins, LogCommand::Resolve { decisions: vec![(1, false)], floor: 3 });
+    run(&mut twins, EventsCommand::Resolve { decisions: vec![(1, false)], floor: 3 });
     freeze_and_restart(&mut twins);
     (0..3).for_each(|_| twins.pass(1));
     let page = head(&mut twins);
@@ -100,7 +100,7 @@ fn the_limit_of_bytes_counts_batches_as_they_are_stored() {
 fn the_limit_of_bytes_holds_when_the_rest_of_a_restored_saving_goes() {
     let mut twins = new_log(None, Some(500));
     let savings = vec![Saving { page: 0, expanded_bytes: 2000, saved_bytes: 2000 }];
-    run(&mut twins, LogCommand::RestoreSavings { log: log(), savings });
+    run(&mut twins, EventsCommand::RestoreSavings { log: log(), savings });
     append(&mut twins, None, 4000, -1);
     assert_eq!(head(&mut twins).start, 3500);
 }
@@ -117,6 +117,6 @@ fn the_age_of_a_record_counts_from_its_timestamp() {
         twins.pass(minutes * MINUTE_MS);
         assert_eq!(head(&mut twins).start, start);
     }
-    run(&mut twins, LogCommand::Truncate { log: log(), below: Some(30) });
+    run(&mut twins, EventsCommand::Truncate { log: log(), below: Some(30) });
     assert_eq!(head(&mut twins).start, 40);
 }

@@ -6,12 +6,12 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::{Fixture, event, options, settlement};
-use crate::events::api::command::RestoredEvent;
-use crate::events::api::log_command::{HoldChange, PlacedEvent};
+use crate::events::api::log_values::{HoldChange, PlacedEvent};
+use crate::events::api::values::RestoredEvent;
 use crate::events::{
-    AppendError, Disposition, Due, EventsCommand, EventsState, LogAnswer, LogCommand, LogId, LogRead,
-    MarkedRecord, MemberId, Mode, ProducerSequence, Published, RecordBatch, Refusal, StagedAck, StagedPart,
-    TopicConfig, snapshot,
+    AppendError, Disposition, Due, EventsAnswer, EventsCommand, EventsState, LogId, LogRead, MarkedRecord,
+    MemberId, Mode, ProducerSequence, Published, RecordBatch, Refusal, StagedAck, StagedPart, TopicConfig,
+    snapshot,
 };
 use crate::kernel::Cursor;
 use crate::model::{NUMBERS_SKIPPED, Retention};
@@ -46,7 +46,7 @@ fn placed(seq: u64) -> PlacedEvent {
 
 impl Fixture {
     /// Also checks that a snapshot restores the resulting state.
-    fn run(&mut self, command: LogCommand) -> LogAnswer {
+    fn run(&mut self, command: EventsCommand) -> EventsAnswer {
         let moment = self.moment();
         let answer = self.state.execute_log(command, &Default::default(), 0, moment).unwrap();
         let (mut copy, mut from) = (EventsState::default(), Some(Cursor::default()));
@@ -60,8 +60,8 @@ impl Fixture {
     }
 
     fn append(&mut self, transaction: Option<u64>, batch: RecordBatch) -> Result<Option<u64>, AppendError> {
-        let LogAnswer::Appended(mut all) =
-            self.run(LogCommand::Append { log: log(), transaction, batches: vec![batch] })
+        let EventsAnswer::Appended(mut all) =
+            self.run(EventsCommand::Append { log: log(), transaction, batches: vec![batch] })
         else {
             panic!()
         };
@@ -104,8 +104,8 @@ fn a_scheduled_record_far_into_a_batch_keeps_its_location() {
     assert_eq!(fixture.append(None, RecordBatch { marked, ..batch(10_000, None) }), Ok(None));
     assert_eq!(fixture.event("late").open.map(|(_, stored)| (stored.index, stored.item)), Some((0, 9000)));
     assert_eq!(
-        fixture.run(LogCommand::Truncate { log: log(), below: None }),
-        LogAnswer::Truncated(Some(9999))
+        fixture.run(EventsCommand::Truncate { log: log(), below: None }),
+        EventsAnswer::Truncated(Some(9999))
     );
     fixture.pass(100);
     assert_eq!(fixture.bounds(), (9999, 1, 10_000));
@@ -116,14 +116,14 @@ fn staged_work_outlasts_its_member_and_follows_the_decision() {
     for commits in [true, false] {
         let mut fixture = fixture();
         let parts = fixture.transform();
-        fixture.run(LogCommand::Stage { transaction: Some(7), parts });
+        fixture.run(EventsCommand::Stage { transaction: Some(7), parts });
         assert_eq!(fixture.append(Some(7), batch(1, Some((0, 0)))), Ok(None));
-        fixture.run(LogCommand::Resolve { decisions: vec![(8, true)], floor: 7 });
+        fixture.run(EventsCommand::Resolve { decisions: vec![(8, true)], floor: 7 });
         assert!(snapshot::resumes_anywhere(&fixture.state));
-        assert_eq!(fixture.publish("out", "", Due::In(0)), Published::Refused(Refusal::ID_IS_STAGED));
+        assert_eq!(fixture.publish("out", "", Due::In(0)), Published::Refused(Refusal::IdInTransaction));
         fixture.pass(60_000);
         assert!(fixture.attach("g", 2, 5, options(Mode::Shared)).is_empty());
-        fixture.run(LogCommand::Resolve { decisions: vec![(7, commits)], floor: 7 });
+        fixture.run(EventsCommand::Resolve { decisions: vec![(7, commits)], floor: 7 });
         fixture.pass(150);
         assert_eq!(fixture.open("g", 2), if commits { vec![(1, 1), (2, 1)] } else { vec![(0, 2)] });
         assert_eq!(fixture.append(Some(7), batch(1, None)), Err(AppendError::TransactionOver));
@@ -134,7 +134,7 @@ fn staged_work_outlasts_its_member_and_follows_the_decision() {
 fn a_plan_waits_for_a_transaction_that_holds_the_id_of_an_occurrence() {
     let mut fixture = fixture();
     let parts = fixture.transform();
-    fixture.run(LogCommand::Stage { transaction: Some(7), parts });
+    fixture.run(EventsCommand::Stage { transaction: Some(7), parts });
     let moment = fixture.moment();
     let plan = EventsCommand::Occur {
         topic: "t".into(),
@@ -145,7 +145,7 @@ fn a_plan_waits_for_a_transaction_that_holds_the_id_of_an_occurrence() {
         events: vec![event("out", "", Due::In(0))],
     };
     assert!(fixture.state.protect_occurrences(&plan, moment).is_err());
-    fixture.run(LogCommand::Resolve { decisions: vec![(7, false)], floor: 7 });
+    fixture.run(EventsCommand::Resolve { decisions: vec![(7, false)], floor: 7 });
     assert_eq!(fixture.state.protect_occurrences(&plan, moment), Ok(()));
 }
 
@@ -155,7 +155,7 @@ fn a_single_command_with_a_stale_acknowledgement_changes_nothing() {
     let parts = fixture.transform();
     fixture.pass(550);
     let before = fixture.state.clone();
-    fixture.run(LogCommand::Stage { transaction: None, parts });
+    fixture.run(EventsCommand::Stage { transaction: None, parts });
     assert_eq!(fixture.state, before);
 }
 
@@ -163,18 +163,18 @@ fn a_single_command_with_a_stale_acknowledgement_changes_nothing() {
 fn compaction_keeps_the_start_and_gives_tombstones_their_grace() {
     let mut fixture = fixture();
     fixture.append(None, batch(3, None)).unwrap();
-    let compact = || LogCommand::Compact {
+    let compact = || EventsCommand::Compact {
         log: log(),
         superseded: vec![0],
         tombstones: vec![2],
         retention: Nanos::from_secs(1),
     };
     fixture.pass(5000);
-    assert_eq!(fixture.run(compact()), LogAnswer::Compacted(Some(2)));
-    fixture.run(LogCommand::Cleaned { log: log(), below: 3, has_tombstones: true, ended: None });
-    assert_eq!(fixture.run(compact()), LogAnswer::Compacted(Some(2)));
+    assert_eq!(fixture.run(compact()), EventsAnswer::Compacted(Some(2)));
+    fixture.run(EventsCommand::Cleaned { log: log(), below: 3, has_tombstones: true, ended: None });
+    assert_eq!(fixture.run(compact()), EventsAnswer::Compacted(Some(2)));
     fixture.pass(1000);
-    assert_eq!((fixture.run(compact()), fixture.bounds()), (LogAnswer::Compacted(None), (0, 1, 3)));
+    assert_eq!((fixture.run(compact()), fixture.bounds()), (EventsAnswer::Compacted(None), (0, 1, 3)));
 }
 
 fn log_of_five_bytes() -> Fixture {
@@ -212,8 +212,9 @@ fn a_share_group_does_not_hold_back_compaction() {
     fixture.attach("share", 1, 1, options(Mode::Kafka));
     fixture.append(None, batch(2, None)).unwrap();
     let retention = Nanos::from_secs(1);
-    let compact = LogCommand::Compact { log: log(), superseded: vec![0], tombstones: Vec::new(), retention };
-    assert_eq!(fixture.run(compact), LogAnswer::Compacted(None));
+    let compact =
+        EventsCommand::Compact { log: log(), superseded: vec![0], tombstones: Vec::new(), retention };
+    assert_eq!(fixture.run(compact), EventsAnswer::Compacted(None));
     fixture.pass(1);
     assert_eq!(fixture.open("share", 1), [(1, 1)]);
 }
@@ -235,7 +236,7 @@ fn archive_compaction_may_not_drop_what_a_kafka_group_has_yet_to_read() {
         fixture.publish(id, "", Due::In(0));
         fixture.settle("g", 1, vec![settlement(seq, 1, Disposition::Ack)]).unwrap();
     }
-    fixture.run(LogCommand::Hold { log: log(), change: HoldChange::Set(Some(1)), revision: 1 });
+    fixture.run(EventsCommand::Hold { log: log(), change: HoldChange::Set(Some(1)), revision: 1 });
     assert_eq!(Vec::from_iter(fixture.held(1000).iter().map(|held| held.ended)), [true, false]);
 }
 
@@ -243,7 +244,7 @@ fn archive_compaction_may_not_drop_what_a_kafka_group_has_yet_to_read() {
 fn the_holes_of_a_restored_log_are_no_lag() {
     let mut fixture = fixture();
     fixture.attach("g", 1, 0, options(Mode::Shared));
-    fixture.run(LogCommand::Restore { log: log(), events: [5, 7, 300].map(placed).into(), end: 1000 });
+    fixture.run(EventsCommand::RestoreLog { log: log(), events: [5, 7, 300].map(placed).into(), end: 1000 });
     let lag = |fixture: &Fixture| fixture.state.partition_of("t").unwrap().groups[&1].lag(1000);
     assert_eq!(lag(&fixture), 3);
     let open = fixture.attach("g", 1, 10, options(Mode::Shared));
@@ -255,14 +256,14 @@ fn the_holes_of_a_restored_log_are_no_lag() {
 #[test]
 fn a_readmitted_producer_cannot_pass_its_own_refused_batch() {
     let mut fixture = fixture();
-    fixture.run(LogCommand::Readmit { log: log(), producer_max: 1 });
+    fixture.run(EventsCommand::Readmit { log: log(), producer_max: 1 });
     let oversized = RecordBatch { records: vec![(0, u32::MAX)], ..batch(1, Some((0, 7))) };
-    let append = LogCommand::Append {
+    let append = EventsCommand::Append {
         log: log(),
         transaction: None,
         batches: vec![oversized, batch(1, Some((0, 8)))],
     };
-    let LogAnswer::Appended(answers) = fixture.run(append) else { panic!("another answer") };
+    let EventsAnswer::Appended(answers) = fixture.run(append) else { panic!("another answer") };
     assert!(
         matches!(answers[..], [Err(AppendError::Refused(_)), Err(AppendError::OutOfOrder)]),
         "{answers:?}"
@@ -282,9 +283,9 @@ fn only_topics_from_before_a_rebuild_begin_behind_a_gap_and_no_restored_one_does
         fixture.state.partition_of(&topic).unwrap().backlog.next_seq()
     };
     assert_eq!(first_seq_of(&mut fixture, 30_000), NUMBERS_SKIPPED);
-    fixture.run(LogCommand::BoundLostTopics { first_seq: 0, topic_id_max: 5 });
+    fixture.run(EventsCommand::BoundLostTopics { first_seq: 0, topic_id_max: 5 });
     assert_eq!(first_seq_of(&mut fixture, 30_001), NUMBERS_SKIPPED, "that bound is for another rebuild");
-    fixture.run(LogCommand::BoundLostTopics { first_seq: NUMBERS_SKIPPED, topic_id_max: 30_002 });
+    fixture.run(EventsCommand::BoundLostTopics { first_seq: NUMBERS_SKIPPED, topic_id_max: 30_002 });
     assert_eq!([30_002, 30_003].map(|id| first_seq_of(&mut fixture, id)), [NUMBERS_SKIPPED, 0]);
 
     let make = EventsCommand::MakeGroup {
@@ -294,7 +295,7 @@ fn only_topics_from_before_a_rebuild_begin_behind_a_gap_and_no_restored_one_does
     };
     fixture.ask(make).unwrap();
     let restored = LogId { topic: "t30000".into(), id: 30_000 };
-    fixture.run(LogCommand::Restore { log: restored, events: vec![placed(3)], end: 5 });
+    fixture.run(EventsCommand::RestoreLog { log: restored, events: vec![placed(3)], end: 5 });
     let partition = fixture.state.partition_of("t30000").unwrap();
     assert_eq!(
         (partition.backlog.first_seq(), partition.backlog.next_seq(), partition.groups[&1].lag(5)),

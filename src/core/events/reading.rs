@@ -1,14 +1,14 @@
-//! Evaluation of queries and long polls against the state of the events application.
+//! Reads the rows and states that queries return from a partition.
 
 use alloc::vec::Vec;
-use core::ops::Bound;
 
 use super::EventsState;
+use crate::events::api::query_answer::EventsView;
 use crate::events::api::answer::{Deliveries, Delivery};
-use crate::events::api::command::{DeadLetter, Ending, GrantId, MemberId};
+use crate::events::api::values::{DeadLetter, Ending, GrantId, MemberId};
 use crate::events::api::view::{
-    DeadView, DeliveryState, EventView, EventsQuery, EventsView, GroupView, KeptFrom, KeptView,
-    PartitionView, RecurringView, ScheduledView,
+    DeadView, DeliveryState, EventView, GroupView, KeptFrom, KeptView, PartitionView, RecurringView,
+    ScheduledView,
 };
 use crate::events::backlog::Ready;
 use crate::events::group::{Group, delivery_state};
@@ -17,130 +17,32 @@ use crate::events::name::{EventName, NameHash};
 use crate::events::partition::Partition;
 use crate::events::recurring::Recurring;
 use crate::events::schedule::{Record, Slot};
+use crate::model::PartitionName;
 use crate::types::{Op, u64_of};
 
 impl EventsState {
     /// Like [`EventsQuery::Kept`], with the records of open transactions. Returns `None` if the topic has none.
-    pub fn kept_with_uncommitted(&self, topic: &str, group: &str, from: KeptFrom) -> Option<EventsView> {
+    pub fn kept_with_uncommitted(
+        &self,
+        topic: &PartitionName,
+        group: &str,
+        from: KeptFrom,
+    ) -> Option<EventsView> {
         let mut copy =
             self.partition_of(topic).filter(|partition| partition.log.uncommitted.first().is_some())?.clone();
         copy.log.uncommitted = Default::default();
         Some(copy.kept(group, from))
     }
 
-    pub(crate) fn view(&self, query: &EventsQuery) -> EventsView {
-        match query {
-            EventsQuery::Topics => {
-                EventsView::Topics(self.numbers.iter().map(|(name, _)| name.clone()).collect())
-            }
-            EventsQuery::Deliveries { topic, group, member, after } => {
-                let Some((partition, number)) = self.group_of(topic, group) else {
-                    return EventsView::Unknown;
-                };
-                match partition.groups.get(&number).and_then(|group| group.member(*member)) {
-                    Some(_) => EventsView::Deliveries(partition.deliveries(number, *member, *after)),
-                    None => EventsView::NotAMember,
-                }
-            }
-            EventsQuery::Buffered { topic, group } => match self.group_of(topic, group) {
-                Some((partition, number)) => EventsView::Buffered(partition.has_buffered(number)),
-                None => EventsView::Unknown,
-            },
-            EventsQuery::Event { topic, event } | EventsQuery::Watch { topic, event, .. } => {
-                match self.partition_of(topic) {
-                    Some(partition) => EventsView::Event(partition.event(event)),
-                    None => EventsView::Unknown,
-                }
-            }
-            EventsQuery::Partition { topic } => match self.partition_of(topic) {
-                Some(partition) => EventsView::Partition(partition.seen()),
-                None => EventsView::Unknown,
-            },
-            EventsQuery::Scheduled { topic, after } => match self.partition_of(topic) {
-                Some(partition) => EventsView::Scheduled(partition.scheduled(*after)),
-                None => EventsView::Unknown,
-            },
-            EventsQuery::PartitionsAfter(topic) => {
-                let rows = self.numbers.range(Bound::Excluded(topic)).take(PARTITIONS_MAX);
-                let seen = rows.filter_map(|(topic, number)| {
-                    self.partitions.get(number).map(|partition| (topic.clone(), partition.seen()))
-                });
-                EventsView::Partitions { next_alarm: self.agenda.next(), partitions: seen.collect() }
-            }
-            EventsQuery::Kept { topic, group, from } => match self.partition_of(topic) {
-                Some(partition) => partition.kept(group, *from),
-                None => EventsView::Unknown,
-            },
-            EventsQuery::Endings { topic, from } => match self.partition_of(topic) {
-                Some(partition) => partition.endings(*from),
-                None => EventsView::Unknown,
-            },
-            EventsQuery::Past { topic, after } => match self.partition_of(topic) {
-                Some(partition) => EventsView::Past(partition.ids.past(*after).take(ROWS_MAX).collect()),
-                None => EventsView::Unknown,
-            },
-            EventsQuery::Recurring { topic } => match self.partition_of(topic) {
-                Some(partition) => {
-                    let rows = partition.recurring.after_number(None).take(ROWS_MAX);
-                    EventsView::Recurring(rows.map(|(_, known)| partition.recurring_seen(known)).collect())
-                }
-                None => EventsView::Unknown,
-            },
-            EventsQuery::Unplanned => {
-                let row = |(topic, schedule)| {
-                    let partition = self.partitions.get(&topic)?;
-                    Some(partition.recurring_seen(partition.recurring.get(schedule)?))
-                };
-                EventsView::Recurring(self.agenda.unplanned().filter_map(row).take(PARTITIONS_MAX).collect())
-            }
-            EventsQuery::Dead { topic, group, from } => match self.group_of(topic, group) {
-                Some((partition, number)) => EventsView::Dead(partition.dead(number, *from)),
-                None => EventsView::Unknown,
-            },
-            EventsQuery::Held { below, after } => {
-                let (held, next) = self.held_below(*below, *after);
-                EventsView::Held { held, next }
-            }
-        }
-    }
-
-    /// Returns true once a long poll with this query has something to report.
-    pub(super) fn is_query_ready(&self, query: &EventsQuery) -> bool {
-        if let EventsQuery::Watch { topic, event, known } = query {
-            return self.partition_of(topic).is_none_or(|partition| partition.event(event) != *known);
-        }
-        if *query == EventsQuery::Unplanned {
-            return self.agenda.unplanned().next().is_some();
-        }
-        if let EventsQuery::Buffered { topic, group } = query {
-            let group = self.group_of(topic, group);
-            return group.is_none_or(|(partition, number)| partition.has_buffered(number));
-        }
-        let EventsQuery::Deliveries { topic, group, member, after } = query else { return true };
-        let Some((partition, number)) = self.group_of(topic, group) else { return true };
-        let Some(group) = partition.groups.get(&number) else { return true };
-        group.member(*member).is_none() || group.in_flight_of(*member, *after).next().is_some()
-    }
-
-    /// Returns the only partitions whose change can make this query ready.
-    pub(crate) fn watched_by(&self, query: &EventsQuery) -> Option<Vec<u32>> {
-        match query {
-            EventsQuery::Watch { topic, .. }
-            | EventsQuery::Buffered { topic, .. }
-            | EventsQuery::Deliveries { topic, .. } => Some(Vec::from([self.number_of(topic)?])),
-            _ => None,
-        }
-    }
-
     pub(crate) fn partitions_touched_after(&self, op: Op) -> Option<Vec<u32>> {
         self.partitions.touched_after(op)
     }
 
-    pub(super) fn partition_of(&self, topic: &str) -> Option<&Partition> {
+    pub(super) fn partition_of(&self, topic: &PartitionName) -> Option<&Partition> {
         self.partitions.get(&self.number_of(topic)?)
     }
 
-    fn group_of(&self, topic: &str, group: &str) -> Option<(&Partition, u32)> {
+    pub(super) fn group_of(&self, topic: &PartitionName, group: &str) -> Option<(&Partition, u32)> {
         let partition = self.partition_of(topic)?;
         partition.group_named(group).ok().map(|number| (partition, number))
     }
@@ -175,7 +77,7 @@ impl Partition {
         !self.config.is_paused && self.groups.get(&number).is_some_and(may_grant)
     }
 
-    fn event(&self, event: &EventName) -> Option<EventView> {
+    pub(super) fn event(&self, event: &EventName) -> Option<EventView> {
         self.ids.get(NameHash::of(event)).map(|named| self.event_view(named))
     }
 
@@ -198,7 +100,7 @@ impl Partition {
         EventView { offset, accepted_at, state, open, deliveries }
     }
 
-    fn seen(&self) -> PartitionView {
+    pub(super) fn seen(&self) -> PartitionView {
         PartitionView {
             config: self.config.clone(),
             next_offset: self.next_offset,
@@ -231,7 +133,7 @@ impl Partition {
         }
     }
 
-    fn scheduled(&self, after: Option<(i64, u64)>) -> Vec<ScheduledView> {
+    pub(super) fn scheduled(&self, after: Option<(i64, u64)>) -> Vec<ScheduledView> {
         let after = after.map(|(due_ms, offset)| Slot { due_ms, offset });
         let rows = self.schedule.saved(after).take(ROWS_MAX);
         rows.map(|record| ScheduledView {
@@ -242,10 +144,10 @@ impl Partition {
         .collect()
     }
 
-    fn kept(&self, group: &str, from: KeptFrom) -> EventsView {
-        let group = match self.group_named(group) {
+    pub(super) fn kept(&self, name: &str, from: KeptFrom) -> EventsView {
+        let group = match self.group_named(name) {
             Ok(number) => self.groups.get(&number),
-            Err(_) if group.is_empty() => None,
+            Err(_) if name.is_empty() => None,
             Err(_) => return EventsView::Unknown,
         };
         let seq = match from {
@@ -255,10 +157,11 @@ impl Partition {
         let row = |(seq, ready)| kept_seen(seq, &ready, group);
         let rows: Vec<KeptView> = self.listed(seq, ROWS_MAX).map(row).collect();
         let next = rows.last().map_or(seq, |row| row.seq + 1);
-        EventsView::Kept { rows, is_end: self.first_listed(next).is_none() }
+        let statuses = rows.iter().map(|row| self.statuses_of_row(row.seq, [name].into_iter())).collect();
+        EventsView::Kept { rows, is_end: self.first_listed(next).is_none(), statuses }
     }
 
-    fn endings(&self, from: u64) -> EventsView {
+    pub(super) fn endings(&self, from: u64) -> EventsView {
         let groups: Vec<&Group> = self.present().map(|(_, group)| group).collect();
         let row = |(seq, ready): (u64, Ready)| {
             let endings = groups.iter().filter_map(|group| {
@@ -276,9 +179,13 @@ impl Partition {
             });
             (kept_seen(seq, &ready, None), endings.collect())
         };
-        let rows: Vec<_> = self.listed(from, self.endings_in_a_page()).map(row).collect();
+        let rows: Vec<(KeptView, Vec<Ending>)> =
+            self.listed(from, self.endings_in_a_page()).map(row).collect();
         let next = rows.last().map_or(from, |(row, _)| row.seq + 1);
-        EventsView::Endings { rows, is_end: self.first_listed(next).is_none() }
+        let statuses = rows.iter().map(|(row, endings)| {
+            self.statuses_of_row(row.seq, endings.iter().map(|ending| ending.group.as_str()))
+        });
+        EventsView::Endings { statuses: statuses.collect(), rows, is_end: self.first_listed(next).is_none() }
     }
 
     pub(super) fn endings_in_a_page(&self) -> usize {
@@ -298,7 +205,7 @@ impl Partition {
         }
     }
 
-    fn dead(&self, number: u32, from: u64) -> Vec<DeadView> {
+    pub(super) fn dead(&self, number: u32, from: u64) -> Vec<DeadView> {
         let Some(group) = self.groups.get(&number) else { return Vec::new() };
         let row = |(seq, letter): (u64, &DeadLetter)| {
             let record = self.backlog.get(seq)?.record;
@@ -319,4 +226,4 @@ pub(super) const ROWS_MAX: usize = 1000;
 /// The maximum number of endings in a result. Each has a group name and may have a failure reason.
 const ENDINGS_MAX: usize = 4000;
 /// The maximum number of partitions in a result. Each lists its consumer groups.
-const PARTITIONS_MAX: usize = 50;
+pub(super) const PARTITIONS_MAX: usize = 50;

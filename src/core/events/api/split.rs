@@ -10,8 +10,8 @@
 use alloc::string::String;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::events::api::command::{GrantId, GroupOptions, NewEvent};
 use crate::events::api::jobs::JobOptions;
+use crate::events::api::values::{GrantId, GroupOptions, NewEvent};
 use crate::events::event::{EventData, EventRef};
 use crate::events::name::NameHash;
 use crate::types::Hash;

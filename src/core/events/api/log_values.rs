@@ -1,115 +1,15 @@
-//! The commands for record batches, transactions and key compaction, and their answers.
+//! The values in the commands for record batches, transactions and key compaction.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::events::api::answer::{Published, Settled};
-use crate::events::api::command::{Due, GrantId, MemberId, NewEvent, RestoredEvent};
 use crate::events::api::error::Refusal;
+use crate::events::api::values::{Due, GrantId, MemberId, NewEvent, RestoredEvent};
 use crate::events::name::EventName;
 use crate::events::status::EventStatus;
-use crate::types::{Blob, Nanos, Timestamp};
-
-/// A command of schema 2. Its log form is [`LogCommand::body`].
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
-pub enum LogCommand {
-    /// Accepts record batches, each as a whole or not at all.
-    Append {
-        /// The partition.
-        log: LogId,
-        /// The number of the transaction that stages the records, if any.
-        transaction: Option<u64>,
-        /// At most [`RECORDS_MAX`] records in all. `Stored::item` counts across the batches.
-        batches: Vec<RecordBatch>,
-    },
-    /// Stages events and acknowledgements.
-    Stage {
-        /// The transaction's number. With `None` they take effect at once, unless one is refused.
-        transaction: Option<u64>,
-        /// At most 4,096 events and as many acknowledgements. `Stored::item` counts across the parts.
-        parts: Vec<StagedPart>,
-    },
-    /// Refuses all further staging of the transaction with this number.
-    Seal(u64),
-    /// Applies the coordinator's decisions. Those that are already applied have no effect.
-    Resolve {
-        /// Transaction numbers in the order of their decisions, with true for a commit.
-        decisions: Vec<(u64, bool)>,
-        /// Every transaction below this number is complete.
-        floor: u64,
-    },
-    /// Raises the start of a log.
-    Truncate {
-        /// The partition.
-        log: LogId,
-        /// The new start. `None` means the end of the log.
-        below: Option<u64>,
-    },
-    /// Removes ready events for key compaction, except those that a consumer group still needs.
-    Compact {
-        /// The partition.
-        log: LogId,
-        /// At most 4,096 events whose key has a later ready event.
-        superseded: Vec<u64>,
-        /// At most 4,096 tombstones. They stay unless the partition's [`Grace`] covers them and has ended.
-        tombstones: Vec<u64>,
-        /// The length of a grace period.
-        retention: Nanos,
-    },
-    /// Records the end of a pass of key compaction.
-    Cleaned {
-        /// The partition.
-        log: LogId,
-        /// Below this sequence number, each key has at most one event.
-        below: u64,
-        /// True if tombstones remain there.
-        has_tombstones: bool,
-        /// The grace period whose tombstones the pass has removed.
-        ended: Option<Grace>,
-    },
-    /// Accepts events from a backup at their former sequence numbers, as far as those are free.
-    Restore {
-        /// The partition.
-        log: LogId,
-        /// At most 4,096, by ascending sequence number.
-        events: Vec<PlacedEvent>,
-        /// Later events get at least this sequence number.
-        end: u64,
-    },
-    /// Moves the point from which the limit on the count of settled events removes none. It needs schema 3.
-    Hold {
-        /// The partition.
-        log: LogId,
-        /// The move.
-        change: HoldChange,
-        /// The coordinator's revision from whose offsets the move follows.
-        revision: u64,
-    },
-    /// Lets unknown producers go on at any sequence number. It needs schema 3.
-    Readmit {
-        /// The partition.
-        log: LogId,
-        /// The highest id of a producer that may have written to an earlier topic of the same name.
-        producer_max: i64,
-    },
-    /// Lets the records of a backup count at their former size. It precedes them, and needs schema 3.
-    RestoreSavings {
-        /// The partition.
-        log: LogId,
-        /// At most 4,096.
-        savings: Vec<Saving>,
-    },
-    /// Lets the topics that are created after a rebuild begin at sequence number 0. It needs schema 3.
-    BoundLostTopics {
-        /// The rebuild, by the first sequence number of the partitions that its lost entries may have opened.
-        first_seq: u64,
-        /// The highest id of a topic, as read after that rebuild.
-        topic_id_max: u32,
-    },
-}
+use crate::model::PartitionName;
+use crate::types::{Blob, Timestamp};
 
 /// The effect of compression on the retained records among 1,024 sequence numbers.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
@@ -134,37 +34,12 @@ pub enum HoldChange {
     Lower(u64),
 }
 
-/// The answer to a [`LogCommand`].
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
-pub enum LogAnswer {
-    /// For each batch, the sequence number of its first record, if all of its records became ready.
-    Appended(Vec<Result<Option<u64>, AppendError>>),
-    /// For each part, the results of its events and of its acknowledgements.
-    Staged(Vec<(Vec<Published>, Vec<Settled>)>),
-    /// The transaction is sealed or resolved, so nothing was staged.
-    TransactionOver,
-    /// True if the group has accepted everything that the transaction tried to stage.
-    Sealed(bool),
-    /// The start of the log, or `None` if the requested one is beyond its end.
-    Truncated(Option<u64>),
-    /// The lowest of the events that stay.
-    Compacted(Option<u64>),
-    /// One result for each event.
-    Restored(Vec<Published>),
-    /// The command has no result.
-    Done,
-    /// Like [`Self::Appended`], with the items of the changes that have had no effect.
-    AppendedWithMisses(Vec<Result<Option<u64>, AppendError>>, Vec<u32>),
-}
-
 /// A partition as its group knows it.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct LogId {
     /// The topic.
-    pub topic: String,
+    pub topic: PartitionName,
     /// The topic's id.
     pub id: u32,
 }
@@ -293,13 +168,6 @@ pub struct PlacedEvent {
     pub restored: RestoredEvent,
     /// The status of each of its endings.
     pub statuses: Vec<EventStatus>,
-}
-
-impl LogCommand {
-    /// Returns true if the command is accepted while a quorum's disks are full.
-    pub(in crate::events) fn frees_space(&self) -> bool {
-        !matches!(self, Self::Append { .. } | Self::Stage { .. } | Self::Restore { .. })
-    }
 }
 
 /// The maximum number of records in one command.
