@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::model::PartitionName;
 use chronon_core::catalog::access::TokenId;
 use chronon_core::codec::wire::EncodeDerive as Encode;
 use chronon_core::events::{HistoryCommand, PartitionView, Published, Workload};
@@ -138,9 +139,9 @@ pub struct GroupSurvey {
     /// The time of the group's next timer.
     pub next_alarm: Option<Timestamp>,
     /// The partitions, by their names in the group. [`topic_of`](crate::api::topic_of) gives the topic.
-    pub partitions: Arc<Vec<(String, PartitionView)>>,
+    pub partitions: Arc<Vec<(PartitionName, PartitionView)>>,
     /// The message ids that each partition has forgotten within their window, if any.
-    pub forgotten_ids: Arc<Vec<(String, u64)>>,
+    pub forgotten_ids: Arc<Vec<(PartitionName, u64)>>,
     /// Empty unless the node holds the group, and that has schema 4.
     pub workloads: Arc<Vec<Workload>>,
 }

@@ -8,7 +8,7 @@ use chronon_core::events::RecurringView;
 use chronon_core::model::Retention;
 
 use super::check::{Principal, Viewer};
-use crate::api::{Budget, Refused, Request, topic_of};
+use crate::api::{Budget, Refused, Request};
 use crate::records::ProducedBatch;
 use crate::report::Report;
 use crate::shared::{Shared, Usage, Usages};
@@ -236,13 +236,13 @@ impl<'a> Account<'a> {
         if self.usage.pending.0 != *number {
             let identity = self.holder.identity;
             let partitions = groups.iter().flat_map(|group| group.partitions.iter());
-            let counts = partitions
-                .filter(|(name, _)| identity.may(Action::Publish, topic_of(name), None))
-                .map(|(_, view)| {
+            let counts = partitions.filter(|(name, _)| identity.may(Action::Publish, &name.topic, None)).map(
+                |(_, view)| {
                     // The records of a log without native consumers wait for nobody.
-                    let is_log = view.config.retention() == Retention::Log && view.groups.is_empty();
+                    let is_log = view.config.retention == Retention::Log && view.groups.is_empty();
                     view.scheduled + if is_log { 0 } else { view.ready }
-                });
+                },
+            );
             self.usage.pending = (*number, counts.sum());
         }
         self.usage.pending.1

@@ -76,7 +76,7 @@ pub struct EndpointState {
 impl SetEndpoint {
     /// Returns the call that reproduces an endpoint.
     pub fn to(topic: String, endpoint: &Endpoint) -> Self {
-        let EndpointSecrets { signing, headers } = endpoint.decoded_secrets();
+        let EndpointSecrets { signing, headers } = endpoint.secrets.clone();
         Self {
             topic,
             name: endpoint.name.clone(),
@@ -87,8 +87,8 @@ impl SetEndpoint {
             attempts_max: Some(endpoint.attempts_max),
             backoff: Some(endpoint.rest),
             backoff_max: Some(endpoint.rest_max),
-            secrets: signing.into_iter().map(str::to_owned).collect(),
-            headers: Some(headers.into_iter().map(|(name, value)| Header::new(name, value)).collect()),
+            secrets: signing,
+            headers: Some(headers.iter().map(|(name, value)| Header::new(name, value)).collect()),
             rate_per_s: Some(endpoint.rate),
             breaker_failures: Some(endpoint.failures_max),
         }
@@ -106,10 +106,9 @@ impl SetEndpoint {
         let kept = Self::to(String::new(), before);
         let signing = if self.secrets.is_empty() { &kept.secrets } else { &self.secrets };
         let headers = self.headers.as_ref().or(kept.headers.as_ref()).into_iter().flatten();
-        let signing: Vec<String> = signing.iter().map(|secret| padded(secret)).collect();
         let secrets = EndpointSecrets {
-            signing: signing.iter().map(String::as_str).collect(),
-            headers: headers.map(|header| (header.name.as_str(), header.value.as_str())).collect(),
+            signing: signing.iter().map(|secret| padded(secret)).collect(),
+            headers: headers.map(|header| (header.name.clone(), header.value.clone())).collect(),
         };
         Endpoint {
             name: self.name.clone(),
@@ -120,7 +119,7 @@ impl SetEndpoint {
             attempts_max: self.attempts_max.unwrap_or(before.attempts_max),
             rest: self.backoff.unwrap_or(before.rest),
             rest_max: self.backoff_max.unwrap_or(before.rest_max),
-            secrets: secrets.encode(),
+            secrets,
             rate: self.rate_per_s.unwrap_or(before.rate),
             failures_max: self.breaker_failures.unwrap_or(before.failures_max),
         }
@@ -152,7 +151,7 @@ static DEFAULT_ENDPOINT: Endpoint = Endpoint {
     attempts_max: DEFAULT_ATTEMPTS,
     rest: Nanos::from_secs(1),
     rest_max: DEFAULT_BACKOFF_MAX,
-    secrets: Vec::new(),
+    secrets: EndpointSecrets { signing: Vec::new(), headers: Vec::new() },
     rate: 0,
     failures_max: 5,
 };

@@ -6,9 +6,6 @@
 use chronon_core::builtin::BuiltinError;
 use chronon_core::catalog::CatalogError;
 use chronon_core::events::{EventsError, Refusal, STAGED_MAX};
-use chronon_core::model::Rejection;
-
-use super::topics::topic_of;
 
 /// Returns the message for a rejected command.
 pub(crate) fn of_error(error: &BuiltinError) -> String {
@@ -23,10 +20,8 @@ pub(crate) fn of_error(error: &BuiltinError) -> String {
 pub(crate) fn of_events(error: &EventsError) -> String {
     match error {
         EventsError::OtherTopic { topic, .. } => {
-            format!("topic {} was deleted and created again; try again", topic_of(topic))
+            format!("topic {} was deleted and created again; try again", topic.topic)
         }
-        EventsError::UnknownTopic(name) => EventsError::UnknownTopic(topic_of(name).to_owned()).to_string(),
-        EventsError::TopicDeleted(name) => EventsError::TopicDeleted(topic_of(name).to_owned()).to_string(),
         EventsError::StalePlan(schedule) => {
             format!("schedule {schedule} was changed concurrently; try again")
         }
@@ -51,21 +46,21 @@ pub(crate) fn of_events(error: &EventsError) -> String {
 
 /// Returns the message for an event that a partition has rejected.
 pub fn of_refusal(refusal: &Refusal) -> String {
-    match Rejection::from(refusal) {
-        Rejection::IdInTransaction => {
+    match refusal {
+        Refusal::IdInTransaction => {
             "an open transaction has this message id; try again when it has ended".to_owned()
         }
-        Rejection::TooManyStaged => format!(
+        Refusal::TooManyStaged => format!(
             "the partition has reached its limit of {STAGED_MAX} events in open transactions; commit more often"
         ),
-        Rejection::ExpiresTooEarly => {
+        Refusal::ExpiresTooEarly => {
             "expires_ts must be later than both schedule_ts and the current time".to_owned()
         }
-        Rejection::TooManyPending(max) => format!(
+        Refusal::TooManyPending { max } => format!(
             "the topic has reached its limit of {max} events that are not due yet; publish later, or raise pending_max \
              with `chronon topic alter`"
         ),
-        Rejection::TooManyIds(max) => format!(
+        Refusal::TooManyIds { max } => format!(
             "the topic has reached its limit of {max} message ids, and can forget none, because their events are \
              unfinished or it is strict about its deduplication window; publish later, or raise dedup_ids_max with `chronon topic alter`"
         ),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chronon_core::catalog::{Layout, PARTITIONS_MAX, RestoreMark, Topic};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::{EventData, EventOrigin, OptionalFields, PartitionView, TopicConfig};
-use chronon_core::model::PartitionName;
+use chronon_core::model::{PartitionName, Retention};
 use chronon_core::types::{GroupId, Nanos, Op, Protocol, Timestamp};
 use chronon_status::GroupReport;
 
@@ -257,22 +257,12 @@ impl Partition {
     }
 
     /// Returns the name by which its consensus group knows this partition.
-    pub(crate) fn name(&self) -> PartitionName<'_> {
+    pub(crate) fn name(&self) -> PartitionName {
         PartitionName {
-            topic: &self.topic.name,
+            topic: self.topic.name.clone(),
             position: (!self.is_first_in_group).then(|| self.position()),
         }
     }
-
-    /// Returns [`Self::name`] for the `topic` of a command or a query.
-    pub(crate) fn state_name(&self) -> String {
-        self.name().encode()
-    }
-}
-
-/// Returns the topic of the name that a group has for a partition.
-pub fn topic_of(state_name: &str) -> &str {
-    PartitionName::decode(state_name).topic
 }
 
 impl AlterTopic {
@@ -300,7 +290,7 @@ impl AlterTopic {
             dedup_ids_max: self.dedup_ids_max.unwrap_or(config.dedup_ids_max),
             strict: self.strict.unwrap_or(config.strict),
             pending_max: self.pending_max.unwrap_or(config.pending_max),
-            kept_max: self.kept_max.unwrap_or(config.kept_max),
+            retention: self.kept_max.map_or(config.retention, Retention::of_number),
             dead_max: self.dead_max.unwrap_or(config.dead_max),
             retain_age: self.retain_age.unwrap_or(config.retain_age),
             retain_bytes: self.retain_bytes.unwrap_or(config.retain_bytes),
@@ -318,7 +308,7 @@ impl AlterTopic {
             dedup_ids_max: Some(config.dedup_ids_max),
             strict: Some(config.strict),
             pending_max: Some(config.pending_max),
-            kept_max: Some(config.kept_max),
+            kept_max: Some(config.retention.number()),
             dead_max: Some(config.dead_max),
             retain_age: Some(config.retain_age),
             retain_bytes: Some(config.retain_bytes),

@@ -12,10 +12,9 @@ use chronon_core::catalog::CatalogQuery;
 use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery};
-use chronon_core::events::{
-    EventsQuery, EventsView, FateQuery, FateView, JobQuery, JobView, StagedAckRow, StagedPage,
-};
+use chronon_core::events::{RecurringView, StagedAckRow, StagedPage, query};
 use chronon_core::kernel::{FREEZES_MAX, FreezeAnswer, FreezeId, FreezeRequest};
+use chronon_core::model::PartitionName;
 use chronon_core::types::{GroupId, NodeId, Op, Timestamp};
 
 use crate::api::{
@@ -24,7 +23,7 @@ use crate::api::{
 use crate::schedules::{self, ScheduleRecord};
 use crate::shared::{Placement, Shared};
 use crate::task::{Catch, Context, Next, Step, encoded};
-use crate::topics::Outage;
+use crate::topics::{Outage, TypedQuery};
 use crate::units::{millis, nanos};
 use crate::{coordination, topics};
 
@@ -100,42 +99,39 @@ impl Cut {
     }
 
     /// Queries a partition. Also returns the op that the answer reflects.
-    pub(super) fn view(
+    pub(super) fn ask<Q: TypedQuery>(
         &self,
         cx: &mut Context<'_>,
         partition: &Partition,
-        query: EventsQuery,
-    ) -> Step<(Op, Arc<EventsView>)> {
-        cx.scope(|cx| match self.read(cx, partition.group, &BuiltinQuery::Events(query.clone()))? {
-            (op, BuiltinView::Events(view)) => Ok((op, Arc::new(view))),
-            (_, other) => Err(Refused::unexpected(&other).into()),
-        })
+        query: Q,
+    ) -> Step<(Op, Option<Arc<Q::Answer>>)> {
+        let query = BuiltinQuery::events(query);
+        let request = |group: &GroupId| self.request(*group, &query);
+        let select = |op, answer| Ok((op, topics::answer_in::<Q>(view_in(answer)?)?.map(Arc::new)));
+        Ok(cx.ask_frozen_each(&[partition.group], request, select)?[0].clone())
     }
 
-    pub(super) fn fates(
-        &self,
-        cx: &mut Context<'_>,
-        partition: &Partition,
-        query: &FateQuery,
-    ) -> Step<Arc<FateView>> {
-        cx.scope(|cx| {
-            let (_, view) = self.read(cx, partition.group, &BuiltinQuery::fates(query))?;
-            Ok(view.fates().map(Arc::new).ok_or_else(|| Refused::unexpected(&view))?)
-        })
-    }
-
-    /// Queries many partitions at once. `query` gets each partition's name in the state.
-    pub(super) fn views(
+    /// Queries many partitions at once.
+    pub(super) fn ask_all<Q: TypedQuery>(
         &self,
         cx: &mut Context<'_>,
         partitions: &[Partition],
-        query: impl Fn(String) -> BuiltinQuery,
-    ) -> Step<Arc<Vec<BuiltinView>>> {
+        query: impl Fn(PartitionName) -> Q,
+    ) -> Step<Arc<Vec<Option<Q::Answer>>>> {
         cx.ask_frozen_each(
             partitions,
-            |partition| self.request(partition.group, &query(partition.state_name())),
-            |_, answer| view_in(answer),
+            |partition| self.request(partition.group, &BuiltinQuery::events(query(partition.name()))),
+            |_, answer| topics::answer_in::<Q>(view_in(answer)?),
         )
+    }
+
+    /// Lists the schedules of a partition.
+    pub(super) fn schedule_rows(
+        &self,
+        cx: &mut Context<'_>,
+        partition: &Partition,
+    ) -> Step<Arc<Vec<RecurringView>>> {
+        schedules::all_schedules(cx, &partition.name(), &|cx, query| Ok(self.ask(cx, partition, query)?.1))
     }
 
     /// Returns the records that define a topic's schedules.
@@ -147,9 +143,7 @@ impl Cut {
         cx.scope(|cx| {
             let partitions = self.partitions(cx.placement(), known);
             let records = cx.each(&partitions, |cx, partition| {
-                let rows = schedules::all_schedules(cx, &partition.state_name(), &|cx, query| {
-                    self.fates(cx, partition, query)
-                })?;
+                let rows = self.schedule_rows(cx, partition)?;
                 cx.each(&rows, |cx, row| ScheduleRecord::of(cx, partition, row))
             })?;
             let records: Vec<&ScheduleRecord> = records.iter().flat_map(|records| records.iter()).collect();
@@ -191,12 +185,9 @@ impl Cut {
             return Ok(Arc::default());
         }
         cx.scope(|cx| {
-            let query = FateQuery::Jobs(JobQuery::StagedAcks { transaction, after });
-            let (_, view) = self.read(cx, group, &BuiltinQuery::fates(&query))?;
-            match view.fates() {
-                Some(FateView::Jobs(JobView::StagedAcks(rows))) => Ok(Arc::new(rows)),
-                _ => Err(Refused::unexpected(&view).into()),
-            }
+            let (_, view) =
+                self.read(cx, group, &BuiltinQuery::events(query::StagedAcks { transaction, after }))?;
+            Ok(Arc::new(topics::answer_in::<query::StagedAcks>(view)?.unwrap_or_default()))
         })
     }
 
@@ -213,11 +204,8 @@ impl Cut {
         }
         cx.scope(|cx| {
             let (_, view) =
-                self.read(cx, group, &BuiltinQuery::fates(&FateQuery::Staged { transaction, after }))?;
-            match view.fates() {
-                Some(FateView::Staged(page)) => Ok(Some(Arc::new(page))),
-                _ => Err(Refused::unexpected(&view).into()),
-            }
+                self.read(cx, group, &BuiltinQuery::events(query::Staged { transaction, after }))?;
+            Ok(topics::answer_in::<query::Staged>(view)?.map(Arc::new))
         })
     }
 

@@ -8,7 +8,7 @@ use chronon_core::collections::sorted::SortedSet;
 use chronon_core::coordinator::{
     CoordinatorAnswer, CoordinatorQuery, KafkaSettings, MemberRef, TopicPartition,
 };
-use chronon_core::events::{EventData, FateQuery, FateView, LogCommand, Saving};
+use chronon_core::events::{EventData, Saving, command, query};
 use chronon_core::model::Retention;
 
 use super::cut::Cut;
@@ -56,10 +56,8 @@ pub(super) fn committed_offsets(
 
 /// Returns the topics whose offsets a restore keeps: logs, and those in which a group has committed.
 pub(super) fn numbered_topics(topics: &[Arc<KnownTopic>], committed: &[KafkaRecord]) -> SortedSet<String> {
-    let logs = topics
-        .iter()
-        .filter(|known| known.topic.config.retention() == Retention::Log)
-        .map(|known| &known.name);
+    let logs =
+        topics.iter().filter(|known| known.topic.config.retention == Retention::Log).map(|known| &known.name);
     let offsets = committed
         .iter()
         .flat_map(|of| if let KafkaRecord::Offsets { offsets, .. } = of { &offsets[..] } else { &[] });
@@ -67,11 +65,11 @@ pub(super) fn numbered_topics(topics: &[Arc<KnownTopic>], committed: &[KafkaReco
 }
 
 pub(super) fn bounds(cx: &mut Context<'_>, cut: &Cut, partition: &Partition) -> Step<KafkaRecord> {
-    let query = FateQuery::Logs { reads: vec![topics::log_read(partition, 0, 0)], bytes_max: 0 };
-    let view = cut.fates(cx, partition, &query)?;
-    let pages = FateView::clone(&view).into_log_pages().ok_or_else(|| Refused::unexpected(&view))?;
+    let query = query::Logs { reads: vec![topics::log_read(partition, 0, 0)], bytes_max: 0 };
+    let (_, pages) = cut.ask(cx, partition, query)?;
     let page = pages
-        .first()
+        .as_ref()
+        .and_then(|pages| pages.first())
         .filter(|page| !page.is_deleted)
         .ok_or_else(|| Refused::no_topic(&partition.topic.name))?;
     Ok(KafkaRecord::Bounds {
@@ -89,12 +87,12 @@ pub(super) fn write_savings(
     write: impl Fn(&mut Context<'_>, BackupRecord) -> Step<()>,
 ) -> Step<()> {
     cx.repeat(0, |cx, page| {
-        let view = cut.fates(cx, partition, &FateQuery::Savings(topics::log_id(partition), *page))?;
-        let FateView::Savings(savings) = &*view else { return Err(Refused::unexpected(&view).into()) };
+        let query = query::Savings { log: topics::log_id(partition), from_page: *page };
+        let savings = cut.ask(cx, partition, query)?.1.unwrap_or_default();
         let Some(last) = savings.last() else { return Ok(Next::Done) };
         *page = last.page + 1;
         let place = (partition.topic.name.clone(), partition.position());
-        write(cx, BackupRecord::KafkaSavings(place, savings.clone()))?;
+        write(cx, BackupRecord::KafkaSavings(place, savings.to_vec()))?;
         Ok(Next::Again)
     })?;
     Ok(())
@@ -111,9 +109,8 @@ pub(super) fn restore_savings(
         return Ok(());
     }
     let partition = topics::at_position(cx, place)?;
-    let command =
-        || LogCommand::RestoreSavings { log: topics::log_id(&partition), savings: savings.to_vec() };
-    topics::log_command(cx, std::slice::from_ref(&partition), command).map(drop)
+    let command = || command::RestoreSavings { log: topics::log_id(&partition), savings: savings.to_vec() };
+    topics::log_command(cx, std::slice::from_ref(&partition), command)
 }
 
 /// Returns the timestamp of an event's record, and false if the broker has made up its message id.
@@ -140,7 +137,7 @@ pub(super) fn restore(
         KafkaRecord::Bounds { partition, start, end } => {
             let found = [topics::at_position(cx, &partition)?];
             note_foreign_records(cx, progress, &found[0], end)?;
-            topics::log_command(cx, &found, || LogCommand::Restore {
+            topics::log_command(cx, &found, || command::RestoreLog {
                 log: topics::log_id(&found[0]),
                 events: Vec::new(),
                 end,

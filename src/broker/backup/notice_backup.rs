@@ -3,23 +3,20 @@
 //! A restored notice keeps its message id. The cut may lie between its publish and its removal, so the restore queues it
 //! only after the failure topic has its events and ids.
 
-use chronon_core::events::{FateQuery, JobCommand, JobQuery, JobView, WrittenNotice};
+use chronon_core::events::{WrittenNotice, command, query};
 
 use super::cut::Cut;
 use super::emit::{RECORD_BYTES, emit, item};
 use super::resume;
-use crate::api::{BackupRecord, CallId, Partition, Refused, RestoreProgress, SavedNotice};
+use crate::api::{BackupRecord, CallId, Partition, RestoreProgress, SavedNotice};
 use crate::task::{Context, Next, Step};
 use crate::{notices, topics};
 
 pub(super) fn write_all(cx: &mut Context<'_>, call: CallId, cut: &Cut, partition: &Partition) -> Step<()> {
     cx.repeat(0, |cx, number| {
-        let query = JobQuery::NoticesFrom { topic: partition.state_name(), number: *number };
-        let view = cut.fates(cx, partition, &FateQuery::Jobs(query))?;
-        let Some(JobView::Notices(page)) = topics::job_view_in(&view) else {
-            return Err(Refused::unexpected(&view).into());
-        };
-        let rows = page.as_ref().map_or(&[][..], |page| &page.rows);
+        let query = query::NoticesFrom { topic: partition.name(), number: *number };
+        let page = cut.ask(cx, partition, query)?.1.unwrap_or_default();
+        let rows = page.as_ref().as_ref().map_or(&[][..], |page| &page.rows);
         let Some((last, ..)) = rows.last() else { return Ok(Next::Done) };
         *number = last + 1;
         let written = notices::write_all(cx, partition, rows)?;
@@ -48,7 +45,7 @@ pub(super) fn restore(
     let known = resume::own_topic(cx, progress, &first.topic)?;
     // The topic may have fewer partitions here. Any of them can publish a notice.
     let partition = cx.placement().nth(&known, first.position % known.topic.partitions);
-    topics::job_command(cx, &partition, &JobCommand::RestoreNotices(notices))?;
+    topics::command(cx, &partition, &command::RestoreNotices { topic: partition.name(), notices })?;
     Ok(count)
 }
 

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use chronon_core::catalog::PARTITIONS_MAX;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
-    Compressed, Due, Encoding, Ending, EventData, EventStatus, EventsAnswer, Expires, ExtendedAnswer,
-    ExtendedCommand, LogAnswer, LogCommand, PastName, PlacedEvent, Published, Refusal, RestoredEvent,
+    Compressed, Due, Encoding, Ending, EventData, EventStatus, Expires, PastName, PlacedEvent, Published,
+    Refusal, RestoredEvent, command,
 };
 use chronon_core::types::Protocol;
 
@@ -383,6 +383,8 @@ fn accept(
             }
             // The backup lists it twice, or its recurring schedule has planned it again.
             Published::Duplicate { .. } => {}
+            // No fence applies to a restore.
+            Published::KeyMoved => return Err(Refused::unexpected(&result).into()),
             Published::Refused(Refusal::ExpiresTooEarly) => progress.expired += 1,
             Published::Refused(why) => return Err(Refused::invalid(error_text::of_refusal(&why)).into()),
         }
@@ -404,7 +406,7 @@ fn send(
         }
         let encode = |packer: &mut Packer| {
             let events = prepared.iter().map(|one| one.placed(packer)).collect();
-            LogCommand::Restore { log: topics::log_id(partition), events, end: 0 }
+            command::RestoreLog { log: topics::log_id(partition), events, end: 0 }
         };
         // A recording finds the secrets of webhooks only in a command that is not compressed.
         let are_records = prepared
@@ -414,20 +416,15 @@ fn send(
             let plain = packed(Encoding { revision_max, ..encoding }, encode);
             if are_records { Compressed::body(plain) } else { plain }
         };
-        return match topics::execute_log(cx, std::slice::from_ref(partition), &body)? {
-            LogAnswer::Restored(results) => Ok(results),
-            other => Err(Refused::unexpected(&other).into()),
-        };
+        let reply = topics::execute_log(cx, std::slice::from_ref(partition), &body)?;
+        return Ok(topics::answer_to::<command::RestoreLog>(reply)?);
     }
     let encode = |packer: &mut Packer| {
         let events = prepared.iter().map(|one| (one.restored(packer), one.statuses.clone())).collect();
-        ExtendedCommand::Restore { topic: partition.state_name(), events }
+        command::Restore { topic: partition.name(), events }
     };
-    match topics::execute(cx, partition, |encoding| packed(Encoding { revision_max, ..encoding }, encode))?.1
-    {
-        ExtendedAnswer::Base(EventsAnswer::Published(results)) => Ok(results),
-        other => Err(Refused::unexpected(&other).into()),
-    }
+    let body = |encoding| packed(Encoding { revision_max, ..encoding }, encode);
+    Ok(topics::execute::<command::Restore>(cx, partition, &body)?.1)
 }
 
 impl Prepared {
@@ -465,13 +462,8 @@ fn remember(
         vec![original_partition(cx, &known, partition_id)?]
     };
     let send = |cx: &mut Context<'_>, partition: &Partition| {
-        let remember = ExtendedCommand::Remember { topic: partition.state_name(), names: ids.to_vec() };
-        match topics::extended(cx, partition, &remember)? {
-            ExtendedAnswer::Base(EventsAnswer::Remembered(taken)) => {
-                Ok(u64_of(taken.iter().flatten().count()))
-            }
-            other => Err(Refused::unexpected(&other).into()),
-        }
+        let remember = command::Remember { topic: partition.name(), names: ids.to_vec() };
+        Ok(u64_of(topics::command(cx, partition, &remember)?.iter().flatten().count()))
     };
     let restored = progress.events + progress.ids;
     let demand = Demand { payload_bytes: 0, count: ids.len(), partitions: &partitions, restored };

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{FateQuery, FateView, JobCommand, JobQuery, JobView};
+use chronon_core::events::{command, query};
 use chronon_core::kernel::Schema;
 use chronon_core::model::Feature;
 use chronon_core::types::Blob;
 
 use super::cut::Cut;
 use super::resume;
-use crate::api::{BackedUpEvent, Partition, Refused, RestoreProgress};
+use crate::api::{BackedUpEvent, Partition, RestoreProgress};
 use crate::task::{Context, Step};
 use crate::topics;
 
@@ -28,9 +28,8 @@ pub(super) struct ResultReader {
 
 impl ResultReader {
     pub(super) fn open(cx: &mut Context<'_>, cut: &Cut, partition: &Partition) -> Step<Self> {
-        let view = cut.fates(cx, partition, &FateQuery::Schema)?;
-        let may_have_results =
-            matches!(*view, FateView::Schema(number) if Schema(number).has(Feature::SafeDefaults));
+        let (_, schema) = cut.ask(cx, partition, query::Schema)?;
+        let may_have_results = schema.is_some_and(|number| Schema(*number).has(Feature::SafeDefaults));
         Ok(Self { may_have_results, first: 0, ahead: Arc::default() })
     }
 
@@ -45,17 +44,11 @@ impl ResultReader {
     ) -> Step<Results> {
         if self.may_have_results && index >= self.first + self.ahead.len() {
             let offsets = offsets.take(EVENTS_AT_ONCE).collect();
-            let query = FateQuery::Jobs(JobQuery::Results { topic: partition.state_name(), offsets });
-            let view = cut.fates(cx, partition, &query)?;
-            let lists = match &*view {
-                FateView::Jobs(JobView::Results(lists)) => lists.clone(),
-                // The topic has been deleted.
-                FateView::Unknown => Vec::new(),
-                other => return Err(Refused::unexpected(other).into()),
-            };
+            let query = query::Results { topic: partition.name(), offsets };
+            let lists = cut.ask(cx, partition, query)?.1.unwrap_or_default();
             self.may_have_results = !lists.is_empty();
             self.first = index;
-            self.ahead = Arc::new(lists);
+            self.ahead = lists;
         }
         Ok(self.ahead.get(index - self.first).cloned().unwrap_or_default())
     }
@@ -68,7 +61,11 @@ pub(super) fn restore(cx: &mut Context<'_>, partition: &Partition, rows: &[(u64,
     }
     topics::require_newest_schema(cx, partition.group)?;
     cx.each(&Vec::from_iter(rows.chunks(RESULTS_AT_ONCE)), |cx, chunk| {
-        topics::job_command(cx, partition, &JobCommand::RestoreResults(chunk.to_vec())).map(drop)
+        topics::command(
+            cx,
+            partition,
+            &command::RestoreResults { topic: partition.name(), rows: chunk.to_vec() },
+        )
     })?;
     Ok(())
 }
@@ -85,8 +82,10 @@ pub(super) fn complete(
         .collect();
     cx.each(&present, |cx, &((partition_id, offset), saved)| {
         let partition = topics::partition(cx, partition_id)?;
-        let query = JobQuery::Outcome { topic: partition.state_name(), offset };
-        let Some(JobView::Outcome(outcome)) = topics::job_view(cx, &partition, query)? else { return Ok(()) };
+        let query = query::Outcome { topic: partition.name(), offset };
+        let Some(outcome) = topics::ask(cx, &partition, query)? else {
+            return Ok(());
+        };
         // A result that a consumer has given since must stay its group's newest.
         let missing =
             saved.iter().filter(|(group, _)| outcome.results.iter().all(|(known, _)| known != group));

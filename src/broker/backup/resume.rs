@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use chronon_core::catalog::RestoreMark;
-use chronon_core::events::{EventData, EventOrigin, EventsQuery, EventsView, Published, Stored};
+use chronon_core::events::{EventData, EventOrigin, Published, Stored, query, view};
 use chronon_core::types::Timestamp;
 
 use crate::api::{BackedUpEvent, KnownTopic, Partition, Refused, RestoreProgress, ResumedTopic};
@@ -165,9 +165,9 @@ pub(super) fn first_foreign_offset(
     end: u64,
 ) -> Step<Option<u64>> {
     let (_, found) = cx.repeat((0, None), |cx, (from, found)| {
-        let query = EventsQuery::Endings { topic: partition.state_name(), from: *from };
-        let view = topics::view(cx, partition, query)?;
-        let EventsView::Endings { rows, is_end } = &*view else { return Ok(Next::Done) };
+        let query = query::Endings { topic: partition.name(), from: *from };
+        let Some(page) = topics::ask(cx, partition, query)? else { return Ok(Next::Done) };
+        let view::Endings { rows, is_end, .. } = &*page;
         let earlier = rows.iter().take_while(|(row, _)| row.seq < end);
         let events: Vec<_> = earlier.map(|(row, _)| (row.seq, row.stored)).collect();
         let keys = read_keys(cx, partition, &events)?;
@@ -204,8 +204,7 @@ fn scan(cx: &mut Context<'_>, progress: &mut RestoreProgress, known: &Arc<KnownT
 /// Notes a partition that has fewer events than it has assigned offsets. Restored ids take offsets too, but they
 /// follow all events.
 fn note_removals(cx: &mut Context<'_>, progress: &mut RestoreProgress, partition: &Partition) -> Step<()> {
-    let view = topics::view(cx, partition, EventsQuery::Partition { topic: partition.state_name() })?;
-    if let EventsView::Partition(counts) = &*view
+    if let Some(counts) = topics::partition_view(cx, partition)?
         && counts.next_offset > counts.scheduled + counts.kept
     {
         progress.removals.insert(partition.id, counts.next_seq > counts.kept);
@@ -215,9 +214,8 @@ fn note_removals(cx: &mut Context<'_>, progress: &mut RestoreProgress, partition
 
 fn scan_scheduled(cx: &mut Context<'_>, progress: &mut RestoreProgress, partition: &Partition) -> Step<()> {
     (*progress, _) = cx.repeat((progress.clone(), None), |cx, (progress, after)| {
-        let query = EventsQuery::Scheduled { topic: partition.state_name(), after: *after };
-        let view = topics::view(cx, partition, query)?;
-        let EventsView::Scheduled(rows) = &*view else { return Ok(Next::Done) };
+        let query = query::Scheduled { topic: partition.name(), after: *after };
+        let Some(rows) = topics::ask(cx, partition, query)? else { return Ok(Next::Done) };
         let events: Vec<_> = rows.iter().map(|row| (row.offset, row.stored)).collect();
         note_present(cx, progress, partition, &events)?;
         *after = rows.last().map(|last| (last.due_ms, last.offset));
@@ -228,9 +226,9 @@ fn scan_scheduled(cx: &mut Context<'_>, progress: &mut RestoreProgress, partitio
 
 fn scan_ready(cx: &mut Context<'_>, progress: &mut RestoreProgress, partition: &Partition) -> Step<()> {
     (*progress, _) = cx.repeat((progress.clone(), 0), |cx, (progress, from)| {
-        let query = EventsQuery::Endings { topic: partition.state_name(), from: *from };
-        let view = topics::view(cx, partition, query)?;
-        let EventsView::Endings { rows, is_end } = &*view else { return Ok(Next::Done) };
+        let query = query::Endings { topic: partition.name(), from: *from };
+        let Some(page) = topics::ask(cx, partition, query)? else { return Ok(Next::Done) };
+        let view::Endings { rows, is_end, .. } = &*page;
         let events: Vec<_> = rows.iter().map(|(row, _)| (row.offset, row.stored)).collect();
         note_present(cx, progress, partition, &events)?;
         *from = rows.last().map_or(*from, |(last, _)| last.seq + 1);

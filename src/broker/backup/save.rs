@@ -4,25 +4,22 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::catalog::Endpoint;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{
-    Ending, EventName, EventStatus, EventsQuery, EventsView, Expires, FateQuery, FateView, JobQuery, JobView,
-    KeptView, Rule, Source, Stored,
+    Ending, EventName, EventStatus, Expires, KeptView, Rule, Source, Stored, query, view,
 };
-use chronon_core::types::Op;
 
 use super::emit::{RECORD_BYTES, emit, item, write};
 use super::{access_backup, kafka_backup, notice_backup, transaction_backup};
 use crate::api::{
     AlterTopic, BackedUpEvent, Backup, BackupRecord, CallId, CreateGroup, GroupLimits, GroupRequest,
-    KafkaRecord, KnownTopic, Partition, PauseGroup, PauseSchedule, PauseTopic, Refused, ScheduleOptions,
-    SetEndpoint, SetGroupLimits, SetSchedule, TokenMark, event_bytes,
+    KafkaRecord, KnownTopic, Partition, PauseGroup, PauseSchedule, PauseTopic, ScheduleOptions, SetEndpoint,
+    SetGroupLimits, SetSchedule, TokenMark, event_bytes,
 };
 use crate::backup::cut::{self, Cut, Topics};
 use crate::backup::result_backup::{self, ResultReader, Results};
-use crate::schedules::{self, ScheduleRecord};
+use crate::schedules::ScheduleRecord;
 use crate::task::{Context, Next, Step};
 use crate::units::{millis, signed};
 
@@ -189,17 +186,10 @@ fn token_mark(cx: &mut Context<'_>, cut: &Cut, known: &Arc<KnownTopic>) -> Step<
     let at_ms = cx.wall_ms()?;
     let mut partitions = cut.partitions(cx.placement(), known);
     partitions.retain(|partition| partition.is_first_in_group);
-    let tokens =
-        cx.each(&partitions, |cx, partition| Ok(partition.fencing_token(latest(cx, cut, partition)?.0)))?;
+    let tokens = cx.each(&partitions, |cx, partition| {
+        Ok(partition.fencing_token(cut.ask(cx, partition, query::Schema)?.0))
+    })?;
     Ok(TokenMark { highest: tokens.iter().copied().fold(known.token_base, u64::max), at_ms })
-}
-
-/// Returns the latest op of a partition's group, and the partition's next offset unless it has never been used.
-fn latest(cx: &mut Context<'_>, cut: &Cut, partition: &Partition) -> Step<(Op, Option<u64>)> {
-    let query = EventsQuery::Partition { topic: partition.state_name() };
-    let (op, view) = cut.view(cx, partition, query)?;
-    let EventsView::Partition(view) = &*view else { return Ok((op, None)) };
-    Ok((op, Some(view.next_offset)))
 }
 
 /// Writes a topic's consumer groups, and returns their names.
@@ -210,12 +200,8 @@ fn write_groups(
     partitions: &[Partition],
 ) -> Step<Arc<SortedSet<String>>> {
     let (records, names) = cx.scope(|cx| {
-        let views =
-            cut.views(cx, partitions, |topic| BuiltinQuery::Events(EventsQuery::Partition { topic }))?;
-        let opened = views.iter().filter_map(|view| match view {
-            BuiltinView::Events(EventsView::Partition(view)) => Some(view),
-            _ => None,
-        });
+        let views = cut.ask_all(cx, partitions, |topic| query::Partition { topic })?;
+        let opened = views.iter().flatten();
         let mut groups = SortedMap::new();
         for group in opened.flat_map(|view| &view.groups) {
             // A group that is paused in any partition is reported as paused.
@@ -245,14 +231,9 @@ fn write_groups(
 }
 
 fn write_group_limits(cx: &mut Context<'_>, call: CallId, cut: &Cut, partitions: &[Partition]) -> Step<()> {
-    let views =
-        cut.views(cx, partitions, |topic| BuiltinQuery::fates(&FateQuery::Jobs(JobQuery::Limits(topic))))?;
-    let mut limited = SortedMap::new();
-    for view in views.iter() {
-        if let Some(FateView::Jobs(JobView::Limits(groups))) = view.fates() {
-            limited.extend(groups.into_iter().filter(|(_, limits)| *limits != GroupLimits::default()));
-        }
-    }
+    let views = cut.ask_all(cx, partitions, query::Limits)?;
+    let all = views.iter().flatten().flatten().cloned();
+    let limited = SortedMap::from_iter(all.filter(|(_, limits)| *limits != GroupLimits::default()));
     cx.each(&Vec::from_iter(limited), |cx, (group, limits)| {
         let topic = partitions[0].topic.name.clone();
         write(
@@ -312,8 +293,7 @@ fn planned_occurrences(
     cut: &Cut,
     partition: &Partition,
 ) -> Step<Arc<SortedMap<EventName, String>>> {
-    let rows =
-        schedules::all_schedules(cx, &partition.state_name(), &|cx, query| cut.fates(cx, partition, query))?;
+    let rows = cut.schedule_rows(cx, partition)?;
     let planned =
         rows.iter().flat_map(|row| row.planned.iter().map(|event| (event.clone(), row.name.clone())));
     Ok(Arc::new(planned.collect()))
@@ -322,9 +302,9 @@ fn planned_occurrences(
 /// Writes the message ids that are retained only for deduplication.
 fn write_ids(cx: &mut Context<'_>, call: CallId, cut: &Cut, partition: &Partition) -> Step<()> {
     cx.repeat(None, |cx, after| {
-        let query = FateQuery::Rows(EventsQuery::Past { topic: partition.state_name(), after: *after });
-        let view = cut.fates(cx, partition, &query)?;
-        let FateView::Rows(EventsView::Past(rows), statuses) = &*view else { return Ok(Next::Done) };
+        let query = query::Past { topic: partition.name(), after: *after };
+        let (_, Some(page)) = cut.ask(cx, partition, query)? else { return Ok(Next::Done) };
+        let view::Past { rows, statuses } = &*page;
         let Some((last, _)) = rows.last() else { return Ok(Next::Done) };
         *after = Some(*last);
         emit(cx, call, |_| {
@@ -347,7 +327,11 @@ fn write_ids(cx: &mut Context<'_>, call: CallId, cut: &Cut, partition: &Partitio
 
 impl Reading<'_> {
     fn write_events(&self, cx: &mut Context<'_>) -> Step<()> {
-        let (_, Some(_)) = latest(cx, self.cut, self.partition)? else { return Ok(()) };
+        let (_, state) =
+            self.cut.ask(cx, self.partition, query::Partition { topic: self.partition.name() })?;
+        if state.is_none() {
+            return Ok(());
+        }
         let bounds =
             self.is_numbered.then(|| kafka_backup::bounds(cx, self.cut, self.partition)).transpose()?;
         if self.is_numbered {
@@ -363,12 +347,9 @@ impl Reading<'_> {
     fn write_ready(&self, cx: &mut Context<'_>) -> Step<()> {
         let reader = ResultReader::open(cx, self.cut, self.partition)?;
         cx.repeat(0, |cx, next| {
-            let query =
-                FateQuery::Rows(EventsQuery::Endings { topic: self.partition.state_name(), from: *next });
-            let view = self.cut.fates(cx, self.partition, &query)?;
-            let FateView::Rows(EventsView::Endings { rows, is_end }, statuses) = &*view else {
-                return Ok(Next::Done);
-            };
+            let query = query::Endings { topic: self.partition.name(), from: *next };
+            let (_, Some(page)) = self.cut.ask(cx, self.partition, query)? else { return Ok(Next::Done) };
+            let view::Endings { rows, is_end, statuses } = &*page;
             let arrivals = cx.each(self.forwards, |cx, forward| self.arrivals(cx, forward, rows))?;
             cx.repeat((0, reader.clone()), |cx, (index, reader)| {
                 let Some(((row, endings), statuses)) = rows.get(*index).zip(statuses.get(*index)) else {
@@ -409,30 +390,18 @@ impl Reading<'_> {
         let unfinished =
             rows.iter().filter(|(_, endings)| endings.iter().all(|ending| ending.group != forward.group));
         let seqs: Vec<u64> = unfinished.map(|(row, _)| row.seq).collect();
-        let mut arrived = SortedSet::new();
         if seqs.is_empty() {
-            return Ok(arrived);
+            return Ok(SortedSet::new());
         }
         let source = Source { partition: self.partition.id.unsigned_abs(), group: forward.group.clone() };
-        let query = |topic| {
-            BuiltinQuery::fates(&FateQuery::Arrived { topic, source: source.clone(), seqs: seqs.clone() })
-        };
-        for view in self.cut.views(cx, &forward.targets, query)?.iter() {
-            match view.fates() {
-                Some(FateView::Arrived(seqs)) => arrived.extend(seqs),
-                // The partition has never been used.
-                Some(FateView::Unknown) => {}
-                _ => return Err(Refused::unexpected(view).into()),
-            }
-        }
-        Ok(arrived)
+        let query = |topic| query::Arrived { topic, source: source.clone(), seqs: seqs.clone() };
+        Ok(self.cut.ask_all(cx, &forward.targets, query)?.iter().flatten().flatten().copied().collect())
     }
 
     fn write_scheduled(&self, cx: &mut Context<'_>) -> Step<()> {
         cx.repeat(None, |cx, after| {
-            let query = EventsQuery::Scheduled { topic: self.partition.state_name(), after: *after };
-            let (_, view) = self.cut.view(cx, self.partition, query)?;
-            let EventsView::Scheduled(rows) = &*view else { return Ok(Next::Done) };
+            let query = query::Scheduled { topic: self.partition.name(), after: *after };
+            let (_, Some(rows)) = self.cut.ask(cx, self.partition, query)? else { return Ok(Next::Done) };
             cx.repeat(0, |cx, index| {
                 let Some(row) = rows.get(*index) else { return Ok(Next::Done) };
                 cx.prefetch(self.partition.group, rows[*index..].iter().map(|row| row.stored))?;

@@ -2,18 +2,15 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::BuiltinQuery;
-use chronon_core::events::{
-    Encoding, ExtendedAnswer, ExtendedCommand, FateQuery, FateView, HistoryCommand, HistoryObject,
-    UnusedObjects,
-};
+use chronon_core::events::{HistoryCommand, HistoryObject, UnusedObjects, command, query};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 
 use crate::api::Refused;
 use crate::io::ObjectRequest;
 use crate::report::Report;
-use crate::task::{Context, Next, Step, refused};
+use crate::task::{Context, Next, Step};
+use crate::topics;
 
 /// Examines the next objects that end after an op. The group must have schema 3.
 pub(crate) fn unused(
@@ -22,12 +19,7 @@ pub(crate) fn unused(
     freshness: Freshness,
     after: Op,
 ) -> Step<Arc<UnusedObjects>> {
-    let query = || BuiltinQuery::fates(&FateQuery::UnusedObjects(after));
-    let (_, page) = cx.query((group, freshness), query, |view| match view.fates() {
-        Some(FateView::UnusedObjects(page)) => Ok(Arc::new(page)),
-        _ => Err(Refused::unexpected(&view)),
-    })?;
-    Ok(page)
+    topics::ask_group(cx, group, freshness, query::UnusedObjects(after))
 }
 
 /// Deletes unused objects, and removes them from the list.
@@ -58,11 +50,9 @@ pub(crate) fn delete_all(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
 
 /// Returns true if the command has had its effect.
 pub(crate) fn execute(cx: &mut Context<'_>, group: GroupId, command: HistoryCommand) -> Step<bool> {
-    let answer =
-        cx.execute(group, || Encoding::default().encode(ExtendedCommand::History(command.clone())))?;
-    match answer.map_err(|failure| refused(&failure))?.1 {
-        ExtendedAnswer::History(true) => cx.report(Report::History { group, command }).map(|()| true),
-        ExtendedAnswer::History(false) => Ok(false),
-        other => Err(Refused::unexpected(&other).into()),
+    let has_effect = topics::group_command(cx, group, &command::History(command.clone()))?;
+    if has_effect {
+        cx.report(Report::History { group, command })?;
     }
+    Ok(has_effect)
 }

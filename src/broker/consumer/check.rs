@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::{EventsQuery, EventsView, GrantId};
+use chronon_core::events::{EventsView, GrantId, query};
 use chronon_core::node::Freshness;
 use chronon_core::types::Op;
 
@@ -25,9 +25,9 @@ pub(crate) struct Check {
 impl Check {
     pub(crate) fn read(cx: &mut Context<'_>, join: &Join, freshness: Freshness) -> Step<Self> {
         let began_at = cx.now()?;
-        let query = EventsQuery::Partition { topic: join.partition.state_name() };
-        let is_paused = match &*topics::read(cx, join.partition.group, freshness, query)?.1 {
-            EventsView::Partition(view) => {
+        let query = query::Partition { topic: join.partition.name() };
+        let is_paused = match topics::ask_as(cx, join.partition.group, freshness, query)?.1 {
+            Some(view) => {
                 let group = view.groups.iter().find(|group| group.name == join.membership.group);
                 view.config.is_paused || group.is_some_and(|group| group.is_paused)
             }
@@ -36,8 +36,8 @@ impl Check {
         let mut open = SortedSet::new();
         loop {
             let query = join.deliveries_after(open.last().copied().unwrap_or_default());
-            let (op, view) = topics::read(cx, join.partition.group, freshness, query)?;
-            let EventsView::Deliveries(page) = &*view else {
+            let (op, view) = topics::ask_as(cx, join.partition.group, freshness, query)?;
+            let Some(EventsView::Deliveries(page)) = view.as_deref() else {
                 // The member, its consumer group or the topic is gone.
                 return Ok(Self { began_at, is_paused, open: SortedSet::new(), op });
             };

@@ -12,8 +12,7 @@ use std::time::Duration;
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{
-    CLAIM_MAX, Delivery, Disposition, Encoding, EventsAnswer, EventsCommand, EventsQuery, EventsView,
-    GroupOptions, Settlement, Start,
+    CLAIM_MAX, Delivery, Disposition, GroupOptions, Settlement, Start, answer, command, query,
 };
 use chronon_core::types::Nanos;
 
@@ -24,7 +23,7 @@ use super::joining::{Join, Lookup, member_id, whole_topic_joins};
 use super::settler::{settle, settlement};
 use super::{topic_set, trim_order};
 use crate::api::{
-    CallId, Claim, ClaimTopics, Claimed, Delivered, Field, Membership, Refused, WORKER_LEASE_MAX,
+    CallId, Claim, ClaimTopics, Claimed, Delivered, Field, Membership, Partition, Refused, WORKER_LEASE_MAX,
     delivery_bytes,
 };
 use crate::report::Report;
@@ -123,10 +122,7 @@ pub(super) fn claim_until(
 ) -> Step<Claimed> {
     if cx.config().clock_ahead.is_some() && !request.wait.is_zero() {
         cx.once(|shared| {
-            shared.note_claim(
-                call,
-                joins.iter().map(|join| (join.partition.state_name(), request.group.clone())),
-            )
+            shared.note_claim(call, joins.iter().map(|join| (join.partition.name(), request.group.clone())))
         })?;
     }
     let retries_until = cx.now()? + cx.config().timeouts.request;
@@ -188,7 +184,7 @@ pub(super) fn claim_until(
         } else {
             (polled, polls_until)
         };
-        let poll = |join: &Join| (join.partition.group, BuiltinQuery::Events(buffered(join)));
+        let poll = |join: &Join| (join.partition.group, BuiltinQuery::events(buffered(join)));
         cx.long_poll_any(&polled.iter().map(poll).collect::<Vec<_>>(), polls_until)?;
         Ok(Next::again_if(cx.once(|shared| shared.responses.is_open(call))?))
     })?;
@@ -242,7 +238,7 @@ fn claim_now(
         let count = u32_of(asked + surplus).min(CLAIM_MAX);
         let claim = |cx: &mut Context<'_>| {
             // Other workers may have emptied a later partition meanwhile.
-            if may_be_empty && buffered_view(cx, join, patience)? == EventsView::Buffered(false) {
+            if may_be_empty && buffered_view(cx, join, patience)? == Some(false) {
                 return Ok(None);
             }
             claim_from(cx, call, (request, join), count, patience, answer).map(Some)
@@ -295,11 +291,11 @@ fn note_size(cx: &mut Context<'_>, key: (i32, String), limiting: Option<Delivery
     })
 }
 
-fn buffered_view(cx: &mut Context<'_>, join: &Join, patience: Patience) -> Step<EventsView> {
+fn buffered_view(cx: &mut Context<'_>, join: &Join, patience: Patience) -> Step<Option<bool>> {
     Ok(match patience {
-        Patience::Full => Arc::unwrap_or_clone(topics::view(cx, &join.partition, buffered(join))?),
+        Patience::Full => topics::ask(cx, &join.partition, buffered(join))?.as_deref().copied(),
         Patience::Short => {
-            topics::prompt_views(cx, std::slice::from_ref(&join.partition), |_| buffered(join))?[0].clone()?
+            topics::ask_promptly(cx, std::slice::from_ref(&join.partition), |_| buffered(join))?[0].clone()?
         }
     })
 }
@@ -312,18 +308,22 @@ fn find_candidates(
 ) -> Step<Candidates> {
     let Some(first) = joins.first() else { return Ok(Candidates::default()) };
     let partitions: Vec<_> = joins.iter().map(|join| join.partition.clone()).collect();
-    let query = |topic| EventsQuery::Buffered { topic, group: first.membership.group.clone() };
+    let query = |partition: &Partition| query::Buffered {
+        topic: partition.name(),
+        group: first.membership.group.clone(),
+    };
     if partitions.iter().all(|partition| partition.group == first.partition.group) {
-        let buffered = topics::views(cx, &partitions, |_, topic| query(topic))?;
+        let buffered = topics::ask_all(cx, &partitions, query)?;
         return Ok(Candidates {
             joins: worth_claiming(cx, (request, joins), buffered, is_forced)?,
             reach: Reach::All,
         });
     }
-    let views = topics::prompt_views(cx, &partitions, query)?;
+    let views = topics::ask_promptly(cx, &partitions, query)?;
     let answered = joins.iter().zip(views.iter()).filter(|(_, view)| view.is_ok());
     let reached: Arc<[Join]> = answered.map(|(join, _)| join.clone()).collect();
-    let buffered = Arc::new(views.iter().flatten().cloned().collect());
+    let buffered = Arc::new(views.iter().flatten().copied().collect());
+
     let joins = worth_claiming(cx, (request, &reached), buffered, is_forced)?;
     let reach = match views.iter().find_map(|view| view.as_ref().err()) {
         None => Reach::All,
@@ -337,7 +337,7 @@ fn find_candidates(
 fn worth_claiming(
     cx: &mut Context<'_>,
     (request, joins): (&Claim, &[Join]),
-    mut buffered: Arc<Vec<EventsView>>,
+    mut buffered: Arc<Vec<Option<bool>>>,
     is_forced: bool,
 ) -> Step<Arc<[Join]>> {
     let Some(group) = joins.first().map(|join| &join.membership.group) else { return Ok(Arc::default()) };
@@ -346,16 +346,18 @@ fn worth_claiming(
     // A claim may end before it has visited every partition. A later one might miss events, or bring other options.
     let starts_now = joins[0].options.start == Start::Latest;
     let is_divided = joins.iter().any(|join| join.partition.topic.topic.partitions > 1);
-    if (is_wide || starts_now || is_divided) && buffered.contains(&EventsView::Unknown) {
+    if (is_wide || starts_now || is_divided) && buffered.contains(&None) {
         make_missing(cx, (request, joins), &buffered)?;
-        buffered =
-            topics::views(cx, &partitions, |_, topic| EventsQuery::Buffered { topic, group: group.clone() })?;
+        buffered = topics::ask_all(cx, &partitions, |partition| query::Buffered {
+            topic: partition.name(),
+            group: group.clone(),
+        })?;
     }
-    let needs_states = is_forced && buffered.contains(&EventsView::Buffered(false));
+    let needs_states = is_forced && buffered.contains(&Some(false));
     let states = if needs_states { topics::partition_views(cx, &partitions)? } else { Vec::new() };
     let is_idle = |index: usize| {
         let mut groups = states.get(index).into_iter().flatten().flat_map(|state| &state.groups);
-        buffered[index] == EventsView::Buffered(false)
+        buffered[index] == Some(false)
             && (!is_forced
                 || groups.any(|of| of.name == *group && is_same(&joins[index].options, &of.options)))
     };
@@ -374,8 +376,12 @@ fn rotate_randomly(cx: &mut Context<'_>, joins: &mut [Join]) -> Step<()> {
 
 /// Creates the consumer group in the partitions that lack it, many at a time. If one refuses, the
 /// claim there gives the reason.
-fn make_missing(cx: &mut Context<'_>, (request, joins): (&Claim, &[Join]), views: &[EventsView]) -> Step<()> {
-    let missing = joins.iter().zip(views).filter(|(_, view)| **view == EventsView::Unknown);
+fn make_missing(
+    cx: &mut Context<'_>,
+    (request, joins): (&Claim, &[Join]),
+    views: &[Option<bool>],
+) -> Step<()> {
+    let missing = joins.iter().zip(views).filter(|(_, view)| view.is_none());
     let mut missing: Vec<&Join> = missing.map(|(join, _)| join).collect();
     missing.order_by_key(|join| join.partition.id);
     let is_alike = |one: &&Join, next: &&Join| {
@@ -394,7 +400,7 @@ fn make_missing(cx: &mut Context<'_>, (request, joins): (&Claim, &[Join]), views
         } else {
             options.clone()
         };
-        let make = |topic| EventsCommand::MakeGroup { topic, group: group.clone(), options: options.clone() };
+        let make = |topic| command::MakeGroup { topic, group: group.clone(), options: options.clone() };
         topics::try_commands(cx, &partitions, make).map(drop)
     })?;
     Ok(())
@@ -414,7 +420,7 @@ fn claim_from(
     let assumed = cx.once(|shared| shared.ack_timeouts.get(&key).copied())?;
     let assumed = lease(assumed.unwrap_or(options.ack_timeout));
     let ((topic, group, member), insists) = (join.names(), request.options.constrains());
-    let claim = EventsCommand::Claim {
+    let claim = command::Claim {
         topic,
         group,
         options: options.clone(),
@@ -422,20 +428,19 @@ fn claim_from(
         member,
         count,
         lease: assumed,
+        worker: Some(request.worker.clone()),
     };
-    let body = |encoding: Encoding| encoding.encode_for_worker(claim.clone(), &request.worker);
     let asked_at = cx.now()?;
     let send = |cx: &mut Context<'_>| match patience {
-        Patience::Full => topics::execute(cx, partition, body),
-        Patience::Short => topics::prompt_claim(cx, partition, &join.membership, body),
+        Patience::Full => topics::command(cx, partition, &claim),
+        Patience::Short => topics::prompt_claim(cx, partition, &join.membership, &claim),
     };
-    let claimed = cx.scope(|cx| match send(cx)?.1 {
-        EventsAnswer::Claimed { options, granted } if trim_order::is_mixed(&granted.deliveries) => {
+    let claimed = cx.scope(|cx| match send(cx)? {
+        answer::Claimed { options, granted } if trim_order::is_mixed(&granted.deliveries) => {
             let repeats_lead = cx.once(|shared| shared.scheduler.random_id())?.is_multiple_of(2);
             Ok(Arc::new((options, trim_order::alternate(granted.deliveries, repeats_lead))))
         }
-        EventsAnswer::Claimed { options, granted } => Ok(Arc::new((options, granted.deliveries))),
-        other => Err(Refused::unexpected(&other).into()),
+        answer::Claimed { options, granted } => Ok(Arc::new((options, granted.deliveries))),
     })?;
     let answered_at = cx.now()?;
     let (options, granted) = &*claimed;
@@ -465,7 +470,7 @@ fn claim_from(
     }
 
     // One command passes only so many events that have expired or wait behind their keys.
-    if granted.is_empty() && buffered_view(cx, join, patience)? == EventsView::Buffered(true) {
+    if granted.is_empty() && buffered_view(cx, join, patience)? == Some(true) {
         answer.is_partial = true;
     }
 
@@ -559,9 +564,9 @@ fn give_back(cx: &mut Context<'_>, of: &Membership, marked: &[(Settlement, bool)
     Ok(())
 }
 
-fn buffered(join: &Join) -> EventsQuery {
+fn buffered(join: &Join) -> query::Buffered {
     let (topic, group, _) = join.names();
-    EventsQuery::Buffered { topic, group }
+    query::Buffered { topic, group }
 }
 
 pub(super) fn check(claim: &Claim) -> Result<(), Refused> {

@@ -100,7 +100,7 @@ pub(crate) struct Feed<K> {
 #[derive(Clone)]
 enum Event {
     Attached(u32, Result<(Op, GroupOptions), Refused>),
-    Polled(Result<(Op, Arc<EventsView>), Refused>),
+    Polled(Result<(Op, Option<Arc<EventsView>>), Refused>),
     Read(GrantId, Result<Option<Stored>, Refused>),
     Checked(Result<Check, Refused>),
     /// The renewal or the departure has ended.
@@ -327,7 +327,8 @@ impl<K: Clone> Feeds<K> {
                 shared,
                 move |cx| {
                     wait(cx).and_then(|()| {
-                        topics::long_poll(cx, join.partition.group, join.deliveries_after(after))
+                        let awaited = Freshness::Awaited { patience: nanos(cx.config().timeouts.long_poll) };
+                        topics::ask_as(cx, join.partition.group, awaited, join.deliveries_after(after))
                     })
                 },
                 move |result| (id, Event::Polled(result)),
@@ -386,7 +387,7 @@ impl<K> Feed<K> {
     fn on_polled(
         &mut self,
         shared: &mut Shared,
-        result: Result<(Op, Arc<EventsView>), Refused>,
+        result: Result<(Op, Option<Arc<EventsView>>), Refused>,
     ) -> Result<Duration, Refused> {
         self.poll = None;
         let view = match result {
@@ -398,11 +399,11 @@ impl<K> Feed<K> {
                 return Ok(PAUSE);
             }
         };
-        match &*view {
-            EventsView::Deliveries(open) => {
+        match view.as_deref() {
+            Some(EventsView::Deliveries(open)) => {
                 open.deliveries.iter().for_each(|open| self.receive(shared, open))
             }
-            EventsView::Unknown => {
+            None => {
                 let (topic, group) = (&self.join.partition.topic.name, &self.join.membership.group);
                 return Err(Refused::NotFound(format!(
                     "consumer group {group} of topic {topic} was deleted"

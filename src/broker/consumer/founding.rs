@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use chronon_core::catalog::{ChangeAnswer, TopicChange};
-use chronon_core::events::{EventsCommand, EventsQuery, EventsView, GroupOptions};
+use chronon_core::events::{GroupOptions, PartitionView, command, query};
 
 use crate::api::{GroupRequest, KnownTopic, Partition, Refused};
 use crate::task::{Catch, Context, Step, refused};
@@ -141,23 +141,22 @@ fn propose(
 }
 
 pub(super) fn make(cx: &mut Context<'_>, Holder { partition, options }: &Holder, group: &str) -> Step<()> {
-    let topic = partition.state_name();
-    let command = EventsCommand::MakeGroup { topic, group: group.to_owned(), options: options.clone() };
-    topics::command(cx, partition, &command).map(drop)
+    let topic = partition.name();
+    let command = command::MakeGroup { topic, group: group.to_owned(), options: options.clone() };
+    topics::command(cx, partition, &command)
 }
 
 fn search(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Step<Search> {
     let partitions = cx.placement().partitions(topic);
-    let holder = |partition: &Partition, view: &EventsView| {
-        let EventsView::Partition(state) = view else { return None };
-        let existing = state.groups.iter().find(|existing| existing.name == group)?;
+    let holder = |partition: &Partition, view: &Option<PartitionView>| {
+        let existing = view.as_ref()?.groups.iter().find(|existing| existing.name == group)?;
         Some(Holder { partition: partition.clone(), options: existing.options.clone() })
     };
     let mut answered = Vec::new();
     let mut silent = Vec::new();
     // Most groups are in every partition, so the first usually answers.
     for some in [&partitions[..1], &partitions[1..]] {
-        let views = topics::prompt_views(cx, some, |topic| EventsQuery::Partition { topic })?;
+        let views = topics::ask_promptly(cx, some, |partition| query::Partition { topic: partition.name() })?;
         for (partition, view) in some.iter().zip(views.iter()) {
             match view.as_ref().map(|view| holder(partition, view)) {
                 Ok(Some(holder)) => return Ok(Search::Found(holder)),
@@ -168,7 +167,7 @@ fn search(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Step<Se
     }
     // The catalog knows of a group that only silent partitions have, unless it began before the topic's first split.
     if answered.is_empty() || !topic.layout.splits.is_empty() {
-        let views = topics::views(cx, &silent, |_, topic| EventsQuery::Partition { topic })?;
+        let views = topics::partition_views(cx, &silent)?;
         let found = silent.iter().zip(views.iter()).find_map(|(partition, view)| holder(partition, view));
         if let Some(holder) = found {
             return Ok(Search::Found(holder));

@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use chronon_core::events::{Disposition, EventsAnswer, Settled};
+use chronon_core::events::{Disposition, Settled};
 
 use super::settler::{settle, settlement};
-use crate::api::{Delivered, Refused};
+use crate::api::Delivered;
 use crate::task::{Context, Next, Patience, Step};
 use crate::units::{duration, nanos};
 
@@ -68,10 +68,7 @@ impl Leased {
         let renewal =
             |delivered: &Delivered| (settlement(&delivered.delivery, Disposition::InProgress), false);
         let renewals: Vec<_> = self.deliveries.iter().map(renewal).collect();
-        let results = match settle(cx, &self.deliveries[0].membership, &renewals, &[], &[])? {
-            EventsAnswer::Settled { results, .. } => results,
-            other => return Err(Refused::unexpected(&other).into()),
-        };
+        let results = settle(cx, &self.deliveries[0].membership, &renewals, &[], &[])?.results;
         let mut deliveries = Vec::new();
         for (mut delivered, result) in self.deliveries.iter().cloned().zip(results) {
             if result == Settled::Done {

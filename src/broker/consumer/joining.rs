@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use chronon_core::events::{
-    Delivery, EventsAnswer, EventsCommand, EventsQuery, EventsView, GrantId, GroupOptions, MemberId, Start,
-    Stored,
+    Delivery, EventsView, GrantId, GroupOptions, MemberId, SettleNotes, Start, Stored, command, query,
 };
+use chronon_core::model::PartitionName;
 use chronon_core::types::{Hash, Nanos, Op};
 
 use super::founding;
-use crate::api::{GroupRequest, KnownTopic, Membership, Partition, Refused};
+use crate::api::{GroupRequest, KnownTopic, Membership, Partition};
 use crate::scheduler::id_of;
 use crate::task::{Catch, Context, Step};
 use crate::topics;
@@ -37,8 +37,8 @@ impl Join {
     }
 
     /// Returns the partition, the group and the member, as commands and queries need them.
-    pub(super) fn names(&self) -> (String, String, MemberId) {
-        (self.partition.state_name(), self.membership.group.clone(), self.membership.member)
+    pub(super) fn names(&self) -> (PartitionName, String, MemberId) {
+        (self.partition.name(), self.membership.group.clone(), self.membership.member)
     }
 
     /// Joins the group, or changes the member's credits. Returns the op and the group's options.
@@ -50,7 +50,8 @@ impl Join {
     ) -> Step<(Op, GroupOptions)> {
         let (topic, group, member) = self.names();
         let options = self.options.clone();
-        let attach = EventsCommand::Attach {
+        let attach = command::Attach {
+            worker: Some(self.worker.clone()),
             topic,
             group,
             options,
@@ -61,33 +62,37 @@ impl Join {
         };
         // The answer's deliveries are not used: a later command of the same entry may add grants
         // with lower ids, which a poll after these would miss.
-        match topics::execute(cx, &self.partition, |encoding| {
-            encoding.encode_for_worker(attach.clone(), &self.worker)
-        })? {
-            (op, EventsAnswer::Attached { options, .. }) => Ok((op, options)),
-            (_, other) => Err(Refused::unexpected(&other).into()),
-        }
+        let (op, attached) = topics::execute::<command::Attach>(cx, &self.partition, &|encoding| {
+            encoding.encode(attach.clone())
+        })?;
+        Ok((op, attached.options))
     }
 
     /// Leaves the group. Grants after `shown` never reached the consumer, and use no attempt.
     pub(super) fn detach(&self, cx: &mut Context<'_>, shown: GrantId) -> Step<()> {
         let (topic, group, member) = self.names();
-        topics::command(cx, &self.partition, &EventsCommand::Detach { topic, group, member, begun: shown })?;
-        Ok(())
+        topics::command(cx, &self.partition, &command::Detach { topic, group, member, begun: shown })
     }
 
     /// Renews the member's lease.
     pub(super) fn renew(&self, cx: &mut Context<'_>) -> Step<()> {
         let (topic, group, member) = self.names();
-        let renew = EventsCommand::Settle { topic, group, member, settlements: Vec::new(), after: None };
+        let renew = command::Settle {
+            topic,
+            group,
+            member,
+            settlements: Vec::new(),
+            after: None,
+            notes: SettleNotes::default(),
+        };
         topics::command(cx, &self.partition, &renew)?;
         Ok(())
     }
 
     /// Returns the query for the member's open deliveries after a grant.
-    pub(crate) fn deliveries_after(&self, after: GrantId) -> EventsQuery {
+    pub(crate) fn deliveries_after(&self, after: GrantId) -> query::Deliveries {
         let (topic, group, member) = self.names();
-        EventsQuery::Deliveries { topic, group, member, after }
+        query::Deliveries { topic, group, member, after }
     }
 
     /// Reads the event of a delivery and some upcoming ones into the cache, and returns its location. Compaction may
@@ -108,8 +113,8 @@ impl Join {
             Some(seq) => GrantId { op, seq },
             None => GrantId { op: op.previous().unwrap_or_default(), seq: u64::MAX },
         };
-        let view = topics::view(cx, &self.partition, self.deliveries_after(before))?;
-        let EventsView::Deliveries(open) = &*view else { return Ok(None) };
+        let view = topics::ask(cx, &self.partition, self.deliveries_after(before))?;
+        let Some(EventsView::Deliveries(open)) = view.as_deref() else { return Ok(None) };
         match open.deliveries.iter().find(|open| open.grant == delivery.grant) {
             None => Ok(None),
             Some(open) if open.stored == delivery.stored => Err(error.into()),
@@ -159,15 +164,18 @@ pub(super) fn whole_topic_joins(
             Some(holder) if holder.partition.position() < original_count => true,
             // An original partition may only have been slow to answer.
             Some(_) => {
-                let query = |_: &Partition, topic| EventsQuery::Buffered { topic, group: group.to_owned() };
-                topics::views(cx, originals, query)?.iter().any(|view| *view != EventsView::Unknown)
+                let query = |original: &Partition| query::Buffered {
+                    topic: original.name(),
+                    group: group.to_owned(),
+                };
+                topics::ask_all(cx, originals, query)?.iter().any(Option::is_some)
             }
         };
         if is_in_original {
             child_options.start = Start::Earliest;
         } else {
             let make =
-                |topic| EventsCommand::MakeGroup { topic, group: group.to_owned(), options: options.clone() };
+                |topic| command::MakeGroup { topic, group: group.to_owned(), options: options.clone() };
             // If a child refuses the options, joining it gives the reason.
             topics::try_commands(cx, children, make)?;
         }

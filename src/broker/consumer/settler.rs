@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
-    AttemptReport, Delivery, Disposition, EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand,
-    GrantId, JobQuery, JobView, Settled, Settlement,
+    AttemptReport, Delivery, Disposition, GrantId, SettleNotes, Settled, Settlement, answer, command, query,
 };
 use chronon_core::types::Nanos;
 
@@ -30,7 +29,7 @@ pub(crate) struct Settler<K> {
 }
 
 /// The result of a command. A timer that collects the first batch ends without one.
-type Answer = Result<(EventsAnswer, Aftermath), Refused>;
+type Answer = Result<(answer::Settled, Aftermath), Refused>;
 
 /// The facts beside its results that a client learns from a command.
 #[derive(Clone, Default)]
@@ -244,35 +243,27 @@ pub(super) fn settle(
     marked: &[(Settlement, bool)],
     statuses: &[Option<u16>],
     reports: &[AttemptReport],
-) -> Step<EventsAnswer> {
+) -> Step<answer::Settled> {
     let partition = topics::partition(cx, of.partition)?;
     if marked.iter().any(|(one, _)| matches!(one.disposition, Disposition::Postpone { .. })) {
         topics::require_newest_schema(cx, partition.group)?;
     }
-    let (topic, group, member) = (&partition.state_name(), &of.group, of.member);
-    let plain = || {
-        let settlements = marked.iter().map(|(one, _)| one.clone()).collect();
-        EventsCommand::Settle { topic: topic.clone(), group: group.clone(), member, settlements, after: None }
-    };
-    if reports.is_empty() && statuses.is_empty() && !marked.iter().any(|(_, is_filtered)| *is_filtered) {
-        return Ok(topics::execute(cx, &partition, |encoding| encoding.encode(plain()))?.1);
-    }
-    let command = ExtendedCommand::Settle {
-        topic: topic.clone(),
-        group: group.clone(),
-        member,
-        settlements: marked.to_vec(),
-        statuses: statuses.to_vec(),
+    let has_filtered = marked.iter().any(|(_, is_filtered)| *is_filtered);
+    let filtered =
+        if has_filtered { marked.iter().map(|(_, is_filtered)| *is_filtered).collect() } else { Vec::new() };
+    let command = || command::Settle {
+        topic: partition.name(),
+        group: of.group.clone(),
+        member: of.member,
+        settlements: marked.iter().map(|(one, _)| one.clone()).collect(),
         after: None,
+        notes: SettleNotes {
+            filtered: filtered.clone(),
+            statuses: statuses.to_vec(),
+            reports: reports.to_vec(),
+        },
     };
-    match topics::execute(cx, &partition, |encoding| {
-        encoding.encode_with_reports(command.clone(), reports.to_vec())
-    })?
-    .1
-    {
-        ExtendedAnswer::Base(answer) => Ok(answer),
-        other => Err(Refused::unexpected(&other).into()),
-    }
+    Ok(topics::execute::<command::Settle>(cx, &partition, &|encoding| encoding.encode(command()))?.1)
 }
 
 /// Reads which of the stale settlements belong to cancelled events. The results stand even if this fails.
@@ -280,31 +271,25 @@ fn read_cancelled(
     cx: &mut Context<'_>,
     membership: &Membership,
     marked: &[(Settlement, bool)],
-    answer: &EventsAnswer,
+    answer: &answer::Settled,
 ) -> Step<Vec<u64>> {
-    let EventsAnswer::Settled { results, .. } = answer else { return Ok(Vec::new()) };
-    let stale = marked.iter().zip(results).filter(|(_, result)| **result != Settled::Done);
+    let stale = marked.iter().zip(&answer.results).filter(|(_, result)| **result != Settled::Done);
     let seqs: Vec<u64> = stale.map(|((settlement, _), _)| settlement.seq).collect();
     if seqs.is_empty() {
         return Ok(seqs);
     }
     let view = cx.attempt("tell whether the event of a stale settlement was cancelled", |cx| {
         let partition = topics::partition(cx, membership.partition)?;
-        topics::job_view(
-            cx,
-            &partition,
-            JobQuery::Revoked { topic: partition.state_name(), seqs: seqs.clone() },
-        )
+        topics::ask(cx, &partition, query::Revoked { topic: partition.name(), seqs: seqs.clone() })
     })?;
-    Ok(if let Some(Some(JobView::Revoked(cancelled))) = view { cancelled } else { Vec::new() })
+    Ok(view.flatten().map(Arc::unwrap_or_clone).unwrap_or_default())
 }
 
 /// Lets other nodes learn that a consumer still works on the deliveries of an earlier stream.
 fn note_stale(cx: &mut Context<'_>, membership: &Membership) -> Step<()> {
     let partition = topics::partition(cx, membership.partition)?;
-    let command =
-        ExtendedCommand::NoteStale { topic: partition.state_name(), group: membership.group.clone() };
-    topics::extended(cx, &partition, &command).map(drop)
+    let command = command::NoteStale { topic: partition.name(), group: membership.group.clone() };
+    topics::command(cx, &partition, &command)
 }
 
 /// Reads the length of a renewed lease. The settlements stand even if this fails.
@@ -324,13 +309,7 @@ fn distribute<K>(
     answer: Answer,
 ) -> Vec<Ended<K>> {
     let aftermath = answer.as_ref().map(|(_, aftermath)| aftermath.clone()).unwrap_or_default();
-    let mut answer = match answer.map(|(answer, _)| answer) {
-        Ok(EventsAnswer::Settled { results, floor, in_hand, .. }) => {
-            Ok((results.into_iter(), floor, in_hand))
-        }
-        Ok(other) => Err(Refused::unexpected(&other)),
-        Err(error) => Err(error),
-    };
+    let mut answer = answer.map(|(settled, _)| (settled.results.into_iter(), settled.floor, settled.in_hand));
     if let Err(error) = &answer
         && requests.iter().any(|request| request.ticket.is_none())
     {

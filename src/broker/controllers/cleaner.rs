@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 use chronon_core::collections::PersistentMap;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{Grace, LogAnswer, LogCommand, PartitionView, StablePage};
+use chronon_core::events::{Grace, PartitionView, StablePage, command};
 use chronon_core::types::{GroupId, Hash, Nanos, Timestamp};
 
-use crate::api::{LogSettings, Partition, Refused};
+use crate::api::{LogSettings, Partition};
 use crate::records::Record;
 use crate::scheduler::id_of;
 use crate::task::{Context, Next, Step};
@@ -106,12 +106,7 @@ fn clean(cx: &mut Context<'_>, partition: &Partition, last: Option<&Blocked>) ->
         let log = topics::log_id(partition);
         pass.send(
             cx,
-            &LogCommand::Cleaned {
-                log,
-                below,
-                has_tombstones: has_tombstones || first_left.is_some(),
-                ended,
-            },
+            &command::Cleaned { log, below, has_tombstones: has_tombstones || first_left.is_some(), ended },
         )?;
     }
     // Records that were too young for this pass, or came during it, give the next one work.
@@ -189,18 +184,16 @@ impl Pass<'_> {
                     if superseded.is_empty() && tombstones.is_empty() {
                         return Ok((None, keeps_tombstone));
                     }
-                    match self.send(
+                    let left = self.send(
                         cx,
-                        &LogCommand::Compact {
+                        &command::Compact {
                             log: topics::log_id(self.partition),
                             superseded,
                             tombstones,
                             retention,
                         },
-                    )? {
-                        LogAnswer::Compacted(left) => Ok((left, keeps_tombstone)),
-                        other => Err(Refused::unexpected(&other).into()),
-                    }
+                    )?;
+                    Ok((left, keeps_tombstone))
                 })?;
                 results.iter().for_each(|(first, keeps)| {
                     (*left, *has_tombstones) = (left.or(*first), *has_tombstones || *keeps)
@@ -216,7 +209,7 @@ impl Pass<'_> {
         topics::read_log(cx, self.partition.group, topics::log_read(self.partition, from, bytes_max))
     }
 
-    fn send(&self, cx: &mut Context<'_>, command: &LogCommand) -> Step<LogAnswer> {
+    fn send<C: topics::TypedCommand>(&self, cx: &mut Context<'_>, command: &C) -> Step<C::Answer> {
         topics::log_command(cx, std::slice::from_ref(self.partition), || command.clone())
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, Positions, TopicPartition};
-use chronon_core::events::{FateQuery, FateView};
+use chronon_core::events::query;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
@@ -91,11 +91,10 @@ fn lags_in(
         return Ok(Vec::new());
     }
     let reads = partitions.iter().map(|partition| topics::log_read(partition, 0, 0)).collect();
-    let view = topics::fates_as(cx, group, Freshness::Stale, &FateQuery::Logs { reads, bytes_max: 0 })?;
-    let heads = FateView::clone(&view).into_log_pages().ok_or_else(|| Refused::unexpected(&view))?;
+    let heads = topics::ask_group(cx, group, Freshness::Stale, query::Logs { reads, bytes_max: 0 })?;
     cx.once(|_| {
         let places = partitions.iter().map(|partition| (partition.topic.name.clone(), partition.position()));
-        let heads: SortedMap<_, _> = places.zip(&heads).collect();
+        let heads: SortedMap<_, _> = places.zip(heads.iter()).collect();
         let mut sums = SortedMap::<(&String, &String), u64>::new();
         for (name, at, offset) in offsets_in(pages) {
             if let Some(head) = heads.get(at) {

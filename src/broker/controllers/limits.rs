@@ -1,12 +1,11 @@
 //! Keeps the limits of consumer groups with the partitions that have work.
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{FateQuery, JobQuery, JobView};
+use chronon_core::events::{query, view};
 use chronon_core::model::Feature;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
-use crate::api::{Refused, topic_of};
 use crate::portions::{self, ACTION, Turns};
 use crate::task::{Context, Next, Step};
 use crate::topics;
@@ -37,12 +36,9 @@ pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
 /// Returns the consumer groups that need a broker now, and whether any may need one at short notice.
 fn divided(cx: &mut Context<'_>, group: GroupId) -> Step<(Vec<Key>, bool)> {
     let ((_, may_borrow), found) = cx.collect((0, false), |cx, (after, any_may_borrow), found| {
-        let query = FateQuery::Jobs(JobQuery::Divided { after: *after });
-        let view = topics::fates_as(cx, group, Freshness::Stale, &query)?;
-        let Some(JobView::Divided { groups, may_borrow, next }) = topics::job_view_in(&view) else {
-            return Err(Refused::unexpected(&view).into());
-        };
-        found.extend(groups.iter().map(|(partition, name)| (topic_of(partition).to_owned(), name.clone())));
+        let page = topics::ask_group(cx, group, Freshness::Stale, query::Divided { after: *after })?;
+        let view::Divided { groups, may_borrow, next } = &*page;
+        found.extend(groups.iter().map(|(partition, name)| (partition.topic.clone(), name.clone())));
         *any_may_borrow |= may_borrow;
         *after = next.unwrap_or_default();
         Ok(Next::again_if(next.is_some()))

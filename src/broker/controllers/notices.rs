@@ -7,13 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{
-    EventData, FateQuery, JobCommand, JobQuery, JobView, NoticePage, Published, Refusal, TopicConfig,
-};
+use chronon_core::events::{EventData, NoticePage, Published, Refusal, TopicConfig, command, query};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
-use crate::api::{Partition, Refused, error_text, topic_of};
+use crate::api::{Partition, Refused, error_text};
 use crate::notices::{self, Row};
 use crate::report::Report;
 use crate::task::{Catch, Context, Next, Step};
@@ -62,17 +60,12 @@ pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
 }
 
 fn next_page(cx: &mut Context<'_>, group: GroupId, after: u32) -> Step<Option<NoticePage>> {
-    let view = topics::fates_as(cx, group, Freshness::Stale, &FateQuery::Jobs(JobQuery::Notices { after }))?;
-    match topics::job_view_in(&view) {
-        Some(JobView::Notices(page)) => Ok(page.clone()),
-        _ => Err(Refused::unexpected(&view).into()),
-    }
+    topics::ask_group(cx, group, Freshness::Stale, query::Notices { after }).map(Arc::unwrap_or_clone)
 }
 
 /// Returns true if it has published any notice.
 fn publish_page(cx: &mut Context<'_>, group: GroupId, page: &NoticePage, pauses: &mut Pauses) -> Step<bool> {
-    let known =
-        topics::find(cx, topic_of(&page.log.topic))?.filter(|known| known.topic.number == page.log.id);
+    let known = topics::find(cx, &page.log.topic.topic)?.filter(|known| known.topic.number == page.log.id);
     let Some(source) = known.and_then(|known| cx.placement().partition_in(&known, group, &page.log.topic))
     else {
         return Ok(false);
@@ -131,6 +124,7 @@ fn publish(cx: &mut Context<'_>, source: &Partition, rows: &[Row], pause: Option
         let refusals = numbers.iter().zip(receipts).filter_map(|(number, receipt)| match receipt.published {
             Published::Refused(refusal) => Some((*number, refusal)),
             Published::Accepted { .. } | Published::Duplicate { .. } => None,
+            Published::KeyMoved => unreachable!("no receipt has a moved key"),
         });
         Ok(Vec::from_iter(refusals))
     })?;
@@ -151,7 +145,7 @@ fn publish(cx: &mut Context<'_>, source: &Partition, rows: &[Row], pause: Option
             config: target.topic.config.clone(),
         })));
     }
-    topics::job_command(cx, source, &JobCommand::Noticed(taken))?;
+    topics::command(cx, source, &command::Noticed { topic: source.name(), numbers: taken })?;
     Ok(Outcome::Published)
 }
 

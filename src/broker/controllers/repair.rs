@@ -14,28 +14,25 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::BuiltinQuery;
 use chronon_core::catalog::{LayoutCommand, Split};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{
-    Encoding, EventsAnswer, EventsCommand, FateQuery, FateView, KeyHalf, LogAnswer, LogCommand,
-    PartitionFacts,
-};
+use chronon_core::events::{KeyHalf, PartitionFacts, answer, command, query};
+use chronon_core::model::PartitionName;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
-use crate::api::{KnownTopic, Partition, Refused, topic_of};
+use crate::api::{KnownTopic, Partition};
 use crate::coordination;
 use crate::report::{Repair, Report};
 use crate::shared::{Placement, Shared};
-use crate::task::{Context, Next, Step, refused};
+use crate::task::{Context, Next, Step};
 use crate::topics;
 
 /// A consensus group's partitions by name, and its unresolved transactions.
 #[derive(Debug, Default)]
 struct Contents {
     group: GroupId,
-    partitions: SortedMap<String, PartitionFacts>,
+    partitions: SortedMap<PartitionName, PartitionFacts>,
     transactions: Vec<u64>,
     unbounded_rebuild: Option<u64>,
 }
@@ -70,12 +67,8 @@ pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
 
 fn read(cx: &mut Context<'_>, group: GroupId, freshness: Freshness) -> Step<Arc<Contents>> {
     cx.scope(|cx| {
-        let (_, pages) = cx.collect(String::new(), |cx, after, pages| {
-            let query = || BuiltinQuery::fates(&FateQuery::InventoryAfter(after.clone()));
-            let (_, page) = cx.query((group, freshness), query, |view| match view.fates() {
-                Some(FateView::Inventory(page)) => Ok(Arc::new(page)),
-                _ => Err(Refused::unexpected(&view)),
-            })?;
+        let (_, pages) = cx.collect(PartitionName::default(), |cx, after, pages| {
+            let page = topics::ask_group(cx, group, freshness, query::InventoryAfter(after.clone()))?;
             pages.push(Arc::clone(&page));
             let Some(last) = page.partitions.last() else { return Ok(Next::Done) };
             after.clone_from(&last.name);
@@ -95,12 +88,7 @@ fn read(cx: &mut Context<'_>, group: GroupId, freshness: Freshness) -> Step<Arc<
 fn bound_lost_topics(cx: &mut Context<'_>, contents: &Contents) -> Step<()> {
     let Some(first_seq) = contents.unbounded_rebuild else { return Ok(()) };
     let topic_id_max = topics::list(cx)?.iter().map(|known| known.topic.number).max().unwrap_or(0);
-    let bound = LogCommand::BoundLostTopics { first_seq, topic_id_max };
-    let answer = cx.execute(contents.group, || Encoding::default().encode(bound.clone()))?;
-    match answer.map_err(|failure| refused(&failure))?.1 {
-        LogAnswer::Done => Ok(()),
-        other => Err(Refused::unexpected(&other).into()),
-    }
+    topics::group_command(cx, contents.group, &command::BoundLostTopics { first_seq, topic_id_max })
 }
 
 /// Most transactions end within a round, so only those of the earlier round cost a read of the coordinator.
@@ -157,15 +145,10 @@ fn delete_orphans(
     };
     let orphans = Vec::from_iter(before.partitions_of(topic).filter(is_orphan));
     cx.each(&orphans, |cx, facts| {
-        let close = EventsCommand::Close { topic: facts.name.clone(), id: facts.topic_id };
-        let closed = cx.execute(before.group, || Encoding::default().encode(close.clone()))?;
-        match closed.map_err(|failure| refused(&failure))?.1 {
-            EventsAnswer::Closed { scheduled, ready, dead } => {
-                let repair = Repair::PartitionDeleted { topic: topic.to_owned(), scheduled, ready, dead };
-                cx.report(Report::Repaired { group: before.group, repair })
-            }
-            other => Err(Refused::unexpected(&other).into()),
-        }
+        let close = command::Close { topic: facts.name.clone(), id: facts.topic_id };
+        let answer::Closed { scheduled, ready, dead } = topics::group_command(cx, before.group, &close)?;
+        let repair = Repair::PartitionDeleted { topic: topic.to_owned(), scheduled, ready, dead };
+        cx.report(Report::Repaired { group: before.group, repair })
     })?;
     Ok(())
 }
@@ -202,7 +185,7 @@ impl Contents {
     fn suspect_topics(&self, shared: &Shared) -> Vec<String> {
         let mut names = SortedSet::new();
         for facts in self.partitions.values() {
-            let name = topic_of(&facts.name);
+            let name = &facts.name.topic;
             if shared.catalog.get(name).is_none_or(|known| known.topic.number != facts.topic_id) {
                 names.insert(name.to_owned());
             }
@@ -218,9 +201,8 @@ impl Contents {
     }
 
     fn partitions_of<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = &'a PartitionFacts> {
-        let later = self.partitions.range(topic.to_owned()..).map(|(_, facts)| facts);
-        let prefixed = later.take_while(move |facts| facts.name.starts_with(topic));
-        prefixed.filter(move |facts| topic_of(&facts.name) == topic)
+        let later = self.partitions.range(PartitionName::from(topic)..).map(|(_, facts)| facts);
+        later.take_while(move |facts| facts.name.topic == topic)
     }
 
     /// Returns the splits in force of which this group lacks a step.
@@ -251,7 +233,7 @@ impl Contents {
     }
 
     fn facts_of(&self, partition: &Partition) -> Option<&PartitionFacts> {
-        let facts = self.partitions.get(&partition.state_name());
+        let facts = self.partitions.get(&partition.name());
         facts.filter(|facts| facts.topic_id == partition.topic.topic.number)
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
-use chronon_core::events::{FateQuery, FateView};
+use chronon_core::events::{EventsView, query};
 use chronon_core::kernel::Schema;
 use chronon_core::model::Feature;
 use chronon_core::node::{About, Answer, Freshness, Query, QueryAnswer};
@@ -71,11 +71,11 @@ fn require_upgraded_nodes(cx: &mut Context<'_>) -> Step<()> {
     let unknown = || Refused::Unavailable("a node that holds no events cannot show its version".to_owned());
     let replicas = replicas.filter(|replicas| !replicas.is_empty()).ok_or_else(unknown)?;
     cx.each(&replicas, |cx, &(node, group)| {
-        let body = encoded(&BuiltinQuery::fates(&FateQuery::SupportedSchema));
+        let body = encoded(&BuiltinQuery::events(query::SupportedSchema));
         let query = Query { number: 0, group, about: About::State, body, freshness: Freshness::Stale };
         if let NodeReply::Query(QueryAnswer::State { body, .. }) = cx.ask(node, NodeRequest::Query(query))?
             && let Ok(view) = codec::decode::<BuiltinView>(body.as_slice())
-            && matches!(view.fates(), Some(FateView::Schema(number)) if is_newest(Schema(number)))
+            && matches!(view.events(), Some(EventsView::Schema(number)) if is_newest(Schema(number)))
         {
             return Ok(());
         }

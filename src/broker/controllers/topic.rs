@@ -11,12 +11,12 @@ use std::time::Duration;
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, Summary};
-use chronon_core::events::{EventsQuery, EventsView, FateQuery, FateView};
-use chronon_core::model::Feature;
+use chronon_core::events::{query, view};
+use chronon_core::model::{Feature, PartitionName};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 
-use crate::api::{KnownTopic, Refused, topic_of};
+use crate::api::{KnownTopic, Refused};
 use crate::report::{GroupSurvey, Report};
 use crate::task::{Context, Next, Step};
 use crate::topics;
@@ -160,7 +160,7 @@ fn reconcile(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
         let survey = survey_group(cx, group)?;
         cx.once(|shared| {
             let outdated = survey.partitions.iter().filter_map(|(name, view)| {
-                let known = shared.catalog.get(topic_of(name));
+                let known = shared.catalog.get(&name.topic);
                 let newer = known.filter(|known| known.topic.config.revision > view.config.revision)?;
                 // The cache may still hold an earlier topic of that name, which lived elsewhere.
                 shared.placement.partition_in(newer, group, name)
@@ -182,23 +182,17 @@ fn reconcile(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
 }
 
 fn survey_group(cx: &mut Context<'_>, group: GroupId) -> Step<GroupSurvey> {
-    let ((_, next_alarm), partitions) = cx.collect((String::new(), None), |cx, (after, alarm), all| {
-        let (_, view) =
-            topics::read(cx, group, Freshness::Stale, EventsQuery::PartitionsAfter(after.clone()))?;
-        let EventsView::Partitions { next_alarm, partitions } = &*view else {
-            return Err(Refused::unexpected(&view).into());
-        };
-        *alarm = *next_alarm;
-        let Some((last, _)) = partitions.last() else { return Ok(Next::Done) };
-        after.clone_from(last);
-        all.extend(partitions.iter().cloned());
-        Ok(Next::Again)
-    })?;
-    let query = || BuiltinQuery::fates(&FateQuery::ForgottenIds);
-    let (_, forgotten_ids) = cx.query((group, Freshness::Stale), query, |view| match view.fates() {
-        Some(FateView::ForgottenIds(counts)) => Ok(Arc::new(counts)),
-        _ => Err(Refused::unexpected(&view)),
-    })?;
+    let ((_, next_alarm), partitions) =
+        cx.collect((PartitionName::default(), None), |cx, (after, alarm), all| {
+            let page = topics::ask_group(cx, group, Freshness::Stale, query::PartitionsAfter(after.clone()))?;
+            let view::Partitions { next_alarm, partitions } = &*page;
+            *alarm = *next_alarm;
+            let Some((last, _)) = partitions.last() else { return Ok(Next::Done) };
+            after.clone_from(last);
+            all.extend(partitions.iter().cloned());
+            Ok(Next::Again)
+        })?;
+    let forgotten_ids = topics::ask_group(cx, group, Freshness::Stale, query::ForgottenIds)?;
     let has_workloads =
         topics::local_schema(cx, group)?.is_some_and(|schema| schema.has(Feature::SafeDefaults));
     let workloads = if has_workloads {

@@ -13,12 +13,12 @@ use std::sync::Arc;
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::coordinator::TopicPartition;
-use chronon_core::events::{Encoding, FateQuery, FateView, Hold, HoldChange, LogAnswer, LogCommand, LogId};
+use chronon_core::events::{Encoding, EventsCommand, Hold, HoldChange, LogId, query};
 use chronon_core::model::Retention;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
-use crate::api::{KnownTopic, Partition, Refused, topic_of};
+use crate::api::{KnownTopic, Partition};
 use crate::shared::Shared;
 use crate::task::{Context, Step, refused};
 use crate::topics;
@@ -67,7 +67,7 @@ fn partition_at(shared: &Shared, (topic, position): &TopicPartition) -> Option<P
 }
 
 pub(crate) fn is_queue(partition: &Partition) -> bool {
-    partition.topic.topic.config.retention() != Retention::Log
+    partition.topic.topic.config.retention != Retention::Log
 }
 
 /// Lowers the holds to the offsets of a commit. It leaves out the partitions that are stalled.
@@ -93,16 +93,16 @@ pub(crate) fn follow(cx: &mut Context<'_>, group: GroupId, floors: &Floors) -> S
         let own = places.filter_map(|at| queue_at(shared, &at)).filter(|partition| partition.group == group);
         let rows = own.filter_map(|partition| {
             let floor = floors.of(&partition.topic, partition.position())?;
-            Some(((partition.topic.topic.number, partition.state_name()), floor))
+            Some(((partition.topic.topic.number, partition.name()), floor))
         });
         Arc::new(rows.collect::<SortedMap<_, _>>())
     })?;
     let query = || {
         let logs = wanted.keys().map(|(id, topic)| LogId { topic: topic.clone(), id: *id });
-        BuiltinQuery::fates(&FateQuery::Holds(logs.collect()))
+        BuiltinQuery::events(query::Holds(logs.collect()))
     };
     let (_, outdated) = cx.query((group, Freshness::Stale), query, |view| {
-        let Some(FateView::Holds(holds)) = view.fates() else { return Err(Refused::unexpected(&view)) };
+        let holds = topics::answer_in::<query::Holds>(view)?.unwrap_or_default();
         let is_outdated = |(log, hold): &(LogId, Hold)| {
             hold.revision <= floors.revision && hold.from != wanted.get(&(log.id, log.topic.clone())).copied()
         };
@@ -110,7 +110,7 @@ pub(crate) fn follow(cx: &mut Context<'_>, group: GroupId, floors: &Floors) -> S
     })?;
     // The cache may lack a topic, its restore or a new partition. None of these may release a hold.
     let moves = cx.each(&outdated, |cx, log| {
-        let known = topics::find(cx, topic_of(&log.topic))?;
+        let known = topics::find(cx, &log.topic.topic)?;
         let is_settled = |known: &KnownTopic| known.restore.is_none() && known.layout.pending.is_empty();
         let known = known.filter(|known| known.topic.number == log.id && is_settled(known));
         let partition = known.and_then(|known| cx.placement().partition_in(&known, group, &log.topic));
@@ -123,11 +123,11 @@ pub(crate) fn follow(cx: &mut Context<'_>, group: GroupId, floors: &Floors) -> S
 }
 
 fn send(cx: &mut Context<'_>, moves: &[(GroupId, LogId, HoldChange)], revision: u64) -> Step<()> {
-    let answers = cx.try_execute_each::<_, LogAnswer>(
+    let answers = cx.try_execute_each(
         moves,
         |(group, ..)| *group,
         |(_, log, change)| {
-            Encoding::default().encode(LogCommand::Hold { log: log.clone(), change: *change, revision })
+            Encoding::default().encode(EventsCommand::Hold { log: log.clone(), change: *change, revision })
         },
     )?;
     answers

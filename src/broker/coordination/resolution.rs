@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chronon_core::coordinator::{
     CoordinatorAnswer, CoordinatorCommand, CoordinatorQuery, Decisions, TransactionView,
 };
-use chronon_core::events::{Encoding, LogAnswer, LogCommand};
+use chronon_core::events::{Encoding, EventsAnswer, EventsCommand};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
@@ -79,17 +79,17 @@ fn send(
     cx: &mut Context<'_>,
     groups: &[(&GroupId, &Vec<(u64, bool)>)],
     floor: u64,
-) -> Step<Arc<Vec<Result<LogAnswer, Failure>>>> {
+) -> Step<Arc<Vec<Result<EventsAnswer, Failure>>>> {
     cx.try_execute_each(
         groups,
         |(group, _)| **group,
         |(_, decisions)| {
-            Encoding::default().encode(LogCommand::Resolve { decisions: decisions.to_vec(), floor })
+            Encoding::default().encode(EventsCommand::Resolve { decisions: decisions.to_vec(), floor })
         },
     )
 }
 
-fn first_failure(results: &[Result<LogAnswer, Failure>]) -> Step<()> {
+fn first_failure(results: &[Result<EventsAnswer, Failure>]) -> Step<()> {
     results
         .iter()
         .find_map(|result| result.as_ref().err())

@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronon_core::events::{
-    BATCH_MAX, LogAnswer, LogCommand, MovedEvent, NameHash, Published, Settled, SplitKey, StagedAck,
+    BATCH_MAX, EventsAnswer, EventsCommand, MovedEvent, NameHash, Published, Settled, SplitKey, StagedAck,
     StagedPart,
 };
-use chronon_core::model::PublishOutcome;
 use chronon_core::types::GroupId;
 
 use crate::api::{Acknowledgement, Partition, Receipt, Refused, Staged, TRANSACT_BYTES_MAX, Transact};
@@ -136,20 +135,20 @@ fn send(
     topics::require_schema_for(cx, partitions[0].group, events)?;
     let encode = |packer: &mut Packer| {
         let parts = shares.iter().map(|share| share.part(work, packer)).collect();
-        LogCommand::Stage { transaction, parts }
+        EventsCommand::Stage { transaction, parts }
     };
     match topics::execute_log(cx, &partitions, &|encoding| packed(encoding, encode))? {
-        LogAnswer::Staged(results) => {
+        EventsAnswer::Staged(results) => {
             let of_share = |(partition, (events, acks)): (&Partition, (Vec<Published>, _))| {
-                let receipt = |published: Published| match PublishOutcome::from(&published) {
-                    PublishOutcome::KeyMoved => None,
+                let receipt = |published: Published| match published {
+                    Published::KeyMoved => None,
                     _ => Some(Receipt { partition_id: partition.shown_id, published, was_cancelled: false }),
                 };
                 (events.into_iter().map(receipt).collect(), acks)
             };
             Ok(partitions.iter().zip(results).map(of_share).collect())
         }
-        LogAnswer::TransactionOver => {
+        EventsAnswer::TransactionOver => {
             Err(Refused::invalid("the transaction is prepared, has ended or has timed out".to_owned()).into())
         }
         other => Err(Refused::unexpected(&other).into()),

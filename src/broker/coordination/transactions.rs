@@ -7,7 +7,7 @@ use chronon_core::coordinator::{
     CoordinatorAnswer, CoordinatorCommand, CoordinatorError, CoordinatorQuery, Phase, PreparedTransaction,
     TransactionKey, TransactionStep, TransactionView,
 };
-use chronon_core::events::{Encoding, LogAnswer, LogCommand, Published, Settled};
+use chronon_core::events::{Encoding, EventsAnswer, EventsCommand, Published, Settled};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Hash};
 
@@ -133,6 +133,7 @@ pub(crate) fn stage_restored(
             Published::Refused(refusal) => Some(error_text::of_refusal(refusal)),
             Published::Duplicate { .. } => Some("its message id is taken".to_owned()),
             Published::Accepted { .. } => None,
+            Published::KeyMoved => unreachable!("no receipt has a moved key"),
         });
         let is_stale = staged.acks.iter().any(|settled| *settled != Settled::Done);
         Ok(refusal
@@ -175,14 +176,14 @@ fn seal(cx: &mut Context<'_>, number: u64, groups: &BTreeSet<GroupId>) -> Step<b
     let answers = cx.execute_each(
         &Vec::from_iter(groups),
         |group| **group,
-        |_| Encoding::default().encode(LogCommand::Seal(number)),
+        |_| Encoding::default().encode(EventsCommand::Seal(number)),
     )?;
     let answers = answers
         .iter()
         .cloned()
-        .collect::<Result<Vec<LogAnswer>, _>>()
+        .collect::<Result<Vec<EventsAnswer>, _>>()
         .map_err(|failure| refused(&failure))?;
-    Ok(!answers.contains(&LogAnswer::Sealed(false)))
+    Ok(!answers.contains(&EventsAnswer::Sealed(false)))
 }
 
 impl<'a> Handle<'a> {

@@ -8,7 +8,9 @@ mod secrets;
 #[cfg(test)]
 mod tests;
 
-use chronon_core::events::{Encoding, EventData, EventName, Family, FieldTable, NewEvent, OptionalFields};
+use chronon_core::events::{
+    Encoding, EventData, EventName, EventsCommand, FieldTable, NewEvent, OptionalFields,
+};
 use chronon_core::types::Blob;
 
 pub(crate) use errors::blamed_field;
@@ -24,10 +26,13 @@ pub(crate) struct Packer {
 }
 
 /// Returns the body of the command that `make` builds from packed events.
-pub(crate) fn packed<F: Family>(encoding: Encoding, make: impl FnOnce(&mut Packer) -> F) -> Blob {
+pub(crate) fn packed<C: Into<EventsCommand>>(
+    encoding: Encoding,
+    make: impl FnOnce(&mut Packer) -> C,
+) -> Blob {
     let mut packer = Packer::default();
     let command = make(&mut packer);
-    encoding.encode_with(command, packer.fields)
+    encoding.encode_with(command.into(), packer.fields)
 }
 
 impl Packer {

@@ -1,7 +1,7 @@
 //! Hides the headers of scheduled webhooks in an encoded command.
 
 use chronon_core::codec;
-use chronon_core::events::{Command, Envelope};
+use chronon_core::events::Envelope;
 use chronon_core::model::Form;
 use chronon_core::types::Blob;
 
@@ -28,41 +28,19 @@ fn masked(body: &[u8]) -> Option<Blob> {
     for terms in envelope.events.0.iter_mut().filter_map(|row| row.fields.webhook_terms.as_mut()) {
         mask(&mut terms.secret);
     }
-    let command = masked_command(command).unwrap_or_else(|| {
-        let mut bytes = command.to_vec();
-        mask_after_keys(&mut bytes);
-        bytes
-    });
+    let mut command = command.to_vec();
+    mask_after_keys(&mut command);
     Some(match Form::of(body) {
         Form::Folded => command.into(),
         Form::Tagged => envelope.seal(&command),
     })
 }
 
-/// Masks folded headers. Returns `None` unless the bytes are a command of the event database.
-fn masked_command(bytes: &[u8]) -> Option<Vec<u8>> {
-    let mut command = match Command::decode(bytes).ok()? {
-        Command::Publish(_) => Command::Base(codec::decode(bytes).ok()?),
-        owned => owned,
-    };
-    for (key, value) in command.owned_events().into_iter().flat_map(|event| &mut event.meta) {
-        if key == HEADERS_KEY {
-            mask(value);
-        }
-    }
-    match command {
-        Command::Base(command) => Some(codec::encode(&command)),
-        Command::Extended(command) => Some(command.body()),
-        Command::Log(command) => Some(command.body()),
-        _ => None,
-    }
-}
-
 fn mask(text: &mut String) {
     *text = "*".repeat(text.len());
 }
 
-/// Masks all that looks like folded headers, in bytes that do not decode.
+/// Masks all that looks like folded headers, whether or not the bytes decode.
 fn mask_after_keys(body: &mut [u8]) {
     let key = codec::encode(&HEADERS_KEY);
     // A payload may imitate the key, so all values are found before any is overwritten.

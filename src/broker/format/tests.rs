@@ -2,7 +2,7 @@
 
 use chronon_core::codec;
 use chronon_core::events::{
-    CatchUp, Command, Due, Encoding, EventData, EventName, EventsCommand, LogCommand, LogId, ScheduleOptions,
+    CatchUp, Command, Due, Encoding, EventData, EventName, EventsCommand, LogId, ScheduleOptions,
     ScheduleTerms, StagedPart,
 };
 use chronon_core::model::PartitionName;
@@ -60,7 +60,7 @@ fn staged(events: &[EventData]) -> Vec<u8> {
             events: events.iter().map(|event| packer.pack(event.clone())).collect(),
             acks: Vec::new(),
         };
-        LogCommand::Stage { transaction: None, parts: events.chunks(3).map(part).collect() }
+        EventsCommand::Stage { transaction: None, parts: events.chunks(3).map(part).collect() }
     });
     body.0.to_vec()
 }

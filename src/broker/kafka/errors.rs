@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use chronon_core::coordinator::CoordinatorError;
 use chronon_core::events::{AppendError, Refusal};
-use chronon_core::model::Rejection;
 
 use super::codes::Code;
 use crate::api::{ErrorCode, LogError, Refused, Retry, error_text};
@@ -145,10 +144,10 @@ impl Family {
     }
 
     fn of_refusal(self, refusal: &Refusal) -> Code {
-        match Rejection::from(refusal) {
-            Rejection::IdInTransaction => self.retry(),
-            Rejection::PayloadTooLong(_) | Rejection::MetaTooLong(_) => Code::MessageTooLarge,
-            Rejection::TooManyPending(_) | Rejection::TooManyIds(_) | Rejection::TooManyStaged => {
+        match refusal {
+            Refusal::IdInTransaction => self.retry(),
+            Refusal::PayloadTooLong { .. } | Refusal::MetaTooLong { .. } => Code::MessageTooLarge,
+            Refusal::TooManyPending { .. } | Refusal::TooManyIds { .. } | Refusal::TooManyStaged => {
                 Code::PolicyViolation
             }
             _ => Code::InvalidRecord,

@@ -74,7 +74,8 @@ fn an_obstacle_answers_the_gaps_and_the_queue_behind_it_but_not_the_retry() {
         let lane = &mut Lane::default();
         let flight = send(lane, &[batch(0), batch(1), batch(2)]).unwrap();
         assert!(lane.push(batch(3)).is_none());
-        let reply = vec![Err(AppendError::Refused(Refusal::ID_IS_STAGED).into()), Err(gap.into()), Ok(None)];
+        let reply =
+            vec![Err(AppendError::Refused(Refusal::IdInTransaction).into()), Err(gap.into()), Ok(None)];
         let retry = Some(Code::NotEnoughReplicas);
         assert_eq!(finish(lane, flight, Ok(reply)), [(0, retry), (1, retry), (2, None), (3, retry)]);
         assert_eq!(send(lane, &[batch(4)]).unwrap().tickets, [4]);

@@ -2,7 +2,7 @@
 
 use chronon_core::catalog::{LayoutCommand, PARTITIONS_MAX};
 use chronon_core::coordinator::KafkaSettings;
-use chronon_core::events::{FateQuery, FateView, LogAnswer, LogCommand, ProducerView};
+use chronon_core::events::{ProducerView, command, query};
 use chronon_core::node::Freshness;
 
 use crate::access::{Viewer, check_growth, reserve_growth};
@@ -112,14 +112,13 @@ pub(crate) fn grow(cx: &mut Context<'_>, viewer: &Viewer, call: &GrowLog) -> Ste
 
 pub(crate) fn truncate(cx: &mut Context<'_>, call: &TruncateLog) -> Step<Result<u64, LogError>> {
     let partition = topics::at_position(cx, &call.partition)?;
-    let command = || LogCommand::Truncate { log: topics::log_id(&partition), below: call.below };
+    let command = || command::Truncate { log: topics::log_id(&partition), below: call.below };
     match topics::log_command(cx, std::slice::from_ref(&partition), command)? {
-        LogAnswer::Truncated(Some(start)) => Ok(Ok(start)),
-        LogAnswer::Truncated(None) => {
+        Some(start) => Ok(Ok(start)),
+        None => {
             let page = topics::read_log(cx, partition.group, topics::log_read(&partition, 0, 0))?;
             Ok(Err(LogError::OutOfRange { start: page.start, end: page.end }))
         }
-        other => Err(Refused::unexpected(&other).into()),
     }
 }
 
@@ -127,11 +126,8 @@ pub(crate) fn describe_producers(cx: &mut Context<'_>, call: &DescribeProducers)
     // The cache may name an earlier topic, which has no producers left.
     topics::existing(cx, &call.partition.0)?;
     let partition = topics::at_position(cx, &call.partition)?;
-    let query = FateQuery::Producers(topics::log_id(&partition));
-    match &*topics::fates_as(cx, partition.group, Freshness::Linearizable, &query)? {
-        FateView::Producers(producers) => Ok(producers.clone()),
-        other => Err(Refused::unexpected(other).into()),
-    }
+    let query = query::Producers(topics::log_id(&partition));
+    Ok(topics::ask_group(cx, partition.group, Freshness::Linearizable, query)?.to_vec())
 }
 
 /// Adds the cluster's retention for new logs, where the settings give none.

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{FateQuery, FateView, LogAnswer, LogCommand, MovedEvent, NameHash, RecordChange};
+use chronon_core::events::{MovedEvent, NameHash, RecordChange, answer, command, query, view};
 
 use crate::api::{LogError, Partition, Refused};
 use crate::records::ProducedBatch;
@@ -51,14 +51,17 @@ fn find_ids(
     changes: &[&RecordChange],
 ) -> Step<Arc<Vec<Vec<bool>>>> {
     let name = |change: &&RecordChange| MovedEvent { name: NameHash::of(&change.event), grant: None };
-    let query =
-        |topic| FateQuery::MayKnow { topic, source: None, events: changes.iter().map(name).collect() };
-    let views = topics::fates_of_all(cx, partitions, query)?;
+    let query = |partition: &Partition| query::MayKnow {
+        topic: partition.name(),
+        source: None,
+        events: changes.iter().map(name).collect(),
+    };
+    let views = topics::ask_all(cx, partitions, query)?;
     cx.each(&views, |_, view| match view {
-        FateView::MayKnow { events, .. } if events.len() == changes.len() => Ok(events.clone()),
+        Some(view::MayKnow { events, .. }) if events.len() == changes.len() => Ok(events.clone()),
         // The topic is being deleted.
-        FateView::Unknown => Ok(vec![false; changes.len()]),
-        other => Err(Refused::unexpected(other).into()),
+        None => Ok(vec![false; changes.len()]),
+        Some(other) => Err(Refused::unexpected(other).into()),
     })
 }
 
@@ -66,19 +69,14 @@ fn find_ids(
 fn change_in(cx: &mut Context<'_>, holder: &Partition, changes: &[&RecordChange]) -> Step<()> {
     let carrier = cx.once(|_| Arc::new(ProducedBatch::carrying(changes)))?;
     let numbered = carrier.changes().expect("the broker has made the batch");
-    let append = || LogCommand::Append {
+    let append = || command::Append {
+        changes: numbered.clone(),
         log: topics::log_id(holder),
         transaction: None,
         batches: vec![carrier.batch.clone()],
     };
-    let answer = topics::execute_log(cx, std::slice::from_ref(holder), &|encoding| {
-        encoding.encode_with_changes(append(), numbered.clone())
-    })?;
-    let (results, missed) = match answer {
-        LogAnswer::Appended(results) => (results, Vec::new()),
-        LogAnswer::AppendedWithMisses(results, missed) => (results, missed),
-        other => return Err(Refused::unexpected(&other).into()),
-    };
+    let answer::Appended { results, misses: missed } =
+        topics::log_command(cx, std::slice::from_ref(holder), append)?;
     if let Some(error) = results.into_iter().find_map(Result::err) {
         return Err(Refused::Unavailable(LogError::from(error).to_string()).into());
     }

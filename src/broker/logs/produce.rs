@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorError, CoordinatorQuery, ProducerEpoch};
-use chronon_core::events::{AppendError, LogAnswer, LogCommand, RecordBatch, RecordChange};
+use chronon_core::events::{AppendError, RecordBatch, RecordChange, answer, command};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
@@ -97,17 +97,18 @@ fn append(
         );
         first_item += u32_of(batch.records.len());
     }
-    let command = || LogCommand::Append {
+    let command = || command::Append {
+        changes: changes.clone(),
         log: topics::log_id(partition),
         transaction,
         batches: batches.iter().map(|(batch, _)| RecordBatch::clone(batch)).collect(),
     };
     let partitions = std::slice::from_ref(partition);
-    match topics::execute_log(cx, partitions, &|encoding| {
-        encoding.encode_with_changes(command(), changes.clone())
-    })? {
-        LogAnswer::Appended(answers) if answers.len() == batches.len() => Ok(answers),
-        LogAnswer::AppendedWithMisses(answers, missed) if answers.len() == batches.len() => {
+    match topics::log_command(cx, partitions, command)? {
+        answer::Appended { results, misses } if results.len() == batches.len() && misses.is_empty() => {
+            Ok(results)
+        }
+        answer::Appended { results: answers, misses: missed } if answers.len() == batches.len() => {
             let first = changes.into_iter().find(|change| Some(&change.item) == missed.first());
             let first_id = first.map(|change| change.event.message_id).unwrap_or_default();
             cx.report(Report::ChangesMissed {
@@ -160,7 +161,7 @@ fn readmit_producers(
     if indexes.is_empty() {
         return Ok(());
     }
-    let readmit = || LogCommand::Readmit { log: topics::log_id(partition), producer_max };
+    let readmit = || command::Readmit { log: topics::log_id(partition), producer_max };
     topics::log_command(cx, std::slice::from_ref(partition), readmit)?;
     let again = Vec::from_iter(indexes.iter().map(|index| batches[*index]));
     for (index, answer) in indexes.into_iter().zip(append(cx, partition, transaction, &again)?) {

@@ -6,10 +6,7 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::{
-    EventData, EventName, EventPlace, EventsQuery, EventsView, FateQuery, FateView, JobAnswer, JobCommand,
-    KeptFrom, Stored,
-};
+use chronon_core::events::{EventData, EventName, EventPlace, KeptFrom, Stored, command, query, view};
 
 use crate::api::{CallId, CancelMatching, CancelProgress, EventFilter, Field, Item, Partition, Refused};
 use crate::operations::page::judge_events;
@@ -72,9 +69,8 @@ impl Scan<'_> {
         let first = filter.due_from_ms.map(|from_ms| (from_ms.saturating_sub(1), u64::MAX));
         let planned = cx.scope(|cx| self.planned(cx))?;
         let (progress, _) = cx.repeat((progress, first), |cx, (progress, after)| {
-            let query = EventsQuery::Scheduled { topic: self.partition.state_name(), after: *after };
-            let view = topics::view(cx, self.partition, query)?;
-            let EventsView::Scheduled(page) = &*view else { return Ok(Next::Done) };
+            let query = query::Scheduled { topic: self.partition.name(), after: *after };
+            let Some(page) = topics::ask(cx, self.partition, query)? else { return Ok(Next::Done) };
             let rows = page.iter().map(|row| Row {
                 place: EventPlace::Scheduled { due_ms: row.due_ms, offset: row.offset },
                 offset: row.offset,
@@ -92,15 +88,13 @@ impl Scan<'_> {
         let end_seq =
             cx.scope(|cx| Ok(topics::partition_view(cx, self.partition)?.map_or(0, |view| view.next_seq)))?;
         let (progress, _) = cx.repeat((progress, 0), |cx, (progress, from)| {
-            let kept = EventsQuery::Kept {
-                topic: self.partition.state_name(),
+            let kept = query::Kept {
+                topic: self.partition.name(),
                 group: String::new(),
                 from: KeptFrom::Seq(*from),
             };
-            let view = topics::fates(cx, self.partition, &FateQuery::Rows(kept))?;
-            let FateView::Rows(EventsView::Kept { rows: page, .. }, statuses) = &*view else {
-                return Ok(Next::Done);
-            };
+            let Some(kept) = topics::ask(cx, self.partition, kept)? else { return Ok(Next::Done) };
+            let view::Kept { rows: page, statuses, .. } = &*kept;
             let unfinished = page.iter().zip(statuses).filter(|(_, statuses)| !statuses.event.is_final());
             let rows = unfinished.map(|(row, _)| Row {
                 place: EventPlace::Ready(row.seq),
@@ -118,9 +112,8 @@ impl Scan<'_> {
     /// Returns the occurrences that the partition's schedules have planned.
     fn planned(&self, cx: &mut Context<'_>) -> Step<Arc<SortedSet<EventName>>> {
         let partition = self.partition;
-        let schedules = schedules::all_schedules(cx, &partition.state_name(), &|cx, query| {
-            topics::fates(cx, partition, query)
-        })?;
+        let schedules =
+            schedules::all_schedules(cx, &partition.name(), &|cx, query| topics::ask(cx, partition, query))?;
         Ok(Arc::new(schedules.iter().flat_map(|schedule| &schedule.planned).cloned().collect()))
     }
 
@@ -145,11 +138,9 @@ impl Scan<'_> {
         }
         progress.matched += u64_of(rows.len());
         if !rows.is_empty() && !self.request.dry_run {
-            let command = JobCommand::CancelAt(rows.iter().map(|row| row.place).collect());
-            match &*topics::job_command(cx, self.partition, &command)? {
-                JobAnswer::Cancelled(events) => progress.cancelled.add(events),
-                other => return Err(Refused::unexpected(other).into()),
-            }
+            let places = rows.iter().map(|row| row.place).collect();
+            let cancel = command::CancelAt { topic: self.partition.name(), places };
+            progress.cancelled.add(&topics::command(cx, self.partition, &cancel)?);
         }
         cx.emit(self.call, |_| Ok((Item::Cancelling(*progress), size_of::<CancelProgress>())))
     }

@@ -12,19 +12,20 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::model::PartitionName;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{Activity, FateQuery, FateView};
+use chronon_core::events::{Activity, query};
 use chronon_core::node::Freshness;
-use chronon_core::types::{GroupId, Timestamp};
+use chronon_core::types::Timestamp;
 
-use crate::api::{AdvanceClock, ClusterTime, Field, Refused, topic_of};
+use crate::api::{AdvanceClock, ClusterTime, Field, Refused};
 use crate::shared::Shared;
 use crate::task::{Context, Next, Step};
 use crate::units::duration;
 use crate::{recurrence, topics};
 
-/// A topic and one of its consumer groups.
-type Consumers = (String, String);
+/// A partition and one of its consumer groups.
+type Consumers = (PartitionName, String);
 
 /// The progress of one call.
 #[derive(Clone, Default)]
@@ -65,10 +66,12 @@ pub(crate) fn advance_clock(
     let start = Advance { remaining: *by, jumped_at: now, changed_at: now, ..Advance::default() };
     cx.repeat(start, |cx, advance| {
         let ignored = advance.left_behind.iter().cloned().collect();
-        let query = FateQuery::Activity { ignored };
+        let query = query::Activity { ignored };
         // A subscription opens before its member has joined, and a reading that begins earlier may lack it.
         let was_joining = cx.once(|shared| has_joining_member(shared))?;
-        let seen = cx.each(&groups, |cx, group| read(cx, *group, &query))?;
+        let seen = cx.each(&groups, |cx, group| {
+            topics::ask_group(cx, *group, Freshness::Linearizable, query.clone()).map(Arc::unwrap_or_clone)
+        })?;
         let is_joining = was_joining || cx.once(|shared| has_joining_member(shared))?;
         let (now, wall, served) =
             cx.once(|shared| (shared.now(), shared.scheduler.wall, served(shared, &seen, patience)))?;
@@ -140,20 +143,13 @@ fn has_joining_member(shared: &Shared) -> bool {
     !shared.dev_clock.joining.is_empty()
 }
 
-/// Reads the activity of a consensus group.
-fn read(cx: &mut Context<'_>, group: GroupId, query: &FateQuery) -> Step<Activity> {
-    let view = topics::fates_as(cx, group, Freshness::Linearizable, query)?;
-    let FateView::Activity(activity) = &*view else { return Err(Refused::unexpected(&view).into()) };
-    Ok(activity.clone())
-}
-
 /// Returns the consumer groups that have an endpoint, a subscriber or a waiting worker.
 fn served(shared: &Shared, seen: &[Activity], patience: Duration) -> Vec<(Consumers, Duration)> {
     let claims = shared.dev_clock.claims.iter().filter(|(call, _)| shared.responses.is_open(**call));
     let claimed = claims.flat_map(|(_, groups)| groups).map(|consumers| (consumers.clone(), patience));
     let pushed = seen.iter().flat_map(|of| &of.groups).filter_map(|of| {
         let mut endpoints =
-            shared.catalog.get(topic_of(&of.topic)).into_iter().flat_map(|known| &known.topic.endpoints);
+            shared.catalog.get(&of.topic.topic).into_iter().flat_map(|known| &known.topic.endpoints);
         let posting = endpoints.find(|endpoint| endpoint.group() == of.group).map(|it| duration(it.timeout));
         let work = posting.or(of.has_subscriber.then_some(Duration::ZERO))?;
         Some(((of.topic.clone(), of.group.clone()), work + patience))

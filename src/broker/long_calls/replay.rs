@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::builtin::{BuiltinQuery, BuiltinView};
-use chronon_core::events::{EventsQuery, EventsView, FateQuery, FateView, KeptFrom, KeptView};
+use chronon_core::builtin::BuiltinQuery;
+use chronon_core::events::{KeptFrom, KeptView, query, view};
 use chronon_core::model::Retention;
 use chronon_core::types::Timestamp;
 
@@ -26,7 +26,7 @@ struct Cursor {
     partition: Partition,
     from: KeptFrom,
     /// The last page, and the number of its rows that were taken.
-    page: Option<(Arc<EventsView>, usize)>,
+    page: Option<(Arc<Option<view::Kept>>, usize)>,
     /// The rows from this sequence number on are ignored. See [`refill_stable`].
     stable_end: u64,
     /// True while a tail passes over the partition.
@@ -251,7 +251,7 @@ impl Cursor {
     /// Returns the rows that were read and not taken.
     fn rows(&self) -> &[KeptView] {
         match self.page.as_ref().map(|(view, taken)| (&**view, *taken)) {
-            Some((EventsView::Kept { rows, .. }, taken)) => {
+            Some((Some(view::Kept { rows, .. }), taken)) => {
                 &rows[taken..rows.partition_point(|row| row.seq < self.stable_end)]
             }
             _ => &[],
@@ -274,9 +274,9 @@ impl Cursor {
 
     /// Returns true if the last page is used up and more may follow.
     fn needs_page(&self) -> bool {
-        let has_more = |(view, _): &(Arc<EventsView>, _)| {
+        let has_more = |(view, _): &(Arc<Option<view::Kept>>, _)| {
             let is_stable = |row: &KeptView| row.seq < self.stable_end;
-            matches!(&**view, EventsView::Kept { rows, is_end: false } if rows.last().is_none_or(is_stable))
+            matches!(&**view, Some(view::Kept { rows, is_end: false, .. }) if rows.last().is_none_or(is_stable))
         };
         !self.is_down && self.page.as_ref().is_none_or(has_more) && self.rows().is_empty()
     }
@@ -289,18 +289,18 @@ fn outage_of(cx: &mut Context<'_>, cursors: &[Cursor]) -> Step<Outage> {
 /// Like [`refill`], but ends each page of a log at its first open transaction. A page leaves out the records of such a
 /// transaction, so a reader that went on behind them would never see them.
 fn refill_stable(cx: &mut Context<'_>, cursors: &mut [Cursor]) -> Step<()> {
-    let is_log = |cursor: &Cursor| cursor.partition.topic.topic.config.retention() == Retention::Log;
+    let is_log = |cursor: &Cursor| cursor.partition.topic.topic.config.retention == Retention::Log;
     let mut logs = Vec::from_iter(cursors.iter_mut().filter(|cursor| cursor.needs_page() && is_log(cursor)));
     if !logs.is_empty() {
         let ends = cx.query_each(
             &logs,
             |Cursor { partition, .. }| {
                 let reads = vec![topics::log_read(partition, 0, 0)];
-                (partition.group, BuiltinQuery::fates(&FateQuery::Logs { reads, bytes_max: 0 }))
+                (partition.group, BuiltinQuery::events(query::Logs { reads, bytes_max: 0 }))
             },
-            |view| match view.fates().and_then(FateView::into_log_pages).as_deref() {
+            |view| match topics::answer_in::<query::Logs>(view)?.as_deref() {
                 Some([head]) => Ok(if head.is_deleted { u64::MAX } else { head.stable_end }),
-                _ => Err(Refused::unexpected(&view)),
+                other => Err(Refused::unexpected(&other)),
             },
         )?;
         for (cursor, end) in logs.iter_mut().zip(ends.iter()) {
@@ -320,18 +320,16 @@ fn refill(cx: &mut Context<'_>, cursors: &mut [Cursor]) -> Step<()> {
     let pages = cx.query_each(
         &empty,
         |Cursor { partition, from, .. }| {
-            let query =
-                EventsQuery::Kept { topic: partition.state_name(), group: String::new(), from: *from };
-            (partition.group, BuiltinQuery::Events(query))
+            let query = query::Kept { topic: partition.name(), group: String::new(), from: *from };
+            (partition.group, BuiltinQuery::events(query))
         },
-        |view| match view {
+        |view| match topics::answer_in::<query::Kept>(view)? {
             // The caller would take this page for the end, and leave out the later events.
-            BuiltinView::Events(EventsView::Kept { rows, is_end: false }) if rows.is_empty() => Err(
-                Refused::Unavailable("a partition has listed no event before its end; try again".to_owned()),
-            ),
+            Some(view::Kept { rows, is_end: false, .. }) if rows.is_empty() => Err(Refused::Unavailable(
+                "a partition has listed no event before its end; try again".to_owned(),
+            )),
             // A partition that has never been used is unknown.
-            BuiltinView::Events(page @ (EventsView::Kept { .. } | EventsView::Unknown)) => Ok(Arc::new(page)),
-            other => Err(Refused::unexpected(&other)),
+            page => Ok(Arc::new(page)),
         },
     )?;
     for (cursor, page) in empty.iter_mut().zip(pages.iter()) {

@@ -1,9 +1,9 @@
 //! Cancels the events of a message id in any unfinished state.
 
-use chronon_core::events::{BATCH_MAX, JobAnswer, JobCommand};
+use chronon_core::events::{BATCH_MAX, command};
 
 use super::ids;
-use crate::api::{CallId, CancelUnfinished, Cancelled, Refused};
+use crate::api::{CallId, CancelUnfinished, Cancelled};
 use crate::task::{Context, Next, Step};
 use crate::topics;
 use crate::units::u64_of;
@@ -14,14 +14,11 @@ pub(crate) fn unfinished(cx: &mut Context<'_>, call: CallId, request: &CancelUnf
     let partitions = named.partitions_with(|report| !report.statuses.event.is_final());
     let (cancelled, _) = cx.repeat((Cancelled::default(), 0), |cx, (cancelled, index)| {
         let Some(partition) = partitions.get(*index) else { return Ok(Next::Done) };
-        match &*topics::job_command(cx, partition, &JobCommand::CancelNamed(event.clone()))? {
-            JobAnswer::Cancelled(events) => {
-                cancelled.add(events);
-                *index += usize::from(u64_of(events.len()) < BATCH_MAX);
-                Ok(Next::Again)
-            }
-            other => Err(Refused::unexpected(other).into()),
-        }
+        let cancel = command::CancelUnfinished { topic: partition.name(), event: event.clone() };
+        let events = topics::command(cx, partition, &cancel)?;
+        cancelled.add(&events);
+        *index += usize::from(u64_of(events.len()) < BATCH_MAX);
+        Ok(Next::Again)
     })?;
     if cancelled.count() > 0 {
         return Ok(cancelled);

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::{Order as _, SortedMap};
-use chronon_core::events::{BATCH_MAX, DeadView, EventsAnswer, EventsCommand, EventsQuery, EventsView};
+use chronon_core::events::{BATCH_MAX, DeadView, command, query};
 
 use super::page::{Found, PageSize, ROWS_MAX, row_limit};
 use crate::api::{
@@ -136,8 +136,7 @@ pub(crate) fn get(
 ) -> Step<Letter> {
     let known = topics::existing(cx, topic)?;
     let partition = partition_of(cx, &known, letter.partition_id)?;
-    let view = page(cx, &partition, group, letter.seq)?;
-    let EventsView::Dead(dead) = &*view else { return Err(Refused::no_group(group).into()) };
+    let dead = page(cx, &partition, group, letter.seq)?.ok_or_else(|| Refused::no_group(group))?;
     let row = dead.first().filter(|row| row.seq == letter.seq).ok_or_else(|| {
         Refused::NotFound(format!(
             "consumer group {group} has no dead letter {}:{}",
@@ -207,8 +206,8 @@ pub(crate) fn scan<S: Value, T: Value>(
         cx.collect((start, false, state), |cx, (cursor, is_known, state), output| {
             let Some(partition) = partitions.get(cursor.0) else { return Ok(Next::Done) };
             let view = page(cx, partition, group, next_wanted(partition, cursor.1))?;
-            *is_known |= matches!(*view, EventsView::Dead(_));
-            if let EventsView::Dead(dead) = &*view
+            *is_known |= view.is_some();
+            if let Some(dead) = &view
                 && let Some(last) = dead.last()
             {
                 cursor.1 = last.seq + 1;
@@ -227,23 +226,20 @@ pub(crate) fn resolve_in(
     letters: Vec<u64>,
     resolution: Resolution,
 ) -> Step<u32> {
-    let (topic, group) = (partition.state_name(), group.to_owned());
-    let command = match resolution {
-        Resolution::Redrive => EventsCommand::Redrive { topic, group, letters },
-        Resolution::Discard => EventsCommand::Discard { topic, group, letters },
-    };
-    match topics::command(cx, partition, &command)?.1 {
-        EventsAnswer::Revived(count) => Ok(count),
-        other => Err(Refused::unexpected(&other).into()),
+    let (topic, group) = (partition.name(), group.to_owned());
+    match resolution {
+        Resolution::Redrive => topics::command(cx, partition, &command::Redrive { topic, group, letters }),
+        Resolution::Discard => topics::command(cx, partition, &command::Discard { topic, group, letters }),
     }
 }
 
-fn page(cx: &mut Context<'_>, partition: &Partition, group: &str, from: u64) -> Step<Arc<EventsView>> {
-    topics::view(
-        cx,
-        partition,
-        EventsQuery::Dead { topic: partition.state_name(), group: group.to_owned(), from },
-    )
+fn page(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    group: &str,
+    from: u64,
+) -> Step<Option<Arc<Vec<DeadView>>>> {
+    topics::ask(cx, partition, query::Dead { topic: partition.name(), group: group.to_owned(), from })
 }
 
 fn found<'a>(partition: &'a Partition, row: &DeadView) -> Found<'a> {

@@ -1,8 +1,9 @@
 //! Describes and watches the fates of the events that have a message id.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::events::{EventName, EventStatus, FateQuery, FateReport, FateView};
+use chronon_core::events::{EventName, EventStatus, FateReport, query};
 use chronon_core::node::Freshness;
 
 use super::ids::{self, DESCRIBED_MAX};
@@ -63,22 +64,22 @@ fn next_report(
     event: &EventName,
     report: &FateReport,
 ) -> Step<Option<FateReport>> {
-    let query = |known| FateQuery::Event {
-        topic: partition.state_name(),
+    let query = |known| query::Fate {
+        topic: partition.name(),
         event: event.clone(),
         offset: report.view.offset,
         known,
     };
-    let report_in = |view: &FateView| if let FateView::Event(report) = view { report.clone() } else { None };
+    let report_in = |answer: Option<Arc<Option<FateReport>>>| answer.and_then(Arc::unwrap_or_clone);
     let awaited = Freshness::Awaited { patience: nanos(cx.config().timeouts.long_poll) };
     cx.repeat(None, |cx, changed| {
-        let polled = topics::fates_as(cx, partition.group, awaited, &query(Some(report.clone())))?;
-        if report_in(&polled).as_ref() == Some(report) {
+        let (_, polled) = topics::ask_as(cx, partition.group, awaited, query(Some(report.clone())))?;
+        if report_in(polled).as_ref() == Some(report) {
             // The long poll has timed out.
             return Ok(Next::Again);
         }
         // A replica that lags answers a long poll with an earlier state, so the answer only ends the wait.
-        *changed = report_in(&*topics::fates(cx, partition, &query(None))?);
+        *changed = report_in(topics::ask(cx, partition, query(None))?);
         if changed.as_ref() == Some(report) {
             cx.sleep(LAG_PAUSE)?;
             return Ok(Next::Again);

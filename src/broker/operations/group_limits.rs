@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{JobQuery, JobView};
+use chronon_core::events::query;
 
 use super::groups;
 use crate::api::{CallId, DescribeGroupJobs, Field, GroupJobs, Refused, SetGroupLimits};
@@ -48,11 +48,11 @@ pub(crate) fn describe(
     let known = topics::existing(cx, topic)?;
     let outage = Outage::of_topics(cx, call, &[Arc::clone(&known)])?;
     let partitions = outage.spared(&cx.placement().partitions(&known));
-    let views = topics::job_views(cx, &partitions, |topic| JobQuery::Group { topic, group: group.clone() })?;
-    let parts: Vec<&GroupJobs> = views
-        .iter()
-        .filter_map(|view| if let JobView::Group(part) = view { Some(part) } else { None })
-        .collect();
+    let views = topics::ask_all(cx, &partitions, |partition| query::GroupJobs {
+        topic: partition.name(),
+        group: group.clone(),
+    })?;
+    let parts: Vec<&GroupJobs> = views.iter().flatten().collect();
     let Some(first) = parts.first() else {
         outage.refuse()?;
         return Err(Refused::no_group(group).into());

@@ -6,7 +6,8 @@
 use std::sync::Arc;
 
 use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint};
-use chronon_core::events::{EventsAnswer, EventsCommand, EventsError, GroupOptions, GroupView, Start};
+use chronon_core::events::{EventsCommand, EventsError, GroupOptions, GroupView, Start, answer, command};
+use chronon_core::model::PartitionName;
 
 use crate::api::{
     AlterGroup, CallId, CreateGroup, DeleteGroup, DeletedGroup, KnownTopic, Partition, PauseGroup, Refused,
@@ -70,14 +71,10 @@ pub(crate) fn seek(cx: &mut Context<'_>, call: CallId, request: &SeekGroup) -> S
         lacking.retain(|partition| partitions.iter().any(|sought| sought.id == partition.id));
         make_or_extend(cx, &lacking, group, &first.options)?;
     }
-    let answers = topics::commands(cx, &partitions, |topic| EventsCommand::Seek {
-        topic,
-        group: group.clone(),
-        to: *to,
-    })?;
-    let sought = partitions.iter().zip(answers).map(|(partition, answer)| match answer {
-        EventsAnswer::Sought { seq, closed } => Ok(Sought { partition_id: partition.shown_id, seq, closed }),
-        other => Err(Refused::unexpected(&other).into()),
+    let answers =
+        topics::commands(cx, &partitions, |topic| command::Seek { topic, group: group.clone(), to: *to })?;
+    let sought = partitions.iter().zip(answers).map(|(partition, answer::Sought { seq, closed })| {
+        Ok(Sought { partition_id: partition.shown_id, seq, closed })
     });
     sought.collect()
 }
@@ -109,15 +106,14 @@ pub(crate) fn delete(
         return Err(Refused::invalid(error_text::of_events(&error)).into());
     }
     consumer::forget_options(cx, &known, group)?;
-    let delete = |topic| EventsCommand::DeleteGroup { topic, group: group.clone(), force: *force };
+    let delete = |topic| command::DeleteGroup { topic, group: group.clone(), force: *force };
     let mut deleted = DeletedGroup::default();
     for result in topics::try_commands(cx, &having(&views, true), delete)? {
         match result {
-            Ok(EventsAnswer::GroupDeleted { closed, dead }) => {
+            Ok(answer::GroupDeleted { closed, dead }) => {
                 deleted.closed += closed;
                 deleted.dead += dead;
             }
-            Ok(other) => return Err(Refused::unexpected(&other).into()),
             // A concurrent call deleted it first.
             Err(Refused::NotFound(_)) => {}
             Err(error) => return Err(error.into()),
@@ -137,7 +133,7 @@ fn change_everywhere(
     cx: &mut Context<'_>,
     topic: &Arc<KnownTopic>,
     group: &str,
-    command: &dyn Fn(String) -> EventsCommand,
+    command: &dyn Fn(PartitionName) -> EventsCommand,
 ) -> Step<()> {
     let partitions = cx.placement().partitions(topic);
     let outage = Outage::among(cx, &partitions)?;
@@ -161,7 +157,7 @@ pub(crate) fn make(
     group: &str,
     options: &GroupOptions,
 ) -> Step<()> {
-    let make = |topic| EventsCommand::MakeGroup { topic, group: group.to_owned(), options: options.clone() };
+    let make = |topic| command::MakeGroup { topic, group: group.to_owned(), options: options.clone() };
     topics::commands(cx, partitions, make).map(drop)
 }
 

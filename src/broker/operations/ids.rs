@@ -8,11 +8,9 @@ use std::sync::Arc;
 
 use chronon_core::collections::sorted::{Order as _, SortedSet};
 use chronon_core::events::{
-    BATCH_MAX, Due, EventData, EventName, EventState, EventStatus, EventsAnswer, EventsError, Expires,
-    ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, JobQuery, JobView, Published, SplitKey,
-    Stored,
+    BATCH_MAX, Due, EventData, EventName, EventState, EventStatus, EventsError, Expires, FateReport,
+    Published, SplitKey, Stored, answer, command, query,
 };
-use chronon_core::model::PublishOutcome;
 use chronon_core::types::Timestamp;
 
 use super::page::Found;
@@ -281,11 +279,13 @@ pub(crate) fn find_among(
     event: &EventName,
 ) -> Step<Arc<Named>> {
     cx.scope(|cx| {
-        let views =
-            topics::fates_of_all(cx, partitions, |topic| FateQuery::Named { topic, event: event.clone() })?;
+        let views = topics::ask_all(cx, partitions, |partition| query::Named {
+            topic: partition.name(),
+            event: event.clone(),
+        })?;
         let mut named = Named::default();
         for (partition, view) in partitions.iter().zip(views.iter()) {
-            let FateView::Named(here) = view else { continue };
+            let Some(here) = view else { continue };
             named.more |= here.more;
             named.more_scheduled |= here.more && here.events.iter().all(is_scheduled);
             named.events.extend(here.events.iter().map(|report| (partition.clone(), report.clone())));
@@ -344,15 +344,12 @@ pub(super) fn cancel_in(
     partition: &Partition,
     event: &EventName,
 ) -> Step<Arc<Vec<u64>>> {
-    let cancel = ExtendedCommand::Cancel { topic: partition.state_name(), event: event.clone() };
-    let ((), cancelled) =
-        cx.collect((), |cx, (), cancelled| match topics::extended(cx, partition, &cancel)? {
-            ExtendedAnswer::Cancelled(offsets) => {
-                cancelled.extend(&offsets);
-                Ok(Next::again_if(u64_of(offsets.len()) >= BATCH_MAX))
-            }
-            other => Err(Refused::unexpected(&other).into()),
-        })?;
+    let cancel = command::Cancel { topic: partition.name(), event: event.clone() };
+    let ((), cancelled) = cx.collect((), |cx, (), cancelled| {
+        let offsets = topics::command(cx, partition, &cancel)?;
+        cancelled.extend(&offsets);
+        Ok(Next::again_if(u64_of(offsets.len()) >= BATCH_MAX))
+    })?;
     Ok(cancelled)
 }
 
@@ -368,15 +365,11 @@ fn reschedule_one(
         None => None,
     };
     let ttl_ms = if let Some(Expires::After(ttl_ms)) = expires { Some(ttl_ms) } else { None };
-    let topic = partition.state_name();
+    let topic = partition.name();
     let offset = report.view.offset;
-    let command = ExtendedCommand::Reschedule { topic, event: event.clone(), offset, due, ttl_ms };
-    match topics::extended(cx, partition, &command)? {
-        ExtendedAnswer::Base(EventsAnswer::Rescheduled { offset, due_ms }) => {
-            Ok(Rescheduled { offset, due_ms })
-        }
-        other => Err(Refused::unexpected(&other).into()),
-    }
+    let command = command::Reschedule { topic, event: event.clone(), offset, due, ttl_ms };
+    let answer::Rescheduled { offset, due_ms } = topics::command(cx, partition, &command)?;
+    Ok(Rescheduled { offset, due_ms })
 }
 
 /// Removes what may differ between two attempts of one call.
@@ -412,15 +405,12 @@ impl Routed for Replacement<'_> {
         topics::require_schema_for(cx, to.group, [&self.event])?;
         let replace = |packer: &mut Packer| {
             let event = packer.pack(self.event.clone());
-            ExtendedCommand::Replace { topic: to.state_name(), event, rearms: self.rearms }
+            command::Replace { topic: to.name(), event, rearms: self.rearms }
         };
-        match topics::execute(cx, to, |encoding| packed(encoding, replace))?.1 {
-            ExtendedAnswer::Replaced { published, cancelled } => {
-                let is_judged = PublishOutcome::from(&published) != PublishOutcome::KeyMoved;
-                Ok(vec![is_judged.then(|| (to.clone(), published, cancelled.len()))])
-            }
-            other => Err(Refused::unexpected(&other).into()),
-        }
+        let (_, answer::Replaced { published, cancelled }) =
+            topics::execute::<command::Replace>(cx, to, &|encoding| packed(encoding, replace))?;
+        let is_judged = published != Published::KeyMoved;
+        Ok(vec![is_judged.then(|| (to.clone(), published, cancelled.len()))])
     }
 }
 
@@ -439,8 +429,8 @@ impl Named {
         let wall_ms = cx.once(|shared| shared.scheduler.wall_ms())?;
         let at = Timestamp::from_nanos(wall_ms.unsigned_abs().saturating_mul(1_000_000));
         if at.since(report.view.accepted_at) >= holder.topic.topic.config.dedup_window {
-            let query = JobQuery::InWindow { topic: holder.state_name(), event: event.clone(), at };
-            if topics::job_view(cx, holder, query)? != Some(JobView::InWindow(true)) {
+            let query = query::InWindow { topic: holder.name(), event: event.clone(), at };
+            if topics::ask(cx, holder, query)?.as_deref() != Some(&true) {
                 return Ok(None);
             }
         }

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{
-    DeliveryState, EventStatus, EventsQuery, EventsView, FateQuery, FateView, KeptFrom, KeptView, Statuses,
-    Stored,
+    DeliveryState, EventStatus, EventsQuery, EventsView, KeptFrom, KeptView, Statuses, Stored, query,
 };
 
 use super::page::judge_events;
@@ -74,13 +73,13 @@ pub(super) fn scheduled_in(
         let Some(partitions) = partitions.chunks(at_once).nth(*index) else {
             return Ok(Next::Done);
         };
-        let views = topics::views(cx, partitions, |partition, topic| EventsQuery::Scheduled {
-            topic,
+        let views = topics::ask_all(cx, partitions, |partition| query::Scheduled {
+            topic: partition.name(),
             after: last.map(|last| behind(last, partition.id)),
         })?;
         let rows = Arc::make_mut(earliest);
         for (partition, view) in partitions.iter().zip(views.iter()) {
-            let EventsView::Scheduled(scheduled) = view else { continue };
+            let Some(scheduled) = view else { continue };
             rows.extend(scheduled.iter().take(limit).map(|row| (partition.clone(), row.clone())));
         }
         rows.order_by_key(|(partition, row)| (row.due_ms, partition.id, row.offset));
@@ -191,30 +190,22 @@ fn read_rows(
     filter: &EventFilter,
     last: Option<Mark>,
 ) -> Step<Option<(Vec<Row>, Mark)>> {
-    let (topic, from) = (partition.state_name(), last.map_or(0, |mark| mark.number + 1));
+    let (topic, from) = (partition.name(), last.map_or(0, |mark| mark.number + 1));
     // A list of dead letters has no due times.
     let needs_due_times = filter.due_from_ms.or(filter.due_before_ms).is_some();
-    let (view, statuses) = match status {
+    let query = match status {
         EventStatus::Scheduled => {
             let first = filter.due_from_ms.map(|from_ms| (from_ms.saturating_sub(1), u64::MAX));
             let after = last.map(|mark| (mark.due_ms, mark.number)).max(first);
-            (topics::view(cx, partition, EventsQuery::Scheduled { topic, after })?, Vec::new())
+            EventsQuery::Scheduled { topic, after }
         }
-        EventStatus::Dead if !needs_due_times => (
-            topics::view(cx, partition, EventsQuery::Dead { topic, group: group.clone(), from })?,
-            Vec::new(),
-        ),
-        _ => {
-            let kept = EventsQuery::Kept { topic, group: group.clone(), from: KeptFrom::Seq(from) };
-            match &*topics::fates(cx, partition, &FateQuery::Rows(kept))? {
-                FateView::Rows(view, statuses) => (Arc::new(view.clone()), statuses.clone()),
-                _ => (Arc::new(EventsView::Unknown), Vec::new()),
-            }
-        }
+        EventStatus::Dead if !needs_due_times => EventsQuery::Dead { topic, group: group.clone(), from },
+        _ => EventsQuery::Kept { topic, group: group.clone(), from: KeptFrom::Seq(from) },
     };
+    let view = topics::ask(cx, partition, query)?;
     let by_seq = |number| Mark { due_ms: 0, number };
-    let (rows, last_scanned): (Vec<Row>, _) = match &*view {
-        EventsView::Scheduled(rows) => {
+    let (rows, last_scanned): (Vec<Row>, _) = match view.as_deref() {
+        Some(EventsView::Scheduled(rows)) => {
             let rows = rows.iter().map(|row| {
                 let mark = Mark { due_ms: row.due_ms, number: row.offset };
                 Row {
@@ -228,7 +219,7 @@ fn read_rows(
             });
             (rows.collect(), None)
         }
-        EventsView::Dead(rows) => {
+        Some(EventsView::Dead(rows)) => {
             let rows = rows.iter().map(|row| {
                 let delivery = Some((DeliveryState::FailedTerminal(row.letter.clone()), EventStatus::Dead));
                 Row {
@@ -242,9 +233,9 @@ fn read_rows(
             });
             (rows.collect(), None)
         }
-        EventsView::Kept { rows, .. } => {
+        Some(EventsView::Kept { rows, statuses, .. }) => {
             let matching =
-                rows.iter().zip(&statuses).filter(|(row, statuses)| has_status(*status, row, statuses));
+                rows.iter().zip(statuses).filter(|(row, statuses)| has_status(*status, row, statuses));
             let matching = matching.map(|(row, statuses)| {
                 let delivery = row.delivery.clone().zip(statuses.deliveries.first().copied());
                 let KeptView { seq, offset, due_ms, stored, .. } = *row;
@@ -253,7 +244,7 @@ fn read_rows(
             (matching.collect(), rows.last().map(|row| by_seq(row.seq)))
         }
         // The partition has never been used, or does not have this group.
-        EventsView::Unknown if !group.is_empty() && topics::partition_view(cx, partition)?.is_some() => {
+        None if !group.is_empty() && topics::partition_view(cx, partition)?.is_some() => {
             return Err(Refused::no_group(group).into());
         }
         _ => return Ok(None),

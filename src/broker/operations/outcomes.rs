@@ -1,12 +1,13 @@
 //! Waits for an event to finish, and reads its results and the details of its attempts.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::builtin::BuiltinQuery;
-use chronon_core::events::{EventStatus, FateQuery, JobQuery, JobView};
+use chronon_core::events::{EventStatus, EventsQuery, query};
 
 use super::{fates, ids, search};
-use crate::api::{AwaitOutcome, CallId, EventOutcome, Fate, Field, Outcome, Refused};
+use crate::api::{AwaitOutcome, CallId, Fate, Field, Outcome, Refused};
 use crate::task::{Context, Next, Step};
 use crate::topics;
 
@@ -29,13 +30,13 @@ pub(crate) fn wait(cx: &mut Context<'_>, call: CallId, request: &AwaitOutcome) -
         }
         if !is_over {
             let offset = report.view.offset;
-            let query = FateQuery::Event {
-                topic: partition.state_name(),
+            let query = EventsQuery::Fate {
+                topic: partition.name(),
                 event: event.clone(),
                 offset,
                 known: Some(report),
             };
-            cx.long_poll_any(&[(partition.group, BuiltinQuery::fates(&query))], deadline)?;
+            cx.long_poll_any(&[(partition.group, BuiltinQuery::events(query))], deadline)?;
         }
         Ok(Next::again_if(!is_over))
     })?;
@@ -46,11 +47,9 @@ pub(crate) fn wait(cx: &mut Context<'_>, call: CallId, request: &AwaitOutcome) -
         None
     };
     cx.reserved(call, |cx| {
-        let query = JobQuery::Outcome { topic: fate.partition.state_name(), offset: fate.report.view.offset };
-        let mut details = match topics::job_view(cx, &fate.partition, query)? {
-            Some(JobView::Outcome(details)) => details,
-            _ => EventOutcome::default(),
-        };
+        let query = query::Outcome { topic: fate.partition.name(), offset: fate.report.view.offset };
+        let mut details =
+            topics::ask(cx, &fate.partition, query)?.map(Arc::unwrap_or_clone).unwrap_or_default();
         details.results.retain(|(giver, _)| group.is_empty() || giver == group);
         let result_bytes: usize = details.results.iter().map(|(_, result)| result.as_slice().len()).sum();
         let trace_bytes: usize = details.attempts.iter().map(|attempt| attempt.trace.len()).sum();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{BATCH_MAX, EventsAnswer, EventsCommand};
+use chronon_core::events::{BATCH_MAX, answer, command};
 
 use crate::access::Viewer;
 use crate::api::{
@@ -65,11 +65,8 @@ pub(crate) fn run_retention(cx: &mut Context<'_>, request: &RunRetention) -> Ste
     }
     let (_, total) = cx.repeat((0, Retained::default()), |cx, (index, total)| {
         let Some(partition) = selected.partitions.get(*index) else { return Ok(Next::Done) };
-        let retain = EventsCommand::Retain { topic: partition.state_name(), age, bytes, below };
-        let (events, bytes) = match topics::command(cx, partition, &retain)?.1 {
-            EventsAnswer::Retained { events, bytes } => (events, bytes),
-            other => return Err(Refused::unexpected(&other).into()),
-        };
+        let retain = command::Retain { topic: partition.name(), age, bytes, below };
+        let answer::Retained { events, bytes } = topics::command(cx, partition, &retain)?;
         (total.events, total.bytes) = (total.events + events, total.bytes + bytes);
         // One command deletes at most `BATCH_MAX` events.
         *index += usize::from(events < BATCH_MAX);

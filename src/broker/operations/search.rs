@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{Cancellation, EventName, EventState, EventTrail, FateReport, JobQuery, JobView};
+use chronon_core::events::{Cancellation, EventName, EventState, EventTrail, FateReport, query};
 
 use super::ids::{self, DESCRIBED_MAX, Named};
 use super::page::Found;
@@ -39,8 +39,8 @@ pub(super) fn trail(cx: &mut Context<'_>, partition: &Partition, report: &FateRe
         EventState::Ready { seq } => Some(seq),
         EventState::Settled | EventState::Cancelled | EventState::Expired { .. } => None,
     };
-    let query = JobQuery::Trail { topic: partition.state_name(), offset: report.view.offset, seq };
-    let Some(JobView::Trail(mut trail)) = topics::history_view(cx, partition, query)? else {
+    let query = query::Trail { topic: partition.name(), offset: report.view.offset, seq };
+    let Some(mut trail) = topics::ask_history(cx, partition, query)?.map(Arc::unwrap_or_clone) else {
         return Ok(EventTrail::default());
     };
     if report.view.state != EventState::Cancelled {

@@ -1,7 +1,7 @@
 //! The calls that only tasks need: their declaration, a comparison with an earlier call, and the counts of runs.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{DeclaredTask, JobCommand, TASK_KEY, TaskRuns};
+use chronon_core::events::{DeclaredTask, TASK_KEY, TaskRuns, command};
 use chronon_core::node::Freshness;
 
 use super::{fates, groups, ids};
@@ -19,10 +19,10 @@ pub(crate) fn declare(cx: &mut Context<'_>, DeclareTasks { topic, group, tasks }
     }
     cx.each(&having, |cx, (partition, _)| {
         topics::require_newest_schema(cx, partition.group)?;
-        topics::job_command(
+        topics::command(
             cx,
             partition,
-            &JobCommand::Declare { group: group.clone(), tasks: tasks.clone() },
+            &command::DeclareTasks { topic: partition.name(), group: group.clone(), tasks: tasks.clone() },
         )
     })?;
     Ok(())
@@ -54,7 +54,7 @@ pub(crate) fn describe(
     }
     let parts = cx.each(&partitions, |cx, partition| {
         topics::require_newest_schema(cx, partition.group)?;
-        topics::workloads(cx, partition.group, Freshness::Linearizable, &[partition.state_name()])
+        topics::workloads(cx, partition.group, Freshness::Linearizable, &[partition.name()])
     })?;
     let workloads = || parts.iter().flatten().filter(|workload| workload.group == *group);
     let mut tasks = SortedMap::<String, TaskRuns>::new();

@@ -16,8 +16,7 @@ mod turns;
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::{
-    Amount, Direction, FateQuery, Holdings, JobAnswer, JobCommand, JobQuery, JobView, LOANS_PAGE, Moved,
-    MovedPortion, PortionChange, Scope,
+    Amount, Direction, Holdings, LOANS_PAGE, Moved, MovedPortion, PortionChange, Scope, command, query,
 };
 
 use crate::api::{Partition, Refused};
@@ -74,21 +73,15 @@ impl<'a> Survey<'a> {
     ) -> Step<Self> {
         let scopes = Vec::from_iter([None].into_iter().chain(hashes.iter().copied().map(Some)));
         let query = |partition: &Partition| {
-            let query = JobQuery::Holdings {
-                topic: partition.state_name(),
+            let query = query::Holdings {
+                topic: partition.name(),
                 group: group.to_owned(),
                 scopes: scopes.clone(),
                 loans_from,
             };
-            (partition.group, BuiltinQuery::fates(&FateQuery::Jobs(query)))
+            (partition.group, BuiltinQuery::events(query))
         };
-        let answers = cx.try_query_each(all, Patience::Short, query, |view| {
-            let fates = view.fates().ok_or_else(|| Refused::unexpected(&view))?;
-            match topics::job_view_in(&fates) {
-                Some(JobView::Holdings(holdings)) => Ok(Some(holdings.clone())),
-                _ => Ok(None),
-            }
-        })?;
+        let answers = cx.try_query_each(all, Patience::Short, query, topics::answer_in::<query::Holdings>)?;
         let answers = all.iter().zip(answers.iter());
         let answers =
             answers.filter_map(|(partition, answer)| Some((partition, answer.as_ref().ok()?.clone())));
@@ -185,10 +178,9 @@ impl<'a> Survey<'a> {
     /// Returns `None` after a failure, which it reports.
     fn send(&self, cx: &mut Context<'_>, index: usize, change: PortionChange) -> Step<Option<Moved>> {
         let (partition, _) = self.answers[index];
-        let command = JobCommand::Move { group: self.group.to_owned(), change };
-        cx.attempt(ACTION, |cx| match topics::job_command(cx, partition, &command).catch()?.as_deref() {
-            Ok(JobAnswer::Moved(moved)) => Ok(moved.clone()),
-            Ok(other) => Err(Refused::unexpected(other).into()),
+        let command = command::MovePortions { topic: partition.name(), group: self.group.to_owned(), change };
+        cx.attempt(ACTION, |cx| match topics::command(cx, partition, &command).catch()? {
+            Ok(moved) => Ok(moved),
             Err(Refused::NotFound(_)) => Ok(Moved::Unlimited),
             Err(error) => Err(error.clone().into()),
         })

@@ -7,9 +7,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{EventsCommand, MemberId};
+use chronon_core::events::{EventsCommand, MemberId, SettleNotes};
+use chronon_core::model::PartitionName;
 use chronon_core::node::{Answer, Request};
 use chronon_core::session::{Session, Step};
 use chronon_core::types::{Blob, ClientId, GroupId, NodeId, Op};
@@ -99,14 +99,15 @@ impl Router {
         }
         // No topic has the empty name, so the group refuses this command, and changes nothing.
         let probe = EventsCommand::Settle {
-            topic: String::new(),
+            topic: PartitionName::default(),
             group: String::new(),
             member: MemberId(0),
             settlements: Vec::new(),
             after: None,
+            notes: SettleNotes::default(),
         };
         let nobody = scheduler.nobody();
-        self.command(scheduler, nobody, group, Blob::from(codec::encode(&probe)));
+        self.command(scheduler, nobody, group, probe.body());
     }
 
     /// Refuses the newest commands of each stalled group, as far as they exceed its share of the memory.

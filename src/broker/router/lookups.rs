@@ -16,7 +16,7 @@ use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
 use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
 use chronon_core::engine::{At, LogLookup, LookupResult};
-use chronon_core::events::{FateQuery, FateView};
+use chronon_core::events::{EventsView, query};
 use chronon_core::node::{About, Freshness, Query, QueryAnswer};
 use chronon_core::types::slices::{Excerpt, ExcerptRequest, ItemPlace, ItemRun};
 use chronon_core::types::{GroupId, NodeId, Op};
@@ -200,7 +200,7 @@ impl Router {
             Ok(NodeReply::LookUp(LookupResult::Gone))
                 if self.objects.settings.is_some() && !job.runs.is_empty() =>
             {
-                let body = codec::encode(&BuiltinQuery::fates(&FateQuery::HistoryObject(job.op))).into();
+                let body = codec::encode(&BuiltinQuery::events(query::HistoryObject(job.op))).into();
                 let query = Query {
                     number: 0,
                     group: job.group,
@@ -232,8 +232,8 @@ impl Router {
             Ok(NodeReply::Query(QueryAnswer::State { body, .. })) => codec::decode(body.as_slice()).ok(),
             _ => None,
         };
-        match view.as_ref().and_then(BuiltinView::fates) {
-            Some(FateView::HistoryObject(Some(object))) => {
+        match view.and_then(BuiltinView::events) {
+            Some(EventsView::HistoryObject(Some(object))) => {
                 self.lookups.running.remove(&job.key());
                 self.read_from_object(scheduler, job, object);
                 self.start_lookup(scheduler);

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use chronon_core::builtin::BuiltinError;
 use chronon_core::codec;
 use chronon_core::events::{
-    Command, Declaration, Encoding, EventData, EventName, EventsAnswer, EventsCommand, EventsError,
-    ExtendedAnswer, ExtendedCommand, FateQuery, FateView, FieldTable, RecurringView, ScheduleGuard,
-    SchedulePage, ScheduleRole,
+    Declaration, Encoding, EventData, EventName, EventsAnswer, EventsCommand, EventsError, FieldTable,
+    RecurringView, ScheduleGuard, SchedulePage, ScheduleRole, query,
 };
+use chronon_core::model::PartitionName;
 use chronon_core::types::{GroupId, Op};
 
 use super::identity::identify;
-use crate::api::{CatchUp, Partition, Refused, topic_of};
+use crate::api::{CatchUp, Partition, Refused};
 use crate::io::Zone;
 use crate::recurrence::{self, Series, Terms};
 use crate::scheduler::Failure;
 use crate::task::{Context, Next, Patience, Step, refused};
-use crate::topics::{fates, try_execute};
+use crate::topics::{ask, try_execute};
 use crate::units::{millis, u32_of};
 
 /// A stored schedule with all that is needed to compute its occurrences.
@@ -52,7 +52,7 @@ impl Definition {
     pub(crate) fn read(cx: &mut Context<'_>, group: GroupId, view: &RecurringView) -> Step<Arc<Self>> {
         cx.scope(|cx| {
             let (declared, mut template) = cx.next_event(group, view.made, [])?;
-            identify(&mut template, topic_of(&view.topic), &view.name, declared);
+            identify(&mut template, &view.topic.topic, &view.name, declared);
             let role = template.take_field(|fields| &mut fields.schedule_role);
             let left_ms = template.take_field(|fields| &mut fields.schedule_left_ms);
             let copied_ms = template.take_field(|fields| &mut fields.schedule_copied_ms);
@@ -79,7 +79,7 @@ impl Definition {
 
     pub(crate) fn series(&self) -> Series<'_> {
         let RecurringView { topic, name, rule, .. } = &self.view;
-        Series { topic: topic_of(topic), name, rule, zone: &self.zone, terms: self.terms }
+        Series { topic: &topic.topic, name, rule, zone: &self.zone, terms: self.terms }
     }
 
     /// Returns the planned occurrences whose instants have passed. Jitter or a user may have postponed them.
@@ -161,8 +161,8 @@ fn unplanned_count(
         return Ok(None);
     }
     let entry = cx.holder(group, view.made, [], Patience::Full)?;
-    let command = entry.command(view.made.index).and_then(|body| Command::decode(body.as_slice()).ok());
-    Ok(after_ms.filter(|_| !matches!(command, Some(Command::Extended(ExtendedCommand::Declare(_))))))
+    let command = entry.command(view.made.index).and_then(|body| EventsCommand::decode(body.as_slice()).ok());
+    Ok(after_ms.filter(|_| !matches!(command, Some(EventsCommand::Declare(_)))))
 }
 
 /// Returns the start of a count to which the planner goes back, if a command of schema 2 stores it at `now_ms`.
@@ -176,38 +176,34 @@ pub(crate) fn find_schedule(
     partition: &Partition,
     name: &str,
 ) -> Step<Option<RecurringView>> {
-    let query = FateQuery::Schedule { topic: partition.state_name(), name: name.to_owned() };
-    match &*fates(cx, partition, &query)? {
-        FateView::Schedule(found) => Ok(found.clone()),
-        FateView::Unknown => Ok(None),
-        other => Err(Refused::unexpected(other).into()),
-    }
+    let query = query::Schedule { topic: partition.name(), name: name.to_owned() };
+    Ok(ask(cx, partition, query)?.and_then(Arc::unwrap_or_clone))
 }
 
-/// Reads the schedules of a partition whose names follow `after`. `ask` gives the answer to a query.
+/// Gives the answer to a query for a page of schedules.
+type AskPage<'a> = &'a dyn Fn(&mut Context<'_>, query::Schedules) -> Step<Option<Arc<SchedulePage>>>;
+
+/// Reads the schedules of a partition whose names follow `after`.
 pub(super) fn schedule_page(
     cx: &mut Context<'_>,
-    state_name: &str,
+    topic: &PartitionName,
     after: &str,
     count: usize,
-    ask: &dyn Fn(&mut Context<'_>, &FateQuery) -> Step<Arc<FateView>>,
+    ask: AskPage<'_>,
 ) -> Step<SchedulePage> {
     let count = u32_of(cx.config().limits.page_items(count.min(PAGE_SCHEDULES)));
-    match &*ask(cx, &FateQuery::Schedules { topic: state_name.to_owned(), after: after.to_owned(), count })? {
-        FateView::Schedules(page) => Ok(page.clone()),
-        FateView::Unknown => Ok(SchedulePage::default()),
-        other => Err(Refused::unexpected(other).into()),
-    }
+    let query = query::Schedules { topic: topic.clone(), after: after.to_owned(), count };
+    Ok(ask(cx, query)?.map(Arc::unwrap_or_clone).unwrap_or_default())
 }
 
 /// Like [`schedule_page`], for all schedules of the partition.
 pub(crate) fn all_schedules(
     cx: &mut Context<'_>,
-    state_name: &str,
-    ask: &dyn Fn(&mut Context<'_>, &FateQuery) -> Step<Arc<FateView>>,
+    topic: &PartitionName,
+    ask: AskPage<'_>,
 ) -> Step<Arc<Vec<RecurringView>>> {
     let (_, schedules) = cx.collect(String::new(), |cx, after, schedules| {
-        let SchedulePage { rows, has_more } = schedule_page(cx, state_name, after, PAGE_SCHEDULES, ask)?;
+        let SchedulePage { rows, has_more } = schedule_page(cx, topic, after, PAGE_SCHEDULES, ask)?;
         if let Some(last) = rows.last() {
             after.clone_from(&last.name);
         }
@@ -225,7 +221,7 @@ pub(crate) fn command_if(
     command: &EventsCommand,
 ) -> Step<bool> {
     let body = |encoding: Encoding| Encoding { guard: Some(guard), ..encoding }.encode(command.clone());
-    let Err(failure) = try_execute::<EventsAnswer>(cx, partition, body)? else { return Ok(true) };
+    let Err(failure) = try_execute(cx, partition, &body)? else { return Ok(true) };
     if let Failure::Refused(error) = &failure
         && matches!(codec::decode(error.as_slice()), Ok(BuiltinError::Events(EventsError::StalePlan(_))))
     {
@@ -240,15 +236,16 @@ pub(crate) fn revise(
     declaration: &Declaration,
     fields: &FieldTable,
 ) -> Step<Revised> {
-    let command = ExtendedCommand::Declare(declaration.clone());
-    let failure =
-        match try_execute(cx, partition, |encoding| encoding.encode_with(command.clone(), fields.clone()))? {
-            Ok((_, ExtendedAnswer::Base(EventsAnswer::Recurs { revision, until_ms, .. }))) => {
-                return Ok(Revised::Stored { revision, until_ms });
-            }
-            Ok((_, other)) => return Err(Refused::unexpected(&other).into()),
-            Err(failure) => failure,
-        };
+    let command = EventsCommand::Declare(declaration.clone());
+    let failure = match try_execute(cx, partition, &|encoding| {
+        encoding.encode_with(command.clone(), fields.clone())
+    })? {
+        Ok((_, EventsAnswer::Recurs { revision, until_ms, .. })) => {
+            return Ok(Revised::Stored { revision, until_ms });
+        }
+        Ok((_, other)) => return Err(Refused::unexpected(&other).into()),
+        Err(failure) => failure,
+    };
     let Failure::Refused(error) = &failure else { return Err(refused(&failure).into()) };
     match codec::decode(error.as_slice()) {
         Ok(BuiltinError::Events(EventsError::StalePlan(_))) => Ok(Revised::Overtaken),

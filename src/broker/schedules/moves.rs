@@ -199,8 +199,7 @@ pub(crate) fn gather_for_edit(cx: &mut Context<'_>, record: &ScheduleRecord, ser
 
 /// Removes a record, unless it has changed. Returns true if it has removed it.
 pub(crate) fn forget_schedule(cx: &mut Context<'_>, record: &ScheduleRecord) -> Step<bool> {
-    let forget =
-        EventsCommand::Forget { topic: record.partition.state_name(), schedule: record.view.name.clone() };
+    let forget = EventsCommand::Forget { topic: record.partition.name(), schedule: record.view.name.clone() };
     command_if(cx, &record.partition, record.guard(), &forget)
 }
 
@@ -390,7 +389,7 @@ impl<'a> Content<'a> {
         }
         let mut packer = Packer::default();
         let mut declaration = Declaration {
-            topic: partition.state_name(),
+            topic: partition.name(),
             schedule: self.name.to_owned(),
             rule: self.rule.clone(),
             event: packer.pack(event),

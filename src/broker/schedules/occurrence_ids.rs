@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::events::{
-    EventName, EventState, EventView, EventsCommand, EventsQuery, EventsView, FateQuery, FateView,
-    MovedEvent, NameHash, PastEnd, PastName, TopicConfig,
+    EventName, EventState, EventStatus, EventView, MovedEvent, NameHash, PastEnd, PastName, TopicConfig,
+    command, query, view,
 };
 use chronon_core::types::{GroupId, Timestamp};
 
@@ -17,8 +17,8 @@ use super::records::partition_of_schedule;
 use crate::api::{Partition, Refused};
 use crate::recurrence::{Series, label, occurrence_name};
 use crate::task::{Context, Next, Patience, Step};
-use crate::topics::fates_of_all;
-use crate::topics::{command, log_time_ms, view};
+use crate::topics::ask_all;
+use crate::topics::{ask, command, log_time_ms};
 use crate::units::{duration, signed, span_ms};
 
 /// The copy of one schedule's ids.
@@ -93,8 +93,10 @@ impl IdCopy<'_> {
                     if !*is_current {
                         return Ok(Next::Done);
                     }
-                    let remember =
-                        EventsCommand::Remember { topic: self.target.state_name(), names: names.to_vec() };
+                    let remember = command::Remember {
+                        topic: self.target.name(),
+                        names: names.iter().map(|past| (*past, EventStatus::Processed)).collect(),
+                    };
                     command(cx, self.target, &remember)?;
                 }
                 *after_ms = *last;
@@ -157,7 +159,7 @@ fn require_all_siblings(
 pub(super) fn answering_siblings(cx: &mut Context<'_>, partition: &Partition) -> Step<Vec<Partition>> {
     let mut siblings = cx.placement().partitions(&partition.topic);
     siblings.retain(|sibling| sibling.id != partition.id);
-    let query = |sibling: &Partition| (sibling.group, BuiltinQuery::fates(&FateQuery::Schema));
+    let query = |sibling: &Partition| (sibling.group, BuiltinQuery::events(query::Schema));
     let answers = cx.try_query_each(&siblings, Patience::Short, query, |_| Ok(()))?;
     let answering = siblings.into_iter().zip(answers.iter()).filter(|(_, answer)| answer.is_ok());
     Ok(answering.map(|(sibling, _)| sibling).collect())
@@ -178,10 +180,8 @@ pub(crate) fn event_view(
     partition: &Partition,
     event: &EventName,
 ) -> Step<Option<EventView>> {
-    match &*view(cx, partition, EventsQuery::Event { topic: partition.state_name(), event: event.clone() })? {
-        EventsView::Event(event) => Ok(event.clone()),
-        _ => Ok(None),
-    }
+    let query = query::Event { topic: partition.name(), event: event.clone() };
+    Ok(ask(cx, partition, query)?.and_then(Arc::unwrap_or_clone))
 }
 
 /// Returns the time for which a topic surely knows an id. A low limit on ids may end its window at any time.
@@ -200,10 +200,13 @@ fn holders_of(
     cx.scope(|cx| {
         let event = |at: &i64| MovedEvent { name: NameHash::of(&occurrence_name(name, *at)), grant: None };
         let events: Arc<[MovedEvent]> = cx.once(|_| instants.iter().map(event).collect())?;
-        let views =
-            fates_of_all(cx, partitions, |topic| FateQuery::MayKnow { topic, source: None, events: events.to_vec() })?;
-        let knows = |view: &FateView, index: usize| {
-            matches!(view, FateView::MayKnow { events, .. } if events.get(index) == Some(&true))
+        let views = ask_all(cx, partitions, |partition| query::MayKnow {
+            topic: partition.name(),
+            source: None,
+            events: events.to_vec(),
+        })?;
+        let knows = |view: &Option<view::MayKnow>, index: usize| {
+            view.as_ref().is_some_and(|view| view.events.get(index) == Some(&true))
         };
         Ok((0..instants.len()).map(|index| views.iter().position(|view| knows(view, index))).collect())
     })

@@ -7,17 +7,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::{Order as _, SortedMap};
-use chronon_core::events::{EventData, FateQuery, NameHash, RecurringView, ScheduleGuard, ScheduleRole};
+use chronon_core::events::{EventData, NameHash, RecurringView, ScheduleGuard, ScheduleRole};
 use chronon_core::types::GroupId;
 
 use super::definition::{find_schedule, schedule_page};
 use super::identity::identify;
-use crate::api::{KnownTopic, Partition, Refused, topic_of};
+use crate::api::{KnownTopic, Partition, Refused};
 use crate::task::{Context, Next, Step};
 use crate::topics::Outage;
+use crate::topics::ask;
 use crate::topics::current;
 use crate::topics::existing;
-use crate::topics::fates;
 use crate::units::usize_of;
 
 /// One partition's record of a schedule.
@@ -124,8 +124,7 @@ pub(crate) fn locate_schedules(
     let (_, records) = cx.collect((after.to_owned(), 0), |cx, (after, found_count), records| {
         let wanted_count = count - *found_count;
         let pages = cx.each(&spared, |cx, partition| {
-            let ask = |cx: &mut Context<'_>, query: &FateQuery| fates(cx, partition, query);
-            schedule_page(cx, &partition.state_name(), after, wanted_count, &ask)
+            schedule_page(cx, &partition.name(), after, wanted_count, &|cx, query| ask(cx, partition, query))
         })?;
         // Beyond the first page that ends early, the others may have gaps.
         let ends = pages.iter().filter(|page| page.has_more).filter_map(|page| page.rows.last());
@@ -197,7 +196,7 @@ pub(crate) fn partition_of_schedule(
     group: GroupId,
     view: &RecurringView,
 ) -> Step<Partition> {
-    let name = topic_of(&view.topic);
+    let name = &view.topic.topic;
     let cached = cx.once(|shared| shared.catalog.get(name).cloned())?;
     if let Some(partition) =
         cached.and_then(|cached| cx.placement().partition_in(&cached, group, &view.topic))

@@ -1,7 +1,7 @@
 //! Lists the latest runs of a schedule, with their fates.
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::{EventName, JobQuery, JobView};
+use chronon_core::events::{EventName, query};
 
 use super::definition::Definition;
 use super::records::locate_schedule;
@@ -37,17 +37,14 @@ pub(crate) fn runs(
 
 /// Returns the instants at which a schedule may have run, newest first.
 fn past_instants(cx: &mut Context<'_>, partition: &Partition, schedule: &Definition) -> Step<Vec<i64>> {
-    let query = JobQuery::Runs { topic: partition.state_name(), schedule: schedule.view.name.clone() };
-    let recorded = match topics::history_view(cx, partition, query)? {
-        Some(JobView::Runs(message_ids)) => message_ids,
-        _ => Vec::new(),
-    };
+    let query = query::Runs { topic: partition.name(), schedule: schedule.view.name.clone() };
+    let recorded = topics::ask_history(cx, partition, query)?.unwrap_or_default();
     let now_ms = cx.wall_ms()?;
     // The record stays behind when a schedule moves, and no backup has it, so the rule names further instants.
     let by_rule =
         cx.once(|_| schedule.series().last_instants(now_ms, RUNS_MAX))?.map_err(Refused::invalid)?;
     let recorded =
-        recorded.into_iter().map(|message_id| EventName { partition_key: String::new(), message_id });
+        recorded.iter().cloned().map(|message_id| EventName { partition_key: String::new(), message_id });
     let names = recorded.chain(schedule.view.planned.iter().cloned());
     let instants: SortedSet<i64> = names.filter_map(|name| instant_of(&name)).chain(by_rule).collect();
     let mut past: Vec<i64> = instants.into_iter().filter(|at_ms| *at_ms <= now_ms).collect();

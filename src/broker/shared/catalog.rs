@@ -195,16 +195,13 @@ impl Placement {
         &self,
         topic: &Arc<KnownTopic>,
         group: GroupId,
-        name: &str,
+        name: &PartitionName,
     ) -> Option<Partition> {
         let first =
             || (0..).zip(&topic.routes).find(|(_, (of, _))| *of == group).map(|(position, _)| position);
-        let position = PartitionName::decode(name)
-            .position
-            .or_else(first)
-            .filter(|at| usize_of(*at) < topic.routes.len())?;
+        let position = name.position.or_else(first).filter(|at| usize_of(*at) < topic.routes.len())?;
         Some(self.nth(topic, position))
-            .filter(|partition| partition.group == group && partition.state_name() == name)
+            .filter(|partition| partition.group == group && partition.name() == *name)
     }
 
     /// Returns the most partitions that one group holds of a topic with `count` partitions.
@@ -240,7 +237,6 @@ mod tests {
     use chronon_core::types::{GroupId, Op};
 
     use super::{Catalog, KeyHash, KnownTopic, Placement};
-    use crate::api::topic_of;
 
     fn topic(name: &str, number: u32) -> Arc<KnownTopic> {
         topic_with(name, number, 1)
@@ -262,8 +258,8 @@ mod tests {
         let placement = placement();
         let (wide, narrow) = (topic_with("a", 7, 1000), topic_with("a", 8, 2));
         for (position, partition) in placement.partitions(&wide).into_iter().enumerate() {
-            let (group, name) = (partition.group, partition.state_name());
-            assert_eq!((topic_of(&name), name == "a"), ("a", position < 3));
+            let (group, name) = (partition.group, partition.name());
+            assert_eq!((&name.topic, name == "a"), ("a", position < 3));
             assert_eq!(placement.partition_in(&wide, group, &name), Some(partition));
             assert!(position < 3 || placement.partition_in(&narrow, group, &name).is_none());
         }

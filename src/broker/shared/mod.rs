@@ -16,6 +16,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::model::PartitionName;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::coordinator::Listeners;
 use chronon_core::events::{Delivery, Published};
@@ -91,7 +92,7 @@ pub(crate) struct DevClock {
     /// The last time at which a plan of a schedule was committed.
     pub planned_at: Duration,
     /// The topics and consumer groups of the claims that wait for events. Some may have ended.
-    pub claims: SortedMap<CallId, Vec<(String, String)>>,
+    pub claims: SortedMap<CallId, Vec<(PartitionName, String)>>,
     /// The numbers of the feeds whose members are joining their groups. The groups do not show them yet.
     pub joining: SortedSet<u64>,
 }
@@ -180,7 +181,7 @@ impl Shared {
     }
 
     /// Records a claim that waits for events, so that an advance of the clock waits for its worker.
-    pub(crate) fn note_claim(&mut self, call: CallId, groups: impl Iterator<Item = (String, String)>) {
+    pub(crate) fn note_claim(&mut self, call: CallId, groups: impl Iterator<Item = (PartitionName, String)>) {
         self.dev_clock.claims.retain(|call, _| self.responses.is_open(*call));
         self.dev_clock.claims.insert(call, groups.collect());
     }

@@ -6,8 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
-    Command, Compressed, EventData, EventsCommand, ExcerptContent, FieldTable, LogCommand, PublishedEvents,
-    RecordBatch, Stored,
+    Compressed, EventData, EventsCommand, ExcerptContent, FieldTable, PublishedEvents, RecordBatch, Stored,
 };
 use chronon_core::kernel::commands;
 use chronon_core::types::slices::{EXCERPT_RUNS_MAX, Excerpt, ItemPlace, ItemRun};
@@ -189,14 +188,13 @@ impl CachedEntry {
         let (at, mut bytes) = (entry.header().timestamp(), entry.payload().len() + ENTRY_BYTES);
         let mut cached = |body: Blob| {
             bytes += expanded_bytes(&body);
-            let Some(command) = Command::decode_log(body.as_slice()) else { return (body, OnceLock::new()) };
-            if let LogCommand::Append { batches, .. } = &command {
+            let Some(command) = EventsCommand::decode_append(body.as_slice()) else {
+                return (body, OnceLock::new());
+            };
+            if let EventsCommand::Append { batches, .. } = &command {
                 bytes += record_bytes(batches);
             }
-            (
-                Blob::default(),
-                OnceLock::from(Events::of_command(Command::Log(command), &FieldTable::default(), at)),
-            )
+            (Blob::default(), OnceLock::from(Events::of_command(command, &FieldTable::default(), at)))
         };
         let commands = commands(entry.payload())
             .map(|command| Some(cached(command.ok()?.body)))
@@ -294,7 +292,7 @@ impl Events {
         if let Some(events) = PublishedEvents::of(body) {
             return Self::Published(events, Vec::new());
         }
-        match Command::decode_with_fields(body) {
+        match EventsCommand::decode_with_fields(body) {
             Ok((command, fields)) => Self::of_command(command, &fields, at),
             Err(_) => Self::Others(Vec::new()),
         }
@@ -308,15 +306,15 @@ impl Events {
         Self::Batches(batches.into_iter().scan(first_item, cached).collect())
     }
 
-    fn of_command(mut command: Command<'_>, fields: &FieldTable, at: Timestamp) -> Self {
+    fn of_command(mut command: EventsCommand, fields: &FieldTable, at: Timestamp) -> Self {
         let first_accepted: Vec<Timestamp> = match command {
-            Command::Log(LogCommand::Append { batches, .. }) => return Self::of_batches(0, batches),
-            Command::Base(EventsCommand::Carry { ref events, .. }) => {
+            EventsCommand::Append { batches, .. } => return Self::of_batches(0, batches),
+            EventsCommand::Carry { ref events, .. } => {
                 events.iter().map(|carried| carried.accepted_at).collect()
             }
             _ => Vec::new(),
         };
-        let events = command.owned_events().into_iter().enumerate().map(|(item, positional)| {
+        let events = command.events_mut().into_iter().enumerate().map(|(item, positional)| {
             let event = format::unpack(positional, fields.get(u32_of(item)));
             (first_accepted.get(item).copied().unwrap_or(at), event)
         });

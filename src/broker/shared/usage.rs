@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use chronon_core::model::PartitionName;
 use chronon_core::catalog::access::Quota;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 
@@ -15,7 +16,7 @@ pub(crate) type Usages = SortedMap<String, Usage>;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Usage {
     /// The schedules that have had their turn at the bytes, by partition and name.
-    pub served_schedules: SortedSet<(String, String)>,
+    pub served_schedules: SortedSet<(PartitionName, String)>,
     /// The time until which those wait, because another has found no bytes left.
     pub yield_until: Duration,
     /// The limits under which the buckets were charged.

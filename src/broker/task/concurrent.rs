@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
-use chronon_core::events::FamilyAnswer;
+use chronon_core::events::EventsAnswer;
 use chronon_core::kernel::{FreezeAnswer, FreezeRequest};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
@@ -81,14 +81,14 @@ impl Context<'_> {
     /// Executes a command for each item, in any order. Returns each answer, or the application's
     /// refusal. After any other failure, further commands are not begun.
     #[track_caller]
-    pub(crate) fn execute_each<I, A: FamilyAnswer + Value>(
+    pub(crate) fn execute_each<I>(
         &mut self,
         items: &[I],
         group: impl Fn(&I) -> GroupId,
         body: impl Fn(&I) -> Blob,
-    ) -> Step<Arc<Vec<Result<A, Failure>>>> {
+    ) -> Step<Arc<Vec<Result<EventsAnswer, Failure>>>> {
         self.in_rounds(items, Patience::Full, executing(group, body), |answer| {
-            match decoded_answer(answer, A::from_body) {
+            match decoded_answer(answer, EventsAnswer::from_body) {
                 Ok((_, answer)) => Ok(Ok(answer)),
                 Err(refusal @ Failure::Refused(_)) => Ok(Err(refusal)),
                 Err(failure) => Err(refused(&failure)),
@@ -98,14 +98,14 @@ impl Context<'_> {
 
     /// Like [`Self::execute_each`], but it goes on after every failure.
     #[track_caller]
-    pub(crate) fn try_execute_each<I, A: FamilyAnswer + Value>(
+    pub(crate) fn try_execute_each<I>(
         &mut self,
         items: &[I],
         group: impl Fn(&I) -> GroupId,
         body: impl Fn(&I) -> Blob,
-    ) -> Step<Arc<Vec<Result<A, Failure>>>> {
+    ) -> Step<Arc<Vec<Result<EventsAnswer, Failure>>>> {
         self.in_rounds(items, Patience::Full, executing(group, body), |answer| {
-            Ok(decoded_answer(answer, A::from_body).map(|(_, answer)| answer))
+            Ok(decoded_answer(answer, EventsAnswer::from_body).map(|(_, answer)| answer))
         })
     }
 

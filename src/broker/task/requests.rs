@@ -7,7 +7,7 @@ use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::catalog::CatalogError;
 use chronon_core::codec::wire::{Decode, Encode};
 use chronon_core::codec::{self, CodecError};
-use chronon_core::events::{EventsAnswer, EventsError, FamilyAnswer};
+use chronon_core::events::{EventsAnswer, EventsError};
 use chronon_core::node::{AdminRequest, Answer, Freshness};
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
 
@@ -78,12 +78,12 @@ impl Context<'_> {
 
     /// Executes a command in an events group.
     #[track_caller]
-    pub(crate) fn execute<A: FamilyAnswer + Value>(
+    pub(crate) fn execute(
         &mut self,
         group: GroupId,
         body: impl FnOnce() -> Blob,
-    ) -> Step<Result<(Op, A), Failure>> {
-        self.command(group, body, A::from_body)
+    ) -> Step<Result<(Op, EventsAnswer), Failure>> {
+        self.command(group, body, EventsAnswer::from_body)
     }
 
     /// Like [`Self::execute`] for a member's claim, but fails as soon as the group counts as stalled.

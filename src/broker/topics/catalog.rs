@@ -122,8 +122,8 @@ pub(crate) fn check_new(cx: &mut Context<'_>, name: &str, partitions: u32) -> St
 /// Checks that the groups can name and hold the partitions of a new topic.
 pub(crate) fn check_partitions(cx: &mut Context<'_>, name: &str, count: u32) -> Step<()> {
     let formatted = cx.placement().groups.len();
-    let last_partition = PartitionName { topic: "", position: Some(PARTITIONS_MAX - 1) };
-    let name_bytes_max = usize_of(NAME_BYTES_MAX) - last_partition.encode().len();
+    let last_partition = PartitionName { topic: String::new(), position: Some(PARTITIONS_MAX - 1) };
+    let name_bytes_max = usize_of(NAME_BYTES_MAX) - last_partition.stored_bytes();
     let (groups, topics, held) = cx.once(|Shared { catalog, placed, .. }| {
         let others = || catalog.topics().filter(|known| known.name != name);
         let mut held = SortedMap::<GroupId, usize>::new();
@@ -251,7 +251,7 @@ pub(crate) fn close_partitions(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) ->
     let id = topic.topic.number;
     let mut deleted = DeletedCounts::default();
     let close = |partition: &Partition| {
-        Encoding::default().encode(EventsCommand::Close { topic: partition.state_name(), id })
+        Encoding::default().encode(EventsCommand::Close { topic: partition.name(), id })
     };
     for closed in
         cx.execute_each(&cx.placement().planned_partitions(topic), |partition| partition.group, close)?.iter()

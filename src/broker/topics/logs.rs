@@ -5,14 +5,13 @@ use std::sync::Arc;
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::TopicPartition;
-use chronon_core::events::{
-    Encoding, FateQuery, FateView, HoldChange, LogAnswer, LogCommand, LogId, LogRead, StablePage,
-};
+use chronon_core::events::{Encoding, EventsAnswer, HoldChange, LogId, LogRead, StablePage, command, query};
 use chronon_core::types::{Blob, GroupId};
 
 use super::catalog::{existing, find};
-use super::partition::{current, lacks_partition, open_all};
-use crate::api::{Partition, Refused, topic_of};
+use super::partition::{TypedCommand, answer_to, current, lacks_partition, open_all};
+use super::queries::answer_in;
+use crate::api::{Partition, Refused};
 use crate::scheduler::Failure;
 use crate::task::{Context, Patience, Step, refused};
 
@@ -29,7 +28,7 @@ pub(crate) fn at_position(cx: &mut Context<'_>, (name, position): &TopicPartitio
 }
 
 pub(crate) fn log_id(partition: &Partition) -> LogId {
-    LogId { topic: partition.state_name(), id: partition.topic.topic.number }
+    LogId { topic: partition.name(), id: partition.topic.topic.number }
 }
 
 pub(crate) fn log_read(partition: &Partition, from: u64, bytes_max: u32) -> LogRead {
@@ -37,18 +36,18 @@ pub(crate) fn log_read(partition: &Partition, from: u64, bytes_max: u32) -> LogR
 }
 
 /// Executes a command that concerns some partitions of one group, and opens them if necessary.
-pub(crate) fn log_command(
+pub(crate) fn log_command<C: TypedCommand>(
     cx: &mut Context<'_>,
     partitions: &[Partition],
-    command: impl Fn() -> LogCommand,
-) -> Step<LogAnswer> {
-    execute_log(cx, partitions, &|encoding| encoding.encode(command()))
+    command: impl Fn() -> C,
+) -> Step<C::Answer> {
+    Ok(answer_to::<C>(execute_log(cx, partitions, &|encoding| encoding.encode(command()))?)?)
 }
 
 /// Holds all events of a new partition for Kafka groups, whose offsets there come later.
 pub(crate) fn hold_all(cx: &mut Context<'_>, partition: &Partition) -> Step<()> {
-    let hold = || LogCommand::Hold { log: log_id(partition), change: HoldChange::Lower(0), revision: 0 };
-    log_command(cx, std::slice::from_ref(partition), hold).map(drop)
+    let hold = || command::Hold { log: log_id(partition), change: HoldChange::Lower(0), revision: 0 };
+    log_command(cx, std::slice::from_ref(partition), hold)
 }
 
 /// Like [`log_command`], for an encoded command.
@@ -56,7 +55,7 @@ pub(crate) fn execute_log(
     cx: &mut Context<'_>,
     partitions: &[Partition],
     body: &dyn Fn(Encoding) -> Blob,
-) -> Step<LogAnswer> {
+) -> Step<EventsAnswer> {
     let group = partitions[0].group;
     let body = || body(Encoding::default());
     let mut executed = cx.execute(group, body)?;
@@ -81,10 +80,7 @@ pub(crate) fn read_logs(
     cx.scope(|cx| {
         let queries = log_queries(reads.iter().cloned(), bytes_max);
         let answers = cx.try_query_each(&queries, patience, Clone::clone, |view| {
-            match view.fates().and_then(FateView::into_log_pages) {
-                Some(pages) => Ok(pages.into_iter().map(Arc::new).collect::<Vec<_>>()),
-                None => Err(Refused::unexpected(&view)),
-            }
+            Ok(Vec::from_iter(answer_in::<query::Logs>(view)?.into_iter().flatten().map(Arc::new)))
         })?;
         let mut pages: SortedMap<_, _> = queries
             .iter()
@@ -100,14 +96,14 @@ pub(crate) fn read_logs(
             own.next()
                 .filter(|page| !page.is_deleted)
                 .cloned()
-                .ok_or_else(|| Refused::no_topic(topic_of(&read.log.topic)))
+                .ok_or_else(|| Refused::no_topic(&read.log.topic.topic))
         };
         let mut results: Vec<_> = reads.iter().map(page).collect();
         // The cache may have named an earlier topic. The lookup renews it.
         let mut exists = SortedMap::new();
         for ((_, read), result) in reads.iter().zip(&mut results) {
             let Err(refusal @ Refused::NotFound(_)) = result else { continue };
-            let name = topic_of(&read.log.topic);
+            let name = &read.log.topic.topic;
             if !exists.contains_key(name) {
                 exists.insert(name, find(cx, name)?.is_some());
             }
@@ -133,6 +129,6 @@ pub(crate) fn log_queries(
     reads.for_each(|(group, read)| groups.entry(group).or_default().push(read));
     groups
         .into_iter()
-        .map(|(group, reads)| (group, BuiltinQuery::fates(&FateQuery::Logs { reads, bytes_max })))
+        .map(|(group, reads)| (group, BuiltinQuery::events(query::Logs { reads, bytes_max })))
         .collect()
 }

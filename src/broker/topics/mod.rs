@@ -2,12 +2,12 @@
 
 mod catalog;
 mod endpoint_groups;
-mod fates;
 mod jobs;
 mod logs;
 mod outage;
 mod partition;
 mod publish;
+mod queries;
 mod restores;
 mod routing;
 mod schema;
@@ -22,20 +22,20 @@ pub(crate) use catalog::{
     is_malformed, list, list_stale, list_with_prefix, named_or_all,
 };
 pub(crate) use endpoint_groups::{alter_endpoint_groups, endpoint_group_differs, reconcile_endpoint_group};
-pub(crate) use fates::{fates, fates_as, fates_of_all};
-pub(crate) use jobs::{
-    divide_limits, history_view, job_command, job_view, job_view_in, job_views, workloads,
-};
+pub(crate) use jobs::{ask_history, divide_limits, workloads};
 pub(crate) use logs::{
     at_position, execute_log, hold_all, log_command, log_id, log_queries, log_read, read_log, read_logs,
 };
 pub(crate) use outage::Outage;
 pub(crate) use partition::{
-    applied_op, command, commands, current, execute, extended, group_view, log_time_ms, long_poll, open,
-    open_all, partition_view, partition_views, prompt_claim, prompt_views, read, recreated, try_commands,
-    try_execute, view, views,
+    TypedCommand, answer_to, command, commands, current, execute, group_command, log_time_ms, open, open_all,
+    prompt_claim, recreated, try_commands, try_execute,
 };
 pub(crate) use publish::{PublishCommand, publish, publish_all, publish_occurrences, repeat_at};
+pub(crate) use queries::{
+    TypedQuery, answer_in, applied_op, ask, ask_all, ask_as, ask_group, ask_promptly, group_view,
+    partition_view, partition_views,
+};
 pub(crate) use restores::{create_restored, end_restore, resume_restore};
 pub(crate) use routing::{Routed, may_know, partly_stored, route};
 pub(crate) use schema::{

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::EventsQuery;
+use chronon_core::model::PartitionName;
 use chronon_core::types::GroupId;
 
 use crate::api::{CallId, Coverage, KnownTopic, Partition, Refused};
@@ -30,8 +31,9 @@ impl Outage {
             return Ok(Self::default());
         }
         // No topic has the empty name, so the answer costs nothing.
-        let probe =
-            |group: &GroupId| (*group, BuiltinQuery::Events(EventsQuery::Partition { topic: String::new() }));
+        let probe = |group: &GroupId| {
+            (*group, BuiltinQuery::events(EventsQuery::Partition { topic: PartitionName::default() }))
+        };
         let answers = cx.try_query_each(&suspects, Patience::Short, probe, |_| Ok(()))?;
         let silent = suspects.iter().zip(answers.iter()).filter(|(_, answer)| answer.is_err());
         let groups: SortedSet<GroupId> = silent.map(|(group, _)| *group).collect();

@@ -5,15 +5,14 @@ use std::sync::Arc;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{
-    BATCH_MAX, Encoding, Envelope, EventData, EventName, EventsAnswer, EventsCommand, FateQuery, FateView,
-    MovedEvent, NAME_BYTES_MAX, NameHash, OptionalFields, PackedEvents, Published, PublishedEvents,
-    RestoredEvent, ScheduleGuard, SplitKey,
+    BATCH_MAX, Encoding, Envelope, EventData, EventName, MovedEvent, NAME_BYTES_MAX, NameHash,
+    OptionalFields, PackedEvents, Published, PublishedEvents, RestoredEvent, ScheduleGuard, SplitKey,
+    command, query, view,
 };
-use chronon_core::model::PublishOutcome;
 use chronon_core::types::Blob;
 
-use super::fates::{fates, fates_of_all};
 use super::partition::{addressed_to, execute};
+use super::queries::{ask, ask_all};
 use super::routing::{Routed, may_know, partly_stored, route};
 use super::schema::{has_newest_schema, require_newest_schema};
 use crate::api::{Partition, Receipt, Refused, packed_bytes};
@@ -83,7 +82,8 @@ impl PublishCommand {
         let needs_newest = events.has_fields() && fields().any(OptionalFields::need_newest_schema);
         let encoding = addressed_to(partition);
         // Every node takes a command of the size of a batch, so the hashes make none too long.
-        let body = events.publish_body(encoding, partition.name(), indexes, shared.config.limits.batch_bytes);
+        let body =
+            events.publish_body(encoding, &partition.name(), indexes, shared.config.limits.batch_bytes);
         let mut routed_by_flow = Vec::new();
         if has_jobs && partition.topic.topic.partitions > 1 {
             for (item, index) in indexes.iter().enumerate() {
@@ -109,7 +109,7 @@ impl PublishCommand {
         if encoding.guard.is_none() {
             return self.body.clone();
         }
-        EventData::publish_body(encoding, partition.name(), &Vec::from_iter(self.events(0..self.count)))
+        EventData::publish_body(encoding, &partition.name(), &Vec::from_iter(self.events(0..self.count)))
     }
 
     /// Decodes some of the events, once the iterator is used.
@@ -187,10 +187,10 @@ fn route_across_flows(
     let names =
         || command.routed_by_flow.iter().map(|(_, name)| MovedEvent { name: *name, grant: None }).collect();
     let views =
-        fates_of_all(cx, &others, |topic| FateQuery::MayKnow { topic, source: None, events: names() })?;
+        ask_all(cx, &others, |other| query::MayKnow { topic: other.name(), source: None, events: names() })?;
     let mut receipts = SortedMap::new();
     for (holder, view) in others.iter().zip(views.iter()) {
-        let FateView::MayKnow { events, .. } = view else { continue };
+        let Some(view::MayKnow { events, .. }) = view else { continue };
         let known = command.routed_by_flow.iter().zip(events).filter(|(_, is_known)| **is_known);
         let subset =
             Vec::from_iter(known.map(|((item, _), _)| *item).filter(|item| !receipts.contains_key(item)));
@@ -257,15 +257,15 @@ pub(crate) fn publish_occurrences(
             // The fence does not apply to a restore.
             let restore = |encoding: Encoding| {
                 format::packed(Encoding { guard, ..encoding }, |packer| {
-                    let events =
-                        vec![RestoredEvent { event: packer.pack(event.clone()), endings: Vec::new() }];
-                    EventsCommand::Restore { topic: partition.state_name(), events }
+                    let events = vec![(
+                        RestoredEvent { event: packer.pack(event.clone()), endings: Vec::new() },
+                        Vec::new(),
+                    )];
+                    command::Restore { topic: partition.name(), events }
                 })
             };
-            let published = match execute(cx, partition, restore)?.1 {
-                EventsAnswer::Published(mut results) if results.len() == 1 => results.swap_remove(0),
-                other => return Err(Refused::unexpected(&other).into()),
-            };
+            let (_, results) = execute::<command::Restore>(cx, partition, &restore)?;
+            let [published] = results.try_into().map_err(|other| Refused::unexpected(&other))?;
             *receipt = Some(Receipt { partition_id: partition.shown_id, published, was_cancelled: false });
         }
         Ok(receipts.into_iter().flatten().collect::<Vec<_>>())
@@ -284,14 +284,14 @@ fn publish_one(
         require_newest_schema(cx, partition.group)?;
     }
     let body = |encoding: Encoding| command.body(partition, Encoding { guard, ..encoding });
-    let results = match execute(cx, partition, body)?.1 {
-        EventsAnswer::Published(results) if results.len() == command.count => results,
-        other => return Err(Refused::unexpected(&other).into()),
-    };
+    let (_, results) = execute::<command::Publish>(cx, partition, &body)?;
+    if results.len() != command.count {
+        return Err(Refused::unexpected(&results).into());
+    }
     if !command.traced.is_empty() {
         cx.once(|shared| {
             for (index, traced) in &command.traced {
-                if PublishOutcome::from(&results[*index]) != PublishOutcome::KeyMoved {
+                if results[*index] != Published::KeyMoved {
                     shared.report_publish(traced.clone(), partition, &results[*index]);
                 }
             }
@@ -299,10 +299,10 @@ fn publish_one(
     }
     let cancelled = cancelled_duplicates(cx, partition, &results)?;
     let receipt = |published: Published| {
-        let was_cancelled = match PublishOutcome::from(&published) {
-            PublishOutcome::KeyMoved => return None,
-            PublishOutcome::Duplicate { offset } => cancelled.contains(&offset),
-            PublishOutcome::Accepted { .. } | PublishOutcome::Refused(_) => false,
+        let was_cancelled = match published {
+            Published::KeyMoved => return None,
+            Published::Duplicate { offset } => cancelled.contains(&offset),
+            Published::Accepted { .. } | Published::Refused(_) => false,
         };
         Some(Receipt { partition_id: partition.shown_id, published, was_cancelled })
     };
@@ -323,14 +323,10 @@ fn cancelled_duplicates(
         return Ok(SortedSet::new());
     }
     // The receipts are correct without this detail, and other events of a batch are stored.
-    let query = FateQuery::Cancelled { topic: partition.state_name(), offsets };
-    match cx
-        .attempt("tell whether a duplicate's event was cancelled", |cx| fates(cx, partition, &query))?
-        .as_deref()
-    {
-        Some(FateView::Cancelled(offsets)) => Ok(offsets.iter().copied().collect()),
-        _ => Ok(SortedSet::new()),
-    }
+    let query = query::Cancelled { topic: partition.name(), offsets };
+    let action = "tell whether a duplicate's event was cancelled";
+    let cancelled = cx.attempt(action, |cx| ask(cx, partition, query.clone()))?.flatten();
+    Ok(cancelled.iter().flat_map(|offsets| offsets.iter().copied()).collect())
 }
 
 /// Splits events into runs that each fit into one command. A longer event than `bytes_max` is a run by itself.
@@ -394,9 +390,9 @@ mod tests {
         assert_eq!(lengths(vec![expiring.clone(), event(rest + 1)]), [1, 1]);
         let events = vec![expiring, event(rest)];
         assert_eq!(lengths(events.clone()), [2]);
-        let topic = &"t".repeat(usize_of(NAME_BYTES_MAX));
+        let topic = "t".repeat(usize_of(NAME_BYTES_MAX));
         let encoding = Encoding { topic_id: Some(1), ..Encoding::default() };
-        let body = EventData::publish_body(encoding, PartitionName { topic, position: Some(3) }, &events);
+        let body = EventData::publish_body(encoding, &PartitionName { topic, position: Some(3) }, &events);
         assert_eq!(body.0.len(), usize_of(Limits::default().command_bytes_max));
     }
 

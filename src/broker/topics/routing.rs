@@ -11,9 +11,9 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{FateQuery, FateView, MovedEvent, Source, SplitKey};
+use chronon_core::events::{MovedEvent, Source, SplitKey, query, view};
 
-use super::fates::fates;
+use super::queries::ask;
 use super::split::settled;
 use crate::api::{KnownTopic, Partition, Refused};
 use crate::task::{Catch, Context, Next, Step, Value};
@@ -93,22 +93,18 @@ pub(crate) fn may_know(
         return Ok(vec![false; count]);
     }
     let query = cx.once(|_| {
-        Arc::new(FateQuery::MayKnow {
-            topic: former.state_name(),
-            source: source.cloned(),
-            events: events.collect(),
-        })
+        Arc::new(query::MayKnow { topic: former.name(), source: source.cloned(), events: events.collect() })
     })?;
-    match &*fates(cx, former, &query)? {
-        FateView::MayKnow { events, holds_moved_ids } if events.len() == count => {
+    match ask(cx, former, query::MayKnow::clone(&query))?.as_deref() {
+        Some(view::MayKnow { events, holds_moved_ids }) if events.len() == count => {
             if !holds_moved_ids {
                 cx.once(|shared| shared.catalog.note_drained(former))?;
             }
             Ok(events.clone())
         }
         // The topic was deleted, which the command will report.
-        FateView::Unknown => Ok(vec![true; count]),
-        other => Err(Refused::unexpected(other).into()),
+        None => Ok(vec![true; count]),
+        Some(other) => Err(Refused::unexpected(other).into()),
     }
 }
 

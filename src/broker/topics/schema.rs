@@ -8,13 +8,13 @@
 //! Placement may move a group to any node, so there the members are not enough. The catalog gets
 //! a schema once all nodes support it, and the other groups follow the catalog.
 
-use chronon_core::events::{EventData, FateQuery, FateView};
+use chronon_core::events::{EventData, query};
 use chronon_core::kernel::Schema;
 use chronon_core::model::Feature;
 use chronon_core::node::{AdminOp, AdminRequest, Answer, Freshness};
 use chronon_core::types::GroupId;
 
-use super::fates::fates_as;
+use super::queries::ask_group;
 use crate::api::Refused;
 use crate::io::{NodeReply, NodeRequest};
 use crate::report::Report;
@@ -88,10 +88,7 @@ pub(super) fn has_newest_schema(cx: &mut Context<'_>, group: GroupId) -> Step<bo
     let schema = if group == cx.placement().catalog {
         catalog_schema(cx)?
     } else {
-        match &*fates_as(cx, group, Freshness::Linearizable, &FateQuery::Schema)? {
-            FateView::Schema(number) => Some(Schema(*number)),
-            other => return Err(Refused::unexpected(other).into()),
-        }
+        Some(Schema(*ask_group(cx, group, Freshness::Linearizable, query::Schema)?))
     };
     let is_newest = schema.is_some_and(|schema| schema.has(Feature::NEWEST));
     if is_newest {

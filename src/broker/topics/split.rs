@@ -15,15 +15,14 @@ use std::sync::Arc;
 
 use chronon_core::catalog::{LayoutCommand, Split};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{
-    Encoding, ExtendedAnswer, ExtendedCommand, GroupView, InheritedGroup, JobQuery, JobView,
-};
-use chronon_core::model::Retention;
+use chronon_core::events::{Encoding, EventsCommand, GroupView, InheritedGroup, query};
+use chronon_core::model::{PartitionName, Retention};
 
 use super::catalog::change_layout;
-use super::jobs::{divide_limits, job_views};
+use super::jobs::divide_limits;
 use super::logs::hold_all;
-use super::partition::{current, open_all, partition_views};
+use super::partition::{current, open_all};
+use super::queries::{ask_all, partition_views};
 use crate::api::{KnownTopic, Partition};
 use crate::task::{Context, Next, Step, refused};
 
@@ -56,12 +55,12 @@ pub(crate) fn take_split_steps(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, sp
         let views = partition_views(cx, &parents)?;
         execute_all(cx, &children, |index, topic| {
             let groups = views[index].iter().flat_map(|view| &view.groups).map(inherited).collect();
-            ExtendedCommand::Inherit { topic, id: number, groups }
+            EventsCommand::Inherit { topic, id: number, groups }
         })
     })?;
     cx.each(&children, hold_for_kafka_groups)?;
     cx.scope(|cx| divide_group_limits(cx, topic, splits, &parents))?;
-    execute_all(cx, &parents, |index, topic| ExtendedCommand::Fence {
+    execute_all(cx, &parents, |index, topic| EventsCommand::Fence {
         topic,
         id: number,
         half: splits[index].half,
@@ -95,7 +94,7 @@ pub(crate) fn across_splits(
 
 /// Lets the child of a queue keep its first events. Its primary's broker ends that hold unless a Kafka group needs it.
 fn hold_for_kafka_groups(cx: &mut Context<'_>, child: &Partition) -> Step<()> {
-    let is_queue = child.topic.topic.config.retention() != Retention::Log;
+    let is_queue = child.topic.topic.config.retention != Retention::Log;
     if is_queue {
         hold_all(cx, child)?;
     }
@@ -109,11 +108,9 @@ fn divide_group_limits(
     splits: &[Split],
     parents: &[Partition],
 ) -> Step<()> {
-    let limited = job_views(cx, parents, JobQuery::Limits)?.into_iter().flat_map(|view| match view {
-        JobView::Limits(groups) => groups,
-        _ => Vec::new(),
-    });
-    let limited: Vec<_> = limited.collect::<SortedMap<_, _>>().into_iter().collect();
+    let limits = ask_all(cx, parents, |parent| query::Limits(parent.name()))?;
+    let limited: Vec<_> =
+        limits.iter().flatten().flatten().cloned().collect::<SortedMap<_, _>>().into_iter().collect();
     let count = splits.iter().map(|split| split.child + 1).fold(topic.topic.partitions, u32::max);
     let partitions: Vec<_> = (0..count).map(|position| cx.placement().nth(topic, position)).collect();
     cx.each(&limited, |cx, (group, limits)| divide_limits(cx, &partitions, (group, limits), true))?;
@@ -124,13 +121,13 @@ fn divide_group_limits(
 fn execute_all(
     cx: &mut Context<'_>,
     partitions: &[Partition],
-    command: impl Fn(usize, String) -> ExtendedCommand,
+    command: impl Fn(usize, PartitionName) -> EventsCommand,
 ) -> Step<()> {
     let indexed: Vec<_> = partitions.iter().enumerate().collect();
-    let answers = cx.execute_each::<_, ExtendedAnswer>(
+    let answers = cx.execute_each(
         &indexed,
         |(_, partition)| partition.group,
-        |(index, partition)| Encoding::default().encode(command(*index, partition.state_name())),
+        |(index, partition)| Encoding::default().encode(command(*index, partition.name())),
     )?;
     answers
         .iter()

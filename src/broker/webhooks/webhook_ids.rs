@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{EventName, FateQuery, FateView, MovedEvent, NameHash};
+use chronon_core::events::{EventName, MovedEvent, NameHash, query};
 
 use crate::access::Viewer;
-use crate::api::{Field, Refused, Request, WebhookUrl};
+use crate::api::{Field, Partition, Refused, Request, WebhookUrl};
 use crate::task::{Context, Step};
 use crate::topics;
 
@@ -83,11 +83,10 @@ fn known_scopes(
         NameHash::of(&EventName { partition_key: scope.clone(), message_id: event.message_id.clone() })
     };
     let events = || scopes.iter().map(|scope| MovedEvent { name: name(scope), grant: None }).collect();
-    let query = |topic| FateQuery::MayKnow { topic, source: None, events: events() };
-    let views = topics::fates_of_all(cx, &cx.placement().partitions(&known), query)?;
-    let is_known = |index: usize| {
-        views.iter().any(|view| matches!(view, FateView::MayKnow { events, .. } if events[index]))
-    };
+    let query =
+        |partition: &Partition| query::MayKnow { topic: partition.name(), source: None, events: events() };
+    let views = topics::ask_all(cx, &cx.placement().partitions(&known), query)?;
+    let is_known = |index: usize| views.iter().flatten().any(|view| view.events[index]);
     Ok(scopes
         .iter()
         .enumerate()

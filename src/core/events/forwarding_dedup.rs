@@ -13,10 +13,10 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::ops::Bound;
 
-use crate::events::api::answer::Published;
-use crate::events::api::error::Refusal;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
+use crate::events::api::answer::Published;
+use crate::events::api::error::Refusal;
 use crate::events::api::values::{GrantId, Source};
 use crate::types::Op;
 

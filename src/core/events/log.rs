@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use super::{BATCH_MAX, EventsState, check_range};
 use crate::collections::sorted::SortedSet;
 use crate::events::agenda::Agenda;
-use crate::events::api::answer::{Published, Settled, EventsAnswer};
+use crate::events::api::answer::{EventsAnswer, Published, Settled};
 use crate::events::api::error::EventsError;
 use crate::events::api::log_values::{
     AppendError, LogId, RECORDS_MAX, RecordBatch, RecordChange, Saving, StagedPart,

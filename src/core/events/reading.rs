@@ -3,8 +3,8 @@
 use alloc::vec::Vec;
 
 use super::EventsState;
-use crate::events::api::query_answer::EventsView;
 use crate::events::api::answer::{Deliveries, Delivery};
+use crate::events::api::query_answer::EventsView;
 use crate::events::api::values::{DeadLetter, Ending, GrantId, MemberId};
 use crate::events::api::view::{
     DeadView, DeliveryState, EventView, GroupView, KeptFrom, KeptView, PartitionView, RecurringView,

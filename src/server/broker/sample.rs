@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-use chronon_broker::api::topic_of;
 use chronon_broker::report::{GroupSurvey, KafkaLag};
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::events::PartitionView;
@@ -99,10 +98,10 @@ impl KafkaLags {
 impl Sample {
     fn add_group(&mut self, survey: &GroupSurvey) {
         for (name, count) in survey.forgotten_ids.iter() {
-            *self.forgotten_ids.entry(topic_of(name).to_owned()).or_default() += count;
+            *self.forgotten_ids.entry(name.topic.clone()).or_default() += count;
         }
         for (name, partition) in survey.partitions.iter() {
-            self.add(topic_of(name), partition);
+            self.add(&name.topic, partition);
         }
     }
 

@@ -7,7 +7,6 @@ use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use chronon_broker::api::topic_of;
 use chronon_broker::report::GroupSurvey;
 use chronon_core::events::{RUN_TIME_BOUNDS, TaskRuns};
 use chronon_core::types::Timestamp;
@@ -36,7 +35,7 @@ impl TaskMetrics {
         for survey in surveys {
             for workload in survey.workloads.iter() {
                 let mut labels = vec![
-                    ("topic", label(topic_of(&workload.partition))),
+                    ("topic", label(&workload.partition.topic)),
                     ("consumer_group", label(&workload.group)),
                 ];
                 labels.extend(is_spread.then(|| ("group", survey.group.get().to_string())));

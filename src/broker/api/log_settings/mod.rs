@@ -59,7 +59,7 @@ impl LogSettings {
     /// Returns the defaults of a new log, with the other limits of `base`.
     pub fn new_log(base: &TopicConfig) -> Self {
         let mut config = TopicConfig { retain_age: Some(WEEK), retain_bytes: None, ..base.clone() };
-        config.set_retention(Retention::Log);
+        config.retention = Retention::Log;
         Self { config, stored: BTreeMap::new() }
     }
 
@@ -102,7 +102,7 @@ impl LogSettings {
             changes.iter().any(|(key, value)| value.is_some() && (key == AGE || key == BYTES));
         if next.is_compacted() || sets_retention {
             // Otherwise native consumers would remove records that these settings keep.
-            next.config.set_retention(Retention::Log);
+            next.config.retention = Retention::Log;
         }
         Ok(next)
     }
@@ -149,7 +149,7 @@ impl LogSettings {
     }
 
     fn default_of(&self, key: &str) -> &'static str {
-        if key == AGE && self.config.retention() != Retention::Log {
+        if key == AGE && self.config.retention != Retention::Log {
             return "-1";
         }
         KEYS.iter().find(|(known, ..)| *known == key).map_or("", |(_, default, _)| default)
@@ -306,7 +306,7 @@ mod tests {
         let native = LogSettings { config: TopicConfig::default(), stored: BTreeMap::new() };
         for (key, value) in [(AGE, "-1"), (BYTES, "1000")] {
             let log = set(&set(&native, key, value).unwrap(), "segment.ms", "5").unwrap();
-            assert_eq!((log.config.retention(), log.config.retain_age), (Retention::Log, None));
+            assert_eq!((log.config.retention, log.config.retain_age), (Retention::Log, None));
         }
         let longest = i64::MAX.to_string();
         assert_eq!(set(&native, AGE, &longest).unwrap().get(AGE), longest);

@@ -1,7 +1,7 @@
 //! Gives a restored transaction the deliveries that it acknowledges.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{EventsCommand, JobAnswer, JobCommand, MemberId};
+use chronon_core::events::{MemberId, command};
 use chronon_core::types::Hash;
 
 use crate::api::{Acknowledgement, Membership, Refused, RestoreProgress, StagedWork, Transact};
@@ -66,18 +66,17 @@ pub(super) fn reserve(cx: &mut Context<'_>, id: &str, inputs: &Inputs) -> Step<O
     let Inputs { partition_id, group, offsets } = inputs;
     let partition = topics::partition(cx, *partition_id)?;
     let member = MemberId(id_of(&Hash::of_pieces(&[b"restored transaction", id.as_bytes()])));
-    let command = JobCommand::Reserve { group: group.clone(), member, offsets: offsets.clone() };
-    let deliveries = match topics::job_command(cx, &partition, &command).catch()?.as_deref() {
-        Ok(JobAnswer::Reserved(deliveries)) => deliveries.clone(),
-        Ok(other) => return Err(Refused::unexpected(other).into()),
+    let command =
+        command::Reserve { topic: partition.name(), group: group.clone(), member, offsets: offsets.clone() };
+    let deliveries = match topics::command(cx, &partition, &command).catch()? {
+        Ok(deliveries) => deliveries,
         Err(Refused::NotFound(_)) => return Ok(None),
         Err(error) => return Err(error.clone().into()),
     };
     if deliveries.len() < offsets.len() {
         let begun = Default::default();
-        let detach =
-            EventsCommand::Detach { topic: partition.state_name(), group: group.clone(), member, begun };
-        return topics::command(cx, &partition, &detach).map(|_| None);
+        let detach = command::Detach { topic: partition.name(), group: group.clone(), member, begun };
+        return topics::command(cx, &partition, &detach).map(|()| None);
     }
     let membership = Membership { partition: *partition_id, group: group.clone(), member };
     let acks = deliveries.iter().map(|open| Acknowledgement {

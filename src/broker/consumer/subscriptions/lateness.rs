@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use chronon_core::builtin::BuiltinQuery;
-use chronon_core::events::{FateQuery, FateView};
+use chronon_core::events::query;
 use chronon_core::types::Timestamp;
 
 use super::{Event, Subscription, Subscriptions};
@@ -14,6 +14,7 @@ use crate::api::CallId;
 use crate::consumer::joining::Join;
 use crate::shared::Shared;
 use crate::task::{Context, Patience, Step};
+use crate::topics;
 use crate::units::duration;
 
 impl Subscriptions {
@@ -53,11 +54,9 @@ impl Subscriptions {
 fn last_stale_settlement(cx: &mut Context<'_>, joins: &[Arc<Join>]) -> Step<Option<Timestamp>> {
     let query = |join: &Arc<Join>| {
         let (topic, group, _) = join.names();
-        (join.partition.group, BuiltinQuery::fates(&FateQuery::StaleSettlement { topic, group }))
+        (join.partition.group, BuiltinQuery::events(query::StaleSettlement { topic, group }))
     };
-    let times = cx.try_query_each(joins, Patience::Short, query, |view| match view.fates() {
-        Some(FateView::StaleSettlement(stale_at)) => Ok(stale_at),
-        _ => Ok(None),
-    })?;
-    Ok(times.iter().flatten().flatten().max().copied())
+    let times =
+        cx.try_query_each(joins, Patience::Short, query, topics::answer_in::<query::StaleSettlement>)?;
+    Ok(times.iter().flatten().flatten().flatten().max().copied())
 }

@@ -111,7 +111,7 @@ enum Event {
     Room,
     RecountDue,
     /// The open deliveries in a partition, unless the read has failed.
-    Recounted(i32, Option<(Op, Arc<EventsView>)>),
+    Recounted(i32, Option<(Op, Option<Arc<EventsView>>)>),
     /// The time of the consumer group's last late settlement at any node.
     Lateness(Option<Timestamp>),
 }

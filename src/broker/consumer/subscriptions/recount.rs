@@ -88,11 +88,11 @@ impl Subscriptions {
         shared: &mut Shared,
         call: CallId,
         partition: i32,
-        view: Option<(Op, Arc<EventsView>)>,
+        view: Option<(Op, Option<Arc<EventsView>>)>,
     ) {
         let Some(Subscription { recount, window, .. }) = self.open.get_mut(&call) else { return };
         recount.reads.remove(&partition);
-        if let Some((op, view)) = view
+        if let Some((op, Some(view))) = view
             && let EventsView::Deliveries(still) = &*view
             && window.recount(shared.now(), partition, op, still)
         {
@@ -110,7 +110,7 @@ impl Subscriptions {
             let read = move |cx: &mut Context<'_>| {
                 cx.attempt("count a consumer's open deliveries", |cx| {
                     let query = join.deliveries_after(GrantId::default());
-                    topics::read(cx, join.partition.group, Freshness::Stale, query)
+                    topics::ask_as(cx, join.partition.group, Freshness::Stale, query)
                 })
             };
             // `attempt` has reported a failure, and the next round reads again.

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use chronon_core::collections::PersistentMap;
 use chronon_core::engine::{At, LogLookup, LookupResult, Overlong};
-use chronon_core::events::{FateQuery, FateView, HistoryCommand, HistoryObject, HistoryView};
+use chronon_core::events::{HistoryCommand, HistoryObject, HistoryView, query};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Archiving, Blob, GroupId, Op};
 
@@ -119,10 +119,7 @@ pub(in crate::controllers) fn has_objects(cx: &mut Context<'_>, group: GroupId) 
 }
 
 fn view_of(cx: &mut Context<'_>, group: GroupId) -> Step<Arc<HistoryView>> {
-    match &*topics::fates_as(cx, group, Freshness::Stale, &FateQuery::History)? {
-        FateView::History(view) => Ok(Arc::new(view.clone())),
-        other => Err(Refused::unexpected(other).into()),
-    }
+    topics::ask_group(cx, group, Freshness::Stale, query::History)
 }
 
 fn require_no_objects(cx: &mut Context<'_>, group: GroupId) -> Step<()> {

@@ -8,18 +8,17 @@ mod references;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use chronon_core::builtin::BuiltinQuery;
 use chronon_core::collections::PersistentMap;
 use chronon_core::collections::sorted::{Order as _, SortedSet};
 use chronon_core::events::{
-    BATCH_MAX, Carried, EventData, EventsAnswer, EventsCommand, EventsQuery, EventsView, FateQuery, FateView,
-    Held, Holder, TopicConfig,
+    BATCH_MAX, Carried, EventData, EventsCommand, Held, Holder, TopicConfig, command, query,
 };
+use chronon_core::model::PartitionName;
 use chronon_core::node::{Freshness, PinnedArchive};
 use chronon_core::types::slices::ItemPlace;
 use chronon_core::types::{GroupId, Op, Timestamp};
 
-use crate::api::{Refused, event_bytes, topic_of};
+use crate::api::{Refused, event_bytes};
 use crate::format::Packer;
 use crate::report::{CompactionReason as Reason, Report};
 use crate::shared::Shared;
@@ -101,11 +100,7 @@ fn pinned(shared: &Shared, group: GroupId) -> PinnedArchive {
 
 /// Rules out prefixes by the counts of the events on disk, which spares most surveys a scan of those.
 fn without_dense_prefixes(cx: &mut Context<'_>, group: GroupId, mut survey: Survey) -> Step<Survey> {
-    let query = || BuiltinQuery::fates(&FateQuery::ColdPayloads(survey.prefix_ends()));
-    let (_, payloads) = cx.query((group, Freshness::Stale), query, |view| match view.fates() {
-        Some(FateView::ColdPayloads(payloads)) => Ok(Arc::new(payloads)),
-        _ => Err(Refused::unexpected(&view)),
-    })?;
+    let payloads = topics::ask_group(cx, group, Freshness::Stale, query::ColdPayloads(survey.prefix_ends()))?;
     survey.rule_out(&payloads);
     Ok(survey)
 }
@@ -190,17 +185,20 @@ fn expendable_topics(
     group: GroupId,
     held: &[Held],
     reason: Reason,
-) -> Step<SortedSet<String>> {
+) -> Step<SortedSet<PartitionName>> {
     if !reason.drops_settled() {
         return Ok(SortedSet::new());
     }
-    let mut names: Vec<&String> = held.iter().filter(|held| held.ended).map(|held| &held.topic).collect();
+    let mut names: Vec<&PartitionName> =
+        held.iter().filter(|held| held.ended).map(|held| &held.topic).collect();
     names.dedup();
-    let retention = |config: &TopicConfig| (config.retain_age, config.retain_bytes, config.retention());
+    let retention = |config: &TopicConfig| (config.retain_age, config.retain_bytes, config.retention);
     let found = cx.each(&names, |cx, name| {
-        let topic = String::clone(name);
-        let (_, view) = topics::read(cx, group, Freshness::Stale, EventsQuery::Partition { topic: topic.clone() })?;
-        let has_defaults = matches!(&*view, EventsView::Partition(partition) if retention(&partition.config) == retention(&TopicConfig::default()));
+        let topic = PartitionName::clone(name);
+        let (_, view) =
+            topics::ask_as(cx, group, Freshness::Stale, query::Partition { topic: topic.clone() })?;
+        let has_defaults =
+            view.is_some_and(|partition| retention(&partition.config) == retention(&TopicConfig::default()));
         Ok(has_defaults.then_some(topic))
     })?;
     Ok(found.iter().flatten().cloned().collect())
@@ -228,7 +226,7 @@ fn await_journal_room(cx: &mut Context<'_>, group: GroupId, bytes: usize, done: 
     Ok(())
 }
 
-fn place(Held { id, topic, stored, .. }: &Held) -> (u32, &str, Op, u32, u32) {
+fn place(Held { id, topic, stored, .. }: &Held) -> (u32, &PartitionName, Op, u32, u32) {
     (*id, topic, stored.op, stored.index, stored.item)
 }
 
@@ -269,7 +267,7 @@ fn relocate(
         Ok(Next::Again)
     })?;
     await_journal_room(cx, group, bytes, done)?;
-    let known = topics::find(cx, topic_of(topic))?.filter(|known| known.topic.number == *id);
+    let known = topics::find(cx, &topic.topic)?.filter(|known| known.topic.number == *id);
     // The deletion of a topic drops its references anyway.
     if let Some(partition) = known.and_then(|known| cx.placement().partition_in(&known, group, topic)) {
         let mut packer = Packer::default();
@@ -289,7 +287,7 @@ fn relocate(
         done.overhead_bytes +=
             (bytes + COMMAND_BYTES + events.len() * COPY_BYTES).saturating_sub(counted_bytes);
         let carry = EventsCommand::Carry { topic: topic.clone(), id: *id, events, ended };
-        topics::execute::<EventsAnswer>(cx, &partition, |encoding| {
+        topics::execute::<command::Carry>(cx, &partition, &|encoding| {
             encoding.encode_with(carry.clone(), packer.fields.clone())
         })?;
     }

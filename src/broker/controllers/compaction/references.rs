@@ -5,13 +5,12 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::{BuiltinQuery, BuiltinView};
-use chronon_core::events::{EventsQuery, EventsView, Held, HeldPlace};
+use chronon_core::events::{Held, HeldPlace, query};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 
-use crate::api::Refused;
 use crate::task::{Context, Step};
+use crate::topics;
 
 /// Returns one page of references.
 pub(super) fn held(
@@ -20,10 +19,6 @@ pub(super) fn held(
     below: Op,
     after: Option<HeldPlace>,
 ) -> Step<(Arc<Vec<Held>>, Option<HeldPlace>)> {
-    let query = || BuiltinQuery::Events(EventsQuery::Held { below, after });
-    let (_, page) = cx.query((group, Freshness::Stale), query, |view| match view {
-        BuiltinView::Events(EventsView::Held { held, next }) => Ok((Arc::new(held), next)),
-        other => Err(Refused::unexpected(&other)),
-    })?;
-    Ok(page)
+    let page = topics::ask_group(cx, group, Freshness::Stale, query::Held { below, after })?;
+    Ok((Arc::new(page.held.clone()), page.next))
 }

@@ -115,7 +115,7 @@ impl Edit<'_> {
         topics::require_schema_for(cx, self.partition.group, [&event])?;
         let mut packer = Packer::default();
         let declaration = Declaration {
-            topic: self.partition.state_name(),
+            topic: self.partition.name(),
             schedule: self.request.name.clone(),
             rule: self.rule.clone(),
             event: packer.pack(event),

@@ -139,7 +139,7 @@ pub(crate) fn pause(
     change(cx, topic, name, |cx, record| {
         let partition = &record.partition;
         let command =
-            EventsCommand::Pause { topic: partition.state_name(), schedule: name.clone(), pauses: *pauses };
+            EventsCommand::Pause { topic: partition.name(), schedule: name.clone(), pauses: *pauses };
         let execute = |cx: &mut Context<'_>| schedules::command_if(cx, partition, record.guard(), &command);
         if *pauses { stop(cx, record, execute) } else { execute(cx) }
     })?;
@@ -252,6 +252,7 @@ pub(crate) fn backfill(
             match receipt.published {
                 Published::Accepted { .. } => total.published += 1,
                 Published::Duplicate { .. } => total.duplicates += 1,
+                Published::KeyMoved => unreachable!("no receipt has a moved key"),
                 Published::Refused(why) => return Err(Refused::invalid(error_text::of_refusal(&why)).into()),
             }
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::events::{EventName, FateQuery, FateView, ScheduleRole};
+use chronon_core::events::{EventName, ScheduleRole, query};
 
 use crate::api::{Partition, Refused, Schedule};
 use crate::operations::ids::is_scheduled;
@@ -12,6 +12,7 @@ use crate::recurrence::occurrence_name;
 use crate::report::Skipped;
 use crate::schedules::{self, Definition, PLAN_INSTANTS, ScheduleRecord};
 use crate::task::{Context, Next, Step};
+use crate::topics;
 
 struct Occurrence {
     name: EventName,
@@ -62,14 +63,14 @@ fn next_due_times(cx: &mut Context<'_>, partition: &Partition, definition: &Defi
     let views = cx.query_each(
         planned,
         |occurrence| {
-            let query = FateQuery::Named { topic: partition.state_name(), event: occurrence.name.clone() };
-            (partition.group, BuiltinQuery::fates(&query))
+            let query = query::Named { topic: partition.name(), event: occurrence.name.clone() };
+            (partition.group, BuiltinQuery::events(query))
         },
-        |view| view.fates().ok_or_else(|| Refused::unexpected(&view)),
+        topics::answer_in::<query::Named>,
     )?;
     let mut next_ms = Vec::from_iter(unplanned.iter().filter_map(|occurrence| occurrence.due_by_rule_ms));
     for (occurrence, view) in planned.iter().zip(views.iter()) {
-        let report = if let FateView::Named(named) = view { named.events.first() } else { None };
+        let report = view.as_ref().and_then(|named| named.events.first());
         next_ms.extend(match report {
             Some(report) if is_scheduled(report) => report.view.open.map(|(due_ms, _)| due_ms),
             Some(_) => None,

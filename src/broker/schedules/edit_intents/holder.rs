@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use chronon_core::catalog::CatalogCommand;
 use chronon_core::codec;
-use chronon_core::events::{Due, EventData, EventName, EventView, EventsQuery, EventsView, Published};
+use chronon_core::events::{Due, EventData, EventName, EventView, Published, query};
 use chronon_core::types::Hash;
 
 use super::{EditIntent, FINISH_EDIT};
-use crate::api::{INTENT_TOPIC_PREFIX, KnownTopic, Receipt, Refused};
+use crate::api::{INTENT_TOPIC_PREFIX, KnownTopic, Partition, Receipt, Refused};
 use crate::scheduler::id_of;
 use crate::task::{Catch, Context, Next, Step, encoded};
-use crate::topics::prompt_views;
+use crate::topics::ask_promptly;
 use crate::topics::publish_all;
 use crate::topics::{change, close_partitions, free_name, list_with_prefix};
 
@@ -50,9 +50,9 @@ pub(super) fn append(cx: &mut Context<'_>, holder: &Arc<KnownTopic>, intent: &Ed
 pub(super) fn read_last(cx: &mut Context<'_>, holder: &Arc<KnownTopic>) -> Step<Option<EditIntent>> {
     let partition = cx.placement().nth(holder, 0);
     let (_, last) = cx.repeat((0, None), |cx, (number, last)| {
-        let query = |topic| EventsQuery::Event { topic, event: event_name(*number) };
-        let view = prompt_views(cx, std::slice::from_ref(&partition), query)?[0].clone()?;
-        let EventsView::Event(Some(EventView { open: Some((_, stored)), .. })) = view else {
+        let query = |holder: &Partition| query::Event { topic: holder.name(), event: event_name(*number) };
+        let view = ask_promptly(cx, std::slice::from_ref(&partition), query)?[0].clone()?;
+        let Some(Some(EventView { open: Some((_, stored)), .. })) = view else {
             return Ok(Next::Done);
         };
         *last = Some(stored);

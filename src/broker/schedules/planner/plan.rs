@@ -2,16 +2,14 @@
 //!
 //! All times are milliseconds since the Unix epoch.
 
-use chronon_core::events::{
-    Due, Encoding, EventData, EventsAnswer, EventsCommand, Published, RecurringView, Room,
-};
+use chronon_core::events::{Due, Encoding, EventData, Published, RecurringView, Room, command};
 use chronon_core::types::Blob;
 
 use super::attendance::Attendance;
 use super::catch_up::{self, Plan};
 use super::drift::AT_ONCE;
 use crate::access::{self, Allowance};
-use crate::api::{CatchUp, topic_of};
+use crate::api::CatchUp;
 use crate::format::packed;
 use crate::recurrence::{billed_bytes, occurrence};
 use crate::report::{Report, ScheduleNotice};
@@ -102,7 +100,7 @@ pub(super) fn command(
 ) -> Blob {
     let event =
         |&(at, due_ms): &(i64, i64)| EventData { due: Due::At(due_ms), ..occurrence(schedule, template, at) };
-    packed(encoding, |packer| EventsCommand::Occur {
+    packed(encoding, |packer| command::Occur {
         topic: schedule.topic.clone(),
         schedule: schedule.name.clone(),
         revision: schedule.revision,
@@ -117,21 +115,21 @@ pub(super) fn report_losses(
     cx: &mut Context<'_>,
     schedule: &RecurringView,
     plan: &Plan,
-    answer: &EventsAnswer,
+    published: &[Published],
 ) -> Step<()> {
     if let Some(skipped) = &plan.skipped {
         notify(cx, schedule, ScheduleNotice::Missed(skipped.clone()))?;
     }
-    let EventsAnswer::Occurred { published, .. } = answer else { return Ok(()) };
+
     let mut refusals = published.iter().filter_map(|result| match result {
         Published::Refused(refusal) => Some(refusal.to_string()),
-        Published::Accepted { .. } | Published::Duplicate { .. } => None,
+        Published::Accepted { .. } | Published::Duplicate { .. } | Published::KeyMoved => None,
     });
     let Some(why) = refusals.next() else { return Ok(()) };
     notify(cx, schedule, ScheduleNotice::OccurrencesRefused { count: refusals.count() + 1, why })
 }
 
 pub(super) fn notify(cx: &mut Context<'_>, schedule: &RecurringView, notice: ScheduleNotice) -> Step<()> {
-    let topic = topic_of(&schedule.topic).to_owned();
+    let topic = schedule.topic.topic.clone();
     cx.report(Report::Schedule { topic, schedule: schedule.name.clone(), notice })
 }

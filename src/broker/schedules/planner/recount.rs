@@ -28,7 +28,7 @@ pub(super) fn recount(
     }
     let mut packer = Packer::default();
     let declaration = Declaration {
-        topic: partition.state_name(),
+        topic: partition.name(),
         schedule: schedule.view.name.clone(),
         rule: schedule.view.rule.clone(),
         event: packer.pack(template),

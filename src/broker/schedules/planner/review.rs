@@ -4,11 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::model::PartitionName;
 use chronon_core::collections::PersistentMap;
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::events::{
-    Declaration, EventState, EventView, EventsQuery, EventsView, RecurringView, Rule,
-};
+use chronon_core::events::{Declaration, EventState, EventView, RecurringView, Rule, command, query};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 
@@ -16,7 +15,7 @@ use super::catch_up::Plan;
 use super::drift::{self, AT_ONCE, Exception, Verdict};
 use super::plan::{self, notify};
 use super::sweep;
-use crate::api::{Partition, Refused, topic_of};
+use crate::api::{Partition, Refused};
 use crate::format::Packer;
 use crate::recurrence::{self, Terms, Timetable, instant_of};
 use crate::report::ScheduleNotice;
@@ -44,7 +43,7 @@ pub(super) struct Review {
 }
 
 type Exceptions = Arc<Vec<(i64, Exception)>>;
-type Settled = PersistentMap<(String, String), (Version, Arc<str>)>;
+type Settled = PersistentMap<(PartitionName, String), (Version, Arc<str>)>;
 
 /// The state of a schedule that a review has dealt with.
 #[derive(Clone, Copy)]
@@ -120,12 +119,11 @@ impl Review {
 
 /// Returns the cron schedules, and the number of all schedules that it has read.
 fn list(cx: &mut Context<'_>, group: GroupId) -> Step<(Arc<Vec<RecurringView>>, u32)> {
-    let (_, view) = topics::read(cx, group, Freshness::Stale, EventsQuery::Topics)?;
-    let EventsView::Topics(names) = &*view else { return Err(Refused::unexpected(&view).into()) };
+    let names = topics::ask_group(cx, group, Freshness::Stale, query::Topics)?;
     let ((_, row_count), schedules) = cx.collect((0, 0), |cx, (index, row_count), schedules| {
         let Some(topic) = names.get(*index) else { return Ok(Next::Done) };
         let rows = schedules::all_schedules(cx, topic, &|cx, query| {
-            topics::fates_as(cx, group, Freshness::Stale, query)
+            Ok(topics::ask_as(cx, group, Freshness::Stale, query)?.1)
         })?;
         *row_count += u32_of(rows.len());
         schedules.extend(rows.iter().filter(|row| matches!(row.rule, Rule::Cron { .. })).cloned());
@@ -154,7 +152,7 @@ fn review(cx: &mut Context<'_>, group: GroupId, schedule: &RecurringView) -> Ste
 /// Declares the schedule again, which withdraws its plan, and sends a new plan. Returns the new
 /// revision, or `None` if the schedule has changed since `seen`.
 fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<Option<Op>> {
-    let topic = topic_of(&seen.topic);
+    let topic = &seen.topic.topic;
     let name = &seen.name;
     let partition = schedules::partition_of_schedule(cx, group, seen)?;
     let definition = Definition::read(cx, group, seen)?;
@@ -174,7 +172,7 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
     let mut packer = Packer::default();
     // The revision makes the partition refuse this if a user has changed the schedule meanwhile.
     let declaration = Declaration {
-        topic: partition.state_name(),
+        topic: partition.name(),
         schedule: name.clone(),
         rule: seen.rule.clone(),
         event: packer.pack(event.clone()),
@@ -194,9 +192,10 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
     let dues = dues.into_iter().map(jittered).collect();
     let plan = Plan { dues, until_ms: instants.last().copied(), skipped: None };
     let schedule = RecurringView { revision, until_ms, ..seen.clone() };
-    let (_, answer) =
-        topics::execute(cx, &partition, |encoding| plan::command(&schedule, event, &plan, encoding))?;
-    plan::report_losses(cx, &schedule, &plan, &answer)?;
+    let (_, answer) = topics::execute::<command::Occur>(cx, &partition, &|encoding| {
+        plan::command(&schedule, event, &plan, encoding)
+    })?;
+    plan::report_losses(cx, &schedule, &plan, &answer.published)?;
     notify(cx, seen, ScheduleNotice::PlanReplaced)?;
     Ok(Some(revision))
 }
@@ -212,18 +211,10 @@ fn inspect(
             let Some(event) = schedule.planned.get(*index) else { return Ok(Next::Done) };
             *index += 1;
             let Some(at) = instant_of(event) else { return Ok(Next::Again) };
-            let view = topics::view(
-                cx,
-                partition,
-                EventsQuery::Event { topic: partition.state_name(), event: event.clone() },
-            )?;
+            let view = schedules::event_view(cx, partition, event)?;
             let now_ms = cx.wall_ms()?;
-            match &*view {
-                EventsView::Event(Some(EventView {
-                    state: EventState::Scheduled,
-                    open: Some((due_ms, _)),
-                    ..
-                })) => {
+            match &view {
+                Some(EventView { state: EventState::Scheduled, open: Some((due_ms, _)), .. }) => {
                     *has_scheduled = true;
                     if *due_ms != terms.due_ms((&partition.topic.name, &schedule.name), at) || at <= now_ms {
                         exceptions.push((at, Exception::Due(*due_ms)));

@@ -6,9 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::events::{
-    Encoding, EventsAnswer, FateQuery, FateView, PlanCursor, RecurringView, Room, ScheduleRole,
-};
+use chronon_core::events::{Encoding, PlanCursor, RecurringView, Room, ScheduleRole, command, query};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
@@ -56,9 +54,8 @@ impl Sweep {
         let freshness = if self.cursor.is_some() { Freshness::Stale } else { freshness };
         let after = self.cursor.unwrap_or_default();
         let count = u32_of(cx.config().limits.page_items(PAGE_SCHEDULES));
-        let query = FateQuery::Unplanned { after, count, now_ms: cx.wall_ms()? };
-        let view = topics::fates_as(cx, group, freshness, &query)?;
-        let FateView::Unplanned(page) = &*view else { return Err(Refused::unexpected(&view).into()) };
+        let query = query::Unplanned { after, count, now_ms: cx.wall_ms()? };
+        let page = topics::ask_group(cx, group, freshness, query)?;
         self.cursor = page.next;
         if page.rows.is_empty() || !cx.leads(group)? {
             return Ok(Progress::Idle);
@@ -185,14 +182,17 @@ fn log_time_ms(cx: &mut Context<'_>, group: GroupId, rows: &[Row]) -> Step<i64> 
 
 fn commit(cx: &mut Context<'_>, group: GroupId, plans: &[Planned]) -> Step<()> {
     topics::require_schema_for(cx, group, plans.iter().map(|(schedule, _)| &schedule.template))?;
-    let answers = cx.try_execute_each::<_, EventsAnswer>(
+    let answers = cx.try_execute_each(
         plans,
         |_| group,
         |(schedule, plan)| plan::command(&schedule.view, &schedule.template, plan, Encoding::default()),
     )?;
     for ((schedule, plan), answer) in plans.iter().zip(answers.iter()) {
         match answer {
-            Ok(answer) => plan::report_losses(cx, &schedule.view, plan, answer)?,
+            Ok(reply) => {
+                let answer = topics::answer_to::<command::Occur>(reply.clone())?;
+                plan::report_losses(cx, &schedule.view, plan, &answer.published)?;
+            }
             Err(failure) => cx.report(Report::Retrying { action: ACTION, error: refused(failure) })?,
         }
     }

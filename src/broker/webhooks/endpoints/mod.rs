@@ -110,7 +110,7 @@ fn change(
             endpoint.check_addition(&topic.endpoints).map_err(topics::catalog_refusal)?;
             groups::check_left_over(cx, &request.topic, &endpoint)?;
         }
-        let has_headers = !endpoint.decoded_secrets().headers.is_empty();
+        let has_headers = !endpoint.secrets.headers.is_empty();
         if has_headers {
             check_headers_fit(&request, before)?;
         }

@@ -4,9 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::catalog::Endpoint;
-use chronon_core::events::{
-    Disposition, EventData, EventsCommand, GrantId, JobCommand, JobQuery, JobView, Settled,
-};
+use chronon_core::events::{Disposition, EventData, EventsCommand, GrantId, Settled, command, query};
 use chronon_core::types::{Op, Timestamp};
 
 use super::breaker::{Change, Health};
@@ -228,17 +226,17 @@ impl Endpoints {
         let topic = Arc::clone(&served.topic);
         let group = served.endpoint.group();
         let pause = move |cx: &mut Context<'_>| {
-            let limits = topics::job_view(
+            let limits = topics::ask(
                 cx,
                 &partition,
-                JobQuery::Group { topic: partition.state_name(), group: group.clone() },
+                query::GroupJobs { topic: partition.name(), group: group.clone() },
             )?;
             // The notice comes first, because nothing would repeat it after the pause.
-            if matches!(limits, Some(JobView::Group(jobs)) if !jobs.limits.failure_topic.is_empty()) {
-                topics::job_command(
+            if limits.is_some_and(|jobs| !jobs.limits.failure_topic.is_empty()) {
+                topics::command(
                     cx,
                     &partition,
-                    &JobCommand::NoticePause { group: group.clone(), why: why.clone() },
+                    &command::NoticePause { topic: partition.name(), group: group.clone(), why: why.clone() },
                 )?;
             }
             let pause = |topic| EventsCommand::PauseGroup { topic, group: group.clone(), pauses: true };

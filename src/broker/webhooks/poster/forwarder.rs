@@ -11,10 +11,9 @@ use std::time::Duration;
 
 use chronon_core::catalog::Endpoint;
 use chronon_core::events::{
-    Disposition, Due, EventData, EventsAnswer, EventsCommand, Forwarded, GrantId, MESSAGE_ID_BYTES_MAX,
-    MovedEvent, NameHash, Refusal, Source, SplitKey,
+    Disposition, Due, EventData, Forwarded, GrantId, MESSAGE_ID_BYTES_MAX, MovedEvent, NameHash, Published,
+    Refusal, Source, SplitKey, command,
 };
-use chronon_core::model::{PublishOutcome, Rejection};
 
 use crate::api::{KnownTopic, Membership, Partition, Refused, event_bytes};
 use crate::batches::Batches;
@@ -50,7 +49,7 @@ pub(super) struct Forward {
 }
 
 /// The result of a forward. `Ok(None)` means that the event was forwarded before.
-pub(super) type Arrival = Result<Option<PublishOutcome>, Refused>;
+pub(super) type Arrival = Result<Option<Published>, Refused>;
 
 /// A source, and the id of the target partition.
 type Route = (Arc<Membership>, i32);
@@ -66,7 +65,7 @@ struct Queue {
 enum Event {
     TargetFound(Box<Forward>, Result<Arc<KnownTopic>, Refused>),
     /// The route's command has ended, or with `None`, its first batch is complete.
-    Sent(Route, Option<Result<Vec<Option<PublishOutcome>>, Refused>>),
+    Sent(Route, Option<Result<Vec<Option<Published>>, Refused>>),
 }
 
 /// The forwards of one batch.
@@ -165,7 +164,7 @@ impl Forwarder {
 }
 
 impl Routed for Command {
-    type Result = Option<PublishOutcome>;
+    type Result = Option<Published>;
 
     fn keys(&self) -> Vec<SplitKey> {
         self.events.iter().map(|(_, event)| event.split_key()).collect()
@@ -201,21 +200,19 @@ impl Routed for Command {
                     Some(subset) => subset.iter().map(|index| &self.events[*index]).map(pack).collect(),
                     None => self.events.iter().map(pack).collect(),
                 };
-                EventsCommand::Forward {
-                    topic: to.state_name(),
+                command::Forward {
+                    topic: to.name(),
                     source: self.source.clone(),
                     settled: self.settled,
                     events,
                 }
             })
         };
-        match topics::execute(cx, to, body)?.1 {
-            EventsAnswer::Forwarded(results)
-                if results.len() == subset.map_or(self.events.len(), <[_]>::len) =>
-            {
-                let outcomes = results.iter().map(|result| result.as_ref().map(PublishOutcome::from));
+        match topics::execute::<command::Forward>(cx, to, &body)?.1 {
+            results if results.len() == subset.map_or(self.events.len(), <[_]>::len) => {
+                let outcomes = results.iter().map(|result| result.as_ref());
                 Ok(outcomes
-                    .map(|outcome| (outcome != Some(PublishOutcome::KeyMoved)).then_some(outcome))
+                    .map(|outcome| (outcome != Some(Published::KeyMoved)).then_some(outcome))
                     .collect())
             }
             other => Err(Refused::unexpected(&other).into()),
@@ -223,10 +220,7 @@ impl Routed for Command {
     }
 }
 
-fn arrivals(
-    ids: Vec<PostId>,
-    answer: Result<Vec<Option<PublishOutcome>>, Refused>,
-) -> Vec<(PostId, Arrival)> {
+fn arrivals(ids: Vec<PostId>, answer: Result<Vec<Option<Published>>, Refused>) -> Vec<(PostId, Arrival)> {
     let error = match answer {
         Ok(results) => return ids.into_iter().zip(results.into_iter().map(Ok)).collect(),
         // The error concerns the whole batch, so retry instead of dead-lettering each event.
@@ -240,16 +234,14 @@ fn arrivals(
 pub(super) fn disposition(endpoint: &Endpoint, attempt: u32, arrival: Arrival) -> Disposition {
     let is_last = endpoint.attempts_max > 0 && attempt >= endpoint.attempts_max;
     match arrival {
-        Ok(None | Some(PublishOutcome::Accepted { .. } | PublishOutcome::Duplicate { .. })) => {
-            Disposition::Ack
-        }
-        Ok(Some(PublishOutcome::KeyMoved)) => unreachable!("routing follows a moved key to its partition"),
+        Ok(None | Some(Published::Accepted { .. } | Published::Duplicate { .. })) => Disposition::Ack,
+        Ok(Some(Published::KeyMoved)) => unreachable!("routing follows a moved key to its partition"),
         // The transaction may still abort, and a later attempt then arrives.
-        Ok(Some(PublishOutcome::Refused(Rejection::IdInTransaction))) => {
+        Ok(Some(Published::Refused(Refusal::IdInTransaction))) => {
             let why = "an open transaction has its message id".to_owned();
             if is_last { Disposition::Term { why } } else { Disposition::Nack { rest: None, why } }
         }
-        Ok(Some(PublishOutcome::Refused(rejection))) => {
+        Ok(Some(Published::Refused(rejection))) => {
             Disposition::Term { why: Refusal::from(rejection).to_string() }
         }
         Err(Refused::Invalid(fault)) => Disposition::Term { why: fault.why },
@@ -292,7 +284,7 @@ const QUEUED_MAX: Duration = Duration::from_millis(500);
 mod tests {
     use chronon_core::types::Nanos;
 
-    use super::{Disposition, Endpoint, PublishOutcome, Refused, Rejection, disposition};
+    use super::{Disposition, Endpoint, Published, Refused, Rejection, disposition};
 
     fn endpoint(attempts_max: u32) -> Endpoint {
         Endpoint {
@@ -304,7 +296,7 @@ mod tests {
             attempts_max,
             rest: Nanos::from_secs(1),
             rest_max: Nanos::from_secs(1),
-            secrets: Vec::new(),
+            secrets: EndpointSecrets::default(),
             rate: 0,
             failures_max: 0,
         }
@@ -312,9 +304,9 @@ mod tests {
 
     #[test]
     fn a_forward_waits_for_the_transaction_that_holds_its_id() {
-        let after = |rejection| disposition(&endpoint(3), 1, Ok(Some(PublishOutcome::Refused(rejection))));
-        assert!(matches!(after(Rejection::IdInTransaction), Disposition::Nack { .. }));
-        assert!(matches!(after(Rejection::TooManyIds(7)), Disposition::Term { .. }));
+        let after = |rejection| disposition(&endpoint(3), 1, Ok(Some(Published::Refused(rejection))));
+        assert!(matches!(after(Refusal::IdInTransaction), Disposition::Nack { .. }));
+        assert!(matches!(after(Refusal::TooManyIds { max: 7 }), Disposition::Term { .. }));
     }
 
     #[test]

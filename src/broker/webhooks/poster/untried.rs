@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use chronon_core::events::{FateQuery, JobQuery, JobView};
+use chronon_core::events::query;
 use chronon_core::node::Freshness;
 
 use super::breaker::FRESH_BACKOFF_MAX;
@@ -64,9 +64,10 @@ impl Endpoints {
 
 fn has_untried(cx: &mut Context<'_>, partitions: &[Partition], group: &str) -> Step<bool> {
     let answers = cx.each(partitions, |cx, partition| {
-        let query = JobQuery::Untried { topic: partition.state_name(), group: group.to_owned() };
-        let view = topics::fates_as(cx, partition.group, Freshness::Stale, &FateQuery::Jobs(query))?;
-        Ok(topics::job_view_in(&view) == Some(&JobView::Untried(true)))
+        let query = query::Untried { topic: partition.name(), group: group.to_owned() };
+        Ok(topics::ask_as(cx, partition.group, Freshness::Stale, query)?
+            .1
+            .is_some_and(|has_untried| *has_untried))
     })?;
     Ok(answers.contains(&true))
 }

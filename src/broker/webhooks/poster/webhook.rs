@@ -52,15 +52,15 @@ pub(super) fn request(
     (accepted, mut event, own_headers): (Timestamp, EventData, Vec<Header>),
     present: Duration,
 ) -> Result<(Post, Sent), String> {
-    let secrets = endpoint.decoded_secrets();
+    let secrets = &endpoint.secrets;
     let mut custom: Vec<Header> =
-        secrets.headers.into_iter().map(|(name, value)| Header::new(name, value)).collect();
+        secrets.headers.iter().map(|(name, value)| Header::new(name, value)).collect();
     let hosts = Hosts::of_target(&endpoint.target);
     let terms =
         event.take_field(|fields| &mut fields.webhook_terms).filter(|_| hosts.is_some()).unwrap_or_default();
     let method = WEBHOOK_METHODS.into_iter().find(|known| *known == terms.method || terms.method.is_empty());
     let method = method.ok_or("the webhook's method is unknown")?;
-    let signing = if terms.secret.is_empty() { secrets.signing } else { vec![terms.secret.as_str()] };
+    let signing = if terms.secret.is_empty() { secrets.signing.clone() } else { vec![terms.secret.clone()] };
     let target = match hosts {
         Some(hosts) => {
             Header::check_all(&own_headers).map_err(|error| error.to_string())?;
@@ -91,7 +91,7 @@ pub(super) fn request(
         may_be_unlisted: hosts == Some(Hosts::Public),
         key: headers::webhook_id(&position(partition, delivery, accepted, event), &endpoint.name),
         token: format!("{}:{}", partition.group, partition.fencing_token(delivery.grant.op)),
-        secrets: signing.into_iter().map(str::to_owned).collect(),
+        secrets: signing,
         signed_at: present.as_secs(),
         headers: all.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
         content_type: content_type

@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 use core::ops::Bound;
 
 use super::EventStatus;
-use crate::events::api::answer::Published;
 use crate::events::agenda::Agenda;
+use crate::events::api::answer::Published;
 use crate::events::api::error::{EventsError, Refusal};
 use crate::events::api::values::{Due, Expires, NewEvent, PastEnd, PastName, Stored};
 use crate::events::event::FieldTable;

@@ -4,12 +4,12 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
-use crate::events::api::query_answer::EventsView;
 use crate::events::api::answer::EventsAnswer;
 use crate::events::api::error::EventsError;
 use crate::events::api::job_values::{EventPlace, Notice, NoticePage, StagedAckRow, WrittenNotice};
 use crate::events::api::jobs::{AttemptReport, BadOption, RESULT_BYTES_MAX};
 use crate::events::api::log_values::LogId;
+use crate::events::api::query_answer::EventsView;
 use crate::events::api::tasks::{WORKLOAD_PARTITIONS_MAX, Workload};
 use crate::events::api::values::{Disposition, MemberId, Settlement};
 use crate::events::group::Moment;

@@ -3,10 +3,10 @@
 use alloc::vec::Vec;
 
 use super::EventStatus;
-use crate::events::api::query_answer::EventsView;
-use crate::events::api::fate_view::{Statuses, FateReport, NamedEvents, StagedRow, StagedPage};
 use crate::collections::sorted::Order as _;
+use crate::events::api::fate_view::{FateReport, NamedEvents, StagedPage, StagedRow, Statuses};
 use crate::events::api::log_view::{LogRead, StablePage};
+use crate::events::api::query_answer::EventsView;
 use crate::events::group::delivery_status;
 use crate::events::ids::{Fate, Named};
 use crate::events::log_state::Owner;

@@ -3,8 +3,8 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use crate::events::api::error::Refusal;
 use crate::events::agenda::Agenda;
+use crate::events::api::error::Refusal;
 use crate::events::api::log_values::{AppendError, RecordBatch, RecordChange, STAGED_MAX};
 use crate::events::api::values::{Due, Stored};
 use crate::events::group::Moment;

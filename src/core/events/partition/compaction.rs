@@ -8,9 +8,9 @@
 use alloc::vec::Vec;
 use core::ops::{Bound, Range};
 
-use crate::events::api::inventory::Payloads;
 use crate::events::EventsState;
 use crate::events::agenda::Agenda;
+use crate::events::api::inventory::Payloads;
 use crate::events::api::values::{Carried, Holder, Stored};
 use crate::events::api::view::{Held, HeldPlace};
 use crate::events::backlog::Ready;

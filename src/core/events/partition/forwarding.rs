@@ -4,8 +4,8 @@
 //! forwarding consumer group backwards requests events again. They are then accepted again, unless
 //! their record or message id is still known.
 
-use crate::events::api::answer::Published;
 use crate::events::agenda::Agenda;
+use crate::events::api::answer::Published;
 use crate::events::api::values::{Forwarded, GrantId, Source, Stored};
 use crate::events::event::FieldTable;
 use crate::events::forwarding_dedup::ForwardDedup;

@@ -23,13 +23,13 @@ mod trails;
 
 use alloc::collections::BTreeMap;
 use alloc::format;
-use alloc::string::{ToString};
+use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use crate::collections::{IntervalSet, PersistentMap};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::answer::{Deliveries, Published};
-use crate::events::api::error::{EventsError, check_name, Refusal};
+use crate::events::api::error::{EventsError, Refusal, check_name};
 use crate::events::api::values::{
     Due, Ending, Expires, GroupOptions, MemberId, Mode, PastName, RestoredEvent, Start, Stored,
 };

@@ -7,9 +7,9 @@
 
 use alloc::vec::Vec;
 
-use crate::events::api::answer::Published;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Agenda;
+use crate::events::api::answer::Published;
 use crate::events::api::error::{EventsError, Refusal};
 use crate::events::api::split::{InheritedGroup, KeyHalf, MovedEvent, SplitKey};
 use crate::events::api::values::{Source, Stored};

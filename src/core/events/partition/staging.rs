@@ -2,9 +2,9 @@
 
 use alloc::format;
 
-use crate::events::api::error::Refusal;
 use crate::events::agenda::Agenda;
-use crate::events::api::answer::{Settled, Published};
+use crate::events::api::answer::{Published, Settled};
+use crate::events::api::error::Refusal;
 use crate::events::api::log_values::{STAGED_MAX, StagedAck};
 use crate::events::api::values::Stored;
 use crate::events::group::Moment;

@@ -7,14 +7,14 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::events::api::command::EventsCommand;
-use crate::events::format::Content;
 use crate::events::agenda::Alarm;
-use crate::events::api::job_values::{EventPlace, };
+use crate::events::api::command::EventsCommand;
+use crate::events::api::job_values::EventPlace;
 use crate::events::api::values::{Disposition, GrantId, GroupOptions, Holder, Settlement, Start};
 use crate::events::backlog::Stage;
 use crate::events::backlog::cold::PAGE_EVENTS;
 use crate::events::bounds::Bounds;
+use crate::events::format::Content;
 use crate::events::group::{Endings, Group, SORTED_MAX};
 use crate::events::job_state::Lanes;
 use crate::events::log_state::Owner;

@@ -5,9 +5,9 @@ use alloc::vec::Vec;
 
 use super::backlogs::BacklogUses;
 use crate::events::api::command::EventsCommand;
-use crate::events::format::{Content, Body};
-use crate::events::api::job_values::{EventPlace, };
+use crate::events::api::job_values::EventPlace;
 use crate::events::api::values::{Holder, NewEvent};
+use crate::events::format::{Body, Content};
 use crate::events::ids::Sweep;
 use crate::events::in_place::EventInPlace;
 use crate::events::name::{EventName, NameHash};

@@ -3,13 +3,13 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use crate::events::api::query::EventsQuery;
-use crate::events::api::job_values::{Notice};
+use crate::events::api::job_values::Notice;
 use crate::events::api::log_view::LogRead;
+use crate::events::api::query::EventsQuery;
 use crate::events::api::values::Holder;
 use crate::events::api::view::{HeldPlace, KeptFrom};
 use crate::events::backlog::cold::PAGE_EVENTS;
-use crate::events::fates::{NAMED_EVENTS_MAX};
+use crate::events::fates::NAMED_EVENTS_MAX;
 use crate::events::name::{EventName, NameHash};
 use crate::events::partition::Partition;
 use crate::events::partition::cold::{FINISHED, SCHEDULED, bare_id_tag, finished_key, key_of};
