@@ -109,22 +109,22 @@ impl Replica {
         timestamp: Timestamp,
         change: &MembershipChange,
     ) -> Result<Op, NotNow> {
-        let lead = self.members.node(self.members.me());
-        let next = self.membership().changed(change, self.head().next(), lead).map_err(NotNow::Refused)?;
+        let primary = self.members.node(self.members.me());
+        let next = self.membership().changed(change, self.head().next(), primary).map_err(NotNow::Refused)?;
         if !self.can_change(ctx.limits) {
             return Err(NotNow::Busy);
         }
         if next.voters != self.membership().voters
-            && let Err(why) = self
+            && let Err(refusal) = self
                 .may_vote(&next.voters, ctx.limits)
                 .and_then(|()| self.check_majority_alive(&next.voters, ctx))
         {
-            ctx.marks.hit(match why {
+            ctx.marks.hit(match refusal {
                 NotNow::Lags { .. } => Mark::PromotionTooEarly,
                 NotNow::Silent { .. } => Mark::ChangeWaitsForMajority,
                 NotNow::Busy | NotNow::Lacks { .. } | NotNow::Refused(_) => Mark::ChangeWaitsForHistory,
             });
-            return Err(why);
+            return Err(refusal);
         }
         Ok(self.propose_membership(ctx, timestamp, &next))
     }
@@ -135,6 +135,9 @@ impl Replica {
         timestamp: Timestamp,
         next: &Membership,
     ) -> Op {
+        assert!(self.can_change(ctx.limits), "a view commits its first log before it changes the members");
+        assert!(next.at == self.head().next(), "a membership names the op of its entry");
+        assert!(next.epoch == self.membership().epoch.next(), "a change leads to the next epoch");
         let payload = Bytes::from(codec::encode(next));
         self.propose_entry(ctx, timestamp, EntryKind::Membership, payload)
     }
@@ -245,6 +248,7 @@ impl Replica {
     pub(super) fn advance_epoch(&mut self, ctx: &mut Context<'_>) {
         while self.commit > self.membership().at && self.makes_a_membership(self.commit) {
             let Some(next) = self.membership_at(self.commit) else { return };
+            assert!(next.at == self.commit, "an epoch starts at the entry of its membership");
             if !self.persist_forced_commit(ctx) {
                 return;
             }
@@ -256,7 +260,10 @@ impl Replica {
     /// On the primary, broadcasts the committed membership entry. No later `Prepare` would carry
     /// that commit.
     fn broadcast_epoch_end(&self, ctx: &mut Context<'_>) {
-        let Some(entry) = self.log.entry(self.commit).filter(|_| self.leads()) else { return };
+        if !self.leads() {
+            return;
+        }
+        let Some(entry) = self.log.entry(self.commit) else { return };
         let log_view = if self.is_raft() { View::default() } else { self.log_view };
         let message = VsrMessage::Entries { log_view, commit: self.commit(), entries: vec![entry] };
         self.send_to_others(ctx, &message);
@@ -269,7 +276,8 @@ impl Replica {
         self.take_membership(membership);
         self.waits_to_vote = self.votes() && !has_voted;
         let view = self.membership().first_view;
-        (self.view, self.log_view) = (view, view);
+        self.view = view;
+        self.log_view = view;
         self.term = Term::led_by(self.primary_of(view));
         let cut = self.drop_stale_noops(ctx);
         self.apply_later_heartbeats(ctx.marks);
@@ -344,8 +352,10 @@ impl Replica {
         if !core::mem::take(&mut self.waits_to_vote) {
             return;
         }
+        assert!(self.votes(), "only a voter waits to vote");
         self.status = self.status_in_first_view(ctx.now.monotonic);
         self.arm_progress_timer(ctx);
+        // The primary's heartbeat may have come during the wait, and an idle group does not repeat it.
         if let Some((from, beat)) = self.last_heartbeat.filter(|(_, beat)| beat.view >= self.view) {
             ctx.marks.hit(Mark::NewVoterIsLate);
             self.handle_heartbeat(ctx, from, beat);
@@ -394,7 +404,8 @@ impl Replica {
         &mut self,
         ctx: &mut Context<'_>,
         node: NodeId,
-        (view, beat): (View, Option<Beat>),
+        view: View,
+        beat: Option<Beat>,
     ) {
         ctx.marks.hit(Mark::LaterEpochHeardOf);
         let known = self.ahead;
@@ -406,8 +417,11 @@ impl Replica {
         let is_news = known.is_none_or(|known| {
             known.view < view || (known.view == view && (led.is_some() || known.beat.is_none()))
         });
-        let (node, view) = known.filter(|_| !is_news).map_or((node, view), |known| (known.node, known.view));
-        self.ahead = Some(PeerAhead { node, view, beat: led.or(before) });
+        let beat = led.or(before);
+        self.ahead = Some(match known {
+            Some(known) if !is_news => PeerAhead { beat, ..known },
+            Some(_) | None => PeerAhead { node, view, beat },
+        });
         self.schedule_resend(ctx);
     }
 }

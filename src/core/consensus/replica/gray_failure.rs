@@ -60,6 +60,7 @@ impl Replica {
     /// Steps down as primary. Under VSR it asks for the next view. A Raft leader would win its own
     /// election, so it lets the followers stand first.
     pub(super) fn step_down(&mut self, ctx: &mut Context<'_>) {
+        assert!(matches!(self.status, Status::Primary(_)), "only a primary steps down");
         ctx.marks.hit(Mark::Resigned);
         self.fall_silent(ctx);
         if !self.is_raft() {
@@ -69,6 +70,7 @@ impl Replica {
 
     /// Stops participating in the current view. A Raft replica stops leading or campaigning.
     pub(super) fn fall_silent(&mut self, ctx: &mut Context<'_>) {
+        assert!(!self.is_outside(), "only a replica that takes part leaves a view");
         if self.is_raft() {
             self.status = Status::Election(Election::Waiting);
             return self.arm_progress_timer(ctx);

@@ -116,7 +116,8 @@ impl Replica {
             return self.probe(ctx, to);
         }
         let Some(entry) = self.log.entry(self.log.head_op()) else { return };
-        let (view, commit) = (self.view, self.commit());
+        let view = self.view;
+        let commit = self.commit();
         self.send(ctx, to, VsrMessage::Prepare { view, commit, entry });
     }
 
@@ -153,6 +154,7 @@ impl Replica {
     }
 
     fn send_timeout_now(&mut self, ctx: &mut Context<'_>, to: usize) {
+        assert!(self.members.is_voter(to), "only a voter is asked to lead");
         self.send_raft(ctx, to, RaftMessage::TimeoutNow { term: self.view });
         if let Status::Primary(Primary { transfer: Some(transfer), .. }) = &mut self.status {
             transfer.is_told = true;
@@ -168,6 +170,7 @@ impl Replica {
 
     /// Returns the first view after the current one in which `voter` is the primary.
     pub(super) fn next_view_of(&self, voter: usize) -> View {
+        assert!(self.members.is_voter(voter), "only a voter leads a view");
         let mut view = self.view.next();
         while self.primary_of(view) != voter {
             view = view.next();

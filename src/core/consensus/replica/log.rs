@@ -85,13 +85,12 @@ impl Slot {
 
 impl Log {
     pub(super) fn new(base: Base) -> Self {
-        let (covered_to, durable_to, recorded_to) = (base.op, base.op, base.op);
         Self {
             base,
             slots: ChunkedDeque::default(),
-            covered_to,
-            durable_to,
-            recorded_to,
+            covered_to: base.op,
+            durable_to: base.op,
+            recorded_to: base.op,
             evicted_to: base.op,
             wanted_above: None,
             lost_payload: Op::GENESIS,
@@ -166,9 +165,7 @@ impl Log {
 
     /// Notes that the entry at `op` was staged in the journal with this ordinal.
     pub(super) fn note_recorded(&mut self, op: Op, ordinal: Ordinal) {
-        if let Some(slot) = self.slot_mut(op) {
-            slot.recorded = Some(ordinal);
-        }
+        self.slot_mut(op).expect("only entries of the log are recorded").recorded = Some(ordinal);
     }
 
     /// Returns the ordinal of the newest record of the entry at `op`.
@@ -255,6 +252,7 @@ impl Log {
     pub(super) fn cover(&mut self, op: Op) {
         assert!(op >= self.base.op, "no gap lies between a snapshot and the log");
         assert!(op <= self.head_op(), "a snapshot ends within the log");
+        assert!(op >= self.covered_to, "snapshots only advance");
         self.covered_to = op;
         self.durable_to = self.durable_to.max(op);
         self.advance_durable();
@@ -291,6 +289,7 @@ impl Log {
     /// Removes all slots above `op`.
     pub(super) fn truncate_above(&mut self, op: Op) {
         assert!(op >= self.covered_to, "entries in a snapshot are never truncated");
+        assert!(op <= self.head_op(), "a truncation lies within the log");
         let keep = usize_of(op.above(self.base.op));
         self.slots.truncate(keep);
         self.durable_to = self.durable_to.min(op);
@@ -326,8 +325,11 @@ impl Log {
     /// the log's base.
     pub(super) fn grow_downward(&mut self, entry: &Entry) -> bool {
         let header = *entry.header();
-        let is_base = (header.op(), header.hash()) == (self.base.op, self.base.hash);
-        let Some(below) = Base::parent_of(&header).filter(|_| is_base) else { return false };
+        if header.op() != self.base.op || header.hash() != self.base.hash {
+            return false;
+        }
+        let Some(below) = Base::parent_of(&header) else { return false };
+        assert!(header.op() <= self.covered_to, "only entries in a snapshot are prepended");
         let body = Body::Durable(entry.payload().clone());
         self.slots.push_front(Slot { header, body, was_durable: true, recorded: None });
         self.base = below;

@@ -246,7 +246,7 @@ impl Replica {
         message: VsrMessage,
     ) -> Result<(), Discard> {
         if let Some(view) = message.view().filter(|view| view.epoch() > self.view.epoch()) {
-            self.on_later_epoch(ctx, node, (view, None));
+            self.on_later_epoch(ctx, node, view, None);
             return Ok(());
         }
         let Some(from) = self.members.index(node) else {
@@ -283,7 +283,7 @@ impl Replica {
                 Ok(())
             }
             VsrMessage::Entries { log_view, commit, entries } => {
-                self.on_entries(ctx, node, (log_view, commit), entries)
+                self.on_entries(ctx, node, log_view, commit, entries)
             }
         }
     }
@@ -299,7 +299,7 @@ impl Replica {
         match message {
             VsrMessage::Covered { to } if self.is_behind() => self.on_covered(node, to),
             VsrMessage::Entries { commit, entries, .. } if self.is_behind() => {
-                self.on_entries(ctx, node, (View::default(), commit), entries)
+                self.on_entries(ctx, node, View::default(), commit, entries)
             }
             _ => Err(Discard::Stranger),
         }
@@ -308,8 +308,8 @@ impl Replica {
     /// Returns this group's part of the node's next heartbeat.
     pub fn beat(&self) -> Beat {
         let leads = self.leads();
-        let (commit, head) =
-            if leads { (self.commit(), self.head()) } else { (CommitIndex::None, self.durable_to()) };
+        let commit = if leads { self.commit() } else { CommitIndex::None };
+        let head = if leads { self.head() } else { self.durable_to() };
         Beat {
             view: self.view,
             leads,
@@ -327,7 +327,7 @@ impl Replica {
         }
         if beat.view.epoch() > self.view.epoch() {
             self.later_heartbeats.insert(from, beat);
-            self.on_later_epoch(ctx, from, (beat.view, Some(beat)));
+            self.on_later_epoch(ctx, from, beat.view, Some(beat));
         } else {
             self.handle_heartbeat(ctx, from, beat);
         }
@@ -403,6 +403,7 @@ impl Replica {
         if self.is_raft() {
             return self.on_raft_durable(ctx);
         }
+        // A later view may have been staged while these records were in flight. Nothing is sent before it is durable.
         if self.durable != (self.view, self.log_view) {
             return;
         }
@@ -545,6 +546,7 @@ impl Replica {
 
     /// Stages the hard state, atomically with the truncation above `cut_above` if there is one.
     fn write_hard_state(&mut self, ctx: &mut Context<'_>, cut_above: Option<Op>) {
+        assert!(cut_above.is_none_or(|above| above <= self.head()), "a truncation leaves no gap in the log");
         let state = if self.is_raft() { self.raft_hard_state() } else { self.vsr_hard_state() };
         let group = self.init.group;
         let mut records = Vec::with_capacity(2);
@@ -623,15 +625,13 @@ impl Write {
 impl Primary {
     /// Creates the state for a view that starts with this commit, head and number of members.
     fn new(commit: Op, head: Op, members: usize, now: Monotonic) -> Self {
-        let (tracker, read_rounds) = (QuorumTracker::new(commit, head), ReadRounds::new(head));
-        let acknowledged = vec![Op::GENESIS; members];
         Self {
-            tracker,
-            acknowledged,
+            tracker: QuorumTracker::new(commit, head),
+            acknowledged: vec![Op::GENESIS; members],
             waiting_since: now,
             no_clock_quorum_since: None,
             awaiting_state_since: None,
-            read_rounds,
+            read_rounds: ReadRounds::new(head),
             transfer: None,
         }
     }

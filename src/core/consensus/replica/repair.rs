@@ -32,7 +32,9 @@ impl Replica {
     /// the payload is missing or a write is already in flight. An evicted payload is lost.
     pub(crate) fn rewrite_entry(&mut self, ctx: &mut Context<'_>, op: Op) {
         self.log.restore(op, None);
-        if let Some(entry) = self.log.entry(op).filter(|_| self.log.is_durable(op)) {
+        if self.log.is_durable(op)
+            && let Some(entry) = self.log.entry(op)
+        {
             ctx.marks.hit(Mark::RottenWrittenAgain);
             let ordinal = self.record(ctx, entry);
             self.log.note_recorded(op, ordinal);
@@ -69,7 +71,8 @@ impl Replica {
         }
         match &self.status {
             Status::ViewChange(ViewChange { phase: Phase::CatchingUp(chosen), .. }) => {
-                let (from, to) = (self.commit.next(), chosen.anchor()?);
+                let from = self.commit.next();
+                let to = chosen.anchor()?;
                 (from <= to).then(|| (from, to.min(from.plus(most))))
             }
             Status::ViewChange(ViewChange { phase: Phase::Collecting(_), .. }) => {
@@ -107,10 +110,11 @@ impl Replica {
             return helper;
         }
         self.attempts += 1;
-        let (me, members) = (self.members.me(), self.members.taking_part());
-        let first = match self.ahead.filter(|_| self.is_behind()) {
-            Some(ahead) => ahead.node,
-            None => self.primary(),
+        let me = self.members.me();
+        let members = self.members.taking_part();
+        let first = match self.ahead {
+            Some(ahead) if self.is_behind() => ahead.node,
+            Some(_) | None => self.primary(),
         };
         if first != self.members.node(me) && !self.attempts.is_multiple_of(2) {
             return first;
@@ -177,7 +181,8 @@ impl Replica {
         &mut self,
         ctx: &mut Context<'_>,
         from: NodeId,
-        (log_view, commit): (View, CommitIndex),
+        log_view: View,
+        commit: CommitIndex,
         entries: Vec<Entry>,
     ) -> Result<(), Discard> {
         let asked_for = entries.len();
@@ -273,6 +278,7 @@ impl Replica {
                 ctx.marks.hit(Mark::ContradictionWithoutParent);
                 return Ok(false);
             }
+            assert!(!matches!(self.status, Status::Primary(_)), "a primary never replaces its own entries");
             self.term.unmatch_above(below);
             ctx.marks.hit(Mark::ContradictionReplaced);
             self.log.truncate_above(below);

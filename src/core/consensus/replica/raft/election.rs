@@ -36,8 +36,11 @@ impl Replica {
         from: usize,
         term: View,
     ) -> Result<(), Discard> {
-        let granted = self.term.pre_votes.as_mut().filter(|_| term == self.view.next());
-        granted.ok_or(Discard::OutOfPlace)?.insert(from);
+        // A late grant answers the pre-vote of an earlier term.
+        if term != self.view.next() {
+            return Err(Discard::OutOfPlace);
+        }
+        self.term.pre_votes.as_mut().ok_or(Discard::OutOfPlace)?.insert(from);
         self.count_pre_votes(ctx);
         Ok(())
     }
@@ -45,6 +48,7 @@ impl Replica {
     fn count_pre_votes(&mut self, ctx: &mut Context<'_>) {
         let Some(granted) = &self.term.pre_votes else { return };
         let has_quorum = self.count(|voter| granted.contains(&voter).then_some(true)) == Tally::Won;
+        // The leader may have been heard again while the grants were on their way.
         if self.hears_leader(ctx) {
             ctx.marks.hit_raft(RaftMark::PreVoteWithdrawn);
             self.term.pre_votes = None;
@@ -55,6 +59,8 @@ impl Replica {
 
     /// Enters the next term as a candidate. The requests follow once its own vote is durable.
     pub(in crate::consensus::replica) fn campaign(&mut self, ctx: &mut Context<'_>, transfer: bool) {
+        assert!(self.votes(), "only a voter stands for election");
+        assert!(!self.is_outside(), "a waiting voter stands for no election");
         self.enter_term(ctx, self.view.next(), Some(self.members.node(self.members.me())));
         self.status = Status::Election(Election::Candidate { votes: SortedMap::new(), transfer });
         self.arm_progress_timer(ctx);
@@ -74,7 +80,9 @@ impl Replica {
     pub(super) fn request_votes(&mut self, ctx: &mut Context<'_>) {
         let Status::Election(Election::Candidate { votes, transfer }) = &self.status else { return };
         if !votes.is_empty() {
-            let ((last_term, last_op), votes) = (self.log_end(), votes.clone());
+            assert!(self.is_term_durable(ctx), "a candidate asks only after its own vote is durable");
+            let (last_term, last_op) = self.log_end();
+            let votes = votes.clone();
             let request =
                 RaftMessage::RequestVote { term: self.view, last_op, last_term, transfer: *transfer };
             self.ask_voters(ctx, request, |voter| !votes.contains_key(&voter));

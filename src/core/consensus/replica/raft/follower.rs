@@ -8,6 +8,14 @@ use crate::consensus::replica::{Backup, Beat, Replica, Status};
 use crate::consensus::{Context, Discard};
 use crate::types::{Entry, Hash, Op, RaftMark, View};
 
+/// The entry of the leader's log that an append follows.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Predecessor {
+    pub op: Op,
+    pub term: View,
+    pub hash: Hash,
+}
+
 impl Replica {
     /// Follows `from`, which claims to lead `term`, or tells it that its term is over.
     pub(super) fn hear_leader(
@@ -31,11 +39,13 @@ impl Replica {
         }
         let now = ctx.now.monotonic;
         if !self.follows() {
+            assert!(!self.is_outside(), "only a replica that takes part follows a leader");
             self.status = Status::Backup(Backup::new(now));
             self.arm_progress_timer(ctx);
         }
         if let Status::Backup(backup) = &mut self.status {
-            (backup.led, backup.last_message_at) = (true, now);
+            backup.led = true;
+            backup.last_message_at = now;
         }
         Ok(())
     }
@@ -72,21 +82,24 @@ impl Replica {
         }
     }
 
-    /// Checks that `entries` are a chain after `prev` that a leader of `term` could hold.
+    /// Checks that `entries` are a chain after `prev_op` that a leader of `term` could hold.
     pub(super) fn check_append(
         &self,
         term: View,
-        mut prev: (Op, Hash),
+        mut prev_op: Op,
+        mut prev_hash: Hash,
         entries: &[Entry],
     ) -> Result<(), Discard> {
         for entry in entries {
             self.check_entry(entry)?;
-            if (entry.op(), entry.header().parent()) != (prev.0.next(), prev.1)
+            if entry.op() != prev_op.next()
+                || entry.header().parent() != prev_hash
                 || entry.header().view() > term
             {
                 return Err(Discard::Inconsistent);
             }
-            prev = (entry.op(), entry.hash());
+            prev_op = entry.op();
+            prev_hash = entry.hash();
         }
         let ascends = |a: &Entry, b: &Entry| {
             a.header().view() <= b.header().view() && b.header().may_follow_time(a.header().timestamp())
@@ -98,15 +111,16 @@ impl Replica {
         &mut self,
         ctx: &mut Context<'_>,
         leader: usize,
-        (prev_op, prev_term, prev_hash): (Op, View, Hash),
+        previous: Predecessor,
         commit: Op,
         entries: Vec<Entry>,
     ) -> Result<(), Discard> {
+        let Predecessor { op: prev_op, term: prev_term, hash: prev_hash } = previous;
         let base = self.log.base_op();
         if prev_op >= base && !self.log.contains(prev_op, prev_hash) {
             ctx.marks.hit_raft(RaftMark::AppendRejected);
             let below = prev_op.previous().unwrap_or_default();
-            let hint_op = self.skip_later_terms((prev_term, below), self.commit.min(below));
+            let hint_op = self.skip_later_terms(prev_term, below, self.commit.min(below));
             let hint_term = self.term_at(hint_op);
             self.answer(
                 ctx,
@@ -115,7 +129,8 @@ impl Replica {
             );
             return Ok(());
         }
-        let (last, staged) = (entries.last().map_or(prev_op, Entry::op), ctx.journal.last());
+        let last = entries.last().map_or(prev_op, Entry::op);
+        let staged = ctx.journal.last();
         for entry in entries.into_iter().filter(|entry| entry.op() >= base) {
             self.take_appended(ctx, entry)?;
         }

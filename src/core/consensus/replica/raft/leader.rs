@@ -14,22 +14,26 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{LogEnd, Progress};
+use super::Progress;
 use crate::consensus::raft::{RaftMessage, Tally, quorum_index};
 use crate::consensus::replica::{Primary, Replica, Status};
 use crate::consensus::{Context, Discard, Limits};
-use crate::types::{Entry, EntryKind, Hash, Op, RaftMark, u64_of, usize_of};
+use crate::types::{Entry, EntryKind, Hash, Op, RaftMark, View, u64_of, usize_of};
 
 impl Replica {
     /// Starts to lead after an election, with a no-op (Raft rule 2).
     pub(super) fn lead(&mut self, ctx: &mut Context<'_>) {
         assert!(self.term.vote == Some(self.members.node(self.members.me())), "a winner voted for itself");
+        assert!(self.term.leader.is_none(), "a term has one leader");
+        assert!(self.missing().is_none(), "a leader has every payload that it has yet to apply");
         if self.ends_epoch() {
             ctx.marks.hit_raft(RaftMark::MembershipInherited);
         }
-        let (noop, now) = (self.log.head_op().next(), ctx.now.monotonic);
+        let noop = self.log.head_op().next();
+        let now = ctx.now.monotonic;
         self.status = Status::Primary(Primary::new(self.commit, noop, self.members.len(), now));
-        (self.term.leader, self.term.pre_votes) = (Some(self.members.me()), None);
+        self.term.leader = Some(self.members.me());
+        self.term.pre_votes = None;
         self.track_followers(ctx);
         let time = self.next_timestamp(ctx.now, ctx.clock, ctx.timeouts);
         let time = time.unwrap_or(self.log.head_timestamp().next());
@@ -58,7 +62,8 @@ impl Replica {
     }
 
     fn replicate_to(&mut self, ctx: &mut Context<'_>, to: usize) {
-        let (head, now) = (self.log.head_op(), ctx.now.monotonic);
+        let head = self.log.head_op();
+        let now = ctx.now.monotonic;
         let pipeline = 2 * usize_of(ctx.limits.pipeline_entries_max.into());
         while self.term.progress[to].sent < head {
             self.schedule_resend(ctx);
@@ -94,7 +99,9 @@ impl Replica {
         let Some(prev_hash) = self.log.hash(prev_op) else {
             panic!("op {prev_op} is not in the leader's log")
         };
-        let (term, prev_term, commit) = (self.view, self.term_at(prev_op), self.commit);
+        let term = self.view;
+        let prev_term = self.term_at(prev_op);
+        let commit = self.commit;
         let append = RaftMessage::AppendEntries { term, prev_op, prev_term, prev_hash, commit, entries };
         self.send_raft(ctx, to, append);
     }
@@ -109,7 +116,9 @@ impl Replica {
     /// Sends an empty append. The follower repeats its acknowledgement, or rejects the append if
     /// earlier ones were lost.
     pub(in crate::consensus::replica) fn probe(&mut self, ctx: &mut Context<'_>, to: usize) {
-        let (base, now) = (self.log.base_op(), ctx.now.monotonic);
+        assert!(matches!(self.status, Status::Primary(_)), "only a leader sends appends");
+        let base = self.log.base_op();
+        let now = ctx.now.monotonic;
         let Some(progress) = self.term.progress.get_mut(to) else { return };
         if progress.sent < base {
             progress.await_catch_up(base, now);
@@ -157,7 +166,8 @@ impl Replica {
         ctx: &mut Context<'_>,
         from: usize,
         prev_op: Op,
-        (hint_term, hint_op): LogEnd,
+        hint_term: View,
+        hint_op: Op,
     ) -> Result<(), Discard> {
         // The follower rejects the very op that the leader went back to.
         if self.term.progress[from].guesses(prev_op) {
@@ -175,7 +185,7 @@ impl Replica {
         if hint_op >= prev_op {
             return Err(Discard::Inconsistent);
         }
-        let guess = self.skip_later_terms((hint_term, hint_op), matched);
+        let guess = self.skip_later_terms(hint_term, hint_op, matched);
         self.term.progress[from].rewind(guess);
         self.replicate_to(ctx, from);
         Ok(())

@@ -24,6 +24,7 @@ mod winner;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use follower::Predecessor;
 use progress::Progress;
 
 use super::{Replica, Status};
@@ -97,15 +98,16 @@ impl Replica {
     ) -> Result<(), Discard> {
         let term = message.term();
         if term.epoch() > self.view.epoch() {
-            self.on_later_epoch(ctx, node, (term, None));
+            self.on_later_epoch(ctx, node, term, None);
             return Ok(());
         }
         let from = self.check_sender(node, &message)?;
         match message {
             RaftMessage::AppendEntries { prev_op, prev_term, prev_hash, commit, entries, .. } => {
-                self.check_append(term, (prev_op, prev_hash), &entries)?;
+                let previous = Predecessor { op: prev_op, term: prev_term, hash: prev_hash };
+                self.check_append(term, prev_op, prev_hash, &entries)?;
                 self.hear_leader(ctx, from, term)?;
-                self.on_append(ctx, from, (prev_op, prev_term, prev_hash), commit, entries)
+                self.on_append(ctx, from, previous, commit, entries)
             }
             RaftMessage::AppendAccepted { op, hash, .. } => {
                 self.check_led_here(term)?;
@@ -114,7 +116,7 @@ impl Replica {
             RaftMessage::AppendRejected { prev_op, hint_op, hint_term, .. } => {
                 self.observe_term(ctx, term)?;
                 self.check_led_here(term)?;
-                self.on_rejected(ctx, from, prev_op, (hint_term, hint_op))
+                self.on_rejected(ctx, from, prev_op, hint_term, hint_op)
             }
             RaftMessage::PreVote { last_op, last_term, .. } => {
                 self.on_pre_vote(ctx, from, term, (last_term, last_op));
@@ -182,7 +184,9 @@ impl Replica {
         assert!(term.epoch() == self.view.epoch(), "an epoch is entered by its membership alone");
         ctx.marks.hit_raft(RaftMark::TermEntered);
         let has_led = matches!(self.status, Status::Primary(_));
-        (self.view, self.log_view, self.term) = (term, term, Term::default());
+        self.view = term;
+        self.log_view = term;
+        self.term = Term::default();
         if !self.is_outside() {
             self.status = Status::Election(Election::Waiting);
         }
@@ -194,6 +198,8 @@ impl Replica {
 
     fn write_vote(&mut self, ctx: &mut Context<'_>, vote: Option<NodeId>) {
         assert!(self.term.vote.is_none(), "a replica votes once in a term");
+        assert!(self.term.leader.is_none(), "no vote is cast in a term that has a leader");
+        assert!(vote.is_none() || self.votes(), "only a voter votes");
         self.term.vote = vote;
         self.write_hard_state(ctx, None);
         self.term.vote_record = ctx.journal.last();
@@ -284,13 +290,14 @@ impl Replica {
 
     /// Returns the highest op from `op` down to `least` whose term is at most `term`. Entries of
     /// later terms cannot match a log that has `term` at or above `op`.
-    fn skip_later_terms(&self, (term, op): LogEnd, least: Op) -> Op {
+    fn skip_later_terms(&self, term: View, op: Op, least: Op) -> Op {
         let mut ops = (least.get()..=op.min(self.log.head_op()).get()).rev().map(Op::new);
         ops.find(|op| self.term_at(*op) <= term).unwrap_or(least)
     }
 
     fn truncate_above(&mut self, ctx: &mut Context<'_>, above: Op) {
         assert!(above >= self.commit, "term {} drops the commit at {}", self.view, self.commit);
+        assert!(!matches!(self.status, Status::Primary(_)), "a leader never truncates its own log");
         self.log.truncate_above(above);
         ctx.journal.append(Record::Truncation { group: self.init.group, above });
     }

@@ -13,6 +13,8 @@ use crate::types::{Hash, Op, RaftMark, u64_of};
 
 impl Replica {
     pub(super) fn win(&mut self, ctx: &mut Context<'_>) {
+        assert!(matches!(self.status, Status::Election(Election::Candidate { .. })), "only a candidate wins");
+        assert!(self.is_term_durable(ctx), "a winner's own vote is durable");
         ctx.marks.hit_raft(RaftMark::ElectionWon);
         self.status = Status::Election(Election::Winner { absent: SortedMap::new() });
         self.term.pre_votes = None;
@@ -37,7 +39,10 @@ impl Replica {
 
     /// Returns the winner's first corrupt entry that is not known to be committed.
     fn doubtful_entry(&self) -> Option<(Op, Hash)> {
-        let op = self.is_winner().then(|| self.log.first_missing_above(self.commit))??;
+        if !self.is_winner() {
+            return None;
+        }
+        let op = self.log.first_missing_above(self.commit)?;
         Some((op, self.log.hash(op)?))
     }
 

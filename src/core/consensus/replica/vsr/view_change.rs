@@ -18,6 +18,8 @@ impl Replica {
     /// Asks for the next view. The request is repeated until that view comes or the primary is
     /// heard again.
     pub(in crate::consensus::replica) fn start_view_change(&mut self, ctx: &mut Context<'_>) {
+        assert!(!self.is_raft(), "only VSR has view changes");
+        assert!(!matches!(self.status, Status::Primary(_)), "a primary steps down before it asks for a view");
         if !self.votes() {
             return self.schedule_resend(ctx);
         }
@@ -45,8 +47,8 @@ impl Replica {
         if self.view_change_requests[me].view <= self.view {
             return;
         }
-        let spoken = matches!(&self.status, Status::Backup(backup) if self.hears_primary(backup, ctx));
-        if spoken {
+        let hears_primary = matches!(&self.status, Status::Backup(backup) if self.hears_primary(backup, ctx));
+        if hears_primary {
             ctx.marks.hit(Mark::WishTakenBack);
             self.view_change_requests[me] = ViewChangeRequest::default();
         } else {
@@ -77,6 +79,7 @@ impl Replica {
         if !self.members.is_voter(from) || !self.votes() {
             return Err(Discard::OutOfPlace);
         }
+        // The sender is durably in the view before the one that it asks for, so that view exists.
         if let Some(below) = view.previous().filter(|below| *below > self.view) {
             ctx.marks.hit(Mark::EnteredByLaterWish);
             self.enter(ctx, below);
@@ -112,7 +115,8 @@ impl Replica {
 
     /// Enters the highest view that a quorum has asked for. Expired requests do not count.
     fn count_view_change_requests(&mut self, ctx: &mut Context<'_>) {
-        let (now, lasts) = (ctx.now.monotonic, ctx.timeouts.resend.times(REQUEST_LIFETIME_RESENDS));
+        let now = ctx.now.monotonic;
+        let lasts = ctx.timeouts.resend.times(REQUEST_LIFETIME_RESENDS);
         let expired = |request: &ViewChangeRequest| request.view > self.view && now.since(request.at) > lasts;
         if self.view_change_requests.iter().any(expired) {
             ctx.marks.hit(Mark::WishExpired);
@@ -169,7 +173,8 @@ impl Replica {
         match &change.phase {
             // A learner sends no DoViewChange. It prompts the primary for the view's log instead.
             Phase::Collecting(_) | Phase::Silent if durable && !self.votes() => {
-                let (view, primary) = (self.view, self.primary_of(self.view));
+                let view = self.view;
+                let primary = self.primary_of(self.view);
                 self.send(ctx, primary, VsrMessage::StartViewChange { view });
                 self.schedule_resend(ctx);
             }
@@ -183,12 +188,15 @@ impl Replica {
     /// Sends the `DoViewChange` to the view's primary, which may be this replica. Entries that have
     /// become durable since the last send are marked present.
     fn send_do_view_change(&mut self, ctx: &mut Context<'_>) {
+        assert!(self.votes(), "only a voter sends a DoViewChange");
+        assert!(self.durable == (self.view, self.log_view), "a DoViewChange waits until its view is durable");
         let Status::ViewChange(change) = &self.status else { return };
         let mut message = change.message.clone();
         for slot in &mut message.suffix {
             slot.present |= self.holds_durably(&slot.header);
         }
-        let (primary, me) = (self.primary_of(self.view), self.members.me());
+        let primary = self.primary_of(self.view);
+        let me = self.members.me();
         if primary != me {
             self.send(ctx, primary, VsrMessage::DoViewChange(message));
             self.schedule_resend(ctx);
@@ -238,6 +246,7 @@ impl Replica {
     /// On the new primary, chooses the log as soon as the messages allow. This requires its own
     /// message, which counts only once the view is durable.
     fn choose_log(&mut self, ctx: &mut Context<'_>) {
+        assert!(self.primary_of(self.view) == self.members.me(), "only a view's primary chooses its log");
         let Status::ViewChange(ViewChange { phase: Phase::Collecting(messages), .. }) = &self.status else {
             return;
         };
@@ -279,9 +288,8 @@ impl Replica {
     }
 
     pub(in crate::consensus::replica) fn set_phase(&mut self, phase: Phase) {
-        if let Status::ViewChange(change) = &mut self.status {
-            change.phase = phase;
-        }
+        let Status::ViewChange(change) = &mut self.status else { panic!("only a view change has phases") };
+        change.phase = phase;
     }
 
     /// Adopts the view's log if it connects to the local log, and otherwise requests the entries in
@@ -290,12 +298,14 @@ impl Replica {
         let Status::ViewChange(ViewChange { phase: Phase::CatchingUp(chosen), .. }) = &self.status else {
             return;
         };
+        assert!(self.log_view < self.view, "a view's log is adopted once");
         let Some(common_op) = self.common_op(chosen) else {
             ctx.marks.hit(Mark::CatchUpBeforeAdopting);
             self.request_missing(ctx);
             return;
         };
-        let (headers, commit) = (chosen.headers.clone(), chosen.commit);
+        let headers = chosen.headers.clone();
+        let commit = chosen.commit;
         let cut = self.adopt(ctx, &headers, common_op);
         self.log_view = self.view;
         self.commit_up_to(ctx, commit);
@@ -312,6 +322,7 @@ impl Replica {
             self.status = Status::Backup(backup);
             self.view_change_requests.fill(ViewChangeRequest::default());
             self.request_missing(ctx);
+            // The primary's heartbeat may have overtaken its log, and an idle group does not repeat it.
             if let Some((_, beat)) = self.last_heartbeat.filter(|(_, beat)| beat.view == self.view) {
                 ctx.marks.hit(Mark::EarlyBeatTaken);
                 self.on_primary_heartbeat(ctx, beat);
@@ -358,6 +369,8 @@ impl Replica {
 
     /// Starts the view on the new primary once no payload is missing and the log view is durable.
     fn try_start(&mut self, ctx: &mut Context<'_>, durable: bool) {
+        assert!(self.primary_of(self.view) == self.members.me(), "only a view's primary starts it");
+        assert!(self.log_view == self.view, "a view starts with its own log");
         if self.log.first_missing_above(self.applied).is_some() {
             ctx.marks.hit(Mark::StartWaitsForPayloads);
             self.request_missing(ctx);
@@ -366,7 +379,9 @@ impl Replica {
         if !durable {
             return;
         }
-        let (commit, head, now) = (self.commit, self.log.head_op(), ctx.now.monotonic);
+        let commit = self.commit;
+        let head = self.log.head_op();
+        let now = ctx.now.monotonic;
         self.status = Status::Primary(Primary::new(commit, head, self.members.len(), now));
         self.view_change_requests.fill(ViewChangeRequest::default());
         self.timers.resend = None;
@@ -378,7 +393,10 @@ impl Replica {
     }
 
     fn send_start_view(&self, ctx: &mut Context<'_>, to: usize) {
-        let (view, commit, headers) = (self.view, self.commit, self.suffix_headers());
+        assert!(self.leads(), "only the primary of a durable view sends its log");
+        let view = self.view;
+        let commit = self.commit;
+        let headers = self.suffix_headers();
         self.send(ctx, to, VsrMessage::StartView { view, commit, headers });
     }
 
