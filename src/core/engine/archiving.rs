@@ -54,7 +54,8 @@ impl Engine {
     /// refers to them.
     pub fn let_go_of_rotten_chunk(&mut self, chunk: (GroupId, u64), marks: &mut dyn Marks) {
         if let EnginePhase::Running(running) = &mut self.phase {
-            running.let_go_of_rotten_chunk(chunk, marks);
+            let (group, number) = chunk;
+            running.let_go_of_rotten_chunk(group, number, marks);
         }
     }
 

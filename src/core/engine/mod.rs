@@ -73,6 +73,7 @@ pub use recovery::recovered_log::{RecoveredEntry, RecoveredLog};
 use running::Running;
 pub use snapshot::body::SnapshotBody;
 pub use snapshot::file::SnapshotName;
+use snapshot::store::ChunkRequest;
 pub use zeroing::Zeroing;
 
 use bytes::Bytes;
@@ -324,7 +325,9 @@ impl Engine {
         out: &mut DiskOut<'_>,
     ) {
         if let EnginePhase::Running(running) = &mut self.phase {
-            running.read_chunk((now, to), chunk, || next_id(&mut self.ids), out);
+            let (group, name, index) = chunk;
+            let request = ChunkRequest { to, group, name, index };
+            running.read_chunk(now, request, || next_id(&mut self.ids), out);
         }
     }
 
@@ -426,7 +429,7 @@ impl Engine {
         out: &mut DiskOut<'_>,
     ) -> Result<(), EngineError> {
         let EnginePhase::Running(running) = &mut self.phase else { return Ok(()) };
-        let result = running.witness(now, (peer, witnessed), &mut || next_id(&mut self.ids), out);
+        let result = running.witness(now, peer, witnessed, &mut || next_id(&mut self.ids), out);
         self.stopping_at(result)
     }
 

@@ -46,7 +46,7 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::engine::EngineEvent;
 use crate::engine::disk::{DiskDone, DiskOp, DiskOpId, DiskOut, DiskOutcome, FileId};
-use crate::types::{Blob, GroupId, Mark, Marks, NodeId, Op};
+use crate::types::{Blob, GroupId, Mark, Marks, NodeId, Op, u64_of};
 
 /// The manifest's record of a group's archive.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
@@ -56,6 +56,15 @@ pub(in crate::engine) struct ArchiveMeta {
     /// The number of the oldest retained chunk.
     pub first: u64,
     pub newest: ChunkName,
+}
+
+/// The archive to which a chunk is added.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::engine) struct ArchiveEnd {
+    pub group: GroupId,
+    /// The archive after its writes in flight, or `None` if it is empty.
+    pub before: Option<ArchiveMeta>,
+    pub chunks_max: u32,
 }
 
 /// A byte range of a chunk's file, sent between nodes.
@@ -143,15 +152,15 @@ impl ArchiveStore {
         self.writes.has(group)
             || self.heads.iter().any(|read| read.group == group)
             || self.lookups.iter().any(|lookup| lookup.group == group)
-            || self.end_reads.iter().any(|(_, of, _)| *of == group)
+            || self.end_reads.iter().any(|(_, other, _)| *other == group)
     }
 
     /// Forgets a dropped group.
     pub(in crate::engine) fn forget(&mut self, group: GroupId) {
         self.names.remove(&group);
         self.releases.remove(&group);
-        self.corrupt.retain(|(of, _), _| *of != group);
-        self.headless.retain(|(of, _)| *of != group);
+        self.corrupt.retain(|(other, _), _| *other != group);
+        self.headless.retain(|(other, _)| *other != group);
         self.lengths.forget(group);
     }
 
@@ -245,16 +254,22 @@ impl ArchiveStore {
         }
     }
 
-    /// Seals `entries`, which follow the newest chunk of `before`, and starts to write them.
+    /// Seals `entries`, which follow the newest chunk of `end`, and starts to write them.
     pub(in crate::engine) fn seal(
         &mut self,
-        (group, before, chunks_max): (GroupId, Option<&ArchiveMeta>, u32),
+        end: ArchiveEnd,
         entries: &[Sealed],
         id: DiskOpId,
         out: &mut DiskOut<'_>,
     ) {
+        let ArchiveEnd { group, before, chunks_max } = end;
+        let before = before.as_ref();
         let names = before.and_then(|_| self.names.get(&group)).cloned().unwrap_or_default();
+        assert!(names.first() == before.map(|meta| &meta.newest), "a chunk links to the one before it");
         let (name, file, is_complete) = chunk::seal(group, &names, entries);
+        let first_op = entries[0].0.op();
+        assert!(first_op > reaches(before), "no op is archived twice");
+        assert!(name.last_op.above(first_op) + 1 == u64_of(entries.len()), "a chunk has consecutive ops");
         out.marks.hit(Mark::ChunkSealed);
         if !is_complete {
             out.marks.hit(Mark::ChunkSealedWithHole);
@@ -272,12 +287,15 @@ impl ArchiveStore {
     /// because the peers have dropped those in between.
     pub(in crate::engine) fn take(
         &mut self,
-        (group, before, chunks_max): (GroupId, Option<&ArchiveMeta>, u32),
-        (head, file): (ChunkHead, Bytes),
+        end: ArchiveEnd,
+        head: ChunkHead,
+        file: Bytes,
         skips: bool,
         id: DiskOpId,
         out: &mut DiskOut<'_>,
     ) -> bool {
+        let ArchiveEnd { group, before, chunks_max } = end;
+        let before = before.as_ref();
         let name = head.name;
         if let Some(before) = before.filter(|before| name.number <= before.newest.number) {
             let is_wanted = before.has(name.number) && self.corrupt.get(&(group, name.number)) == Some(&name);
@@ -390,7 +408,7 @@ impl ArchiveStore {
     pub(in crate::engine) fn on_read<'a>(
         &mut self,
         done: &DiskDone,
-        of: impl Fn(GroupId) -> Option<&'a ArchiveMeta>,
+        archive_of: impl Fn(GroupId) -> Option<&'a ArchiveMeta>,
         ids: &mut impl FnMut() -> DiskOpId,
         out: &mut DiskOut<'_>,
     ) -> Option<Option<EngineEvent>> {
@@ -421,7 +439,10 @@ impl ArchiveStore {
         if let Some((_, group, number)) = self.name_read.take_if(|(id, ..)| *id == done.id) {
             let links = ChunkHead::read(&bytes).filter(|head| head.group == group).map(|head| head.earlier);
             let name = links.into_iter().flatten().find(|name| name.number == number);
-            if let Some(name) = name.filter(|_| of(group).is_some_and(|meta| meta.has(number))) {
+            // The archive may have dropped the chunk while the next head was being read.
+            if let Some(name) = name
+                && archive_of(group).is_some_and(|meta| meta.has(number))
+            {
                 self.mark_corrupt(group, name);
             }
             return Some(None);
@@ -434,7 +455,7 @@ impl ArchiveStore {
         let index = self.lookups.iter().position(|lookup| lookup.is_reading(done.id))?;
         let mut lookup = self.lookups.swap_remove(index);
         let group = lookup.group;
-        let first = of(group).map_or(u64::MAX, |meta| meta.first);
+        let first = archive_of(group).map_or(u64::MAX, |meta| meta.first);
         let Some(found) = lookup.advance(&bytes, first, ids, out) else {
             self.lookups.push(lookup);
             return Some(None);

@@ -35,9 +35,13 @@ struct Staged {
 impl LogWriter {
     /// Creates a writer that continues after `last`. All records up to `last` are durable.
     pub fn after(last: Ordinal) -> Self {
-        let staged = VecDeque::new();
-        let commits = SortedMap::new();
-        Self { staged, staged_bytes: 0, next: last.next(), durable: last, commits }
+        Self {
+            staged: VecDeque::new(),
+            staged_bytes: 0,
+            next: last.next(),
+            durable: last,
+            commits: SortedMap::new(),
+        }
     }
 
     /// Stages a record and returns its ordinal. The record is durable once [`LogWriter::durable`]
@@ -115,10 +119,8 @@ impl LogWriter {
     /// # Panics
     /// If `through` is below the durable ordinal or above the last appended one.
     pub fn mark_durable(&mut self, through: Ordinal) {
-        assert!(
-            through >= self.durable && through < self.next,
-            "the durable ordinal must not decrease or pass the last appended record"
-        );
+        assert!(through >= self.durable, "the durable ordinal never decreases");
+        assert!(through < self.next, "only appended records become durable");
         self.durable = through;
     }
 
@@ -141,6 +143,11 @@ impl LogWriter {
             newest.extend(staged.commit.map(|commit| (staged.record.group(), commit)));
         }
         newest.into_iter().collect()
+    }
+
+    /// Returns true if a flush of the oldest `records` staged records would split an atomic unit.
+    pub(in crate::engine) fn splits_unit(&self, records: usize) -> bool {
+        self.staged.range(..records).next_back().is_some_and(|staged| staged.joined)
     }
 
     pub(in crate::engine) fn commits_known(&self) -> usize {
@@ -210,7 +217,8 @@ mod tests {
 
     #[test]
     fn a_split_flush_records_only_the_commits_that_precede_its_records() {
-        let (group, mut writer) = (GroupId::new(1), LogWriter::after(Ordinal::default()));
+        let group = GroupId::new(1);
+        let mut writer = LogWriter::after(Ordinal::default());
         for op in (1..=4).map(Op::new) {
             writer.append(Record::Truncation { group, above: op });
             writer.note_commit(group, CommitIndex::At(op));

@@ -173,7 +173,8 @@ impl Journal {
             self.segment.last.remove(group);
             self.promised.remove(group);
         }
-        (self.holdings, self.groups) = (holdings, groups);
+        self.holdings = holdings;
+        self.groups = groups;
     }
 
     /// Returns the sealed segments, oldest first.
@@ -269,7 +270,9 @@ impl Journal {
         out: &mut DiskOut<'_>,
     ) {
         assert!(self.is_idle(), "only an idle journal gets a frontier");
-        if let Some((slot, from)) = self.place_for(bytes).filter(|_| self.frontier.is_absent()) {
+        if self.frontier.is_absent()
+            && let Some((slot, from)) = self.place_for(bytes)
+        {
             self.frontier.set(now, Window { from, bytes }, FileId::Segment(slot), ids, out);
         }
     }
@@ -289,6 +292,7 @@ impl Journal {
 
     /// Forgets the oldest `freed` segments.
     pub(in crate::engine) fn forget_sealed(&mut self, freed: usize) {
+        assert!(freed <= self.sealed.len(), "only sealed segments are freed");
         self.first_flush = self.first_flush_after(freed);
         self.sealed.drain(..freed);
         if freed > 0 {
@@ -333,7 +337,8 @@ impl Journal {
 
     /// Returns the time at which the idle journal writes its barrier mark.
     pub(in crate::engine) fn mark_due(&self) -> Option<Monotonic> {
-        self.idle_since.filter(|_| !self.is_waiting()).map(|since| since.after(self.config.idle_mark_after))
+        let since = self.idle_since?;
+        if self.is_waiting() { None } else { Some(since.after(self.config.idle_mark_after)) }
     }
 
     /// Returns the total bytes flushed since boot.
@@ -362,6 +367,9 @@ impl Journal {
     }
 
     pub(in crate::engine) fn add_spare(&mut self, meta: SegmentMeta) {
+        assert!(self.spare.is_none(), "a journal has one spare segment");
+        assert!(meta.generation > self.segment.meta.generation, "generations only grow");
+        assert!(meta.slot != self.segment.meta.slot, "the spare segment has a file of its own");
         self.spare = Some(meta);
         self.blocked_since = None;
     }
@@ -406,6 +414,7 @@ impl Journal {
         if self.in_flight.iter().skip(1).any(|flush| flush.barrier == id && flush.written) {
             marks.hit(Mark::FlushCompletedEarly);
         }
+        // The disk may complete a later flush first. It waits here, because recovery stops at the first torn one.
         let mut through = None;
         while self.in_flight.front().is_some_and(|flush| flush.written && flush.synced) {
             let Some(flush) = self.in_flight.pop_front() else { break };
@@ -457,6 +466,7 @@ impl Journal {
             writer.commits_within(measure.records)
         };
         if !whole {
+            assert!(!writer.splits_unit(measure.records), "records that were staged together share a flush");
             out.marks.hit(Mark::FlushSplit);
         }
         if !self.in_flight.is_empty() {
@@ -498,7 +508,8 @@ impl Journal {
             self.barrier + u64_of(self.in_flight.len()) == self.number,
             "each flush is durable or in flight"
         );
-        let (write, barrier) = (ids(), ids());
+        let write = ids();
+        let barrier = ids();
         self.number = plan.number;
         self.in_flight.push_back(InFlight {
             number: self.number,
@@ -512,7 +523,8 @@ impl Journal {
             written: false,
             synced: false,
         });
-        let (file, offset) = (FileId::Segment(self.segment.meta.slot), self.segment.at);
+        let file = FileId::Segment(self.segment.meta.slot);
+        let offset = self.segment.at;
         self.segment.note(self.number, u64_of(bytes), &records, &self.holdings);
         self.written += u64_of(bytes);
         self.segment.fresh &= !whole;
@@ -553,8 +565,13 @@ impl Journal {
                 .map(|(group, (op, ordinal, hash))| (*group, *op, *ordinal, *hash))
                 .collect(),
         };
-        let (file, data) = (FileId::Segment(self.segment.meta.slot), footer.to_layout(copy_bytes).into());
+        let file = FileId::Segment(self.segment.meta.slot);
+        let data = footer.to_layout(copy_bytes).into();
         out.push(DiskOp::Write { id: ids(), file, offset: footers_at, data });
+        assert!(
+            self.segment.contents.last_number == self.number,
+            "a sealed segment ends with the last flush"
+        );
         let full = core::mem::replace(&mut self.segment, OpenSegment::behind(self.number, spare));
         self.sealed.push_back(full.contents);
         self.large_segments.rolled(&self.config, now, out.marks);

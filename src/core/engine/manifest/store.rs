@@ -74,12 +74,28 @@ impl ManifestStore {
         out: &mut DiskOut<'_>,
     ) -> Result<(), String> {
         assert!(self.writing.is_none(), "only one manifest write is in flight");
+        let current = &self.current.body;
+        assert!(body.identity == current.identity, "a directory's identity never changes");
+        assert!(body.next_generation >= current.next_generation, "no generation is used twice");
+        assert!(body.segment_slots >= current.segment_slots, "a slot that may be lent stays known");
+        assert!(
+            body.amnesia.is_some() || current.amnesia.is_none(),
+            "a detected rollback is never forgotten"
+        );
+        assert!(!body.segments.is_empty(), "a manifest lists the open segment");
         let next = Manifest { sequence: self.current.sequence + 1, body };
         let area = Blob::from(next.to_area()?);
-        let (barrier, read_back) = (DiskOpId(0), DiskOpId(0));
         let [offset, other] = next.offsets();
-        let (then, reads_left, writes_left) = (Some(other), 0, WRITES_MAX);
-        let mut writing = Writing { next, area, offset, then, barrier, read_back, reads_left, writes_left };
+        let mut writing = Writing {
+            next,
+            area,
+            offset,
+            then: Some(other),
+            barrier: DiskOpId(0),
+            read_back: DiskOpId(0),
+            reads_left: 0,
+            writes_left: WRITES_MAX,
+        };
         writing.write(&mut ids, out);
         self.writing = Some(writing);
         Ok(())
@@ -106,7 +122,8 @@ impl ManifestStore {
         match &done.outcome {
             DiskOutcome::Read(found) if *found == writing.area => {
                 if let Some(other) = writing.then.take() {
-                    (writing.offset, writing.writes_left) = (other, WRITES_MAX);
+                    writing.offset = other;
+                    writing.writes_left = WRITES_MAX;
                     writing.write(ids, out);
                     return Ok(ManifestEvent::Step);
                 }
@@ -133,9 +150,14 @@ impl Writing {
     fn write(&mut self, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
         self.writes_left -= 1;
         self.reads_left = READS_MAX;
-        let (id, file, offset) = (ids(), FileId::Manifest, self.offset);
+        let id = ids();
         self.barrier = ids();
-        out.push(DiskOp::Write { id, file, offset, data: self.area.clone().into() });
+        out.push(DiskOp::Write {
+            id,
+            file: FileId::Manifest,
+            offset: self.offset,
+            data: self.area.clone().into(),
+        });
         out.push(DiskOp::Barrier { id: self.barrier });
     }
 
@@ -143,7 +165,6 @@ impl Writing {
         self.reads_left -= 1;
         self.read_back = ids();
         let bytes = u32::try_from(AREA_BYTES).unwrap_or(u32::MAX);
-        let (id, file, offset) = (self.read_back, FileId::Manifest, self.offset);
-        out.push(DiskOp::Read { id, file, offset, bytes });
+        out.push(DiskOp::Read { id: self.read_back, file: FileId::Manifest, offset: self.offset, bytes });
     }
 }

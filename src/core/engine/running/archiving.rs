@@ -6,7 +6,8 @@ use bytes::Bytes;
 use super::Running;
 use super::changes::Changes;
 use crate::engine::archive::{
-    ArchiveMeta, Asker, At, ChunkHead, LogLookup, LookupResult, Overlong, Sealed, meta_of, open, reaches,
+    ArchiveEnd, ArchiveMeta, Asker, At, ChunkHead, LogLookup, LookupResult, Overlong, Sealed, meta_of, open,
+    reaches,
 };
 use crate::engine::disk::{DiskOpId, DiskOut};
 use crate::engine::manifest::store::ManifestStore;
@@ -91,13 +92,15 @@ impl Running {
     /// refers to them.
     pub(in crate::engine) fn let_go_of_rotten_chunk(
         &mut self,
-        (group, number): (GroupId, u64),
+        group: GroupId,
+        number: u64,
         marks: &mut dyn Marks,
     ) {
         // A write in flight has already fixed the archive's first chunk.
-        let Some(meta) = self.archive_meta(group).copied().filter(|_| !self.archive.is_writing()) else {
+        if self.archive.is_writing() {
             return;
-        };
+        }
+        let Some(meta) = self.archive_meta(group).copied() else { return };
         let first = self.archive.first_after_corrupt(&meta, number);
         if (meta.first + 1..=meta.newest.number).contains(&first) {
             marks.hit(Mark::RottenChunkLetGo);
@@ -107,6 +110,8 @@ impl Running {
 
     /// Drops the chunks below `first` from the next manifest, and returns the remaining archive.
     pub(super) fn begin_archive_at(&mut self, first: u64, meta: ArchiveMeta) -> ArchiveMeta {
+        assert!(first > meta.first, "a dropped chunk never returns");
+        assert!(first <= meta.newest.number, "an archive keeps its newest chunk");
         let meta = ArchiveMeta { first, ..meta };
         self.pending.shortened.insert(meta.group);
         self.pending.archives.insert(meta.group, meta);
@@ -162,11 +167,12 @@ impl Running {
         ids: &mut impl FnMut() -> DiskOpId,
         out: &mut DiskOut<'_>,
     ) -> bool {
-        let (meta, archiving) = (self.archive_meta(group).copied(), self.archiving(group));
+        let meta = self.archive_meta(group).copied();
+        let archiving = self.archiving(group);
         let coming = self.coming_meta(group).copied();
         let is_ready = self.can_seal_chunk() && self.archive.knows_names(group, coming.as_ref(), ids, out);
         // Only once per sealed chunk, or an unreadable head would be retried endlessly.
-        if let Some(Archiving { chunks_max, .. }) = archiving.filter(|_| is_ready) {
+        if is_ready && let Some(Archiving { chunks_max, .. }) = archiving {
             self.archive.look_for_ends(meta.as_ref(), chunks_max, ids, out);
         }
         is_ready
@@ -193,7 +199,7 @@ impl Running {
     ) {
         let Some(Archiving { chunks_max, .. }) = self.archiving(group) else { return };
         let before = self.coming_meta(group).copied();
-        self.archive.seal((group, before.as_ref(), chunks_max), entries, id, out);
+        self.archive.seal(ArchiveEnd { group, before, chunks_max }, entries, id, out);
     }
 
     /// Accepts a complete chunk from a peer and returns true if it is used.
@@ -213,11 +219,11 @@ impl Running {
         }
         let before = self.coming_meta(group).copied();
         let verified = |file: Bytes| Some((open(group, &file)?, file));
-        let Some(chunk) = verified(file.clone()).or_else(|| verified(self.salvage(file)?)) else {
+        let Some((head, file)) = verified(file.clone()).or_else(|| verified(self.salvage(file)?)) else {
             out.marks.hit(Mark::ChunkRefused);
             return false;
         };
-        self.archive.take((group, before.as_ref(), chunks_max), chunk, skips, id, out)
+        self.archive.take(ArchiveEnd { group, before, chunks_max }, head, file, skips, id, out)
     }
 
     /// Reads a piece of a chunk for a peer.
@@ -265,6 +271,7 @@ impl Running {
 
     /// Adds a durable chunk to the next manifest, and drops the chunks that it pushes out.
     fn chunk_sealed(&mut self, mut meta: ArchiveMeta) {
+        assert!(meta.newest.number >= self.next_chunk(meta.group), "chunks join an archive in order");
         let before = self.first_chunk(meta.group).unwrap_or(meta.first);
         if before < meta.first {
             self.pending.shortened.insert(meta.group);

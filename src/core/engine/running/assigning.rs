@@ -17,13 +17,16 @@ impl Running {
     }
 
     pub(in crate::engine) fn assign(&mut self, version: u64, groups: Vec<AssignedGroup>) {
+        assert!(self.can_assign(), "one assignment is stored at a time");
         let body = self.manifest.body();
+        assert!(version > body.holdings.version, "assignments only advance");
         let before = body.held();
         let hold = |group: AssignedGroup| match before.iter().find(|held| held.init.group == group.init.group)
         {
             // A replica that was never dropped has all its votes, so it keeps its first epoch.
             Some(held) => {
-                (held.clone(), body.holdings.get(held.init.group).map(|of| of.1).unwrap_or_default())
+                let ordinal = body.holdings.get(held.init.group).map(|(_, ordinal)| *ordinal);
+                (held.clone(), ordinal.unwrap_or_default())
             }
             None => (group, self.writer.last()),
         };

@@ -69,6 +69,8 @@ impl Changes {
 
     pub(super) fn apply(&self, body: &mut ManifestBody, journal: &Journal) {
         if let Some(meta) = self.spare {
+            assert!(meta.generation == body.next_generation, "a new segment takes the next generation");
+            assert!(!body.has_segment(meta.slot), "a new segment has a file of its own");
             body.segments.push(meta);
             body.next_generation = meta.generation + 1;
         }

@@ -35,7 +35,7 @@ use crate::engine::manifest::{JournalPlace, SegmentMeta};
 use crate::engine::scrub::{Corruption, Live, Scrub};
 use crate::engine::snapshot::body::SnapshotBody;
 use crate::engine::snapshot::file::{SnapshotMeta, SnapshotName};
-use crate::engine::snapshot::store::{SnapshotEvent, SnapshotStore};
+use crate::engine::snapshot::store::{ChunkRequest, SnapshotEvent, SnapshotStore};
 use crate::engine::space::{Space, SpaceEvent};
 use crate::engine::{EngineConfig, EngineError, EngineEvent};
 use crate::types::{GroupId, Mark, Marks, Monotonic, Nanos, NodeId, Op, Ordinal};
@@ -180,6 +180,7 @@ impl Running {
         self.reuse_returned_segments();
         self.make_spare(ids, out);
         self.free_segments();
+        // Until a write ends, a boot could still find the older manifest, and its frontier.
         if self.recorded_frontier.is_none() && !self.manifest.is_writing() {
             self.journal.frontier.note_unrecorded();
         }
@@ -222,8 +223,8 @@ impl Running {
 
     /// Returns the current snapshot of `group`, unless it is known to be corrupt.
     pub(in crate::engine) fn snapshot(&self, group: GroupId) -> Option<SnapshotName> {
-        let meta = self.manifest.body().snapshots.iter().find(|meta| meta.group == group);
-        meta.filter(|_| !self.snapshots.corrupt().contains(&group)).map(|meta| meta.name)
+        let meta = self.manifest.body().snapshots.iter().find(|meta| meta.group == group)?;
+        if self.is_snapshot_rotten(group) { None } else { Some(meta.name) }
     }
 
     /// Returns true if this snapshot is current, or retained for a peer that is fetching it.
@@ -234,12 +235,12 @@ impl Running {
     /// Reads a chunk of a snapshot for a peer.
     pub(in crate::engine) fn read_chunk(
         &mut self,
-        asked: (Monotonic, NodeId),
-        chunk: (GroupId, SnapshotName, u32),
+        now: Monotonic,
+        request: ChunkRequest,
         mut ids: impl FnMut() -> DiskOpId,
         out: &mut DiskOut<'_>,
     ) {
-        self.snapshots.read_for(asked, &self.manifest.body().snapshots, chunk, ids(), out);
+        self.snapshots.read_for(now, request, &self.manifest.body().snapshots, ids(), out);
     }
 
     /// Records that recovery found the disk full.
@@ -422,6 +423,7 @@ impl Running {
     /// Handles a local snapshot that became durable. A newer one from a peer may have become
     /// current meanwhile.
     fn saved_own(&mut self, meta: SnapshotMeta) {
+        assert!(self.pending.snapshot.is_none(), "one snapshot at a time waits for the manifest");
         if meta.name.op > self.saved(meta.group) || self.is_snapshot_rotten(meta.group) {
             self.pending.snapshot = Some(meta);
         } else {
@@ -431,7 +433,8 @@ impl Running {
 
     /// Handles the scrub's findings. Returns an event if journal records must be rewritten.
     fn handle_corruption(&mut self, found: Vec<Corruption>) -> Option<EngineEvent> {
-        let (mut records, mut nameless) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut nameless = Vec::new();
         for corrupt in found {
             match corrupt {
                 Corruption::Manifest => self.pending.rewrites = true,
@@ -465,10 +468,19 @@ impl Running {
         if !changes.freed.is_empty() {
             marks.hit(Mark::SegmentsFreed);
         }
+        let oldest = self.journal.sealed().iter().take(changes.freed.len()).map(|segment| &segment.meta);
+        assert!(oldest.eq(&changes.freed), "segments are freed oldest first");
         self.journal.forget_sealed(changes.freed.len());
+        let first_flush = self.manifest.body().first_flush;
+        assert!(
+            self.journal.first_flush_after(0) == first_flush,
+            "the journal starts where the manifest says"
+        );
         let unused = self.manifest.body().unused(&changes.freed);
         self.recycled.extend(unused.into_iter().filter(|meta| !self.files.table.is_lent(meta.slot)));
         if let Some(gone) = changes.replaced.and_then(|meta| self.snapshots.replaced(meta)) {
+            let is_listed = self.manifest.body().snapshots.iter().any(|meta| meta.slot == gone.slot);
+            assert!(!is_listed, "a current snapshot's file is never released");
             self.space.release(gone.file());
         }
         self.archives_installed(&changes, marks);
@@ -511,7 +523,8 @@ impl Running {
     pub(in crate::engine) fn witness(
         &mut self,
         now: Monotonic,
-        (peer, witnessed): (NodeId, Witnessed),
+        peer: NodeId,
+        witnessed: Witnessed,
         ids: &mut impl FnMut() -> DiskOpId,
         out: &mut DiskOut<'_>,
     ) -> Result<(), EngineError> {
@@ -546,8 +559,9 @@ impl Running {
             out.marks.hit(Mark::ManifestBusy);
             return Ok(());
         }
+        assert!(self.installing.is_empty(), "a manifest's changes take effect before the next is written");
         let mut changes = core::mem::take(&mut self.pending);
-        let of = |new: SnapshotMeta| {
+        let replaced_by = |new: SnapshotMeta| {
             self.manifest
                 .body()
                 .snapshots
@@ -555,7 +569,7 @@ impl Running {
                 .find(|old| old.group == new.group && old.slot != new.slot)
                 .copied()
         };
-        changes.replaced = changes.snapshot.and_then(of);
+        changes.replaced = changes.snapshot.and_then(replaced_by);
         let mut body = self.manifest.body().clone();
         changes.apply(&mut body, &self.journal);
         body.move_frontier(self.recorded_frontier, frontier);

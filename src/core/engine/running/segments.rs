@@ -40,28 +40,33 @@ impl Running {
 
     /// Returns the groups that pin a surplus oldest segment, and those whose snapshot is corrupt.
     pub(in crate::engine) fn pins(&self) -> Option<Pins> {
-        let oldest = self.journal.sealed().front().filter(|_| self.surplus() > 0);
-        let mut pins = oldest
+        let mut pins = self
+            .oldest_surplus()
             .map(|oldest| oldest.pins(|group| self.saved(group), self.journal.promised()))
             .unwrap_or_default();
         pins.snapshots.extend(self.snapshots.corrupt());
         (pins != Pins::default()).then_some(pins)
     }
 
+    /// Returns the oldest segment, if it is to be freed.
+    fn oldest_surplus(&self) -> Option<&SegmentContents> {
+        let oldest = self.journal.sealed().front()?;
+        (self.surplus() > 0).then_some(oldest)
+    }
+
     /// Returns true if entries pin a surplus oldest segment, or a snapshot is corrupt.
     fn is_pinned_by_entries(&self) -> bool {
-        let oldest = self.journal.sealed().front().filter(|_| self.surplus() > 0);
         let is_pinned =
             |oldest: &SegmentContents| oldest.entries().any(|(group, op)| self.released(group) < op);
-        oldest.is_some_and(is_pinned) || !self.snapshots.corrupt().is_empty()
+        self.oldest_surplus().is_some_and(is_pinned) || !self.snapshots.corrupt().is_empty()
     }
 
     /// Returns true if a disk with space has a journal beyond its limit, which only new chunks can shorten. Groups refuse
     /// commands meanwhile, so those chunks come before rewrites.
     pub(super) fn does_journal_await_chunks(&self) -> bool {
         let is_unsealed = |(group, op)| self.archiving(group).is_some() && self.sealed(group) < op;
-        let oldest = self.journal.sealed().front().filter(|_| !self.space.is_full() && self.is_too_long());
-        oldest.is_some_and(|oldest| oldest.entries().any(is_unsealed))
+        let Some(oldest) = self.journal.sealed().front() else { return false };
+        !self.space.is_full() && self.is_too_long() && oldest.entries().any(is_unsealed)
     }
 
     /// Truncates orphaned segment files, which an earlier process freed and did not reuse.
@@ -113,7 +118,8 @@ impl Running {
             return;
         }
 
-        let (bytes, generation) = (self.spare_bytes(), self.manifest.body().next_generation);
+        let bytes = self.spare_bytes();
+        let generation = self.manifest.body().next_generation;
         // If space is scarce, an existing larger file is better than a new allocation.
         let fits = |meta: &SegmentMeta| meta.bytes == bytes || (meta.bytes > bytes && self.space.is_scarce());
         // A recycled file needs no zeroing, because its content has an older generation. Only its
@@ -121,6 +127,7 @@ impl Running {
         // flush there.
         if let Some(index) = self.recycled.iter().position(fits) {
             let SegmentMeta { slot, bytes, .. } = self.recycled.swap_remove(index);
+            assert!(!self.manifest.body().has_segment(slot), "a live segment is never recycled");
             let id = ids();
             let data = vec![0; BLOCK_BYTES].into();
             out.push(DiskOp::Write { id, file: FileId::Segment(slot), offset: 0, data });
@@ -162,6 +169,7 @@ impl Running {
         let Some(PendingSpare { meta, .. }) = self.spare.take_if(|spare| spare.id == id) else {
             return false;
         };
+        assert!(self.pending.spare.is_none(), "one spare segment is prepared at a time");
         self.pending.spare = Some(meta);
         let wanted = self.spare_bytes();
         let is_useless = |other: &mut SegmentMeta| other.bytes != meta.bytes && other.bytes != wanted;
@@ -234,13 +242,13 @@ impl Running {
         oldest.take_while(|segment| segment.meta.slot != self.journal.open_slot()).count()
     }
 
-    /// Counts the oldest segments that could be freed while retaining `usual` normal-size ones. A
+    /// Counts the oldest segments that could be freed while retaining `target` normal-size ones. A
     /// large segment counts as several.
-    fn sealed_beyond(&self, usual: u64) -> usize {
+    fn sealed_beyond(&self, target: u64) -> usize {
         let mut kept = 0;
         let is_kept = |segment: &&SegmentContents| {
             let SegmentMeta { bytes, from, end, .. } = segment.meta;
-            let is_kept = kept < usual;
+            let is_kept = kept < target;
             kept += (end.unwrap_or(bytes) - from).div_ceil(self.config.segment_bytes).max(1);
             is_kept
         };

@@ -36,6 +36,7 @@ impl Assembly {
 
     /// Adds the verified payload of a missing chunk.
     pub(super) fn put(&mut self, name: &SnapshotName, index: u32, payload: Bytes) {
+        assert!(!self.has(index), "each chunk is added once");
         self.ahead.insert(index, payload);
         while let Some(next) = self.ahead.remove(&self.joined) {
             // One allocation avoids copies. If it is refused, the buffer grows with the chunks.
@@ -48,6 +49,7 @@ impl Assembly {
 
     /// Takes the content. Returns `None` if it does not match the snapshot's length and hash.
     pub(super) fn finish(&mut self, name: &SnapshotName) -> Option<Bytes> {
+        assert!(self.joined >= name.chunks(), "a snapshot is checked only when it has all chunks");
         let body = Bytes::from(core::mem::take(&mut self.prefix));
         (u64_of(body.len()) == name.bytes && self.hasher.finish() == name.hash).then_some(body)
     }

@@ -90,6 +90,7 @@ impl IncomingSnapshot {
     }
 
     fn make_file(&mut self, id: DiskOpId, out: &mut DiskOut<'_>) {
+        assert!(matches!(self.step, Step::Naming), "a transfer's file is allocated once");
         out.push(DiskOp::Allocate { id, file: self.meta.file(), bytes: self.meta.name.file_bytes() });
         self.step = Step::Making(id);
     }
@@ -133,6 +134,7 @@ impl IncomingSnapshot {
 
     /// Ends the transfer because there is no space for its file.
     pub(in crate::engine) fn no_space(&mut self) {
+        assert!(matches!(self.step, Step::Making(_)), "only an allocation runs out of space");
         self.step = Step::Over;
     }
 
@@ -145,6 +147,7 @@ impl IncomingSnapshot {
             }
             _ => return false,
         }
+        // The transfer was abandoned while this operation was in flight, so its file could not be released then.
         if self.is_abandoned {
             self.step = Step::Over;
         }

@@ -43,6 +43,15 @@ struct Fetched {
     is_corrupt: bool,
 }
 
+/// A peer's request for one chunk of a snapshot.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::engine) struct ChunkRequest {
+    pub to: NodeId,
+    pub group: GroupId,
+    pub name: SnapshotName,
+    pub index: u32,
+}
+
 #[derive(Clone, Copy, Debug)]
 struct ChunkRead {
     id: DiskOpId,
@@ -99,6 +108,8 @@ impl SnapshotStore {
         id: DiskOpId,
         out: &mut DiskOut<'_>,
     ) {
+        assert!(self.saving.is_none(), "one snapshot is saved at a time");
+        assert!(!self.uses(meta.slot), "a new snapshot has a file of its own");
         self.saving = Some(SavingSnapshot::start(meta, body, id, out));
     }
 
@@ -111,11 +122,17 @@ impl SnapshotStore {
     }
 
     pub(in crate::engine) fn set_incoming(&mut self, incoming: IncomingSnapshot) {
+        assert!(self.incoming.is_none(), "one snapshot is received at a time");
+        assert!(!self.uses(incoming.meta().slot), "a new snapshot has a file of its own");
         self.incoming = Some(incoming);
     }
 
     /// Forgets the incoming transfer.
     pub(in crate::engine) fn drop_incoming(&mut self) {
+        assert!(
+            self.incoming.as_ref().is_some_and(IncomingSnapshot::is_over),
+            "a transfer ends before its file is released"
+        );
         self.incoming = None;
     }
 
@@ -147,12 +164,13 @@ impl SnapshotStore {
     /// Reads a chunk of a current or retained snapshot for a peer.
     pub(in crate::engine) fn read_for(
         &mut self,
-        (now, to): (Monotonic, NodeId),
+        now: Monotonic,
+        request: ChunkRequest,
         current: &[SnapshotMeta],
-        (group, name, index): (GroupId, SnapshotName, u32),
         id: DiskOpId,
         out: &mut DiskOut<'_>,
     ) {
+        let ChunkRequest { to, group, name, index } = request;
         if index >= name.chunks() || self.reads.len() >= READS_MAX {
             return;
         }
@@ -171,7 +189,8 @@ impl SnapshotStore {
 
     fn read(&mut self, read: ChunkRead, out: &mut DiskOut<'_>) {
         let ChunkRead { id, meta, index, .. } = read;
-        let (offset, bytes) = (meta.name.offset(index), meta.name.length(index));
+        let offset = meta.name.offset(index);
+        let bytes = meta.name.length(index);
         out.push(DiskOp::Read { id, file: meta.file(), offset, bytes });
         self.reads.push(read);
     }
@@ -236,6 +255,7 @@ impl SnapshotStore {
                 return Some(Some(EngineEvent::ChunkRead { to, chunk }));
             }
             _ if !again => self.read(ChunkRead { id: ids(), again: true, ..read }, out),
+            // The snapshot may have been replaced while its chunk was being read.
             _ if current.contains(&meta) => {
                 out.marks.hit(Mark::RottenFoundByFetch);
                 self.mark_corrupt(group);
