@@ -155,6 +155,7 @@ fn freeze(state: &mut dyn Tiered, table: u64, number: Op, piece: Piece, payload:
         }
     }
     let run = table_of(state, table).run_mut(number).expect("the caller has found the open run");
+    assert!(run.role == Role::Open, "only an open run takes hot rows");
     run.add_piece(piece);
     changed_ids.into_iter().for_each(|id| run.remove_row(id));
     if let Some((lane, head)) = head {

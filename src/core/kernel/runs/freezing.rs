@@ -72,6 +72,7 @@ impl Freezing {
     }
 
     pub(super) fn proposed(&mut self, op: Op) {
+        assert!(self.last_place.is_some(), "a run begins with a piece");
         self.run.get_or_insert(op);
     }
 
@@ -100,6 +101,7 @@ impl Freezing {
         let piece = self.next_index_piece(tuning).or_else(|| self.lane_pieces.pop_front())?;
         let change =
             Change::Freeze { after: self.end(), shape: piece.shape, seals: self.lane_pieces.is_empty() };
+        assert!(self.last_place < Some(piece.shape.place()), "the pieces of a run ascend");
         self.last_place = Some(piece.shape.place());
         Some((change, piece))
     }

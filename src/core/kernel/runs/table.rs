@@ -73,6 +73,7 @@ impl ColdTable {
         let heads: Vec<Option<Head>> = (0..LANES).map(|lane| self.first_input_head(lane).cloned()).collect();
         self.runs.retain(|run| run.role != Role::Input);
         let output = self.run_mut(number).expect("the caller has found the output");
+        assert!(output.role == Role::Output, "only an output replaces the inputs of a merge");
         output.role = Role::Sealed;
         output.heads.clone_from_slice(&heads);
     }

@@ -199,6 +199,7 @@ impl Builder {
     }
 
     pub(crate) fn proposed(&mut self, op: Op) {
+        assert!(self.in_flight.is_none(), "one change of a run is in flight at a time");
         self.in_flight = Some(op);
         if core::mem::take(&mut self.is_freeze_next) {
             self.freezing.iter_mut().for_each(|freezing| freezing.proposed(op));
@@ -281,14 +282,17 @@ impl Builder {
     }
 
     fn step_merge(&mut self, state: &dyn Tiered, source: &mut Source<'_>, tuning: &Tuning) -> Option<Bytes> {
-        let can_merge = self.can_merge();
-        let mut merging = self.merging.take_if(|_| can_merge)?;
+        if !self.can_merge() {
+            return None;
+        }
+        let mut merging = self.merging.take()?;
         let id = merging.table;
         let after = merging.end;
         let table = state.table(id).filter(|table| after.is_of(table, Role::Output))?;
         let payload = match merging.next_piece(table, source, tuning) {
             Ok(None) => return Some(Change::FinishMerge { after }.payload(id, None)),
             Ok(Some(piece)) => {
+                assert!(after.place < Some(piece.shape.place()), "the pieces of a run ascend");
                 self.ration.spend(piece.frames.len());
                 self.merged_pieces = self.merged_pieces.saturating_add(1);
                 merging.end.place = Some(piece.shape.place());
@@ -303,6 +307,7 @@ impl Builder {
     fn step_move(&mut self, state: &dyn Tiered, source: &mut Source<'_>) -> Option<Bytes> {
         let mut moving = self.moving.take_if(|moving| !moving.reads.is_waiting())?;
         let Moving { table, run, piece, .. } = moving;
+        // A merge may have replaced the piece, or the heads may have passed it, since the survey.
         state.table(table)?.run(run)?.pieces.get(&piece.shape.place()).filter(|listed| **listed == piece)?;
         let mut reader = Reader { source, reads: &mut moving.reads };
         let mut frames = Vec::new();
