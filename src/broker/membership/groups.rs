@@ -14,6 +14,8 @@ pub struct GroupChange {
     pub change: MembershipChange,
     /// The earliest epoch that can have all steps before this one.
     epoch: u32,
+    /// The node that takes a forced step. Any other step goes to the primary.
+    pub(super) survivor: Option<NodeId>,
 }
 
 /// The result of a request that was not reported as committed.
@@ -61,19 +63,23 @@ pub fn needs_force(group: &GroupReport, node: NodeId) -> bool {
     voters(group).count() == 2 && members::votes(group, node)
 }
 
-/// Returns the step that forces a lost voter out of a group, with the survivor that must be asked.
+/// Plans the steps that force a lost voter out of its groups. If any group has no survivor, no group is changed.
 pub fn plan_forced(
-    group: &GroupReport,
     lost: NodeId,
     answering: &[NodeId],
-) -> Result<Option<(NodeId, GroupChange)>, PlanError> {
-    if !members::votes(group, lost) {
-        return Ok(None);
+    groups: &[&GroupReport],
+) -> Result<Vec<GroupChange>, PlanError> {
+    let mut steps = Vec::new();
+    for report in groups.iter().filter(|report| members::votes(report, lost)) {
+        let survivor = voters(report).find(|voter| *voter != lost && answering.contains(voter));
+        steps.push(GroupChange {
+            group: GroupId::new(report.group),
+            change: MembershipChange::Outlive { node: lost },
+            epoch: report.epoch,
+            survivor: Some(survivor.ok_or(PlanError::NoSurvivor(report.group))?),
+        });
     }
-    let survivor = voters(group).find(|voter| *voter != lost && answering.contains(voter));
-    let change = MembershipChange::Outlive { node: lost };
-    let step = GroupChange { group: GroupId::new(group.group), change, epoch: group.epoch };
-    Ok(Some((survivor.ok_or(PlanError::NoSurvivor(group.group))?, step)))
+    Ok(steps)
 }
 
 /// Plans the rest of a replacement, once `lost` has been forced out of the groups in which it voted.
@@ -129,7 +135,7 @@ fn steps(
     for report in groups {
         let group = GroupId::new(report.group);
         let changes = changes(report).into_iter().zip(report.epoch..);
-        steps.extend(changes.map(|(change, epoch)| GroupChange { group, change, epoch }));
+        steps.extend(changes.map(|(change, epoch)| GroupChange { group, change, epoch, survivor: None }));
     }
     steps
 }

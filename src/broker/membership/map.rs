@@ -31,7 +31,11 @@ pub fn plan_map(change: &NodeChange, zone: Option<String>, map: &Map) -> Result<
                 // The address is not free before the old node leaves, which it may not do without a successor.
                 return Ok(vec![Change::Enrol { node: by, address, zone, replaces: Some(node) }]);
             }
-            Ok(vec![Change::Add { node: by, address, zone }, Change::Decommission(node)])
+            let mut changes = vec![Change::Add { node: by, address, zone }];
+            if map.nodes.contains_key(&node) {
+                changes.push(Change::Decommission(node));
+            }
+            Ok(changes)
         }
     }
 }

@@ -1,8 +1,9 @@
-//! Unstable: the rules for adding, replacing and removing a node.
+//! The rules for adding, replacing and removing a node.
 //!
 //! They have two drivers: the broker's job, and the command line, which needs no broker and for a lost
 //! node no quorum. A plan leaves out the steps that are done, so an interrupted change can be repeated.
 
+mod attempt;
 mod enrolment;
 mod groups;
 mod map;
@@ -14,6 +15,7 @@ use chronon_core::placement::PlacementError;
 use chronon_core::types::{GroupId, NodeId};
 
 use crate::api::Refused;
+pub use attempt::{Attempt, Nodes};
 pub(crate) use enrolment::JOIN_IDENTITY;
 pub use enrolment::{Applicant, founding_access, founding_placement, join_token_command};
 pub use groups::{GroupChange, Progress, Setback, needs_force, plan, plan_after_loss, plan_forced};

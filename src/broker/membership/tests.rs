@@ -1,11 +1,15 @@
 //! The plans for small clusters.
 
+use std::assert_matches;
+use std::convert::Infallible;
+
+use chronon_core::node::AdminRequest;
 use chronon_core::placement::{Change, Map, NodeEntry, PlacementError};
-use chronon_core::types::{MembershipChange, NodeId};
+use chronon_core::types::{GroupId, MembershipChange, NodeId};
 use chronon_status::{GroupReport, MemberReport};
 
 use super::{
-    Applicant, GroupChange, PlanError, Progress, Setback, needs_force, plan, plan_after_loss, plan_forced,
+    Applicant, Attempt, GroupChange, Nodes, PlanError, needs_force, plan, plan_after_loss, plan_forced,
     plan_map,
 };
 use crate::api::{NodeChange, Refused};
@@ -27,6 +31,37 @@ fn group(group: u32, voters: &[NodeId], learners: &[NodeId]) -> GroupReport {
         members: voters.iter().chain(learners).map(member).collect(),
         ..GroupReport::default()
     }
+}
+
+fn led(report: GroupReport) -> GroupReport {
+    GroupReport { primary: Some(STAYING.get()), role: "primary".to_owned(), ..report }
+}
+
+/// Nodes that decline a request, with their reports before and after it.
+struct Declining {
+    before: GroupReport,
+    after: GroupReport,
+}
+
+impl Nodes for Declining {
+    type Error = Infallible;
+
+    fn latest_report(&mut self, _: GroupId) -> Result<Option<GroupReport>, Infallible> {
+        Ok(Some(self.before.clone()))
+    }
+
+    fn report_of(&mut self, _: NodeId, _: GroupId) -> Result<Option<GroupReport>, Infallible> {
+        Ok(Some(self.after.clone()))
+    }
+
+    fn order(&mut self, node: NodeId, _: AdminRequest) -> Result<Attempt, Infallible> {
+        assert_eq!(node, STAYING);
+        Ok(declined())
+    }
+}
+
+fn declined() -> Attempt {
+    Attempt::Declined("no".to_owned())
 }
 
 fn replacement() -> NodeChange {
@@ -70,10 +105,13 @@ fn an_absent_node_is_already_gone_only_if_nothing_is_left_to_do() {
 fn a_lost_voter_is_forced_out_by_a_voter_that_answers() {
     let pair = group(0, &[STAYING, OLD], &[NEW]);
     assert!(needs_force(&pair, OLD) && !needs_force(&pair, NEW));
-    let (survivor, step) = plan_forced(&pair, OLD, &[NEW, STAYING]).unwrap().unwrap();
-    assert_eq!((survivor, step.change), (STAYING, MembershipChange::Outlive { node: OLD }));
-    assert_eq!(plan_forced(&pair, OLD, &[NEW]).unwrap_err(), PlanError::NoSurvivor(0));
-    assert!(plan_forced(&pair, NEW, &[STAYING]).unwrap().is_none());
+    assert_eq!(plan_forced(OLD, &[NEW], &[&pair]).unwrap_err(), PlanError::NoSurvivor(0));
+    assert!(plan_forced(NEW, &[STAYING], &[&pair]).unwrap().is_empty());
+
+    let step = plan_forced(OLD, &[NEW, STAYING], &[&pair]).unwrap().remove(0);
+    assert_eq!(step.change, MembershipChange::Outlive { node: OLD });
+    // The group has no primary.
+    assert_eq!(step.attempt(&mut Declining { before: pair.clone(), after: pair }), Ok(declined()));
 }
 
 #[test]
@@ -86,21 +124,30 @@ fn a_lost_node_does_not_stay_as_a_learner_beside_its_replacement() {
 }
 
 #[test]
-fn a_step_fails_only_if_it_has_not_taken_effect() {
-    let before = group(0, &[STAYING, OLD], &[]);
-    let step = plan(&NodeChange::Leave { node: OLD }, &[&before]).unwrap().remove(0);
-    assert_eq!(step.progress(Setback::Declined, Some(&group(0, &[STAYING], &[])), true), Progress::Done);
-    assert_eq!(step.progress(Setback::Declined, Some(&before), false), Progress::Declined);
-    assert_eq!(step.progress(Setback::Pending, None, false), Progress::Retry);
-    assert_eq!(step.progress(Setback::Pending, Some(&before), true), Progress::TimedOut);
+fn a_step_fails_only_if_the_primary_declines_it_and_it_has_not_taken_effect() {
+    let backup = group(0, &[STAYING, OLD], &[]);
+    let primary = led(backup.clone());
+    let removed = group(0, &[STAYING], &[]);
+    let step = plan(&NodeChange::Leave { node: OLD }, &[&backup]).unwrap().remove(0);
+    let attempt = |before: &GroupReport, after: &GroupReport| {
+        step.attempt(&mut Declining { before: before.clone(), after: after.clone() }).unwrap()
+    };
+    assert_eq!(attempt(&primary, &primary), declined());
+    assert_eq!(attempt(&removed, &primary), Attempt::Done(None));
+    assert_eq!(attempt(&primary, &removed), Attempt::Done(None));
+    assert_matches!(attempt(&primary, &backup), Attempt::Pending(_));
+    assert_matches!(attempt(&backup, &primary), Attempt::Pending(_));
 }
 
 #[test]
 fn a_report_from_before_the_plan_does_not_finish_a_step() {
-    let before_joining = group(0, &[STAYING], &[]);
-    let joined = GroupReport { epoch: 2, ..group(0, &[STAYING, NEW], &[]) };
+    let before_joining = led(group(0, &[STAYING], &[]));
+    let joined = GroupReport { epoch: 2, ..led(group(0, &[STAYING, NEW], &[])) };
     let step = plan(&NodeChange::Leave { node: NEW }, &[&joined]).unwrap().remove(0);
-    assert_eq!(step.progress(Setback::Pending, Some(&before_joining), false), Progress::Retry);
+    for before in [before_joining.clone(), joined] {
+        let mut nodes = Declining { before, after: before_joining.clone() };
+        assert_matches!(step.attempt(&mut nodes), Ok(Attempt::Pending(_)));
+    }
 }
 
 #[test]

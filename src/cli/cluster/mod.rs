@@ -4,34 +4,31 @@
 //! needs no running broker. With placement, it changes the placement map instead.
 
 mod clock;
+mod driver;
 mod invitation;
 mod placement;
 mod plan;
 mod rebuild;
 mod repairs;
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use crate::status::map::Catalog;
 use chronon_broker::api::NodeChange;
-use chronon_broker::membership::{self, GroupChange, PlanError, Progress, Setback};
+use chronon_broker::membership::{self, PlanError};
 use chronon_core::node::{AdminOp, AdminRequest, Freshness};
 use chronon_core::placement::{Change, Map, PlacementError};
 use chronon_core::types::{GroupId, NodeId};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
+use self::driver::Driver;
 use self::invitation::JoinTokenArgs;
 use self::placement::{DecommissionArgs, DrainArgs, PlacementArgs, ReaddressArgs, WaitArgs};
 use self::plan::PlanArgs;
 use super::events::{self, BackupArgs, RestoreArgs};
-use crate::args::parse_node_id;
-use crate::args::{NodesArgs, parse_group};
-use crate::output::Answer;
-use crate::output::note;
-use crate::output::{Format, counted};
+use crate::args::{NodesArgs, parse_group, parse_node_id};
+use crate::output::{Answer, Format, note};
+use crate::status::map::Catalog;
 use crate::status::survey::Survey;
 use crate::status::{self, view};
 use chronon_client::ClientError;
@@ -190,6 +187,12 @@ struct CatchUpArgs {
     seconds: u64,
 }
 
+impl CatchUpArgs {
+    fn timeout(self) -> Duration {
+        Duration::from_secs(self.seconds)
+    }
+}
+
 #[derive(Args, Debug)]
 pub(super) struct TransferArgs {
     /// The number of the consensus group.
@@ -249,69 +252,28 @@ fn add(args: &AddArgs) -> anyhow::Result<Answer> {
         }
         return placement::add(&changes, node, None, &args.wait);
     }
-    let done = change_groups(&args.wait, &|groups| membership::plan(&change, groups))?;
-    let how = if args.learner { "is a learner in" } else { "is a voter in" };
-    Ok(answer(&format!("node {node} {how} every group"), &done))
+    let mut driver = Driver::connect(&args.wait.nodes, args.wait.catch_up.timeout())?;
+    driver.carry_out(|groups| membership::plan(&change, groups))?;
+    let role = if args.learner { "learner" } else { "voter" };
+    Ok(driver.answer(&format!("node {node} is a {role} in every group")))
 }
 
 fn remove(args: &RemoveArgs) -> anyhow::Result<Answer> {
     let node = args.node;
-    if placement_map(&args.wait, false)?.is_some() {
-        if args.lost {
-            force_removal(&args.wait.nodes, args.wait.catch_up, node)?;
-        }
+    let is_placed = placement_map(&args.wait, false)?.is_some();
+    let mut driver = Driver::connect(&args.wait.nodes, args.wait.catch_up.timeout())?;
+    if args.lost {
+        driver.force_out(node)?;
+    }
+    if is_placed {
         return placement::remove(node, &args.wait);
     }
     if args.lost {
-        let done = force_removal(&args.wait.nodes, args.wait.catch_up, node)?;
-        return Ok(answer(&format!("node {node} is no longer a voter in any group"), &done));
+        return Ok(driver.answer(&format!("node {node} is no longer a voter in any group")));
     }
-    hint_at_lost(&args.wait.nodes, node)?;
-    let done = change_groups(&args.wait, &|groups| membership::plan(&NodeChange::Leave { node }, groups))?;
-    Ok(answer(&format!("node {node} is no longer a member of any group"), &done))
-}
-
-/// Returns the id and address of each given node that answers.
-fn answering(nodes: &NodesArgs) -> BTreeMap<NodeId, SocketAddr> {
-    let answers = |address: &SocketAddr| {
-        let report = nodes.connector().status(*address, nodes.timeout()).ok()?;
-        Some((NodeId::new(report.node), *address))
-    };
-    nodes.nodes.iter().filter_map(answers).collect()
-}
-
-/// Suggests `--lost` if the node is down and one of two voters: a normal removal needs both.
-fn hint_at_lost(nodes: &NodesArgs, node: NodeId) -> anyhow::Result<()> {
-    if answering(nodes).contains_key(&node) {
-        return Ok(());
-    }
-    if let Some((_, group)) =
-        groups(nodes)?.into_iter().find(|(_, group)| membership::needs_force(group, node))
-    {
-        eprintln!(
-            "node {node} does not answer, and is one of two voters of group {}: it cannot be removed until it is back. If it is \
-             permanently lost, use --lost",
-            group.group
-        );
-    }
-    Ok(())
-}
-
-/// Forces a reconfiguration of each group, so that its only other voter continues without `lost`.
-fn force_removal(nodes: &NodesArgs, catch_up: CatchUpArgs, lost: NodeId) -> anyhow::Result<Vec<Changed>> {
-    let answering = answering(nodes);
-    if let Some(address) = answering.get(&lost) {
-        anyhow::bail!("node {lost} answers at {address}, so it is not lost; remove it without --lost");
-    }
-    let candidates = Vec::from_iter(answering.keys().copied());
-    let mut done = Vec::new();
-    for (_, group) in groups(nodes)? {
-        if let Some((survivor, step)) = membership::plan_forced(&group, lost, &candidates)? {
-            let nodes = NodesArgs { nodes: vec![answering[&survivor]], ..nodes.clone() };
-            done.push(complete(&nodes, catch_up, step)?);
-        }
-    }
-    Ok(done)
+    driver.hint_at_lost(node);
+    driver.carry_out(|groups| membership::plan(&NodeChange::Leave { node }, groups))?;
+    Ok(driver.answer(&format!("node {node} is no longer a member of any group")))
 }
 
 fn replace(args: &ReplaceArgs) -> anyhow::Result<Answer> {
@@ -321,30 +283,29 @@ fn replace(args: &ReplaceArgs) -> anyhow::Result<Answer> {
     let map = placement_map(&args.wait, false)?;
     // A forced removal cannot be undone, so an invalid request must fail first.
     anyhow::ensure!(node != by, PlanError::ReplacesItself);
-    let planned = map.as_ref().map(|map| membership::plan_map(&change, None, map)).transpose()?;
-    let mut done = if args.lost {
-        force_removal(&args.wait.nodes, args.wait.catch_up, node)?
+    let map_changes = map.map(|map| membership::plan_map(&change, None, &map)).transpose()?;
+
+    let mut driver = Driver::connect(&args.wait.nodes, args.wait.catch_up.timeout())?;
+    if args.lost {
+        driver.force_out(node)?;
     } else {
-        hint_at_lost(&args.wait.nodes, node)?;
-        Vec::new()
-    };
-    if let Some((map, mut changes)) = map.zip(planned) {
-        // A node that an earlier run has removed is no error here.
-        changes.retain(|change| *change != Change::Decommission(node) || map.nodes.contains_key(&node));
+        driver.hint_at_lost(node);
+    }
+    if let Some(changes) = map_changes {
         return placement::add(&changes, by, Some(node), &args.wait);
     }
-    done.extend(if args.lost {
-        change_groups(&args.wait, &|groups| Ok(membership::plan_after_loss(node, by, &address, groups)))?
+    if args.lost {
+        driver.carry_out(|groups| Ok(membership::plan_after_loss(node, by, &address, groups)))?;
     } else {
-        change_groups(&args.wait, &|groups| membership::plan(&change, groups))?
-    });
-    Ok(answer(&format!("node {by} has replaced node {node}"), &done))
+        driver.carry_out(|groups| membership::plan(&change, groups))?;
+    }
+    Ok(driver.answer(&format!("node {by} has replaced node {node}")))
 }
 
 /// Repeats the request until the node is the primary. A lagging node has to catch up first.
 fn transfer(args: &TransferArgs) -> anyhow::Result<Answer> {
     let TransferArgs { group, node, catch_up, nodes } = args;
-    let (start, timeout) = (Instant::now(), Duration::from_secs(catch_up.seconds));
+    let deadline = Instant::now() + catch_up.timeout();
     let mut is_asked = false;
     loop {
         let groups = groups(nodes)?;
@@ -359,13 +320,11 @@ fn transfer(args: &TransferArgs) -> anyhow::Result<Answer> {
             });
         }
         is_asked = true;
-        match nodes
-            .connector()
-            .order(&nodes.client(), AdminRequest { group: *group, deed: AdminOp::Lead(*node) })
-        {
+        let request = AdminRequest { group: *group, deed: AdminOp::Lead(*node) };
+        match nodes.connector().order(&nodes.client(), request) {
             // The node declines if it is the primary already. The next iteration reports that.
             Err(ClientError::Declined { .. }) if leads(nodes, *group, *node) => {}
-            Err(ClientError::TimedOut { last, .. }) if start.elapsed() < timeout => {
+            Err(ClientError::TimedOut { last, .. }) if Instant::now() < deadline => {
                 note(format_args!("group {group}: {last}"));
             }
             Err(error) => return Err(error.into()),
@@ -379,69 +338,6 @@ fn transfer(args: &TransferArgs) -> anyhow::Result<Answer> {
 fn leads(nodes: &NodesArgs, group: GroupId, node: NodeId) -> bool {
     let Ok(groups) = groups(nodes) else { return false };
     groups.iter().any(|(primary, known)| known.group == group.get() && *primary == Some(node.get()))
-}
-
-fn answer(what: &str, done: &[Changed]) -> Answer {
-    let text = match done {
-        [] => format!("{what}; no change was needed"),
-        done => format!("{what}; {} committed", counted(done.len(), "membership change")),
-    };
-    let changed = |Changed { step, op }: &Changed| json!({ "group": step.group.get(), "change": step.change.to_string(), "op": op });
-    Answer { text, json: json!({ "changes": done.iter().map(changed).collect::<Vec<_>>() }) }
-}
-
-/// A committed membership change.
-#[derive(Debug)]
-struct Changed {
-    step: GroupChange,
-    op: u64,
-}
-
-type Planner<'a> = &'a dyn Fn(&[&GroupReport]) -> Result<Vec<GroupChange>, PlanError>;
-
-/// Makes a plan from the current members, and completes its steps in order.
-fn change_groups(wait: &WaitArgs, planner: Planner<'_>) -> anyhow::Result<Vec<Changed>> {
-    let groups = groups(&wait.nodes)?;
-    match planner(&Vec::from_iter(groups.iter().map(|(_, group)| group))) {
-        Err(PlanError::AlreadyGone(_)) => Ok(Vec::new()),
-        steps => steps?.into_iter().map(|step| complete(&wait.nodes, wait.catch_up, step)).collect(),
-    }
-}
-
-/// Repeats the request until the change commits. A learner has to catch up first.
-fn complete(nodes: &NodesArgs, catch_up: CatchUpArgs, step: GroupChange) -> anyhow::Result<Changed> {
-    let deadline = Instant::now() + Duration::from_secs(catch_up.seconds);
-    loop {
-        let error = match nodes.connector().order(&nodes.client(), step.request()) {
-            Ok(op) => return Ok(Changed { step, op: op.get() }),
-            Err(error) => error,
-        };
-        let (setback, reason) = match &error {
-            ClientError::Declined { what } => (Setback::Declined, what),
-            ClientError::TimedOut { last, .. } => (Setback::Pending, last),
-            _ => return Err(error.into()),
-        };
-        let survey = Survey::of_connected(nodes);
-        let mut reports = survey.groups().into_iter().map(|(_, report)| report);
-        let report = reports.find(|report| report.group == step.group.get());
-        let progress = step.progress(setback, report, Instant::now() >= deadline);
-        if progress == Progress::Done {
-            return Ok(Changed { step, op: 0 });
-        }
-        // A learner whose link is refused can never catch up.
-        if let Some(node) = step.awaited_learner()
-            && let Some((peer, refusal)) = survey.refusal_of(node.get())
-        {
-            anyhow::bail!(
-                "node {node} is incompatible with node {peer}: {refusal}. Then repeat this command, or undo it with \
-                 `chronon cluster remove {node}`"
-            );
-        }
-        if progress != Progress::Retry {
-            return Err(error.into());
-        }
-        note(format_args!("group {}, {}: {reason}", step.group, step.change));
-    }
 }
 
 /// Returns each group's primary, if it answers, and the newest report of the group. Queries the

@@ -101,7 +101,8 @@ pub(super) fn configure(args: &PlacementArgs) -> anyhow::Result<Answer> {
     {
         bail!("--zone gives node {node} two zones");
     }
-    let (replace_after, zones) = (replace_after.map(Nanos::from_secs), zones.clone());
+    let replace_after = replace_after.map(Nanos::from_secs);
+    let zones = zones.clone();
     let change = Change::Configure { replicas, replicas_per_node, replace_after, move_rate, zones };
     wait.carry_out(&[change], |report| {
         (report.settled && !(replicas.is_some() && plan::is_short(report))).then(|| plan::summary(report))
@@ -190,7 +191,8 @@ impl WaitArgs {
         // The given node may be the one that leaves.
         let nodes =
             NodesArgs { nodes: survey.own().map(|(address, _)| address).collect(), ..self.nodes.clone() };
-        let (mut shown, mut since) = (String::new(), Instant::now());
+        let mut shown = String::new();
+        let mut since = Instant::now();
         loop {
             thread::sleep(POLL);
             let survey = Survey::of_connected(&nodes);
@@ -208,8 +210,9 @@ impl WaitArgs {
             };
             if progress != shown {
                 note(format_args!("{progress}"));
-                (shown, since) = (progress, Instant::now());
-            } else if since.elapsed().as_secs() >= self.catch_up.seconds {
+                shown = progress;
+                since = Instant::now();
+            } else if since.elapsed() >= self.catch_up.timeout() {
                 bail!("no progress within --catch-up-timeout: {progress}\n{RECORDED}");
             }
         }
