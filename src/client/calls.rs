@@ -229,7 +229,8 @@ impl Connector {
         let answer =
             self.ask_for_state(address, timeout, &request.to_query(0)).map_err(|error| error.at(address))?;
         let answer = answer.ok_or_else(|| LinkError::Silent(timeout).at(address))?.to_repair();
-        let answer = answer.unwrap_or_else(|| Err("it runs an earlier release; upgrade it".to_owned()));
+        let what = "a repair request got the answer of a query".to_owned();
+        let answer = answer.ok_or(ClientError::Protocol { what })?;
         answer.map_err(|what| ClientError::Declined { what })
     }
 

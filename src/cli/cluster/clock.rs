@@ -50,8 +50,8 @@ pub(super) fn run(ClockArgs { accept, nodes }: &ClockArgs) -> anyhow::Result<Ans
         }
         anyhow::ensure!(
             Instant::now() < deadline,
-            "the cluster does not follow all clocks; they must agree, each group needs a primary, and every member \
-             must run this release; see `chronon cluster clock` and `chronon health`"
+            "the cluster does not follow all clocks; they must agree, and each group needs a primary; \
+             see `chronon cluster clock` and `chronon health`"
         );
     }
 }

@@ -4,9 +4,8 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use chronon_broker::membership;
-use chronon_core::model::Feature;
 use chronon_core::node::Freshness;
 use chronon_core::placement::{Change, Map, PlacementError};
 use chronon_core::types::{Nanos, NodeId};
@@ -223,9 +222,6 @@ fn record(survey: &Survey, catalog: &Catalog, change: &Change) -> anyhow::Result
     let reports = Vec::from_iter(survey.reports());
     if catalog.read(Freshness::Linearizable)?.map.settings.is_none() {
         membership::check_activation(change, &reports)?;
-        catalog
-            .activate(Feature::Placement)
-            .context("placement needs every node to be up and to run this release")?;
     }
     catalog.change(change, &reports)
 }

@@ -6,12 +6,9 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use chronon_broker::membership::{GroupRebuild, PlanError, plan_rebuild};
 use chronon_core::catalog::{ChangeAnswer, TopicChange};
-use chronon_core::kernel::Schema;
-use chronon_core::model::Feature;
 use chronon_core::node::{Freshness, RepairRequest};
 use chronon_core::placement::Map;
 use chronon_core::types::{GroupId, NodeId};
-use chronon_wire::status::GroupReport;
 use clap::Args;
 use serde_json::json;
 
@@ -59,7 +56,7 @@ pub(super) fn run(args: &RebuildArgs) -> anyhow::Result<Answer> {
     complete(&repairs, lost, &Map::default())?;
     let map = known_map(&survey, nodes);
     let gone = complete(&repairs, lost, &map)?;
-    warnings.extend(end_rebuild(&Survey::of_connected(nodes), nodes, &gone)?);
+    end_rebuild(&Survey::of_connected(nodes), nodes, &gone)?;
     for node in map.nodes.keys().filter(|node| !lost.contains(node) && !survey.is_up(node.get())) {
         warnings
             .push(format!("node {node} did not answer; if it is running, restart it before it reconnects"));
@@ -73,24 +70,19 @@ fn warn_of_silence(survey: &Survey) -> Vec<String> {
     silent.map(|(address, _)| format!("{address} did not answer; {SILENT}")).collect()
 }
 
-/// Has the catalog raise the fencing tokens. Returns a warning if its schema cannot.
-fn end_rebuild(survey: &Survey, nodes: &NodesArgs, gone: &[GroupId]) -> anyhow::Result<Option<String>> {
+/// Has the catalog raise the fencing tokens.
+fn end_rebuild(survey: &Survey, nodes: &NodesArgs, gone: &[GroupId]) -> anyhow::Result<()> {
     let catalog = kinds::of(survey).into_iter().find(|(_, kind)| *kind == "catalog");
     let Some(group) = catalog.map(|(group, _)| GroupId::new(group)).filter(|group| !gone.contains(group))
     else {
-        return Ok(None);
+        return Ok(());
     };
-    let has_schema =
-        |report: &GroupReport| report.group == group.get() && Schema(report.schema).has(Feature::Rebuilds);
-    if !survey.groups().iter().any(|(_, report)| has_schema(report)) {
-        return Ok(Some(OLD_SCHEMA.to_owned()));
-    }
     let _: ChangeAnswer =
         Catalog::at(survey, nodes, group).execute(TopicChange::end_rebuild().body()).context(
             "the groups are rebuilt, but the fencing tokens are not raised yet; run this command again",
         )?;
     std::thread::sleep(RESET_TIME);
-    Ok(None)
+    Ok(())
 }
 
 /// Returns the placement map, or an empty one if no survivor shows any.
@@ -173,8 +165,6 @@ const UNNEEDED: &str =
     "every group has a majority without these nodes; remove them with `chronon cluster remove`";
 const LOSS: &str = "whatever a group committed after the end of that log is lost: accepted events may be missing, \
     settled ones may come again, and changes of topics, schedules and rights may be undone";
-const OLD_SCHEMA: &str = "the cluster lacks schema 3, so sequence numbers and fencing tokens may be given out again, and \
-    forwards and Kafka consumers may then pass over new events; back it up, and restore it into a new cluster";
 const SILENT: &str = "unless its node is lost, start it and run this command again, because the groups that only it \
     holds are left out";
 const UNCHANGED: &str =

@@ -48,7 +48,7 @@ enum DevVerb {
 pub(crate) fn dev(args: &DevArgs) -> anyhow::Result<Answer> {
     block_on(async {
         let events = connect(&args.server).await?;
-        let before = events.clock().await?.context("the node's release has no clock calls; upgrade it")?;
+        let before = events.clock().await?.unwrap_or_default();
         let DevVerb::Advance { span, patience } = args.verb else { return Ok(answer(&before)) };
         let now = SystemTime::UNIX_EPOCH + Duration::from_millis(before.now_ts.unsigned_abs());
         let by = span.length_from(now, &TimeZone::UTC)?;

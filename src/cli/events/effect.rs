@@ -198,7 +198,8 @@ pub(crate) fn list_unfinished(
         format!("{place} {id} {state} attempts {attempts}, {}: {why}{word}", time(until_ts))
     };
     let row = |listed: &ext::ListedEvent| {
-        let ((place, id), fate) = (place(listed), listed.delivery.clone().unwrap_or_default());
+        let (place, id) = place(listed);
+        let fate = listed.delivery.clone().unwrap_or_default();
         let ext::DeliveryFate { state, attempts, until_ts, why, .. } = fate;
         json!({ "letter": place, "id": id, "state": state, "attempts": attempts, "ts": until_ts, "why": why, "reason": why })
     };
@@ -207,13 +208,8 @@ pub(crate) fn list_unfinished(
 }
 
 fn settled(delivery: &str, how: &str, answer: ext::SettleResponse) -> anyhow::Result<Answer> {
-    let ext::SettleResponse { success, error, cancelled, report_dropped } = answer;
+    let ext::SettleResponse { success, error, cancelled, .. } = answer;
     anyhow::ensure!(!cancelled, "delivery {}: its event was cancelled; stop the work", escape_line(delivery));
-    if report_dropped {
-        warn(format_args!(
-            "the result or stack trace was dropped, because the cluster has not activated schema 3"
-        ));
-    }
     anyhow::ensure!(success, "delivery {}: {}", escape_line(delivery), escape_line(&error));
     Ok(Answer::line(format!("{delivery} {how}"), json!({ "delivery": delivery, "success": true })))
 }

@@ -124,10 +124,7 @@ fn show(name: &NameArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
         let events = connect(server).await?;
         let unknown =
             format!("no event {} is known in topic {}", escape_line(&name.id), escape_line(&name.topic));
-        let description = events
-            .describe(&name.topic, name.event())
-            .await?
-            .context("the node is older than version 0.3.0; upgrade it")?;
+        let description = events.describe(&name.topic, name.event()).await?.unwrap_or_default();
         match (description.events.is_empty(), description.other_partition_keys.as_slice()) {
             (false, _) => Ok(fate::of_id(&description, outcome(&events, name, &description).await?.as_ref())),
             (true, []) if name.partition_key.is_some() => anyhow::bail!(unknown),

@@ -399,10 +399,6 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
         insecure: &insecure,
     };
     let protection = Protection::start(&ports, &groups)?;
-    // A release without Raft has no TLS either, so it can only be a peer over plain TCP.
-    if protection.mode() != TlsMode::Require {
-        raft::check_first_start(&directory, &protocols, &config.peers)?;
-    }
     check_kinds(served.groups, &groups)
         .with_context(|| format!("data directory {}", config.data_dir.display()))?;
     if for_chronosdb {

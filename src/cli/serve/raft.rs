@@ -1,17 +1,11 @@
 //! Applies the `raft_` settings of `serve`, and starts the `RaftService`.
 
-use std::collections::BTreeMap;
-
 use anyhow::Context as _;
-use chronon_core::engine::FileId;
 use chronon_core::node::NodeConfig;
-use chronon_core::types::{NodeId, Protocols};
+use chronon_core::types::Protocols;
 use chronon_frontend::raft::{RaftTransport, TransportConfig};
 use chronon_server::config::{RaftSettings, Settings};
-use chronon_server::disk::DataDirectory;
 use chronon_server::metrics::Metrics;
-use chronon_server::net::peer_resolver::Place;
-use chronon_server::net::preflight;
 use chronon_server::net::raft_carrier::{RaftInbox, RaftPort};
 use chronon_server::net::tls::NodeTls;
 
@@ -29,19 +23,6 @@ pub(super) fn check_groups(settings: &Settings, protocols: &Protocols) -> anyhow
     }
 }
 
-/// Fails if a node would found a Raft group while a peer runs a release without Raft.
-pub(super) fn check_first_start(
-    directory: &DataDirectory,
-    protocols: &Protocols,
-    peers: &BTreeMap<NodeId, Place>,
-) -> anyhow::Result<()> {
-    // The first start creates this file, and freeing a segment leaves its file in place.
-    let is_first = !directory.path_of(FileId::Segment(0)).exists();
-    let Some(group) = protocols.raft_groups().next().filter(|_| is_first) else { return Ok(()) };
-    let identity = directory.identity()?;
-    preflight::check_peers(identity.cluster, identity.node, group, peers).context("cannot found a Raft group")
-}
-
 /// Starts the `RaftService`, if the settings ask for it.
 pub(super) fn start(
     settings: &RaftSettings,
@@ -53,7 +34,9 @@ pub(super) fn start(
     let Some(listen) = settings.listen else { return Ok(None) };
     let mut config = TransportConfig::new(node.cluster, node.node, protocols.raft_groups());
     let over = if node_tls.is_some() { "TLS, for nodes" } else { transport_security(settings.tls.as_ref()) };
-    (config.tls, config.node_tls, config.metrics) = (settings.tls.clone(), node_tls, metrics.clone());
+    config.tls.clone_from(&settings.tls);
+    config.node_tls = node_tls;
+    config.metrics = metrics.clone();
     let inbox = RaftInbox::default();
     let queue = inbox.clone();
     let transport = RaftTransport::spawn(bind("raft_listen", listen)?, config, move |from, message| {

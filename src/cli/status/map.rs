@@ -4,12 +4,9 @@ use std::collections::BTreeMap;
 
 use anyhow::Context;
 use chronon_broker::membership::map_command;
-use chronon_client::ClientError;
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
-use chronon_core::kernel::Schema;
-use chronon_core::model::Feature;
-use chronon_core::node::{AdminOp, AdminRequest, Freshness, Role};
+use chronon_core::node::{Freshness, Role};
 use chronon_core::placement::{Change, MapQuery, MapView, PlacementError};
 use chronon_core::types::{Blob, GroupId};
 use chronon_wire::status::StatusReport;
@@ -44,7 +41,7 @@ impl Catalog {
         }
     }
 
-    /// Reads the map. A node of an earlier release has an empty one.
+    /// Reads the map, which is empty while placement is off.
     pub(crate) fn read(&self, freshness: Freshness) -> anyhow::Result<MapView> {
         let query = BuiltinQuery::placement(MapQuery::Full);
         let read = self.holders.connector().query(&self.holders.client(), self.group, &query, freshness);
@@ -54,36 +51,13 @@ impl Catalog {
 
     /// Executes an encoded command, and decodes its answer.
     pub(crate) fn execute<T: codec::wire::Decode<()>>(&self, body: Vec<u8>) -> anyhow::Result<T> {
-        match self.holders.session().ask(self.group, Blob::from(body)) {
-            Err(ClientError::Refused(_)) => {
-                anyhow::bail!(
-                    "the catalog takes this change once every node runs this release; see `chronon status`"
-                )
-            }
-            answer => Ok(codec::decode(answer?.1.as_slice())?),
-        }
+        let (_, answer) = self.holders.session().ask(self.group, Blob::from(body))?;
+        Ok(codec::decode(answer.as_slice())?)
     }
 
     /// Records a change. A refusal is a [`PlacementError`]. Only the change that turns placement on needs `reports`.
     pub(crate) fn change(&self, change: &Change, reports: &[&StatusReport]) -> anyhow::Result<()> {
         Ok(self.execute::<Result<(), PlacementError>>(map_command(change, reports).body())??)
-    }
-
-    /// Activates the schema with `feature`. The catalog's primary refuses that while any member is older.
-    pub(crate) fn activate(&self, feature: Feature) -> Result<(), ClientError> {
-        let Self { group, holders } = self;
-        let is_active = || {
-            let survey = Survey::of_connected(holders);
-            survey
-                .groups()
-                .iter()
-                .any(|(_, report)| report.group == group.get() && Schema(report.schema).has(feature))
-        };
-        let request = AdminRequest { group: *group, deed: AdminOp::Activate(Schema::introducing(feature)) };
-        match holders.connector().order(&holders.client(), request) {
-            Err(ClientError::Declined { .. }) if is_active() => Ok(()),
-            done => done.map(drop),
-        }
     }
 }
 

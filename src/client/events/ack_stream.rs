@@ -68,12 +68,5 @@ pub(super) async fn outcome(
     if answer.cancelled {
         cancellation.announce();
     }
-    if answer.report_dropped {
-        let delivery = answer.delivery_id;
-        tracing::warn!(
-            delivery,
-            "the cluster has dropped a result or a stack trace, because it lacks schema 3"
-        );
-    }
     if answer.success { Ok(()) } else { Err(EventsError::Refused { why: answer.error }) }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tonic::{Code, Response};
+use tonic::Response;
 
 use super::{Events, EventsError};
 use chronon_wire::proto::ext;
@@ -10,19 +10,13 @@ use chronon_wire::proto::ext::AdvanceClockRequest;
 use chronon_wire::proto::ext::clock_service_client::ClockServiceClient;
 
 impl Events {
-    /// Returns the time from which a delay counts, or `None` if the node runs a release without this
-    /// call.
+    /// Returns the time from which a delay counts. The result is always `Some`.
     ///
     /// # Errors
     /// [`EventsError`].
     pub async fn clock(&self) -> Result<Option<ext::ClusterTime>, EventsError> {
-        let ask = |channel, request| async move {
-            match ClockServiceClient::new(channel).get(request).await {
-                Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
-                answer => answer.map(|response| response.map(Some)),
-            }
-        };
-        self.call(ext::GetClockRequest {}, ask).await
+        let ask = |channel, request| async move { ClockServiceClient::new(channel).get(request).await };
+        self.call(ext::GetClockRequest {}, ask).await.map(Some)
     }
 
     /// Moves the time of a `serve --dev` node forward, and waits until all that falls due has

@@ -74,7 +74,6 @@ impl Delivered {
     }
 
     /// Returns the text that names the event in all its attempts, also after a restore. Deduplicate by it.
-    /// Nodes before version 0.3.0 send none.
     pub fn delivery_key(&self) -> Option<&str> {
         Some(self.delivery.delivery_key.as_str()).filter(|key| !key.is_empty())
     }
@@ -119,7 +118,6 @@ impl Delivered {
     }
 
     /// Like [`Delivered::ack`], with a result of at most 64 KiB for [`Events::outcome`](super::Events::outcome).
-    /// A cluster that has not activated schema 3 drops the result.
     ///
     /// # Errors
     /// As for [`Delivered::ack`]. After a result that is too long, the delivery stays open.

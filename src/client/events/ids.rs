@@ -1,7 +1,5 @@
 //! Client calls that act on all events of one message id: replace and describe.
 
-use tonic::{Code, Response};
-
 use super::partial::request_with;
 use super::{Coverage, EventId, Events, EventsError, NewEvent, Published};
 use chronon_wire::proto::ext;
@@ -73,8 +71,7 @@ impl Events {
         })
     }
 
-    /// Lists the events of an id with their exact statuses. Returns `None` if the node runs a
-    /// release without this call; [`Events::fate`] works there.
+    /// Lists the events of an id with their exact statuses. The result is always `Some`.
     ///
     /// # Errors
     /// [`EventsError::NotFound`] if there is no such topic.
@@ -85,12 +82,8 @@ impl Events {
     ) -> Result<Option<ext::IdDescription>, EventsError> {
         let EventId { message_id, partition_key } = event.into();
         let request = ext::GetEventRequest { topic: topic.to_owned(), message_id, partition_key };
-        let ask = |channel, request| async move {
-            match EventIdServiceClient::new(channel).describe(request).await {
-                Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
-                answer => answer.map(|response| response.map(Some)),
-            }
-        };
-        self.for_one_event().call(request, ask).await
+        let ask =
+            |channel, request| async move { EventIdServiceClient::new(channel).describe(request).await };
+        self.for_one_event().call(request, ask).await.map(Some)
     }
 }

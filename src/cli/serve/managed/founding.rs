@@ -9,7 +9,6 @@ use anyhow::Context as _;
 use chronon_broker::membership::{founding_access, founding_placement};
 use chronon_core::catalog::access::AccessAnswer;
 use chronon_core::engine::Identity;
-use chronon_core::model::Feature;
 use chronon_core::node::Freshness;
 use chronon_core::placement::{Change, PlacementError};
 use chronon_core::types::{ClusterId, GroupId, Hash, NodeId, Protocol};
@@ -105,7 +104,6 @@ fn start_privately(
 /// Turns access control and placement on, unless an earlier attempt has.
 fn protect(folder: &Folder, machine: &Machine, catalog: &Catalog) -> anyhow::Result<()> {
     if catalog.read(Freshness::Linearizable)?.map.settings.is_none() {
-        catalog.activate(Feature::Enrolment)?;
         for command in founding_access(Hash::of(folder.admin_token()?.expose().as_bytes())) {
             catalog.execute::<AccessAnswer>(command.body())??;
         }

@@ -38,7 +38,6 @@ struct PendingAck {
     place: usize,
     seq: u64,
     /// True if it has a result or a stack trace.
-    has_report: bool,
     /// Its disposition, as a metric label.
     how: &'static str,
 }
@@ -133,8 +132,7 @@ impl Api {
             match (read_delivery_id(&answer.delivery_id), report) {
                 (Some((membership, grant, attempt)), Ok(report)) => {
                     let seq = grant.seq;
-                    let pending =
-                        PendingAck { place, seq, has_report: report.is_some(), how: word(&disposition) };
+                    let pending = PendingAck { place, seq, how: word(&disposition) };
                     let settlement = Settlement { seq, attempt, granted: grant.op, disposition };
                     if let Some(report) = report {
                         // In a call of its own, a refused report fails no other settlement. The broker joins
@@ -175,7 +173,7 @@ impl Api {
         let mut last_ack_timeout = None;
         let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
         for (pending, begun) in by_member {
-            let Settlements { results: settled, floor, ack_timeout, cancelled, has_lost_reports } =
+            let Settlements { results: settled, floor, ack_timeout, cancelled, .. } =
                 match begun.reply().await {
                     Ok(ends) => ends,
                     Err(error @ (Refused::Unauthenticated(_) | Refused::Denied(_))) => {
@@ -192,14 +190,11 @@ impl Api {
                     }
                 };
             last_ack_timeout = ack_timeout;
-            for (PendingAck { place, seq, has_report, how }, settled) in pending.into_iter().zip(settled) {
+            for (PendingAck { place, seq, how }, settled) in pending.into_iter().zip(settled) {
                 let answer = &mut answers[place];
                 answer.committed_offset = convert::signed(floor);
                 match settled {
-                    Settled::Done => {
-                        answer.success = true;
-                        answer.report_dropped = has_report && has_lost_reports;
-                    }
+                    Settled::Done => answer.success = true,
                     Settled::Stale { why } => {
                         answer.error = why;
                         answer.cancelled = cancelled.contains(&seq);

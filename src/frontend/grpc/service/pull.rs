@@ -22,8 +22,8 @@ impl Api {
     ) -> Result<Response<SettleResponse>, Status> {
         ack.set_disposition(disposition);
         let (answer, ack_timeout) = self.settle_one(ack).await?;
-        let pb::AckResponse { success, error, cancelled, report_dropped, .. } = answer;
-        let mut response = Response::new(SettleResponse { success, error, cancelled, report_dropped });
+        let pb::AckResponse { success, error, cancelled, .. } = answer;
+        let mut response = Response::new(SettleResponse { success, error, cancelled, ..Default::default() });
         if let Some(lease) = ack_timeout.filter(|_| success && disposition == pb::Disposition::InProgress) {
             response.metadata_mut().insert("lease-ms", (lease.as_nanos() / 1_000_000).into());
         }

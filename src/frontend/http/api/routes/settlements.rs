@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use axum::http::HeaderValue;
-use axum::response::Response;
 use chronon_core::events::{Disposition, Settled, Settlement, WHY_BYTES_MAX};
 use chronon_core::types::{Blob, Nanos};
 use serde::{Deserialize, Serialize};
@@ -15,7 +13,7 @@ use crate::http::api::model::numbers::Count;
 use crate::http::api::model::outcome::read_result;
 use crate::http::api::model::times::{Span, is_zero, short, span_ms};
 use crate::http::api::problem::{Code, Problem};
-use crate::http::api::reply::{Json, Reply, Schemas};
+use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
 use crate::shared::delivery_ids::read_delivery_id;
 use chronon_broker::api::{AttemptReport, Membership, Refused, Settle, Settlements, WORKER_LEASE_MAX};
@@ -140,7 +138,6 @@ struct Wanted {
 struct Done {
     /// The lease after a renewal.
     lease_ms: Option<Count>,
-    has_lost_report: bool,
 }
 
 /// The settlements of one member.
@@ -157,22 +154,21 @@ struct Place {
     index: usize,
     seq: u64,
     disposition: Disposition,
-    has_report: bool,
 }
 
-async fn ack(cx: Context, _: Nothing, input: AckInput) -> Result<Done, Problem> {
+async fn ack(cx: Context, _: Nothing, input: AckInput) -> Result<(), Problem> {
     settle_one(&cx, input.decode()?).await
 }
 
-async fn renew(cx: Context, _: Nothing, _: Nothing) -> Result<Done, Problem> {
+async fn renew(cx: Context, _: Nothing, _: Nothing) -> Result<(), Problem> {
     settle_one(&cx, Wanted::plain(Disposition::InProgress)).await
 }
 
-async fn release(cx: Context, _: Nothing, input: ReleaseInput) -> Result<Done, Problem> {
+async fn release(cx: Context, _: Nothing, input: ReleaseInput) -> Result<(), Problem> {
     settle_one(&cx, input.decode()?).await
 }
 
-async fn fail(cx: Context, _: Nothing, input: FailInput) -> Result<Done, Problem> {
+async fn fail(cx: Context, _: Nothing, input: FailInput) -> Result<(), Problem> {
     settle_one(&cx, input.decode()?).await
 }
 
@@ -189,9 +185,7 @@ async fn settle_batch(
     }
     let results = settle(&cx, input.settlements.into_iter().map(SettlementInput::decode).collect()).await?;
     let result = |result: Result<Done, Problem>| match result {
-        Ok(Done { lease_ms, has_lost_report }) => {
-            SettlementResult { ok: true, lease_ms, report_lost: has_lost_report, problem: None }
-        }
+        Ok(Done { lease_ms }) => SettlementResult { ok: true, lease_ms, report_lost: false, problem: None },
         Err(problem) => {
             SettlementResult { ok: false, lease_ms: None, report_lost: false, problem: Some(problem) }
         }
@@ -199,8 +193,8 @@ async fn settle_batch(
     Ok(Json(SettlementResults { results: results.into_iter().map(result).collect() }))
 }
 
-async fn settle_one(cx: &Context, wanted: Wanted) -> Result<Done, Problem> {
-    settle(cx, vec![Ok((cx.path("delivery_id"), wanted))]).await?.remove(0)
+async fn settle_one(cx: &Context, wanted: Wanted) -> Result<(), Problem> {
+    settle(cx, vec![Ok((cx.path("delivery_id"), wanted))]).await?.remove(0).map(drop)
 }
 
 /// Settles deliveries by their ids, with one call for each member. Only a refusal by access control fails the whole
@@ -246,12 +240,11 @@ fn add(
     let (membership, grant, attempt) = read.ok_or_else(malformed)?;
     let Wanted { disposition, result, stack } = wanted;
     let batch = batches.entry(membership).or_default();
-    let has_report = result.is_some() || !stack.is_empty();
-    if has_report {
+    if result.is_some() || !stack.is_empty() {
         let index = u32::try_from(batch.settlements.len()).expect("a request has few settlements");
         batch.reports.push(AttemptReport { index, trace: stack, result });
     }
-    batch.places.push(Place { index, seq: grant.seq, disposition: disposition.clone(), has_report });
+    batch.places.push(Place { index, seq: grant.seq, disposition: disposition.clone() });
     batch.settlements.push(Settlement { seq: grant.seq, attempt, granted: grant.op, disposition });
     Ok(())
 }
@@ -269,24 +262,7 @@ impl Place {
             return Err(if is_cancelled { Problem::cancelled() } else { Problem::new(Code::LeaseLost, why) });
         }
         let lease = answer.ack_timeout.filter(|_| self.disposition == Disposition::InProgress);
-        Ok(Done {
-            lease_ms: lease.map(|lease| Count(span_ms(lease.min(WORKER_LEASE_MAX)))),
-            has_lost_report: self.has_report && answer.has_lost_reports,
-        })
-    }
-}
-
-impl Reply for Done {
-    fn respond(self, cx: &Context) -> Response {
-        let mut response = ().respond(cx);
-        if self.has_lost_report {
-            response.headers_mut().insert("chronon-report-lost", HeaderValue::from_static("true"));
-        }
-        response
-    }
-
-    fn describe(schemas: &mut Schemas) -> serde_json::Value {
-        <()>::describe(schemas)
+        Ok(Done { lease_ms: lease.map(|lease| Count(span_ms(lease.min(WORKER_LEASE_MAX)))) })
     }
 }
 
