@@ -11,7 +11,6 @@ use axum::response::Response;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::task::AbortHandle;
-use utoipa::ToSchema;
 
 use super::problem::{Code, Problem};
 use crate::shared::access::{Holder, Resource, Shares, Slot, Stay};
@@ -28,21 +27,23 @@ pub(super) struct Jobs {
 pub(super) struct Progress(Arc<Mutex<Option<Value>>>);
 
 /// A request that runs without its client.
-#[derive(Clone, Serialize, ToSchema)]
+#[derive(Clone, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct Job {
     id: String,
     /// The `operationId` of the request.
     operation: &'static str,
     state: JobState,
     /// The work so far, if the operation reports it.
-    #[schema(value_type = Option<Object>)]
+    #[cfg_attr(test, schema(value_type = Option<Object>))]
     progress: Option<Value>,
     /// The body that the request would have answered with: its reply, or its problem.
-    #[schema(value_type = Option<Object>)]
+    #[cfg_attr(test, schema(value_type = Option<Object>))]
     result: Option<Value>,
 }
 
-#[derive(Clone, Copy, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Copy, PartialEq, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 enum JobState {
     Running,

@@ -13,15 +13,18 @@ mod decode;
 mod job_routes;
 mod jobs;
 mod model;
+#[cfg(test)]
 mod openapi;
 mod origin;
 mod problem;
 mod reply;
 mod route;
 mod routes;
+#[cfg(test)]
+mod schemas;
 mod sse;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody as _};
@@ -60,7 +63,6 @@ pub(super) struct Api {
     options: Option<(ApiOptions, Port)>,
     routes: Routes,
     jobs: Arc<Jobs>,
-    document: OnceLock<Bytes>,
 }
 
 /// The other end of a connection.
@@ -106,7 +108,7 @@ impl Api {
             );
             (options, port)
         });
-        Self { options, routes: Routes::new(routes::all()), jobs: Arc::default(), document: OnceLock::new() }
+        Self { options, routes: Routes::new(routes::all()), jobs: Arc::default() }
     }
 
     /// Returns true unless the node knows that the API is off. One that has just started does not
@@ -155,14 +157,15 @@ impl Api {
     ) -> Result<Response, Problem> {
         let path = head.uri.path();
         if path == "/openapi.json" {
-            return self.document(&head.method);
+            return document(&head.method);
         }
         if path != "/v1" && !path.starts_with("/v1/") {
             return Err(route::unknown(path));
         }
         let (options, port) =
             self.options.as_ref().ok_or_else(|| Problem::new(Code::ApiDisabled, NO_BROKER))?;
-        let (gateway, broker) = (&options.gateway, &options.gateway.broker);
+        let gateway = &options.gateway;
+        let broker = &gateway.broker;
         if broker.is_unrestricted() {
             options.check_without_credential(client, head)?;
         }
@@ -218,14 +221,6 @@ impl Api {
             timeout(ANSWER_TIMEOUT, answer).await.map_err(|_| no_answer())?
         }
     }
-
-    fn document(&self, method: &Method) -> Result<Response, Problem> {
-        if method != Method::GET && method != Method::HEAD {
-            return Err(route::wrong_method(method, &["GET", "HEAD"]));
-        }
-        let document = self.document.get_or_init(|| openapi::document(&self.routes.all).to_string().into());
-        Ok(reply::response(StatusCode::OK, reply::JSON, document.clone().into()))
-    }
 }
 
 impl ApiOptions {
@@ -239,10 +234,24 @@ impl ApiOptions {
     }
 }
 
+fn document(method: &Method) -> Result<Response, Problem> {
+    if method != Method::GET && method != Method::HEAD {
+        return Err(route::wrong_method(method, &["GET", "HEAD"]));
+    }
+    Ok(reply::response(StatusCode::OK, reply::JSON, DOCUMENT.clone().into()))
+}
+
 fn no_answer() -> Problem {
     let why = format!("this node's broker has not answered within {ANSWER_TIMEOUT:?}; retry on another node");
     Problem::new(Code::Unavailable, why)
 }
+
+/// The OpenAPI document, without the file's indentation.
+static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| {
+    let document: serde_json::Value =
+        serde_json::from_str(include_str!("openapi.json")).expect("a test has generated the file");
+    document.to_string().into()
+});
 
 /// Longer than a long poll. Only a stalled broker takes this long.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(90);

@@ -1,15 +1,31 @@
-//! Builds the OpenAPI document from the routes and the types of their handlers.
+//! Generates the OpenAPI document from the routes and the types of their handlers.
+//!
+//! The node serves the copy in `openapi.json`, so that no binary holds the generator. `./fix` rewrites that file.
 
 use serde_json::{Map, Value, json};
 
 use super::decode::path;
 use super::jobs::Job;
 use super::problem::{self, Problem};
-use super::reply::{FILE, JSON, Schemas, described, file_schema};
-use super::route::{Route, Signature};
+use super::reply::{FILE, JSON};
+use super::route::Route;
+use super::routes;
+use super::schemas::{Schemas, Signature, described, file_schema};
 
-pub(super) fn document(routes: &[Route]) -> Value {
-    let (mut schemas, mut paths) = (Schemas::default(), json!({}));
+#[test]
+fn the_served_document_is_the_generated_one() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/http/api/openapi.json");
+    let generated = format!("{:#}\n", document(&routes::all()));
+    if std::env::var_os("CHRONON_REWRITE_OPENAPI").is_some() {
+        std::fs::write(path, &generated).unwrap();
+    }
+    let is_current = std::fs::read_to_string(path).unwrap().lines().eq(generated.lines());
+    assert!(is_current, "{path} is out of date; run ./fix");
+}
+
+fn document(routes: &[Route]) -> Value {
+    let mut schemas = Schemas::default();
+    let mut paths = json!({});
     for route in routes {
         let (method, path) = route.method_and_path();
         paths[path][method.to_ascii_lowercase()] = operation(route, &mut schemas);

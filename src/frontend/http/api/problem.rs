@@ -4,13 +4,13 @@ use axum::http::StatusCode;
 use axum::http::header::{self, HeaderValue};
 use axum::response::Response;
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use chronon_broker::api::{self as api, ErrorCode, Field, Refused};
 use chronon_wire::limits::shorten;
 
 /// An error (RFC 9457).
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Problem {
     /// Always `about:blank`; `code` has the kind.
     r#type: &'static str,
@@ -27,7 +27,7 @@ pub(crate) struct Problem {
     retry_after_ms: Option<u32>,
     /// The field or parameter at fault, as in `events[2].at`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<String>)]
+    #[cfg_attr(test, schema(value_type = Option<String>))]
     field: Option<Box<str>>,
     /// With `lease_lost`, true if the event was cancelled. Its consumer should stop the work.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -37,7 +37,8 @@ pub(crate) struct Problem {
 }
 
 /// The kind of an error, for programs. Later versions may add kinds.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Code {
     Invalid,
@@ -65,7 +66,8 @@ pub(super) enum Code {
 }
 
 /// Advice on sending the same request again: `never`, `later` on any node, or now and `elsewhere`.
-#[derive(Clone, Copy, Debug, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 enum Retry {
     Never,

@@ -9,23 +9,26 @@ use futures_util::future::BoxFuture;
 use matchit::Router;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
-use utoipa::ToSchema;
 
 use super::context::{Context, Parameters};
 use super::decode::{json, path, query};
 use super::problem::{Code, Problem};
-use super::reply::{Reply, Schemas};
+use super::reply::{Described, Reply};
+#[cfg(test)]
+use super::schemas::{Schemas, Signature};
 use crate::shared::access::Stay;
 use crate::shared::outage::name_left_out;
 use chronon_broker::drain::CallClass;
+use chronon_wire::limits::REQUEST_BYTES_MAX;
 
 /// One operation of the API.
 pub(super) struct Route {
     /// The method and the path's template, as in `GET /v1/topics/{topic}`.
     pub name: &'static str,
     pub operation_id: &'static str,
+    #[cfg_attr(not(test), expect(dead_code, reason = "only the OpenAPI document shows it"))]
     pub summary: &'static str,
+    #[cfg_attr(not(test), expect(dead_code, reason = "only the OpenAPI document shows it"))]
     pub tag: &'static str,
     pub class: CallClass,
     pub body_bytes_max: usize,
@@ -33,20 +36,14 @@ pub(super) struct Route {
     pub is_job: bool,
     /// True if the body is a file, and not JSON.
     pub is_upload: bool,
+    #[cfg(test)]
     pub describe: fn(&mut Schemas) -> Signature,
     handler: Handler,
 }
 
-/// The OpenAPI description of a handler's types.
-pub(super) struct Signature {
-    pub query: Value,
-    /// The schema of the body, and a reference to it. `None` if the handler takes no field.
-    pub body: Option<(Value, Value)>,
-    pub responses: Value,
-}
-
 /// The query or the body of a handler that takes none.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct Nothing {}
 
@@ -61,20 +58,27 @@ impl Route {
         handler: fn(Context, Q, B) -> F,
     ) -> Self
     where
-        Q: DeserializeOwned + ToSchema + 'static,
-        B: DeserializeOwned + ToSchema + 'static,
+        Q: DeserializeOwned + Described + 'static,
+        B: DeserializeOwned + Described + 'static,
         R: Reply,
         F: Future<Output = Result<R, Problem>> + Send + 'static,
     {
         let handler = move |cx: Context, query: &str, body: Vec<u8>| {
             Ok(answer(handler(cx.clone(), query::decode(query)?, json::decode(&body)?), cx))
         };
-        let describe = |schemas: &mut Schemas| Signature {
-            query: schemas.inline::<Q>(),
-            body: (B::name() != Nothing::name()).then(|| (schemas.inline::<B>(), schemas.refer::<B>())),
-            responses: R::describe(schemas),
-        };
-        Self::of([name, operation_id, summary], describe, Box::new(handler))
+        Self {
+            name,
+            operation_id,
+            summary,
+            tag: "",
+            class: CallClass::Other,
+            body_bytes_max: BODY_BYTES_MAX,
+            is_job: false,
+            is_upload: false,
+            #[cfg(test)]
+            describe: signature::<Q, B, R>,
+            handler: Box::new(handler),
+        }
     }
 
     /// Like [`Self::new`], for a handler that takes a file.
@@ -85,44 +89,31 @@ impl Route {
         handler: fn(Context, Q, Vec<u8>) -> F,
     ) -> Self
     where
-        Q: DeserializeOwned + ToSchema + 'static,
+        Q: DeserializeOwned + Described + 'static,
         R: Reply,
         F: Future<Output = Result<R, Problem>> + Send + 'static,
     {
         let handler = move |cx: Context, query: &str, file: Vec<u8>| {
             Ok(answer(handler(cx.clone(), query::decode(query)?, file), cx))
         };
-        let describe = |schemas: &mut Schemas| Signature {
-            query: schemas.inline::<Q>(),
-            body: None,
-            responses: R::describe(schemas),
-        };
-        let route = Self::of([name, operation_id, summary], describe, Box::new(handler));
-        Self { is_upload: true, ..route.with_payloads() }
-    }
-
-    fn of(
-        [name, operation_id, summary]: [&'static str; 3],
-        describe: fn(&mut Schemas) -> Signature,
-        handler: Handler,
-    ) -> Self {
         Self {
             name,
             operation_id,
             summary,
             tag: "",
             class: CallClass::Other,
-            body_bytes_max: BODY_BYTES_MAX,
+            body_bytes_max: REQUEST_BYTES_MAX,
             is_job: false,
-            is_upload: false,
-            describe,
-            handler,
+            is_upload: true,
+            #[cfg(test)]
+            describe: signature::<Q, Nothing, R>,
+            handler: Box::new(handler),
         }
     }
 
     /// Allows a body with payloads.
     pub(super) fn with_payloads(self) -> Self {
-        Self { body_bytes_max: chronon_wire::limits::REQUEST_BYTES_MAX, ..self }
+        Self { body_bytes_max: REQUEST_BYTES_MAX, ..self }
     }
 
     pub(super) fn of_class(self, class: CallClass) -> Self {
@@ -150,6 +141,16 @@ impl Route {
     /// Decodes a request, and returns the future of its answer.
     pub(super) fn start(&self, cx: Context, query: &str, body: Vec<u8>) -> Result<Answer, Problem> {
         (self.handler)(cx, query, body)
+    }
+}
+
+#[cfg(test)]
+fn signature<Q: Described, B: Described, R: Reply>(schemas: &mut Schemas) -> Signature {
+    let has_body = B::name() != Nothing::name();
+    Signature {
+        query: schemas.inline::<Q>(),
+        body: has_body.then(|| (schemas.inline::<B>(), schemas.refer::<B>())),
+        responses: R::describe(schemas),
     }
 }
 

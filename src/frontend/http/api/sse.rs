@@ -13,13 +13,14 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use futures_util::{StreamExt as _, stream};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::sleep;
-use utoipa::ToSchema;
 
 use super::context::Context;
 use super::problem::{Code, Problem};
-use super::reply::{Reply, Schemas, response};
+use super::reply::{Described, Reply, response};
+#[cfg(test)]
+use super::schemas::Schemas;
 use chronon_broker::api::Item;
 use chronon_broker::drain::ServingState;
 use chronon_server::broker::Items;
@@ -88,7 +89,7 @@ impl<T: Serialize> Chunk<T> {
     }
 }
 
-impl<T: ToSchema + 'static> Reply for Events<T> {
+impl<T: Described + 'static> Reply for Events<T> {
     fn respond(self, cx: &Context) -> Response {
         let ready = cx.charged(event(Some("ready"), self.first_id.as_deref(), &json!({})));
         let rest = stream::unfold(Some((self, cx.clone())), |state| async {
@@ -105,7 +106,8 @@ impl<T: ToSchema + 'static> Reply for Events<T> {
         response
     }
 
-    fn describe(schemas: &mut Schemas) -> Value {
+    #[cfg(test)]
+    fn describe(schemas: &mut Schemas) -> serde_json::Value {
         let description = format!(
             "Server-sent events: `ready`, then unnamed ones whose data is a `{}`, then `end` or `problem`.",
             T::name()

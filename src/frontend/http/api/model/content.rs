@@ -12,7 +12,6 @@ use chronon_core::types::Blob;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
-use utoipa::ToSchema;
 
 use crate::http::api::decode::json;
 use crate::http::api::problem::{Code, Problem, field_name};
@@ -33,7 +32,8 @@ pub(crate) struct Content {
 
 /// The form of a payload: a `json` value, a string of `text`, or `base64` in `payload_base64`. As a
 /// parameter it is the first form to try, in this order; the default is `json`.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Deserialize, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Deserialize, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Encoding {
     #[default]

@@ -4,7 +4,6 @@ use chronon_core::events::{DeliveryState, EventStatus, Expires, Published, Refus
 use chronon_core::model::Rejection;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use utoipa::ToSchema;
 
 use super::content::{Encoding, Meta, Raw, Shown};
 use super::job_options::ShownOptions;
@@ -18,7 +17,8 @@ use chronon_broker::api::{self as api, Schedule, StoredEvent, error_text};
 use chronon_wire::proto::ext::DeliveryFate;
 
 /// An event with its content.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Event {
     topic: String,
     id: String,
@@ -33,17 +33,17 @@ pub(crate) struct Event {
     expires: Option<DateTime>,
     /// The ordering key.
     pub key: Option<String>,
-    #[schema(value_type = BTreeMap<String, String>)]
+    #[cfg_attr(test, schema(value_type = BTreeMap<String, String>))]
     pub meta: Meta,
     pub encoding: Encoding,
     /// The payload, unless `encoding` is `base64`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<Value>)]
+    #[cfg_attr(test, schema(value_type = Option<Value>))]
     pub payload: Option<Raw>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub payload_base64: Option<String>,
     #[serde(flatten)]
-    #[schema(inline)]
+    #[cfg_attr(test, schema(inline))]
     pub options: ShownOptions,
     partition: i32,
     /// Its position among the events that the partition has accepted.
@@ -51,7 +51,8 @@ pub(crate) struct Event {
 }
 
 /// An event of a list or a stream.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct ListedEvent {
     #[serde(flatten)]
     event: Event,
@@ -67,7 +68,8 @@ pub(crate) struct ListedEvent {
 pub(crate) struct State(pub EventStatus);
 
 /// The delivery of an event to one consumer group or endpoint.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct DeliveryStatus {
     /// The consumer group. That of an endpoint is `endpoint:NAME`.
     group: String,
@@ -80,7 +82,8 @@ pub(crate) struct DeliveryStatus {
 }
 
 /// The answer to a publish.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Receipt {
     pub topic: String,
     /// The id of the event, or the name of the recurring schedule.
@@ -107,7 +110,8 @@ pub(crate) struct Receipt {
 }
 
 /// `accepted`: a new event. `duplicate`: the id is known. `recurring`: a schedule was set.
-#[derive(Clone, Copy, Eq, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Eq, PartialEq, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Acceptance {
     Accepted,

@@ -2,7 +2,6 @@
 
 use chronon_core::events::{ATTEMPT_REASON_BYTES_MAX, DeliveryAttempt, EventState, EventTrail, FateReport};
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use super::event::{DeliveryStatus, State};
 use super::numbers::{Count, Uint64};
@@ -11,7 +10,8 @@ use crate::shared::fates::event_fate;
 use chronon_broker::api::{AttemptDetail, Fate};
 
 /// The history of an event.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct EventFate {
     topic: String,
     id: String,
@@ -43,21 +43,24 @@ pub(crate) struct EventFate {
 }
 
 /// The redrive of an event's dead letter.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct EventRedrive {
     group: String,
     at: DateTime,
 }
 
 /// A worker that holds a delivery.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct EventWorker {
     group: String,
     worker: String,
 }
 
 /// An attempt to deliver an event.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Attempt {
     /// The consumer group. That of an endpoint is `endpoint:NAME`.
     group: String,

@@ -2,7 +2,6 @@
 
 use chronon_core::events::{Mode, Start};
 use serde::Deserialize;
-use utoipa::ToSchema;
 
 use super::content::Meta;
 use super::times::{Calendar, Span, Time, short, timestamp};
@@ -10,13 +9,14 @@ use crate::http::api::problem::Problem;
 use chronon_broker::api::GroupRequest;
 
 /// The options of a consumer group. Those that are given must match an existing group.
-#[derive(Default, Deserialize, ToSchema)]
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct GroupOptions {
     /// True to deliver the events of one `key` one at a time, in order.
     ordered: Option<bool>,
     /// The start of a new group: `earliest` (the default), `latest`, or a time.
-    #[schema(example = "earliest")]
+    #[cfg_attr(test, schema(example = "earliest"))]
     from: Option<String>,
     /// The attempts before an event becomes a dead letter. The default is 85, which take three days, and 0 means no limit.
     max_attempts: Option<u32>,
@@ -27,7 +27,7 @@ pub(crate) struct GroupOptions {
     /// The longest such wait. The default is 1m.
     max_backoff: Option<Span>,
     /// Pairs that the meta of an event must have.
-    #[schema(value_type = Option<BTreeMap<String, String>>)]
+    #[cfg_attr(test, schema(value_type = Option<BTreeMap<String, String>>))]
     filter: Option<Meta>,
 }
 

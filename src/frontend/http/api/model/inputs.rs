@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use chronon_core::events::EventData;
 use serde::{Deserialize, Deserializer};
-use utoipa::ToSchema;
 
 use super::content::{Content, Meta, Raw, present, text_or_number};
 use super::job_options::{JobFields, Overlap, Step};
@@ -20,12 +19,13 @@ use chronon_broker::validate::{check_job, check_step};
 macro_rules! input {
     ($(#[$doc:meta])* $name:ident { $($fields:tt)* }) => {
         $(#[$doc])*
-        #[derive(Deserialize, ToSchema)]
+        #[derive(Deserialize)]
+        #[cfg_attr(test, derive(utoipa::ToSchema))]
         #[serde(deny_unknown_fields)]
         pub(crate) struct $name {
             $($fields)*
             /// The IANA time zone of cron expressions, times without an offset, and delays in days.
-            #[schema(example = "Europe/Berlin")]
+            #[cfg_attr(test, schema(example = "Europe/Berlin"))]
             pub zone: Option<String>,
             /// The time after the due time at which an undelivered event expires.
             pub ttl: Option<Span>,
@@ -37,7 +37,7 @@ macro_rules! input {
                 $($fields)*
                 /// A string, which is stored as its text, or any other JSON value. The default is empty.
                 #[serde(default, deserialize_with = "present")]
-                #[schema(value_type = Option<Value>)]
+                #[cfg_attr(test, schema(value_type = Option<Value>))]
                 payload: Option<Raw>,
                 /// A binary payload, instead of `payload`.
                 payload_base64: Option<String>,
@@ -45,7 +45,7 @@ macro_rules! input {
                 #[serde(default, deserialize_with = "text_or_number")]
                 key: Option<String>,
                 /// Pairs for consumers and filters.
-                #[schema(value_type = Option<BTreeMap<String, String>>)]
+                #[cfg_attr(test, schema(value_type = Option<BTreeMap<String, String>>))]
                 meta: Option<Meta>,
             } job $($sets)*
         }
@@ -74,21 +74,21 @@ macro_rules! input {
             $(#[$doc])* $name {
                 $($fields)*
                 /// From 1, the most urgent, to 5. The default is 3.
-                #[schema(minimum = 1, maximum = 5)]
+                #[cfg_attr(test, schema(minimum = 1, maximum = 5))]
                 priority: Option<u32>,
                 /// The key, such as a tenant, by which events take turns and share limits. At most 255 bytes.
                 #[serde(default, deserialize_with = "text_or_number")]
                 flow: Option<String>,
                 /// The attempts before the event becomes a dead letter, or 0 for no limit. This and the
                 /// following options override those of the consumer group.
-                #[schema(maximum = 1_000_000)]
+                #[cfg_attr(test, schema(maximum = 1_000_000))]
                 max_attempts: Option<u32>,
                 /// The wait after the first failure, at most 365d.
                 backoff: Option<Span>,
                 /// The longest such wait, at most 365d.
                 max_backoff: Option<Span>,
                 /// The largest share by which a backoff is shortened at random, in percent.
-                #[schema(maximum = 100)]
+                #[cfg_attr(test, schema(maximum = 100))]
                 backoff_jitter: Option<u32>,
                 /// The longest attempt, 1s to 365d, which renewals do not extend.
                 timeout: Option<Span>,
@@ -115,11 +115,11 @@ macro_rules! input {
                 $($fields)*
                 /// The delay until the event is due. Without any timing field, it is due at once.
                 #[serde(rename = "in", default, deserialize_with = "nullable")]
-                #[schema(value_type = Option<Span>)]
+                #[cfg_attr(test, schema(value_type = Option<Span>))]
                 after: Option<Option<Span>>,
                 /// The due time. A time in the past means now. It may be null only beside another timing field.
                 #[serde(default, deserialize_with = "nullable")]
-                #[schema(value_type = Option<Time>)]
+                #[cfg_attr(test, schema(value_type = Option<Time>))]
                 at: Option<Option<Time>>,
             } $($sets)*
         }
@@ -140,7 +140,7 @@ macro_rules! input {
             $(#[$doc])* $name {
                 $($fields)*
                 /// A cron expression on which the event repeats.
-                #[schema(example = "30 2 * * *")]
+                #[cfg_attr(test, schema(example = "30 2 * * *"))]
                 cron: Option<String>,
                 /// A fixed interval at which the event repeats.
                 every: Option<Span>,
@@ -242,7 +242,7 @@ input! {
         pub id: Option<String>,
         /// A string, which is sent as its text, or any other JSON value. The default is empty.
         #[serde(default, deserialize_with = "present")]
-        #[schema(value_type = Option<Value>)]
+        #[cfg_attr(test, schema(value_type = Option<Value>))]
         pub body: Option<Raw>,
         /// A binary body, instead of `body`.
         pub body_base64: Option<String>,

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use chronon_text::rate;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::times::{Span, nanos, span_text};
 use crate::http::api::problem::Problem;
@@ -28,7 +27,8 @@ pub(crate) struct JobFields {
 }
 
 /// The options that an event has as a job.
-#[derive(Default, Serialize, ToSchema)]
+#[derive(Default, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct ShownOptions {
     #[serde(skip_serializing_if = "Option::is_none")]
     priority: Option<u8>,
@@ -52,7 +52,8 @@ pub(crate) struct ShownOptions {
 
 /// The place of an event in a fan-out or a chain, which consists of the steps with one `key`. A consumer group gets a
 /// `final` step only when it has finished with all earlier steps. A step takes no delay.
-#[derive(Clone, Copy, Deserialize, Serialize, ToSchema)]
+#[derive(Clone, Copy, Deserialize, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Step {
     Part,
@@ -60,19 +61,21 @@ pub(crate) enum Step {
 }
 
 /// The limits of one flow or one task. It has at least one of them.
-#[derive(Deserialize, Serialize, ToSchema)]
+#[derive(Deserialize, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct OwnLimits {
     /// The most open deliveries.
-    #[schema(minimum = 1, maximum = 1_000_000)]
+    #[cfg_attr(test, schema(minimum = 1, maximum = 1_000_000))]
     concurrency: Option<u32>,
     /// The most deliveries in a period.
-    #[schema(example = "10/1m")]
+    #[cfg_attr(test, schema(example = "10/1m"))]
     rate: Option<String>,
 }
 
 /// With `skip`, an occurrence is skipped if the last one is unfinished when it falls due. The default is `allow`.
-#[derive(Clone, Copy, Eq, PartialEq, Deserialize, Serialize, ToSchema)]
+#[derive(Clone, Copy, Eq, PartialEq, Deserialize, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Overlap {
     Allow,
@@ -80,29 +83,30 @@ pub(crate) enum Overlap {
 }
 
 /// All limits of a consumer group or an endpoint. One that is left out is removed.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LimitsInput {
     /// The most open deliveries, over all partitions.
-    #[schema(minimum = 1, maximum = 1_000_000)]
+    #[cfg_attr(test, schema(minimum = 1, maximum = 1_000_000))]
     concurrency: Option<u32>,
     /// The most deliveries in a period: 1 to 1,000,000 in 1s to 365d, over all partitions.
-    #[schema(example = "10/1m")]
+    #[cfg_attr(test, schema(example = "10/1m"))]
     rate: Option<String>,
     /// The most open deliveries of each flow.
-    #[schema(minimum = 1, maximum = 1_000_000)]
+    #[cfg_attr(test, schema(minimum = 1, maximum = 1_000_000))]
     flow_concurrency: Option<u32>,
     /// Like `rate`, for each flow.
-    #[schema(example = "10/1m")]
+    #[cfg_attr(test, schema(example = "10/1m"))]
     flow_rate: Option<String>,
     /// The longest attempt, 1s to 365d, which renewals do not extend. An endpoint does not take it.
     timeout: Option<Span>,
     /// The largest share by which a backoff is shortened at random, in percent.
-    #[schema(maximum = 100)]
+    #[cfg_attr(test, schema(maximum = 100))]
     backoff_jitter: Option<u32>,
     /// The leases that a delivery may lose without using an attempt. One more makes it a dead letter. An
     /// endpoint does not take it.
-    #[schema(maximum = 1_000_000)]
+    #[cfg_attr(test, schema(maximum = 1_000_000))]
     max_lost_leases: Option<u32>,
     /// Another topic, which must exist. It gets a notice of each dead letter.
     failure_topic: Option<String>,
@@ -113,7 +117,8 @@ pub(crate) struct LimitsInput {
 }
 
 /// The limits of a consumer group or an endpoint. Those that it lacks are null.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Limits {
     concurrency: Option<u32>,
     rate: Option<String>,

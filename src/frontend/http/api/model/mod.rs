@@ -15,6 +15,7 @@ pub(super) mod times;
 /// Gives a type whose JSON form is a string its schema.
 macro_rules! string_schema {
     ($name:ident, $description:expr $(, $method:ident($argument:expr))*) => {
+        #[cfg(test)]
         impl utoipa::PartialSchema for $name {
             fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::Schema> {
                 let string = utoipa::openapi::ObjectBuilder::new().schema_type(utoipa::openapi::Type::String);
@@ -22,6 +23,7 @@ macro_rules! string_schema {
             }
         }
 
+        #[cfg(test)]
         impl utoipa::ToSchema for $name {}
     };
 }

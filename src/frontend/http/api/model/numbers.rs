@@ -2,8 +2,8 @@
 
 use serde::de::{Deserializer, Error, Visitor};
 use serde::{Deserialize, Serialize, Serializer};
+#[cfg(test)]
 use utoipa::openapi::{ObjectBuilder, RefOr, Schema, Type};
-use utoipa::{PartialSchema, ToSchema};
 
 use super::string_schema;
 
@@ -24,14 +24,16 @@ string_schema!(
     pattern(Some("^[0-9]{1,20}$"))
 );
 
-impl PartialSchema for Count {
+#[cfg(test)]
+impl utoipa::PartialSchema for Count {
     fn schema() -> RefOr<Schema> {
         let integer = ObjectBuilder::new().schema_type(Type::Integer);
         integer.minimum(Some(0)).maximum(Some(EXACT_MAX)).description(Some("A count or a limit.")).into()
     }
 }
 
-impl ToSchema for Count {}
+#[cfg(test)]
+impl utoipa::ToSchema for Count {}
 
 impl Serialize for Uint64 {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

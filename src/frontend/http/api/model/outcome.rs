@@ -7,7 +7,6 @@ use chronon_core::events::{EventStatus, RESULT_BYTES_MAX};
 use chronon_core::types::Blob;
 use serde::Serialize;
 use serde_json::value::RawValue;
-use utoipa::ToSchema;
 
 use super::content::{Encoding, JSON, Raw, Shown, payload_bytes};
 use super::event::State;
@@ -17,7 +16,8 @@ use crate::http::api::problem::Problem;
 use chronon_broker::api;
 
 /// The state of an event, with what its consumers have reported.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Outcome {
     topic: String,
     id: String,
@@ -32,7 +32,8 @@ pub(crate) struct Outcome {
 }
 
 /// The result with which a consumer group has acknowledged an event.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct JobResult {
     group: String,
     encoding: Encoding,
@@ -40,14 +41,15 @@ struct JobResult {
     content_type: Option<&'static str>,
     /// The result, unless `encoding` is `base64`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<Value>)]
+    #[cfg_attr(test, schema(value_type = Option<Value>))]
     result: Option<Raw>,
     #[serde(skip_serializing_if = "Option::is_none")]
     result_base64: Option<String>,
 }
 
 /// The delivery of an event to one consumer group or endpoint.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct DeliveryOutcome {
     group: String,
     status: State,

@@ -2,18 +2,18 @@
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::content::Encoding;
 use crate::http::api::problem::Problem;
 use crate::shared::pages::{ROWS_MAX, Window};
 
 /// The query of a list of events.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PageQuery {
     /// The most rows. The default is 100.
-    #[schema(minimum = 1, maximum = 1000)]
+    #[cfg_attr(test, schema(minimum = 1, maximum = 1000))]
     pub limit: Option<u32>,
     /// The `next_page` of the previous response.
     pub page: Option<String>,
@@ -21,11 +21,12 @@ pub(crate) struct PageQuery {
 }
 
 /// The query of a list that is whole by default.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ListQuery {
     /// The most rows. The default is all, or 10,000 schedules.
-    #[schema(minimum = 1, maximum = 1000)]
+    #[cfg_attr(test, schema(minimum = 1, maximum = 1000))]
     limit: Option<u32>,
     /// The `next_page` of the previous response.
     page: Option<String>,

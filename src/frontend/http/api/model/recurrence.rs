@@ -3,7 +3,6 @@
 use chronon_core::events::Expires;
 use chronon_text::TimeZone;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::times::{Calendar, Span, Time, Timing, is_zero, long, span_ms};
 use crate::http::api::problem::Problem;
@@ -33,7 +32,8 @@ pub(crate) struct Repetition {
 
 /// The occurrences that fire after the cluster has missed some: `all` (the default), only the
 /// `latest`, or none with `skip`.
-#[derive(Clone, Copy, Deserialize, Serialize, ToSchema)]
+#[derive(Clone, Copy, Deserialize, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum CatchUp {
     All,

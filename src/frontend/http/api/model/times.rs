@@ -9,6 +9,7 @@ use chronon_core::types::{Nanos, Timestamp};
 use chronon_text::{TimeZone, format_span, format_time_ms};
 use serde::de::{Deserializer, Error, Visitor};
 use serde::{Deserialize, Serialize, Serializer};
+#[cfg(test)]
 use utoipa::openapi::{KnownFormat, SchemaFormat};
 
 use super::string_schema;

@@ -5,7 +5,6 @@ use std::fmt::Write as _;
 use chronon_core::catalog::access::{self, Allotment, JwtIssuer, Pattern, TokenId};
 use chronon_core::types::Hash;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::content::{Raw, random};
@@ -56,7 +55,8 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// The caller and the node.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Me {
     /// True while access control is on.
     auth_enabled: bool,
@@ -77,7 +77,8 @@ struct Me {
 }
 
 /// A user or a program.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Identity {
     name: String,
     /// True for an administrator, who has every right.
@@ -89,7 +90,8 @@ struct Identity {
 }
 
 /// The rights and quotas of an identity. The default is none.
-#[derive(Default, Deserialize, ToSchema)]
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields)]
 struct IdentityInput {
     admin: bool,
@@ -102,19 +104,21 @@ struct IdentityInput {
 }
 
 /// The permission for one action.
-#[derive(Deserialize, Serialize, ToSchema)]
+#[derive(Deserialize, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct Right {
     action: Action,
     /// A name, or a prefix and `*`.
-    #[schema(example = "orders*")]
+    #[cfg_attr(test, schema(example = "orders*"))]
     topics: String,
     /// The consumer groups, in the same form. The default is `*`.
     groups: Option<String>,
 }
 
 /// A class of calls. `manage` includes the others.
-#[derive(Deserialize, Serialize, ToSchema)]
+#[derive(Deserialize, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 enum Action {
     Publish,
@@ -128,7 +132,8 @@ enum Action {
 }
 
 /// The limits of an identity on each node. 0 means no limit.
-#[derive(Default, Deserialize, Serialize, ToSchema)]
+#[derive(Default, Deserialize, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields)]
 struct Quota {
     /// Requests a second.
@@ -144,20 +149,23 @@ struct Quota {
     dedicated_groups: Count,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct IdentityQuery {
     /// The `next_page` of the previous response.
     page: Option<String>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct IdentityPage {
     identities: Vec<Identity>,
     next_page: Option<String>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct TokenInput {
     /// The name of the identity.
@@ -168,7 +176,8 @@ struct TokenInput {
     expires_in: Option<Span>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Token {
     id: String,
     identity: String,
@@ -179,19 +188,21 @@ struct Token {
     token: Option<String>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct TokenList {
     tokens: Vec<Token>,
     next_page: Option<String>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct JwtInput {
     issuer: String,
     audience: String,
     /// The issuer's JSON Web Key Set.
-    #[schema(value_type = Object, required = false)]
+    #[cfg_attr(test, schema(value_type = Object, required = false))]
     jwks: Option<Raw>,
     /// Instead of `jwks`, the URL from which the nodes fetch it, now and after each rotation.
     jwks_url: Option<String>,

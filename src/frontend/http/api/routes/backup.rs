@@ -5,8 +5,6 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use futures_util::{StreamExt as _, stream};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
-use utoipa::ToSchema;
 
 use crate::format::{
     Decoder, Encoder, FileError, Format, Latest, RecordStream, Restoring, read_encoded, read_into,
@@ -14,8 +12,10 @@ use crate::format::{
 use crate::http::api::context::Context;
 use crate::http::api::model::numbers::Count;
 use crate::http::api::problem::{Code, Problem};
-use crate::http::api::reply::{self, Json, Reply, Schemas};
+use crate::http::api::reply::{self, Json, Reply};
 use crate::http::api::route::{Nothing, Route};
+#[cfg(test)]
+use crate::http::api::schemas::{Schemas, described, file_schema};
 use crate::shared::outage::name_left_out;
 use chronon_broker::api::{Backup, Refused, RestoreBatch, RestoreProgress};
 use chronon_wire::proto::ext::backup_record::What;
@@ -27,7 +27,8 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct BackupQuery {
     /// The only topic to back up.
@@ -36,7 +37,8 @@ struct BackupQuery {
     format: Option<u32>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct RestoreQuery {
     /// True to pause the restored topics.
@@ -45,7 +47,8 @@ struct RestoreQuery {
     without_access: Option<bool>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Restored {
     topics: Count,
     events: Count,
@@ -154,8 +157,9 @@ impl Reply for Download {
         response
     }
 
-    fn describe(_: &mut Schemas) -> Value {
-        json!({ "200": reply::described("The backup.", reply::FILE, reply::file_schema()) })
+    #[cfg(test)]
+    fn describe(_: &mut Schemas) -> serde_json::Value {
+        serde_json::json!({ "200": described("The backup.", reply::FILE, file_schema()) })
     }
 }
 

@@ -2,7 +2,6 @@
 
 use chronon_text::{TimeZone, format_span};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::times::{Calendar, DateTime, Span, Time};
@@ -20,7 +19,8 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct ClockQuery {
     /// A time to resolve, as a form does before it acts on it.
@@ -29,7 +29,8 @@ struct ClockQuery {
     zone: Option<String>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct AdvanceInput {
     advance: Span,
@@ -38,7 +39,8 @@ struct AdvanceInput {
 }
 
 /// The cluster's time, as this node knows it.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Clock {
     time: DateTime,
     /// The sum of all advances, as a span.

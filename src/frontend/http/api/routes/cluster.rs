@@ -5,7 +5,6 @@ use std::time::Duration;
 use chronon_core::types::{GroupId, NodeId};
 use chronon_server::net::peer_resolver::Place;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::numbers::{Count, Uint64};
@@ -39,7 +38,8 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// The cluster, as its nodes report it.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Cluster {
     /// The node that has answered.
     node: Uint64,
@@ -48,7 +48,8 @@ struct Cluster {
     groups: Vec<ConsensusGroup>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct ConsensusGroup {
     group: u32,
     /// Its application, such as `catalog` or `events`.
@@ -65,7 +66,8 @@ struct ConsensusGroup {
     members: Vec<Member>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Member {
     node: Uint64,
     /// True for a voter, and false for a learner.
@@ -74,14 +76,16 @@ struct Member {
     lag: Option<Count>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct TransferInput {
     /// The node.
     to: Uint64,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct AddNodeInput {
     /// Its peer address, as `HOST:PORT`.
@@ -94,7 +98,8 @@ struct AddNodeInput {
     timeout: Option<Span>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct RemoveQuery {
     /// The time for each step. The default is 10m.
@@ -102,12 +107,14 @@ struct RemoveQuery {
 }
 
 /// The changes that were made. A request that was interrupted can be sent again.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct MembershipChanges {
     changes: Vec<MembershipChange>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct MembershipChange {
     group: u32,
     change: String,

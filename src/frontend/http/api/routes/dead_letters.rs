@@ -1,7 +1,6 @@
 //! Lists, redrives and discards the dead letters of a consumer group or an endpoint.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::content::{Encoding, Meta};
@@ -47,11 +46,12 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct LettersQuery {
     /// The most rows. The default is 100.
-    #[schema(minimum = 1, maximum = 1000)]
+    #[cfg_attr(test, schema(minimum = 1, maximum = 1000))]
     limit: Option<u32>,
     /// The `next_page` of the previous response. It keeps the order of that response.
     page: Option<String>,
@@ -60,14 +60,16 @@ struct LettersQuery {
     encoding: Option<Encoding>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct GetQuery {
     encoding: Option<Encoding>,
 }
 
 /// An event that a consumer group has given up on.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct DeadLetter {
     /// Its name within the group, as `PARTITION:SEQ`.
     letter: String,
@@ -80,14 +82,16 @@ struct DeadLetter {
     event: Event,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct DeadLetterPage {
     dead_letters: Vec<DeadLetter>,
     next_page: Option<String>,
 }
 
 /// The dead letters that match every given criterion. Without one, `all` must be true.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct RedriveInput {
     all: Option<bool>,
@@ -98,7 +102,7 @@ struct RedriveInput {
     died_before: Option<Time>,
     zone: Option<String>,
     /// Pairs that the meta of the event has.
-    #[schema(value_type = Option<BTreeMap<String, String>>)]
+    #[cfg_attr(test, schema(value_type = Option<BTreeMap<String, String>>))]
     filter: Option<Meta>,
     /// The most letters a second. The answer comes after the last one.
     rate: Option<u32>,
@@ -106,7 +110,8 @@ struct RedriveInput {
     dry_run: Option<bool>,
 }
 
-#[derive(Default, Serialize, ToSchema)]
+#[derive(Default, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Redriven {
     matched: Count,
     redriven: Count,
@@ -115,14 +120,16 @@ struct Redriven {
 }
 
 /// Either `letters`, or `all` as true.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct DiscardInput {
     all: Option<bool>,
     letters: Option<Vec<String>>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Discarded {
     discarded: u32,
 }

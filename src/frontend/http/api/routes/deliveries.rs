@@ -3,7 +3,6 @@
 use chronon_core::events::{CLAIM_MAX, CREDITS_MAX};
 use chronon_core::types::Timestamp;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::content::Encoding;
@@ -53,13 +52,14 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// A request for deliveries. The first one creates the consumer group.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct ClaimInput {
     /// Names, or prefixes that end in `*`. Only a route without a topic takes them, and it needs them.
     topics: Option<Vec<String>>,
     /// The most deliveries. The default is 1.
-    #[schema(minimum = 1, maximum = 1000)]
+    #[cfg_attr(test, schema(minimum = 1, maximum = 1000))]
     count: Option<u32>,
     /// The time to wait for the first one, up to 1m. The default is `0s`.
     wait: Option<Span>,
@@ -69,13 +69,14 @@ struct ClaimInput {
     encoding: Option<Encoding>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct SubscribeInput {
     /// Names, or prefixes that end in `*`.
     topics: Vec<String>,
     /// The most deliveries that are open at once. The default is 100.
-    #[schema(minimum = 1, maximum = 10_000)]
+    #[cfg_attr(test, schema(minimum = 1, maximum = 10_000))]
     credits: Option<u32>,
     /// A later subscription with the same id takes over the open deliveries.
     subscription_id: Option<String>,
@@ -86,7 +87,8 @@ struct SubscribeInput {
 }
 
 /// An event that a consumer holds until it settles it, or until the lease ends.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Delivery {
     #[serde(flatten)]
     event: Event,
@@ -107,7 +109,8 @@ struct Delivery {
     seq: Uint64,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Claimed {
     /// The most urgent first. Empty if the wait has ended without an event.
     deliveries: Vec<Delivery>,

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use chronon_core::catalog;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::numbers::{Count, Uint64};
@@ -55,12 +54,13 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// The settings of an endpoint. One that is left out keeps its value or gets the default.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct EndpointInput {
     /// A URL, or `topic:NAME`. Only a new endpoint needs it. For the endpoint `origin` of a tenant's webhooks,
     /// an administrator can give `origin:public` to allow any public host, and `origin:listed` to end that.
-    #[schema(example = "topic:audit")]
+    #[cfg_attr(test, schema(example = "topic:audit"))]
     target: Option<String>,
     /// Custom headers, which replace all earlier ones.
     headers: Option<BTreeMap<String, String>>,
@@ -90,7 +90,8 @@ struct EndpointInput {
 }
 
 /// A URL or a topic to which the events of a topic are pushed.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Endpoint {
     topic: String,
     name: String,
@@ -116,7 +117,8 @@ struct Endpoint {
 }
 
 /// The worst circuit breaker among the nodes that post to an endpoint.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Breaker {
     state: BreakerState,
     /// Consecutive failures.
@@ -126,7 +128,8 @@ struct Breaker {
     node: Uint64,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 enum BreakerState {
     Closed,
@@ -134,7 +137,8 @@ enum BreakerState {
     Open,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct EndpointList {
     endpoints: Vec<Endpoint>,
     next_page: Option<String>,

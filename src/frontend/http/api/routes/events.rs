@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use chronon_core::events::{EventName, EventStatus};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::content::{Encoding, Meta, Raw, text_or_number};
@@ -69,14 +68,16 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// The scope of an id.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct IdQuery {
     /// The meta `partition_key` with which the event was published, if any.
     partition_key: Option<String>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct GetQuery {
     /// The meta `partition_key` with which the event was published, if any.
@@ -84,7 +85,8 @@ struct GetQuery {
     encoding: Option<Encoding>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct ListQuery {
     /// The default is `scheduled`, which lists by due time. `cancelled` cannot be listed.
@@ -101,14 +103,15 @@ struct ListQuery {
     due_before: Option<Time>,
     zone: Option<String>,
     /// The most rows. The default is 100.
-    #[schema(minimum = 1, maximum = 1000)]
+    #[cfg_attr(test, schema(minimum = 1, maximum = 1000))]
     limit: Option<u32>,
     /// The `next_page` of the previous response.
     page: Option<String>,
     encoding: Option<Encoding>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct FindQuery {
     id: String,
@@ -118,7 +121,8 @@ struct FindQuery {
     page: Option<String>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct OutcomeQuery {
     /// The meta `partition_key` with which the event was published, if any.
@@ -130,7 +134,8 @@ struct OutcomeQuery {
     encoding: Option<Encoding>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct CancelQuery {
     /// The meta `partition_key` with which the event was published, if any.
@@ -139,7 +144,8 @@ struct CancelQuery {
 }
 
 /// `scheduled` refuses to cancel an event that has fallen due. The default is `unfinished`.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 enum CancelOnly {
     Scheduled,
@@ -148,7 +154,8 @@ enum CancelOnly {
 
 /// The unfinished events that match every given criterion. Without one, `all` must be true. The criteria may have
 /// 64 pairs of meta and 4,096 bytes.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct CancelInput {
     /// The ordering key or the partition key.
@@ -157,7 +164,7 @@ struct CancelInput {
     #[serde(default, deserialize_with = "text_or_number")]
     flow: Option<String>,
     /// Pairs that the meta of the event has.
-    #[schema(value_type = Option<BTreeMap<String, String>>)]
+    #[cfg_attr(test, schema(value_type = Option<BTreeMap<String, String>>))]
     meta: Option<Meta>,
     /// The earliest due time.
     due_from: Option<Time>,
@@ -169,7 +176,8 @@ struct CancelInput {
 }
 
 /// The counts of a cancel by filter. The last three divide `cancelled` by the state that the events had.
-#[derive(Default, Serialize, ToSchema)]
+#[derive(Default, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct CancelCounts {
     /// The unfinished events that it has looked at.
     scanned: Count,
@@ -182,7 +190,8 @@ struct CancelCounts {
 
 /// The state in which an event was cancelled: `scheduled`, `waiting` for an attempt, or `running` in a consumer,
 /// which learns of it at its next renewal. If the id had several events, it is that of the most advanced.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 enum CancelledState {
     Scheduled,
@@ -201,7 +210,8 @@ struct Criteria {
 }
 
 /// An event's history, and its content while it is scheduled or retained, and for a while after a cancel.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct EventDetail {
     #[serde(flatten)]
     fate: EventFate,
@@ -210,19 +220,20 @@ struct EventDetail {
     meta: Option<BTreeMap<String, String>>,
     encoding: Option<Encoding>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<Value>)]
+    #[cfg_attr(test, schema(value_type = Option<Value>))]
     payload: Option<Raw>,
     #[serde(skip_serializing_if = "Option::is_none")]
     payload_base64: Option<String>,
     #[serde(flatten)]
-    #[schema(inline)]
+    #[cfg_attr(test, schema(inline))]
     options: ShownOptions,
     /// Up to 15 further events of this id, such as those that it has replaced.
     others: Vec<EventFate>,
 }
 
 /// A page may be short, or even empty, before the last one, whose `next_page` is null.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct EventPage {
     events: Vec<ListedEvent>,
     next_page: Option<String>,
@@ -230,14 +241,16 @@ struct EventPage {
 
 /// The foremost event of the id in each topic that has one. Without `partition_key`, also the scheduled events
 /// that have the id under one.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct FoundEvents {
     events: Vec<EventFate>,
     next_page: Option<String>,
 }
 
 /// The new due time: either `in` or `at`.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct MoveInput {
     #[serde(rename = "in")]
@@ -247,7 +260,8 @@ struct MoveInput {
 }
 
 /// An event after a change.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct ChangedEvent {
     topic: String,
     id: String,

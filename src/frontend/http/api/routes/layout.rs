@@ -1,7 +1,6 @@
 //! Shows where the partitions of a topic are, and splits them.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::problem::Problem;
@@ -27,7 +26,8 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// The partitions of a topic and their consensus groups.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct TopicLayout {
     partitions: Vec<PartitionRoute>,
     /// The protocol of the topic's own groups, if it has them.
@@ -36,7 +36,8 @@ struct TopicLayout {
     splitting: bool,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct PartitionRoute {
     partition: i32,
     /// The consensus group that holds it.
@@ -45,11 +46,12 @@ struct PartitionRoute {
     parent: Option<i32>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct SplitInput {
     /// The ids of the partitions to split. The default is all.
-    #[schema(min_items = 1, max_items = 500)]
+    #[cfg_attr(test, schema(min_items = 1, max_items = 500))]
     partitions: Option<Vec<i32>>,
     /// True to move events with a key too. Those of one key then have no order across the split.
     move_keys: Option<bool>,
@@ -57,14 +59,16 @@ struct SplitInput {
     from_partitions: Option<u32>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct SplitResult {
     /// The number of partitions that the topic has now.
     partitions: u32,
     splits: Vec<PartitionSplit>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct PartitionSplit {
     parent: i32,
     child: i32,

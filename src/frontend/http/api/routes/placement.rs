@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use chronon_core::placement::Change;
 use chronon_core::types::{Nanos, NodeId};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::cluster::{check_address, node_id};
 use crate::http::api::context::Context;
@@ -50,7 +49,8 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// The placement of the consensus groups. While it is off, every node holds every group.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Placement {
     /// Null while placement is off. The lists are then empty.
     settings: Option<PlacementSettings>,
@@ -64,7 +64,8 @@ struct Placement {
     warnings: Vec<String>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct PlacementSettings {
     replicas: u32,
     replicas_per_node: u32,
@@ -72,7 +73,8 @@ struct PlacementSettings {
     move_rate: Count,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct PlacedNode {
     node: Uint64,
     /// Its peer address.
@@ -90,7 +92,8 @@ struct PlacedNode {
     partitions: u32,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct PlacedGroup {
     group: u32,
     kind: String,
@@ -103,7 +106,8 @@ struct PlacedGroup {
     partitions: u32,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct ReplicaMove {
     group: u32,
     /// The node that loses its replica.
@@ -119,7 +123,8 @@ struct ReplicaMove {
 }
 
 /// A setting that is left out keeps its value or gets the default.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct PlacementInput {
     /// The number of voters of each group.
@@ -134,7 +139,8 @@ struct PlacementInput {
     zones: Option<BTreeMap<String, String>>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct PlaceNodeInput {
     /// Its peer address, as `HOST:PORT`.

@@ -4,7 +4,6 @@ use std::time::Instant;
 
 use chronon_core::events::{EventData, TASK_KEY};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::content::Ids;
@@ -41,15 +40,17 @@ pub(super) fn routes() -> Vec<Route> {
     routes.map(Route::with_payloads).into()
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct BatchInput {
-    #[schema(max_items = 10_000)]
+    #[cfg_attr(test, schema(max_items = 10_000))]
     events: Vec<EventInput>,
 }
 
 /// The results of a batch. Its valid events are stored even if others are refused.
-#[derive(Default, Serialize, ToSchema)]
+#[derive(Default, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct BatchReceipt {
     accepted: u32,
     duplicates: u32,
@@ -59,7 +60,8 @@ struct BatchReceipt {
 }
 
 /// A receipt, or the reason for a refusal.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(untagged)]
 enum BatchResult {
     Stored(Receipt),

@@ -3,7 +3,6 @@
 use chronon_core::events::{EventData, Expires, Rule};
 use chronon_text::format_span_ms;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::content::{Encoding, Meta, Raw, Shown};
@@ -87,14 +86,16 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct GetQuery {
     encoding: Option<Encoding>,
 }
 
 /// A recurring schedule.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Schedule {
     topic: String,
     name: String,
@@ -114,32 +115,34 @@ struct Schedule {
     #[serde(skip_serializing_if = "Option::is_none")]
     encoding: Option<Encoding>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<Value>)]
+    #[cfg_attr(test, schema(value_type = Option<Value>))]
     payload: Option<Raw>,
     #[serde(skip_serializing_if = "Option::is_none")]
     payload_base64: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<BTreeMap<String, String>>)]
+    #[cfg_attr(test, schema(value_type = Option<BTreeMap<String, String>>))]
     meta: Option<Meta>,
     #[serde(skip_serializing_if = "Option::is_none")]
     ttl: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     overlap: Option<Overlap>,
     #[serde(flatten)]
-    #[schema(inline)]
+    #[cfg_attr(test, schema(inline))]
     options: ShownOptions,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct RunList {
     /// Up to 16, newest first. Those whose ids are forgotten are left out.
     runs: Vec<Run>,
 }
 
 /// An occurrence of a schedule.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Run {
     /// The id of its event.
     id: String,
@@ -148,14 +151,16 @@ struct Run {
     status: State,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct ScheduleList {
     schedules: Vec<Schedule>,
     next_page: Option<String>,
 }
 
 /// A past period, including both of its ends.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct BackfillInput {
     from: Time,
@@ -166,14 +171,16 @@ struct BackfillInput {
     allow_repeats: Option<bool>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Backfilled {
     accepted: u32,
     duplicates: u32,
 }
 
 /// An occurrence that was published on request.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Triggered {
     /// False if the schedule already has an occurrence of this instant.
     accepted: bool,

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use chronon_core::events::{Disposition, Settled, Settlement, WHY_BYTES_MAX};
 use chronon_core::types::{Blob, Nanos};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::content::{Raw, present};
@@ -44,18 +43,20 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct AckInput {
     /// A string or any other JSON value, of at most 64 KiB. The event's outcome shows it.
     #[serde(default, deserialize_with = "present")]
-    #[schema(value_type = Option<Value>)]
+    #[cfg_attr(test, schema(value_type = Option<Value>))]
     result: Option<Raw>,
     /// A binary result, instead of `result`.
     result_base64: Option<String>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct FailInput {
     /// The cause, for the event's history. It is cut to 512 bytes.
@@ -68,22 +69,25 @@ struct FailInput {
     stack: Option<String>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct ReleaseInput {
     /// The time for which the event is put off. By default, any member may get it at once.
     retry_in: Option<Span>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct SettlementsInput {
-    #[schema(max_items = 1000)]
+    #[cfg_attr(test, schema(max_items = 1000))]
     settlements: Vec<SettlementInput>,
 }
 
 /// One settlement. `ack`, `fail` and `release` take the further fields of their own routes.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct SettlementInput {
     delivery_id: String,
@@ -93,12 +97,13 @@ struct SettlementInput {
     give_up: Option<bool>,
     stack: Option<String>,
     #[serde(default, deserialize_with = "present")]
-    #[schema(value_type = Option<Value>)]
+    #[cfg_attr(test, schema(value_type = Option<Value>))]
     result: Option<Raw>,
     result_base64: Option<String>,
 }
 
-#[derive(Eq, PartialEq, Deserialize, ToSchema)]
+#[derive(Eq, PartialEq, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 enum SettlementAction {
     Ack,
@@ -107,13 +112,15 @@ enum SettlementAction {
     Release,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct SettlementResults {
     /// One for each settlement, in order.
     results: Vec<SettlementResult>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct SettlementResult {
     ok: bool,
     /// After a renewal, the group's current lease. If it is shorter than the delivery's, renew within it.

@@ -7,7 +7,6 @@ use std::time::UNIX_EPOCH;
 use chronon_core::events::{KeptFrom, Start};
 use chronon_core::types::Timestamp;
 use serde::Deserialize;
-use utoipa::ToSchema;
 
 use super::events::IdQuery;
 use crate::http::api::context::Context;
@@ -47,7 +46,8 @@ pub(super) fn routes() -> Vec<Route> {
     routes.map(|route| route.of_class(CallClass::Stream)).into()
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct TailQuery {
     /// `latest` (the default), `earliest`, or a time.
@@ -59,7 +59,8 @@ struct TailQuery {
     encoding: Option<Encoding>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct ReplayQuery {
     /// The earliest time of falling due.

@@ -6,7 +6,6 @@ use chronon_core::events::{PartitionView, TopicConfig};
 use chronon_core::model::Retention;
 use chronon_core::types::Protocol;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::numbers::Count;
@@ -41,11 +40,12 @@ pub(super) fn routes() -> Vec<Route> {
 
 /// The settings of a topic. One that is left out keeps its value or gets the default. Limits apply
 /// to each partition.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct TopicInput {
     /// The number of partitions, up to 1,000. Only a split raises it later. The default is 1.
-    #[schema(minimum = 1)]
+    #[cfg_attr(test, schema(minimum = 1))]
     partitions: Option<u32>,
     /// True to give each partition of a new topic a consensus group of its own. It needs placement.
     dedicated: Option<bool>,
@@ -72,7 +72,8 @@ struct TopicInput {
 }
 
 /// The settings of a topic.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct TopicSettings {
     name: String,
     partitions: u32,
@@ -92,7 +93,8 @@ struct TopicSettings {
 }
 
 /// A topic.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Topic {
     name: String,
     settings: TopicSettings,
@@ -104,7 +106,8 @@ struct Topic {
 }
 
 /// Counters for the whole cluster. Those that end in `_total` only grow while their topics exist.
-#[derive(Default, Serialize, ToSchema)]
+#[derive(Default, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Counters {
     /// Events that were accepted.
     published_total: Count,
@@ -127,13 +130,15 @@ struct Counters {
     dead: Count,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct TopicList {
     topics: Vec<Topic>,
     next_page: Option<String>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Stats {
     /// The node's real time, for computing rates.
     sampled: DateTime,
@@ -141,7 +146,8 @@ struct Stats {
     counters: Counters,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct DeleteQuery {
     /// The name of the topic once more.
@@ -149,7 +155,8 @@ struct DeleteQuery {
 }
 
 /// The numbers of events that were deleted with a topic.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct DeletedTopic {
     scheduled: Count,
     ready: Count,

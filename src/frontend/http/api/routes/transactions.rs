@@ -3,7 +3,6 @@
 use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::content::Ids;
@@ -23,18 +22,20 @@ pub(super) fn routes() -> Vec<Route> {
 
 /// The work of a transaction, 4.5 MiB at most. If a retry gets `lease_lost`, the earlier request may have
 /// committed.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct TransactionInput {
     /// The ids of open deliveries.
-    #[schema(max_items = 4096)]
+    #[cfg_attr(test, schema(max_items = 4096))]
     acks: Option<Vec<String>>,
-    #[schema(max_items = 4096)]
+    #[cfg_attr(test, schema(max_items = 4096))]
     events: Option<Vec<TransactionEventInput>>,
 }
 
 /// A committed transaction.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct TransactionReceipt {
     /// One for each event, in order.
     results: Vec<Receipt>,

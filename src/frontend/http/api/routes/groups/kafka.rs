@@ -2,7 +2,6 @@
 
 use chronon_core::coordinator::CoordinatorError;
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::numbers::{Count, Uint64};
@@ -27,14 +26,16 @@ pub(in crate::http::api::routes) fn routes() -> Vec<Route> {
     ]
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct KafkaGroupList {
     groups: Vec<KafkaGroup>,
     next_page: Option<String>,
 }
 
 /// A consumer group of Kafka clients.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct KafkaGroup {
     name: String,
     /// `Empty`, `PreparingRebalance`, `CompletingRebalance` or `Stable`.
@@ -46,7 +47,8 @@ struct KafkaGroup {
     topics: Vec<String>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct KafkaGroupDetail {
     #[serde(flatten)]
     group: KafkaGroup,
@@ -57,7 +59,8 @@ struct KafkaGroupDetail {
     lag: Count,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct KafkaMember {
     id: String,
     /// The `group.instance.id` of a static member.
@@ -66,7 +69,8 @@ struct KafkaMember {
     host: String,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct KafkaOffset {
     topic: String,
     /// Kafka's number of the partition, from 0.

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::events::{GroupChange, GroupView, Mode, Start};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::group_options::{GroupOptions, position};
@@ -110,7 +109,8 @@ pub(super) fn endpoint_routes() -> Vec<Route> {
 }
 
 /// A consumer group, summed over its partitions.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Group {
     topic: String,
     name: String,
@@ -136,21 +136,24 @@ struct Group {
 }
 
 /// The position of a group in one partition.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Position {
     partition: i32,
     /// The group has finished with all events below this position in the order of falling due.
     seq: Uint64,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct GroupList {
     groups: Vec<Group>,
     next_page: Option<String>,
 }
 
 /// The options to change. One that is left out keeps its value.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct GroupChangeInput {
     max_attempts: Option<u32>,
@@ -160,11 +163,12 @@ struct GroupChangeInput {
 }
 
 /// The new position: either `to` or `seq`.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct SeekInput {
     /// `earliest`, `latest`, or a time.
-    #[schema(example = "earliest")]
+    #[cfg_attr(test, schema(example = "earliest"))]
     to: Option<String>,
     zone: Option<String>,
     /// A position in the order of falling due.
@@ -173,14 +177,16 @@ struct SeekInput {
     partition: Option<i32>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Sought {
     positions: Vec<Position>,
     /// The number of open deliveries that were revoked.
     revoked: Count,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct DeleteQuery {
     /// True to delete the group even if it has members.
@@ -188,20 +194,23 @@ struct DeleteQuery {
 }
 
 /// The numbers of open deliveries and dead letters that were deleted with a group.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct DeletedGroup {
     open: Count,
     dead: Count,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct WorkerList {
     /// Up to 10,000, by name. A subscription without a `worker` is left out.
     workers: Vec<Worker>,
 }
 
 /// A member of a group that has a subscription, or has claimed lately.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Worker {
     /// The `worker` of its claims, cut to 128 bytes.
     name: String,

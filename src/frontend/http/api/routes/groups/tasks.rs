@@ -2,7 +2,6 @@
 
 use chronon_broker::api::{DeclareTasks, DeclaredTask, DescribeTasks, RUN_TIME_BOUNDS, TaskRuns};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::numbers::Count;
@@ -29,7 +28,8 @@ pub(in crate::http::api::routes) fn routes() -> Vec<Route> {
 }
 
 /// A split or a restore does not copy them, so repeat the request, as workers do.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct Declarations {
     /// At most 1,000.
@@ -37,7 +37,8 @@ struct Declarations {
 }
 
 /// The options that the group gives to the calls of one task, if their publisher gave none.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct Declaration {
     /// The meta `task` of their events.
@@ -47,7 +48,8 @@ struct Declaration {
     flow: Option<String>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct TaskList {
     /// The time at which the oldest event fell due that waits for a consumer or a limit.
     waiting_since: Option<DateTime>,
@@ -56,7 +58,8 @@ struct TaskList {
 }
 
 /// The attempts at the calls of one task, since the group was created.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Task {
     name: String,
     succeeded: Count,
