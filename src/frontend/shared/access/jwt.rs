@@ -7,8 +7,10 @@ use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use chronon_core::catalog::access::{JwtAlgorithm, JwtIssuer, JwtKey};
 use chronon_core::types::Timestamp;
-use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::{Algorithm, DecodingKey, Validation};
+use ring::error::Unspecified;
+use ring::signature::{
+    ECDSA_P256_SHA256_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,
+};
 use serde_json::Value;
 
 use chronon_broker::api::Claims;
@@ -23,64 +25,66 @@ pub(super) enum JwtError {
 
 /// Returns the claims of a token that `trusted` has issued. An error quotes nothing of the token.
 pub(super) fn verify(token: &str, trusted: &JwtIssuer) -> Result<Claims, JwtError> {
-    let header = header_of(token).ok_or(JwtError::Invalid(MALFORMED))?;
+    let (signed, signature) = token.rsplit_once('.').ok_or(JwtError::Invalid(MALFORMED))?;
+    let (header, payload) = signed.split_once('.').ok_or(JwtError::Invalid(MALFORMED))?;
+    let header = decode_json(header)?;
     if header.get("crit").is_some() {
         return Err(JwtError::Invalid("the JWT has a `crit` header, and no extension is supported"));
     }
-    let wanted: Option<Algorithm> = header["alg"].as_str().and_then(|name| name.parse().ok());
+    let signature = decode(signature)?;
     for key in &trusted.keys {
-        let (algorithm, public_key) = verifier(&key.algorithm);
         let is_named = key.id.is_empty() || header.get("kid").is_none_or(|id| *id == key.id);
-        if wanted != Some(algorithm) || !is_named {
-            continue;
+        if is_named
+            && header["alg"] == algorithm_name(&key.algorithm)
+            && check_signature(&key.algorithm, signed.as_bytes(), &signature).is_ok()
+        {
+            return claims(&decode_json(payload)?, key, trusted).map_err(JwtError::Invalid);
         }
-        let error = match jsonwebtoken::decode(token, &public_key, &validation(algorithm, trusted)) {
-            Ok(decoded) => return claims(&decoded.claims, key, trusted).map_err(JwtError::Invalid),
-            Err(error) => error,
-        };
-        // The library's own texts may quote the token.
-        return Err(JwtError::Invalid(match error.kind() {
-            ErrorKind::InvalidSignature => continue,
-            ErrorKind::InvalidIssuer => OTHER_ISSUER,
-            ErrorKind::InvalidAudience | ErrorKind::MissingRequiredClaim(_) => OTHER_AUDIENCE,
-            _ => MALFORMED,
-        }));
     }
     Err(JwtError::UnknownKey)
 }
 
-/// The library's header drops `crit`.
-fn header_of(token: &str) -> Option<Value> {
-    let (header, _) = token.split_once('.')?;
-    serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(header).ok()?).ok()
+fn decode(part: &str) -> Result<Vec<u8>, JwtError> {
+    BASE64_URL_SAFE_NO_PAD.decode(part).map_err(|_| JwtError::Invalid(MALFORMED))
 }
 
-fn verifier(key: &JwtAlgorithm) -> (Algorithm, DecodingKey) {
-    // Despite their names, the two `_der` functions take raw keys.
+fn decode_json(part: &str) -> Result<Value, JwtError> {
+    serde_json::from_slice(&decode(part)?).map_err(|_| JwtError::Invalid(MALFORMED))
+}
+
+fn algorithm_name(key: &JwtAlgorithm) -> &'static str {
     match key {
-        JwtAlgorithm::Rs256 { n, e } => (Algorithm::RS256, DecodingKey::from_rsa_raw_components(n, e)),
-        JwtAlgorithm::Es256 { x, y } => {
-            (Algorithm::ES256, DecodingKey::from_ec_der(&[&[UNCOMPRESSED_POINT][..], x, y].concat()))
-        }
-        JwtAlgorithm::EdDsa(point) => (Algorithm::EdDSA, DecodingKey::from_ed_der(point)),
+        JwtAlgorithm::Rs256 { .. } => "RS256",
+        JwtAlgorithm::Es256 { .. } => "ES256",
+        JwtAlgorithm::EdDsa(_) => "EdDSA",
     }
 }
 
-fn validation(algorithm: Algorithm, trusted: &JwtIssuer) -> Validation {
-    let mut validation = Validation::new(algorithm);
-    // With either check, the library would read this machine's clock.
-    validation.validate_exp = false;
-    validation.validate_nbf = false;
-    validation.set_issuer(&[&trusted.issuer]);
-    validation.set_audience(&[&trusted.audience]);
-    validation.set_required_spec_claims(&["aud"]);
-    validation
+/// Calls ring directly. `jsonwebtoken` verifies only through a process-wide provider, and a node must not choose that
+/// for a program that embeds it.
+fn check_signature(key: &JwtAlgorithm, signed: &[u8], signature: &[u8]) -> Result<(), Unspecified> {
+    match key {
+        JwtAlgorithm::Rs256 { n, e } => {
+            RsaPublicKeyComponents { n, e }.verify(&RSA_PKCS1_2048_8192_SHA256, signed, signature)
+        }
+        JwtAlgorithm::Es256 { x, y } => {
+            let point = [&[UNCOMPRESSED_POINT][..], x, y].concat();
+            UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point).verify(signed, signature)
+        }
+        JwtAlgorithm::EdDsa(point) => UnparsedPublicKey::new(&ED25519, point).verify(signed, signature),
+    }
 }
 
-/// The library skips a claim of the wrong type unless it is required, so each type is checked here.
 fn claims(claims: &Value, key: &JwtKey, trusted: &JwtIssuer) -> Result<Claims, &'static str> {
-    if !claims["iss"].is_string() {
-        return Err(OTHER_ISSUER);
+    if claims["iss"] != trusted.issuer {
+        return Err("the JWT's `iss` is not the issuer that the cluster trusts");
+    }
+    let audiences = match &claims["aud"] {
+        Value::Array(audiences) => audiences.as_slice(),
+        audience => std::slice::from_ref(audience),
+    };
+    if !audiences.iter().all(Value::is_string) || !audiences.iter().any(|name| *name == trusted.audience) {
+        return Err("the JWT's `aud` does not name this cluster's audience");
     }
     Ok(Claims {
         subject: claims["sub"].as_str().ok_or("the JWT has no `sub`")?.to_owned(),
@@ -101,7 +105,5 @@ fn time(claim: &Value) -> Option<Timestamp> {
 }
 
 const MALFORMED: &str = "the token is neither an API token nor a signed JWT";
-const OTHER_ISSUER: &str = "the JWT's `iss` is not the issuer that the cluster trusts";
-const OTHER_AUDIENCE: &str = "the JWT's `aud` does not name this cluster's audience";
 /// The first byte of an elliptic-curve point in SEC 1.
 const UNCOMPRESSED_POINT: u8 = 4;
