@@ -3,7 +3,6 @@
 
 use std::time::{Duration, SystemTime};
 
-use anyhow::Context as _;
 use chronon_text::{Span, TimeZone, format_span_ms};
 use clap::{Args, Subcommand};
 use serde_json::json;

@@ -11,7 +11,7 @@ use super::jobs::options;
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, pages, put_payload, text, time};
 use crate::args::Timeout;
 use crate::output::Answer;
-use crate::output::{hanging, rows, warn};
+use crate::output::{hanging, rows};
 use crate::times::{fixed_span, span_ms, span_ms_or_unset};
 use chronon_wire::proto::ext::effect_service_client::EffectServiceClient;
 use chronon_wire::proto::{cronos_db as pb, ext};

@@ -1,6 +1,5 @@
 //! `chronon event`: shows, watches, lists and cancels events.
 
-use anyhow::Context as _;
 use chronon_text::escape_line;
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
