@@ -15,7 +15,7 @@ fn main() -> ExitCode {
         );
     }
     let arguments: Vec<OsString> = std::env::args_os().collect();
-    match chronon_cli::run_with_version(&version(&arguments), arguments) {
+    match chronon_cli::run(&version(&arguments), arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             chronon_cli::print_error(&error);

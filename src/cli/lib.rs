@@ -126,22 +126,15 @@ enum Verb {
     Man(help::man::ManArgs),
 }
 
-/// Runs the command that `arguments` name. The first argument is the program's name.
+/// Runs the command that `arguments` name. The first argument is the program's name, and
+/// `--version` prints `version` after it.
 ///
 /// Wrong usage prints help and ends the process with status 2. `health` ends it with status 3 or 4
 /// unless the cluster is healthy.
 ///
 /// # Errors
 /// The reason why the command failed, worded for [`print_error`].
-pub fn run(arguments: impl IntoIterator<Item = OsString>) -> anyhow::Result<()> {
-    run_with_version(env!("CARGO_PKG_VERSION"), arguments)
-}
-
-/// Like [`run`], with the text that `--version` prints after the program's name.
-///
-/// # Errors
-/// As for [`run`].
-pub fn run_with_version(version: &str, arguments: impl IntoIterator<Item = OsString>) -> anyhow::Result<()> {
+pub fn run(version: &str, arguments: impl IntoIterator<Item = OsString>) -> anyhow::Result<()> {
     let Some(arguments) = chronosdb::serve_if_meant(version, arguments)? else { return Ok(()) };
     let matches = help::lay_out(Cli::command().version(version.to_owned()))
         .try_get_matches_from(&arguments)

@@ -7,7 +7,7 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use chronon_client::ClientError;
+use chronon_client::{ClientError, Connector};
 use chronon_server::net::peer_resolver::Place;
 use clap::ArgMatches;
 
@@ -78,7 +78,7 @@ fn wrong_port(address: SocketAddr, needed: Port) -> Option<String> {
 
 fn speaks(address: SocketAddr, port: Port) -> bool {
     match port {
-        Port::Requests => chronon_client::status(address, PROBE_TIMEOUT).is_ok(),
+        Port::Requests => Connector::default().status(address, PROBE_TIMEOUT).is_ok(),
         // The first frame of an HTTP/2 server is SETTINGS (type 4, no flags) on stream 0.
         Port::Grpc => reply_to(address, HTTP2_PREFACE).is_ok_and(|reply| reply[3..] == [4, 0, 0, 0, 0, 0]),
         Port::Http => {

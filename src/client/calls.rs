@@ -37,10 +37,10 @@ impl Connector {
         self.query_about(config, group, About::State, question, freshness)
     }
 
-    /// Like [`query_dead`](crate::query_dead), with this connector.
+    /// Queries a group's dead-lettered side effects.
     ///
     /// # Errors
-    /// As for that function.
+    /// As for [`query`](crate::query).
     pub fn query_dead(
         &self,
         config: &ClientConfig,
@@ -51,19 +51,19 @@ impl Connector {
         self.query_about(config, group, About::Dead, question, freshness)
     }
 
-    /// Like [`status`](crate::status), with this connector.
+    /// Returns the status of one node.
     ///
     /// # Errors
-    /// As for that function.
+    /// [`ClientError`] if the node does not answer in time.
     pub fn status(&self, address: SocketAddr, timeout: Duration) -> Result<StatusReport, ClientError> {
         self.ask(address, timeout, |link| link.ask(STATUS_QUESTION), STATUS_ANSWER)
             .map_err(|error| error.at(address))
     }
 
-    /// Like [`status_with_consensus`](crate::status_with_consensus), with this connector.
+    /// Like [`Self::status`], with the protocols of the node's groups and the peers that it refuses.
     ///
     /// # Errors
-    /// As for that function.
+    /// [`ClientError`] if the node does not answer in time.
     pub fn status_with_consensus(
         &self,
         address: SocketAddr,
@@ -73,10 +73,10 @@ impl Connector {
             .map_err(|error| error.at(address))
     }
 
-    /// Like [`look_up`](crate::look_up), with this connector.
+    /// Reads a log entry that the node at `address` has committed and applied.
     ///
     /// # Errors
-    /// As for that function.
+    /// [`ClientError`] if the node does not answer in time.
     pub fn look_up(
         &self,
         address: SocketAddr,
@@ -87,13 +87,15 @@ impl Connector {
             .map_err(|error| error.at(address))
     }
 
-    /// Like [`order`](crate::order), with this connector.
+    /// Sends an admin request to its group's primary. Returns the op at which it was committed.
     ///
     /// # Errors
-    /// As for that function.
+    /// [`ClientError::Declined`] if the group refuses it; other errors if no primary answers in time.
     pub fn order(&self, config: &ClientConfig, order: AdminRequest) -> Result<Op, ClientError> {
         let start = Instant::now();
-        let (mut last, mut primary_at, mut refusals) = (None, None, Refusals::default());
+        let mut last = None;
+        let mut primary_at = None;
+        let mut refusals = Refusals::default();
         let mut in_turn = config.in_turn();
         while let Some(address) = primary_at.take().or_else(|| in_turn.next()) {
             let left = config.request_timeout.saturating_sub(start.elapsed());
@@ -245,8 +247,10 @@ impl Connector {
         let start = Instant::now();
         let query = Query { number: 0, group, about, body: Blob::from(codec::encode(question)), freshness };
         check_length(&query.body)?;
-        let (mut last, mut refusals) = (None, Refusals::default());
-        let (mut in_turn, mut holder) = (config.in_turn(), None);
+        let mut last = None;
+        let mut refusals = Refusals::default();
+        let mut in_turn = config.in_turn();
+        let mut holder = None;
         while let Some(address) = holder.take().or_else(|| in_turn.next()) {
             let left = config.request_timeout.saturating_sub(start.elapsed());
             if left.is_zero() {

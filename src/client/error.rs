@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chronon_core::builtin::BuiltinError;
 use chronon_core::types::Blob;
 
 /// The reason that a request of the blocking client failed.
@@ -63,9 +62,6 @@ pub enum ClientError {
         /// The node's explanation.
         what: String,
     },
-    /// A built-in application refused the command. Nothing changed.
-    #[error("{0}")]
-    RefusedBuiltin(BuiltinError),
     /// No such group.
     #[error("group {group}: the cluster has no such group; `chronon status` lists its consensus groups")]
     UnknownGroup {

@@ -28,13 +28,13 @@
 //! ```
 //!
 //! Give it the addresses of several nodes, and it fails over between them. Delivery is at least
-//! once: an event comes again until a consumer acknowledges it.
+//! once: an event comes again until a consumer acknowledges it. [`proto`] has the generated gRPC clients
+//! and messages, for [`events::Events::call`].
 //!
 //! # Talking to your own application
 //!
 //! The rest of this crate is a blocking client for the nodes' native protocol (port 9100 by
-//! default). Use it for a replicated application of your own, for the demos, and for
-//! administration.
+//! default). Use it for a replicated application of your own, and for administration.
 //!
 //! | Item | Purpose |
 //! |---|---|
@@ -42,8 +42,7 @@
 //! | [`SessionPool`] | Keeps many commands in flight on one connection. |
 //! | [`query`], [`Reader`] | Read a group's state without writing to the log. |
 //! | [`Worker`] | Pulls side effects and reports their results. |
-//! | [`status`], [`order`], [`look_up`] | Read a node's status, send an admin request, read a log entry. |
-//! | [`Connector`] | Does all of these over TLS. |
+//! | [`Connector`] | Does all of these over TLS. It also reads a node's status, and sends admin requests. |
 //!
 //! [`Client`] and [`SessionPool`] retry a command under the same request number until it is
 //! answered or times out, so a retry never executes it twice.
@@ -65,24 +64,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use chronon_core::codec;
 use chronon_core::codec::wire::{Decode, Encode};
-use chronon_core::demos::bank::{BankAnswer, BankCommand};
-use chronon_core::demos::post::{PostAnswer, PostCommand};
-use chronon_core::demos::register::{RegisterAnswer, RegisterCommand};
-use chronon_core::engine::LookupResult;
-use chronon_core::kernel::{DeadQuery, DeadView, Halt};
-use chronon_core::node::{AdminRequest, Freshness};
+use chronon_core::kernel::Halt;
+use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, Op};
+
+pub use chronon_wire::proto;
+pub use chronon_wire::tls::TlsError;
 pub use connector::Connector;
 pub use error::ClientError;
 pub use pool::{Completion, SessionPool};
 pub use reader::Reader;
 pub use worker::Worker;
-
-use chronon_wire::protocol::LookUp;
-use chronon_wire::status::{ConsensusReport, StatusReport};
-pub use chronon_wire::tls::TlsError;
 
 /// The node addresses and timeouts of a blocking client.
 #[derive(Clone, Debug)]
@@ -94,7 +87,7 @@ pub struct ClientConfig {
     pub attempt_timeout: Duration,
     /// A request that gets no answer within this time fails.
     pub request_timeout: Duration,
-    /// The address at which [`query`] and [`order`] start, so that a dead node delays only the
+    /// The address at which [`query`] and [`Connector::order`] start, so that a dead node delays only the
     /// first call.
     pub last_answered: LastAnswered,
 }
@@ -156,56 +149,12 @@ impl Client {
         Self { connector, ..Self::new(self.config) }
     }
 
-    /// Sends a command to the key-value demo.
-    ///
-    /// # Errors
-    /// [`ClientError`]. After [`ClientError::TimedOut`] or [`ClientError::Evicted`], the command
-    /// may or may not have been executed.
-    pub fn register(
-        &mut self,
-        group: GroupId,
-        command: &RegisterCommand,
-    ) -> Result<RegisterAnswer, ClientError> {
-        self.call(group, command)
-    }
-
-    /// Sends a command to the bank demo.
-    ///
-    /// # Errors
-    /// As for [`Client::register`].
-    pub fn bank(&mut self, group: GroupId, command: &BankCommand) -> Result<BankAnswer, ClientError> {
-        self.call(group, command)
-    }
-
-    /// Sends a command to the post demo.
-    ///
-    /// # Errors
-    /// As for [`Client::register`].
-    pub fn post(&mut self, group: GroupId, command: &PostCommand) -> Result<PostAnswer, ClientError> {
-        self.call(group, command)
-    }
-
-    fn call<Q: Encode, A: codec::wire::Decode<()>>(
-        &mut self,
-        group: GroupId,
-        question: &Q,
-    ) -> Result<A, ClientError> {
-        let asked = self.ask(group, Blob::from(codec::encode(question)));
-        let (_, answer) = asked.map_err(|error| match error {
-            ClientError::Refused(error) => match codec::decode(error.as_slice()) {
-                Ok(error) => ClientError::RefusedBuiltin(error),
-                Err(error) => ClientError::Protocol { what: error.to_string() },
-            },
-            other => other,
-        })?;
-        codec::decode(answer.as_slice()).map_err(|error| ClientError::Protocol { what: error.to_string() })
-    }
-
     /// Sends an encoded command to any application. Returns the command's op and the application's
     /// encoded reply.
     ///
     /// # Errors
-    /// As for [`Client::register`].
+    /// [`ClientError`]. After [`ClientError::TimedOut`] or [`ClientError::Evicted`], the command
+    /// may or may not have been executed.
     pub fn ask(&mut self, group: GroupId, body: Blob) -> Result<(Op, Blob), ClientError> {
         if !self.pools.contains_key(&group) {
             self.pools
@@ -224,19 +173,6 @@ impl Client {
             }
         }
     }
-}
-
-/// Queries a group's dead-lettered side effects.
-///
-/// # Errors
-/// As for [`query`].
-pub fn query_dead(
-    config: &ClientConfig,
-    group: GroupId,
-    question: &DeadQuery,
-    freshness: Freshness,
-) -> Result<(Op, DeadView), ClientError> {
-    Connector::default().query_dead(config, group, question, freshness)
 }
 
 /// Queries a group's state, trying the nodes in turn. Returns the op that the result reflects, and
@@ -260,41 +196,6 @@ fn check_length(body: &Blob) -> Result<(), ClientError> {
         return Err(ClientError::TooLong { bytes, max: ASK_BYTES_MAX });
     }
     Ok(())
-}
-
-/// Returns the status of one node.
-///
-/// # Errors
-/// [`ClientError`] if the node does not answer in time.
-pub fn status(address: SocketAddr, timeout: Duration) -> Result<StatusReport, ClientError> {
-    Connector::default().status(address, timeout)
-}
-
-/// Like [`status`], with the protocols of the node's groups and the peers that it refuses.
-///
-/// # Errors
-/// As for [`status`].
-pub fn status_with_consensus(
-    address: SocketAddr,
-    timeout: Duration,
-) -> Result<(StatusReport, ConsensusReport), ClientError> {
-    Connector::default().status_with_consensus(address, timeout)
-}
-
-/// Reads a log entry that the node at `address` has committed and applied.
-///
-/// # Errors
-/// [`ClientError`] if the node does not answer in time.
-pub fn look_up(address: SocketAddr, timeout: Duration, look_up: LookUp) -> Result<LookupResult, ClientError> {
-    Connector::default().look_up(address, timeout, look_up)
-}
-
-/// Sends an admin request to its group's primary. Returns the op at which it was committed.
-///
-/// # Errors
-/// [`ClientError::Declined`] if the group refuses it; other errors if no primary answers in time.
-pub fn order(config: &ClientConfig, order: AdminRequest) -> Result<Op, ClientError> {
-    Connector::default().order(config, order)
 }
 
 /// Describes a halt, as text that follows the group's name.

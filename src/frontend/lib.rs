@@ -7,16 +7,12 @@
 //! shared                          authentication, budgets, delivery ids, fates, TLS
 //! ```
 //!
-//! This crate is internal and has no stable API. Use `chronon::gateway` and `chronon::server::http`
-//! instead.
+//! This crate is internal and has no stable API.
 
-#[doc(hidden)]
 pub mod assembly;
-#[doc(hidden)]
 pub mod format;
 pub mod grpc;
 pub mod http;
 pub mod raft;
-#[doc(hidden)]
 pub mod shared;
 pub mod udp;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chronon::cli::local_cluster::LocalCluster;
+use chronon_lab::local_cluster::LocalCluster;
 
 /// The binary under test.
 pub const CHRONON: &str = env!("CARGO_BIN_EXE_chronon");

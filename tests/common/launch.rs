@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
-use chronon::cli::local_cluster::LocalCluster;
+use chronon_lab::local_cluster::LocalCluster;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::folder::{CHRONON, Folder, log_of};

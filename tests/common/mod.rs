@@ -2,6 +2,7 @@
 
 #![allow(dead_code, reason = "each test binary uses a part")]
 
+pub mod demos;
 pub mod folder;
 pub mod launch;
 pub mod node;

@@ -5,8 +5,8 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Command, Output, Stdio};
 
-use chronon::cli::local_cluster::LocalCluster;
 use chronon::client::events::{Events, NewEvent};
+use chronon_lab::local_cluster::LocalCluster;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 

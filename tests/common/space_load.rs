@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use chronon::cli::local_cluster::LocalCluster;
 use chronon::client::events::{Events, NewEvent, Subscribe};
+use chronon_lab::local_cluster::LocalCluster;
 use tokio::time::sleep;
 
 use super::folder::CHRONON;

@@ -8,7 +8,7 @@ use std::any::type_name_of_val;
 use std::process::Command;
 use std::sync::LazyLock;
 
-use chronon::server::backend::Backend;
+use chronon_server::disk::backend::Backend;
 use libtest_mimic::Trial;
 
 /// Returns a test with the name that `#[test]` would give the function.

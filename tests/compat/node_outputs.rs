@@ -7,8 +7,8 @@ use std::net::{SocketAddr, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use chronon::cli::local_cluster::{CLUSTER, LocalCluster};
-use chronon::client;
+use chronon::client::Connector;
+use chronon_lab::local_cluster::{CLUSTER, LocalCluster};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
@@ -38,7 +38,9 @@ pub fn observe(programs: &Programs, expected_metrics: Option<&Lines>) -> [(&'sta
     cluster.add_serve_flags(0, ["--http-api", "--kafka=127.0.0.1:0", "--udp=127.0.0.1:0"]);
     cluster.start(0).unwrap();
     let requests = cluster.addresses()[0];
-    wait_until("the node is ready", || client::status(requests, WAIT_MAX).is_ok_and(|report| report.ready));
+    wait_until("the node is ready", || {
+        Connector::default().status(requests, WAIT_MAX).is_ok_and(|report| report.ready)
+    });
     let mut tour = Tour { client: Client::new(programs, &folder, &cluster), shapes };
     let http = cluster.http_address(0);
 

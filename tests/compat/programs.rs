@@ -4,7 +4,7 @@ use std::env;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use chronon::cli::local_cluster::LocalCluster;
+use chronon_lab::local_cluster::LocalCluster;
 use serde_json::Value;
 
 use crate::common::folder::{CHRONON, Folder};

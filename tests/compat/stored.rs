@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use chronon::cli::local_cluster::LocalCluster;
+use chronon_lab::local_cluster::LocalCluster;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 

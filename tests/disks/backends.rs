@@ -1,15 +1,15 @@
 //! Both backends obey the [`VirtualDisk`] contract and signal their [`Wake`] for every completion.
 
 use bytes::Bytes;
-use chronon::server::backend::Backend;
-#[cfg(all(feature = "io_uring", target_os = "linux"))]
-use chronon::server::disk::io_uring_disk::{FILES_MAX, LONG_READ_BYTES};
-use chronon::server::disk::{DataDirectory, HANDLES_MAX, OPERATIONS_IN_FLIGHT_MAX};
-use chronon::server::wake::Wake;
 use chronon_core::engine::{
     BLOCK_BYTES, DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId, Gather, VirtualDisk,
 };
 use chronon_core::types::{Blob, GroupId};
+use chronon_server::disk::backend::Backend;
+#[cfg(all(feature = "io_uring", target_os = "linux"))]
+use chronon_server::disk::io_uring_disk::{FILES_MAX, LONG_READ_BYTES};
+use chronon_server::disk::{DataDirectory, HANDLES_MAX, OPERATIONS_IN_FLIGHT_MAX};
+use chronon_server::wake::Wake;
 use libtest_mimic::Trial;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use chronon::server::backend::Backend;
+use chronon_server::disk::backend::Backend;
 use serde_json::Value;
 
 use crate::common::folder::{CHRONON, Folder};

@@ -7,10 +7,10 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 
-use chronon::server::backend::Backend;
-use chronon::server::disk::DataDirectory;
-use chronon::server::wake::Wake;
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, DiskOutcome};
+use chronon_server::disk::DataDirectory;
+use chronon_server::disk::backend::Backend;
+use chronon_server::wake::Wake;
 use rustix::process::{Signal, getpid, kill_process};
 use serde::{Deserialize, Serialize};
 

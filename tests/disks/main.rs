@@ -21,7 +21,7 @@ mod subjects;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use chronon::server::backend::Backend;
+use chronon_server::disk::backend::Backend;
 use libtest_mimic::Arguments;
 
 use crate::common::trials::{granted_backends, on_granted_backends, on_io_uring, trial};

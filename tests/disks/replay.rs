@@ -11,16 +11,16 @@ use std::path::Path;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use chronon::server::backend::Backend;
-use chronon::server::disk::DataDirectory;
-use chronon::server::lone_engine::{GROUP, LoneEngine, identity};
-use chronon::server::sync_disk;
-use chronon::server::wake::Wake;
 use chronon_core::engine::{
     BLOCK_BYTES, Damage, DiskDone, DiskOp, DiskOpId, DiskOutcome, EngineConfig, FileId, ReadFile,
     RecoveredEntry, RecoveredLog, inspect,
 };
 use chronon_core::types::{Archiving, EntryHeader, GroupId, Nanos, Op};
+use chronon_lab::lone_engine::{GROUP, LoneEngine, identity};
+use chronon_server::disk::DataDirectory;
+use chronon_server::disk::backend::Backend;
+use chronon_server::disk::sync_disk;
+use chronon_server::wake::Wake;
 use chronon_sim::random::{Draw, Purpose, Randomness};
 use libtest_mimic::Trial;
 

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use chronon::server::backend::Backend;
-use chronon::server::disk::DataDirectory;
-use chronon::server::wake::Wake;
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, DiskOutcome, VirtualDisk};
+use chronon_server::disk::DataDirectory;
+use chronon_server::disk::backend::Backend;
+use chronon_server::wake::Wake;
 use chronon_sim::env::disk::{DiskModel, SimDisk};
 use chronon_sim::random::Randomness;
 use chronon_sim::time::WorldTime;

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::thread;
 
-use chronon::cli::local_cluster::LocalCluster;
-use chronon::server::backend::Backend;
-use chronon::server::disk::DataDirectory;
 use chronon_core::engine::FileId;
+use chronon_lab::local_cluster::LocalCluster;
+use chronon_server::disk::DataDirectory;
+use chronon_server::disk::backend::Backend;
 use libtest_mimic::Trial;
 use serde_json::Value;
 

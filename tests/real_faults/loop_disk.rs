@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::io::Write as _;
 
-use chronon::cli::loop_disk::LoopDisk;
+use chronon_lab::loop_disk::LoopDisk;
 use libtest_mimic::Trial;
 
 use crate::common::folder::Folder;

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use chronon::cli::loop_disk::LoopDisk;
+use chronon_lab::loop_disk::LoopDisk;
 use libtest_mimic::Trial;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use serde_json::Value;

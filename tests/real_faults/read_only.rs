@@ -4,8 +4,8 @@
 use std::path::Path;
 use std::process::Command;
 
-use chronon::cli::local_cluster::LocalCluster;
-use chronon::cli::loop_disk::LoopDisk;
+use chronon_lab::local_cluster::LocalCluster;
+use chronon_lab::loop_disk::LoopDisk;
 use libtest_mimic::Trial;
 
 use crate::common::folder::{CHRONON, Folder};

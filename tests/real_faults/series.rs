@@ -4,13 +4,14 @@
 use std::path::Path;
 use std::time::Duration;
 
-use chronon::cli::local_cluster::LocalCluster;
-use chronon::client::{self, Client, ClientConfig, ClientError};
-use chronon::server::backend::Backend;
-use chronon::server::status::StatusReport;
+use chronon::client::{Client, ClientConfig, ClientError, Connector};
 use chronon_core::demos::register::{RegisterAnswer, RegisterCommand};
 use chronon_core::types::{Blob, GroupId};
+use chronon_lab::local_cluster::LocalCluster;
+use chronon_server::disk::backend::Backend;
+use chronon_wire::status::StatusReport;
 
+use crate::common::demos::Demos as _;
 use crate::common::folder::{CHRONON, log_of};
 use crate::common::launch::nodes_of;
 use crate::common::wait::{WAIT_MAX, wait_until};
@@ -36,7 +37,7 @@ pub fn client(cluster: &LocalCluster, timeout: Duration) -> Client {
 }
 
 pub fn report(node: &LocalCluster) -> StatusReport {
-    client::status(node.addresses()[0], WAIT_MAX).unwrap()
+    Connector::default().status(node.addresses()[0], WAIT_MAX).unwrap()
 }
 
 /// Formats and starts a node. Returns once the node has written a little and preallocated all its

@@ -71,7 +71,7 @@ pub(crate) fn run(args: &BankArgs) -> anyhow::Result<Answer> {
         }
         BankVerb::Audit => BankCommand::Audit,
     };
-    Ok(match args.nodes.session().bank(args.group, &command)? {
+    Ok(match super::ask(&args.nodes, args.group, &command)? {
         BankAnswer::Opened => Answer { text: "opened".to_owned(), json: json!({ "opened": true }) },
         BankAnswer::Transferred => {
             Answer { text: "transferred".to_owned(), json: json!({ "transferred": true }) }

@@ -80,7 +80,7 @@ pub(crate) fn run(args: &KvArgs) -> anyhow::Result<Answer> {
             (key, RegisterCommand::CompareAndSet { key: blob(key), expected, value: blob(value) })
         }
     };
-    let answer = args.nodes.session().register(args.group, &command)?;
+    let answer = super::ask(&args.nodes, args.group, &command)?;
     Ok(match answer {
         RegisterAnswer::Value(_) => anyhow::bail!(
             "unexpected reply: the node answered a write with a value; check that --consensus-group runs \

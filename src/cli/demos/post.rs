@@ -57,9 +57,10 @@ pub(crate) fn run(args: &PostArgs) -> anyhow::Result<Answer> {
 }
 
 fn send(args: &PostArgs, url: &str, body: &str, attempts_max: u32) -> anyhow::Result<Answer> {
-    let (target, body) = (url.to_owned(), Blob::from(body.as_bytes().to_vec()));
+    let target = url.to_owned();
+    let body = Blob::from(body.as_bytes().to_vec());
     let command = PostCommand::Send { target, body, retry: Retry { attempts_max, ..Retry::default() } };
-    let PostAnswer::Sent { letter } = args.nodes.session().post(args.group, &command)?;
+    let PostAnswer::Sent { letter } = super::ask(&args.nodes, args.group, &command)?;
     Ok(Answer { text: letter.to_string(), json: json!({ "letter": letter.to_string() }) })
 }
 

@@ -244,7 +244,7 @@ impl Events {
         }
     }
 
-    /// Makes any call of the services in [`chronon_wire::proto`], with failover. The call must be
+    /// Makes any call of the services in [`proto`](crate::proto), with failover. The call must be
     /// safe to repeat. It waits for a whole answer, unlike [`Events::call_partial`].
     ///
     /// # Errors

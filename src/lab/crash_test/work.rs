@@ -13,7 +13,7 @@ use chronon_core::types::{Blob, GroupId, Op};
 use super::kill::Kill;
 use super::notes::{KEYS, Notes, value};
 use crate::local_cluster::LocalCluster;
-use chronon_client::{self, ClientConfig, Completion, SessionPool};
+use chronon_client::{ClientConfig, Completion, Connector, SessionPool};
 
 /// The state of a node after its restart.
 pub(super) enum Found {
@@ -151,7 +151,7 @@ fn reported_loss(cluster: &mut LocalCluster) -> anyhow::Result<Option<Loss>> {
         anyhow::ensure!(last.contains("the data directory cannot be used"), "the node ended with: {last}");
         return Ok(Some(Loss::Directory(last.to_owned())));
     }
-    let Ok(report) = chronon_client::status(cluster.addresses()[0], Duration::from_secs(1)) else {
+    let Ok(report) = Connector::default().status(cluster.addresses()[0], Duration::from_secs(1)) else {
         return Ok(None);
     };
     let missing = report.groups.iter().find_map(|group| Some((group.group, group.missing?)));

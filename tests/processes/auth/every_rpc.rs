@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::{Buf as _, BufMut as _};
-use chronon::gateway::proto;
+use chronon::client::proto;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 use tokio::time::timeout;

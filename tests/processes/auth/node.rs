@@ -3,8 +3,8 @@
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use chronon::cli::local_cluster::LocalCluster;
 use chronon::client::events::{ConnectOptions, Events, Token};
+use chronon_lab::local_cluster::LocalCluster;
 use serde_json::Value;
 
 use crate::common::folder::{CHRONON, Folder};

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use chronon::client::events::{Events, NewEvent};
-use chronon::gateway::proto::cronos_db as pb;
-use chronon::gateway::proto::cronos_db::event_service_client::EventServiceClient;
+use chronon::client::proto::cronos_db as pb;
+use chronon::client::proto::cronos_db::event_service_client::EventServiceClient;
 use tokio::time::sleep;
 use tonic::{Code, Status};
 

@@ -2,9 +2,9 @@
 //!
 //! The requests concern topics that start with `t`, and the consumer group `g`. They run in order.
 
-use chronon::gateway::proto::ext::backup_record::What;
-use chronon::gateway::proto::ext::seek_group_request::To;
-use chronon::gateway::proto::{cronos_db as pb, ext};
+use chronon::client::proto::ext::backup_record::What;
+use chronon::client::proto::ext::seek_group_request::To;
+use chronon::client::proto::{cronos_db as pb, ext};
 use prost::Message as _;
 
 use Need::{

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use chronon::client::events::{Events, NewEvent, Subscribe};
-use chronon::gateway::proto::cronos_db::event_service_client::EventServiceClient;
-use chronon::gateway::proto::cronos_db::partition_service_client::PartitionServiceClient;
-use chronon::gateway::proto::ext::event_stream_client::EventStreamClient;
-use chronon::gateway::proto::ext::lifecycle_service_client::LifecycleServiceClient;
-use chronon::gateway::proto::{cronos_db as pb, ext};
+use chronon::client::proto::cronos_db::event_service_client::EventServiceClient;
+use chronon::client::proto::cronos_db::partition_service_client::PartitionServiceClient;
+use chronon::client::proto::ext::event_stream_client::EventStreamClient;
+use chronon::client::proto::ext::lifecycle_service_client::LifecycleServiceClient;
+use chronon::client::proto::{cronos_db as pb, ext};
 use serde_json::json;
 use tokio::time::timeout;
 use tonic::Code;

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use chronon::cli::local_cluster::LocalCluster;
-use chronon::client;
+use chronon::client::Connector;
+use chronon_lab::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
 use super::smoke::run_simulator;
@@ -128,7 +128,7 @@ fn chronon(cluster: &LocalCluster, index: usize, words: &str) -> String {
 
 /// Returns the applied op and the digest of each of a node's groups.
 fn replicas(cluster: &LocalCluster, index: usize) -> Value {
-    let groups = client::status(cluster.addresses()[index], TIMEOUT).unwrap().groups.into_iter();
+    let groups = Connector::default().status(cluster.addresses()[index], TIMEOUT).unwrap().groups.into_iter();
     groups
         .map(|group| json!({ "group": group.group, "applied": group.applied, "digest": group.digest }))
         .collect()

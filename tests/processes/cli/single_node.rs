@@ -7,9 +7,9 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use chronon::gateway::proto::cronos_db as pb;
-use chronon::gateway::proto::cronos_db::event_service_client::EventServiceClient;
-use chronon::gateway::proto::cronos_db::partition_service_client::PartitionServiceClient;
+use chronon::client::proto::cronos_db as pb;
+use chronon::client::proto::cronos_db::event_service_client::EventServiceClient;
+use chronon::client::proto::cronos_db::partition_service_client::PartitionServiceClient;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use rustix::process::Signal;
 use serde_json::Value;

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use chronon::cli::local_cluster::LocalCluster;
 use chronon::client::events::{Events, NewEvent, Subscribe};
+use chronon_lab::local_cluster::LocalCluster;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::common::folder::{CHRONON, Folder};

@@ -5,11 +5,11 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 use std::time::Duration;
 
-use chronon::cli::local_cluster::{CLUSTER, LocalCluster};
 use chronon::client::events::{Events, NewEvent};
-use chronon::server::protocol::{CLIENTS, HELLO, Hello, write_one};
 use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::types::{ClusterId, NodeId};
+use chronon_lab::local_cluster::{CLUSTER, LocalCluster};
+use chronon_wire::protocol::{CLIENTS, HELLO, Hello, write_one};
 
 use crate::common::folder::{CHRONON, Folder, log_of};
 use crate::common::launch::{cluster_of_three, nodes_of, program_after, started};

@@ -9,12 +9,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use chronon::cli::local_cluster::LocalCluster;
 use chronon::client::{self, Client, ClientConfig};
 use chronon_core::codec;
 use chronon_core::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, GroupInit};
+use chronon_lab::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
 use crate::common::folder::{CHRONON, Folder};

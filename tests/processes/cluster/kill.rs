@@ -6,15 +6,16 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::common::demos::Demos as _;
 use crate::common::folder::Folder;
 use crate::common::launch::{cluster_of_three, nodes, started};
 use crate::common::wait::{WAIT_MAX, wait_until};
 use crate::support::load::{self, Load};
 use crate::support::nemesis::{FaultCounts, inject_faults};
 use crate::support::{assert_replicas_converge, metric};
-use chronon::cli::local_cluster::LocalCluster;
 use chronon_core::demos::bank::{BankAnswer, BankCommand};
 use chronon_core::types::{Prng, Protocol};
+use chronon_lab::local_cluster::LocalCluster;
 use chronon_sim::checker::{History, Limits, Verdict, check};
 
 #[test]

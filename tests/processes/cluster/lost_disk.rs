@@ -5,10 +5,11 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use chronon::cli::local_cluster::LocalCluster;
-use chronon::client;
+use chronon::client::Connector;
 use chronon_core::demos::bank::{BankAnswer, BankCommand};
+use chronon_lab::local_cluster::LocalCluster;
 
+use crate::common::demos::Demos as _;
 use crate::common::folder::{Folder, log_of};
 use crate::common::launch::cluster_of_three;
 use crate::common::wait::WAIT_MAX;
@@ -59,7 +60,7 @@ fn a_node_detects_that_its_disk_was_wiped_and_formatted() {
 fn assert_rollback_detected(cluster: &LocalCluster, why: &str) {
     let (address, start) = (cluster.addresses()[2], Instant::now());
     loop {
-        let report = client::status(address, Duration::from_secs(1));
+        let report = Connector::default().status(address, Duration::from_secs(1));
         let amnesia = report.as_ref().ok().and_then(|report| report.amnesia.clone());
         if let (Ok(report), Some(amnesia)) = (&report, &amnesia) {
             assert!(amnesia.contains(why), "{amnesia}");

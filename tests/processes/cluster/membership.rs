@@ -9,6 +9,7 @@ use chronon_core::demos::bank::{BankAnswer, BankCommand};
 use chronon_core::types::Protocol;
 use serde_json::Value;
 
+use crate::common::demos::Demos as _;
 use crate::common::folder::{CHRONON, Folder};
 use crate::common::launch::{nodes, started};
 use crate::common::wait::{WAIT_MAX, wait_until};

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use chronon::client::{Client, ClientConfig, ClientError};
-use chronon::server::protocol::{
-    CLIENTS, GREETING, Greeting, REPLIES, STATUS_ANSWER, STATUS_QUESTION, write_one,
-};
-use chronon::server::status::StatusReport;
 use chronon_core::codec::{decode, frame::read_frame};
 use chronon_core::kernel::{Command, Outcome};
 use chronon_core::node::{Answer, Reply, Request};
 use chronon_core::types::{Blob, ClusterId, GroupId, NodeId, Op, SessionId, View};
+use chronon_wire::protocol::{
+    CLIENTS, GREETING, Greeting, REPLIES, STATUS_ANSWER, STATUS_QUESTION, write_one,
+};
+use chronon_wire::status::StatusReport;
 
 /// Starts a node that gives every command the same answer.
 fn mock_node(node: u64, answer: Answer) -> SocketAddr {

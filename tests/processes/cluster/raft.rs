@@ -2,15 +2,16 @@
 
 use std::process::Command;
 
-use chronon::cli::local_cluster::LocalCluster;
-use chronon::gateway::proto::cronos_db::RaftStatusRequest;
-use chronon::gateway::proto::cronos_db::raft_service_client::RaftServiceClient;
-use chronon::gateway::proto::ext::DescribeConsensusRequest;
-use chronon::gateway::proto::ext::consensus_service_client::ConsensusServiceClient;
+use chronon::client::proto::cronos_db::RaftStatusRequest;
+use chronon::client::proto::cronos_db::raft_service_client::RaftServiceClient;
+use chronon::client::proto::ext::DescribeConsensusRequest;
+use chronon::client::proto::ext::consensus_service_client::ConsensusServiceClient;
 use chronon_core::demos::bank::BankCommand;
 use chronon_core::types::Protocol;
+use chronon_lab::local_cluster::LocalCluster;
 use serde_json::Value;
 
+use crate::common::demos::Demos as _;
 use crate::common::folder::{CHRONON, Folder};
 use crate::common::launch::{nodes, started};
 use crate::common::wait::wait_until;

@@ -4,12 +4,13 @@
 use std::net::SocketAddr;
 use std::thread;
 
-use chronon::cli::local_cluster::LocalCluster;
 use chronon_core::demos::register::RegisterCommand;
 use chronon_core::engine::EngineConfig;
 use chronon_core::types::Blob;
+use chronon_lab::local_cluster::LocalCluster;
 use rustix::process::Signal;
 
+use crate::common::demos::Demos as _;
 use crate::common::folder::Folder;
 use crate::common::launch::cluster_of_three;
 use crate::common::wait::WAIT_MAX;

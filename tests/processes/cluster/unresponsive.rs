@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use chronon::client::{self, ClientConfig, ClientError};
+use chronon::client::{ClientConfig, ClientError, Connector};
 use chronon_core::kernel::DeadQuery;
 use chronon_core::node::{AdminOp, AdminRequest, Freshness};
 use chronon_core::types::{GroupId, NodeId};
@@ -23,10 +23,13 @@ fn queries_and_admin_requests_start_at_the_node_that_last_responded() {
     };
     let group = GroupId::new(2);
     let question = |config: &ClientConfig| {
-        client::query_dead(config, group, &DeadQuery::List { after: None }, Freshness::Stale).unwrap();
+        Connector::default()
+            .query_dead(config, group, &DeadQuery::List { after: None }, Freshness::Stale)
+            .unwrap();
     };
     let order = |config: &ClientConfig| {
-        let answer = client::order(config, AdminRequest { group, deed: AdminOp::Lead(NodeId::new(9)) });
+        let answer =
+            Connector::default().order(config, AdminRequest { group, deed: AdminOp::Lead(NodeId::new(9)) });
         assert!(matches!(answer, Err(ClientError::Declined { .. })), "{answer:?}");
     };
     assert_eq!(connections_to_silent_node(&question), 1);

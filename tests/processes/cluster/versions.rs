@@ -6,13 +6,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use chronon::cli::local_cluster::LocalCluster;
-use chronon::server::protocol::{HELLO, Hello, MESSAGES, write_one};
 use chronon_core::codec::decode;
 use chronon_core::codec::frame::{Frame, ProtocolVersion, read_timeless_frame, write_frame};
 use chronon_core::node::PeerMessage;
 use chronon_core::node::versions::read_messages;
+use chronon_lab::local_cluster::LocalCluster;
 use chronon_wire::handshake::TAGGED_MESSAGES;
+use chronon_wire::protocol::{HELLO, Hello, MESSAGES, write_one};
 
 use crate::common::folder::{CHRONON, Folder, log_of};
 use crate::support::assert_logged;

@@ -3,14 +3,14 @@
 use std::path::Path;
 use std::process::Command;
 
-use chronon::cli::local_cluster::LocalCluster;
-use chronon::gateway::proto::cronos_db::event_service_client::EventServiceClient;
-use chronon::gateway::proto::cronos_db::{Event, PublishRequest};
-use chronon::gateway::proto::ext::BackupRequest;
-use chronon::gateway::proto::ext::backup_record::What;
-use chronon::gateway::proto::ext::cluster_service_client::ClusterServiceClient;
+use chronon::client::proto::cronos_db::event_service_client::EventServiceClient;
+use chronon::client::proto::cronos_db::{Event, PublishRequest};
+use chronon::client::proto::ext::BackupRequest;
+use chronon::client::proto::ext::backup_record::What;
+use chronon::client::proto::ext::cluster_service_client::ClusterServiceClient;
 use chronon_broker::api::BackupRecord;
 use chronon_broker::format::backup::decode;
+use chronon_lab::local_cluster::LocalCluster;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::common::folder::{CHRONON, Folder};

@@ -6,8 +6,8 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use chronon::client::events::{Events, NewEvent, Subscribe};
-use chronon::gateway::proto::ext::batch_service_client::BatchServiceClient;
-use chronon::gateway::proto::{cronos_db as pb, ext};
+use chronon::client::proto::ext::batch_service_client::BatchServiceClient;
+use chronon::client::proto::{cronos_db as pb, ext};
 use serde_json::Value;
 use tonic::Code;
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use chronon::cli::local_cluster::LocalCluster;
 use chronon::client::events::{Due, Events, EventsError, NewEvent, Subscribe};
-use chronon::gateway::proto::cronos_db::AckRequest;
-use chronon::gateway::proto::cronos_db::event_service_client::EventServiceClient;
+use chronon::client::proto::cronos_db::AckRequest;
+use chronon::client::proto::cronos_db::event_service_client::EventServiceClient;
+use chronon_lab::local_cluster::LocalCluster;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::common::folder::{CHRONON, Folder};

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
-use chronon::cli::local_cluster::LocalCluster;
+use chronon_lab::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
 use crate::common::folder::{CHRONON, Folder};

@@ -3,8 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-use chronon::cli::local_cluster::LocalCluster;
 use chronon::client::events::{Due, Events, NewEvent, Subscribe};
+use chronon_lab::local_cluster::LocalCluster;
 
 use crate::common::folder::{CHRONON, Folder};
 use crate::common::launch::{nodes, started};

@@ -4,11 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use chronon::cli::local_cluster::LocalCluster;
-use chronon::gateway::proto::cronos_db::Event;
-use chronon::gateway::proto::ext::backup_record::What;
-use chronon::gateway::proto::ext::cluster_service_client::ClusterServiceClient;
-use chronon::gateway::proto::ext::{BackupEnd, BackupRecord, CreateTopicRequest, SetRecurringRequest};
+use chronon::client::proto::cronos_db::Event;
+use chronon::client::proto::ext::backup_record::What;
+use chronon::client::proto::ext::cluster_service_client::ClusterServiceClient;
+use chronon::client::proto::ext::{BackupEnd, BackupRecord, CreateTopicRequest, SetRecurringRequest};
+use chronon_lab::local_cluster::LocalCluster;
 use jiff::Timestamp;
 use jiff::civil::Weekday;
 use jiff::tz::TimeZone;

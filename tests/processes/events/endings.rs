@@ -3,10 +3,10 @@
 use std::process::Command;
 
 use chronon::client::events::{NewEvent, Subscribe};
-use chronon::gateway::proto::cronos_db::event_service_client::EventServiceClient;
-use chronon::gateway::proto::ext::effect_service_client::EffectServiceClient;
-use chronon::gateway::proto::ext::group_service_client::GroupServiceClient;
-use chronon::gateway::proto::{cronos_db as pb, ext};
+use chronon::client::proto::cronos_db::event_service_client::EventServiceClient;
+use chronon::client::proto::ext::effect_service_client::EffectServiceClient;
+use chronon::client::proto::ext::group_service_client::GroupServiceClient;
+use chronon::client::proto::{cronos_db as pb, ext};
 use tokio::time::timeout;
 use tokio_stream::{StreamExt as _, once, pending};
 

@@ -1,12 +1,12 @@
 //! The status reported for an event matches what happened to it, also when several events share an
 //! id.
 
-use chronon::gateway::proto::cronos_db as pb;
-use chronon::gateway::proto::cronos_db::event_service_client::EventServiceClient;
-use chronon::gateway::proto::ext;
-use chronon::gateway::proto::ext::dead_letter_service_client::DeadLetterServiceClient;
-use chronon::gateway::proto::ext::lifecycle_service_client::LifecycleServiceClient;
-use chronon::gateway::proto::ext::schedule_service_client::ScheduleServiceClient;
+use chronon::client::proto::cronos_db as pb;
+use chronon::client::proto::cronos_db::event_service_client::EventServiceClient;
+use chronon::client::proto::ext;
+use chronon::client::proto::ext::dead_letter_service_client::DeadLetterServiceClient;
+use chronon::client::proto::ext::lifecycle_service_client::LifecycleServiceClient;
+use chronon::client::proto::ext::schedule_service_client::ScheduleServiceClient;
 use serde_json::Value;
 
 use crate::common::node::Node;

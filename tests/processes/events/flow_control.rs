@@ -6,8 +6,8 @@ use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 use chronon::client::events::Subscribe;
-use chronon::gateway::proto::cronos_db::SubscribeRequest;
-use chronon::gateway::proto::cronos_db::event_service_client::EventServiceClient;
+use chronon::client::proto::cronos_db::SubscribeRequest;
+use chronon::client::proto::cronos_db::event_service_client::EventServiceClient;
 use tokio::time::sleep;
 use tokio_stream::StreamExt as _;
 use tonic::transport::Endpoint;

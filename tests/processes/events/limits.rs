@@ -9,15 +9,15 @@ use std::time::{Duration, SystemTime};
 
 use axum::http;
 use bytes::Bytes;
-use chronon::cli::local_cluster::LocalCluster;
-use chronon::client::{self, events::Events, events::NewEvent};
-use chronon::gateway::proto::cronos_db::event_service_client::EventServiceClient;
-use chronon::gateway::proto::ext::cluster_service_client::ClusterServiceClient;
-use chronon::gateway::proto::ext::effect_service_client::EffectServiceClient;
-use chronon::gateway::proto::ext::event_stream_client::EventStreamClient;
-use chronon::gateway::proto::ext::schedule_service_client::ScheduleServiceClient;
-use chronon::gateway::proto::ext::topic_service_client::TopicServiceClient;
-use chronon::gateway::proto::{cronos_db as pb, ext};
+use chronon::client::proto::cronos_db::event_service_client::EventServiceClient;
+use chronon::client::proto::ext::cluster_service_client::ClusterServiceClient;
+use chronon::client::proto::ext::effect_service_client::EffectServiceClient;
+use chronon::client::proto::ext::event_stream_client::EventStreamClient;
+use chronon::client::proto::ext::schedule_service_client::ScheduleServiceClient;
+use chronon::client::proto::ext::topic_service_client::TopicServiceClient;
+use chronon::client::proto::{cronos_db as pb, ext};
+use chronon::client::{Connector, events::Events, events::NewEvent};
+use chronon_lab::local_cluster::LocalCluster;
 use http_body_util::{BodyExt as _, Full};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
@@ -426,7 +426,7 @@ fn ports_that_are_full_of_idle_connections_still_answer_and_keep_subscriptions()
         for path in ["/readyz", "/health", "/health/ready"] {
             assert!(http_get(cluster.http_address(0), path).starts_with("HTTP/1.1 200"), "{path}");
         }
-        assert!(client::status(cluster.addresses()[0], TIMEOUT).unwrap().ready);
+        assert!(Connector::default().status(cluster.addresses()[0], TIMEOUT).unwrap().ready);
         let events = Events::connect([server], TIMEOUT).await.unwrap();
         events.publish(NewEvent::new("t", "x").named("after")).await.unwrap();
         let delivery = timeout(TIMEOUT, deliveries.message()).await.unwrap().unwrap().unwrap();

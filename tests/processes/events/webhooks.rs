@@ -14,6 +14,7 @@ use chronon_core::demos::post::{PostAnswer, PostCommand};
 use chronon_core::kernel::{Retry, SideEffectId};
 use chronon_core::types::{Blob, GroupId, Nanos, Prng};
 
+use crate::common::demos::Demos as _;
 use crate::common::folder::Folder;
 use crate::common::launch::cluster_of_three;
 use crate::common::wait::WAIT_MAX;

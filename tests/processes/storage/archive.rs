@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
-use chronon::cli::local_cluster::{CLUSTER, LocalCluster};
 use chronon_core::demos::register::RegisterCommand;
 use chronon_core::types::Blob;
+use chronon_lab::local_cluster::{CLUSTER, LocalCluster};
 use serde_json::Value;
 
+use crate::common::demos::Demos as _;
 use crate::common::folder::{CHRONON, Folder};
 use crate::common::launch::nodes;
 use crate::common::wait::WAIT_MAX;

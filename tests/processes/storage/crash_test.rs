@@ -3,7 +3,7 @@
 
 use std::process::{Command, Output};
 
-use chronon::server::disk::DataDirectory;
+use chronon_server::disk::DataDirectory;
 use serde_json::Value;
 
 use crate::common::folder::{CHRONON, Folder};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use chronon::cli::local_cluster::LocalCluster;
 use chronon::client::events::{Due, NewEvent};
+use chronon_lab::local_cluster::LocalCluster;
 
 use crate::common::folder::Folder;
 use crate::common::launch::nodes;

@@ -13,6 +13,7 @@ use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, Prng};
 use serde_json::{Value, json};
 
+use crate::common::demos::Demos as _;
 use crate::support::history::Recorder;
 
 pub const BANK: GroupId = GroupId::new(0);
@@ -187,11 +188,9 @@ pub fn use_bank(load: &Load, process: usize, addresses: Vec<SocketAddr>) {
                 assert_eq!((accounts, total), (ACCOUNTS, ACCOUNTS * PAID_IN), "money came or went");
                 load.audits.fetch_add(1, Ordering::Relaxed);
             }
-            Err(
-                ClientError::RefusedBuiltin(BuiltinError::Bank(_))
-                | ClientError::TimedOut { .. }
-                | ClientError::Evicted,
-            ) => {}
+            Err(ClientError::Refused(why))
+                if matches!(chronon_core::codec::decode(why.as_slice()), Ok(BuiltinError::Bank(_))) => {}
+            Err(ClientError::TimedOut { .. } | ClientError::Evicted) => {}
             other => panic!("{command:?} was answered {other:?}"),
         }
         std::thread::sleep(PAUSE);

@@ -12,14 +12,14 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use chronon::cli::local_cluster::LocalCluster;
-use chronon::client::{self, ClientConfig};
-use chronon::server::status::StatusReport;
+use chronon::client::{self, ClientConfig, Connector};
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::demos::post::Letter;
 use chronon_core::kernel::SideEffectId;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
+use chronon_lab::local_cluster::LocalCluster;
+use chronon_wire::status::StatusReport;
 
 use crate::common::folder::log_of;
 use crate::common::node::http_get;
@@ -34,8 +34,11 @@ pub fn assert_replicas_converge(cluster: &mut LocalCluster) {
         for index in 0..cluster.size() {
             assert_runs(cluster, index);
         }
-        let reports: Vec<StatusReport> =
-            cluster.addresses().iter().map(|address| client::status(*address, WAIT_MAX).unwrap()).collect();
+        let reports: Vec<StatusReport> = cluster
+            .addresses()
+            .iter()
+            .map(|address| Connector::default().status(*address, WAIT_MAX).unwrap())
+            .collect();
         let applied = |report: &StatusReport| -> Vec<(u32, u64, String)> {
             let groups = report.groups.iter();
             groups.map(|group| (group.group, group.applied, group.digest.clone())).collect()

@@ -3,8 +3,8 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use chronon::cli::local_cluster::LocalCluster;
 use chronon_core::types::Prng;
+use chronon_lab::local_cluster::LocalCluster;
 use rustix::process::{Pid, Signal, kill_process};
 
 const OVERTIME_MAX: Duration = Duration::from_secs(60);

@@ -2,12 +2,12 @@
 
 use std::io::{Read, Write};
 
-use chronon::cli::local_cluster::CLUSTER;
-use chronon::server::config::parse_cluster;
 use chronon_core::codec::frame::{FRAME_HEADER_BYTES, ProtocolVersion};
 use chronon_core::node::versions::read_messages;
 use chronon_core::node::{PeerProtocol, decode_frame};
 use chronon_core::types::NodeId;
+use chronon_lab::local_cluster::CLUSTER;
+use chronon_server::config::parse_cluster;
 use chronon_wire::handshake::{NODE_TOKEN, PROFILE, Profile, TAGGED_MESSAGES, write_offer};
 use chronon_wire::protocol::{HELLO, Hello, LISTENING, MESSAGES, write_one};
 

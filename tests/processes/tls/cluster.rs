@@ -5,14 +5,15 @@ use std::io::{Read as _, Write as _};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use chronon::cli::local_cluster::LocalCluster;
 use chronon::client::{Client, ClientConfig, Connector, Reader};
 use chronon_core::demos::register::{RegisterAnswer, RegisterCommand};
 use chronon_core::types::Blob;
+use chronon_lab::local_cluster::LocalCluster;
 
 use super::setup::{
     AS_ADMIN, TIMEOUT, assert_refused, client_config, command, connector, dial, give, protect, run, security,
 };
+use crate::common::demos::Demos as _;
 use crate::common::folder::{Folder, log_of};
 use crate::common::launch::{nodes, started};
 use crate::common::wait::{WAIT_MAX, wait_until};

@@ -4,11 +4,11 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 
 use bytes::BytesMut;
-use chronon::cli::local_cluster::CLUSTER;
-use chronon::server::config::parse_cluster;
-use chronon::server::protocol::{HELLO, Hello, REFUSAL, write_one};
 use chronon_core::codec::frame::{ProtocolVersion, read_frame};
 use chronon_core::types::NodeId;
+use chronon_lab::local_cluster::CLUSTER;
+use chronon_server::config::parse_cluster;
+use chronon_wire::protocol::{HELLO, Hello, REFUSAL, write_one};
 use chronon_wire::tls;
 use rustls::{ServerConfig, ServerConnection};
 

@@ -1,11 +1,11 @@
 //! With node certificates, a `RaftService` caller can speak only for the node in its certificate.
 
-use chronon::cli::local_cluster::CLUSTER;
+use chronon::client::proto::raft::raft_service_client::RaftServiceClient;
+use chronon::client::proto::raft::{Recipient, RequestVoteRequest, StepRequest};
 use chronon::client::{Client, ClientConfig};
-use chronon::gateway::proto::raft::raft_service_client::RaftServiceClient;
-use chronon::gateway::proto::raft::{Recipient, RequestVoteRequest, StepRequest};
-use chronon::server::config::parse_cluster;
 use chronon_core::types::Protocol;
+use chronon_lab::local_cluster::CLUSTER;
+use chronon_server::config::parse_cluster;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use super::setup::{connector, files_of, protect};

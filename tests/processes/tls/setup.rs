@@ -8,9 +8,9 @@ use std::process::{Command, Output};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon::cli::local_cluster::LocalCluster;
 use chronon::client::Connector;
-use chronon::server::status::SecurityReport;
+use chronon_lab::local_cluster::LocalCluster;
+use chronon_wire::status::SecurityReport;
 use chronon_wire::tls;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 

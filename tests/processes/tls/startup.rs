@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use chronon::cli::local_cluster::LocalCluster;
+use chronon_lab::local_cluster::LocalCluster;
 use chronon_wire::tls;
 
 use super::setup::{AS_ADMIN, assert_refused, files_of, give, protect, run};

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronon::cli::local_cluster::CLUSTER;
-use chronon::client;
-use chronon::gateway::proto::raft::raft_service_client::RaftServiceClient;
-use chronon::gateway::proto::raft::{
+use chronon::client::Connector;
+use chronon::client::proto::raft::raft_service_client::RaftServiceClient;
+use chronon::client::proto::raft::{
     AppendEntriesRequest, InstallSnapshotRequest, LogEntry, Recipient, RequestVoteRequest, StepRequest,
 };
-use chronon::server::config::parse_cluster;
-use chronon::server::disk::DataDirectory;
 use chronon_core::types::{Entry, EntryHeader, EntryKind, Protocol, Timestamp, View};
+use chronon_lab::local_cluster::CLUSTER;
+use chronon_server::config::parse_cluster;
+use chronon_server::disk::DataDirectory;
 use tonic::Code::{
     self, FailedPrecondition, InvalidArgument, NotFound, OutOfRange, PermissionDenied, Unimplemented,
 };
@@ -117,7 +117,7 @@ async fn a_bad_call_gets_its_reason_and_changes_nothing() {
     cluster.wait_ready(WAIT_MAX).unwrap();
     // The test takes the place of node 2. Node 1 alone can change no term and commit nothing.
     cluster.kill(1);
-    let status = || client::status(cluster.addresses()[0], Duration::from_secs(10)).unwrap();
+    let status = || Connector::default().status(cluster.addresses()[0], Duration::from_secs(10)).unwrap();
     wait_until("node 1 is alone", || !status().peers[0].linked);
     let state = || Vec::from_iter(status().groups.iter().map(|group| (group.view, group.head, group.saved)));
     let before = state();

@@ -6,12 +6,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use chronon::cli::local_cluster::{CLUSTER, LocalCluster};
-use chronon::client;
-use chronon::server::config::parse_cluster;
-use chronon::server::protocol::{HELLO, Hello, write_one};
+use chronon::client::Connector;
 use chronon_core::codec::frame::{ProtocolVersion, read_timeless_frame};
 use chronon_core::types::{NodeId, Protocol};
+use chronon_lab::local_cluster::{CLUSTER, LocalCluster};
+use chronon_server::config::parse_cluster;
+use chronon_wire::protocol::{HELLO, Hello, write_one};
 
 use crate::common::folder::{CHRONON, Folder, log_of};
 use crate::common::launch::nodes;
@@ -43,7 +43,7 @@ fn status(cluster: &LocalCluster, index: usize) -> String {
 fn assert_refuses(cluster: &LocalCluster, index: usize, reason: &str) {
     assert_logged(cluster, index, reason);
     wait_until(reason, || status(cluster, index).contains(reason));
-    assert!(!client::status(cluster.addresses()[index], Duration::from_secs(10)).unwrap().ready);
+    assert!(!Connector::default().status(cluster.addresses()[index], Duration::from_secs(10)).unwrap().ready);
     assert!(!log_of(cluster, index).contains("peer link is up"));
 }
 

@@ -3,13 +3,14 @@
 use std::process::Command;
 use std::time::Duration;
 
-use chronon::cli::local_cluster::LocalCluster;
-use chronon::client::{self, Client, ClientConfig};
-use chronon::server::status::GroupReport;
+use chronon::client::{Client, ClientConfig, Connector};
 use chronon_core::demos::bank::{BankAnswer, BankCommand};
 use chronon_core::types::Protocol;
+use chronon_lab::local_cluster::LocalCluster;
+use chronon_wire::status::GroupReport;
 
 use crate::cluster::tls::Authority;
+use crate::common::demos::Demos as _;
 use crate::common::folder::{CHRONON, Folder};
 use crate::common::launch::{nodes, started};
 use crate::common::wait::wait_until;
@@ -28,7 +29,7 @@ fn served(cluster: &LocalCluster, indexes: &[usize], method: &str) -> u64 {
 }
 
 fn bank(cluster: &LocalCluster, index: usize) -> GroupReport {
-    client::status(cluster.addresses()[index], Duration::from_secs(10)).unwrap().groups.remove(0)
+    Connector::default().status(cluster.addresses()[index], Duration::from_secs(10)).unwrap().groups.remove(0)
 }
 
 fn open_bank(cluster: &LocalCluster) -> Client {

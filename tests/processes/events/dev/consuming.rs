@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use chronon::client::events::{NewEvent, Subscribe};
-use chronon::gateway::proto::ext;
-use chronon::gateway::proto::ext::multi_topic_service_client::MultiTopicServiceClient;
+use chronon::client::proto::ext;
+use chronon::client::proto::ext::multi_topic_service_client::MultiTopicServiceClient;
 
 use crate::common::node::Node;
 use crate::common::wait::next;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chronon::client::events::{Due, Events, EventsError, NewEvent, Subscribe};
-use chronon::gateway::proto::ext;
+use chronon::client::proto::ext;
 use tokio::time::{sleep, timeout};
 
 use crate::common::node::Node;
