@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::hint::with_endpoint_hint;
 use super::letters::{check_found, letter_name};
 use super::redrive::{RedriveArgs, redrive};
-use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, contents, pages, put_payload, time};
+use super::{ServerArgs, block_on, connect, contents, pages, put_payload, time};
 use crate::output::Answer;
 use crate::output::counted;
 use crate::output::rows;
@@ -104,11 +104,7 @@ fn run(args: &DlqArgs) -> anyhow::Result<Answer> {
                             .collect::<anyhow::Result<_>>()?,
                         all: false,
                     };
-                    events
-                        .call(request, |channel, request| async move {
-                            DeadLetterServiceClient::new(channel).discard(request).await
-                        })
-                        .await?
+                    events.call(request, rpc!(DeadLetterServiceClient::discard)).await?
                 };
                 check_found(letters, revived.count)?;
                 let text = format!("{} discarded", counted(revived.count, "dead letter"));
@@ -124,9 +120,7 @@ async fn list(
     limit: usize,
     newest_first: bool,
 ) -> anyhow::Result<Vec<ext::DeadLetter>> {
-    let list = |channel, request| async move {
-        DeadLetterServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX).list(request).await
-    };
+    let list = rpc!(DeadLetterServiceClient::list);
     pages(limit, async |limit, page| {
         let (topic, consumer_group) = (topic.to_owned(), group.to_owned());
         let answer = events
@@ -138,12 +132,9 @@ async fn list(
 }
 
 async fn show(events: &Events, (topic, group): (&str, &str), letter: &str) -> anyhow::Result<Answer> {
-    let get = |channel, request| async move {
-        DeadLetterServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX).get(request).await
-    };
     let (topic, consumer_group) = (topic.to_owned(), group.to_owned());
     let request = ext::GetDeadRequest { topic, consumer_group, letter: Some(letter_name(letter)?) };
-    let letter = events.call(request, get).await?;
+    let letter = events.call(request, rpc!(DeadLetterServiceClient::get)).await?;
     let (_, event) = name(&letter);
     Ok(Answer { text: format!("{}\n{}", escape_line(&line(&letter)), contents(&event)), json: row(&letter) })
 }

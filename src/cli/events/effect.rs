@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::hint::{warn_of_new_group, with_endpoint_hint};
 use super::jobs::options;
-use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, pages, put_payload, text, time};
+use super::{ServerArgs, block_on, connect, pages, put_payload, text, time};
 use crate::args::Timeout;
 use crate::output::Answer;
 use crate::output::{hanging, rows};
@@ -96,10 +96,7 @@ pub(crate) fn claim(args: &ClaimArgs, server: &ServerArgs) -> anyhow::Result<Ans
     let claimed = block_on(async {
         let events = connect(&server).await?;
         warn_of_new_group(&events, &args.topic, &args.consumer_group).await;
-        let ask = |channel, request| async move {
-            EffectServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX).claim(request).await
-        };
-        Ok(events.call(request, ask).await?.deliveries)
+        Ok(events.call(request, rpc!(EffectServiceClient::claim)).await?.deliveries)
     })?;
     let line = |delivery: &pb::Delivery| {
         let event = delivery.event.clone().unwrap_or_default();
@@ -125,8 +122,7 @@ pub(crate) fn claim(args: &ClaimArgs, server: &ServerArgs) -> anyhow::Result<Ans
 pub(crate) fn renew(args: &DeliveryArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
     let request = ext::RenewRequest { delivery_id: args.delivery.clone() };
     let renewed = block_on(async {
-        let ask = |channel, request| async move { EffectServiceClient::new(channel).renew(request).await };
-        Ok(connect(server).await?.call(request, ask).await?)
+        Ok(connect(server).await?.call(request, rpc!(EffectServiceClient::renew)).await?)
     })?;
     settled(&args.delivery, "is renewed", renewed)
 }
@@ -135,8 +131,7 @@ pub(crate) fn complete(args: &CompleteArgs, server: &ServerArgs) -> anyhow::Resu
     let result = args.result.clone().map(Into::into);
     let request = ext::CompleteRequest { delivery_id: args.delivery.clone(), result };
     let completed = block_on(async {
-        let ask = |channel, request| async move { EffectServiceClient::new(channel).complete(request).await };
-        Ok(connect(server).await?.call(request, ask).await?)
+        Ok(connect(server).await?.call(request, rpc!(EffectServiceClient::complete)).await?)
     })?;
     settled(&args.delivery, "is done", completed)
 }
@@ -152,10 +147,8 @@ pub(crate) fn fail(args: &FailArgs, server: &ServerArgs) -> anyhow::Result<Answe
         retry_delay_ms: retry_in
             .map_or(Ok(0), |delay| span_ms("--retry-in", delay.max(Duration::from_millis(1))))?,
     };
-    let failed = block_on(async {
-        let ask = |channel, request| async move { EffectServiceClient::new(channel).fail(request).await };
-        Ok(connect(server).await?.call(request, ask).await?)
-    })?;
+    let failed =
+        block_on(async { Ok(connect(server).await?.call(request, rpc!(EffectServiceClient::fail)).await?) })?;
     settled(
         delivery,
         if *give_up {
@@ -172,16 +165,13 @@ pub(crate) fn list_unfinished(
     (topic, consumer_group): (&str, &str),
     server: &ServerArgs,
 ) -> anyhow::Result<Answer> {
-    let list = |channel, request| async move {
-        EffectServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX).list(request).await
-    };
     let listed = block_on(async {
         let events = connect(server).await?;
         pages(usize::MAX, async |limit, page| {
             let (topic, consumer_group) = (topic.to_owned(), consumer_group.to_owned());
             let state = String::new();
             let request = ext::ListEffectsRequest { topic, consumer_group, state, limit, page };
-            let answer = events.call(request, list).await?;
+            let answer = events.call(request, rpc!(EffectServiceClient::list)).await?;
             Ok((answer.events, answer.next_page))
         })
         .await

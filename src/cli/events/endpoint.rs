@@ -194,12 +194,7 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
             }
             EndpointVerb::Remove { topic, name } => {
                 let request = ext::RemoveEndpointRequest { topic: topic.clone(), name: name.clone() };
-                events
-                    .await?
-                    .call(request, |channel, request| async move {
-                        EffectServiceClient::new(channel).remove_endpoint(request).await
-                    })
-                    .await?;
+                events.await?.call(request, rpc!(EffectServiceClient::remove_endpoint)).await?;
                 let text = format!("events of {topic} are no longer posted to endpoint {name}");
                 Ok(Answer::line(text, json!({ "topic": topic, "name": name })))
             }
@@ -211,9 +206,7 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
 }
 
 async fn set(events: &Events, request: EndpointDefinition) -> Result<ext::Endpoint, EventsError> {
-    let ask =
-        |channel, request| async move { WebhookServiceClient::new(channel).set_endpoint(request).await };
-    Ok(events.call(request, ask).await?.endpoint.unwrap_or_default())
+    Ok(events.call(request, rpc!(WebhookServiceClient::set_endpoint)).await?.endpoint.unwrap_or_default())
 }
 
 async fn set_paused(events: &Events, of: &EndpointName, pauses: bool) -> anyhow::Result<Answer> {

@@ -12,7 +12,7 @@ use super::jobs::filter::FilterArgs;
 use super::jobs::options;
 use super::jobs::outcome::{WaitArgs, wait};
 use super::name::NameArgs;
-use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, pages, time};
+use super::{ServerArgs, block_on, connect, pages, time};
 use crate::output::counted;
 use crate::output::rows;
 use crate::output::{Answer, Format, print};
@@ -142,15 +142,11 @@ async fn outcome(
     name: &NameArgs,
     description: &ext::IdDescription,
 ) -> anyhow::Result<Option<ext::EventOutcome>> {
-    let ask = |channel, request| async move {
-        let mut client = JobServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
-        client.await_outcome(request).await
-    };
     let request = ext::AwaitOutcomeRequest { event: Some(name.request()), ..Default::default() };
     let place = |event: Option<&ext::DescribedEvent>| {
         event?.fate.as_ref().map(|fate| (fate.partition_id, fate.offset))
     };
-    let outcome = events.for_one_event().call(request, ask).await?;
+    let outcome = events.for_one_event().call(request, rpc!(JobServiceClient::await_outcome)).await?;
     let is_first = place(outcome.event.as_ref()) == place(description.events.first());
     Ok(is_first.then_some(outcome))
 }
@@ -159,11 +155,9 @@ fn watch(name: &NameArgs, server: &ServerArgs, output: Format) -> anyhow::Result
     let request = name.request();
     block_on(async {
         let events = connect(server).await?;
-        let watch =
-            |channel, request| async move { LifecycleServiceClient::new(channel).watch_event(request).await };
         let (mut count, mut last) = (0, None);
         loop {
-            let mut fates = events.call(request.clone(), watch).await?;
+            let mut fates = events.call(request.clone(), rpc!(LifecycleServiceClient::watch_event)).await?;
             let is_lost = loop {
                 let fate = match fates.message().await {
                     Ok(Some(fate)) => fate,
@@ -201,16 +195,7 @@ fn list(
     server: &ServerArgs,
 ) -> anyhow::Result<Answer> {
     let filter = filter.resolve()?;
-    let search = |channel, request| async move {
-        let mut client = JobServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
-        client.search(request).await
-    };
-    let list = |channel, request| async move {
-        LifecycleServiceClient::new(channel)
-            .max_decoding_message_size(ANSWER_BYTES_MAX)
-            .list_by_state(request)
-            .await
-    };
+    let search = rpc!(JobServiceClient::search);
     let listed = block_on(async {
         let events = connect(server).await?;
         pages(limit, async |limit, page| {
@@ -218,7 +203,7 @@ fn list(
             let consumer_group = group.to_owned();
             let request = ext::ListByStateRequest { topic, state, consumer_group, limit, page };
             let answer = match filter.clone() {
-                None => events.call(request, list).await?,
+                None => events.call(request, rpc!(LifecycleServiceClient::list_by_state)).await?,
                 filter => events.call(ext::SearchRequest { listing: Some(request), filter }, search).await?,
             };
             Ok((answer.events, answer.next_page))

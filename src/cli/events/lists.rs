@@ -1,6 +1,5 @@
 //! Reads whole lists, page by page.
 
-use super::ANSWER_BYTES_MAX;
 use chronon_client::events::Events;
 use chronon_wire::proto::cronos_db::consumer_group_service_client::ConsumerGroupServiceClient;
 use chronon_wire::proto::ext::access_service_client::AccessServiceClient;
@@ -15,17 +14,13 @@ use chronon_wire::proto::{cronos_db as pb, ext};
 /// Collects the field `$rows` of all pages.
 macro_rules! all_pages {
     ($events:ident, $client:ident::$method:ident, $request:expr, $rows:ident) => {{
-        let ask = |channel, request| async move {
-            let mut client = $client::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
-            client.$method(request).await
-        };
         let mut request = $request;
         if request.limit == 0 {
             request.limit = PAGE_ROWS;
         }
         let mut rows = Vec::new();
         loop {
-            let page = $events.call(request.clone(), ask).await?;
+            let page = $events.call(request.clone(), rpc!($client::$method)).await?;
             rows.extend(page.$rows);
             if page.next_page.is_empty() {
                 break Ok(rows);

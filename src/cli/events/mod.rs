@@ -1,5 +1,16 @@
 //! The commands of the event database, and the gRPC connection that they share.
 
+/// Turns a method of a generated client into the function that [`Events::call`] takes.
+macro_rules! rpc {
+    ($client:ident::$method:ident) => {
+        |channel, request| async move {
+            let mut client =
+                $client::new(channel).max_decoding_message_size($crate::events::ANSWER_BYTES_MAX);
+            client.$method(request).await
+        }
+    };
+}
+
 mod access;
 mod backup;
 mod consumers;

@@ -168,12 +168,9 @@ pub(super) async fn set(events: &Events, event: NewEvent, wanted: Wanted) -> any
         ext::SetRecurringRequest { event, name: wanted.name, cron, zone, every_ms: wanted.every_ms };
     if wanted.options.is_some() {
         let request = ext::ScheduleDefinition { schedule: Some(request), options: wanted.options };
-        let set = |channel, request| async move { RecurringServiceClient::new(channel).set(request).await };
-        return Ok(answer(&events.call(request, set).await?));
+        return Ok(answer(&events.call(request, rpc!(RecurringServiceClient::set)).await?));
     }
-    let set =
-        |channel, request| async move { ScheduleServiceClient::new(channel).set_recurring(request).await };
-    Ok(answer(&without_options(events.call(request, set).await?)))
+    Ok(answer(&without_options(events.call(request, rpc!(ScheduleServiceClient::set_recurring)).await?)))
 }
 
 pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> anyhow::Result<Answer> {
@@ -188,21 +185,15 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
         }
         RecurringVerb::Runs { topic, name } => outcome::runs(&events, topic, name).await,
         RecurringVerb::Pause { topic, name } => {
-            let pause = |channel, request| async move {
-                ScheduleServiceClient::new(channel).pause_recurring(request).await
-            };
+            let pause = rpc!(ScheduleServiceClient::pause_recurring);
             Ok(answer(&without_options(events.call(request(topic, name), pause).await?)))
         }
         RecurringVerb::Resume { topic, name } => {
-            let resume = |channel, request| async move {
-                ScheduleServiceClient::new(channel).resume_recurring(request).await
-            };
+            let resume = rpc!(ScheduleServiceClient::resume_recurring);
             Ok(answer(&without_options(events.call(request(topic, name), resume).await?)))
         }
         RecurringVerb::Run { topic, name } => {
-            let trigger = |channel, request| async move {
-                ScheduleServiceClient::new(channel).trigger_recurring(request).await
-            };
+            let trigger = rpc!(ScheduleServiceClient::trigger_recurring);
             let published = events.call(request(topic, name), trigger).await?;
             anyhow::ensure!(published.success, "{}", published.error);
             let (partition, offset) = (published.partition_id, published.offset);
@@ -215,20 +206,14 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
             let (from_ts, to_ts) = window.millis(rule_zone.as_deref())?;
             let (topic, name) = (topic.clone(), name.clone());
             let request = ext::BackfillRequest { topic, name, from_ts, to_ts, allow_repeats: *allow_repeats };
-            let backfill = |channel, request| async move {
-                ScheduleServiceClient::new(channel).backfill_recurring(request).await
-            };
-            let filled = events.call(request, backfill).await?;
+            let filled = events.call(request, rpc!(ScheduleServiceClient::backfill_recurring)).await?;
             let (published, duplicates) = (filled.published_count, filled.duplicate_count);
             let text =
                 format!("{} published, {duplicates} already existed", counted(published, "occurrence"));
             Ok(Answer { text, json: json!({ "published": published, "duplicates": duplicates }) })
         }
         RecurringVerb::Delete { topic, name } => {
-            let delete = |channel, request| async move {
-                ScheduleServiceClient::new(channel).delete_recurring(request).await
-            };
-            events.call(request(topic, name), delete).await?;
+            events.call(request(topic, name), rpc!(ScheduleServiceClient::delete_recurring)).await?;
             let text = format!("{} is deleted", chronon_text::escape_line(name));
             Ok(Answer { text, json: json!({ "topic": topic, "name": name }) })
         }
@@ -239,9 +224,7 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
 async fn zone_of(events: &Events, topic: &str, name: &str) -> anyhow::Result<Option<String>> {
     let request =
         ext::ListRecurringRequest { topic: topic.to_owned(), name: name.to_owned(), ..Default::default() };
-    let ask =
-        |channel, request| async move { ScheduleServiceClient::new(channel).list_recurring(request).await };
-    let listed = events.call(request, ask).await?;
+    let listed = events.call(request, rpc!(ScheduleServiceClient::list_recurring)).await?;
     let schedule = listed.schedules.into_iter().find(|schedule| schedule.name == name);
     let schedule = schedule.with_context(|| format!("topic {topic} has no recurring schedule {name}"))?;
     Ok((!schedule.cron.is_empty()).then_some(schedule.zone))

@@ -50,10 +50,7 @@ pub(super) async fn redrive(events: &Events, args: &RedriveArgs) -> anyhow::Resu
 }
 
 async fn run(events: &Events, args: &RedriveArgs) -> anyhow::Result<Answer> {
-    let ask = |channel, request| async move {
-        DeadLetterServiceClient::new(channel).redrive_matching(request).await
-    };
-    let mut steps = events.call(args.request()?, ask).await?;
+    let mut steps = events.call(args.request()?, rpc!(DeadLetterServiceClient::redrive_matching)).await?;
     let (mut matched, mut redriven, mut names) = (0, 0, Vec::new());
     let progress = progress(if args.dry_run { "dead letters selected" } else { "dead letters redriven" });
     loop {

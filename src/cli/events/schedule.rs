@@ -9,7 +9,7 @@ use serde_json::json;
 use super::jobs::options;
 use super::name::NameArgs;
 use super::recurring::{self, RecurringVerb};
-use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, contents, pages, put_payload, time};
+use super::{ServerArgs, block_on, connect, contents, pages, put_payload, time};
 use crate::output::Answer;
 use crate::output::rows;
 use crate::times::ZoneArgs;
@@ -113,25 +113,16 @@ pub(crate) fn schedule(args: &ScheduleArgs) -> anyhow::Result<Answer> {
 }
 
 async fn list(events: &Events, topic: &str, limit: usize) -> anyhow::Result<Vec<pb::Event>> {
-    let list = |channel, request| async move {
-        ScheduleServiceClient::new(channel)
-            .max_decoding_message_size(ANSWER_BYTES_MAX)
-            .list_scheduled(request)
-            .await
-    };
     pages(limit, async |limit, page| {
         let request = ext::ListScheduledRequest { topic: topic.to_owned(), limit, page };
-        let answer = events.call(request, list).await?;
+        let answer = events.call(request, rpc!(ScheduleServiceClient::list_scheduled)).await?;
         Ok((answer.events, answer.next_page))
     })
     .await
 }
 
 async fn show(events: &Events, name: &NameArgs) -> anyhow::Result<Answer> {
-    let get = |channel, request| async move {
-        ScheduleServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX).get(request).await
-    };
-    let event = events.for_one_event().call(name.request(), get).await?;
+    let event = events.for_one_event().call(name.request(), rpc!(ScheduleServiceClient::get)).await?;
     let mut json = json!({
         "id": event.message_id, "due": event.schedule_ts, "partition": event.partition_id, "offset": event.offset,
         "meta": event.meta,

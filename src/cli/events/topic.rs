@@ -237,11 +237,7 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
             }
             TopicVerb::Describe { topic } => {
                 let request = ext::DescribeTopicRequest { topic: topic.clone() };
-                let info = events
-                    .call(request, |channel, request| async move {
-                        TopicServiceClient::new(channel).describe_topic(request).await
-                    })
-                    .await?;
+                let info = events.call(request, rpc!(TopicServiceClient::describe_topic)).await?;
                 let groups = lists::group_totals(&events, topic).await?;
                 Ok(described(&info, &groups))
             }
@@ -271,34 +267,22 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
                     retain_bytes: *retain_bytes,
                     expires_unsettled: *expire_unsettled,
                 };
-                let alter = |channel, request| async move {
-                    TopicServiceClient::new(channel).alter_topic(request).await
-                };
-                Ok(settings_answer(&events.call(request, alter).await?))
+                Ok(settings_answer(&events.call(request, rpc!(TopicServiceClient::alter_topic)).await?))
             }
             TopicVerb::Layout { topic } => layout::show(&events, topic).await,
             TopicVerb::Split(split) => layout::split(&events, split).await,
             TopicVerb::Lag(of) => describe(&events, of.clone()).await,
             TopicVerb::Pause { topic } => {
                 let request = ext::PauseTopicRequest { topic: topic.clone() };
-                let pause = |channel, request| async move {
-                    TopicServiceClient::new(channel).pause_topic(request).await
-                };
-                Ok(settings_answer(&events.call(request, pause).await?))
+                Ok(settings_answer(&events.call(request, rpc!(TopicServiceClient::pause_topic)).await?))
             }
             TopicVerb::Resume { topic } => {
                 let request = ext::PauseTopicRequest { topic: topic.clone() };
-                let resume = |channel, request| async move {
-                    TopicServiceClient::new(channel).resume_topic(request).await
-                };
-                Ok(settings_answer(&events.call(request, resume).await?))
+                Ok(settings_answer(&events.call(request, rpc!(TopicServiceClient::resume_topic)).await?))
             }
             TopicVerb::Delete { topic, confirm } => {
                 let request = ext::DeleteTopicRequest { topic: topic.clone(), confirm: confirm.clone() };
-                let delete = |channel, request| async move {
-                    TopicServiceClient::new(channel).delete_topic(request).await
-                };
-                let gone = events.call(request, delete).await?;
+                let gone = events.call(request, rpc!(TopicServiceClient::delete_topic)).await?;
                 let text = format!(
                     "topic {topic} is deleted, with {}, {} and {}",
                     counted(gone.scheduled, "scheduled event"),

@@ -167,8 +167,7 @@ async fn send(gateways: &Gateways, mut burst: Vec<Waiting>) {
         count: u32::try_from(run.len()).expect("a burst is short"),
     };
     let request = AckRangesRequest { ranges: runs.map(range).collect() };
-    let ask = |channel, request| async move { BatchServiceClient::new(channel).ack_ranges(request).await };
-    let answer = gateways.call(request, ask).await;
+    let answer = gateways.call(request, rpc!(BatchServiceClient::ack_ranges)).await;
     let mut failures = answer.map(|answer| answer.failures.into_iter().peekable());
     for (index, (_, reply)) in (0..).zip(burst) {
         let result = match &mut failures {

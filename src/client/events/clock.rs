@@ -15,8 +15,7 @@ impl Events {
     /// # Errors
     /// [`EventsError`].
     pub async fn clock(&self) -> Result<Option<ext::ClusterTime>, EventsError> {
-        let ask = |channel, request| async move { ClockServiceClient::new(channel).get(request).await };
-        self.call(ext::GetClockRequest {}, ask).await.map(Some)
+        self.call(ext::GetClockRequest {}, rpc!(ClockServiceClient::get)).await.map(Some)
     }
 
     /// Moves the time of a `serve --dev` node forward, and waits until all that falls due has

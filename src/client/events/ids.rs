@@ -82,8 +82,6 @@ impl Events {
     ) -> Result<Option<ext::IdDescription>, EventsError> {
         let EventId { message_id, partition_key } = event.into();
         let request = ext::GetEventRequest { topic: topic.to_owned(), message_id, partition_key };
-        let ask =
-            |channel, request| async move { EventIdServiceClient::new(channel).describe(request).await };
-        self.for_one_event().call(request, ask).await.map(Some)
+        self.for_one_event().call(request, rpc!(EventIdServiceClient::describe)).await.map(Some)
     }
 }

@@ -2,8 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use tonic::transport::Channel;
-
 use super::{EventId, Events, EventsError};
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::job_service_client::JobServiceClient;
@@ -22,8 +20,7 @@ impl Events {
     ) -> Result<ext::CancelledEvents, EventsError> {
         let EventId { message_id, partition_key } = event.into();
         let request = ext::CancelRequest { topic: topic.to_owned(), message_id, partition_key };
-        let ask = |channel, request| async move { client(channel).cancel(request).await };
-        self.for_one_event().call(request, ask).await
+        self.for_one_event().call(request, rpc!(JobServiceClient::cancel)).await
     }
 
     /// Cancels the unfinished events that match a filter, and returns the totals. `on_progress` gets each report.
@@ -37,8 +34,7 @@ impl Events {
         mut on_progress: impl FnMut(&ext::CancelProgress),
     ) -> Result<ext::CancelProgress, EventsError> {
         let start = Instant::now();
-        let ask = |channel, request| async move { client(channel).cancel_matching(request).await };
-        let mut reports = self.call_once(request, ask).await?;
+        let mut reports = self.call_once(request, rpc!(JobServiceClient::cancel_matching)).await?;
         let mut totals = ext::CancelProgress::default();
         loop {
             match self.with_fresh_tokens(reports.message()).await {
@@ -65,8 +61,7 @@ impl Events {
         filter: ext::EventFilter,
     ) -> Result<ext::ListByStateResponse, EventsError> {
         let request = ext::SearchRequest { listing: Some(listing), filter: Some(filter) };
-        let ask = |channel, request| async move { client(channel).search(request).await };
-        self.call(request, ask).await
+        self.call(request, rpc!(JobServiceClient::search)).await
     }
 
     /// Returns the limits and the workers of a consumer group. An endpoint's group is `endpoint:NAME`.
@@ -75,8 +70,7 @@ impl Events {
     /// [`EventsError::NotFound`] if there is no such topic or group.
     pub async fn group_jobs(&self, topic: &str, group: &str) -> Result<ext::GroupJobs, EventsError> {
         let request = ext::GroupRequest { topic: topic.to_owned(), consumer_group: group.to_owned() };
-        let ask = |channel, request| async move { client(channel).describe_group(request).await };
-        self.call(request, ask).await
+        self.call(request, rpc!(JobServiceClient::describe_group)).await
     }
 
     /// Replaces all limits of a consumer group.
@@ -94,8 +88,7 @@ impl Events {
             consumer_group: group.to_owned(),
             limits: Some(limits),
         };
-        let ask = |channel, request| async move { client(channel).set_limits(request).await };
-        self.call(request, ask).await.map(drop)
+        self.call(request, rpc!(JobServiceClient::set_limits)).await.map(drop)
     }
 
     /// Waits up to `wait` until `group`, or else every consumer group, has finished with an event. Returns its status,
@@ -112,7 +105,6 @@ impl Events {
     ) -> Result<ext::EventOutcome, EventsError> {
         let EventId { message_id, partition_key } = event.into();
         let event = ext::GetEventRequest { topic: topic.to_owned(), message_id, partition_key };
-        let ask = |channel, request| async move { client(channel).await_outcome(request).await };
         // Each poll ends well before its gateway would count as hung.
         let poll_max = (self.gateways.attempt_timeout() / 2).min(POLL_MAX);
         let start = Instant::now();
@@ -123,7 +115,7 @@ impl Events {
                 consumer_group: group.unwrap_or_default().to_owned(),
                 wait_ms: u32::try_from(left.min(poll_max).as_millis()).expect("a poll is short"),
             };
-            let outcome = self.for_one_event().call(request, ask).await?;
+            let outcome = self.for_one_event().call(request, rpc!(JobServiceClient::await_outcome)).await?;
             if outcome.finished || left <= poll_max {
                 return Ok(outcome);
             }
@@ -136,16 +128,9 @@ impl Events {
     /// [`EventsError::NotFound`] if there is no such topic or schedule.
     pub async fn runs(&self, topic: &str, schedule: &str) -> Result<Vec<ext::ScheduleRun>, EventsError> {
         let request = ext::RecurringRequest { topic: topic.to_owned(), name: schedule.to_owned() };
-        let ask = |channel, request| async move { client(channel).list_runs(request).await };
-        Ok(self.call(request, ask).await?.runs)
+        Ok(self.call(request, rpc!(JobServiceClient::list_runs)).await?.runs)
     }
-}
-
-fn client(channel: Channel) -> JobServiceClient<Channel> {
-    JobServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
 }
 
 /// The longest wait of one `AwaitOutcome`.
 const POLL_MAX: Duration = Duration::from_secs(60);
-/// Room for a page with the longest event that version 0.1.0 has stored.
-const ANSWER_BYTES_MAX: usize = 12 << 20;

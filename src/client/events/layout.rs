@@ -24,7 +24,7 @@ impl Events {
     /// # Errors
     /// [`EventsError::NotFound`] if there is no such topic.
     pub async fn topic_layout(&self, topic: &str) -> Result<ext::TopicLayout, EventsError> {
-        let ask = |channel, request| async move { LayoutServiceClient::new(channel).describe(request).await };
+        let ask = rpc!(LayoutServiceClient::describe);
         self.call(ext::DescribeTopicRequest { topic: topic.to_owned() }, ask).await
     }
 
@@ -44,7 +44,6 @@ impl Events {
         }
         let request =
             ext::SplitTopicRequest { topic: topic.to_owned(), partition_ids, move_keys, from_partitions };
-        let ask = |channel, request| async move { LayoutServiceClient::new(channel).split(request).await };
-        self.call(request, ask).await
+        self.call(request, rpc!(LayoutServiceClient::split)).await
     }
 }

@@ -6,6 +6,17 @@
 //!
 //! The [crate documentation](crate) has an example.
 
+/// Turns a method of a generated client into the function that [`Events::call`] takes.
+macro_rules! rpc {
+    ($client:ident::$method:ident) => {
+        |channel, request| async move {
+            let mut client =
+                $client::new(channel).max_decoding_message_size($crate::events::ANSWER_BYTES_MAX);
+            client.$method(request).await
+        }
+    };
+}
+
 mod ack_stream;
 mod batches;
 mod clock;
@@ -129,8 +140,7 @@ impl Events {
     pub async fn publish(&self, event: NewEvent) -> Result<Published, EventsError> {
         let event = Some(event.into_message()?);
         let request = pb::PublishRequest { event, allow_duplicate: false };
-        let ask = |channel, request| async move { client(channel).publish(request).await };
-        Published::of(self.call(request, ask).await?)
+        Published::of(self.call(request, rpc!(EventServiceClient::publish)).await?)
     }
 
     /// Publishes a batch of events, and returns one result for each, in order. The events of one
@@ -144,7 +154,7 @@ impl Events {
     ) -> Result<Vec<Result<Published, EventsError>>, EventsError> {
         let events: Vec<_> = events.into_iter().map(NewEvent::into_message).collect::<Result<_, _>>()?;
         let request = pb::PublishBatchRequest { events, allow_duplicate: false };
-        let ask = |channel, request| async move { client(channel).publish_batch(request).await };
+        let ask = rpc!(EventServiceClient::publish_batch);
         Ok(self.call(request, ask).await?.results.into_iter().map(Published::of).collect())
     }
 
@@ -170,8 +180,7 @@ impl Events {
     pub async fn cancel(&self, topic: &str, event: impl Into<EventId>) -> Result<Changed, EventsError> {
         let EventId { message_id, partition_key } = event.into();
         let request = ext::CancelRequest { topic: topic.to_owned(), message_id, partition_key };
-        let ask = |channel, request| async move { ScheduleServiceClient::new(channel).cancel(request).await };
-        Changed::of(self.for_one_event().call(request, ask).await?)
+        Changed::of(self.for_one_event().call(request, rpc!(ScheduleServiceClient::cancel)).await?)
     }
 
     /// Moves an event that is not due yet to another time.
@@ -191,9 +200,7 @@ impl Events {
         let (schedule_ts, delay_ms) = due.millis();
         let topic = topic.to_owned();
         let request = ext::RescheduleRequest { topic, message_id, partition_key, schedule_ts, delay_ms };
-        let ask =
-            |channel, request| async move { ScheduleServiceClient::new(channel).reschedule(request).await };
-        Changed::of(self.for_one_event().call(request, ask).await?)
+        Changed::of(self.for_one_event().call(request, rpc!(ScheduleServiceClient::reschedule)).await?)
     }
 
     /// Makes a scheduled event due now, by the cluster's clock.
@@ -203,9 +210,7 @@ impl Events {
     pub async fn run_now(&self, topic: &str, event: impl Into<EventId>) -> Result<Changed, EventsError> {
         let EventId { message_id, partition_key } = event.into();
         let request = ext::GetEventRequest { topic: topic.to_owned(), message_id, partition_key };
-        let ask =
-            |channel, request| async move { ScheduleServiceClient::new(channel).run_now(request).await };
-        Changed::of(self.for_one_event().call(request, ask).await?)
+        Changed::of(self.for_one_event().call(request, rpc!(ScheduleServiceClient::run_now)).await?)
     }
 
     /// Returns the state of an event, or `None` if its id is unknown or forgotten.
@@ -219,8 +224,7 @@ impl Events {
     ) -> Result<Option<ext::EventFate>, EventsError> {
         let EventId { message_id, partition_key } = event.into();
         let request = ext::GetEventRequest { topic: topic.to_owned(), message_id, partition_key };
-        let ask =
-            |channel, request| async move { LifecycleServiceClient::new(channel).get_event(request).await };
+        let ask = rpc!(LifecycleServiceClient::get_event);
         Ok(Some(self.for_one_event().call(request, ask).await?).filter(|fate| fate.found))
     }
 
@@ -277,6 +281,5 @@ impl Events {
     }
 }
 
-fn client(channel: Channel) -> EventServiceClient<Channel> {
-    EventServiceClient::new(channel)
-}
+/// Room for a page with the longest event that version 0.1.0 has stored.
+const ANSWER_BYTES_MAX: usize = 12 << 20;

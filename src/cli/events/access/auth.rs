@@ -23,6 +23,7 @@ use crate::output::{Answer, rows, warn};
 use crate::status::survey::Survey;
 use chronon_frontend::shared::KeySet;
 use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::access_service_client::AccessServiceClient;
 
 /// Turn access control on or off, and show its state.
 ///
@@ -87,7 +88,7 @@ pub(crate) fn auth(verb: &AuthVerb) -> anyhow::Result<Answer> {
         AuthVerb::Enable(server) => enable(server).map(|(answer, _)| answer),
         AuthVerb::Disable(server) => {
             let request = ext::DisableAccessRequest {};
-            ask(server, request, |mut client, request| async move { client.disable(request).await })?;
+            ask(server, request, rpc!(AccessServiceClient::disable))?;
             Ok(Answer::line(OFF, json!({ "enabled": false })))
         }
         AuthVerb::Status(server) => status(server),
@@ -101,11 +102,7 @@ pub(in crate::events) fn is_enabled(server: &ServerArgs) -> anyhow::Result<bool>
 }
 
 fn describe(server: &ServerArgs) -> anyhow::Result<ext::AccessDescription> {
-    ask(
-        server,
-        ext::DescribeAccessRequest {},
-        |mut client, request| async move { client.describe(request).await },
-    )
+    ask(server, ext::DescribeAccessRequest {}, rpc!(AccessServiceClient::describe))
 }
 
 /// Returns the answer that shows the new token, and the options that present it.
@@ -114,8 +111,8 @@ pub(in crate::events) fn enable(server: &ServerArgs) -> anyhow::Result<(Answer, 
     let request = ext::EnableAccessRequest { secret: token.expose().to_owned() };
     // The new token authenticates a retry whose first attempt has taken effect.
     let server = ServerArgs { token: Some(token.expose().parse()?), token_file: None, ..server.clone() };
-    let created = ask(&server, request, |mut client, request| async move {
-        client.enable(request).await.map_err(|status| match status.code() {
+    let created = ask(&server, request, |channel, request| async move {
+        AccessServiceClient::new(channel).enable(request).await.map_err(|status| match status.code() {
             Code::Unauthenticated => Status::failed_precondition(
                 "access control is already on; if the administrator's token is lost, run `chronon auth recover`",
             ),
@@ -188,7 +185,7 @@ fn jwt(args: &JwtArgs) -> anyhow::Result<Answer> {
             warn(format_args!("{reason}, so the JWTs that it signs will be refused"));
         }
     }
-    ask(&args.server, request, |mut client, request| async move { client.set_jwt_issuer(request).await })?;
+    ask(&args.server, request, rpc!(AccessServiceClient::set_jwt_issuer))?;
     let text = args
         .issuer
         .as_ref()

@@ -7,6 +7,7 @@ use super::ask;
 use crate::events::ServerArgs;
 use crate::output::{Answer, table};
 use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::access_service_client::AccessServiceClient;
 use chronon_wire::proto::ext::right::Action;
 
 /// Manage identities: the users and programs that have rights and quotas.
@@ -154,15 +155,13 @@ pub(crate) fn identity(IdentityArgs { verb, server }: &IdentityArgs) -> anyhow::
     match verb {
         IdentityVerb::Set { name, rights } => {
             let identity = rights.identity(name)?;
-            ask(server, identity.clone(), |mut client, request| async move {
-                client.set_identity(request).await
-            })?;
+            ask(server, identity.clone(), rpc!(AccessServiceClient::set_identity))?;
             Ok(Answer::line(line(&identity), json(&identity)))
         }
         IdentityVerb::List => list(server),
         IdentityVerb::Delete { name } => {
             let request = ext::DeleteIdentityRequest { name: name.clone() };
-            ask(server, request, |mut client, request| async move { client.delete_identity(request).await })?;
+            ask(server, request, rpc!(AccessServiceClient::delete_identity))?;
             Ok(Answer::line(format!("deleted identity {name} and its tokens"), json!({ "name": name })))
         }
     }
@@ -171,8 +170,7 @@ pub(crate) fn identity(IdentityArgs { verb, server }: &IdentityArgs) -> anyhow::
 pub(super) fn all(server: &ServerArgs) -> anyhow::Result<Vec<ext::Identity>> {
     let (mut all, mut page) = (Vec::new(), Some(String::new()));
     while let Some(request) = page.map(|page| ext::ListIdentitiesRequest { page }) {
-        let listed =
-            ask(server, request, |mut client, request| async move { client.list_identities(request).await })?;
+        let listed = ask(server, request, rpc!(AccessServiceClient::list_identities))?;
         all.extend(listed.identities);
         page = Some(listed.next_page).filter(|next| !next.is_empty());
     }

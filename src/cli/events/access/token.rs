@@ -13,6 +13,7 @@ use crate::events::{ServerArgs, block_on, connect, lists};
 use crate::output::{Answer, table};
 use crate::times::{fixed_span, span_ms};
 use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::access_service_client::AccessServiceClient;
 
 /// Manage API tokens, with which clients prove their identity.
 #[derive(Args, Debug)]
@@ -66,12 +67,7 @@ pub(crate) fn token(TokenArgs { verb, server }: &TokenArgs) -> anyhow::Result<An
                 identity: Some(rights.identity(identity)?),
                 lifetime_ms: span_ms::<i64>("--expires", expires.unwrap_or_default())?.unsigned_abs(),
             };
-            let created =
-                ask(
-                    server,
-                    request,
-                    |mut client, request| async move { client.create_token(request).await },
-                )?;
+            let created = ask(server, request, rpc!(AccessServiceClient::create_token))?;
             Ok(shown_once("created", &created, &token))
         }
         TokenVerb::List => {
@@ -87,12 +83,7 @@ pub(crate) fn token(TokenArgs { verb, server }: &TokenArgs) -> anyhow::Result<An
         }
         TokenVerb::Revoke { id } => {
             let request = ext::RevokeTokenRequest { id: id.clone() };
-            let revoked =
-                ask(
-                    server,
-                    request,
-                    |mut client, request| async move { client.revoke_token(request).await },
-                )?;
+            let revoked = ask(server, request, rpc!(AccessServiceClient::revoke_token))?;
             Ok(Answer::line(format!("revoked token {} of {}", revoked.id, revoked.identity), json(&revoked)))
         }
     }

@@ -3,9 +3,8 @@
 use chronon_text::escape_line;
 use clap::Subcommand;
 use serde_json::{Value, json};
-use tonic::transport::Channel;
 
-use crate::events::{ANSWER_BYTES_MAX, lists};
+use crate::events::lists;
 use crate::output::{Answer, counted, table};
 use chronon_client::events::{Events, EventsError};
 use chronon_wire::proto::ext;
@@ -39,7 +38,7 @@ pub(super) async fn run(events: &Events, verb: &KafkaVerb) -> anyhow::Result<Ans
         KafkaVerb::List => list(events).await,
         KafkaVerb::Describe { group } => Ok(described(&describe(events, group).await?)),
         KafkaVerb::Delete { group } => {
-            let ask = |channel, request| async move { client(channel).delete(request).await };
+            let ask = rpc!(KafkaGroupServiceClient::delete);
             events.call(ext::KafkaGroupRequest { group: group.clone() }, ask).await?;
             Ok(Answer::line(format!("Kafka group {group} is deleted"), json!({ "group": group })))
         }
@@ -66,12 +65,8 @@ async fn list(events: &Events) -> anyhow::Result<Answer> {
 }
 
 async fn describe(events: &Events, group: &str) -> Result<ext::KafkaGroupDetail, EventsError> {
-    let ask = |channel, request| async move { client(channel).describe(request).await };
+    let ask = rpc!(KafkaGroupServiceClient::describe);
     events.call(ext::KafkaGroupRequest { group: group.to_owned() }, ask).await
-}
-
-fn client(channel: Channel) -> KafkaGroupServiceClient<Channel> {
-    KafkaGroupServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
 }
 
 fn described(detail: &ext::KafkaGroupDetail) -> Answer {

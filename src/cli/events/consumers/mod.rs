@@ -205,26 +205,17 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
                     ..pb::CreateConsumerGroupRequest::default()
                 };
                 warn_of_new_group(&events, &of.topic, &of.group).await;
-                let create = |channel, request| async move {
-                    GroupServiceClient::new(channel).create_group(request).await
-                };
-                Ok(settings_answer(&events.call(request, create).await?))
+                Ok(settings_answer(&events.call(request, rpc!(GroupServiceClient::create_group)).await?))
             }
             ConsumersVerb::Kafka(verb) => kafka::run(&events, verb).await,
             ConsumersVerb::Limits { of, changes } => limits::limits(&events, of.names(), changes).await,
             ConsumersVerb::Workers(of) => limits::workers(&events, of.names()).await,
             ConsumersVerb::Describe(of) => describe(&events, of.clone()).await,
             ConsumersVerb::Pause(of) => {
-                let pause = |channel, request| async move {
-                    GroupServiceClient::new(channel).pause_group(request).await
-                };
-                Ok(settings_answer(&events.call(request(of), pause).await?))
+                Ok(settings_answer(&events.call(request(of), rpc!(GroupServiceClient::pause_group)).await?))
             }
             ConsumersVerb::Resume(of) => {
-                let resume = |channel, request| async move {
-                    GroupServiceClient::new(channel).resume_group(request).await
-                };
-                Ok(settings_answer(&events.call(request(of), resume).await?))
+                Ok(settings_answer(&events.call(request(of), rpc!(GroupServiceClient::resume_group)).await?))
             }
             ConsumersVerb::Seek { of: GroupName { topic, group }, to, zone, partition, partial } => {
                 let to = match to {
@@ -233,9 +224,7 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
                 };
                 let (topic, consumer_group) = (topic.clone(), group.clone());
                 let request = ext::SeekGroupRequest { topic, consumer_group, to, partition_id: *partition };
-                let seek = |channel, request| async move {
-                    GroupServiceClient::new(channel).seek_group(request).await
-                };
+                let seek = rpc!(GroupServiceClient::seek_group);
                 if !partial {
                     return Ok(seek_answer(group, &events.call(request, seek).await?.partitions, &[]));
                 }
@@ -252,18 +241,12 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
                     backoff_ms: ms("--backoff", backoff)?,
                     backoff_max_ms: ms("--backoff-max", backoff_max)?,
                 };
-                let alter = |channel, request| async move {
-                    GroupServiceClient::new(channel).alter_group(request).await
-                };
-                Ok(settings_answer(&events.call(request, alter).await?))
+                Ok(settings_answer(&events.call(request, rpc!(GroupServiceClient::alter_group)).await?))
             }
             ConsumersVerb::Delete { of: GroupName { topic, group }, force } => {
                 let (topic, consumer_group) = (topic.clone(), group.clone());
                 let request = ext::DeleteGroupRequest { topic, consumer_group, force: *force };
-                let delete = |channel, request| async move {
-                    GroupServiceClient::new(channel).delete_group(request).await
-                };
-                let gone = events.call(request, delete).await?;
+                let gone = events.call(request, rpc!(GroupServiceClient::delete_group)).await?;
                 let text = format!(
                     "consumer group {group} is deleted: {} closed, {} removed",
                     counted(gone.closed, "delivery"),
@@ -278,9 +261,7 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
 /// Describes a consumer group and its lag.
 pub(super) async fn describe(events: &Events, of: GroupName) -> anyhow::Result<Answer> {
     let request = ext::DescribeGroupRequest { topic: of.topic, consumer_group: of.group };
-    let describe =
-        |channel, request| async move { GroupServiceClient::new(channel).describe_group(request).await };
-    Ok(lag(&events.call(request, describe).await?))
+    Ok(lag(&events.call(request, rpc!(GroupServiceClient::describe_group)).await?))
 }
 
 fn request(of: &GroupName) -> ext::GroupRequest {

@@ -58,9 +58,7 @@ impl<'a, P> Batch<'a, P> {
         ensure!(results.len() == places.len(), "the node answered for only a part of a batch");
         // A missing topic is one error, and not one for each row.
         if !results.is_empty() && results.iter().all(Result::is_err) {
-            let describe = |channel, request| async move {
-                TopicServiceClient::new(channel).describe_topic(request).await
-            };
+            let describe = rpc!(TopicServiceClient::describe_topic);
             to.call(ext::DescribeTopicRequest { topic: topic.to_owned() }, describe).await?;
         }
         Ok(places.into_iter().zip(results).collect())
@@ -69,8 +67,7 @@ impl<'a, P> Batch<'a, P> {
 
 async fn batch(to: &Events, events: &[pb::Event]) -> Result<Vec<pb::PublishResponse>, EventsError> {
     let request = pb::PublishBatchRequest { events: events.to_vec(), allow_duplicate: false };
-    let ask = |channel, request| async move { EventServiceClient::new(channel).publish_batch(request).await };
-    Ok(to.call(request, ask).await?.results)
+    Ok(to.call(request, rpc!(EventServiceClient::publish_batch)).await?.results)
 }
 
 async fn stream(to: &Events, events: &[pb::Event]) -> Result<Vec<pb::PublishResponse>, EventsError> {

@@ -64,9 +64,7 @@ impl Declarations {
         let mut calls = JoinSet::new();
         for (line, request) in std::mem::take(self).waiting {
             let client = to.clone();
-            let set = |channel, request| async move {
-                ScheduleServiceClient::new(channel).set_recurring(request).await
-            };
+            let set = rpc!(ScheduleServiceClient::set_recurring);
             calls.spawn(async move { (line, client.call(request, set).await) });
         }
         let mut answers = calls.join_all().await;

@@ -147,8 +147,7 @@ pub(crate) fn webhook(args: &WebhookArgs) -> anyhow::Result<Answer> {
                 Due::In(delay) => Timing::DelayMs(span_ms::<i64>("--in", delay)?.unsigned_abs()),
             });
         }
-        let ask =
-            |channel, request| async move { WebhookServiceClient::new(channel).schedule(request).await };
+        let ask = rpc!(WebhookServiceClient::schedule);
         answer(if args.rearm {
             events.call_once(request, ask).await?
         } else {
