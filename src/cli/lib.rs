@@ -252,7 +252,8 @@ pub fn serve_own<A: ChrApplication>(
     let args = serve::ServeArgs::from_arg_matches(&given).unwrap_or_else(|error| error.exit());
     start_logs(LevelFilter::INFO)?;
     let start = Box::new(|parts| chronon_server::any_runtime::start(application, parts));
-    let (build, custom_name) = (env!("CARGO_PKG_VERSION").to_owned(), Some(program.to_owned()));
+    let build = env!("CARGO_PKG_VERSION").to_owned();
+    let custom_name = Some(program.to_owned());
     let program = chronon_server::recorder::Program { build, custom_name };
     let served = serve::Served { start, groups, banner: "", program };
     let answer = serve::run(served, &args, &given, Format::Text)?;

@@ -60,7 +60,8 @@ pub(crate) fn run(args: &KvArgs) -> anyhow::Result<Answer> {
     let blob = |text: &String| Blob::from(text.clone().into_bytes());
     let (key, command) = match &args.verb {
         KvVerb::Get { key, freshness } => {
-            let (config, freshness) = (args.nodes.client(), freshness.freshness());
+            let config = args.nodes.client();
+            let freshness = freshness.freshness();
             let question = BuiltinQuery::Value { key: blob(key) };
             let (op, view) = args.nodes.connector().query(&config, args.group, &question, freshness)?;
             let BuiltinView::Value(value) = view else {

@@ -122,7 +122,8 @@ async fn list(
 ) -> anyhow::Result<Vec<ext::DeadLetter>> {
     let list = rpc!(DeadLetterServiceClient::list);
     pages(limit, async |limit, page| {
-        let (topic, consumer_group) = (topic.to_owned(), group.to_owned());
+        let topic = topic.to_owned();
+        let consumer_group = group.to_owned();
         let answer = events
             .call(ext::ListDeadRequest { topic, consumer_group, limit, page, newest_first }, list)
             .await?;
@@ -132,7 +133,8 @@ async fn list(
 }
 
 async fn show(events: &Events, (topic, group): (&str, &str), letter: &str) -> anyhow::Result<Answer> {
-    let (topic, consumer_group) = (topic.to_owned(), group.to_owned());
+    let topic = topic.to_owned();
+    let consumer_group = group.to_owned();
     let request = ext::GetDeadRequest { topic, consumer_group, letter: Some(letter_name(letter)?) };
     let letter = events.call(request, rpc!(DeadLetterServiceClient::get)).await?;
     let (_, event) = name(&letter);

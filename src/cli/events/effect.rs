@@ -101,7 +101,8 @@ pub(crate) fn claim(args: &ClaimArgs, server: &ServerArgs) -> anyhow::Result<Ans
     let line = |delivery: &pb::Delivery| {
         let event = delivery.event.clone().unwrap_or_default();
         let until = time(delivery.lease_expires_ts);
-        let (id, attempt) = (&delivery.delivery_id, delivery.attempt);
+        let id = &delivery.delivery_id;
+        let attempt = delivery.attempt;
         let head = format!("{id} {} attempt {attempt}, until {until}", event.message_id);
         format!("{}: {}", escape_line(&head), hanging(&text(&event.payload)))
     };
@@ -168,7 +169,8 @@ pub(crate) fn list_unfinished(
     let listed = block_on(async {
         let events = connect(server).await?;
         pages(usize::MAX, async |limit, page| {
-            let (topic, consumer_group) = (topic.to_owned(), consumer_group.to_owned());
+            let topic = topic.to_owned();
+            let consumer_group = consumer_group.to_owned();
             let state = String::new();
             let request = ext::ListEffectsRequest { topic, consumer_group, state, limit, page };
             let answer = events.call(request, rpc!(EffectServiceClient::list)).await?;
@@ -182,7 +184,8 @@ pub(crate) fn list_unfinished(
         (format!("{}:{}", event.partition_id, listed.ready_seq), event.message_id)
     };
     let line = |listed: &ext::ListedEvent| {
-        let ((place, id), fate) = (place(listed), listed.delivery.clone().unwrap_or_default());
+        let (place, id) = place(listed);
+        let fate = listed.delivery.clone().unwrap_or_default();
         let word = super::fate::word_suffix(&fate);
         let ext::DeliveryFate { state, attempts, until_ts, why, .. } = fate;
         format!("{place} {id} {state} attempts {attempts}, {}: {why}{word}", time(until_ts))

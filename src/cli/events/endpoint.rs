@@ -235,7 +235,8 @@ async fn list(events: &Events, topic: &str) -> anyhow::Result<Answer> {
     let paused = if endpoints.is_empty() { None } else { paused_groups(events, topic).await };
     let header =
         ["topic", "endpoint", "target", "concurrency", "rate/s", "attempts", "breaker", "headers", "paused"];
-    let (mut lines, mut rows) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut rows = Vec::new();
     for (endpoint, header_names) in &endpoints {
         warn_if_forbidden(endpoint);
         let is_paused = paused.as_ref().map(|paused| is_paused(endpoint, paused));

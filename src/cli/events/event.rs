@@ -155,7 +155,8 @@ fn watch(name: &NameArgs, server: &ServerArgs, output: Format) -> anyhow::Result
     let request = name.request();
     block_on(async {
         let events = connect(server).await?;
-        let (mut count, mut last) = (0, None);
+        let mut count = 0;
+        let mut last = None;
         loop {
             let mut fates = events.call(request.clone(), rpc!(LifecycleServiceClient::watch_event)).await?;
             let is_lost = loop {
@@ -199,7 +200,8 @@ fn list(
     let listed = block_on(async {
         let events = connect(server).await?;
         pages(limit, async |limit, page| {
-            let (topic, state) = (topic.to_owned(), state.word().to_owned());
+            let topic = topic.to_owned();
+            let state = state.word().to_owned();
             let consumer_group = group.to_owned();
             let request = ext::ListByStateRequest { topic, state, consumer_group, limit, page };
             let answer = match filter.clone() {

@@ -231,7 +231,8 @@ async fn pages<T>(
     limit: usize,
     ask: impl AsyncFn(u32, String) -> Result<(Vec<T>, String), EventsError>,
 ) -> anyhow::Result<Vec<T>> {
-    let (mut rows, mut page) = (Vec::new(), String::new());
+    let mut rows = Vec::new();
+    let mut page = String::new();
     while rows.len() < limit {
         let wanted = u32::try_from(limit - rows.len()).unwrap_or(u32::MAX);
         let (more, next) = ask(wanted, page).await?;

@@ -126,8 +126,10 @@ impl OptionsArgs {
         let millis = |flag, span: Option<Duration>| {
             span.map(|span| span_ms(flag, span).map(i64::unsigned_abs)).transpose()
         };
-        let (jitter_ms, grace_ms) = (millis("--jitter", self.jitter)?, millis("--grace", self.grace)?);
-        let (count, catch_up) = (self.count, self.catch_up.clone().unwrap_or_default());
+        let jitter_ms = millis("--jitter", self.jitter)?;
+        let grace_ms = millis("--grace", self.grace)?;
+        let count = self.count;
+        let catch_up = self.catch_up.clone().unwrap_or_default();
         let options = ext::ScheduleOptions {
             start_ts,
             end_ts,
@@ -196,7 +198,8 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
             let trigger = rpc!(ScheduleServiceClient::trigger_recurring);
             let published = events.call(request(topic, name), trigger).await?;
             anyhow::ensure!(published.success, "{}", published.error);
-            let (partition, offset) = (published.partition_id, published.offset);
+            let partition = published.partition_id;
+            let offset = published.offset;
             let name = chronon_text::escape_line(name);
             let text = format!("an occurrence of {name} is accepted: partition {partition}, offset {offset}");
             Ok(Answer { text, json: json!({ "partition": partition, "offset": offset }) })
@@ -204,10 +207,12 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
         RecurringVerb::Backfill { topic, name, window, allow_repeats } => {
             let rule_zone = if window.lacks_zone() { zone_of(&events, topic, name).await? } else { None };
             let (from_ts, to_ts) = window.millis(rule_zone.as_deref())?;
-            let (topic, name) = (topic.clone(), name.clone());
+            let topic = topic.clone();
+            let name = name.clone();
             let request = ext::BackfillRequest { topic, name, from_ts, to_ts, allow_repeats: *allow_repeats };
             let filled = events.call(request, rpc!(ScheduleServiceClient::backfill_recurring)).await?;
-            let (published, duplicates) = (filled.published_count, filled.duplicate_count);
+            let published = filled.published_count;
+            let duplicates = filled.duplicate_count;
             let text =
                 format!("{} published, {duplicates} already existed", counted(published, "occurrence"));
             Ok(Answer { text, json: json!({ "published": published, "duplicates": duplicates }) })

@@ -51,7 +51,9 @@ pub(super) async fn redrive(events: &Events, args: &RedriveArgs) -> anyhow::Resu
 
 async fn run(events: &Events, args: &RedriveArgs) -> anyhow::Result<Answer> {
     let mut steps = events.call(args.request()?, rpc!(DeadLetterServiceClient::redrive_matching)).await?;
-    let (mut matched, mut redriven, mut names) = (0, 0, Vec::new());
+    let mut matched = 0;
+    let mut redriven = 0;
+    let mut names = Vec::new();
     let progress = progress(if args.dry_run { "dead letters selected" } else { "dead letters redriven" });
     loop {
         let step = match steps.message().await {
@@ -65,7 +67,8 @@ async fn run(events: &Events, args: &RedriveArgs) -> anyhow::Result<Answer> {
                 status.message()
             ),
         };
-        (matched, redriven) = (step.matched, step.redriven);
+        matched = step.matched;
+        redriven = step.redriven;
         progress.set_position(if args.dry_run { matched } else { redriven });
         if args.dry_run {
             names.extend(step.letters.iter().map(|name| format!("{}:{}", name.partition_id, name.ready_seq)));

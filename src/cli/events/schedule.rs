@@ -137,7 +137,8 @@ async fn show(events: &Events, name: &NameArgs) -> anyhow::Result<Answer> {
 /// Builds the answer. Adds the number of affected events if the id names more than one.
 fn answer(mut text: String, changed: Changed, before: &ext::IdDescription) -> Answer {
     let count = |status: &str| before.events.iter().filter(|event| event.status == status).count();
-    let (scheduled, ready) = (count("scheduled"), count("ready"));
+    let scheduled = count("scheduled");
+    let ready = count("ready");
     if scheduled > 1 {
         text.push_str(&format!(
             ": {}{scheduled} events with this id",

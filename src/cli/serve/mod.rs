@@ -359,12 +359,14 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let http_api = HttpApiSettings::resolve(&launch.settings)?;
     let insecure = Insecure::resolve(&launch.settings)?;
     // Declared first and so dropped last: the directory is removed after the node has closed it.
-    let (mut temporary, mut shutdown) = (None, None);
+    let mut temporary = None;
+    let mut shutdown = None;
     if launch.dev && !launch.settings.contains_key("data_dir") {
         let (directory, signals) = Temporary::create()?;
         let text = directory.path().display().to_string();
         launch.settings.insert("data_dir", Given { text, source: Source::Default });
-        (temporary, shutdown) = (Some(directory), Some(signals));
+        temporary = Some(directory);
+        shutdown = Some(signals);
     }
     let is_member = ["cluster", "node", "peers"].iter().any(|key| launch.settings.contains_key(key));
     let is_alone = launch.dev || (for_chronosdb && !is_member);
@@ -595,7 +597,8 @@ fn open_history(settings: &Settings) -> anyhow::Result<Option<(ObjectStore, Hist
 
 /// Returns the configuration of a single-node cluster. Formats its directory on first use.
 fn lone_config(launch: &Launch, groups: Groups, for_chronosdb: bool) -> anyhow::Result<ServeConfig> {
-    let (mut settings, mut rest) = (launch.settings.clone(), Settings::new());
+    let mut settings = launch.settings.clone();
+    let mut rest = Settings::new();
     let mut default = |key, text: String| rest.insert(key, Given { text, source: Source::Default });
     default("cluster", "0".to_owned());
     default("node", LONE_NODE.to_string());

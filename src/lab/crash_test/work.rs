@@ -115,7 +115,8 @@ pub(super) fn read(cluster: &mut LocalCluster, patience: Duration) -> anyhow::Re
         pool.submit(key, Blob::from(codec::encode(&RegisterCommand::Read { key: name(key) })))?;
     }
     let mut values = vec![None; KEYS];
-    let (mut left, mut completions) = (KEYS, Vec::new());
+    let mut left = KEYS;
+    let mut completions = Vec::new();
     while left > 0 {
         pool.poll(Duration::from_millis(50), &mut completions);
         if let Some(reported_loss) = reported_loss(cluster)? {

@@ -194,7 +194,8 @@ fn jwt(args: &JwtArgs) -> anyhow::Result<Answer> {
 }
 
 fn recover(nodes: &NodesArgs) -> anyhow::Result<Answer> {
-    let (catalog, token) = (find_catalog(nodes)?, Token::draw()?);
+    let catalog = find_catalog(nodes)?;
+    let token = Token::draw()?;
     let hash = Hash::of(token.expose().as_bytes());
     let answer = match nodes.session().ask(catalog, Blob::from(AccessCommand::Recover { hash }.body())) {
         Err(ClientError::Refused(_)) => {
@@ -213,8 +214,8 @@ fn recover(nodes: &NodesArgs) -> anyhow::Result<Answer> {
 
 /// Returns the first group of kind `catalog`, which is the one that brokers use.
 fn find_catalog(nodes: &NodesArgs) -> anyhow::Result<GroupId> {
-    let (survey, query) =
-        (Survey::of_connected(nodes).require_an_answer()?, BuiltinQuery::access(&AccessQuery::default()));
+    let survey = Survey::of_connected(nodes).require_an_answer()?;
+    let query = BuiltinQuery::access(&AccessQuery::default());
     let mut failure = None;
     for (_, report) in survey.groups() {
         let group = GroupId::new(report.group);

@@ -168,7 +168,8 @@ pub(crate) fn identity(IdentityArgs { verb, server }: &IdentityArgs) -> anyhow::
 }
 
 pub(super) fn all(server: &ServerArgs) -> anyhow::Result<Vec<ext::Identity>> {
-    let (mut all, mut page) = (Vec::new(), Some(String::new()));
+    let mut all = Vec::new();
+    let mut page = Some(String::new());
     while let Some(request) = page.map(|page| ext::ListIdentitiesRequest { page }) {
         let listed = ask(server, request, rpc!(AccessServiceClient::list_identities))?;
         all.extend(listed.identities);

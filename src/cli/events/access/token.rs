@@ -91,7 +91,9 @@ pub(crate) fn token(TokenArgs { verb, server }: &TokenArgs) -> anyhow::Result<An
 
 /// Returns the answer for a new token, whose secret is the last line of the text.
 pub(super) fn shown_once(lead: &str, info: &ext::TokenInfo, token: &Token) -> Answer {
-    let (id, identity, expiry) = (&info.id, escape_line(&info.identity), expiry(info));
+    let id = &info.id;
+    let identity = escape_line(&info.identity);
+    let expiry = expiry(info);
     let mut json = json(info);
     json["token"] = token.expose().into();
     let text = format!(

@@ -222,7 +222,8 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
                     Target::Place(place) => zone.find(false).map(|_| Some(*place))?,
                     Target::Time(time) => zone.millis([Some(time)])?[0].map(To::ReadyTs),
                 };
-                let (topic, consumer_group) = (topic.clone(), group.clone());
+                let topic = topic.clone();
+                let consumer_group = group.clone();
                 let request = ext::SeekGroupRequest { topic, consumer_group, to, partition_id: *partition };
                 let seek = rpc!(GroupServiceClient::seek_group);
                 if !partial {
@@ -244,7 +245,8 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
                 Ok(settings_answer(&events.call(request, rpc!(GroupServiceClient::alter_group)).await?))
             }
             ConsumersVerb::Delete { of: GroupName { topic, group }, force } => {
-                let (topic, consumer_group) = (topic.clone(), group.clone());
+                let topic = topic.clone();
+                let consumer_group = group.clone();
                 let request = ext::DeleteGroupRequest { topic, consumer_group, force: *force };
                 let gone = events.call(request, rpc!(GroupServiceClient::delete_group)).await?;
                 let text = format!(

@@ -51,7 +51,8 @@ impl Api {
         transaction: Option<String>,
     ) -> impl Stream<Item = Result<pb::AckResponse, Status>> + use<> {
         let (sender, receiver) = mpsc::channel(BURSTS_MAX);
-        let (api, mut bursts) = (self.for_stream(), acks.map_ok(shortened).try_ready_chunks(BURST_ACKS_MAX));
+        let api = self.for_stream();
+        let mut bursts = acks.map_ok(shortened).try_ready_chunks(BURST_ACKS_MAX);
         tokio::spawn(async move {
             let mut credential_ends = pin!(api.credential_ends());
             loop {
@@ -114,7 +115,8 @@ impl Api {
         if let Some(id) = transaction.filter(|_| !acks.is_empty()) {
             return Box::pin(self.stage_acks(id, acks));
         }
-        let (api, burst) = (self.clone(), self.begin_to_settle(acks));
+        let api = self.clone();
+        let burst = self.begin_to_settle(acks);
         Box::pin(async move { Ok(api.settled(burst, Outage::InAnswer).await?.0) })
     }
 

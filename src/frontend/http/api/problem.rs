@@ -104,7 +104,8 @@ impl Problem {
             _ => Retry::Never,
         };
         let retry_after_ms = (!matches!(retry, Retry::Never)).then_some(RETRY_AFTER_MS);
-        let (status, mut detail) = (code.status(), detail.into());
+        let status = code.status();
+        let mut detail = detail.into();
         shorten(&mut detail, TEXT_BYTES_MAX);
         let title = status.canonical_reason().unwrap_or_default();
         Self {

@@ -186,7 +186,8 @@ impl Receipt {
             Published::Duplicate { offset } => (Acceptance::Duplicate, offset, None),
             Published::Refused(refusal) => return Err(refused(&refusal)),
         };
-        let (partition, offset) = (Some(receipt.partition_id), Some(Uint64(offset)));
+        let partition = Some(receipt.partition_id);
+        let offset = Some(Uint64(offset));
         Ok(Self {
             topic,
             id,
@@ -203,7 +204,8 @@ impl Receipt {
     }
 
     pub(crate) fn of_schedule(Schedule { topic, name, next_ms, .. }: Schedule) -> Self {
-        let (status, due) = (Acceptance::Recurring, next_ms.first().copied().map(DateTime));
+        let status = Acceptance::Recurring;
+        let due = next_ms.first().copied().map(DateTime);
         Self {
             topic,
             id: name,

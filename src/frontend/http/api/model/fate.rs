@@ -116,7 +116,8 @@ impl Attempt {
 
 impl EventFate {
     pub(crate) fn of(id: &str, fate: &Fate) -> Self {
-        let (FateReport { view, statuses, attempts, .. }, worded) = (&fate.report, event_fate(fate));
+        let FateReport { view, statuses, attempts, .. } = &fate.report;
+        let worded = event_fate(fate);
         let deliveries = worded.deliveries.into_iter().zip(&statuses.deliveries);
         let deliveries = deliveries.map(|(worded, status)| DeliveryStatus::of(worded, *status));
         let attempts =

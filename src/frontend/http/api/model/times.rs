@@ -198,7 +198,8 @@ pub(crate) fn timestamp(ms: i64) -> Timestamp {
 
 fn bounded(field: &str, span: Duration, max: Duration) -> Result<Duration, Problem> {
     if !(Duration::from_millis(1)..=max).contains(&span) {
-        let (span, max) = (format_span(span), format_span(max));
+        let span = format_span(span);
+        let max = format_span(max);
         return Err(Problem::invalid(field, format_args!("{span} is not between 1ms and {max}")));
     }
     Ok(span)

@@ -209,7 +209,8 @@ struct JwtInput {
 }
 
 async fn me(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Me>, Problem> {
-    let (access, config) = (cx.call(DescribeAccess).await?, &cx.gateway().config);
+    let access = cx.call(DescribeAccess).await?;
+    let config = &cx.gateway().config;
     Ok(Json(Me {
         jwt_keys_url: cx.gateway().keys.url_for(&access),
         auth_enabled: access.is_enabled,
@@ -284,7 +285,8 @@ async fn list_tokens(cx: Context, query: ListQuery, _: Nothing) -> Result<Json<T
 }
 
 async fn create_token(cx: Context, _: Nothing, input: TokenInput) -> Result<Created<Token>, Problem> {
-    let ((secret, hash), lifetime) = (draw_secret()?, long("expires_in", input.expires_in)?);
+    let (secret, hash) = draw_secret()?;
+    let lifetime = long("expires_in", input.expires_in)?;
     let identity =
         input.rights.map(|rights| IdentityInput { rights, ..IdentityInput::default() }.into_identity());
     let allotment = Allotment::default();
@@ -312,7 +314,8 @@ fn draw_secret() -> Result<(String, Hash), Problem> {
 
 impl Token {
     fn of(token: access::Token) -> Self {
-        let (created, expires) = (DateTime::of(token.created), token.expires.map(DateTime::of));
+        let created = DateTime::of(token.created);
+        let expires = token.expires.map(DateTime::of);
         Self {
             id: TokenId::of(&token.hash).to_string(),
             identity: token.identity,

@@ -160,7 +160,8 @@ async fn transfer(cx: Context, _: Nothing, input: TransferInput) -> Result<(), P
 }
 
 async fn add(cx: Context, _: Nothing, input: AddNodeInput) -> Result<Json<MembershipChanges>, Problem> {
-    let (node, address) = (node_id("node", cx.path("node").parse().ok())?, input.address);
+    let node = node_id("node", cx.path("node").parse().ok())?;
+    let address = input.address;
     check_address(&address)?;
     let votes = input.learner != Some(true);
     let change = match input.replaces.map(|voter| node_id("replaces", Some(voter.0))).transpose()? {
@@ -189,7 +190,8 @@ async fn change_nodes(
 ) -> Result<Json<MembershipChanges>, Problem> {
     let timeout =
         short("timeout", timeout)?.map_or(STEP_TIMEOUT, |span| Duration::from_nanos(span.as_nanos()));
-    let (mut items, mut changes) = (cx.stream(ChangeNodes { change, timeout }), Vec::new());
+    let mut items = cx.stream(ChangeNodes { change, timeout });
+    let mut changes = Vec::new();
     while let Some(item) = items.next().await {
         let Item::MembershipStep(step) = item? else { return Err(Problem::unexpected()) };
         cx.release_items();

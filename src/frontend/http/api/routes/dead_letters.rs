@@ -152,7 +152,8 @@ async fn get(cx: Context, query: GetQuery, _: Nothing) -> Result<Json<DeadLetter
 }
 
 async fn redrive(cx: Context, _: Nothing, input: RedriveInput) -> Result<Json<Redriven>, Problem> {
-    let (mut calendar, zone) = (Calendar::new(cx.now()), input.zone.as_deref());
+    let mut calendar = Calendar::new(cx.now());
+    let zone = input.zone.as_deref();
     let call = RedriveMatching {
         topic: cx.topic(),
         group: cx.group(),
@@ -165,11 +166,13 @@ async fn redrive(cx: Context, _: Nothing, input: RedriveInput) -> Result<Json<Re
         dry_run: input.dry_run == Some(true),
     };
     check_all(input.all == Some(true), has_selection(&call))?;
-    let (mut items, mut done) = (cx.stream(call), Redriven::default());
+    let mut items = cx.stream(call);
+    let mut done = Redriven::default();
     while let Some(item) = items.next().await {
         let Item::Redriven(progress) = item? else { return Err(Problem::unexpected()) };
         cx.release_items();
-        (done.matched, done.redriven) = (Count(progress.matched), Count(progress.redriven));
+        done.matched = Count(progress.matched);
+        done.redriven = Count(progress.redriven);
         cx.progress().set(serde_json::json!({ "matched": done.matched, "redriven": done.redriven }));
         let room = LETTERS_SHOWN_MAX - done.letters.len();
         done.letters.extend(progress.letters.into_iter().take(room).map(name));

@@ -272,11 +272,13 @@ struct ChangedEvent {
 }
 
 async fn get(cx: Context, query: GetQuery, _: Nothing) -> Result<Json<EventDetail>, Problem> {
-    let (event, id) = (IdQuery { partition_key: query.partition_key }.name(&cx), cx.path("id"));
+    let event = IdQuery { partition_key: query.partition_key }.name(&cx);
+    let id = cx.path("id");
     let found = cx.call(InspectEvent { topic: cx.topic(), event }).await?;
     let mut fates =
         found.fates.iter().zip(found.trails).map(|(fate, trail)| EventFate::of(&id, fate).with_trail(trail));
-    let (fate, others) = (fates.next().ok_or_else(Problem::unexpected)?, fates.collect());
+    let fate = fates.next().ok_or_else(Problem::unexpected)?;
+    let others = fates.collect();
     let mut detail = EventDetail {
         fate,
         ttl: None,
@@ -318,8 +320,11 @@ async fn outcome(cx: Context, query: OutcomeQuery, _: Nothing) -> Result<Json<Ou
 
 async fn list(cx: Context, query: ListQuery, _: Nothing) -> Result<Json<EventPage>, Problem> {
     use EventStatus::{Buffered, Cancelled, Dead, Open, Resting, Scheduled};
-    let (topic, limit, page) = (cx.topic(), limit(query.limit)?, query.page.unwrap_or_default());
-    let (status, group) = (query.state.map_or(Scheduled, |state| state.0), query.group.unwrap_or_default());
+    let topic = cx.topic();
+    let limit = limit(query.limit)?;
+    let page = query.page.unwrap_or_default();
+    let status = query.state.map_or(Scheduled, |state| state.0);
+    let group = query.group.unwrap_or_default();
     let criteria = Criteria {
         key: query.key,
         flow: query.flow,

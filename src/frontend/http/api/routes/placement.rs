@@ -174,7 +174,8 @@ async fn configure(cx: Context, _: Nothing, input: PlacementInput) -> Result<(),
     }
     let zone = |(node, zone): (String, String)| node_id("zones", node.parse().ok()).map(|node| (node, zone));
     let zones = zones.into_iter().flatten().map(zone).collect::<Result<_, _>>()?;
-    let (replace_after, move_rate) = (long("replace_after", replace_after)?, move_rate.map(|rate| rate.0));
+    let replace_after = long("replace_after", replace_after)?;
+    let move_rate = move_rate.map(|rate| rate.0);
     change(&cx, Change::Configure { replicas, replicas_per_node, replace_after, move_rate, zones }).await
 }
 
@@ -219,7 +220,8 @@ impl PlacedNode {
 impl PlacedGroup {
     fn of(of: api::PlacedGroup) -> Self {
         let api::PlacedGroup { group, kind, protocol, dedicated, voters, primary, partitions, .. } = of;
-        let (voters, primary) = (voters.into_iter().map(Uint64).collect(), primary.map(Uint64));
+        let voters = voters.into_iter().map(Uint64).collect();
+        let primary = primary.map(Uint64);
         Self { group, kind, protocol, dedicated, voters, primary, partitions }
     }
 }

@@ -73,7 +73,8 @@ async fn publish(cx: Context, _: Nothing, mut input: PublishInput) -> Result<Sto
     let topic = cx.topic();
     let id = Ids::default().or_new(input.id.take().or_else(|| cx.idempotency_key()))?;
     let started = Instant::now();
-    let (event, mut calendar) = (input.take_content(id.clone())?, Calendar::new(cx.now()));
+    let event = input.take_content(id.clone())?;
+    let mut calendar = Calendar::new(cx.now());
     if let Some(rule) = input.recurrence().resolve(Some(input.timing()), &mut calendar)? {
         if input.step.is_some() || input.compare.is_some() {
             let field = if input.step.is_some() { "step" } else { "compare" };
@@ -99,7 +100,9 @@ async fn publish(cx: Context, _: Nothing, mut input: PublishInput) -> Result<Sto
 }
 
 async fn replace(cx: Context, _: Nothing, mut input: ReplaceInput) -> Result<Stored<Receipt>, Problem> {
-    let (topic, id, started) = (cx.topic(), cx.path("id"), Instant::now());
+    let topic = cx.topic();
+    let id = cx.path("id");
+    let started = Instant::now();
     if input.debounce != Some(true) {
         check_replacement(&input.timing())?;
     }
@@ -122,7 +125,8 @@ async fn replace(cx: Context, _: Nothing, mut input: ReplaceInput) -> Result<Sto
 }
 
 async fn batch(cx: Context, _: Nothing, input: BatchInput) -> Result<Json<BatchReceipt>, Problem> {
-    let (topic, started) = (cx.topic(), Instant::now());
+    let topic = cx.topic();
+    let started = Instant::now();
     let mut ids = Ids::of_list(cx.idempotency_key());
     let mut calendar = Calendar::new(cx.now());
     let mut events = EventBatch::default();
@@ -142,8 +146,8 @@ async fn batch(cx: Context, _: Nothing, input: BatchInput) -> Result<Json<BatchR
             Err(problem) => decoded.push(Err(problem)),
         }
     }
-    let (mut receipts, mut all) =
-        (cx.call(PublishBatch { events }).await?.into_iter(), BatchReceipt::default());
+    let mut receipts = cx.call(PublishBatch { events }).await?.into_iter();
+    let mut all = BatchReceipt::default();
     for event in decoded {
         let stored = event.and_then(|(id, question)| {
             let receipt = receipts.next().ok_or_else(Problem::unexpected)?;

@@ -101,7 +101,8 @@ async fn tail(cx: Context, query: TailQuery, _: Nothing) -> Result<Events<Listed
     let next_seqs = cursor.next_seqs.clone().into_iter().collect();
     let items =
         cx.open(Tail { topic: cx.topic(), since: cursor.since, next_seqs, coverage: cx.coverage() }).await?;
-    let (first_id, encoding) = (cursor.to_string(), query.encoding.unwrap_or_default());
+    let first_id = cursor.to_string();
+    let encoding = query.encoding.unwrap_or_default();
     let mut without_id = 0;
     let events = Events::new(items, move |item, chunk| {
         if let Item::Unavailable(partition_ids) = &item {
@@ -126,7 +127,8 @@ async fn tail(cx: Context, query: TailQuery, _: Nothing) -> Result<Events<Listed
 }
 
 async fn replay(cx: Context, query: ReplayQuery, _: Nothing) -> Result<Events<ListedEvent>, Problem> {
-    let (mut calendar, zone) = (Calendar::new(cx.now()), query.zone.as_deref());
+    let mut calendar = Calendar::new(cx.now());
+    let zone = query.zone.as_deref();
     let until_ms = calendar.ms("until", query.until.as_ref(), zone)?;
     let from = match (calendar.ms("from", query.from.as_ref(), zone)?, query.from_seq) {
         (Some(_), Some(_)) => return Err(Problem::invalid("from_seq", "give either `from` or `from_seq`")),
