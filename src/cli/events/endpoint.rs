@@ -194,12 +194,7 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
             }
             EndpointVerb::Remove { topic, name } => {
                 let request = ext::RemoveEndpointRequest { topic: topic.clone(), name: name.clone() };
-                events
-                    .await?
-                    .call(request, |channel, request| async move {
-                        EffectServiceClient::new(channel).remove_endpoint(request).await
-                    })
-                    .await?;
+                events.await?.call(request, rpc!(EffectServiceClient::remove_endpoint)).await?;
                 let text = format!("events of {topic} are no longer posted to endpoint {name}");
                 Ok(Answer::line(text, json!({ "topic": topic, "name": name })))
             }
@@ -211,9 +206,7 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
 }
 
 async fn set(events: &Events, request: EndpointDefinition) -> Result<ext::Endpoint, EventsError> {
-    let ask =
-        |channel, request| async move { WebhookServiceClient::new(channel).set_endpoint(request).await };
-    Ok(events.call(request, ask).await?.endpoint.unwrap_or_default())
+    Ok(events.call(request, rpc!(WebhookServiceClient::set_endpoint)).await?.endpoint.unwrap_or_default())
 }
 
 async fn set_paused(events: &Events, of: &EndpointName, pauses: bool) -> anyhow::Result<Answer> {
@@ -242,7 +235,8 @@ async fn list(events: &Events, topic: &str) -> anyhow::Result<Answer> {
     let paused = if endpoints.is_empty() { None } else { paused_groups(events, topic).await };
     let header =
         ["topic", "endpoint", "target", "concurrency", "rate/s", "attempts", "breaker", "headers", "paused"];
-    let (mut lines, mut rows) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut rows = Vec::new();
     for (endpoint, header_names) in &endpoints {
         warn_if_forbidden(endpoint);
         let is_paused = paused.as_ref().map(|paused| is_paused(endpoint, paused));

@@ -1,5 +1,16 @@
 //! The commands of the event database, and the gRPC connection that they share.
 
+/// Turns a method of a generated client into the function that [`Events::call`] takes.
+macro_rules! rpc {
+    ($client:ident::$method:ident) => {
+        |channel, request| async move {
+            let mut client =
+                $client::new(channel).max_decoding_message_size($crate::events::ANSWER_BYTES_MAX);
+            client.$method(request).await
+        }
+    };
+}
+
 mod access;
 mod backup;
 mod consumers;
@@ -220,7 +231,8 @@ async fn pages<T>(
     limit: usize,
     ask: impl AsyncFn(u32, String) -> Result<(Vec<T>, String), EventsError>,
 ) -> anyhow::Result<Vec<T>> {
-    let (mut rows, mut page) = (Vec::new(), String::new());
+    let mut rows = Vec::new();
+    let mut page = String::new();
     while rows.len() < limit {
         let wanted = u32::try_from(limit - rows.len()).unwrap_or(u32::MAX);
         let (more, next) = ask(wanted, page).await?;

@@ -126,8 +126,10 @@ impl OptionsArgs {
         let millis = |flag, span: Option<Duration>| {
             span.map(|span| span_ms(flag, span).map(i64::unsigned_abs)).transpose()
         };
-        let (jitter_ms, grace_ms) = (millis("--jitter", self.jitter)?, millis("--grace", self.grace)?);
-        let (count, catch_up) = (self.count, self.catch_up.clone().unwrap_or_default());
+        let jitter_ms = millis("--jitter", self.jitter)?;
+        let grace_ms = millis("--grace", self.grace)?;
+        let count = self.count;
+        let catch_up = self.catch_up.clone().unwrap_or_default();
         let options = ext::ScheduleOptions {
             start_ts,
             end_ts,
@@ -168,12 +170,9 @@ pub(super) async fn set(events: &Events, event: NewEvent, wanted: Wanted) -> any
         ext::SetRecurringRequest { event, name: wanted.name, cron, zone, every_ms: wanted.every_ms };
     if wanted.options.is_some() {
         let request = ext::ScheduleDefinition { schedule: Some(request), options: wanted.options };
-        let set = |channel, request| async move { RecurringServiceClient::new(channel).set(request).await };
-        return Ok(answer(&events.call(request, set).await?));
+        return Ok(answer(&events.call(request, rpc!(RecurringServiceClient::set)).await?));
     }
-    let set =
-        |channel, request| async move { ScheduleServiceClient::new(channel).set_recurring(request).await };
-    Ok(answer(&without_options(events.call(request, set).await?)))
+    Ok(answer(&without_options(events.call(request, rpc!(ScheduleServiceClient::set_recurring)).await?)))
 }
 
 pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> anyhow::Result<Answer> {
@@ -188,24 +187,19 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
         }
         RecurringVerb::Runs { topic, name } => outcome::runs(&events, topic, name).await,
         RecurringVerb::Pause { topic, name } => {
-            let pause = |channel, request| async move {
-                ScheduleServiceClient::new(channel).pause_recurring(request).await
-            };
+            let pause = rpc!(ScheduleServiceClient::pause_recurring);
             Ok(answer(&without_options(events.call(request(topic, name), pause).await?)))
         }
         RecurringVerb::Resume { topic, name } => {
-            let resume = |channel, request| async move {
-                ScheduleServiceClient::new(channel).resume_recurring(request).await
-            };
+            let resume = rpc!(ScheduleServiceClient::resume_recurring);
             Ok(answer(&without_options(events.call(request(topic, name), resume).await?)))
         }
         RecurringVerb::Run { topic, name } => {
-            let trigger = |channel, request| async move {
-                ScheduleServiceClient::new(channel).trigger_recurring(request).await
-            };
+            let trigger = rpc!(ScheduleServiceClient::trigger_recurring);
             let published = events.call(request(topic, name), trigger).await?;
             anyhow::ensure!(published.success, "{}", published.error);
-            let (partition, offset) = (published.partition_id, published.offset);
+            let partition = published.partition_id;
+            let offset = published.offset;
             let name = chronon_text::escape_line(name);
             let text = format!("an occurrence of {name} is accepted: partition {partition}, offset {offset}");
             Ok(Answer { text, json: json!({ "partition": partition, "offset": offset }) })
@@ -213,22 +207,18 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
         RecurringVerb::Backfill { topic, name, window, allow_repeats } => {
             let rule_zone = if window.lacks_zone() { zone_of(&events, topic, name).await? } else { None };
             let (from_ts, to_ts) = window.millis(rule_zone.as_deref())?;
-            let (topic, name) = (topic.clone(), name.clone());
+            let topic = topic.clone();
+            let name = name.clone();
             let request = ext::BackfillRequest { topic, name, from_ts, to_ts, allow_repeats: *allow_repeats };
-            let backfill = |channel, request| async move {
-                ScheduleServiceClient::new(channel).backfill_recurring(request).await
-            };
-            let filled = events.call(request, backfill).await?;
-            let (published, duplicates) = (filled.published_count, filled.duplicate_count);
+            let filled = events.call(request, rpc!(ScheduleServiceClient::backfill_recurring)).await?;
+            let published = filled.published_count;
+            let duplicates = filled.duplicate_count;
             let text =
                 format!("{} published, {duplicates} already existed", counted(published, "occurrence"));
             Ok(Answer { text, json: json!({ "published": published, "duplicates": duplicates }) })
         }
         RecurringVerb::Delete { topic, name } => {
-            let delete = |channel, request| async move {
-                ScheduleServiceClient::new(channel).delete_recurring(request).await
-            };
-            events.call(request(topic, name), delete).await?;
+            events.call(request(topic, name), rpc!(ScheduleServiceClient::delete_recurring)).await?;
             let text = format!("{} is deleted", chronon_text::escape_line(name));
             Ok(Answer { text, json: json!({ "topic": topic, "name": name }) })
         }
@@ -239,9 +229,7 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
 async fn zone_of(events: &Events, topic: &str, name: &str) -> anyhow::Result<Option<String>> {
     let request =
         ext::ListRecurringRequest { topic: topic.to_owned(), name: name.to_owned(), ..Default::default() };
-    let ask =
-        |channel, request| async move { ScheduleServiceClient::new(channel).list_recurring(request).await };
-    let listed = events.call(request, ask).await?;
+    let listed = events.call(request, rpc!(ScheduleServiceClient::list_recurring)).await?;
     let schedule = listed.schedules.into_iter().find(|schedule| schedule.name == name);
     let schedule = schedule.with_context(|| format!("topic {topic} has no recurring schedule {name}"))?;
     Ok((!schedule.cron.is_empty()).then_some(schedule.zone))

@@ -34,7 +34,9 @@ pub(super) fn start(
     let Some(listen) = settings.listen else { return Ok(None) };
     let mut config = TransportConfig::new(node.cluster, node.node, protocols.raft_groups());
     let over = if node_tls.is_some() { "TLS, for nodes" } else { transport_security(settings.tls.as_ref()) };
-    (config.tls, config.node_tls, config.metrics) = (settings.tls.clone(), node_tls, metrics.clone());
+    config.tls.clone_from(&settings.tls);
+    config.node_tls = node_tls;
+    config.metrics = metrics.clone();
     let inbox = RaftInbox::default();
     let queue = inbox.clone();
     let transport = RaftTransport::spawn(bind("raft_listen", listen)?, config, move |from, message| {

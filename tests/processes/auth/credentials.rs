@@ -8,8 +8,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use chronon::client::events::{ConnectOptions, Events, NewEvent, Subscribe, Token, TokenSource};
-use chronon::gateway::proto::cronos_db::AckRequest;
-use chronon::gateway::proto::cronos_db::event_service_client::EventServiceClient;
+use chronon::client::proto::cronos_db::AckRequest;
+use chronon::client::proto::cronos_db::event_service_client::EventServiceClient;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _};
@@ -73,6 +73,9 @@ fn a_jwt_needs_a_trusted_key_valid_claims_and_a_willing_identity() {
         (signed_by(&own, json!({ "iss": ["login"] })), "`iss`"),
         (signed_by(&own, json!({ "iss": null })), "`iss`"),
         (signed_by(&own, json!({ "aud": 7 })), "`aud`"),
+        (signed_by(&own, json!({ "aud": null })), "`aud`"),
+        (signed_by(&own, json!({ "aud": [] })), "`aud`"),
+        (signed_by(&own, json!({ "aud": ["other"] })), "`aud`"),
         (signed_by(&own, json!({ "nbf": "99999999999" })), "not a time"),
         (signed_by(&own, json!({ "exp": "99999999999" })), "must expire"),
         (with_header(json!({ "alg": "EdDSA", "crit": ["b64"] })), "`crit`"),

@@ -5,9 +5,8 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 use std::time::Duration;
 
-use chronon::cli::local_cluster::{CLUSTER, LocalCluster};
 use chronon::client::events::{Events, NewEvent};
-use chronon::server::protocol::{CLIENTS, Hello};
+use chronon_wire::protocol::{CLIENTS, Hello};
 use chronon_core::types::{ClusterId, NodeId};
 use chronon_wire::handshake::write_offer;
 

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use chronon::cli::local_cluster::{CLUSTER, LocalCluster};
-use chronon::server::config::parse_cluster;
-use chronon::server::protocol::{HELLO, Hello, MESSAGES, REFUSAL};
+use chronon_lab::local_cluster::{CLUSTER, LocalCluster};
+use chronon_server::config::parse_cluster;
+use chronon_wire::protocol::{HELLO, Hello, MESSAGES, REFUSAL};
 use chronon_core::codec::frame::{ProtocolVersion, read_timeless_frame, write_frame};
 use chronon_core::types::NodeId;
 use chronon_server::net::preflight;

@@ -4,9 +4,9 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 
 use bytes::BytesMut;
-use chronon::cli::local_cluster::CLUSTER;
-use chronon::server::config::parse_cluster;
-use chronon::server::protocol::{HELLO, Hello, REFUSAL};
+use chronon_lab::local_cluster::CLUSTER;
+use chronon_server::config::parse_cluster;
+use chronon_wire::protocol::{HELLO, Hello, REFUSAL};
 use chronon_core::codec::frame::read_timeless_frame;
 use chronon_core::types::NodeId;
 use chronon_wire::handshake::write_offer;

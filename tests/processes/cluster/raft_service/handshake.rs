@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use chronon::cli::local_cluster::LocalCluster;
+use chronon_lab::local_cluster::LocalCluster;
 use chronon::client;
 use chronon_core::types::Protocol;
 
@@ -21,7 +21,7 @@ fn status(cluster: &LocalCluster, index: usize) -> String {
 fn assert_refuses(cluster: &LocalCluster, index: usize, reason: &str) {
     assert_logged(cluster, index, reason);
     wait_until(reason, || status(cluster, index).contains(reason));
-    assert!(!client::status(cluster.addresses()[index], Duration::from_secs(10)).unwrap().ready);
+    assert!(!Connector::default().status(cluster.addresses()[index], Duration::from_secs(10)).unwrap().ready);
     assert!(!log_of(cluster, index).contains("peer link is up"));
 }
 

@@ -9,6 +9,7 @@ use chronon_core::types::{Nanos, Timestamp};
 use chronon_text::{TimeZone, format_span, format_time_ms};
 use serde::de::{Deserializer, Error, Visitor};
 use serde::{Deserialize, Serialize, Serializer};
+#[cfg(test)]
 use utoipa::openapi::{KnownFormat, SchemaFormat};
 
 use super::string_schema;
@@ -197,7 +198,8 @@ pub(crate) fn timestamp(ms: i64) -> Timestamp {
 
 fn bounded(field: &str, span: Duration, max: Duration) -> Result<Duration, Problem> {
     if !(Duration::from_millis(1)..=max).contains(&span) {
-        let (span, max) = (format_span(span), format_span(max));
+        let span = format_span(span);
+        let max = format_span(max);
         return Err(Problem::invalid(field, format_args!("{span} is not between 1ms and {max}")));
     }
     Ok(span)

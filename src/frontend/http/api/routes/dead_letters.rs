@@ -1,7 +1,6 @@
 //! Lists, redrives and discards the dead letters of a consumer group or an endpoint.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::content::{Encoding, Meta};
@@ -47,11 +46,12 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct LettersQuery {
     /// The most rows. The default is 100.
-    #[schema(minimum = 1, maximum = 1000)]
+    #[cfg_attr(test, schema(minimum = 1, maximum = 1000))]
     limit: Option<u32>,
     /// The `next_page` of the previous response. It keeps the order of that response.
     page: Option<String>,
@@ -60,14 +60,16 @@ struct LettersQuery {
     encoding: Option<Encoding>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct GetQuery {
     encoding: Option<Encoding>,
 }
 
 /// An event that a consumer group has given up on.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct DeadLetter {
     /// Its name within the group, as `PARTITION:SEQ`.
     letter: String,
@@ -80,14 +82,16 @@ struct DeadLetter {
     event: Event,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct DeadLetterPage {
     dead_letters: Vec<DeadLetter>,
     next_page: Option<String>,
 }
 
 /// The dead letters that match every given criterion. Without one, `all` must be true.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct RedriveInput {
     all: Option<bool>,
@@ -98,7 +102,7 @@ struct RedriveInput {
     died_before: Option<Time>,
     zone: Option<String>,
     /// Pairs that the meta of the event has.
-    #[schema(value_type = Option<BTreeMap<String, String>>)]
+    #[cfg_attr(test, schema(value_type = Option<BTreeMap<String, String>>))]
     filter: Option<Meta>,
     /// The most letters a second. The answer comes after the last one.
     rate: Option<u32>,
@@ -106,7 +110,8 @@ struct RedriveInput {
     dry_run: Option<bool>,
 }
 
-#[derive(Default, Serialize, ToSchema)]
+#[derive(Default, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Redriven {
     matched: Count,
     redriven: Count,
@@ -115,14 +120,16 @@ struct Redriven {
 }
 
 /// Either `letters`, or `all` as true.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct DiscardInput {
     all: Option<bool>,
     letters: Option<Vec<String>>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Discarded {
     discarded: u32,
 }
@@ -145,7 +152,8 @@ async fn get(cx: Context, query: GetQuery, _: Nothing) -> Result<Json<DeadLetter
 }
 
 async fn redrive(cx: Context, _: Nothing, input: RedriveInput) -> Result<Json<Redriven>, Problem> {
-    let (mut calendar, zone) = (Calendar::new(cx.now()), input.zone.as_deref());
+    let mut calendar = Calendar::new(cx.now());
+    let zone = input.zone.as_deref();
     let call = RedriveMatching {
         topic: cx.topic(),
         group: cx.group(),
@@ -158,11 +166,13 @@ async fn redrive(cx: Context, _: Nothing, input: RedriveInput) -> Result<Json<Re
         dry_run: input.dry_run == Some(true),
     };
     check_all(input.all == Some(true), has_selection(&call))?;
-    let (mut items, mut done) = (cx.stream(call), Redriven::default());
+    let mut items = cx.stream(call);
+    let mut done = Redriven::default();
     while let Some(item) = items.next().await {
         let Item::Redriven(progress) = item? else { return Err(Problem::unexpected()) };
         cx.release_items();
-        (done.matched, done.redriven) = (Count(progress.matched), Count(progress.redriven));
+        done.matched = Count(progress.matched);
+        done.redriven = Count(progress.redriven);
         cx.progress().set(serde_json::json!({ "matched": done.matched, "redriven": done.redriven }));
         let room = LETTERS_SHOWN_MAX - done.letters.len();
         done.letters.extend(progress.letters.into_iter().take(room).map(name));

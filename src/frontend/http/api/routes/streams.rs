@@ -7,7 +7,6 @@ use std::time::UNIX_EPOCH;
 use chronon_core::events::{KeptFrom, Start};
 use chronon_core::types::Timestamp;
 use serde::Deserialize;
-use utoipa::ToSchema;
 
 use super::events::IdQuery;
 use crate::http::api::context::Context;
@@ -47,7 +46,8 @@ pub(super) fn routes() -> Vec<Route> {
     routes.map(|route| route.of_class(CallClass::Stream)).into()
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct TailQuery {
     /// `latest` (the default), `earliest`, or a time.
@@ -59,7 +59,8 @@ struct TailQuery {
     encoding: Option<Encoding>,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct ReplayQuery {
     /// The earliest time of falling due.
@@ -100,7 +101,8 @@ async fn tail(cx: Context, query: TailQuery, _: Nothing) -> Result<Events<Listed
     let next_seqs = cursor.next_seqs.clone().into_iter().collect();
     let items =
         cx.open(Tail { topic: cx.topic(), since: cursor.since, next_seqs, coverage: cx.coverage() }).await?;
-    let (first_id, encoding) = (cursor.to_string(), query.encoding.unwrap_or_default());
+    let first_id = cursor.to_string();
+    let encoding = query.encoding.unwrap_or_default();
     let mut without_id = 0;
     let events = Events::new(items, move |item, chunk| {
         if let Item::Unavailable(partition_ids) = &item {
@@ -125,7 +127,8 @@ async fn tail(cx: Context, query: TailQuery, _: Nothing) -> Result<Events<Listed
 }
 
 async fn replay(cx: Context, query: ReplayQuery, _: Nothing) -> Result<Events<ListedEvent>, Problem> {
-    let (mut calendar, zone) = (Calendar::new(cx.now()), query.zone.as_deref());
+    let mut calendar = Calendar::new(cx.now());
+    let zone = query.zone.as_deref();
     let until_ms = calendar.ms("until", query.until.as_ref(), zone)?;
     let from = match (calendar.ms("from", query.from.as_ref(), zone)?, query.from_seq) {
         (Some(_), Some(_)) => return Err(Problem::invalid("from_seq", "give either `from` or `from_seq`")),
