@@ -21,12 +21,11 @@
 //! | `names` | The topics, consumer groups and endpoints that users create |
 //! | `fields` | Readers of deliveries and posts |
 //!
-//! Whatever must happen eventually must happen in the first three quarters of the healing time. A run skips those
-//! checks if a clock fault has left a log of a schema without time resets a minute or more ahead.
+//! Whatever must happen eventually must happen in the first three quarters of the healing time.
 //!
 //! # Gaps
 //!
-//! * The generator only reads the logs of the Kafka users, never runs beside an old build, and uses no ids of
+//! * The generator only reads the logs of the Kafka users, never runs beside the previous build, and uses no ids of
 //!   `ChronosDB`. Only the scripted users check that an endpoint reaches its rate, and that a 410 stops its posts
 //!   at once.
 //! * Under faults, the model accepts any refusal that asks for a retry, and any refusal of a caller who has a

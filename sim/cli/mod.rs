@@ -47,7 +47,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 use crate::record::chronicle::{BROKER_DELIVERIES, BROKER_PUBLISHES, BROKER_TRANSACTIONS};
 use crate::record::tally::Tally;
 use crate::run::{Cause, Simulation, WRONG_USAGE};
-use crate::scenario;
+use crate::scenario::{self, Scenario};
 use crate::search::swarm::record::{self, Record};
 use crate::standard;
 use crate::time::WorldTime;
@@ -314,6 +314,15 @@ fn replay<A: ChrApplication, W: Workload<A>>(
         println!("  deterministic: two runs produced identical traces");
     }
     record.exit
+}
+
+/// Reads a scenario file that is to run, and prints its note.
+fn load_scenario(path: &Path, kinds: &[&str]) -> Result<Scenario, String> {
+    let scenario = Scenario::load(path, kinds)?;
+    if let Some(note) = scenario.note() {
+        eprintln!("{}: note: {}: {note}", record::program(), path.display());
+    }
+    Ok(scenario)
 }
 
 /// Writes `subject` as a scenario file, if `save` names one.

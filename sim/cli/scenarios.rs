@@ -55,7 +55,7 @@ where
         files.extend(listing?);
     }
     // Load all files before the first run, so that a mistake in the last one is reported at once.
-    let load = |file| Scenario::load(file, simulation.kinds());
+    let load = |file| super::load_scenario(file, simulation.kinds());
     let scenarios = files.iter().map(|file| load(file)).collect::<Result<Vec<_>, _>>()?;
     let mut runs = Vec::new();
     for (index, scenario) in scenarios.iter().enumerate() {

@@ -150,7 +150,7 @@ impl SubjectArgs {
             return Err(format!("--profile only applies to a seed, and `{what}` is a scenario file"));
         }
         let mut subject = if looks_like_a_file {
-            let scenario = Scenario::load(Path::new(what), simulation.kinds())?;
+            let scenario = super::load_scenario(Path::new(what), simulation.kinds())?;
             let mut name = scenario.name.clone();
             let mut config = scenario.run_config_under(consensus);
             if let Some(seed) = seed {

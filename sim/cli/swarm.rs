@@ -64,8 +64,12 @@ where
     Simulation<A, W>: Sync,
 {
     args.options.prepare_junit(program())?;
-    let scenario =
-        args.options.file.as_deref().map(|file| Scenario::load(file, simulation.kinds())).transpose()?;
+    let scenario = args
+        .options
+        .file
+        .as_deref()
+        .map(|file| super::load_scenario(file, simulation.kinds()))
+        .transpose()?;
     let runner = SeedRunner::new(scenario, args.options.check_determinism, args.fork_share);
     args.options
         .run(Clusters { simulation: simulation.with_consensus(args.consensus), runner, args, json }, json)

@@ -1,6 +1,5 @@
 //! The description of a run's brokers: their groups, their limits and the users who call them.
 
-use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::node::flush_bytes_least;
 use chronon_core::types::{Archiving, GroupId, GroupInit};
 
@@ -72,8 +71,6 @@ pub struct BrokerSetup {
     pub outage_every_ns: u64,
     /// The mean time between two deaths of a broker amid the steps of a call. Zero disables them.
     pub interrupt_every_ns: u64,
-    /// The time until which primaries decline schema 3, as if a member still ran version 0.2.0.
-    pub schema_3_at_ns: u64,
     /// The share of the nodes' replies to brokers that are held back under faults, in parts per million.
     pub slow_replies_ppm: u32,
     /// True to remove a node from the brokers' groups after the fault phase, if there are three.
@@ -156,7 +153,7 @@ impl BrokerSetup {
             node_changes: Vec::new(),
             edge_events: 0,
             access: features.has(Feature::Access),
-            customer: draw.below(4) == 0 && !features.keeps_old_builds,
+            customer: draw.below(4) == 0,
             kafka_late_ppm: if kafka.is_empty() { 0 } else { *draw.pick(&[20_000, 100_000, 250_000]) },
             kafka,
             generator: None,
@@ -165,11 +162,9 @@ impl BrokerSetup {
             page_rows: 0,
             history: features.has(Feature::History),
             interrupt_every_ns: 0,
-            schema_3_at_ns: 0,
             slow_replies_ppm: 0,
         };
-        // Nodes of an older build refuse more partitions than groups.
-        if draw.below(3) == 0 && world.protocol == ProtocolVersion::LATEST {
+        if draw.below(3) == 0 {
             setup.partitions = setup.groups.len() as u32 + draw.below(4) as u32;
         }
         if features.has(Feature::Splits) {
@@ -283,18 +278,6 @@ fn make_room(world: &mut Setup) {
     let least = flush_bytes_least(&world.limits) as u32;
     world.engine.flush_bytes_max = world.engine.flush_bytes_max.max(least);
     world.heal_ns = HEAL_NS;
-}
-
-impl Setup {
-    /// A member that has lost its disk never reports its new build, so its groups may stay at schema 1. The editor and the
-    /// customer need schema 2.
-    pub(super) fn drop_users_of_a_blocked_schema(&mut self) {
-        let may_keep_old_schema = self.protocol < ProtocolVersion::LATEST && self.has(Feature::Wipes);
-        if let Some(setup) = self.broker.as_mut().filter(|_| may_keep_old_schema) {
-            setup.edits = false;
-            setup.customer = false;
-        }
-    }
 }
 
 fn add_groups(world: &mut Setup, draw: &mut Draw) -> Vec<GroupId> {

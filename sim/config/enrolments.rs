@@ -12,7 +12,7 @@ impl Setup {
         let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[ENROLMENTS]);
         let broker = self.broker.as_mut().filter(|broker| broker.node_changes.is_empty());
         let Some(placement) = broker.and_then(|broker| broker.placement.as_mut()) else { return };
-        // Enrolments need schema 3 from the start, which an upgrade brings only later.
+        // The operator adds nodes only after an upgrade, but enrolments begin with the run.
         let has_upgrade = self.plan.iter().any(|fault| fault.what.installs());
         if has_upgrade || LARGE.contains(&self.seed) || draw.below(4) == 0 {
             return;

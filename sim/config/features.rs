@@ -82,19 +82,9 @@ impl Feature {
         }
     }
 
-    /// Returns true if the feature's users wait for an upgrade to end.
-    pub(super) fn needs_latest_build(self) -> bool {
-        matches!(
-            self,
-            Self::Kafka
-                | Self::Transactions
-                | Self::Placement
-                | Self::NodeChanges
-                | Self::Splits
-                | Self::Jobs
-                | Self::Runs
-                | Self::History
-        )
+    /// Returns true if the feature's users wait for an upgrade to end. Jobs have only the generator.
+    pub(super) fn needs_current_build(self) -> bool {
+        matches!(self, Self::Placement | Self::NodeChanges | Self::Jobs)
     }
 }
 
@@ -112,7 +102,7 @@ pub(crate) fn profile_option(profile: Option<Feature>) -> String {
 /// The features of a seed that has brokers.
 pub(super) struct Features {
     chosen: Vec<Feature>,
-    /// True if some node may run an old build until the run ends.
+    /// True if some node may run the previous build until the run ends.
     pub keeps_old_builds: bool,
 }
 
@@ -135,9 +125,9 @@ impl Features {
         self.chosen.contains(&feature)
     }
 
-    /// Drops the features that an old build lacks.
+    /// Drops the features whose users would wait for ever.
     pub(super) fn keep_old_builds(&mut self) {
-        self.chosen.retain(|feature| !feature.needs_latest_build());
+        self.chosen.retain(|feature| !feature.needs_current_build());
         self.keeps_old_builds = true;
     }
 }

@@ -1,9 +1,7 @@
 //! The settings of the generator of calls, and the seeds that have it.
 
-use chronon_core::codec::frame::ProtocolVersion;
-
-use super::Setup;
 use super::features::{Feature, Features};
+use super::{Build, Setup};
 use crate::env::net::NetModel;
 use crate::random::{Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND};
@@ -63,8 +61,7 @@ impl Setup {
     /// Gives a small cluster with fixed members a steady period before its faults.
     pub(super) fn add_steady_period(&mut self) {
         let is_fixed = self.placement().is_none() && self.node_changes().is_empty();
-        let is_fit =
-            self.nodes.len() <= STEADY_NODES_MAX && self.protocol == ProtocolVersion::LATEST && is_fixed;
+        let is_fit = self.nodes.len() <= STEADY_NODES_MAX && self.build == Build::Current && is_fixed;
         let Some(broker) = self.broker.as_mut().filter(|_| is_fit) else { return };
         let Some(generator) = &mut broker.generator else { return };
         // A call takes more processor time on several nodes.
@@ -81,26 +78,16 @@ impl Setup {
         self.reset_every_ns = 0;
     }
 
-    /// Keeps some clusters at schema 2 for half of their faults, as during an upgrade from version 0.2.0.
-    pub(super) fn delay_schema_3(&mut self) {
-        let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 2, &[GENERATOR]);
-        // Under placement, a node without events would need an operator's activation.
-        let is_placed = self.placement().is_some();
-        let Some(broker) = self.broker.as_mut().filter(|_| !is_placed) else { return };
-        let is_steady = broker.generator.as_ref().is_some_and(|generator| generator.steady_ns > 0);
-        if !is_steady && draw.below(5) == 0 {
-            broker.schema_3_at_ns = self.faults_ns / 2;
-        }
-    }
-
-    /// Leaves all features to the generator, unless the cluster spends part of its faults at an older schema.
+    /// Leaves all features to the generator in most seeds.
+    ///
+    /// The scripted users stay in an upgrade, because the generator waits for the newest schema. They also stay in some
+    /// other seeds, for the rules that only their oracles check.
     pub(super) fn dismiss_scripted_users(&mut self) {
-        let is_newest = self.protocol == ProtocolVersion::LATEST;
-        let Some(broker) = self.broker.as_mut().filter(|broker| is_newest && broker.schema_3_at_ns == 0)
-        else {
-            return;
-        };
-        if broker.generator.is_some() {
+        let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 2, &[GENERATOR]);
+        let Some(broker) = &mut self.broker else { return };
+        let Some(generator) = &broker.generator else { return };
+        let is_chosen = broker.placement.is_none() && generator.steady_ns == 0 && draw.below(5) == 0;
+        if self.build == Build::Current && !is_chosen {
             *broker = broker.without_scripted_users();
         }
     }

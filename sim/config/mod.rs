@@ -3,6 +3,7 @@
 //! A seed draws a configuration at random, and a scenario file states one.
 
 mod brokers;
+mod build;
 mod calm;
 mod changes;
 mod consensus;
@@ -24,7 +25,6 @@ mod staged;
 use std::num::{NonZeroU32, NonZeroU64};
 use std::ops::Range;
 
-use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::engine::EngineConfig;
 use chronon_core::node::{Limits, NodeConfig, Timeouts};
 use chronon_core::types::{GroupId, GroupInit, Nanos, NodeId, Protocols};
@@ -36,6 +36,7 @@ use crate::faults::changes::Change;
 use crate::faults::plan::kind::Fault;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 pub use brokers::{BrokerSetup, TimedPublish};
+pub use build::Build;
 pub use calm::CalmTrial;
 pub use cron::{Cron, SimZone};
 pub(crate) use features::{Feature, profile_option};
@@ -114,8 +115,8 @@ pub struct Setup {
     pub(crate) asking: Vec<Asks>,
     /// True if messages between nodes are encoded and decoded, instead of passed as values.
     pub(crate) bytes_on_the_wire: bool,
-    /// The highest protocol version that nodes support at the start.
-    pub(crate) protocol: ProtocolVersion,
+    /// The build that all nodes run at the start.
+    pub(crate) build: Build,
     /// The length of the fault phase, which the healing phase follows.
     pub(crate) faults_ns: u64,
     /// Clients continue in the healing phase until this many operations are acknowledged.
@@ -252,7 +253,7 @@ impl Default for Setup {
             },
             asking: Vec::new(),
             bytes_on_the_wire: false,
-            protocol: ProtocolVersion::LATEST,
+            build: Build::Current,
             faults_ns: 0,
             operations_min: 0,
             heal_ns: 60 * SECOND,

@@ -11,7 +11,6 @@
 
 use std::num::NonZeroU32;
 
-use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::engine::EngineConfig;
 use chronon_core::node::{Limits, Timeouts, flush_bytes_least};
@@ -19,7 +18,7 @@ use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, Nanos, NodeI
 
 use super::staged::draw_staged;
 use super::{
-    Asks, BEYOND_BUDGET, ClientModel, ClockModel, EventsModel, GROUPS_MAX, Habits, LONG_COMMAND_BYTES,
+    Asks, BEYOND_BUDGET, Build, ClientModel, ClockModel, EventsModel, GROUPS_MAX, Habits, LONG_COMMAND_BYTES,
     NODES_MAX, OPERATIONS_MIN, OperatorModel, RARE_KIND_EVERY, Setup, TopicModel,
 };
 use crate::env::disk::DiskModel;
@@ -206,7 +205,7 @@ impl Setup {
         config.plan.extend(loss);
         config.plan.extend(draw_wrong_boot(&mut randomness.draw(Purpose::Config, 0, &[WRONG_BOOT]), &config));
         sort_plan(&mut config.plan);
-        config.protocol = draw_protocol(&config.plan);
+        config.build = first_build(&config.plan);
         config
     }
 }
@@ -239,10 +238,10 @@ fn draw_wrong_boot(draw: &mut Draw, config: &Setup) -> Vec<Fault> {
     config.nodes.iter().flat_map(faults).map(|what| Fault { at, what }).collect()
 }
 
-/// Starts on the older protocol version if the plan installs another build.
-pub(super) fn draw_protocol(plan: &[Fault]) -> ProtocolVersion {
+/// Returns the previous build if the plan installs another one.
+pub(super) fn first_build(plan: &[Fault]) -> Build {
     let installs = plan.iter().any(|fault| fault.what.installs());
-    if installs { ProtocolVersion::V1 } else { ProtocolVersion::LATEST }
+    if installs { Build::Previous } else { Build::Current }
 }
 
 fn draw_group(draw: &mut Draw, cluster: ClusterId, group: u32, nodes: u32, kinds: &[&str]) -> GroupInit {

@@ -1,11 +1,10 @@
 //! Gives a seed its features, and shapes its cluster and its faults to suit them.
 
-use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::types::NodeId;
 
 use super::features::{Feature, Features};
 use super::kafka::suits_kafka;
-use super::{BrokerSetup, KAFKA, KafkaUser, LARGE, NODE_CHANGES, PLACED, PlacementStep, Setup, seed};
+use super::{BrokerSetup, Build, KAFKA, KafkaUser, LARGE, NODE_CHANGES, PLACED, PlacementStep, Setup, seed};
 use crate::env::net::Endpoint;
 use crate::faults::plan::Damage;
 use crate::faults::plan::kind::{Fault, FaultKind, sort_plan};
@@ -87,13 +86,11 @@ impl Setup {
         if features.has(Feature::NodeChanges) && !LARGE.contains(&run.seed) {
             run.draw_node_changes();
         }
-        run.drop_users_of_a_blocked_schema();
         run.draw_enrolments();
         run.draw_edge_events();
         run.draw_generator(&features);
         run.draw_calm();
         run.add_steady_period();
-        run.delay_schema_3();
         run.dismiss_scripted_users();
         if forced.contains(&Feature::Runs) {
             run.draw_hot_rows(true);
@@ -170,7 +167,7 @@ impl Setup {
     /// Ends most upgrades in the first third of the faults, so that the users who wait for that have
     /// time left. The others keep a mixed cluster for long, and have no such users.
     fn draw_upgrade(&mut self, draw: &mut Draw, features: &mut Features, forced: &[Feature]) {
-        let may_be_slow = draw.below(3) == 0 && !forced.iter().any(|feature| feature.needs_latest_build());
+        let may_be_slow = draw.below(3) == 0 && !forced.iter().any(|feature| feature.needs_current_build());
         if LARGE.contains(&self.seed) {
             self.plan.retain(|fault| !fault.what.installs());
         } else if self.has(Feature::Upgrades) && may_be_slow {
@@ -179,13 +176,12 @@ impl Setup {
             self.plan.retain(|fault| !fault.what.installs());
             for &node in &self.nodes {
                 let at = WorldTime::from_nanos(draw.between(SECOND / 10, self.faults_ns / 3));
-                let protocol = ProtocolVersion::LATEST;
-                let what = FaultKind::Install { node, protocol, down_ns: draw.tailed(DOWN_NS) };
+                let what = FaultKind::Install { node, build: Build::Current, down_ns: draw.tailed(DOWN_NS) };
                 self.plan.push(Fault { at, what });
             }
         }
         sort_plan(&mut self.plan);
-        self.protocol = seed::draw_protocol(&self.plan);
+        self.build = seed::first_build(&self.plan);
     }
 
     /// Cuts one node off from the start, as if its operator had started it late.

@@ -270,7 +270,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     (
         "LateAckHolds",
-        "under schema 2, an acknowledgement that comes after its timeout is accepted exactly if no later \
+        "an acknowledgement that comes after its timeout is accepted exactly if no later \
          delivery attempt has begun",
     ),
     (

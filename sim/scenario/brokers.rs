@@ -54,7 +54,7 @@ pub(super) struct BrokerShape {
     drain_every: Option<Ns>,
     outage_every: Option<Ns>,
     interrupt_every: Option<Ns>,
-    schema_3_at: Option<Ns>,
+    pub(super) schema_3_at: Option<Ns>,
     slow_replies: Option<Share>,
     #[serde(default)]
     remove_node: bool,
@@ -173,7 +173,6 @@ impl BrokerShape {
             drain_every_ns: span(self.drain_every),
             outage_every_ns: span(self.outage_every),
             interrupt_every_ns: span(self.interrupt_every),
-            schema_3_at_ns: span(self.schema_3_at),
             slow_replies_ppm: self.slow_replies.map_or(0, Share::ppm),
             remove_node: self.remove_node,
             node_changes,
@@ -332,7 +331,6 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
         ("drain_every", setup.drain_every_ns),
         ("outage_every", setup.outage_every_ns),
         ("interrupt_every", setup.interrupt_every_ns),
-        ("schema_3_at", setup.schema_3_at_ns),
     ];
     for (key, ns) in spans.into_iter().filter(|(_, ns)| *ns > 0) {
         writeln!(f, "{key} = \"{}\"", show_span(ns))?;

@@ -76,8 +76,9 @@ impl FaultScope {
                 (&crash.at, FaultKind::CrashAtDiskOp { node, nth, aim, down_ns })
             }
             FaultShape::Install(install) => {
-                let (protocol, down_ns) = (install.protocol.0, install.down.0);
-                (&install.at, FaultKind::Install { node: self.target(&install.node)?, protocol, down_ns })
+                let node = self.target(&install.node)?;
+                let build = install.build.map(|build| build.0).unwrap_or_default();
+                (&install.at, FaultKind::Install { node, build, down_ns: install.down.0 })
             }
             FaultShape::PowerLoss(loss) => {
                 let apart_ns = loss.apart.map_or(0, |apart| apart.0);

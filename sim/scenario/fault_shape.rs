@@ -3,8 +3,9 @@
 use super::error::Located;
 use super::staged::{AimedShape, KillShape, RerunShape};
 use super::value::{
-    Dropped, EndpointShape, Lasting, LinkShape, NodeShape, Ns, Protocol, Share, SpanText, Spanned, Word,
+    Dropped, EndpointShape, Lasting, LinkShape, NodeShape, Ns, Share, SpanText, Spanned, Word,
 };
+use crate::config::Build;
 use crate::faults::plan::{Aim, Damage, Misread};
 use crate::units::parse_span;
 
@@ -91,8 +92,8 @@ pub(super) struct CrashShape {
 pub(super) struct InstallShape {
     pub(super) at: Spanned<Ns>,
     pub(super) node: Spanned<NodeShape>,
-    /// The highest protocol version that the new build supports.
-    pub(super) protocol: Protocol,
+    pub(super) build: Option<Word<Build>>,
+    pub(super) protocol: Option<u16>,
     pub(super) down: Ns,
 }
 

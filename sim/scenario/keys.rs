@@ -49,7 +49,7 @@ fn keys_of_fault(word: &str) -> &'static [&'static str] {
     match word {
         "crash" | "wipe" => &["at", "node", "down", "every"],
         "crash_at_disk_op" | "disk_error" => &["at", "node", "nth", "file", "down"],
-        "install" => &["at", "node", "protocol", "down"],
+        "install" => &["at", "node", "build", "protocol", "down"],
         "power_loss" => &["at", "down", "apart", "every"],
         "pause" | "disk_stall" | "clock_freeze" => &["at", "node", "for", "every"],
         "cut" | "clog" | "message_replay" => &["at", "for", "from", "to", "links", "one_way", "every"],

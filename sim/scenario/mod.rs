@@ -63,6 +63,7 @@ use changes::changes;
 use error::Located;
 use expect::Expect;
 use fault_scope::FaultScope;
+use fault_shape::FaultShape;
 pub use files::files_of;
 pub use keys::{Key, Table, keys};
 pub(crate) use save::text_of_run;
@@ -78,6 +79,7 @@ pub struct Scenario {
     expect: Expect,
     is_for_both: bool,
     has_consensus_key: bool,
+    ignored_keys: Vec<&'static str>,
 }
 
 impl Scenario {
@@ -151,7 +153,20 @@ impl Scenario {
         let expect = Expect::read(std::mem::take(&mut file.expect), file.beyond_budget)?;
         let is_for_both = consensus::apply(&file, &expect, &mut config)?;
         let has_consensus_key = file.consensus.is_some();
-        Ok(Self { name: file.name, config, expect, is_for_both, has_consensus_key })
+        let ignored_keys = ignored_keys(&file);
+        Ok(Self { name: file.name, config, expect, is_for_both, has_consensus_key, ignored_keys })
+    }
+
+    /// Returns a note for the user if the file has keys without effect.
+    pub(crate) fn note(&self) -> Option<String> {
+        if self.ignored_keys.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "{}: no effect, because no node runs a version before 0.3.0; for an upgrade from that version, set \
+             `build = \"previous\"` in [cluster]",
+            self.ignored_keys.join(", ")
+        ))
     }
 
     /// Returns the run that the file describes.
@@ -207,6 +222,23 @@ impl Scenario {
         }
         report
     }
+}
+
+/// Returns the keys of a file that chose builds and schemas before those of version 0.3.0.
+fn ignored_keys(file: &File) -> Vec<&'static str> {
+    let mut keys = Vec::new();
+    if file.cluster.protocol.is_some() {
+        keys.push("cluster.protocol");
+    }
+    let installs_protocol =
+        |fault: &FaultShape| matches!(fault, FaultShape::Install(install) if install.protocol.is_some());
+    if file.fault.iter().map(Spanned::get_ref).any(installs_protocol) {
+        keys.push("install.protocol");
+    }
+    if file.broker.as_ref().is_some_and(|broker| broker.schema_3_at.is_some()) {
+        keys.push("broker.schema_3_at");
+    }
+    keys
 }
 
 /// Rejects a table that only applies to groups of `kind` if the scenario has no such group.

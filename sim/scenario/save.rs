@@ -85,7 +85,7 @@ fn write_cluster(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> f
     let cluster = |config: &Setup| config.groups.first().map(|group| group.cluster.get());
     put(f, "id", cluster(config), cluster(usual), |id| format!("\"{:#x}\"", id.unwrap_or_default()))?;
     put(f, "bytes_on_the_wire", config.bytes_on_the_wire, usual.bytes_on_the_wire, plain)?;
-    put(f, "protocol", config.protocol.number(), usual.protocol.number(), plain)?;
+    put(f, "build", config.build, usual.build, |build| format!("\"{}\"", build.word()))?;
     let (disk, u) = (&config.disk, &usual.disk);
     put(f, "atomic_unit", disk.atomic_unit, u.atomic_unit, plain)?;
     put(f, "disk_write", disk.write_ns, u.write_ns, span)?;
@@ -323,8 +323,8 @@ fn write_fault(f: &mut fmt::Formatter<'_>, fault: &Fault) -> fmt::Result {
             write!(f, ", nth = {nth}, down = {}", span(*down_ns))?;
             aim.word().map_or(Ok(()), |file| write!(f, ", file = \"{file}\""))?;
         }
-        FaultKind::Install { protocol, down_ns, .. } => {
-            write!(f, ", protocol = {}, down = {}", protocol.number(), span(*down_ns))?;
+        FaultKind::Install { build, down_ns, .. } => {
+            write!(f, ", build = \"{}\", down = {}", build.word(), span(*down_ns))?;
         }
         FaultKind::PowerLoss { down_ns, apart_ns } => {
             write!(f, ", down = {}, apart = {}", span(*down_ns), span(*apart_ns))?;

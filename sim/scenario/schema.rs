@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use super::aliases::{RENAMED, former_name};
 use super::keys::{Key, Table, keys};
 use super::value::Words;
-use crate::config::{CalmTrial, KafkaUser, SimZone};
+use crate::config::{Build, CalmTrial, KafkaUser, SimZone};
 use crate::env::net::{MessageKind, RaftKind};
 use crate::env::sink::Verdict;
 use crate::faults::plan::{Aim, Damage, Misread};
@@ -114,6 +114,7 @@ impl Builder<'_> {
                 let raft = RaftKind::WORDS.iter().map(|(_, word)| *word);
                 json!({ "enum": MessageKind::WORDS.iter().map(|(_, word)| *word).chain(raft).collect::<Vec<_>>() })
             }
+            ("word", "build") => words::<Build>(),
             ("word", "how") => words::<Damage>(),
             ("word", "file") => words::<Aim>(),
             ("word", "gives") => words::<Misread>(),
@@ -150,8 +151,8 @@ mod tests {
     use crate::scenario::aliases::current_name;
     use crate::scenario::shape::File;
     use crate::scenario::value::{
-        Dropped, EndpointShape, LinkShape, NodeShape, NodesShape, Number, Protocol, Share, Span, SpanText,
-        Spanned, Word,
+        Dropped, EndpointShape, LinkShape, NodeShape, NodesShape, Number, Share, Span, SpanText, Spanned,
+        Word,
     };
 
     /// Gives each type with a parser of its own the schema of the type that it is written as.
@@ -178,7 +179,6 @@ mod tests {
         [] Dropped => String,
         [] LinkShape => String,
         [] Share => f64,
-        [] Protocol => u16,
         [] NodesShape => Value,
         [] NodeShape => Value,
         [] EndpointShape => Value,

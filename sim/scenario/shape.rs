@@ -10,11 +10,11 @@ use super::error::Located;
 use super::fault_shape::FaultShape;
 use super::placement::PlacementShape;
 use super::value::{
-    CommandBytes, Count, Credits, Drift, EventsAtOnce, NodesShape, Ns, PayloadBytes, Protocol, Share,
-    Spanned, Timer, Word, seed,
+    CommandBytes, Count, Credits, Drift, EventsAtOnce, NodesShape, Ns, PayloadBytes, Share, Spanned, Timer,
+    Word, seed,
 };
 use super::within;
-use crate::config::{ClientModel, EventsModel, Habits, OperatorModel, Setup, TopicModel};
+use crate::config::{Build, ClientModel, EventsModel, Habits, OperatorModel, Setup, TopicModel};
 use crate::env::sink::{SinkModel, Verdict};
 use crate::oracle::EventFate;
 
@@ -74,7 +74,8 @@ pub(super) struct ClusterShape {
     #[serde(default, deserialize_with = "seed")]
     pub(super) id: Option<u64>,
     bytes_on_the_wire: Option<bool>,
-    protocol: Option<Protocol>,
+    build: Option<Word<Build>>,
+    pub(super) protocol: Option<u16>,
     atomic_unit: Option<Spanned<i64>>,
     disk_write: Option<Ns>,
     disk_read: Option<Ns>,
@@ -296,7 +297,7 @@ impl ClusterShape {
             };
         }
         put(&mut config.bytes_on_the_wire, self.bytes_on_the_wire);
-        put(&mut config.protocol, self.protocol.map(|protocol| protocol.0));
+        put(&mut config.build, self.build.map(|build| build.0));
         put(&mut config.disk.write_ns, self.disk_write.map(|ns| ns.0));
         put(&mut config.disk.read_ns, self.disk_read.map(|ns| ns.0));
         put(&mut config.disk.barrier_ns, self.disk_barrier.map(|ns| ns.0));

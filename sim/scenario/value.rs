@@ -3,11 +3,10 @@
 use std::fmt;
 use std::ops::{Deref, Range};
 
-use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::types::Nanos;
 use serde::de::{self, Deserialize, Deserializer, Visitor};
 
-use crate::config::{CalmTrial, KafkaUser, SimZone};
+use crate::config::{Build, CalmTrial, KafkaUser, SimZone};
 use crate::env::net::{MessageKind, RaftKind};
 use crate::env::sink::Verdict;
 use crate::faults::plan::{Aim, Damage, Misread};
@@ -173,19 +172,6 @@ impl<'de> Deserialize<'de> for Share {
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) struct Word<T>(pub(super) T);
 
-/// A protocol version, written as its number.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Protocol(pub(super) ProtocolVersion);
-
-impl<'de> Deserialize<'de> for Protocol {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let found = u16::deserialize(deserializer)?;
-        let (first, last) = (ProtocolVersion::ALL[0].number(), ProtocolVersion::LATEST.number());
-        let wrong = || de::Error::custom(format!("protocol {found}: {first} to {last} are allowed"));
-        ProtocolVersion::of(found).map(Self).ok_or_else(wrong)
-    }
-}
-
 /// An enum whose values have keywords.
 pub(super) trait Words: Copy + 'static {
     /// Every value with its keyword.
@@ -193,6 +179,10 @@ pub(super) trait Words: Copy + 'static {
 }
 
 impl Words for KafkaUser {
+    const WORDS: &'static [(Self, &'static str)] = &Self::WORDS;
+}
+
+impl Words for Build {
     const WORDS: &'static [(Self, &'static str)] = &Self::WORDS;
 }
 

@@ -1,4 +1,4 @@
-//! Converts event commands between their schema 1 and schema 2 forms.
+//! Converts event commands between their base and extended forms.
 
 use chronon_core::events::{
     Declaration, Disposition, EventStatus, EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand,
@@ -8,7 +8,7 @@ use chronon_core::types::Op;
 
 use crate::random::Draw;
 
-/// Returns the schema 2 form of about half of the commands that have one. `offsets` holds the
+/// Returns the extended form of about half of the commands that have one. `offsets` holds the
 /// offsets of recently accepted events.
 pub(super) fn extend(command: &EventsCommand, offsets: &[u64], draw: &mut Draw) -> Option<ExtendedCommand> {
     if draw.coin() {
@@ -61,7 +61,7 @@ pub(super) fn extend(command: &EventsCommand, offsets: &[u64], draw: &mut Draw) 
     })
 }
 
-/// Returns the schema 1 commands and replies that have the same effect on offsets, grants and due
+/// Returns the base commands and replies that have the same effect on offsets, grants and due
 /// times.
 pub(crate) fn as_base(
     command: ExtendedCommand,
@@ -106,7 +106,7 @@ fn inherited(
     [(make, EventsAnswer::GroupMade)].into_iter().chain(paused).collect()
 }
 
-/// Returns the schema 1 command of the same name.
+/// Returns the base command of the same name.
 pub(super) fn base_command(command: ExtendedCommand) -> Option<EventsCommand> {
     fn firsts<A, B>(pairs: Vec<(A, B)>) -> Vec<A> {
         pairs.into_iter().map(|(first, _)| first).collect()

@@ -1,11 +1,10 @@
-//! Extends the event workload with schema 2 commands and status queries, in runs that activate that
-//! schema.
+//! Extends the event workload with extended commands and status queries.
 
 use std::collections::VecDeque;
 
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::codec;
-use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
     EventName, EventsAnswer, EventsCommand, EventsQuery, ExtendedCommand, FateQuery, NewEvent, Published,
 };
@@ -18,16 +17,14 @@ use crate::config::{Setup, TopicModel};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND};
 
-/// [`EventClients`], with schema 2 commands in the runs that activate it.
+/// [`EventClients`], which also send extended commands.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FateClients {
     base: EventClients,
-    /// The time at which the operator activates schema 2. `None` in runs that stay at schema 1.
+    /// The time at which the operator activates the newest schema. `None` in runs that stay at schema 3.
     activates_at_ns: Option<u64>,
     /// The dead-letter limit of the run's topics, if it is lower than usual.
     dead_max: Option<u32>,
-    /// The groups that have accepted a schema 2 command.
-    active: SortedSet<GroupId>,
     /// The latest accepted events of each topic, so that some commands name events that exist.
     recent: SortedMap<(GroupId, String), VecDeque<(EventName, u64)>>,
 }
@@ -54,11 +51,6 @@ impl FateClients {
         if let (EventsCommand::Open { config, .. }, Some(dead_max)) = (&mut command, self.dead_max) {
             config.dead_max = dead_max;
         }
-        // Before the activation a few commands probe for it, and must be refused.
-        let tries = self.activates_at_ns.is_some() && (self.active.contains(&group) || draw.below(4) == 0);
-        if !tries {
-            return codec::encode(&command);
-        }
         let offset = self.aim(group, &mut command, draw);
         extend(&command, offset.as_slice(), draw)
             .map_or_else(|| codec::encode(&command), |extended| extended.body())
@@ -66,7 +58,7 @@ impl FateClients {
 
     pub(super) fn question(&self, group: GroupId, draw: &mut Draw) -> BuiltinQuery {
         match self.base.question(group, draw) {
-            question if self.activates_at_ns.is_none() || draw.coin() => BuiltinQuery::Events(question),
+            question if draw.coin() => BuiltinQuery::Events(question),
             EventsQuery::Event { topic, event } => BuiltinQuery::fates(&FateQuery::Named { topic, event }),
             rows @ (EventsQuery::Kept { .. } | EventsQuery::Endings { .. }) => {
                 BuiltinQuery::fates(&FateQuery::Rows(rows))
@@ -84,7 +76,6 @@ impl FateClients {
             |error| format!("expected an event command and its reply to decode, but one does not: {error}");
         let pairs = match ExtendedCommand::read(body) {
             Some(command) => {
-                self.active.insert(group);
                 as_base(command.map_err(unreadable)?, codec::decode(answer).map_err(unreadable)?)
             }
             None => {

@@ -131,7 +131,7 @@ pub trait Workload<A: ChrApplication>: Clone {
 
     /// Returns the time in nanoseconds at which an operator activates the application's latest
     /// schema. The operator retries at the same interval until it is active. With `None`, the group
-    /// stays at the first schema.
+    /// stays at its least schema.
     fn activates_at(&self, group: &GroupInit) -> Option<u64> {
         let _ = group;
         None

@@ -1,8 +1,6 @@
-//! Carries messages between nodes over the simulated network, encoded for the protocol version that
-//! both ends support.
+//! Carries messages between nodes over the simulated network.
 
 use bytes::Bytes;
-use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{NodeInput, PeerMessage, PeerProtocol, decode_packet, encode_packet};
 use chronon_core::types::NodeId;
@@ -15,7 +13,7 @@ use crate::workload::Workload;
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Sends a message from one node to another.
-    pub(super) fn send(&mut self, from: usize, to: NodeId, message: PeerMessage) {
+    pub(super) fn send(&mut self, from: usize, to: NodeId, mut message: PeerMessage) {
         let Some(to_index) = self.nodes.iter().position(|&node| node == to) else {
             let what = format!(
                 "expected messages to go to existing nodes, but the node sent {} to node {to}, which \
@@ -26,19 +24,15 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             return;
         };
         let ends = (Endpoint::Node(self.nodes[from]), Endpoint::Node(to));
-        let version = self.machines[from].speaks.min(self.machines[to_index].speaks);
-        if !message.is_known_to(version) {
-            return;
+        if let PeerMessage::Heartbeat(beat) = &mut message {
+            // The previous build runs today's code here, so the simulator reports in its place.
+            beat.schema = beat.schema.min(Some(self.machines[from].build.schema::<A>()));
         }
         self.tally.messages += 1;
-        let in_bytes = self.config.bytes_on_the_wire || version < ProtocolVersion::LATEST;
-        // The two directions of a link use different layouts, so a run covers both without a random draw.
-        let is_newest =
-            version == ProtocolVersion::LATEST && (from < to_index) == self.config.seed.is_multiple_of(2);
-        let protocol = if is_newest { PeerProtocol::NEWEST } else { version.into() };
+        let in_bytes = self.config.bytes_on_the_wire;
         self.carry(ends, Label::of(&message), || {
             let packet = if in_bytes {
-                Packet::Bytes(protocol, Bytes::from(encode_packet(protocol, message)))
+                Packet::Bytes(Bytes::from(encode_packet(PeerProtocol::NEWEST, message)))
             } else {
                 Packet::Value(Box::new(message))
             };
@@ -72,8 +66,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.agenda.put(first, item);
     }
 
-    /// Delivers a message, unless its link was cut or closed in the meantime. Also drops it if the
-    /// receiver has since been downgraded below the message's protocol version.
+    /// Delivers a message, unless its link was cut or closed in the meantime.
     pub(super) fn message_arrives(&mut self, from: usize, to: usize, packet: Packet) {
         if self.machines[from].closed_at.is_some_and(|at| at <= self.now) {
             return;
@@ -82,16 +75,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if self.net.is_cut(Endpoint::Node(from), Endpoint::Node(receiver)) {
             return;
         }
-        let version = match &packet {
-            Packet::Value(_) => ProtocolVersion::LATEST,
-            Packet::Bytes(protocol, _) => protocol.frame_version(),
-        };
-        if version > self.machines[to].speaks {
-            return;
-        }
         let message = match packet {
             Packet::Value(message) => *message,
-            Packet::Bytes(protocol, bytes) => match decode_packet(protocol, &bytes) {
+            Packet::Bytes(bytes) => match decode_packet(PeerProtocol::NEWEST, &bytes) {
                 Ok(message) => message,
                 Err(error) => {
                     let what = format!(

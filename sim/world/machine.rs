@@ -1,13 +1,12 @@
 //! A simulated machine: a disk and clocks that persist across the restarts of its node process.
 
-use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, FileId, Zeroing};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{GroupStatus, Node, NodeInput, NodeStatus, PeerMessage, Phase, RepairRequest};
 use chronon_core::types::{GroupId, Nanos, NodeId, Op};
 
-use crate::config::Setup;
+use crate::config::{Build, Setup};
 use crate::env::clock::SimClock;
 use crate::env::disk::{DiskImage, SimDisk, WriteLimit};
 use crate::faults::plan::{Aim, Misread};
@@ -50,8 +49,7 @@ pub(super) struct Machine<A: ChrApplication> {
     pub(super) closed_at: Option<WorldTime>,
     paused: bool,
     held: Vec<NodeInput>,
-    /// The latest protocol version that the installed build supports.
-    pub(super) speaks: ProtocolVersion,
+    pub(super) build: Build,
     /// A crash at a future disk operation, with the downtime in nanoseconds.
     dies_in: Option<Armed<u64>>,
     /// A failure of a future disk operation, with the downtime of the node that halts on it.
@@ -139,7 +137,7 @@ impl<A: ChrApplication> Machine<A> {
             closed_at: None,
             paused: false,
             held: Vec::new(),
-            speaks: config.protocol,
+            build: config.build,
             dies_in: None,
             fails_in: None,
             misreads_in: None,
@@ -318,8 +316,8 @@ impl<A: ChrApplication> Process<A> {
         let mut node = Node::with_marks(config.node(node), application, entropy, MarkCounts::default());
         node.set_run_tuning(tuning);
         let mut node = node.guarded(GUARD).with_flush_gap_min(Nanos::from_nanos(config.flush_gap_ns));
-        // A run that starts on an old build stands for a cluster that this build did not found.
-        node = node.trusting_founders(config.protocol > ProtocolVersion::V1);
+        // A run that starts on the previous build stands for a cluster that this build did not found.
+        node = node.trusting_founders(config.build == Build::Current);
         if let Some(entries) = config.snapshot_threshold {
             node = node.with_snapshot_threshold(entries);
         }

@@ -38,7 +38,7 @@ use bytes::Bytes;
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::engine::{DiskOpId, FormatError, Identity, format_with};
 use chronon_core::kernel::ChrApplication;
-use chronon_core::node::{GroupStatus, NodeEffects, PeerMessage, PeerProtocol, Reply, Request, Route};
+use chronon_core::node::{GroupStatus, NodeEffects, PeerMessage, Reply, Request, Route};
 use chronon_core::types::{GroupId, GroupInit, Hash, NodeId, Protocols, View};
 
 use brokers::{BrokerEvent, Brokers};
@@ -208,9 +208,8 @@ enum Item {
 /// A message in flight.
 #[derive(Clone, Debug)]
 enum Packet {
-    /// An unencoded message of the latest protocol version.
     Value(Box<PeerMessage>),
-    Bytes(PeerProtocol, Bytes),
+    Bytes(Bytes),
 }
 
 /// The reason why a run failed.

@@ -1,9 +1,8 @@
 //! Runs the nodes: feeds them inputs, shows each step to the oracles, and carries out its effects.
 
 use chronon_broker::io::NodeReply;
-use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::engine::{DiskOp, DiskOpId, DiskOutcome};
-use chronon_core::kernel::{ChrApplication, Halt, Schema};
+use chronon_core::kernel::{ChrApplication, Halt};
 use chronon_core::node::{
     AdminOp, AdminRequest, Answer, HaltReason, NodeEffect, NodeInput, PeerMessage, Phase, Reply, Role, Route,
 };
@@ -16,6 +15,7 @@ use super::faults::{archive_corruption, corruption};
 use super::machine::{self, Process};
 use super::taping::taped_for_node;
 use super::{Failure, Item, STEPS_AT_ONE_MOMENT_MAX, World};
+use crate::config::Build;
 use crate::oracle::decode::journal;
 use crate::oracle::decode::messages::Act;
 use crate::oracle::{Observed, Violation};
@@ -335,11 +335,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Acts as the operator: activates the latest schema if it is not active yet.
     pub(super) fn activate(&mut self, group: usize) {
         let init = &self.groups[group];
-        let (id, Some(again_ns)) = (init.group, self.workload.activates_at(init)) else { return };
+        let id = init.group;
+        let Some(again_ns) = self.workload.activates_at(init) else { return };
         self.agenda.put(self.now.after(again_ns), Item::Activation { group });
         // The primary checks the builds of the members. Only the operator knows the builds of nodes
         // that have yet to join.
-        let is_old = |node: NodeId| self.machine(node).speaks == ProtocolVersion::V1;
+        let is_old = |node: NodeId| self.machine(node).build == Build::Previous;
         if self
             .config
             .hosts(init)
@@ -351,28 +352,27 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         for index in 0..self.machines.len() {
             let Some(process) = &self.machines[index].process else { continue };
             let wants = process.node.group_status(id).is_some_and(|status| status.schema < A::SCHEMA);
-            if wants && self.machines[index].speaks > ProtocolVersion::V1 && self.leads(index, id) {
+            if wants && self.machines[index].build == Build::Current && self.leads(index, id) {
                 let order = AdminRequest { group: id, deed: AdminOp::Activate(A::SCHEMA) };
                 self.step_node(index, NodeInput::Order { route: OPERATOR, order });
             }
         }
     }
 
-    /// Checks that a build of protocol version 1 runs only the first schema, the only one that its
-    /// peers can assume it supports.
+    /// Checks that the previous build runs only schemas that it knows.
     fn check_schemas(&mut self, index: usize) {
         let machine = &self.machines[index];
-        if machine.speaks > ProtocolVersion::V1 {
+        if machine.build == Build::Current {
             return;
         }
+        let known = machine.build.schema::<A>();
         // A group does not wait for a node that it has removed, which may still fetch a snapshot to learn of that.
         let is_member = |group| self.is_latest_member(group, machine.node);
-        let later =
-            self.changed.iter().find(|status| status.schema > Schema::FIRST && is_member(status.group));
+        let later = self.changed.iter().find(|status| status.schema > known && is_member(status.group));
         if let Some(status) = later {
             let what = format!(
                 "expected schema {} to stay inactive until every member's build supports it, but it is \
-                 active on a build of protocol version 1",
+                 active on a build that knows only schema {known}",
                 status.schema
             );
             self.oracles.report(Violation::new("SchemaKnown", what).at(machine.node).of(status.group));

@@ -149,7 +149,7 @@ impl Generator {
     }
 
     pub(super) fn tick(&mut self, mut moment: Moment<'_>) -> Vec<Planned> {
-        // The older schemas promise less, and the scripted users cover them.
+        // The model knows only the newest schema. The scripted users cover the time before it.
         if !moment.logs.is_activated() {
             return Vec::new();
         }

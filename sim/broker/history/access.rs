@@ -53,14 +53,14 @@ impl Access {
         Self { is_wanted: setup.access, ..Self::default() }
     }
 
-    /// Access control can be enabled only if every node is up and supports it.
+    /// Access control can be enabled only if every node is up.
     pub(super) fn owed(&self, can_be_enabled: bool, findings: &mut Findings) {
         if self.is_wanted && can_be_enabled {
             findings.check("UsersServed", self.enabled_ms.is_some(), || {
                 "expected the officer to enable access control, but the call keeps failing".to_owned()
             });
         } else if self.is_wanted && self.enabled_ms.is_none() {
-            findings.waive("UsersServed: a lost disk or an old build keeps access control off");
+            findings.waive("UsersServed: a lost disk keeps access control off");
         }
     }
 

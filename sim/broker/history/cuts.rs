@@ -7,15 +7,11 @@
 //!
 //! * A committed transaction has taken effect in all partitions, and its offsets count.
 //! * An event that has arrived in its target is finished for the endpoint that forwards it.
-//!
-//! A cluster promises this from schema 3 on.
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
 
-use chronon_broker::api::{
-    BackupRecord, CallId, INTENT_TOPIC_PREFIX, Item, KafkaRecord, Refused, Request, Response,
-};
+use chronon_broker::api::{BackupRecord, CallId, Item, KafkaRecord, Refused, Request, Response};
 use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinView};
 use chronon_core::catalog::{CatalogQuery, PARTITIONS_MAX, TopicEntry};
 use chronon_core::codec;
@@ -29,7 +25,7 @@ use chronon_core::events::{
     NameHash, Published,
 };
 use chronon_core::kernel::{Executor, Outcome, commands};
-use chronon_core::model::{Feature, PartitionName};
+use chronon_core::model::PartitionName;
 use chronon_core::types::{Entry, EntryKind, GroupId, GroupInit, NoMarks};
 
 use super::findings::Findings;
@@ -147,9 +143,6 @@ impl Cuts {
         let mut instant = self.past.clone();
         let mut entries = self.entries.iter();
         entries.by_ref().take(began - oldest).for_each(|(group, entry)| instant.apply(*group, entry));
-        if !instant.promises_cut(&backup.topics) {
-            return;
-        }
 
         let content = Content::of(items, findings);
         let mut closest = instant.compare(&backup.topics, &content).err();
@@ -287,15 +280,6 @@ impl Instant {
         }
     }
 
-    fn promises_cut(&self, names: &[String]) -> bool {
-        let topics = self.topics(names);
-        let mut executors = topics
-            .iter()
-            .flat_map(|topic| self.places(topic))
-            .filter_map(|place| self.groups.get(&place.group));
-        executors.any(|executor| executor.schema().has(Feature::TaggedForm))
-    }
-
     fn compare(&self, names: &[String], content: &Content) -> Result<(), Difference> {
         let topics = self.topics(names);
         let counts = topics.iter().map(|entry| (entry.name.clone(), entry.topic.partitions)).collect();
@@ -344,8 +328,6 @@ impl Instant {
                 _ => break,
             }
         }
-        // The topics of unfinished edits hold no user's data.
-        topics.retain(|entry| !entry.name.starts_with(INTENT_TOPIC_PREFIX));
         topics.retain(|entry| !entry.topic.is_going && (names.is_empty() || names.contains(&entry.name)));
         topics
     }

@@ -1,9 +1,9 @@
 //! The end of each group's log. Its timestamp is the cluster's time, which `TimeBounded` checks.
 
+use chronon_core::builtin::Builtin;
 use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::kernel::Schema;
-use chronon_core::model::Feature;
+use chronon_core::kernel::{ChrApplication, Schema};
 use chronon_core::placement::Map;
 use chronon_core::types::{Entry, EntryKind, GroupId, Op};
 
@@ -16,21 +16,18 @@ pub(super) struct LogTimes {
     ends: SortedMap<GroupId, (Op, i64)>,
     /// For each group whose time an operator has reset, the latest time that it had reached before.
     abandoned_ms: SortedMap<GroupId, i64>,
-    /// The groups of events that have not activated schema 2.
-    inactive: SortedSet<GroupId>,
-    /// The groups that have activated schema 3, or were retired without it.
-    continuous: SortedSet<GroupId>,
+    /// The groups that have activated the newest schema, or were retired without it.
+    upgraded: SortedSet<GroupId>,
     /// The groups that have left the placement map. Their logs are deleted, so nobody can reset their time.
     retired: SortedSet<GroupId>,
 }
 
 impl LogTimes {
-    pub(super) fn new(groups: &[GroupId], catalog: GroupId) -> Self {
+    pub(super) fn new(groups: &[GroupId]) -> Self {
         Self {
             ends: groups.iter().map(|group| (*group, (Op::GENESIS, 0))).collect(),
             abandoned_ms: SortedMap::new(),
-            inactive: groups.iter().copied().filter(|group| *group != catalog).collect(),
-            continuous: SortedSet::new(),
+            upgraded: SortedSet::new(),
             retired: SortedSet::new(),
         }
     }
@@ -45,13 +42,10 @@ impl LogTimes {
                 *abandoned_ms = end.1.max(*abandoned_ms);
             }
             *end = (entry.op(), (entry.header().timestamp().as_nanos() / MILLISECOND) as i64);
-            if entry.header().kind() == EntryKind::Activation {
-                self.inactive.remove(&group);
-                if codec::decode::<Schema>(entry.payload())
-                    .is_ok_and(|schema| schema.has(Feature::ScheduleContinuity))
-                {
-                    self.continuous.insert(group);
-                }
+            if entry.header().kind() == EntryKind::Activation
+                && codec::decode::<Schema>(entry.payload()).is_ok_and(|schema| schema == Builtin::SCHEMA)
+            {
+                self.upgraded.insert(group);
             }
         }
     }
@@ -60,20 +54,15 @@ impl LogTimes {
         let retired =
             self.ends.keys().filter(|group| **group >= FIRST_FOUNDED && !map.groups.contains_key(group));
         self.retired = retired.copied().collect();
-        self.continuous.extend(self.retired.iter().copied());
+        self.upgraded.extend(self.retired.iter().copied());
     }
 
-    /// Returns true if all groups but the catalog have schema 2.
-    pub(super) fn are_partitions_activated(&self) -> bool {
-        self.inactive.is_empty()
+    pub(super) fn has_newest_schema(&self, group: GroupId) -> bool {
+        self.upgraded.contains(&group)
     }
 
-    pub(super) fn has_schema_3(&self, group: GroupId) -> bool {
-        self.continuous.contains(&group)
-    }
-
-    pub(super) fn have_all_schema_3(&self) -> bool {
-        self.continuous.len() == self.ends.len()
+    pub(super) fn have_all_newest_schema(&self) -> bool {
+        self.upgraded.len() == self.ends.len()
     }
 
     pub(super) fn ms(&self, group: GroupId) -> i64 {

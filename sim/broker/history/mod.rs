@@ -118,7 +118,7 @@ impl History {
             coordinator: (catalog.group, CoordinatorOracle::new(catalog)),
             keys: Keys::default(),
             has_auditor: setup.edits,
-            logs: LogTimes::new(&setup.groups, catalog.group),
+            logs: LogTimes::new(&setup.groups),
             orders: Orders::new(setup),
             deliveries: Deliveries::default(),
             schedules: Schedules::new(setup),
@@ -131,7 +131,6 @@ impl History {
     /// Records a committed entry.
     pub(crate) fn logged(&mut self, group: GroupId, entry: &Entry) {
         self.logs.note(group, entry);
-        self.keys.logged(&self.logs);
         self.vault.committed(self.logs.ms(group));
         self.customer.logged(group, entry);
         let (catalog, oracle) = &mut self.coordinator;
@@ -184,39 +183,25 @@ impl History {
         self.schedules.owed(&mut findings);
         self.topics.owed_by_consumers(&self.orders.due_after_the_run(), &mut findings);
         self.vault.owed(&mut findings);
-        self.access.owed(placement.is_whole && self.has_fates(), &mut findings);
-        if self.has_auditor && self.has_fates() {
+        self.access.owed(placement.is_whole, &mut findings);
+        if self.has_auditor {
             self.ledger.owed(&mut findings);
-        } else if self.has_auditor {
-            findings.waive("auditor's duties: schema 2 is not active");
         }
         self.customer.owed(&mut findings);
         self.kafka.owed(&mut findings);
         self.limits.owed(&mut findings);
-        // Beside a node of an earlier release, each node keeps to its fixed share.
-        if self.logs.have_all_schema_3() {
-            self.rates.owed(&mut findings);
-        }
+        self.rates.owed(&mut findings);
         self.cluster.owed(now, placement, &mut findings);
         findings
     }
 
-    /// Returns true if all partitions have schema 2, which shows that no node runs an old build.
-    pub(super) fn has_fates(&self) -> bool {
-        self.logs.are_partitions_activated()
-    }
-
     pub(crate) fn has_newest_schema_in(&self, group: GroupId) -> bool {
-        self.logs.has_schema_3(group)
+        self.logs.has_newest_schema(group)
     }
 
-    /// Returns true if every group has schema 3.
+    /// Returns true if every group has the newest schema.
     pub(crate) fn has_newest_schema(&self) -> bool {
-        self.logs.have_all_schema_3()
-    }
-
-    pub(crate) fn are_partitions_activated(&self) -> bool {
-        self.logs.are_partitions_activated()
+        self.logs.have_all_newest_schema()
     }
 
     pub(crate) fn mapped(&mut self, map: &Arc<Map>) {
@@ -231,7 +216,7 @@ impl History {
 
     /// Records the start of a call of any user.
     pub(super) fn anyone_asked(&mut self, request: &Request) {
-        self.keys.asked(request, &self.logs);
+        self.keys.asked(request);
     }
 
     /// Checks deliveries to any user.

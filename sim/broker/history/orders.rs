@@ -247,8 +247,7 @@ impl Orders {
         for ((group, _), status) in report.view.deliveries.iter().zip(&report.statuses.deliveries) {
             let is_dropped = group == FILTERED && !is_red(&sent.event);
             let is_true = match status {
-                // Schema 1 records a filter's verdict as an acknowledgement.
-                EventStatus::Processed => group == COPY_GROUP || is_dropped || sent.is_read_by(ORDERS, group),
+                EventStatus::Processed => group == COPY_GROUP || sent.is_read_by(ORDERS, group),
                 EventStatus::Filtered => is_dropped,
                 EventStatus::Dead => group == WORKERS,
                 EventStatus::Expired => may_expire,
@@ -393,7 +392,7 @@ impl Orders {
             (Request::Publish(_), _) if sent.event.allow_duplicate => {
                 (sent.is_pending, sent.outlook) = (false, Outlook::Optional);
             }
-            // The cluster has not activated schema 2.
+            // No event is replaced across partitions.
             (Request::ReplaceEvent(_), Refused::Invalid(_)) => {
                 (sent.is_pending, sent.outlook) = (false, Outlook::Optional);
             }

@@ -1,5 +1,5 @@
 //! Checks what the receivers of [`VAULT`] rely on across a restore: delivery keys, fencing tokens, and schedules
-//! that continue. A cluster promises them from schema 3 on.
+//! that continue.
 //!
 //! [`VAULT`]: super::super::names::VAULT
 
@@ -17,30 +17,19 @@ pub(super) struct Restores {
     owners: SortedMap<String, String>,
     /// The ids that name two events, each with its own key.
     replaced: SortedSet<String>,
-    /// For each schedule, true if it was created under a schema that stores its identity.
-    has_identity: SortedMap<String, bool>,
-    /// The highest token that any group can have issued before the restore, if that had schema 3.
+    /// The highest token that any group can have issued before the restore.
     token_bound: Option<u64>,
 }
 
 impl Restores {
-    /// Returns true if a schedule was created under a schema that stores its identity.
-    pub(super) fn stores_identity(&self, schedule: &str) -> bool {
-        self.has_identity.get(schedule) == Some(&true)
-    }
-
     pub(super) fn asked(&mut self, request: &Request, logs: &LogTimes) {
         match request {
             Request::ReplaceEvent(call) => {
                 self.replaced.insert(call.event.name.message_id.clone());
             }
-            Request::SetSchedule(call) => {
-                self.has_identity.entry(call.name.clone()).or_insert(logs.have_all_schema_3());
-            }
-            Request::Restore(_) if logs.have_all_schema_3() => {
+            Request::Restore(_) => {
                 self.token_bound = logs.ops().into_values().max().map(|op| op.get());
             }
-            Request::Restore(_) => self.keys = SortedMap::new(),
             _ => {}
         }
     }
@@ -88,8 +77,7 @@ impl Restores {
         findings.check("RestoreContinues", owner == id, || {
             format!("expected events {owner} and {id} to have different delivery keys, but both have {key}")
         });
-        let lacks_identity = |(schedule, _): (&str, &str)| !self.stores_identity(schedule);
-        if self.replaced.contains(id) || id.rsplit_once('@').is_some_and(lacks_identity) {
+        if self.replaced.contains(id) {
             return;
         }
         let first = self.keys.entry(id.clone()).or_insert_with(|| key.clone());

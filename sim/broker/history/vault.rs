@@ -31,12 +31,10 @@ pub(super) struct Vault {
     /// The times of the entries that were committed during the last restore.
     restore_times: SortedSet<i64>,
     is_restoring: bool,
-    /// True after a restore of a part of the backup, under schema 3.
+    /// True after a restore of a part of the backup.
     can_resume: bool,
     is_restore_checked: bool,
     is_compacted: bool,
-    /// True if all partitions had schema 2 when the last reschedule began.
-    moves_expiries: bool,
     restores: Restores,
 }
 
@@ -91,7 +89,6 @@ impl Vault {
             }
             Request::CancelEvents(call) => self.kept(&call.event.message_id).change = Some(Change::Cancel),
             Request::RescheduleEvents(call) => {
-                self.moves_expiries = logs.are_partitions_activated();
                 self.kept(&call.event.message_id).change = Some(Change::Move(call.due));
             }
             Request::Restore(_) => self.is_restoring = true,
@@ -117,7 +114,7 @@ impl Vault {
             (Request::RescheduleEvents(call), Err(Refused::Invalid(Fault { why, .. })))
                 if why.contains("expires_ts") =>
             {
-                findings.check("ValidAccepted", !self.moves_expiries, || {
+                findings.check("ValidAccepted", false, || {
                     format!("expected a time to live to move with its event, but got: {why}")
                 });
                 self.kept(&call.event.message_id).change = None;
@@ -129,9 +126,7 @@ impl Vault {
             (Request::RescheduleEvents(call), Ok(_) | Err(Refused::Invalid(_))) => {
                 self.kept(&call.event.message_id).is_changed = true;
             }
-            (Request::Restore(call), Ok(Response::Restore(progress))) if !call.is_last => {
-                self.can_resume = !progress.has_old_schema
-            }
+            (Request::Restore(call), Ok(_)) if !call.is_last => self.can_resume = true,
             (Request::Restore(_), Err(error)) => {
                 findings.check(
                     "RestoreContinues",
@@ -223,8 +218,8 @@ impl Vault {
             });
         }
         let Some(restored) = &self.restored else { return };
-        let before = content(restored, &self.restores);
-        let after = content(records, &self.restores);
+        let before = content(restored);
+        let after = content(records);
         let difference = before.difference(&after).chain(after.difference(&before)).min();
         findings.check("RestoreEqualsBackup", difference.is_none(), || {
             format!(
@@ -327,21 +322,13 @@ fn events_of(records: &[BackupRecord]) -> Vec<&BackedUpEvent> {
 }
 
 /// Describes everything in a backup that a restore must keep.
-fn content(records: &[BackupRecord], restores: &Restores) -> SortedSet<String> {
+fn content(records: &[BackupRecord]) -> SortedSet<String> {
     let events = events_of(records).into_iter().map(|of| {
         let BackedUpEvent { event, due_ms, expires_ms, ttl_ms, endings, .. } = of;
         format!("{:?}", (&event.name, due_ms, expires_ms, ttl_ms, endings))
     });
     let others = records.iter().filter(|of| !matches!(of, BackupRecord::Event(_) | BackupRecord::Ids { .. }));
-    let others = others.cloned().map(|mut record| {
-        if let BackupRecord::Schedule(schedule) = &mut record
-            && !restores.stores_identity(&schedule.name)
-        {
-            schedule.event.take_field(|fields| &mut fields.origin);
-        }
-        format!("{record:?}")
-    });
-    events.chain(others).collect()
+    events.chain(others.map(|record| format!("{record:?}"))).collect()
 }
 
 /// Returns the record that stands for a call which configures the topic.

@@ -6,7 +6,6 @@ use chronon_broker::api::{
 };
 use chronon_core::catalog::access::SavedAccess;
 use chronon_core::events::{EventData, JobOptions, NewEvent, TopicConfig};
-use chronon_core::model::Form;
 use chronon_core::types::Blob;
 
 use super::super::names::{MIX_META_KEYS, hook_topic, tenant_origin};
@@ -21,15 +20,13 @@ struct Intent {
     request: Request,
     /// The payloads of its events that a partition has accepted.
     accepted: Vec<Blob>,
-    /// The newest form of commands that its broker had used when it arrived.
-    form: Form,
     /// The time at which its call ended with an unknown outcome.
     ended_at: Option<WorldTime>,
 }
 
 impl Intents {
     /// Adds a call. A restore also stands for the calls that its records describe.
-    pub(super) fn add(&mut self, call: CallId, request: &Request, form: Form) {
+    pub(super) fn add(&mut self, call: CallId, request: &Request) {
         let mut requests = vec![request.clone()];
         requests.extend(plain_form(request));
         if let Request::Restore(restore) = request {
@@ -39,7 +36,6 @@ impl Intents {
             call,
             request,
             accepted: Vec::new(),
-            form,
             ended_at: None,
         }));
     }
@@ -135,12 +131,6 @@ impl Intents {
         })
     }
 
-    /// Returns true if only brokers that knew of the upgrade were asked to publish an event.
-    pub(super) fn needs_topic_id(&self, topic: &str, event: &NewEvent) -> bool {
-        let mut carriers = self.0.iter().filter(|intent| carries(&intent.request, topic, event));
-        self.has_event(topic, event) && carriers.all(|intent| intent.form == Form::Tagged)
-    }
-
     /// Charges an accepted event to a call that has it. Returns that call, unless each has had its turn.
     ///
     /// A retry has the same event. The newest call ends first, so it is charged first.
@@ -203,7 +193,7 @@ pub(super) fn restores(call: &Restore, name: &str) -> bool {
     call.records.iter().any(|record| matches!(record, BackupRecord::Topic { topic, .. } if topic == name))
 }
 
-/// Returns the pairs that users wrote. Brokers add others for forwards, records and older schemas.
+/// Returns the pairs that users wrote. Brokers add others for forwards and records.
 pub(super) fn own_meta(meta: &[(String, String)]) -> Vec<&(String, String)> {
     MIX_META_KEYS.iter().flat_map(|key| meta.iter().filter(move |pair| pair.0 == *key)).collect()
 }

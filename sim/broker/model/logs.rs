@@ -6,7 +6,6 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use chronon_broker::api::INTENT_TOPIC_PREFIX;
 use chronon_broker::records::{DELAY_HEADER, DUE_HEADER, Record, Records};
 use chronon_core::builtin::{Builtin, BuiltinState};
 use chronon_core::catalog::access::{AccessQuery, AccessState, TokenId};
@@ -243,8 +242,7 @@ impl Logs {
 
     fn note_catalog(&mut self, now: WorldTime, executed: &[Executed]) {
         let state = self.replicas[&self.catalog_group].executor.state();
-        let mut topics = read_topics(state);
-        topics.retain(|name, _| !name.starts_with(INTENT_TOPIC_PREFIX));
+        let topics = read_topics(state);
         let access = read_access(state, &self.catalog().access);
         let is_same = topics == self.catalog().topics && Arc::ptr_eq(&access, &self.catalog().access);
         // Two changes of a topic may undo each other.

@@ -40,14 +40,11 @@ use chronon_broker::io::{Post, PostOutcome};
 use chronon_core::catalog::Endpoint;
 use chronon_core::catalog::access::Quota;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::Compressed;
-use chronon_core::model::Form;
-use chronon_core::types::{Entry, GroupId, GroupInit};
+use chronon_core::types::{Entry, GroupInit};
 
 use super::history::Findings;
 use super::names::{MIX_RECEIVER, START_MS};
 use super::tuning::ACCESS_AGE_MAX;
-use crate::oracle::decode::events::is_tagged;
 use crate::time::{MILLISECOND, WorldTime};
 use call::{Call, Listing, stops};
 pub(super) use chores::chores;
@@ -74,8 +71,6 @@ pub(crate) struct Model {
     unfinished_restore: Option<Call>,
     /// The lead of each machine's wall clock over the true time, in milliseconds.
     clock_leads: Vec<Timeline<i64>>,
-    /// The newest form of commands that each machine's broker has used since its start.
-    forms: Vec<Form>,
     /// The last fixed URL that each machine's broker has confirmed since its start, by topic and endpoint.
     confirmed_urls: Vec<SortedMap<(String, String), String>>,
     is_steady: bool,
@@ -94,7 +89,6 @@ impl Model {
             webhooks: Vec::new(),
             unfinished_restore: None,
             clock_leads: vec![Timeline::new(0); machines],
-            forms: vec![Form::Folded; machines],
             confirmed_urls: vec![SortedMap::new(); machines],
             is_steady: true,
             duties: (machines == 1).then(Duties::default),
@@ -188,17 +182,7 @@ impl Model {
         }
     }
 
-    /// Records a command that a broker has sent.
-    pub(crate) fn sent(&mut self, machine: usize, group: GroupId, body: &[u8]) {
-        // The catalog's changes of layouts have the tag of a compressed body.
-        let is_layout = group == self.logs.catalog_group && Compressed::of(body).is_some();
-        if is_tagged(body) && !is_layout {
-            self.forms[machine] = Form::Tagged;
-        }
-    }
-
     pub(crate) fn restarted(&mut self, machine: usize) {
-        self.forms[machine] = Form::Folded;
         self.confirmed_urls[machine].clear();
     }
 
@@ -265,7 +249,7 @@ impl Model {
             listing: listing.unwrap_or(Listing { began_at: now, rows: Vec::new() }),
         };
         self.calls.insert(id, call);
-        self.intents.add(id, request, self.forms[machine]);
+        self.intents.add(id, request);
         if let Request::Restore(restore) = request {
             self.ledger.note_restored_ids(restore);
         }

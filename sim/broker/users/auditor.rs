@@ -51,10 +51,7 @@ impl Auditor {
     }
 
     pub(super) fn tick(&mut self, turn: &mut Turn<'_>) {
-        if turn.is_healed
-            && turn.history.has_fates()
-            && self.starts_at.take_if(|at| *at <= turn.now).is_some()
-        {
+        if turn.is_healed && self.starts_at.take_if(|at| *at <= turn.now).is_some() {
             self.topics += 1;
             (self.duties, self.is_first_round) =
                 (duties(&names::ledger(self.topics), self.partitions, turn.draw), true);

@@ -64,8 +64,7 @@ impl Editor {
         for (_, request) in self.planned.extract_if(.., |(at, _)| *at <= now) {
             turn.call(Caller::Editor, request);
         }
-        if !turn.is_healed && turn.history.has_newest_schema() && self.updates_at.is_some_and(|at| now >= at)
-        {
+        if !turn.is_healed && self.updates_at.is_some_and(|at| now >= at) {
             self.updates_at = Some(turn.in_about(3 * SECOND));
             let name = names::schedule(turn.draw.below(self.schedules) as usize);
             // A second edit races the first.
@@ -118,7 +117,7 @@ impl Editor {
             }
             (request @ Request::Publish(_), Err(_)) => (300 * MILLISECOND, request),
             (request, Err(Refused::Unavailable(_) | Refused::Overloaded(_))) => (300 * MILLISECOND, request),
-            // A cluster with an old build cannot replace events, and none does so across partitions.
+            // No event is replaced across partitions.
             (Request::ReplaceEvent(call), Err(_)) => {
                 (0, CancelEvents { topic: call.topic, event: call.event.name }.into())
             }

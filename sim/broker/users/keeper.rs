@@ -66,7 +66,6 @@ impl Keeper {
             if self.reader.is_free(turn.now) && !turn.is_healed {
                 self.plan_read(turn);
             }
-            self.disturb_live_backup(turn);
             if has_written && self.writer.duties.is_empty() && self.reader.duties.is_empty() {
                 let pause = PauseTopic { topic: VAULT.to_owned(), pauses: true };
                 self.reader.duties.extend(turn.draw.coin().then(|| pause.into()));
@@ -112,8 +111,7 @@ impl Keeper {
         turn: &mut Turn<'_>,
     ) {
         let was_deleted = matches!((request, &result), (Request::DeleteTopic(_), Err(Refused::NotFound(_))));
-        let pause_ns = if turn.history.has_newest_schema() { 3 * SECOND } else { SECOND / 2 };
-        self.reader.end(result.is_ok() || was_deleted, pause_ns, turn);
+        self.reader.end(result.is_ok() || was_deleted, 3 * SECOND, turn);
         let duties = &mut self.reader.duties;
         match (request, result) {
             (Request::ListScheduled(call), Ok(Response::ListScheduled(page))) if !page.next.is_empty() => {
@@ -131,7 +129,7 @@ impl Keeper {
                     }
                 };
                 duties.push_back(delete());
-                if turn.history.has_newest_schema() && turn.draw.coin() {
+                if turn.draw.coin() {
                     // An attempt whose client stops after some records.
                     let records = records[..=turn.draw.below(records.len() as u64) as usize].to_vec();
                     duties.push_back(
@@ -144,7 +142,7 @@ impl Keeper {
                 duties.push_back(backup());
                 (self.stage, self.reader.calls_at) = (Stage::Restoring, Some(turn.now));
             }
-            // The failed attempt may have ended after all, or lack schema 3, so the next starts from nothing.
+            // The failed attempt may have ended after all, so the next starts from nothing.
             (Request::Restore(_), Err(_)) => duties.push_front(delete()),
             _ => {}
         }
@@ -203,25 +201,6 @@ impl Keeper {
         self.reader.duties.push_back(request);
     }
 
-    /// Keeps events moving while a backup runs without a cut, and has to follow them.
-    fn disturb_live_backup(&mut self, turn: &mut Turn<'_>) {
-        let is_running =
-            self.reader.calls_at.is_none() && matches!(self.reader.duties.front(), Some(Request::Backup(_)));
-        if is_running
-            && !turn.history.has_newest_schema()
-            && self.writer.duties.is_empty()
-            && self.count < DISTURBING_EVENTS_MAX
-        {
-            let change = if self.scheduled.is_empty() {
-                self.publish(Due::In(turn.draw.below(100)), turn)
-            } else {
-                self.reschedule(turn)
-            };
-            self.writer.duties.push_back(change);
-            self.writer.calls_at = Some(turn.now);
-        }
-    }
-
     fn publish(&mut self, due: Due, turn: &mut Turn<'_>) -> Request {
         self.count += 1;
         let id = format!("v{}", self.count);
@@ -246,8 +225,7 @@ impl Keeper {
             Some(Expires::After(ttl_ms)) => NEVER_MS + 2 * ttl_ms as i64,
             _ => NEVER_MS - 1000,
         });
-        // A replacement waits for an upgrade, which never ends if a node is lost meanwhile.
-        if event.expires.is_none() && turn.draw.coin() && turn.history.has_newest_schema() {
+        if event.expires.is_none() && turn.draw.coin() {
             return ReplaceEvent {
                 topic,
                 event: EventData { due, ..event },
@@ -330,7 +308,5 @@ fn delete() -> Request {
 
 /// The writer publishes this many events without a pause.
 const EVENTS_MIN: u64 = 6;
-/// The writer disturbs no backup once it has published this many.
-const DISTURBING_EVENTS_MAX: u64 = 40;
 /// A restore is dozens of commands in a row, and goes on after its client has given up.
 const PATIENCE_NS: u64 = 60 * SECOND;

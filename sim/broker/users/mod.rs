@@ -61,7 +61,7 @@ use tenants::Tenants;
 pub(crate) struct Users {
     pub history: History,
     pub generated: Option<Generated>,
-    /// True while the users of features that an old build lacks wait for an upgrade to end.
+    /// True until an upgrade has ended. No node joins meanwhile, because its build might lack the newest schema.
     pub is_upgrading: bool,
     calls: Calls,
     machines: usize,
@@ -344,15 +344,13 @@ impl Scene<'_> {
                 self.node_operator.tick(&mut self.turn);
             }
         }
-        if now < self.placer.users_at || is_upgrading && self.operator.needs_latest_build {
+        if now < self.placer.users_at {
             return;
         }
         self.generated.iter_mut().for_each(|generated| generated.tick(&mut self.turn));
         self.load.tick(&mut self.turn);
-        if !is_upgrading {
-            self.dedicated.tick(&mut self.turn);
-            self.kafka.tick(&mut self.turn);
-        }
+        self.dedicated.tick(&mut self.turn);
+        self.kafka.tick(&mut self.turn);
         self.backup_user.tick(&mut self.turn);
         self.operator.tick(&mut self.turn);
         if self.operator.has_set_up() {
@@ -360,9 +358,7 @@ impl Scene<'_> {
             self.edge_publisher.tick(&mut self.turn);
             self.editor.tick(&mut self.turn);
             self.campaign.tick(&mut self.turn);
-            if !is_upgrading {
-                self.splitter.tick(self.publisher, &mut self.turn);
-            }
+            self.splitter.tick(self.publisher, &mut self.turn);
             // A split must not reach the vault between its last backup and the check of its restore.
             if !self.turn.is_healed || self.turn.history.splits.are_over() {
                 self.keeper.tick(&mut self.turn);

@@ -28,10 +28,8 @@ pub(super) struct Operator {
     /// Calls that are tried once, so that the brokers must finish an interrupted one.
     repairs: VecDeque<Request>,
     has_set_up: bool,
-    /// True if the run has users who need the latest schema.
-    needs_activation: bool,
-    /// True if an old build would refuse its set-up, which then has the customer's settings.
-    pub needs_latest_build: bool,
+    /// True if it removes wiped nodes. The other runs must do without that.
+    removes_wiped: bool,
     every_ns: u64,
     /// The partitions of [`SCRATCH`].
     partitions: u32,
@@ -52,7 +50,8 @@ enum Interest {
 
 impl Operator {
     pub(super) fn new(setup: &BrokerSetup, nodes: &[NodeId]) -> Self {
-        let (mut draw, mut last_duties) = (tuning::draw(setup, 4), Vec::new());
+        let mut draw = tuning::draw(setup, 4);
+        let mut last_duties = Vec::new();
         let interest = *draw.pick(&[Interest::Everything, Interest::Settings, Interest::Deletions]);
         // An interrupted deletion must free the name.
         if setup.operator_every_ns > 0 && interest != Interest::Settings && draw.coin() {
@@ -67,8 +66,7 @@ impl Operator {
             last_duties,
             repairs: VecDeque::new(),
             has_set_up: setup.is_left_to_generator(),
-            needs_activation: setup.customer || setup.partitions > 0 || !setup.kafka.is_empty(),
-            needs_latest_build: setup.customer,
+            removes_wiped: setup.customer || setup.partitions > 0 || !setup.kafka.is_empty(),
             every_ns: setup.operator_every_ns,
             partitions: setup.spread_partitions(),
             interest,
@@ -76,9 +74,9 @@ impl Operator {
         }
     }
 
-    /// A wiped member never reports its build, so it blocks the activation of a schema until it is removed.
+    /// A wiped member never reports its build, so it blocks the activation of the newest schema until it is removed.
     pub(super) fn note_wiped(&mut self, nodes: &[NodeId]) {
-        if self.needs_activation {
+        if self.removes_wiped {
             self.wiped = nodes.to_vec();
         }
     }

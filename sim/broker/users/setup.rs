@@ -123,7 +123,6 @@ fn vault(setup: &BrokerSetup, draw: &mut Draw) -> Vec<Request> {
         ..TopicConfig::default()
     };
     let (cron, zone) = ("0 0 0 1 7 *".to_owned(), "Sim/Forward".to_owned());
-    // Only a run with the customer is sure to set up without a node of an older build.
     let headers = setup.customer.then(|| vec![Header::new("Authorization", "Bearer vault")]);
     // This one runs, and plans no occurrence ahead. Only the backup's position tells where it stands.
     let running = setup.customer.then(|| SetSchedule {

@@ -9,13 +9,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::codec::{decode, encode};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::node::{Node, NodeEffect, NodeInput};
 use chronon_core::types::{NodeId, Now};
 
-use crate::config::Setup;
+use crate::config::{Build, Setup};
 use crate::oracle::{self, Counts, Observed, Oracle, Violation};
 use crate::panics::GUARD;
 use crate::random::{Purpose, Randomness};
@@ -88,7 +87,7 @@ fn replay(config: &Setup, recorded: Vec<Recorded>) -> Result<Duration, String> {
             let mut fresh = Node::with_marks(config.node(node), Standard, entropy, MarkCounts::default());
             fresh.set_run_tuning(config.run_tuning(node));
             // The world guards its nodes too: the fragile application panics on purpose.
-            nodes.insert(node, fresh.guarded(GUARD).trusting_founders(config.protocol > ProtocolVersion::V1));
+            nodes.insert(node, fresh.guarded(GUARD).trusting_founders(config.build == Build::Current));
             continue;
         };
         let input = match given {

@@ -1,11 +1,11 @@
 //! Generates the fault plan of a seed.
 
-use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::NodeId;
 
 use super::kind::{Fault, FaultKind};
 use super::{Aim, Damage, Misread};
+use crate::config::Build;
 use crate::env::net::{DropRule, Endpoint, MessageKind};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
@@ -234,7 +234,7 @@ fn draw_lost_disk(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Faul
 }
 
 /// Performs a rolling upgrade in a fifth of all seeds. Some nodes are downgraded again for a while,
-/// and some keep the old build.
+/// and some keep the previous build.
 fn draw_upgrade(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Fault>) {
     let mut draw = randomness.draw(Purpose::Plan, UPGRADE, &[]);
     if draw.below(5) > 0 {
@@ -246,16 +246,16 @@ fn draw_upgrade(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Fault>
     let mut at = 0;
     for node in nodes {
         let builds = if draw.below(4) == 0 {
-            &[ProtocolVersion::LATEST, ProtocolVersion::V1, ProtocolVersion::LATEST][..]
+            &[Build::Current, Build::Previous, Build::Current][..]
         } else {
-            &[ProtocolVersion::LATEST]
+            &[Build::Current]
         };
-        for protocol in builds.iter().copied() {
+        for build in builds.iter().copied() {
             at += draw.below(apart_ns) + 1;
             if at >= shape.until_ns {
                 return;
             }
-            let what = FaultKind::Install { node, protocol, down_ns: draw.tailed(400 * MILLISECOND) };
+            let what = FaultKind::Install { node, build, down_ns: draw.tailed(400 * MILLISECOND) };
             plan.push(Fault { at: WorldTime::from_nanos(at), what });
         }
     }

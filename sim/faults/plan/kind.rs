@@ -5,11 +5,11 @@
 
 use std::fmt;
 
-use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::NodeId;
 
 use super::{Aim, Damage, Misread};
+use crate::config::Build;
 use crate::env::net::{DropRule, Endpoint, RaftKind};
 use crate::faults::roles::{end_text, naming_roles, node_at, node_text, nodes_of_rule};
 use crate::faults::staged::{Moment, Strike, Target, word_of};
@@ -48,12 +48,11 @@ pub(crate) enum FaultKind {
         /// The time until the process restarts.
         down_ns: u64,
     },
-    /// An upgrade or downgrade: the process drains, stops, and restarts as a build with another
-    /// protocol version.
+    /// An upgrade or downgrade: the process drains, stops, and restarts as another build.
     Install {
         node: NodeId,
-        /// The latest protocol version that the new build supports.
-        protocol: ProtocolVersion,
+        /// The build that it runs afterwards.
+        build: Build,
         /// The time until the process restarts.
         down_ns: u64,
     },
@@ -388,11 +387,11 @@ impl fmt::Display for FaultKind {
                 let of = aim.word().map_or_else(String::new, |file| format!(" on a {file}"));
                 write!(f, "{word} {node}, at disk operation {nth}{of} from now, down {}", show_span(*down_ns))
             }
-            Self::Install { protocol, down_ns, .. } => {
+            Self::Install { build, down_ns, .. } => {
                 write!(
                     f,
-                    "{word} {node}, restarts with protocol version {}, down {}",
-                    protocol.number(),
+                    "{word} {node}, restarts as the {} build, down {}",
+                    build.word(),
                     show_span(*down_ns)
                 )
             }
@@ -506,7 +505,7 @@ impl fmt::Display for Links<'_> {
 pub(crate) const TIMED_WORDS: [(&str, &str); 22] = [
     ("crash", "a process crashes and restarts from what survived on its disk"),
     ("crash_at_disk_op", "a process crashes right after it submits a given disk operation"),
-    ("install", "a process shuts down gracefully and restarts as a build with another protocol version"),
+    ("install", "a process shuts down gracefully and restarts as the current or the previous build"),
     ("power_loss", "every process crashes at once"),
     ("pause", "a process is suspended, then receives its inputs late"),
     ("cut", "network links drop every message: symmetric, one-way or partial partitions, clients included"),

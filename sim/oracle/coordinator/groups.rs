@@ -40,7 +40,7 @@ struct Group {
 #[derive(Clone, Copy)]
 struct Left {
     since: u64,
-    /// False if an entry with several commands, or an older schema, may have made the time begin later.
+    /// False if an entry with several commands may have made the time begin later.
     is_exact: bool,
 }
 
@@ -385,7 +385,7 @@ impl Group {
         let may_lose_all =
             if step.is_wakeup { step.now >= self.used_at + lifetime_ns } else { step.has_other_commands };
         let overdue = |(topic, _): &TopicPartition| {
-            self.left.get(topic).filter(|left| step.is_extended && step.now >= left.since + lifetime_ns)
+            self.left.get(topic).filter(|left| step.now >= left.since + lifetime_ns)
         };
         let must_expire = step.is_single && self.news.has_heartbeat && after.state == Stable;
         let is_right = after.offsets.iter().all(|(partition, offset)| stored(partition) == Some(offset))
@@ -407,7 +407,7 @@ impl Group {
         if self.members.is_empty() || !self.shows_subscriptions() {
             return;
         }
-        let is_plain = step.is_extended && (step.is_single && !step.has_other_commands || step.is_wakeup);
+        let is_plain = step.is_single && !step.has_other_commands || step.is_wakeup;
         let topics = self.offsets.keys().map(|(topic, _)| topic);
         let left = topics.filter(|topic| !self.has_subscriber(topic)).map(|topic| {
             let has_commit = self.news.offsets.iter().any(|(name, _)| name == topic);

@@ -16,7 +16,6 @@ use chronon_core::coordinator::{
     Coordinated, CoordinatorAnswer, CoordinatorCommand, CoordinatorQuery, KafkaGroup, KafkaSettings,
 };
 use chronon_core::kernel::{ChrApplication, Executor, Outcome, QueryContext, commands};
-use chronon_core::model::Feature;
 use chronon_core::types::{Entry, EntryKind, GroupId, GroupInit, NoMarks, Op};
 
 use super::Violation;
@@ -47,8 +46,6 @@ struct Step<'a> {
     is_single: bool,
     /// True if it has a command that is not the coordinator's, such as the deletion of a topic.
     has_other_commands: bool,
-    /// True under schema 3.
-    is_extended: bool,
     /// The settings that the commands so far have asked for.
     settings: KafkaSettings,
     after: &'a BuiltinState,
@@ -86,7 +83,6 @@ impl CoordinatorOracle {
             is_wakeup: kind == EntryKind::Wakeup,
             is_single: command_count == 1,
             has_other_commands: false,
-            is_extended: self.executor.schema().has(Feature::KafkaSettings),
             settings: self.settings,
             after: self.executor.state(),
         };

@@ -34,7 +34,7 @@ struct Transaction {
     participants: SortedSet<GroupId>,
     /// Its staged offsets, by Kafka group.
     offsets: SortedMap<String, SortedMap<TopicPartition, CommittedOffset>>,
-    /// The member that has staged them, by Kafka group. Only schema 3 records it.
+    /// The member that has staged them, by Kafka group.
     stagers: SortedMap<String, String>,
     /// True once it has held up a rebalance beyond its deadline, which then aborts it.
     is_in_the_way: bool,
@@ -81,7 +81,7 @@ impl Transactions {
         expect(model.awaited(request).into_iter().all(|group| step.is_retired(group)), describe)?;
         if let Request::StageOffsets { group, member, .. } = request {
             groups.staged(step, group, member)?;
-            if step.is_extended && !member.id.is_empty() {
+            if !member.id.is_empty() {
                 model.stagers.insert(group.clone(), member.id.clone());
             }
         }

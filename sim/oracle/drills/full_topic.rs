@@ -1,18 +1,17 @@
-//! Plans that meet the limits of their topic, under each schema. They delay occurrences, and lose none (`CronOnce`).
+//! Plans that meet the limits of their topic, under schemas 3 and 4. They delay occurrences, and lose none (`CronOnce`).
 
-use chronon_broker::api::{AlterTopic, CreateTopic, ScheduleOptions};
+use chronon_broker::api::{AlterTopic, CreateTopic, ScheduleOptions, SetSchedule};
 use chronon_core::events::{Command, EventsCommand, TopicConfig};
 use chronon_core::kernel::Schema;
 use chronon_core::types::Nanos;
 
 use super::cluster::TICK_NS;
-use super::jitter::{TOPIC, instant_of};
-use super::older_schema::{every, is_plan};
+use super::jitter::{TOPIC, instant_of, schedule};
 use super::site::{Site, creation, event};
 use crate::time::SECOND;
 
 pub(super) fn run(seed: u64) -> Result<(), String> {
-    let schema = Schema(1 + (seed / 20 % 3) as u32);
+    let schema = Schema(3 + (seed / 20 % 2) as u32);
     let mut site = Site::start_under(schema, seed, &[3])?;
     let config =
         TopicConfig { dedup_window: Nanos::from_secs(WINDOW_SECONDS), kept_max: 0, ..TopicConfig::default() };
@@ -41,7 +40,7 @@ fn start_above_the_limit(site: &mut Site) -> Result<i64, String> {
     site.deliveries.clear();
     let strict = Some(site.cluster.draw.coin());
     site.call(&AlterTopic { strict, ..id_limit(1) })?;
-    site.call(&every(PERIOD_MS, ScheduleOptions::default()))?;
+    site.call(&SetSchedule { every_ms: PERIOD_MS, ..schedule(ScheduleOptions::default()) })?;
     let start_ms = site.wall_ms();
     site.run_until("an occurrence in a topic whose ids are all old", |site| !site.deliveries.is_empty())?;
     make_room(site)?;
@@ -71,7 +70,7 @@ fn fill_before_a_commit(site: &mut Site) -> Result<(), String> {
 }
 
 /// Restores the default limits, and waits for the schedule to catch up.
-pub(super) fn make_room(site: &mut Site) -> Result<(), String> {
+fn make_room(site: &mut Site) -> Result<(), String> {
     let TopicConfig { dedup_ids_max, pending_max, .. } = TopicConfig::default();
     site.call(&AlterTopic { pending_max: Some(pending_max), ..id_limit(dedup_ids_max) })?;
     let now_ms = site.wall_ms();
@@ -80,13 +79,17 @@ pub(super) fn make_room(site: &mut Site) -> Result<(), String> {
     })
 }
 
-pub(super) fn id_limit(ids_max: u64) -> AlterTopic {
+fn id_limit(ids_max: u64) -> AlterTopic {
     AlterTopic {
         topic: TOPIC.to_owned(),
         strict: Some(true),
         dedup_ids_max: Some(ids_max),
         ..AlterTopic::default()
     }
+}
+
+fn is_plan(body: &[u8]) -> bool {
+    matches!(Command::decode(body), Ok(Command::Base(EventsCommand::Occur { .. })))
 }
 
 /// Returns true for a command that lowers a limit of the partition.

@@ -1,7 +1,7 @@
 //! Edits of a schedule whose jitter is longer than its topic remembers ids (`CronOnce`).
 
 use chronon_broker::api::{CatchUp, CreateTopic, Delivered, PauseSchedule, ScheduleOptions, SetSchedule};
-use chronon_core::events::{EventName, TopicConfig};
+use chronon_core::events::TopicConfig;
 use chronon_core::types::Nanos;
 
 use super::site::{Site, creation, event, has_text};
@@ -43,7 +43,7 @@ fn break_off_edits(site: &mut Site) -> Result<(), String> {
     let catch_up = *site.cluster.draw.pick(&[CatchUp::Latest, CatchUp::Skip]);
     let declaration = with_new_jitter(site, catch_up);
     site.call(&declaration)?;
-    await_instant(site, PERIOD_MS);
+    await_instant(site);
     let first_count = site.deliveries.len();
     let pauses = site.cluster.draw.coin();
     for _ in 0..EDITS {
@@ -53,7 +53,7 @@ fn break_off_edits(site: &mut Site) -> Result<(), String> {
         if pauses {
             pause_and_resume(site)?;
         }
-        await_instant(site, PERIOD_MS);
+        await_instant(site);
     }
     site.run_for(SECOND);
     check_once(site, "edits that broke off")?;
@@ -65,7 +65,7 @@ fn break_off_edits(site: &mut Site) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) fn check_once(site: &Site, cause: &str) -> Result<(), String> {
+fn check_once(site: &Site, cause: &str) -> Result<(), String> {
     let ids = Vec::from_iter(site.deliveries.iter().map(|(_, delivered)| &delivered.event.name.message_id));
     if ids.is_sorted_by(|one, next| one < next) {
         Ok(())
@@ -74,20 +74,15 @@ pub(super) fn check_once(site: &Site, cause: &str) -> Result<(), String> {
     }
 }
 
-pub(super) fn pause_and_resume(site: &mut Site) -> Result<(), String> {
+fn pause_and_resume(site: &mut Site) -> Result<(), String> {
     for pauses in [true, false] {
         site.call(&PauseSchedule { topic: TOPIC.to_owned(), name: NAME.to_owned(), pauses })?;
     }
     Ok(())
 }
 
-pub(super) fn names_schedule(body: &[u8]) -> bool {
+fn names_schedule(body: &[u8]) -> bool {
     has_text(body, NAME)
-}
-
-pub(super) fn occurrence_name(at_ms: i64) -> EventName {
-    let label = jiff::Timestamp::from_millisecond(at_ms).expect("a run is in this era");
-    EventName { partition_key: String::new(), message_id: format!("{NAME}@{label}") }
 }
 
 /// Returns the instant of an occurrence.
@@ -96,9 +91,9 @@ pub(super) fn instant_of(delivered: &Delivered) -> Option<i64> {
     label.parse().ok().map(jiff::Timestamp::as_millisecond)
 }
 
-/// Runs until just after the next instant of a schedule with this period.
-pub(super) fn await_instant(site: &mut Site, period_ms: u64) {
-    let period_ns = period_ms * MILLISECOND;
+/// Runs until just after the next instant of the schedule.
+fn await_instant(site: &mut Site) {
+    let period_ns = PERIOD_MS * MILLISECOND;
     let wall_ns = site.cluster.clocks(site.gateways[0]).wall.as_nanos();
     site.run_for(period_ns - wall_ns % period_ns + 50 * MILLISECOND);
 }
@@ -125,6 +120,6 @@ pub(super) fn schedule(options: ScheduleOptions) -> SetSchedule {
 }
 
 pub(super) const TOPIC: &str = "reports";
-pub(super) const NAME: &str = "digest";
+const NAME: &str = "digest";
 const PERIOD_MS: u64 = 3000;
 const EDITS: usize = 5;

@@ -4,7 +4,6 @@
 //! clocks whose every move is known, and the limit of webhook origins needs more topics than a whole run can afford.
 
 mod backlog;
-mod broken_edits;
 mod clocks;
 mod cluster;
 mod dev_clock;
@@ -15,7 +14,6 @@ mod kafka_habits;
 mod late_group;
 mod limits;
 mod lost_majority;
-mod older_schema;
 mod partial_outage;
 mod rebuild;
 mod site;
@@ -62,8 +60,6 @@ fn disaster(seed: u64) -> Outcome {
 /// Runs the drill that follows the disaster in some seeds.
 fn short(seed: u64) -> Option<Outcome> {
     match seed % 20 {
-        4 | 14 => Some(("CronOnce", older_schema::run(seed))),
-        9 => Some(("CronOnce", broken_edits::run(seed))),
         0 | 6 | 13 => Some(("GroupLimitsHold", whole_topic::keep_limits(seed))),
         2 | 8 | 15 => Some(("DedupHolds", whole_topic::keep_ids(seed))),
         5 | 18 => Some(("ReplyTrue", whole_topic::add_endpoints(seed))),

@@ -236,10 +236,6 @@ impl Site {
         self.begin_call(node, request.into());
     }
 
-    pub(super) fn has_broken_off(&self) -> bool {
-        self.doomed.is_none()
-    }
-
     /// Delays each later command that is selected. Queries overtake it.
     pub(super) fn delay_commands(&mut self, is_slow: Selector, delay_ns: u64) {
         self.slow_commands = Some((is_slow, delay_ns));
@@ -259,24 +255,6 @@ impl Site {
     /// Returns the time of the first gateway's clock.
     pub(super) fn wall_ms(&self) -> i64 {
         (self.cluster.clocks(self.gateways[0]).wall.as_nanos() / MILLISECOND) as i64
-    }
-
-    /// Returns the topics in the catalog's first replica, with those that are hidden or being deleted.
-    pub(super) fn stored_topics(&mut self) -> Vec<String> {
-        let body = codec::encode(&BuiltinQuery::Catalog(CatalogQuery::TopicsAfter(String::new()))).into();
-        let group = self.cluster.groups[0].group;
-        let query = Query { number: 0, group, about: About::State, body, freshness: Freshness::Stale };
-        self.last_number += 1;
-        let route = Route(self.last_number);
-        self.cluster.step(self.gateways[0], NodeInput::Query { route, query });
-        let reply = self.cluster.replies.extract_if(.., |(answered, _)| *answered == route).next();
-        let Some((_, NodeReply::Query(QueryAnswer::State { body, .. }))) = reply else {
-            panic!("a replica answers a stale query at once, but got {reply:?}")
-        };
-        match codec::decode(body.as_slice()) {
-            Ok(BuiltinView::Topics(topics)) => topics.into_iter().map(|(name, _)| name).collect(),
-            other => panic!("the catalog lists its topics, but got {other:?}"),
-        }
     }
 
     /// Like [`Self::try_call`], for a call whose outcome the drill does not rely on.

@@ -1,6 +1,6 @@
 //! Checks late acknowledgements (`LateAckHolds`).
 //!
-//! Under schema 2, a member may acknowledge an attempt that its ack timeout or its lease has ended,
+//! A member may acknowledge an attempt that its ack timeout or its lease has ended,
 //! unless a later attempt is open or used. Nothing else is accepted for an attempt that has ended.
 //!
 //! The log shows a grant only once a reply lists it, so a refusal may have a reason that the model
@@ -11,7 +11,6 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
     Delivery, DeliveryState, Disposition, GrantId, GroupOptions, MemberId, Settlement,
 };
-use chronon_core::model::Feature;
 use chronon_core::types::Op;
 
 use super::Compared;
@@ -52,8 +51,6 @@ struct Attempt {
     deadline: u64,
     timing: Timing,
     state: State,
-    /// True if the attempt was seen open under schema 2, so that its end is on record.
-    is_tracked: bool,
     /// The op and time of a refused acknowledgement that nothing in the log explains so far.
     refused: Option<(Op, u64)>,
 }
@@ -138,7 +135,6 @@ impl Attempts {
             deadline: open.until.as_nanos(),
             timing,
             state: if timing.is_sure { State::Open } else { State::Unknown },
-            is_tracked: times.schema.has(Feature::LateAcks),
             refused: None,
         };
         self.events.insert(seq, Recent { latest, previous });
@@ -177,8 +173,7 @@ impl Attempts {
         let is_past_grace = self.limits.is_some_and(|limits| {
             attempt.is_last(limits.last_attempt) && attempt.grace_until(limits.ack_timeout_max) <= times.now
         });
-        times.schema.has(Feature::LateAcks)
-            && settlement.disposition == Disposition::Ack
+        settlement.disposition == Disposition::Ack
             && matches!(attempt.state, State::Overdue | State::Unknown)
             && !is_past_grace
     }
@@ -250,7 +245,7 @@ impl Attempts {
             match late.disposition {
                 Disposition::Ack if attempt.state == State::Overdue => {
                     compared.late_acks_refused += 1;
-                    if is_allowed && attempt.is_tracked {
+                    if is_allowed {
                         attempt.refused.get_or_insert((times.op, times.now));
                     }
                 }

@@ -425,7 +425,7 @@ impl Ledger {
             let asked = codec::decode(entry.payload()).expect("the executor has decoded the activation");
             // Two activations may be prepared side by side, and a schema never falls.
             self.schema = self.schema.max(asked);
-            self.model.activated(self.schema);
+            self.model.counts_from_end = self.schema.has(Feature::SafeDefaults);
         }
         for (index, ((command, about_logs), done)) in (0..).zip(sent.iter().zip(&about_logs).zip(executed)) {
             let known = self.outcomes.entry((done.client, done.number)).or_default();
@@ -440,14 +440,7 @@ impl Ledger {
                     let before = (executor_before.as_ref()?, &head_before);
                     holder_after(before, entry, &sent[..=index as usize], batch, name)
                 };
-                let logged = Logged {
-                    schema: self.schema,
-                    index,
-                    command,
-                    field_sizes,
-                    outcome: &done.outcome,
-                    holder_after,
-                };
+                let logged = Logged { index, command, field_sizes, outcome: &done.outcome, holder_after };
                 self.steps.record(self.model.log_command(&logged, compared)?, field_sizes);
                 continue;
             }
@@ -602,9 +595,7 @@ impl Ledger {
         let read = |log| read_log(state, log, u32::MAX);
         self.model.audit_logs(|question| ask(executor, question), read, compared)?;
         logs::audit_listings(&self.model.topics, state)?;
-        if self.schema.has(Feature::Logs) {
-            logs::audit_times(&self.model.topics, state)?;
-        }
+        logs::audit_times(&self.model.topics, state)?;
         fences::audit(&self.model.topics, state, compared)?;
         self.model.audit_results(state, compared)?;
         self.model.audit_fates(|question| state.fates(question), compared)

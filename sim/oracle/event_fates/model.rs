@@ -13,8 +13,7 @@ use chronon_core::events::{
     ExtendedAnswer, ExtendedCommand, FateQuery, FateView, Forwarded, Holder, KeptFrom, LogId, Settlement,
     StablePage, Stored,
 };
-use chronon_core::kernel::{Outcome, Schema};
-use chronon_core::model::Feature;
+use chronon_core::kernel::Outcome;
 use chronon_core::types::{Nanos, Op, Timestamp};
 
 use super::broken::Broken;
@@ -32,7 +31,6 @@ use super::{Compared, fences};
 use crate::oracle::decode::events::JobFields;
 use crate::oracle::time_step::StepBack;
 use crate::workload::extended::as_base;
-use crate::workload::variant_name;
 
 /// The model of all topics in one partition.
 #[derive(Clone, Debug, Default)]
@@ -49,10 +47,8 @@ pub(super) struct Model {
     states: Option<Arc<States>>,
     pub plans: Plans,
     pub histories: SortedMap<String, History>,
-    /// A lower bound on the active schema.
-    schema: Schema,
     /// True once the window of a message id begins at the end of its event.
-    counts_from_end: bool,
+    pub counts_from_end: bool,
     /// The id of the last deleted topic of each name, and true if the name is in use again.
     closed: SortedMap<String, (u32, bool)>,
     pub times: OpTimes,
@@ -83,11 +79,6 @@ impl Model {
             topic.jobs.filtered.clear();
         }
         self.states = Some(states);
-    }
-
-    pub(super) fn activated(&mut self, schema: Schema) {
-        self.schema = Schema::introducing(Feature::Fates);
-        self.counts_from_end |= schema.has(Feature::SafeDefaults);
     }
 
     /// Returns the names of all topics.
@@ -124,7 +115,7 @@ impl Model {
             let answer = answer.map_err(|error| {
                 Broken::new(
                     "FateIsTrue",
-                    format!("expected a valid reply to a schema 2 command, but it does not decode: {error}"),
+                    format!("expected a valid reply to an extended command, but it does not decode: {error}"),
                 )
             })?;
             return self.extended(index, &command, &answer, compared);
@@ -217,7 +208,7 @@ impl Model {
         }
     }
 
-    /// Records and checks a schema 2 command.
+    /// Records and checks an extended command.
     fn extended(
         &mut self,
         index: u32,
@@ -225,16 +216,6 @@ impl Model {
         answer: &ExtendedAnswer,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
-        if !self.schema.has(Feature::Fates) {
-            let command = variant_name(command);
-            return Err(Broken::new(
-                "FateIsTrue",
-                format!(
-                    "expected the schema 2 command {command} to be rejected under schema 1, but it was \
-                     executed"
-                ),
-            ));
-        }
         let before = match command {
             ExtendedCommand::Recur { topic, schedule, .. } => self.plans.state(topic, schedule),
             ExtendedCommand::Declare(declaration) => {
@@ -300,7 +281,7 @@ impl Model {
         }
     }
 
-    /// Records and checks a schema 1 command. `extended` is the schema 2 command that it was
+    /// Records and checks a base command. `extended` is the command that it was
     /// derived from, if any.
     fn executed(
         &mut self,
@@ -319,7 +300,7 @@ impl Model {
         let with_job = |item| (stored(item), fields.get(item));
         if let Some(topic) = topic_of(&command) {
             let history = self.histories.entry(topic.clone()).or_default();
-            history.record((&command, &answer), extended, (times.now, self.schema.has(Feature::Fates)));
+            history.record((&command, &answer), extended, times.now);
         }
         fences::check(&self.topics, (&command, &answer), (extended, fields), times.now, compared)?;
         self.plans.told(&command, &answer, times.now, compared)?;
@@ -567,7 +548,7 @@ impl Model {
     }
 
     pub(super) fn at(&self) -> Times {
-        Times { now: self.now, op: self.op, woken: self.woken, audited: self.audited, schema: self.schema }
+        Times { now: self.now, op: self.op, woken: self.woken, audited: self.audited }
     }
 
     /// Compares every state that the application reports with the model.
@@ -663,9 +644,10 @@ impl Model {
         ask: impl Fn(&FateQuery) -> FateView,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
-        let histories = self.histories.iter_mut().filter(|_| self.schema.has(Feature::Fates));
-        let mut histories =
-            histories.filter_map(|(name, history)| Some((name, self.topics.get(name)?, history)));
+        let mut histories = self
+            .histories
+            .iter_mut()
+            .filter_map(|(name, history)| Some((name, self.topics.get(name)?, history)));
         histories
             .try_for_each(|(name, topic, history)| history.audit((name, topic), &ask, self.now, compared))
     }

@@ -31,7 +31,7 @@ struct Event {
     accepted_at: u64,
     due: u64,
     is_cancelled: bool,
-    /// False for an event of schema 1, which recorded too little to be checked.
+    /// False once it has given up its message id.
     is_tracked: bool,
     /// The statuses that a backup gave it, by consumer group. `None` is a dead letter.
     restored: SortedMap<String, Option<EventStatus>>,
@@ -49,19 +49,20 @@ struct Delivery {
 }
 
 impl History {
-    /// Records a command in its schema 1 form. `extended` is its original, if it had one.
+    /// Records a command as a base command. `extended` is its original, if it had one.
     pub(super) fn record(
         &mut self,
         (command, answer): (&EventsCommand, &EventsAnswer),
         extended: Option<&ExtendedCommand>,
-        (now, is_tracked): (u64, bool),
+        now: u64,
     ) {
         let mut accept = |event: &NewEvent, result: &Published, restored| {
             if let Published::Accepted { offset, due_ms } = result {
                 let due = nanos(*due_ms);
                 // Endings apply only to an event that is ready at once.
                 let restored = if due <= now { restored } else { SortedMap::new() };
-                let accepted = Event { accepted_at: now, due, is_cancelled: false, is_tracked, restored };
+                let accepted =
+                    Event { accepted_at: now, due, is_cancelled: false, is_tracked: true, restored };
                 self.insert(&event.name, *offset, accepted);
             }
         };

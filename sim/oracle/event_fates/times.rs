@@ -1,7 +1,6 @@
 //! The point in a partition's log at which the model makes a check.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::kernel::Schema;
 use chronon_core::types::Op;
 
 use crate::oracle::time_step::StepBack;
@@ -15,8 +14,6 @@ pub(super) struct Times {
     pub woken: u64,
     /// Time of the previous audit.
     pub audited: u64,
-    /// A lower bound on the active schema.
-    pub schema: Schema,
 }
 
 /// The time of each op.

@@ -534,6 +534,22 @@ fn a_scenario_is_for_both_protocols_unless_it_names_one() {
 }
 
 #[test]
+fn keys_of_earlier_builds_load_without_effect() {
+    let parse = |cluster: &str, install: &str| {
+        let text = format!(
+            "name = 'a'\nlength = '9s'\n[cluster]\nnodes = 3\n{cluster}\n\
+             [[fault]]\ninstall = {{ at = '1s', node = 1, {install} down = '1s' }}"
+        );
+        Scenario::parse(&text, standard::simulation().kinds()).expect("a scenario")
+    };
+    let plain = parse("", "");
+    let stored = parse("protocol = 1", "protocol = 4,");
+    assert_eq!(stored.run_config(), plain.run_config());
+    assert_eq!(plain.note(), None);
+    assert!(stored.note().expect("a note").starts_with("cluster.protocol, install.protocol: no effect"));
+}
+
+#[test]
 fn a_wrong_or_contradictory_protocol_is_refused() {
     for (word, rest, expected) in [
         ("paxos", "", "\"paxos\" is not a consensus protocol; use vsr, raft or both"),

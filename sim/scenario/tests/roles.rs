@@ -48,7 +48,7 @@ fn a_fault_by_role_runs_like_the_fault_on_its_holder() {
         r#"pause = { at = "1s", node = NODE, for = "1s" }"#,
         r#"drop = { at = "1s", for = "1s", to = NODE }"#,
         r#"kill = { at = "1s", node = NODE, nth = 1, down = "1s" }"#,
-        r#"install = { at = "1s", node = NODE, protocol = 2, down = "1s" }"#,
+        r#"install = { at = "1s", node = NODE, down = "1s" }"#,
     ];
     let roles = [("\"primary\"", "2"), ("\"follower\"", "1"), ("\"primary:2\"", "3")];
     for (fault, (role, node)) in faults.into_iter().zip(roles.into_iter().cycle()) {

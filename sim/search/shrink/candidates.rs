@@ -160,7 +160,6 @@ pub(super) fn resets(config: &Setup) -> Vec<Reset> {
         |config| with_brokers(config, |brokers| brokers.page_rows = 0),
         |config| with_brokers(config, |brokers| brokers.mixes = 0),
         |config| with_brokers(config, |brokers| brokers.interrupt_every_ns = 0),
-        |config| with_brokers(config, |brokers| brokers.schema_3_at_ns = 0),
         |config| with_brokers(config, |brokers| brokers.slow_replies_ppm = 0),
         |config| with_brokers(config, |own| own.splits = 0),
         |config| with_brokers(config, |own| own.tuning = 0),

@@ -64,7 +64,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let waiver = if self.has_lost_member() || self.config.beyond_budget {
             Some("calm phase: a member is lost")
         } else if !history.has_newest_schema() {
-            Some("calm phase: a node runs an old build")
+            Some("calm phase: a node runs the previous build")
         } else {
             None
         };

@@ -13,7 +13,6 @@ mod requests;
 mod step;
 
 use chronon_broker::io::{Input, NodeRequest, ObjectRequest, RequestId};
-use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::Role;
@@ -32,7 +31,7 @@ use crate::broker::pages::Listing;
 use crate::broker::placement::PlacementHistory;
 use crate::broker::tuning;
 use crate::broker::users::{Generated, Stimulus, Users, wall_ms};
-use crate::config::BrokerSetup;
+use crate::config::{BrokerSetup, Build};
 use crate::oracle::drills;
 use crate::oracle::{Counts, coordinator, event_fates};
 use crate::random::{Draw, Purpose, Randomness};
@@ -308,16 +307,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             let last_due = WorldTime::from_nanos(self.now.as_nanos() - self.config.heal_ns / 4);
             brokers.users.history.await_events_until(wall_ms(last_due));
         }
-        // Only schema 3 lets an operator set the time back.
-        let cannot_wait =
-            brokers.delay_ns == DELAY_NS_MAX && !can_activate && !brokers.users.history.has_newest_schema();
-        if can_activate {
-            let lead_ms = brokers.users.history.log_lead_ms(wall_ms(self.now));
-            owed.check("JumpWaits", lead_ms <= LEAD_MS_MAX, || {
-                format!("expected the logs' time to return to the clocks, but one is {lead_ms} ms ahead")
-            });
-        }
-        let is_placed = owed.violations.is_empty();
+        let lead_ms = brokers.users.history.log_lead_ms(wall_ms(self.now));
+        owed.check("JumpWaits", lead_ms <= LEAD_MS_MAX, || {
+            format!("expected the logs' time to return to the clocks, but one is {lead_ms} ms ahead")
+        });
         let to_users = brokers.users.history.owed(self.now, &placement);
         owed.counts.merge(&to_users.counts);
         owed.violations.extend(to_users.violations);
@@ -337,13 +330,6 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 if self.begin_calm() {
                     return false;
                 }
-            }
-            Some(_) if cannot_wait && is_placed => {
-                brokers
-                    .users
-                    .history
-                    .findings
-                    .waive("brokers' duties: an old schema keeps a log's time ahead");
             }
             Some(_) if is_late && self.config.beyond_budget => {
                 brokers.users.history.findings.waive("brokers' duties: beyond the fault budget");
@@ -400,16 +386,15 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     fn has_old_build(&self) -> bool {
-        self.machines.iter().any(|machine| machine.speaks < ProtocolVersion::LATEST)
+        self.machines.iter().any(|machine| machine.build == Build::Previous)
     }
 
     fn note_upgrade(&mut self) {
         let has_old_build = self.has_old_build();
-        let will_activate =
-            self.config.protocol < ProtocolVersion::LATEST && !has_old_build && !self.has_lost_member();
+        let will_activate = self.config.build == Build::Previous && !has_old_build && !self.has_lost_member();
         if let Some(brokers) = &mut self.brokers {
             // A primary may not have heard of the last node's new build yet.
-            let awaits_schema = will_activate && !brokers.users.history.are_partitions_activated();
+            let awaits_schema = will_activate && !brokers.users.history.has_newest_schema();
             brokers.users.is_upgrading = awaits_schema || has_old_build && self.stage == Stage::Faults;
         }
     }

@@ -1,15 +1,14 @@
 //! Carries the brokers' requests to nodes, and the answers back.
 
 use chronon_broker::io::{Input, LocalStatus, NodeReply, NodeRequest, RequestId};
-use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::kernel::ChrApplication;
-use chronon_core::model::Feature;
 use chronon_core::node::{self, AdminOp, AdminRequest, Answer, QueryAnswer, Route};
 use chronon_core::types::{GroupId, MembershipChange, NodeId, Op};
 use chronon_status::{PeerReport, StatusReport};
 
 use super::BrokerEvent;
 use crate::broker::pages::Listing;
+use crate::config::Build;
 use crate::env::net::{Endpoint, MessageKind, Subject};
 use crate::time::MILLISECOND;
 use crate::workload::Workload;
@@ -29,7 +28,8 @@ impl Asker {
 
     /// Returns the origin of the request on `route`, if a broker sent it.
     pub(in crate::world) fn on(Route(route): Route) -> Option<Self> {
-        let (machine, boot) = ((route >> 56 & 0xf | route >> 48 & 0xf0) as usize, route >> 36 & 0xffff);
+        let machine = (route >> 56 & 0xf | route >> 48 & 0xf0) as usize;
+        let boot = route >> 36 & 0xffff;
         (route >> 60 == 1).then_some(Self { machine, boot, id: RequestId(route & ((1 << 36) - 1)) })
     }
 
@@ -102,7 +102,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             return;
         }
         let Some(asker) = self.asker_during_outage(asker, &request) else { return };
-        let (route, is_old) = (asker.route(), self.machines[to].speaks == ProtocolVersion::V1);
+        let route = asker.route();
+        let known = self.machines[to].build.schema::<A>();
         let input = match request {
             NodeRequest::Command(request) => node::NodeInput::Client { route, request },
             NodeRequest::Query(query) => {
@@ -113,13 +114,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 node::NodeInput::Query { route, query }
             }
             NodeRequest::LookUp { group, sought } => node::NodeInput::LookUp { route, group, sought },
-            // An old build runs the current code here, so the simulator refuses in its place.
-            NodeRequest::Admin(order) if is_old && matches!(order.deed, AdminOp::Activate(_)) => {
-                let why = "this build knows only the first schema".to_owned();
-                return self.answer_broker(to, asker, Ok(NodeReply::Answer(Answer::Declined { why })));
-            }
-            NodeRequest::Admin(order) if self.is_too_early_for(&order.deed) => {
-                let why = "a member knows only schema 2".to_owned();
+            // The previous build runs today's code here, so the simulator refuses in its place.
+            NodeRequest::Admin(AdminRequest { deed: AdminOp::Activate(schema), .. }) if schema > known => {
+                let why = format!("this build knows only schema {known}");
                 return self.answer_broker(to, asker, Ok(NodeReply::Answer(Answer::Declined { why })));
             }
             NodeRequest::Admin(order) => {
@@ -198,19 +195,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
     }
 
-    /// Returns true for an activation of schema 3 before the setup allows it.
-    fn is_too_early_for(&self, deed: &AdminOp) -> bool {
-        let allowed_at_ns = self.config.broker.as_ref().map_or(0, |setup| setup.schema_3_at_ns);
-        self.now.as_nanos() < allowed_at_ns
-            && matches!(deed, AdminOp::Activate(schema) if schema.has(Feature::TaggedForm))
-    }
-
     /// Returns true for the activation of a newer schema, at a founder that has run only this build's first boot.
     fn must_trust_founders(&self, index: usize, order: &AdminRequest) -> bool {
         let machine = &self.machines[index];
         let AdminOp::Activate(schema) = &order.deed else { return false };
         let Some(process) = &machine.process else { return false };
-        let is_new = self.config.protocol == ProtocolVersion::LATEST && machine.boot == 1;
+        let is_new = self.config.build == Build::Current && machine.boot == 1;
         is_new
             && !machine.is_paused()
             && self.config.plan.iter().all(|fault| !fault.what.installs())

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chronon_broker::api::Refused;
 use chronon_broker::drain::ServingState;
-use chronon_broker::io::{Effect, Input, NodeRequest};
+use chronon_broker::io::{Effect, Input};
 use chronon_broker::report::Report;
 use chronon_core::kernel::ChrApplication;
 use jiff::tz::TimeZone;
@@ -117,11 +117,6 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             ),
             Effect::Disconnect { call } => self.stimulate(Stimulus::Disconnect(call)),
             Effect::Send { id, to, request, .. } => {
-                if let Some(generated) = &mut brokers.users.generated
-                    && let NodeRequest::Command(command) = &request
-                {
-                    generated.model.sent(machine, command.group, command.command.body.as_slice());
-                }
                 let (asker, to) =
                     (Asker { machine, boot: self.broker_boot(machine), id }, self.machine_of(to));
                 self.interrupt_if_due(machine, &request);

@@ -111,7 +111,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 Item::Message { from, to, packet: Packet::Value(message) } => {
                     (from, to, codec::encode(&**message)).hash(&mut hasher);
                 }
-                Item::Message { from, to, packet: Packet::Bytes(_, bytes) } => {
+                Item::Message { from, to, packet: Packet::Bytes(bytes) } => {
                     (from, to, bytes).hash(&mut hasher)
                 }
                 Item::Reply { from, session, reply } => (from, session, reply.to_string()).hash(&mut hasher),

@@ -82,14 +82,14 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.machine_mut(*node).fail_at_disk_op(index, *nth, *aim, *down_ns);
                 return Injection::Armed;
             }
-            FaultKind::Install { node, protocol, .. } => {
+            FaultKind::Install { node, build, .. } => {
                 // An operator never downgrades to a build that does not support an activated
                 // schema.
                 let activates = self.brokers.is_some()
                     || self.config.hosted_by(*node).any(|init| self.workload.activates_at(init).is_some());
-                if *protocol < self.machine(*node).speaks && activates {
+                if *build < self.machine(*node).build && activates {
                     return Injection::Skipped(
-                        "the downgrade was skipped, because the older build may not support a schema \
+                        "the downgrade was skipped, because the previous build may not support a schema \
                          that this run activates"
                             .to_owned(),
                     );
@@ -205,7 +205,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Installs another build as in a rolling upgrade. Tells the process to drain, and stops it
     /// once it leads no group or at `ends_by`.
     pub(super) fn install(&mut self, fault: usize, ends_by: WorldTime) {
-        let FaultKind::Install { node, protocol, down_ns } = self.begun_fault(fault) else { return };
+        let FaultKind::Install { node, build, down_ns } = self.begun_fault(fault) else { return };
         let index = self.machine_of(node);
         self.step_node(index, NodeInput::Leave);
         let leads =
@@ -215,7 +215,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             self.agenda.put(again, Item::Install { fault, ends_by });
             return;
         }
-        self.machines[index].speaks = protocol;
+        self.machines[index].build = build;
         self.crash_process(index, down_ns);
     }
 

@@ -2,14 +2,13 @@
 //! restore a snapshot.
 
 use bytes::Bytes;
-use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::kernel::{
     ApplyContext, ChrApplication, Chunk, Cursor, Event, Outcome, QueryContext, Schema,
 };
 use chronon_core::types::{GroupId, GroupInit, Mark};
 
-use crate::config::Setup;
+use crate::config::{Build, Setup};
 use crate::random::Draw;
 use crate::record::marks::MarkCounts;
 use crate::run::toy::toy;
@@ -120,8 +119,8 @@ fn a_schema_waits_until_every_build_knows_it() {
     let simulation = toy(Counter, Counting::default());
     let upgraded = (1..).map(|seed| simulation.config_of_seed(seed));
     let mut activated = 0;
-    // A node that joins later with an old build correctly halts, so leave those seeds out.
-    let stays = |config: &Setup| config.protocol == ProtocolVersion::V1 && config.changes.is_empty();
+    // A node that joins later with the previous build correctly halts, so leave those seeds out.
+    let stays = |config: &Setup| config.build == Build::Previous && config.changes.is_empty();
     for config in upgraded.filter(stays).take(8) {
         let seed = config.seed;
         let report = simulation.run(config, None);

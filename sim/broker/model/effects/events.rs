@@ -37,9 +37,9 @@ impl Effects<'_> {
             return;
         };
         for event in events {
-            self.findings.check("KeyPlacement", !self.intents.needs_topic_id(&place.topic, event), || {
+            self.findings.check("KeyPlacement", !self.intents.has_event(&place.topic, event), || {
                 format!(
-                    "expected an upgraded broker to name the id of topic {}, but it sent {event:?} without",
+                    "expected a broker to name the id of topic {}, but it sent {event:?} without",
                     place.topic
                 )
             });

@@ -150,9 +150,7 @@ impl Effects<'_> {
                 (call.partition_id, call.age, call.bytes, call.below) == (place.id, *age, *bytes, *below)
             }),
             C::Cancel { event, .. } => self.is_cancel_asked(place, event),
-            C::Reschedule { event, due, .. } => {
-                self.is_reschedule_asked(place, event, *due) || self.is_hastened(place, event, *due)
-            }
+            C::Reschedule { event, due, .. } => self.is_reschedule_asked(place, event, *due),
             C::Forget { schedule, .. } if self.is_idle_schedule(place, schedule) => true,
             C::Pause { .. } | C::Forget { .. } => self.is_stop_asked(place, command),
             C::PauseGroup { .. }
@@ -178,7 +176,7 @@ impl Effects<'_> {
         }
     }
 
-    /// Checks a command of schema 2 or 3 like the older ones that it combines.
+    /// Checks an extended command like the base commands that it combines.
     fn extended(
         &mut self,
         command: ExtendedCommand,

@@ -1,10 +1,8 @@
 //! The causes of schedules and their occurrences.
 
 use chronon_broker::api::{Request, ScheduleOptions, SetSchedule, UpdateSchedule, WebhookTiming};
-use chronon_broker::format::unfold;
 use chronon_core::events::{
-    Due, EventData, EventName, EventsCommand, Expires, FieldTable, NewEvent, Published, Rule, ScheduleRole,
-    Transfer,
+    Due, EventName, EventsCommand, Expires, FieldTable, NewEvent, Published, Rule, ScheduleRole, Transfer,
 };
 use chronon_core::types::CLOCK_JUMP_MAX;
 
@@ -26,16 +24,11 @@ impl Effects<'_> {
     ) {
         let role = fields.get(0).and_then(|fields| fields.schedule_role);
         let notes_copy = fields.get(0).is_some_and(|fields| fields.schedule_copied_ms.is_some());
-        let hastens = fields.get(0).is_some_and(|fields| fields.schedule_early_due.is_some());
         if matches!(role, Some(ScheduleRole::Standby | ScheduleRole::Pointer { .. })) {
             return;
         }
-        // A broker whose replica lags still folds the options into the meta.
-        let mut unfolded = EventData::from_parts(template.clone(), fields.get(0));
-        unfold(&mut unfolded);
-        let job = unfolded.job().cloned();
-        let (template, fields) = unfolded.into_parts();
-        let terms = fields.and_then(|fields| fields.schedule_terms).unwrap_or_default();
+        let job = fields.get(0).and_then(|fields| fields.job.clone());
+        let terms = fields.get(0).and_then(|fields| fields.schedule_terms).unwrap_or_default();
         let declared = Declared {
             rule: rule.clone(),
             template: template.clone(),
@@ -66,10 +59,6 @@ impl Effects<'_> {
             },
             _ => false,
         });
-        // A change first stores the schedule as it is, with an earlier due time for one occurrence.
-        if hastens && before == Some(&declared) && self.intents.any(|call| is_edit(call, place, name)) {
-            return;
-        }
         let is_caused = is_caused || before.is_some_and(|before| is_recount(before, &declared));
         self.require(is_caused, || format!("schedule {name} of {} has become {declared:?}", place.topic));
         self.ledger.schedules.entry((place.topic.clone(), name.to_owned())).or_default().push(declared);
@@ -100,20 +89,13 @@ impl Effects<'_> {
                 is_it(&call.topic, &call.name)
                     && (call.from_ms..=call.to_ms).contains(&instant_ms(&event.name))
             }
-            // Under an older schema, a change fires the occurrence that only its jitter holds back.
-            _ => is_edit(request, place, name),
+            _ => false,
         });
         is_asked
             && self.ledger.versions(&place.topic, name).iter().any(|version| {
                 is_occurrence(name, version, event)
                     && without_singleton(version.job.as_ref()).as_ref() == self.job_of(event)
             })
-    }
-
-    /// Returns true if an edit makes an occurrence due at once, as it may under schema 2.
-    pub(super) fn is_hastened(&self, place: &Place, event: &EventName, due: Due) -> bool {
-        let Some((name, _)) = event.message_id.rsplit_once('@') else { return false };
-        due == Due::In(0) && self.intents.any(|request| is_edit(request, place, name))
     }
 
     /// Returns true if the partition did not run this schedule. A move leaves such records behind.
@@ -189,15 +171,6 @@ pub(in super::super) fn has_parts(version: &Declared, call: &UpdateSchedule) -> 
         && call.ttl_ms.is_none_or(|ttl_ms| template.expires == Some(Expires::After(ttl_ms)))
         && call.job.as_ref().is_none_or(|job| **job == version.job.clone().unwrap_or_default())
         && with_changes(*options, call) == *options
-}
-
-fn is_edit(request: &Request, place: &Place, name: &str) -> bool {
-    match request {
-        Request::SetSchedule(call) => call.topic == place.topic && call.name == name,
-        Request::UpdateSchedule(call) => call.topic == place.topic && call.name == name,
-        Request::ScheduleWebhook(call) => call.id == name,
-        _ => false,
-    }
 }
 
 fn is_set_by(version: &Declared, call: &SetSchedule) -> bool {

@@ -164,8 +164,7 @@ impl Judge<'_> {
                 }
                 TransactionRecord::LeftOut { id, reason } => {
                     // Only the text tells the causes apart.
-                    let is_caused = reason.contains("lacked schema 3")
-                        || !call.topics.is_empty() && reason.contains("outside");
+                    let is_caused = !call.topics.is_empty() && reason.contains("outside");
                     self.expect(is_caused, || format!("transaction {id} to be saved, although {reason}"));
                 }
             }
@@ -278,9 +277,7 @@ impl Judge<'_> {
                     // Only a namesake or a revocation may stand in the way.
                     let mut history = Window { since: WorldTime::ZERO, ..window }.catalogs();
                     let has_existed = history.any(|catalog| catalog.access.identities().contains_key(name));
-                    self.expect_in_catalog(has_existed || progress.has_old_schema, || {
-                        format!("identity {name}")
-                    });
+                    self.expect_in_catalog(has_existed, || format!("identity {name}"));
                     (is_whole || warning.contains("identities, tokens"), format!("identity {name} "))
                 }
                 _ => continue,

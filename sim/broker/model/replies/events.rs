@@ -200,7 +200,6 @@ impl Judge<'_> {
             }
             if let BackupRecord::Topic { topic, tokens: Some(mark), .. } = record
                 && !self.call.has_rival
-                && !progress.has_old_schema
             {
                 let base = self.window.logs.catalog().topic(topic).map(|entry| entry.token_base);
                 self.expect(base >= Some(mark.highest), || {

@@ -6,8 +6,7 @@ use chronon_broker::api::{
     Settle, Settlements,
 };
 use chronon_core::events::{
-    CancelledStage, Disposition, EventName, EventOutcome, EventStatus, EventsAnswer, JobQuery, JobView,
-    Settled,
+    CancelledStage, Disposition, EventName, EventOutcome, EventStatus, JobQuery, JobView, Settled,
 };
 
 use super::super::effects::{instant_ms, period_of};
@@ -192,12 +191,6 @@ impl Judge<'_> {
                     .filter(|known| known.partition_id == place.id)
                     .map(|known| (known.event.offset, known.event.stage)),
             );
-            // A new group that lacks schema 3 gets the older command.
-            for act in self.acts(&place) {
-                if let EventsAnswer::Cancelled { offset } = act.answer {
-                    logged.push((offset, CancelledStage::Scheduled));
-                }
-            }
         }
         let count = |wanted| logged.iter().filter(|(_, stage)| *stage == wanted).count() as u64;
         let is_true = self.is_count(cancelled.scheduled, count(CancelledStage::Scheduled))

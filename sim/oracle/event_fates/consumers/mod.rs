@@ -9,7 +9,6 @@ use chronon_core::events::{
     Deliveries, Delivery, DeliveryState, Disposition, GrantId, GroupOptions, GroupView, MemberId, Mode,
     Settled, Settlement,
 };
-use chronon_core::model::Feature;
 use chronon_core::types::{Nanos, Op};
 
 use super::Compared;
@@ -364,8 +363,8 @@ impl Consumers {
             }
             let Settlement { seq, attempt, disposition, .. } = settlement;
             self.check_not_void(settlement, compared)?;
-            let is_late = self.attempts.allows_late(member, settlement, times)
-                || self.precedes_release(settlement, times);
+            let is_late =
+                self.attempts.allows_late(member, settlement, times) || self.precedes_release(settlement);
             if !is_late {
                 self.check_open(member, settlement, compared)?;
             }
@@ -407,12 +406,11 @@ impl Consumers {
 
     /// Returns true for the acknowledgement of an attempt that no reply has listed, if the attempt
     /// after it was released and not granted again. Such a late acknowledgement is valid.
-    fn precedes_release(&self, settlement: &Settlement, times: Times) -> bool {
+    fn precedes_release(&self, settlement: &Settlement) -> bool {
         let Settlement { seq, attempt, granted, .. } = *settlement;
         let last = self.released.get(&seq).max(self.left.get(&seq));
         let Some(&(released_at, next)) = last else { return false };
-        times.schema.has(Feature::LateAcks)
-            && settlement.disposition == Disposition::Ack
+        settlement.disposition == Disposition::Ack
             && released_at > granted
             && attempt.checked_add(1) == Some(next)
             && !self.attempts.has_seen(seq, granted)

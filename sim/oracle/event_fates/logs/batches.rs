@@ -5,7 +5,7 @@ use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::{
     AppendError, Due, EventName, LogId, MarkedRecord, RecordBatch, STAGED_MAX, Stored,
 };
-use chronon_core::model::{Feature, Rejection};
+use chronon_core::model::Rejection;
 
 use super::producers::Appended;
 use super::{Execution, Target};
@@ -61,9 +61,8 @@ impl Target<'_> {
         let RecordBatch { producer, records, .. } = sent.batch;
         self.compared.dedup += 1;
         self.compared.refusals += 1;
-        let overtakes = sent.follows_refusal && self.schema.has(Feature::RefusalsKeepOrder);
-        let verdict =
-            producer.and_then(|producer| self.log.producers.verdict(producer, records.len(), overtakes));
+        let verdict = producer
+            .and_then(|producer| self.log.producers.verdict(producer, records.len(), sent.follows_refusal));
         let (invariant, expected) = match (verdict, result) {
             (Some(repeat @ Ok(_)), _) => ("RecordOnce", repeat),
             (Some(error), _) => ("ProducerOrder", error),

@@ -22,8 +22,8 @@ use chronon_core::events::{
     Cleaning, EventName, EventsAnswer, EventsCommand, EventsError, ExtendedCommand, FamilyAnswer, LogAnswer,
     LogCommand, LogId, NameHash, PlacedEvent, Published, Stored,
 };
-use chronon_core::kernel::{Outcome, Schema};
-use chronon_core::model::{Feature, PublishOutcome, Rejection};
+use chronon_core::kernel::Outcome;
+use chronon_core::model::{PublishOutcome, Rejection};
 use chronon_core::types::{Op, Timestamp};
 
 use super::Compared;
@@ -64,7 +64,6 @@ struct Log {
 
 /// One command about logs in its log entry.
 pub(super) struct Logged<'a> {
-    pub schema: Schema,
     /// Its position in the entry.
     pub index: u32,
     pub command: &'a LogCommand,
@@ -90,7 +89,6 @@ pub(super) struct Execution<'a> {
 
 /// The same, for one of the topics that the command names.
 struct Target<'a> {
-    schema: Schema,
     log: &'a mut Log,
     topic: &'a mut Topic,
     history: &'a mut History,
@@ -267,9 +265,9 @@ impl Execution<'_> {
         let first = self.first_item();
         let fields = self.fields;
         self.act_on(log, |target| {
-            let counts_timestamps = target.is_log_with(Feature::RecordRetention);
+            let counts_timestamps = target.is_log();
             let Target { topic, history, times, compared, effects, .. } = target;
-            history.record((&command, &answer), Some(&extended), (times.now, true));
+            history.record((&command, &answer), Some(&extended), times.now);
             for (item, (placed, result)) in (0..).zip(events.iter().zip(results)) {
                 topic.order.skip_to(placed.seq);
                 topic.restored(
@@ -312,7 +310,6 @@ impl Execution<'_> {
         step: impl FnOnce(&mut Target<'_>) -> Result<(), Broken>,
     ) -> Result<(), Broken> {
         let mut target = Target {
-            schema: self.logged.schema,
             log: self.logs.logs.entry(log.topic.clone()).or_default(),
             topic: self.topics.get_mut(&log.topic).expect("the command's topics exist"),
             history: self.histories.entry(log.topic.clone()).or_default(),
@@ -346,7 +343,7 @@ impl Target<'_> {
     fn admit(&mut self, arrival: Arrival, bytes: u64) {
         let now = self.times.now;
         if let Some(timestamp) = self.log.timestamps.remove(&arrival.offset)
-            && self.is_log_with(Feature::RecordRetention)
+            && self.is_log()
         {
             self.topic.note_timestamp(arrival.offset, timestamp, now);
         }

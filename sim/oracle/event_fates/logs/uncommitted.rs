@@ -3,7 +3,7 @@
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{Events, EventsQuery, EventsState, EventsView, KeptFrom, RecordBatch};
 use chronon_core::kernel::{ChrApplication, QueryContext};
-use chronon_core::model::{Feature, Retention};
+use chronon_core::model::Retention;
 use chronon_core::types::Op;
 
 use super::Target;
@@ -12,13 +12,13 @@ use crate::oracle::event_fates::steps::Effect;
 use crate::oracle::event_fates::topic::Topic;
 
 impl Target<'_> {
-    pub(super) fn is_log_with(&self, feature: Feature) -> bool {
-        self.schema.has(feature) && self.topic.config.retention() == Retention::Log
+    pub(super) fn is_log(&self) -> bool {
+        self.topic.config.retention() == Retention::Log
     }
 
     pub(super) fn appends_at_once(&self, transaction: u64, batch: &RecordBatch) -> bool {
         let has_staged = self.log.staged.keys().any(|(stager, _)| *stager == transaction);
-        self.is_log_with(Feature::StableOffsets) && batch.marked.is_empty() && !has_staged
+        self.is_log() && batch.marked.is_empty() && !has_staged
     }
 
     /// An abort removes the records as a cancel would.

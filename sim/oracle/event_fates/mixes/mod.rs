@@ -21,8 +21,8 @@ use chronon_core::events::{
     Delivery, EventsAnswer, EventsCommand, ExtendedAnswer, FamilyAnswer, LogAnswer, MemberId,
     ProducerSequence,
 };
-use chronon_core::kernel::{ChrApplication, Outcome};
-use chronon_core::model::{Form, PartitionName};
+use chronon_core::kernel::{ChrApplication, Outcome, Schema};
+use chronon_core::model::PartitionName;
 
 use self::jobs::Theme;
 use self::run::{Line, Order, Run};
@@ -143,15 +143,11 @@ impl Users {
 }
 
 impl Mix {
-    /// Half of the mixes with the newest schema move rows to disk.
+    /// Half of the mixes run under each of the schemas 3 and 4, and half move rows to disk.
     fn start(self) -> Run {
-        let has_runs =
-            self.form() == Form::Tagged && (self.seed >> 8).is_multiple_of(2) == self.theme.is_some();
-        Run::with_tiering(self.form(), has_runs.then(|| Tiering::new(self.seed, &lone_group("events"))))
-    }
-
-    fn form(self) -> Form {
-        if self.seed.is_multiple_of(4) && self.theme.is_none() { Form::Folded } else { Form::Tagged }
+        let schema = if (self.seed >> 4).is_multiple_of(2) { Schema(3) } else { Schema(4) };
+        let has_runs = (self.seed >> 8).is_multiple_of(2) == self.theme.is_some();
+        Run::start(schema, has_runs.then(|| Tiering::new(self.seed, &lone_group("events"))))
     }
 
     /// Returns the commands with their weights.

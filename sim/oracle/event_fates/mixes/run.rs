@@ -6,7 +6,7 @@ use chronon_core::events::{
     FieldTable, GroupView, JobOptions, LogCommand, LogId, OptionalFields,
 };
 use chronon_core::kernel::{ChrApplication, Cursor, Outcome, Schema};
-use chronon_core::model::{Feature, Form};
+use chronon_core::model::Form;
 use chronon_core::types::{Blob, Entry};
 
 use super::tiering::{STEPS_MAX, Subject, Tiering};
@@ -40,29 +40,26 @@ pub(in super::super) struct Run {
     pub scripted: Scripted,
     pub(in super::super) ledger: Ledger,
     pub compared: Compared,
-    form: Form,
     tiering: Option<Tiering>,
 }
 
 impl Run {
+    /// Starts a group under schema 3.
     #[cfg(test)]
-    pub(in super::super) fn new(form: Form) -> Self {
-        Self::with_tiering(form, None)
+    pub(in super::super) fn new() -> Self {
+        Self::start(Schema(3), None)
     }
 
-    /// Starts a group with the first schema that has logs and this form of commands.
-    pub(super) fn with_tiering(form: Form, tiering: Option<Tiering>) -> Self {
+    pub(super) fn start(schema: Schema, tiering: Option<Tiering>) -> Self {
         let init = &lone_group("events");
         let mut run = Self {
             scripted: Scripted::new(init),
             ledger: Ledger::new(init),
             compared: Compared::default(),
-            form,
             tiering,
         };
-        let feature = if form == Form::Tagged { Feature::TaggedForm } else { Feature::Logs };
         run.judge(&run.scripted.registration.clone()).expect("an empty group breaks nothing");
-        let activation = run.scripted.activate(0, Schema::introducing(feature));
+        let activation = run.scripted.activate(0, schema);
         run.judge(&activation).expect("an empty group breaks nothing");
         run
     }
@@ -130,7 +127,7 @@ impl Run {
         if line.orders.is_empty() || self.scripted.is_past(line.at_ns) {
             return (self.scripted.wake(line.at_ns), Vec::new());
         }
-        let bodies = line.orders.iter().map(|order| order.body(self.form, FieldTable::default())).collect();
+        let bodies = line.orders.iter().map(|order| order.body(FieldTable::default())).collect();
         self.scripted.execute_all(line.at_ns, bodies)
     }
 
@@ -171,8 +168,8 @@ impl Run {
 }
 
 impl Order {
-    fn body(&self, form: Form, mut fields: FieldTable) -> Blob {
-        let encoding = Encoding::from(form);
+    fn body(&self, mut fields: FieldTable) -> Blob {
+        let encoding = Encoding::from(Form::Tagged);
         match self.clone() {
             Self::Base(command) => encoding.encode_with(command, fields),
             Self::Extended(command) => encoding.encode_with(command, fields),
@@ -183,7 +180,7 @@ impl Order {
                     row.job = Some(job);
                     fields.push(item, row);
                 }
-                order.body(form, fields)
+                order.body(fields)
             }
             Self::Named(command, worker) => encoding.encode_for_worker(command, worker),
             Self::Reported(command, reports) => encoding.encode_with_reports(command, reports),

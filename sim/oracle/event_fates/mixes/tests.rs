@@ -5,7 +5,6 @@ use chronon_core::events::{
     AppendError, Due, EventsCommand, Expires, GroupOptions, JobOptions, LogAnswer, LogCommand, LogId, Mode,
     Settled, StagedPart, Start, TopicConfig,
 };
-use chronon_core::model::Form;
 use chronon_core::types::Nanos;
 
 use super::run::{Line, Order, Run};
@@ -78,7 +77,7 @@ fn judge_mixes_of(run_seed: u64) {
 /// Opens the topic, and has the oracle judge entries that are 40 ms apart.
 fn judge(entries: Vec<Vec<Order>>) {
     let open = EventsCommand::Open { topic: TOPIC.to_owned(), config: TopicConfig::default(), id: 1 };
-    let mut run = Run::new(Form::Tagged);
+    let mut run = Run::new();
     for (index, orders) in (1..).zip([vec![Order::Base(open)]].into_iter().chain(entries)) {
         let line = Line { at_ns: index * 40 * MS, orders };
         super::apply(&mut run, &line, true)

@@ -4,7 +4,7 @@ use chronon_core::events::{EventsAnswer, EventsCommand, EventsError, JobAnswer, 
 
 use crate::oracle::event_fates::arrivals::Arrival;
 
-/// A command in its schema 1 form, with its result.
+/// A base command, with its result.
 pub(in crate::oracle::event_fates) type Said = (EventsCommand, Result<EventsAnswer, EventsError>);
 
 #[derive(Clone)]

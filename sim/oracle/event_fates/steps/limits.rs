@@ -259,7 +259,7 @@ fn check_kept(before: &Picture, change: &Change<'_>) -> Result<(), Broken> {
 
 /// Checks that retention removes no event of a log while an older one could go.
 fn check_oldest_first(before: &Picture, change: &Change<'_>) -> Result<(), Broken> {
-    let is_log = change.step.schema.has(Feature::OldestFirst) && change.config.retention() == Retention::Log;
+    let is_log = change.config.retention() == Retention::Log;
     let compacts = change.effects().any(|effect| matches!(effect, Effect::Compacted { .. }))
         || change.said().any(|(command, _)| matches!(command, EventsCommand::Carry { .. }));
     let first = change.after.rows.first().filter(|_| is_log && !compacts && is_first_unprotected(change));
@@ -299,10 +299,8 @@ fn check_ids(before: &Picture, change: &Change<'_>, compared: &mut Compared) -> 
     let is_refused = results
         .iter()
         .any(|result| matches!(result.into(), PublishOutcome::Refused(Rejection::TooManyIds(_))));
-    let limit = |scheduled: u64| {
-        let are_apart = step.schema.has(Feature::ScheduledIdsApart) && !config.strict;
-        config.dedup_ids_max.saturating_add(if are_apart { scheduled } else { 0 })
-    };
+    let limit =
+        |scheduled: u64| config.dedup_ids_max.saturating_add(if config.strict { 0 } else { scheduled });
     let is_crowded = ids.0 + events.len() as u64 > limit(before.view.scheduled);
     if !is_crowded && !is_refused {
         return Ok(());

@@ -1,6 +1,6 @@
 //! Checks that events which keep failing starve neither new events nor each other.
 //!
-//! A *repeat* is an event that has failed at least twice, and whose backoff has ended under schema 3.
+//! A *repeat* is an event that has failed at least twice, and whose backoff has ended.
 
 use chronon_core::collections::sorted::SortedMap;
 

@@ -4,18 +4,13 @@ use chronon_core::events::{
     Deliveries, DeliveryState, Disposition, EventsAnswer, EventsCommand, GrantId, MemberId, Mode, Settled,
     Settlement,
 };
-use chronon_core::kernel::Schema;
-use chronon_core::model::Feature;
 use chronon_core::types::{Op, Timestamp};
 
 use super::{ANNE, BERT, Script, Seen, group, ready, topic};
 
 /// Returns a history in which an attempt of Anne's has timed out, and its acknowledgement.
-fn overdue(attempt: u32, is_schema_2: bool) -> (Script, Settlement) {
+fn overdue(attempt: u32) -> (Script, Settlement) {
     let mut script = Script::new(Mode::Shared);
-    if is_schema_2 {
-        script.model.activated(Schema::introducing(Feature::Fates));
-    }
     script.accepts("a", 0);
     let ack = grant(&mut script, ANNE, attempt);
     script.entry(script.ms + 600, true);
@@ -40,12 +35,10 @@ fn refuses(script: &mut Script, settlement: Settlement) {
 }
 
 #[test]
-fn only_an_ack_under_schema_2_may_be_late() {
-    let (mut script, ack) = overdue(1, true);
+fn only_an_ack_may_be_late() {
+    let (mut script, ack) = overdue(1);
     assert_eq!(accepts(&mut script, ANNE, ack), None);
-    let (mut script, ack) = overdue(1, false);
-    assert_eq!(accepts(&mut script, ANNE, ack), Some("LateAckHolds"));
-    let (mut script, ack) = overdue(1, true);
+    let (mut script, ack) = overdue(1);
     let renewal = Settlement { disposition: Disposition::InProgress, ..ack };
     assert_eq!(accepts(&mut script, ANNE, renewal), Some("LateAckHolds"));
 }
@@ -59,7 +52,7 @@ fn a_late_ack_may_follow_only_a_released_later_attempt() {
         (nack, Some("OwnerOnly")),
     ];
     for (disposition, verdict) in cases {
-        let (mut script, ack) = overdue(1, true);
+        let (mut script, ack) = overdue(1);
         let second = grant(&mut script, BERT, 2);
         assert_eq!(accepts(&mut script, BERT, Settlement { disposition, ..second }), None);
         assert_eq!(accepts(&mut script, ANNE, ack), verdict);
@@ -68,29 +61,26 @@ fn a_late_ack_may_follow_only_a_released_later_attempt() {
 
 #[test]
 fn no_late_ack_follows_a_stale_term_a_redrive_or_a_dead_letter_s_grace() {
-    let (mut script, ack) = overdue(1, true);
+    let (mut script, ack) = overdue(1);
     refuses(&mut script, Settlement { disposition: Disposition::Term { why: String::new() }, ..ack.clone() });
     assert_eq!(accepts(&mut script, ANNE, ack), Some("LateAckHolds"));
-    let (mut script, ack) = overdue(2, true);
+    let (mut script, ack) = overdue(2);
     let redrive = EventsCommand::Redrive { topic: topic(), group: group(), letters: vec![0] };
     assert_eq!(script.does(redrive, EventsAnswer::Revived(1)), None);
     assert_eq!(accepts(&mut script, ANNE, ack), Some("LateAckHolds"));
-    let (mut script, ack) = overdue(2, true);
+    let (mut script, ack) = overdue(2);
     script.entry(script.ms + 5000, true);
     assert_eq!(accepts(&mut script, ANNE, ack), Some("LateAckHolds"));
 }
 
 #[test]
 fn a_refusal_is_wrong_if_no_later_attempt_had_begun() {
-    let (mut script, ack) = overdue(1, true);
+    let (mut script, ack) = overdue(1);
     refuses(&mut script, ack);
     assert_eq!(script.grants(BERT, (0, 0), 2), Some("LateAckHolds"));
-    let (mut script, ack) = overdue(1, true);
+    let (mut script, ack) = overdue(1);
     refuses(&mut script, ack);
     let resting =
         DeliveryState::FailedRetryable { attempts: 1, until: Timestamp::default(), why: String::new() };
     assert_eq!(script.shows(&Seen::of(vec![("a", 0, ready(0), Some(resting))])), Some("LateAckHolds"));
-    let (mut script, ack) = overdue(1, false);
-    refuses(&mut script, ack);
-    assert_eq!(script.grants(BERT, (0, 0), 2), None);
 }

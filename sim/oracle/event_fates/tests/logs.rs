@@ -7,8 +7,8 @@ use chronon_core::events::{
     GroupOptions, KeptFrom, LogAnswer, LogCommand, LogId, MarkedRecord, Mode, ProducerSequence, Published,
     RecordBatch, Settled, Settlement, StagedAck, StagedPart, Start, TopicConfig,
 };
-use chronon_core::kernel::{Outcome, Schema};
-use chronon_core::model::{Feature, Form, Retention};
+use chronon_core::kernel::Outcome;
+use chronon_core::model::Retention;
 use chronon_core::types::{Nanos, Op};
 
 use super::super::mixes::run::{Line, Order, Run};
@@ -25,7 +25,7 @@ fn lines(history: &[Order]) -> Vec<Line> {
 
 /// Runs a history, which the oracle must accept.
 fn accepted(history: &[Order]) -> Run {
-    let mut run = Run::new(Form::Folded);
+    let mut run = Run::new();
     for line in lines(history) {
         let (entry, _) = run.execute(&line);
         assert_eq!(name_of(run.judge(&entry)), None, "{line:?}");
@@ -39,14 +39,8 @@ fn broken_by_answer(history: &[Order], command: Order, answer: &LogAnswer) -> Op
     let Order::Log(command) = command else { panic!("{command:?} is not about logs") };
     let mut run = accepted(history);
     let outcome = &Outcome::Done(codec::encode(answer).into());
-    let logged = Logged {
-        schema: Schema::introducing(Feature::Logs),
-        index: 1,
-        command: &command,
-        field_sizes: &[],
-        outcome,
-        holder_after: &|_, _| None,
-    };
+    let logged =
+        Logged { index: 1, command: &command, field_sizes: &[], outcome, holder_after: &|_, _| None };
     name_of(run.ledger.model.log_command(&logged, &mut run.compared).map(drop))
 }
 
@@ -257,7 +251,7 @@ fn a_full_log_removes_its_oldest_record_and_not_one_that_a_later_group_has_settl
     config.set_retention(Retention::Log);
     let limit = Order::Base(EventsCommand::Open { topic: topic(), config, id: 1 });
     let ack = settle(4, 7, Disposition::Ack);
-    let mut run = Run::new(Form::Tagged);
+    let mut run = Run::new();
     for line in lines(&[limit, table(), attach(Start::Latest), named(None), ack, produce(0, 0)]) {
         let (entry, _) = run.execute(&line);
         assert_eq!(name_of(run.judge(&entry)), None, "{line:?}");

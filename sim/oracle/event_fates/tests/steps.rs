@@ -5,6 +5,7 @@ use chronon_core::codec;
 use chronon_core::events::{
     Disposition, Due, EventsAnswer, EventsCommand, EventsError, GroupOptions, Mode, Settlement, TopicConfig,
 };
+use chronon_core::kernel::Schema;
 use chronon_core::types::{Entry, Nanos, Op};
 
 use super::{ANNE, MS, group, name_of, new_event, options, topic};
@@ -27,9 +28,15 @@ fn run(scripted: &mut Scripted, (ms, command): &Line) -> Entry {
 /// been `instead`. The oracle must accept the history itself.
 fn broken_by(history: &[Line], place: usize, instead: Line) -> Option<&'static str> {
     let init = &quiet_run(&nodes_up_to(1), &["events"]).groups[0];
-    let (mut told, mut real) = (Scripted::new(init), Scripted::new(init));
-    let (mut ledger, compared) = (Ledger::new(init), &mut Compared::default());
-    assert_eq!(name_of(ledger.apply(&told.registration, compared)), None);
+    let mut told = Scripted::new(init);
+    let mut real = Scripted::new(init);
+    let mut ledger = Ledger::new(init);
+    let compared = &mut Compared::default();
+    real.activate(0, Schema(3));
+    let activation = told.activate(0, Schema(3));
+    for entry in [&told.registration, &activation] {
+        assert_eq!(name_of(ledger.apply(entry, compared)), None);
+    }
     let mut misled = ledger.clone();
     let mut broken = None;
     for (index, line) in history.iter().enumerate() {
@@ -66,9 +73,9 @@ fn publish(ms: u64, id: &str, delay_ms: u64) -> Line {
     )
 }
 
-/// Settles the first event, which op 4 granted.
+/// Settles the first event, which op 5 granted.
 fn settle(ms: u64, disposition: Disposition) -> Line {
-    let settlements = vec![Settlement { seq: 0, attempt: 1, granted: Op::new(4), disposition }];
+    let settlements = vec![Settlement { seq: 0, attempt: 1, granted: Op::new(5), disposition }];
     (
         ms,
         Some(EventsCommand::Settle {

@@ -1,7 +1,6 @@
 //! Checks that a consumer group uses every free credit, and that its members learn of their grants.
 
 use chronon_core::events::{EventsQuery, GrantId, MemberId, Mode};
-use chronon_core::model::Feature;
 
 use super::super::picture::Change;
 use super::{Group, Member, Stage};
@@ -21,8 +20,7 @@ impl Group {
         let is_paused = self.is_paused || change.config.is_paused;
         let has_credits = |(id, member): (&MemberId, &Member)| member.credits > 0 && !has_room((id, member));
         // A repeated retry waits for a busy member, if all that have room may be hung.
-        let holds_repeats = change.step.schema.has(Feature::FairRetries)
-            && !self.claim_has_room
+        let holds_repeats = !self.claim_has_room
             && self.members.iter().any(has_credits)
             && self
                 .members

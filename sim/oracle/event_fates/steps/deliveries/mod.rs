@@ -43,7 +43,7 @@ pub(super) struct Group {
     expired: u64,
     /// True if that number has risen in the current entry.
     has_expired: bool,
-    /// True from a gap in the model's knowledge until the next grant. Before schema 3, an expiry has the same effect.
+    /// True from a gap in the model's knowledge until the next grant.
     may_idle: bool,
     turns: Turns,
     pub jobs: GroupJobs,
@@ -337,7 +337,7 @@ impl Group {
     }
 
     /// Ends every attempt, backoff and lease that is due. Returns the events whose attempts have ended.
-    fn wake(&mut self, &Step { now, schema, .. }: &Step<'_>) -> Vec<u64> {
+    fn wake(&mut self, &Step { now, .. }: &Step<'_>) -> Vec<u64> {
         let mut ended = Vec::new();
         for (seq, stage) in &mut self.stages {
             match *stage {
@@ -352,9 +352,7 @@ impl Group {
                     }
                 }
                 Stage::Resting { attempts, until } if until <= now => {
-                    if schema.has(Feature::FairRetries) {
-                        self.turns.note_backoff_end(*seq, attempts, until);
-                    }
+                    self.turns.note_backoff_end(*seq, attempts, until);
                     *stage = Stage::Waiting { attempts: Some(attempts) };
                 }
                 _ => {}
@@ -441,8 +439,7 @@ impl Group {
         }
         self.has_expired = std::mem::replace(&mut self.expired, view.expired) != view.expired;
         self.check_expiries(&view.name, change)?;
-        self.may_idle |=
-            !after.is_whole || (self.has_expired && !change.step.schema.has(Feature::GrantsAfterRetention));
+        self.may_idle |= !after.is_whole;
         if !after.is_whole {
             self.ever_late.extend(self.members.keys().copied());
         }
