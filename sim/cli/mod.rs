@@ -340,7 +340,8 @@ fn print_record(record: &Record, json: bool) {
     }
     let Record { seed, steps, tally, nodes, groups, trace, wall_us, .. } = record;
     let name = record.name.clone().unwrap_or_else(|| format!("seed {seed}"));
-    let (simulated, wall) = (WorldTime::from_nanos(record.simulated_ns), *wall_us as f64 / 1e6);
+    let simulated = WorldTime::from_nanos(record.simulated_ns);
+    let wall = *wall_us as f64 / 1e6;
     let verdict = match (&record.cause, &record.stall) {
         (Some(_), _) => "FAILED",
         (None, Some(_)) => "held, stalled",

@@ -154,9 +154,11 @@ impl SubjectArgs {
             let mut name = scenario.name.clone();
             let mut config = scenario.run_config_under(consensus);
             if let Some(seed) = seed {
-                (name, config.seed) = (format!("{name}, seed {seed}"), seed);
+                name = format!("{name}, seed {seed}");
+                config.seed = seed;
             }
-            let (is_reseeded, scenario) = (seed.is_some(), Some(scenario));
+            let is_reseeded = seed.is_some();
+            let scenario = Some(scenario);
             Subject {
                 name,
                 config,

@@ -233,8 +233,8 @@ impl BrokerSetup {
     pub(crate) fn within(&self, world: &Setup) -> Option<Self> {
         let own = || world.groups.iter().filter(|init| self.groups.contains(&init.group));
         let is_whole = ["catalog", "events"].iter().all(|kind| own().any(|init| init.kind == *kind));
-        let (groups, remove_node) =
-            (own().map(|init| init.group).collect(), self.removes_one_of(world.nodes.len()));
+        let groups = own().map(|init| init.group).collect();
+        let remove_node = self.removes_one_of(world.nodes.len());
         let placement = self.placement.as_ref().map(|placement| placement.within(world));
         let mut node_changes = self.node_changes.clone();
         node_changes.retain(|(_, step)| step.joining().is_none_or(|node| world.nodes.contains(&node)));
@@ -272,7 +272,8 @@ fn make_room(world: &mut Setup) {
     world.asking.retain(|asks| is_kept(asks.group));
     world.changes.retain(|change| is_kept(change.group));
     world.clients.think_ns = world.clients.think_ns * world.groups.len() as u64 / before;
-    (world.limits.command_bytes_max, world.limits.batch_bytes_max) = (LONG_COMMAND_BYTES, 16 << 10);
+    world.limits.command_bytes_max = LONG_COMMAND_BYTES;
+    world.limits.batch_bytes_max = 16 << 10;
     // The long polls of consumers wait in this queue, and must leave room for other queries.
     world.limits.queue_requests_max = world.limits.queue_requests_max.max(64);
     let least = flush_bytes_least(&world.limits) as u32;
@@ -281,7 +282,8 @@ fn make_room(world: &mut Setup) {
 }
 
 fn add_groups(world: &mut Setup, draw: &mut Draw) -> Vec<GroupId> {
-    let (first, cluster) = (world.groups.len() as u32 + 1, world.groups[0].cluster);
+    let first = world.groups.len() as u32 + 1;
+    let cluster = world.groups[0].cluster;
     let groups: Vec<GroupId> = (first..=first + draw.between(1, 3) as u32).map(GroupId::new).collect();
     for group in &groups {
         let is_catalog = group.get() == first;

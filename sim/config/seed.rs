@@ -100,7 +100,8 @@ impl Setup {
         let mut engine = draw_engine(&mut draw);
         let mut limits = draw_limits(&mut draw);
         if randomness.draw(Purpose::Config, 0, &[LENGTH]).below(4) == 0 {
-            (limits.command_bytes_max, limits.batch_bytes_max) = (LONG_COMMAND_BYTES, 16 << 10);
+            limits.command_bytes_max = LONG_COMMAND_BYTES;
+            limits.batch_bytes_max = 16 << 10;
         }
         draw_snapshots(&mut engine, &mut randomness.draw(Purpose::Config, 0, &[SNAPSHOTS]));
         draw_large_segment_mode(&mut engine, &mut randomness.draw(Purpose::Config, 0, &[LARGE_SEGMENTS]));
@@ -420,7 +421,8 @@ fn draw_operator(draw: &mut Draw) -> OperatorModel {
 /// Half of the clusters keep most defaults of the event workload.
 fn draw_events(draw: &mut Draw) -> EventsModel {
     if draw.coin() {
-        let (administer_ppm, forward_ppm) = (*draw.pick(&[0, 50_000]), *draw.pick(&[0, 300_000]));
+        let administer_ppm = *draw.pick(&[0, 50_000]);
+        let forward_ppm = *draw.pick(&[0, 300_000]);
         return EventsModel { administer_ppm, forward_ppm, ..EventsModel::default() };
     }
     EventsModel {

@@ -370,7 +370,8 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
         }
     }
     for TimedPublish { at, delay_ns } in &setup.publishes {
-        let (at, delay) = (show_span(at.as_nanos()), show_span(*delay_ns));
+        let at = show_span(at.as_nanos());
+        let delay = show_span(*delay_ns);
         writeln!(f, "\n[[broker.publish]]\nat = \"{at}\"\ndelay = \"{delay}\"")?;
     }
     for (at, step) in &setup.node_changes {

@@ -53,7 +53,8 @@ impl FaultScope {
 
     /// Returns the times of a fault: one, or several if it has `every`.
     fn moments(&self, shape: &Spanned<FaultShape>, first: WorldTime) -> Result<Vec<WorldTime>, Located> {
-        let (from, mut apart) = (first.as_nanos(), u64::MAX);
+        let from = first.as_nanos();
+        let mut apart = u64::MAX;
         if let Some(every) = shape.get_ref().every() {
             apart = every.get_ref().0;
             if apart == 0 || (self.length_ns - from) / apart >= REPETITIONS_MAX {
@@ -140,11 +141,14 @@ impl FaultScope {
                 (&fault.at, FaultKind::Rot { node: self.target(&fault.node)?, how: fault.how.0, nth })
             }
             FaultShape::DiskFull(full) => {
-                let (node, room, for_ns) = (self.target(&full.node)?, full.room, full.span.0);
+                let node = self.target(&full.node)?;
+                let room = full.room;
+                let for_ns = full.span.0;
                 (&full.at, FaultKind::DiskFull { node, room, for_ns })
             }
             FaultShape::Misread(misread) => {
-                let (node, gives) = (self.target(&misread.node)?, misread.gives.0);
+                let node = self.target(&misread.node)?;
+                let gives = misread.gives.0;
                 let nth = u64::from(within(&misread.nth, 1, u32::MAX, "read")?);
                 let aim = misread.file.map_or(Aim::Any, |file| file.0);
                 (&misread.at, FaultKind::Misread { node, nth, aim, gives })
@@ -168,7 +172,9 @@ impl FaultScope {
                 (&wipe.at, FaultKind::Wipe { node: self.target(&wipe.node)?, down_ns: wipe.down.0 })
             }
             FaultShape::DiskRollback(back) => {
-                let (node, for_ns, down_ns) = (self.target(&back.node)?, back.span.0, back.down.0);
+                let node = self.target(&back.node)?;
+                let for_ns = back.span.0;
+                let down_ns = back.down.0;
                 (&back.at, FaultKind::PutBack { node, for_ns, down_ns })
             }
             FaultShape::ClockFreeze(freeze) => (
@@ -179,7 +185,8 @@ impl FaultScope {
                 (&jump.at, FaultKind::ClockJump { node: self.target(&jump.node)?, by_ns: jump.by()? })
             }
             FaultShape::Kill(kill) => {
-                let (node, nth) = (self.target(&kill.node)?, u64::from(kill.nth.get()));
+                let node = self.target(&kill.node)?;
+                let nth = u64::from(kill.nth.get());
                 (&kill.at, FaultKind::Kill { node, down_ns: kill.down.0, nth })
             }
             FaultShape::MessageRerun(rerun) => {
@@ -188,7 +195,9 @@ impl FaultScope {
                 (&rerun.at, FaultKind::Rerun { node, for_ns: rerun.span.0, after_ns: rerun.after.0 })
             }
             FaultShape::Aimed(aimed) => {
-                let (moment, strike, for_ns) = (aimed.moment.0, aimed.strike.0, aimed.span.0);
+                let moment = aimed.moment.0;
+                let strike = aimed.strike.0;
+                let for_ns = aimed.span.0;
                 let target = aimed.target.map_or(Target::Actor, |target| target.0);
                 (&aimed.at, FaultKind::Aimed { moment, target, strike, for_ns })
             }
@@ -198,7 +207,8 @@ impl FaultScope {
 
     /// Returns the node, the operation's ordinal, the file filter and the downtime.
     fn disk_op(&self, crash: &CrashAtDiskOpShape) -> Result<(NodeId, u64, Aim, u64), Located> {
-        let (node, down_ns) = (self.target(&crash.node)?, crash.down.0);
+        let node = self.target(&crash.node)?;
+        let down_ns = crash.down.0;
         let nth = u64::from(within(&crash.nth, 1, u32::MAX, "disk operation")?);
         let aim = crash.file.map_or(Aim::Any, |file| file.0);
         Ok((node, nth, aim, down_ns))
@@ -281,7 +291,8 @@ impl FaultScope {
                 let mut links = Vec::new();
                 for link in named {
                     let end = |end| self.ends(end, link.span());
-                    let (from, to) = (end(&link.get_ref().from)?, end(&link.get_ref().to)?);
+                    let from = end(&link.get_ref().from)?;
+                    let to = end(&link.get_ref().to)?;
                     if from == to {
                         return Err(Located::at(
                             link.span(),

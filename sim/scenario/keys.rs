@@ -152,7 +152,8 @@ mod tests {
         };
         for Table { table, keys } in keys().iter().filter(|found| found.table.starts_with(['t', '['])) {
             for key in keys.iter().filter(|key| !key.usual.is_empty() && !key.usual.starts_with('(')) {
-                let (said, unsaid) = (of(table, &format!("{} = {}", key.key, key.usual)), of(table, ""));
+                let said = of(table, &format!("{} = {}", key.key, key.usual));
+                let unsaid = of(table, "");
                 assert_eq!(said.run_config(), unsaid.run_config(), "{table}: {}", key.key);
                 assert_eq!(said.expect, unsaid.expect, "{table}: {}", key.key);
             }

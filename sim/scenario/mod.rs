@@ -232,7 +232,7 @@ fn ignored_keys(file: &File) -> Vec<&'static str> {
     }
     let installs_protocol =
         |fault: &FaultShape| matches!(fault, FaultShape::Install(install) if install.protocol.is_some());
-    if file.fault.iter().map(Spanned::get_ref).any(installs_protocol) {
+    if file.fault.iter().any(|fault| installs_protocol(fault.get_ref())) {
         keys.push("install.protocol");
     }
     if file.broker.as_ref().is_some_and(|broker| broker.schema_3_at.is_some()) {

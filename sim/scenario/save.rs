@@ -86,7 +86,8 @@ fn write_cluster(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> f
     put(f, "id", cluster(config), cluster(usual), |id| format!("\"{:#x}\"", id.unwrap_or_default()))?;
     put(f, "bytes_on_the_wire", config.bytes_on_the_wire, usual.bytes_on_the_wire, plain)?;
     put(f, "build", config.build, usual.build, |build| format!("\"{}\"", build.word()))?;
-    let (disk, u) = (&config.disk, &usual.disk);
+    let disk = &config.disk;
+    let u = &usual.disk;
     put(f, "atomic_unit", disk.atomic_unit, u.atomic_unit, plain)?;
     put(f, "disk_write", disk.write_ns, u.write_ns, span)?;
     put(f, "disk_read", disk.read_ns, u.read_ns, span)?;
@@ -108,7 +109,8 @@ fn write_cluster(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> f
 
 /// Writes the limits and timeouts, which all nodes share.
 fn write_node(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> fmt::Result {
-    let (engine, u) = (&config.engine, &usual.engine);
+    let engine = &config.engine;
+    let u = &usual.engine;
     put(f, "segment_bytes", engine.segment_bytes, u.segment_bytes, plain)?;
     put(
         f,
@@ -134,7 +136,8 @@ fn write_node(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> fmt:
     put(f, "idle_mark", engine.idle_mark_after.as_nanos(), u.idle_mark_after.as_nanos(), span)?;
     put(f, "scrub_every", engine.scrub_every.as_nanos(), u.scrub_every.as_nanos(), span)?;
     put(f, "scrub_bytes", engine.scrub_bytes_per_second, u.scrub_bytes_per_second, plain)?;
-    let (limits, u) = (&config.limits, &usual.limits);
+    let limits = &config.limits;
+    let u = &usual.limits;
     put(f, "pipeline_entries", limits.pipeline_entries_max, u.pipeline_entries_max, plain)?;
     put(f, "batch_commands", limits.batch_commands_max, u.batch_commands_max, plain)?;
     put(f, "batch_bytes", limits.batch_bytes_max, u.batch_bytes_max, plain)?;
@@ -145,7 +148,8 @@ fn write_node(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> fmt:
     put(f, "side_effects", limits.side_effects_max, u.side_effects_max, plain)?;
     put(f, "outbox", limits.outbox_max, u.outbox_max, plain)?;
     put(f, "outbox_bytes", limits.outbox_bytes_max, u.outbox_bytes_max, plain)?;
-    let (timeouts, u) = (&config.timeouts, &usual.timeouts);
+    let timeouts = &config.timeouts;
+    let u = &usual.timeouts;
     let timers = [
         ("heartbeat", timeouts.heartbeat, u.heartbeat),
         ("primary_silence", timeouts.primary_silence, u.primary_silence),
@@ -189,7 +193,8 @@ fn write_clients(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> f
         let named: Vec<String> = ids.iter().map(|client| asks_of(*client, &config.asking, &all)).collect();
         writeln!(f, "asking = [{}]", named.join(", "))?;
     }
-    let (clients, u) = (&config.clients, &usual.clients);
+    let clients = &config.clients;
+    let u = &usual.clients;
     put(f, "requests_max", clients.requests_max, u.requests_max, plain)?;
     put(f, "think", clients.think_ns, u.think_ns, span)?;
     put(f, "resend", clients.resend_ns, u.resend_ns, span)?;

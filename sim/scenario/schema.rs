@@ -55,7 +55,8 @@ impl Builder<'_> {
         let required: Vec<&str> =
             keys.iter().filter(|key| key.usual.is_empty()).map(|key| key.key.as_str()).collect();
         if matches!(table, "[[fault]]" | "[[change]]") {
-            (object["minProperties"], object["maxProperties"]) = (1.into(), 1.into());
+            object["minProperties"] = 1.into();
+            object["maxProperties"] = 1.into();
         } else if !required.is_empty() {
             object["required"] = required.into();
         }

@@ -31,7 +31,8 @@ pub(super) fn extend(command: &EventsCommand, offsets: &[u64], draw: &mut Draw) 
         }
         EventsCommand::Cancel { topic, event } => ExtendedCommand::Cancel { topic, event },
         EventsCommand::Reschedule { topic, event, due } if !offsets.is_empty() => {
-            let (offset, ttl_ms) = (*draw.pick(offsets), draw.coin().then(|| draw.between(1, TTL_MS_MAX)));
+            let offset = *draw.pick(offsets);
+            let ttl_ms = draw.coin().then(|| draw.between(1, TTL_MS_MAX));
             ExtendedCommand::Reschedule { topic, event, offset, due, ttl_ms }
         }
         EventsCommand::Publish { topic, mut events } if !events.is_empty() && draw.below(3) == 0 => {

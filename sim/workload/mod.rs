@@ -365,7 +365,8 @@ fn letter(asking: Asking, unusual_ppm: u32, draw: &mut Draw) -> PostCommand {
     };
     if draw.sometimes(unusual_ppm) {
         // The cap may lie below the first backoff, or below the kernel's minimum.
-        (retry.attempts_max, retry.most) = (draw.between(2, 6) as u32, Nanos::from_millis(draw.below(300)));
+        retry.attempts_max = draw.between(2, 6) as u32;
+        retry.most = Nanos::from_millis(draw.below(300));
     }
     // Each body is unique, so the oracle can tell which letter took effect.
     PostCommand::Send { target, body: Blob::from(asking.unique().to_le_bytes().to_vec()), retry }
@@ -387,7 +388,8 @@ fn no_letter_is_under_way(state: &BuiltinState) -> Result<(), String> {
 }
 
 fn catalog_command(draw: &mut Draw) -> CatalogCommand {
-    let (name, partitions) = (topic(draw), draw.between(1, 2) as u32);
+    let name = topic(draw);
+    let partitions = draw.between(1, 2) as u32;
     let config = TopicConfig { pending_max: draw.below(1000), ..TopicConfig::default() };
     match draw.below(9) {
         6 => CatalogCommand::Pause { name, pauses: draw.coin() },
@@ -455,7 +457,8 @@ fn register(draw: &mut Draw) -> Blob {
 }
 
 fn bank_command(asking: Asking, draw: &mut Draw) -> BankCommand {
-    let (from, to) = (draw.between(1, ACCOUNTS), draw.between(1, ACCOUNTS));
+    let from = draw.between(1, ACCOUNTS);
+    let to = draw.between(1, ACCOUNTS);
     match draw.below(10) {
         0 | 1 if asking.number <= 2 * ACCOUNTS => BankCommand::Open { account: from, balance: PAID_IN },
         0..=6 => BankCommand::Transfer { from, to, amount: draw.between(1, PAID_IN / 3) },
@@ -512,7 +515,8 @@ mod tests {
     use crate::random::{Purpose, Randomness};
 
     fn group(kind: &str) -> GroupInit {
-        let (cluster, group) = (ClusterId::new(1), GroupId::new(1));
+        let cluster = ClusterId::new(1);
+        let group = GroupId::new(1);
         GroupInit {
             cluster,
             group,

@@ -71,7 +71,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if self.machines[from].closed_at.is_some_and(|at| at <= self.now) {
             return;
         }
-        let (from, receiver) = (self.nodes[from], self.nodes[to]);
+        let from = self.nodes[from];
+        let receiver = self.nodes[to];
         if self.net.is_cut(Endpoint::Node(from), Endpoint::Node(receiver)) {
             return;
         }

@@ -114,7 +114,8 @@ const HELD_MAX: usize = 10_000;
 impl<A: ChrApplication> Machine<A> {
     pub(super) fn new(config: &Setup, node: NodeId, randomness: Randomness) -> Self {
         let mut draw = randomness.draw(Purpose::Clock, node.get(), &[]);
-        let (drift_max, offset_max) = (u64::from(config.clocks.drift_ppm), config.clocks.offset_ns);
+        let drift_max = u64::from(config.clocks.drift_ppm);
+        let offset_max = config.clocks.offset_ns;
         let drift = draw.between(0, 2 * drift_max) as i64 - drift_max as i64;
         let offset = draw.between(0, 2 * offset_max) as i64 - offset_max as i64;
         let clock = SimClock::new(drift as i32, draw.below(1_000_000 * SECOND), offset);

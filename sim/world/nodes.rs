@@ -33,7 +33,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         machine.boot += 1;
         machine.closed_at = None;
         corruption::cure(&mut machine.disk);
-        let (node, boot) = (machine.node, machine.boot);
+        let node = machine.node;
+        let boot = machine.boot;
         let entropy = self.randomness.draw(Purpose::Entropy, node.get(), &[boot]).bytes32();
         machine.process = Some(Process::new(&self.config, self.application.clone(), node, entropy));
         self.tally.starts += 1;
@@ -65,7 +66,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let may_grow = matches!(op, Some(DiskOp::Allocate { .. } | DiskOp::Put { .. }));
         let chunk = op.and_then(archive_corruption::chunk_put);
         let Some(done) = machine.complete(id) else { return };
-        let (node, triggered_fault) = (machine.node, machine.triggered_fault.take());
+        let node = machine.node;
+        let triggered_fault = machine.triggered_fault.take();
         if let Some(chunk) = chunk.filter(|_| done.outcome == DiskOutcome::Done) {
             machine.corrupt_chunks.remove(&chunk);
         }
@@ -97,7 +99,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     pub(super) fn step_node(&mut self, index: usize, input: NodeInput) {
         let is_steady = self.is_steady();
         let machine = &mut self.machines[index];
-        let (node, boot, paused) = (machine.node, machine.boot, machine.is_paused());
+        let node = machine.node;
+        let boot = machine.boot;
+        let paused = machine.is_paused();
         let Some(process) = &mut machine.process else { return };
         if paused {
             machine.hold(input);
@@ -131,7 +135,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.note_stored_groups(index);
         self.note_founded_groups();
         let Some(process) = &self.machines[index].process else { return };
-        let (status, changed) = (&process.status, self.changed.as_slice());
+        let status = &process.status;
+        let changed = self.changed.as_slice();
         let seen = Observed::Step { node, effects: &effects, status, changed };
         self.oracles.see(self.now, &seen);
         found.into_iter().for_each(|violation| self.oracles.report(violation));
@@ -166,11 +171,14 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.count_disk_op(index, &op);
                 let plain = self.check_loans(index, &op);
                 let machine = &mut self.machines[index];
-                let (node, boot, id) = (machine.node, machine.boot, op.id());
+                let node = machine.node;
+                let boot = machine.boot;
+                let id = op.id();
                 self.oracles
                     .see(self.now, &Observed::DiskSubmitted { node, op: plain.as_ref().unwrap_or(&op) });
                 machine.note_overwritten(&op);
-                let (dies, kind) = (machine.dies_at_this_disk_op(&op), DiskOpKind::of(&op));
+                let dies = machine.dies_at_this_disk_op(&op);
+                let kind = DiskOpKind::of(&op);
                 let due = machine.submit(self.now, op);
                 self.agenda.put(due, Item::Disk { machine: index, boot, id });
                 self.tally.disk_ops += 1;
@@ -210,17 +218,20 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             // The simulated network needs no addresses.
             NodeEffect::Meet { .. } => {}
             NodeEffect::Halt(reason) if let Some(down_ns) = self.machines[index].stops_for() => {
-                let (node, line) = (self.machines[index].node, format_args!("{reason}"));
+                let node = self.machines[index].node;
+                let line = format_args!("{reason}");
                 self.trace.note(self.now, Entity::Node(node), "halt", [node.get(), 1], line);
                 self.crash_process(index, down_ns);
             }
             NodeEffect::Halt(HaltReason::Storage { what }) if self.may_halt(index, &what) => {
-                let (node, line) = (self.machines[index].node, format_args!("{what}"));
+                let node = self.machines[index].node;
+                let line = format_args!("{what}");
                 self.trace.note(self.now, Entity::Node(node), "halt", [node.get(), 0], line);
                 self.tally.halts += 1;
             }
             NodeEffect::Halt(reason) => {
-                let (node, reason) = (self.machines[index].node, reason.to_string());
+                let node = self.machines[index].node;
+                let reason = reason.to_string();
                 self.failure.get_or_insert(Failure::Halt { node, reason });
             }
         }

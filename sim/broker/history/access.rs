@@ -161,8 +161,8 @@ impl Access {
             (Request::CreateToken(create), Ok(Response::CreateToken(token))) => {
                 let grant = self.grants.get_mut(&create.hash).expect("it was asked for");
                 let expires = create.lifetime.map(|lifetime| token.created.after(lifetime));
-                (grant.confirmed_ms, grant.expires_ms) =
-                    (Some(now_ms), expires.map(|at| (at.as_nanos() / MILLISECOND) as i64));
+                grant.confirmed_ms = Some(now_ms);
+                grant.expires_ms = expires.map(|at| (at.as_nanos() / MILLISECOND) as i64);
             }
             (_, Ok(_) | Err(Refused::NotFound(_))) => {
                 if let Some(grant) = self.ended_by(request) {

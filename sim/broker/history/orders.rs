@@ -159,7 +159,8 @@ impl Orders {
             Request::RescheduleEvents(call) => {
                 let sent = self.original(&call.event);
                 // The user repeats the call until the event is no longer due at its first time.
-                (sent.due_ms, sent.outlook) = (sent.due_ms.min(at_ms(call.due)), Outlook::Owed);
+                sent.due_ms = sent.due_ms.min(at_ms(call.due));
+                sent.outlook = Outlook::Owed;
                 (&call.event, format!("a user asks to make it {}", names::due_text(at_ms(call.due))))
             }
             Request::ReplaceEvent(call) => {
@@ -230,11 +231,14 @@ impl Orders {
 
     /// Checks a fate that `call` has reported.
     pub(super) fn told(&mut self, call: CallId, name: &EventName, fate: &Fate, findings: &mut Findings) {
-        let (sent, id, report) = (self.original(name), &name.message_id, &fate.report);
+        let sent = self.original(name);
+        let id = &name.message_id;
+        let report = &fate.report;
         if sent.is_replaced {
             return findings.waive("FateTrue: the event was replaced");
         }
-        let (status, may_expire) = (report.statuses.event, sent.event.expires.is_some());
+        let status = report.statuses.event;
+        let may_expire = sent.event.expires.is_some();
         let is_true = match status {
             EventStatus::Scheduled => sent.arrived_after.is_none_or(|last| last >= call),
             EventStatus::Cancelled => sent.is_cancel_asked,
@@ -285,7 +289,8 @@ impl Orders {
         moment: Moment<'_>,
         findings: &mut Findings,
     ) -> Option<String> {
-        let (topic, group) = (&partition.topic.name, &membership.group);
+        let topic = &partition.topic.name;
+        let group = &membership.group;
         let is_same = |sent: &EventData| {
             sent.ordering_key == event.ordering_key && sent.meta.iter().all(|pair| event.meta.contains(pair))
         };
@@ -387,14 +392,17 @@ impl Orders {
         match (request, error) {
             // Nobody repeats a publish that allows duplicates.
             (Request::Publish(_), Refused::Overloaded(_)) if sent.event.allow_duplicate => {
-                (sent.is_pending, sent.outlook) = (false, Outlook::Barred("its publish was refused"));
+                sent.is_pending = false;
+                sent.outlook = Outlook::Barred("its publish was refused");
             }
             (Request::Publish(_), _) if sent.event.allow_duplicate => {
-                (sent.is_pending, sent.outlook) = (false, Outlook::Optional);
+                sent.is_pending = false;
+                sent.outlook = Outlook::Optional;
             }
             // No event is replaced across partitions.
             (Request::ReplaceEvent(_), Refused::Invalid(_)) => {
-                (sent.is_pending, sent.outlook) = (false, Outlook::Optional);
+                sent.is_pending = false;
+                sent.outlook = Outlook::Optional;
             }
             _ => {}
         }
@@ -410,7 +418,8 @@ impl Orders {
         (logs, pause): Moment<'_>,
         findings: &mut Findings,
     ) -> Option<(String, &mut Sent)> {
-        let (label, id) = (label_of(payload), named.rsplit(':').next());
+        let label = label_of(payload);
+        let id = named.rsplit(':').next();
         let sent = self.sent.get_mut(&label).filter(|Sent { event, .. }| {
             id == Some(&event.name.message_id) && event.payload.as_slice() == payload && is_same(event)
         });

@@ -94,7 +94,8 @@ impl Vault {
             Request::Restore(_) => self.is_restoring = true,
             Request::ListScheduled(call) if !call.page.is_empty() => {}
             Request::Backup(_) | Request::Replay(_) | Request::ListScheduled(_) => {
-                (self.start, self.listed) = (self.events.clone(), Vec::new());
+                self.start = self.events.clone();
+                self.listed = Vec::new();
             }
             _ => {}
         }

@@ -53,8 +53,8 @@ impl Auditor {
     pub(super) fn tick(&mut self, turn: &mut Turn<'_>) {
         if turn.is_healed && self.starts_at.take_if(|at| *at <= turn.now).is_some() {
             self.topics += 1;
-            (self.duties, self.is_first_round) =
-                (duties(&names::ledger(self.topics), self.partitions, turn.draw), true);
+            self.duties = duties(&names::ledger(self.topics), self.partitions, turn.draw);
+            self.is_first_round = true;
             self.call_next(turn);
         }
     }
@@ -120,7 +120,8 @@ impl Auditor {
             // A transfer to the primary leaves the balancer's work as it is.
             (_, Response::ClusterStatus(state)) => {
                 let (report, _) = state.groups.first()?;
-                let (group, to) = (GroupId::new(report.group), NodeId::new(report.primary?));
+                let group = GroupId::new(report.group);
+                let to = NodeId::new(report.primary?);
                 vec![TransferLeader { group, to }.into()]
             }
             _ => Vec::new(),
@@ -134,7 +135,9 @@ impl Auditor {
             Some(why) if self.is_first_round => Disposition::Nack { rest: None, why: why.to_owned() },
             _ => Disposition::Ack,
         };
-        let (seq, attempt, granted) = (delivery.grant.seq, delivery.attempt, delivery.grant.op);
+        let seq = delivery.grant.seq;
+        let attempt = delivery.attempt;
+        let granted = delivery.grant.op;
         let settlements = vec![Settlement { seq, attempt, granted, disposition }];
         Settle { membership: (**membership).clone(), settlements, reports: Vec::new() }.into()
     }
@@ -145,9 +148,10 @@ fn role(request: &Request) -> usize {
 }
 
 fn duties(name: &str, partitions: u32, draw: &mut Draw) -> VecDeque<Request> {
-    let (topic, group) = (|| name.to_owned(), || AUDITED.to_owned());
-    let (ready, scheduled) =
-        (|id: &str| event(id.to_owned(), 1, id), |id: &str| event(id.to_owned(), NEVER_MS, id));
+    let topic = || name.to_owned();
+    let group = || AUDITED.to_owned();
+    let ready = |id: &str| event(id.to_owned(), 1, id);
+    let scheduled = |id: &str| event(id.to_owned(), NEVER_MS, id);
     let others = (0..draw.below(4)).map(|number| ready(&format!("event-{number}")));
     let batch = REASONS.map(ready).into_iter().chain(others).chain(["later", "last"].map(scheduled));
     let options = GroupRequest {
@@ -155,7 +159,8 @@ fn duties(name: &str, partitions: u32, draw: &mut Draw) -> VecDeque<Request> {
         ack_timeout: Some(Nanos::from_secs(3600)),
         ..GroupRequest::default()
     };
-    let (limit, count) = (draw.between(1, 4) as u32, draw.between(1, 8) as u32);
+    let limit = draw.between(1, 4) as u32;
+    let count = draw.between(1, 8) as u32;
     let list =
         |status| ListEvents { topic: topic(), status, group: group(), limit, page: String::new() }.into();
     let list_dead = || {
@@ -163,7 +168,8 @@ fn duties(name: &str, partitions: u32, draw: &mut Draw) -> VecDeque<Request> {
             .into()
     };
     let claim = || {
-        let (options, worker) = (GroupRequest::default(), "auditor".to_owned());
+        let options = GroupRequest::default();
+        let worker = "auditor".to_owned();
         Claim { topic: topic(), group: group(), options, worker, count, wait: Duration::from_secs(1) }.into()
     };
     let redrive = |dry_run| {
@@ -218,9 +224,11 @@ fn duties(name: &str, partitions: u32, draw: &mut Draw) -> VecDeque<Request> {
 }
 
 fn schedule_duties(name: &str, draw: &mut Draw) -> [Request; 8] {
-    let (topic, name) = (|| name.to_owned(), || "hourly".to_owned());
+    let topic = || name.to_owned();
+    let name = || "hourly".to_owned();
     let set = |cron: &str, every_ms| {
-        let (cron, event) = (cron.to_owned(), event(name(), 0, "report"));
+        let cron = cron.to_owned();
+        let event = event(name(), 0, "report");
         SetSchedule {
             topic: topic(),
             name: name(),

@@ -32,7 +32,8 @@ impl Editor {
         let mut planned = Vec::new();
         let at = |seconds| WorldTime::ZERO.after(seconds * SECOND);
         if setup.edits && !setup.schedules.is_empty() {
-            let (from_ms, to_ms) = (START_MS - 15_000, START_MS + 10_000);
+            let from_ms = START_MS - 15_000;
+            let to_ms = START_MS + 10_000;
             let backfill = Backfill {
                 topic: TICKS.to_owned(),
                 name: names::schedule(0),
@@ -93,7 +94,8 @@ impl Editor {
         if matches!(receipt.published, Published::Refused(_)) {
             return;
         }
-        let (topic, name) = (ORDERS.to_owned(), &call.event.name);
+        let topic = ORDERS.to_owned();
+        let name = &call.event.name;
         if let Some(edit) = edit(&call.event, turn) {
             self.planned.push((turn.in_about(300 * MILLISECOND), edit));
         }
@@ -148,7 +150,8 @@ fn edit_schedule(name: &str, turn: &mut Turn<'_>) {
 
 /// Draws the change of an event. One that is never due always gets one.
 fn edit(event: &EventData, turn: &mut Turn<'_>) -> Option<Request> {
-    let (topic, name) = (ORDERS.to_owned(), event.name.clone());
+    let topic = ORDERS.to_owned();
+    let name = event.name.clone();
     let is_parked = event.due == Due::At(NEVER_MS);
     let due = Due::At(turn.wall_ms + turn.draw.between(500, 3000) as i64);
     Some(match turn.draw.below(if is_parked { 4 } else { 6 }) {

@@ -70,7 +70,8 @@ impl Keeper {
                 let pause = PauseTopic { topic: VAULT.to_owned(), pauses: true };
                 self.reader.duties.extend(turn.draw.coin().then(|| pause.into()));
                 self.reader.duties.push_back(backup());
-                (self.stage, self.reader.calls_at) = (Stage::Closing, Some(turn.now));
+                self.stage = Stage::Closing;
+                self.reader.calls_at = Some(turn.now);
             }
         }
         self.writer.call(Caller::VaultWriter, turn);
@@ -90,7 +91,8 @@ impl Keeper {
             for of in claimed {
                 let term = Disposition::Term { why: "simulated failure".to_owned() };
                 let disposition = if turn.draw.coin() { Disposition::Ack } else { term };
-                let (grant, attempt) = (of.delivery.grant, of.delivery.attempt);
+                let grant = of.delivery.grant;
+                let attempt = of.delivery.attempt;
                 let settlements =
                     vec![Settlement { seq: grant.seq, attempt, granted: grant.op, disposition }];
                 self.writer.duties.push_back(
@@ -140,7 +142,8 @@ impl Keeper {
                 duties.extend([restore.into(), claim()]);
                 duties.extend(self.cancelled.take().map(Request::from));
                 duties.push_back(backup());
-                (self.stage, self.reader.calls_at) = (Stage::Restoring, Some(turn.now));
+                self.stage = Stage::Restoring;
+                self.reader.calls_at = Some(turn.now);
             }
             // The failed attempt may have ended after all, so the next starts from nothing.
             (Request::Restore(_), Err(_)) => duties.push_front(delete()),
@@ -160,7 +163,8 @@ impl Keeper {
             1 if !self.scheduled.is_empty() => self.reschedule(turn),
             2 => claim(),
             _ => {
-                let (far, ready) = (Due::At(NEVER_MS + turn.draw.below(2) as i64), Due::At(1));
+                let far = Due::At(NEVER_MS + turn.draw.below(2) as i64);
+                let ready = Due::At(1);
                 let due = *turn.draw.pick(&[far, far, ready]);
                 self.publish(due, turn)
             }

@@ -390,7 +390,8 @@ impl Scene<'_> {
 
     fn item(&mut self, call: CallId, item: Item, bytes: usize) {
         let Some(open) = self.turn.calls.open.get_mut(&call) else { return };
-        let (caller, machine) = (open.caller, open.machine);
+        let caller = open.caller;
+        let machine = open.machine;
         if matches!(open.request, Request::Subscribe(_) | Request::WatchEvent(_) | Request::Replay(_)) {
             let is_first = !std::mem::replace(&mut open.has_items, true);
             self.turn.history.findings.check(
@@ -458,7 +459,8 @@ impl Scene<'_> {
         if bytes > 0 {
             self.turn.calls.outbox.push((open.machine, Input::Consumed { call, bytes }));
         }
-        let (turn, request) = (&mut self.turn, open.request);
+        let turn = &mut self.turn;
+        let request = open.request;
         turn.history.cuts.answered((call, &request), &open.items, &result, &mut turn.history.findings);
         if let Ok(
             Response::Claim(claimed)

@@ -149,7 +149,8 @@ fn removal(node: NodeId) -> Request {
 }
 
 fn at_random(interest: Interest, partitions: u32, turn: &mut Turn<'_>) -> Request {
-    let (orders, scratch) = (ORDERS.to_owned(), SCRATCH.to_owned());
+    let orders = ORDERS.to_owned();
+    let scratch = SCRATCH.to_owned();
     let choice = match interest {
         Interest::Everything => turn.draw.below(13),
         Interest::Settings => *turn.draw.pick(&[0, 2, 2, 9]),
@@ -182,7 +183,8 @@ fn at_random(interest: Interest, partitions: u32, turn: &mut Turn<'_>) -> Reques
 /// Returns the calls that resume and redrive a topic. There are none while a partition differs from
 /// the catalog, because a further change would hide that.
 fn repairs(state: &TopicState, is_paced: bool) -> Vec<Request> {
-    let (topic, config) = (&state.topic.name, &state.topic.topic.config);
+    let topic = &state.topic.name;
+    let config = &state.topic.topic.config;
     let views = || state.partitions.iter().filter_map(|partition| partition.view.as_ref());
     let mut calls = Vec::new();
     if views().any(|view| view.config != *config) {
@@ -192,7 +194,8 @@ fn repairs(state: &TopicState, is_paced: bool) -> Vec<Request> {
         calls.push(PauseTopic { topic: topic.clone(), pauses: false }.into());
     }
     for of in views().flat_map(|view| &view.groups) {
-        let (topic, group) = (topic.clone(), of.name.clone());
+        let topic = topic.clone();
+        let group = of.name.clone();
         if of.is_paused {
             calls.push(PauseGroup { topic, group, pauses: false }.into());
         } else if of.dead > 0 && is_paced {

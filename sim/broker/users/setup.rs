@@ -97,7 +97,9 @@ fn endpoint(
 
 /// Declares a rule, in some runs as the interval that has the same instants.
 fn schedule(index: usize, cron: &Cron, draw: &mut Draw) -> Request {
-    let (topic, name, zone) = (TICKS.to_owned(), names::schedule(index), cron.zone().name().to_owned());
+    let topic = TICKS.to_owned();
+    let name = names::schedule(index);
+    let zone = cron.zone().name().to_owned();
     let is_interval = cron.text() == "*/5 * * * * *" && draw.coin();
     let (cron, every_ms) = if is_interval { (String::new(), 5000) } else { (cron.text().to_owned(), 0) };
     let ordering_key = (*draw.pick(&TICK_KEYS)).to_owned();
@@ -115,14 +117,16 @@ fn schedule(index: usize, cron: &Cron, draw: &mut Draw) -> Request {
 
 /// Gives [`VAULT`] a setting of every kind that a backup records.
 fn vault(setup: &BrokerSetup, draw: &mut Draw) -> Vec<Request> {
-    let (topic, name) = (|| VAULT.to_owned(), || "yearly".to_owned());
+    let topic = || VAULT.to_owned();
+    let name = || "yearly".to_owned();
     let config = TopicConfig {
         pending_max: 5000,
         dead_max: 77,
         dedup_window: Nanos::from_secs(YEARS_S),
         ..TopicConfig::default()
     };
-    let (cron, zone) = ("0 0 0 1 7 *".to_owned(), "Sim/Forward".to_owned());
+    let cron = "0 0 0 1 7 *".to_owned();
+    let zone = "Sim/Forward".to_owned();
     let headers = setup.customer.then(|| vec![Header::new("Authorization", "Bearer vault")]);
     // This one runs, and plans no occurrence ahead. Only the backup's position tells where it stands.
     let running = setup.customer.then(|| SetSchedule {

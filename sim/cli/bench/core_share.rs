@@ -46,7 +46,8 @@ impl CoreShare {
     /// # Errors
     /// If the replayed nodes behave differently than in the world.
     pub(super) fn add(&mut self, config: &Setup, rounds: u64) -> Result<(), String> {
-        let (mut whole, mut core) = (Duration::MAX, Duration::MAX);
+        let mut whole = Duration::MAX;
+        let mut core = Duration::MAX;
         for _ in 0..rounds {
             let mut world = world(config, oracle::all())?;
             let began = processor_time();

@@ -74,7 +74,8 @@ fn draw_rotations(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Faul
     let mut at = 0;
     for (gap, mut draw) in arrivals(randomness, ROTATIONS, mean) {
         at += gap;
-        let (first, turns) = (draw.below(u64::from(shape.nodes)), draw.between(2, 8));
+        let first = draw.below(u64::from(shape.nodes));
+        let turns = draw.between(2, 8);
         let for_ns = draw.between(300 * MILLISECOND, 3 * SECOND);
         for turn in 0..turns {
             if at >= shape.until_ns {
@@ -146,8 +147,8 @@ fn draw_stalemate(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Faul
 fn draw_corrupt_tails(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Fault>) {
     let mut draw = randomness.draw(Purpose::Plan, CORRUPT_TAILS, &[]);
     for _ in 0..if draw.coin() { draw.between(1, 3) } else { 0 } {
-        let (at, for_ns) =
-            (WorldTime::from_nanos(draw.below(shape.until_ns)), draw.between(SECOND / 2, SECOND));
+        let at = WorldTime::from_nanos(draw.below(shape.until_ns));
+        let for_ns = draw.between(SECOND / 2, SECOND);
         plan.push(Fault { at, what: drop_acknowledgements(for_ns) });
         plan.extend(corrupt_unacknowledged(&mut draw, at, for_ns, shape));
     }
@@ -170,7 +171,8 @@ fn draw_laggards(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Fault
     let mut at = 0;
     for (gap, mut draw) in arrivals(randomness, LAGGARDS, mean) {
         at += gap;
-        let (node, away_ns) = (some_node(&mut draw, shape), draw.between(SECOND, 8 * SECOND));
+        let node = some_node(&mut draw, shape);
+        let away_ns = draw.between(SECOND, 8 * SECOND);
         let back = at + away_ns;
         if back >= shape.until_ns {
             return;
@@ -185,7 +187,8 @@ fn draw_laggards(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Fault
             if crashes { FaultKind::Crash { node, down_ns: away_ns } } else { cut_off(node, shape, away_ns) };
         fault(at, what);
         if draw.coin() {
-            let (nth, down_ns) = (draw.between(1, 6), draw.tailed(200 * MILLISECOND));
+            let nth = draw.between(1, 6);
+            let down_ns = draw.tailed(200 * MILLISECOND);
             let aim = *draw.pick(&[Aim::Snapshot, Aim::Manifest]);
             fault(back - 1, FaultKind::CrashAtDiskOp { node, nth, aim, down_ns });
         }
@@ -286,7 +289,8 @@ pub(crate) fn draw_excess(randomness: &Randomness, shape: PlanShape) -> Vec<Faul
     let mut faults = Vec::new();
     for _ in 0..draw.between(1, 2) {
         let at = WorldTime::from_nanos(draw.between(shape.until_ns / 3, shape.until_ns - SECOND));
-        let (kind, spared) = (draw.below(4), draw.between(1, 2 * u64::from(shape.nodes)));
+        let kind = draw.below(4);
+        let spared = draw.between(1, 2 * u64::from(shape.nodes));
         for node in (1..=u64::from(shape.nodes)).filter(|node| *node != spared).map(NodeId::new) {
             for nth in 1..=8 {
                 let how = draw.pick(&Damage::WORDS).0;
@@ -350,7 +354,9 @@ fn crash(draw: &mut Draw, shape: PlanShape) -> FaultKind {
 }
 
 fn crash_at_disk_op(draw: &mut Draw, shape: PlanShape) -> FaultKind {
-    let (node, nth, down_ns) = (some_node(draw, shape), draw.between(1, 40), draw.tailed(200 * MILLISECOND));
+    let node = some_node(draw, shape);
+    let nth = draw.between(1, 40);
+    let down_ns = draw.tailed(200 * MILLISECOND);
     let aim = *draw.pick(&[Aim::Any, Aim::Any, Aim::Manifest, Aim::Snapshot, Aim::Archive]);
     // Operations on these files are rare, so target one of the first few.
     let nth = if aim == Aim::Any { nth } else { nth.div_ceil(10) };
@@ -401,7 +407,8 @@ fn partition(draw: &mut Draw, shape: PlanShape) -> FaultKind {
 }
 
 fn lossy(draw: &mut Draw, shape: PlanShape) -> FaultKind {
-    let (links, loss_ppm) = (some_links(draw, shape), draw.between(20_000, 600_000) as u32);
+    let links = some_links(draw, shape);
+    let loss_ppm = draw.between(20_000, 600_000) as u32;
     FaultKind::Lossy { links, loss_ppm, for_ns: draw.tailed(2 * SECOND) }
 }
 
@@ -423,7 +430,8 @@ fn echo(draw: &mut Draw, shape: PlanShape) -> FaultKind {
 fn drop_kind(draw: &mut Draw, shape: PlanShape) -> FaultKind {
     let kind = Some(draw.pick(MessageKind::AIMED_AT).0);
     let mut end = || (draw.below(3) == 0).then(|| Endpoint::Node(some_node(draw, shape)));
-    let (from, to) = (end(), end());
+    let from = end();
+    let to = end();
     let rule = DropRule { kind, from, to, attempts: u32::MAX, bytes_min: 0, count: u32::MAX };
     FaultKind::Drop { rule, for_ns: draw.tailed(2 * SECOND) }
 }
@@ -452,8 +460,9 @@ fn rot(draw: &mut Draw, shape: PlanShape) -> FaultKind {
 /// Nodes read mainly at boot: mostly the manifest, then snapshots and the journal.
 fn misread(draw: &mut Draw, shape: PlanShape) -> FaultKind {
     let aim = *draw.pick(&[Aim::Any, Aim::Segment, Aim::Segment, Aim::Manifest, Aim::Archive]);
-    let (node, nth, gives) =
-        (some_node(draw, shape), draw.tailed(3) + 1, *draw.pick(&[Misread::Bit, Misread::Stray]));
+    let node = some_node(draw, shape);
+    let nth = draw.tailed(3) + 1;
+    let gives = *draw.pick(&[Misread::Bit, Misread::Stray]);
     FaultKind::Misread { node, nth, aim, gives }
 }
 

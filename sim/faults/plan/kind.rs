@@ -456,7 +456,8 @@ impl fmt::Display for FaultKind {
             }
             Self::Wipe { down_ns, .. } => write!(f, "{word} {node}, down {}", show_span(*down_ns)),
             Self::PutBack { for_ns, down_ns, .. } => {
-                let (ago, down) = (show_span(*for_ns), show_span(*down_ns));
+                let ago = show_span(*for_ns);
+                let down = show_span(*down_ns);
                 write!(f, "{word} {node}, its disk is rolled back after {ago}, down {down}")
             }
             Self::ClockJump { by_ns, .. } => write!(

@@ -398,7 +398,8 @@ impl Ledger {
             // An earlier entry was lost on every node, so later ones cannot be interpreted.
             return Ok(());
         }
-        let (now, kind) = (entry.header().timestamp(), entry.header().kind());
+        let now = entry.header().timestamp();
+        let kind = entry.header().kind();
         let step_back = StepBack::between(self.head.timestamp().as_nanos(), now.as_nanos());
         if let Some(step) = step_back {
             self.audit(compared)?;
@@ -474,7 +475,9 @@ impl Ledger {
     fn check_step(&mut self, entry: &Entry, compared: &mut Compared) -> Result<(), Broken> {
         let mut states = self.states.iter().rev().map(|(_, state)| state);
         let Some(after) = states.next() else { return Ok(()) };
-        let (before, op, now) = (states.next().unwrap_or(after), entry.op(), entry.header().timestamp());
+        let before = states.next().unwrap_or(after);
+        let op = entry.op();
+        let now = entry.header().timestamp();
         let ask = |state, question| logs::ask_with_uncommitted(state, question, op);
         let step = Step {
             op,
@@ -583,7 +586,8 @@ impl Ledger {
             self.model.topics().map(of_topic).sum::<u64>()
         };
         let mut last = self.states.iter().rev().map(ready);
-        let (after, before) = (last.next().unwrap_or_default(), last.next().unwrap_or_default());
+        let after = last.next().unwrap_or_default();
+        let before = last.next().unwrap_or_default();
         after.saturating_sub(before)
     }
 

@@ -62,7 +62,8 @@ pub(super) struct Model {
 impl Model {
     pub(super) fn entry(&mut self, op: Op, now: Timestamp, wakes: bool, compared: &mut Compared) {
         let before = self.now;
-        (self.op, self.now) = (op, now.as_nanos());
+        self.op = op;
+        self.now = now.as_nanos();
         self.times.insert(op, self.now);
         self.topics.values_mut().for_each(|topic| topic.counts_from_end = self.counts_from_end);
         if wakes && self.now >= before.saturating_add(QUIET_NS) {

@@ -501,7 +501,8 @@ fn running_out_of_time_for_operations_is_not_a_stall() {
 #[test]
 fn a_scenario_is_for_both_protocols_unless_it_names_one() {
     let drop = |kind| format!("[[fault]]\ndrop = {{ at = \"1s\", for = \"1s\", kind = \"{kind}\", to = 2 }}");
-    let (vsr, raft) = (Some(Protocol::Vsr), Some(Protocol::Raft));
+    let vsr = Some(Protocol::Vsr);
+    let raft = Some(Protocol::Raft);
     let groups = "[[group]]\nkind = \"bank\"\n[[group]]\nkind = \"bank\"\nconsensus = \"raft\"";
     for (key, rest, is_for_both, common) in [
         ("", "", true, vsr),

@@ -202,7 +202,8 @@ pub(super) fn resets(config: &Setup) -> Vec<Reset> {
         |config| with(config, |own, _| own.habits.unusual_ppm = 0),
         |config| {
             with(config, |own, usual| {
-                (own.sinks.fail_ppm, own.sinks.down_ppm) = (usual.sinks.fail_ppm, usual.sinks.down_ppm)
+                own.sinks.fail_ppm = usual.sinks.fail_ppm;
+                own.sinks.down_ppm = usual.sinks.down_ppm;
             })
         },
         |config| with(config, |own, usual| own.clocks = usual.clocks),

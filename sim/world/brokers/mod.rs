@@ -224,7 +224,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     pub(super) fn start_broker(&mut self, machine: usize) {
         let (Some(brokers), Some(setup)) = (&mut self.brokers, &self.config.broker) else { return };
         brokers.boots[machine] += 1;
-        let (node, boot) = (self.machines[machine].node, brokers.boots[machine]);
+        let node = self.machines[machine].node;
+        let boot = brokers.boots[machine];
         let entropy = self.randomness.draw(Purpose::Entropy, node.get(), &[boot, 1]).bytes32();
         let mut config = tuning::config(setup, &self.config, node);
         let mut draw = self.randomness.draw(Purpose::Config, node.get(), &[boot, TIGHT_LIMITS]);
@@ -299,7 +300,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         self.note_progress();
         let can_activate = !self.has_old_build() && !self.has_lost_member();
-        let (placement, mut owed) = (self.placement(), self.owed_by_placement());
+        let placement = self.placement();
+        let mut owed = self.owed_by_placement();
         let Some(brokers) = &mut self.brokers else { return true };
         let is_late = healing_ns >= brokers.delay_ns + brokers.progress_ns + self.config.heal_ns / 4 * 3;
         if is_late {

@@ -32,7 +32,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if machine.is_paused() {
             return host.held.push(input);
         }
-        let (node, entity) = (machine.node, Entity::Node(machine.node));
+        let node = machine.node;
+        let entity = Entity::Node(machine.node);
         match &input {
             Input::Status(_) => {
                 self.trace.note(self.now, entity, "broker", [0, 0], format_args!("{node} <- Status"))
@@ -117,8 +118,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             ),
             Effect::Disconnect { call } => self.stimulate(Stimulus::Disconnect(call)),
             Effect::Send { id, to, request, .. } => {
-                let (asker, to) =
-                    (Asker { machine, boot: self.broker_boot(machine), id }, self.machine_of(to));
+                let asker = Asker { machine, boot: self.broker_boot(machine), id };
+                let to = self.machine_of(to);
                 self.interrupt_if_due(machine, &request);
                 let event = BrokerEvent::Request { asker, to, request };
                 self.carry_for_broker((machine, to), asker.subject(MessageKind::Request), event);

@@ -151,7 +151,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             }
             FaultKind::ClockJump { node, by_ns } => self.machine_mut(*node).clock.jump(*by_ns),
             FaultKind::ClockFreeze { node, for_ns } => {
-                let (now, until) = (self.now, self.now.after(*for_ns));
+                let now = self.now;
+                let until = self.now.after(*for_ns);
                 self.machine_mut(*node).clock.freeze(now, until);
             }
             FaultKind::Kill { .. } | FaultKind::Aimed { .. } => {
@@ -244,7 +245,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Reports the end of a process whose successor will read `disk`.
     fn note_crash(&mut self, index: usize, disk: &DiskImage, down_ns: u64) {
-        let (node, boot) = (self.machines[index].node, self.machines[index].boot);
+        let node = self.machines[index].node;
+        let boot = self.machines[index].boot;
         self.stop_waiting_for(node);
         self.crash_broker(index);
         self.tally.crashes += 1;

@@ -104,7 +104,8 @@ impl Consumers {
     ) {
         let known = self.comes(options, (member, lease), times, compared);
         // A member keeps the deliveries that it received while it had more credits.
-        (known.credits, known.open_max) = (credits, open.max(credits));
+        known.credits = credits;
+        known.open_max = open.max(credits);
         if credits == 0 {
             compared.fate(EventFate::HeldOff);
         }
@@ -120,7 +121,8 @@ impl Consumers {
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         let known = self.comes(options, (member, lease), times, compared);
-        (known.credits, known.open_max) = (0, known.open_max.saturating_add(granted));
+        known.credits = 0;
+        known.open_max = known.open_max.saturating_add(granted);
         compared.credit += 1;
         if granted > count {
             let what = format!(
@@ -137,7 +139,8 @@ impl Consumers {
     pub(super) fn exists(&mut self, options: &GroupOptions) {
         self.is_ordered = options.mode == Mode::Ordered;
         self.was_share_group |= options.mode == Mode::Kafka;
-        (self.attempts_max, self.is_deleted) = (Some(self.attempts_of(options)), false);
+        self.attempts_max = Some(self.attempts_of(options));
+        self.is_deleted = false;
         self.attempts.configured(options);
     }
 
@@ -192,7 +195,8 @@ impl Consumers {
     /// Restarts the group at position `start` after a seek. Its members remain.
     pub(super) fn sought(&mut self, op: Op, start: u64) {
         self.dropped_before += self.dropped.len() as u64;
-        (self.since, self.start) = (op, start);
+        self.since = op;
+        self.start = start;
         self.attempts.clear();
         self.granted.clear();
         self.ended.clear();
@@ -590,7 +594,8 @@ impl Consumers {
 
     /// Checks that the reported group reflects the deletions, pauses and seeks in the log.
     pub(super) fn check_view(&self, view: &GroupView, compared: &mut Compared) -> Result<(), Broken> {
-        (compared.paused, compared.generation) = (compared.paused + 1, compared.generation + 1);
+        compared.paused = compared.paused + 1;
+        compared.generation = compared.generation + 1;
         if self.is_deleted {
             let what = format!(
                 "expected consumer group {} to be gone since its deletion at op {}, but it still exists",

@@ -154,7 +154,9 @@ impl Limits {
         change: &Change<'_>,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
-        let (after, config, now) = (change.after, change.config, change.step.now);
+        let after = change.after;
+        let config = change.config;
+        let now = change.step.now;
         let is_removed = |row: &&KeptView| after.row(row.seq).is_none() && !change.has_cancelled(row);
         let removed: Vec<&KeptView> = before.rows.iter().filter(is_removed).collect();
         let bytes = |row: &&KeptView| self.events.get(&row.offset).map_or(0, |event| event.bytes);
@@ -230,7 +232,8 @@ impl Limits {
 
 /// Checks that a command which applies retention leaves no event that it should have removed.
 fn check_kept(before: &Picture, change: &Change<'_>) -> Result<(), Broken> {
-    let (after, config) = (change.after, change.config);
+    let after = change.after;
+    let config = change.config;
     let retains = |act: &Act| match act.said() {
         Some((EventsCommand::Publish { .. } | EventsCommand::Settle { .. }, Ok(_))) => true,
         Some((EventsCommand::Open { .. }, Ok(_))) => before.view.config != *config,
@@ -295,7 +298,9 @@ fn check_ids(before: &Picture, change: &Change<'_>, compared: &mut Compared) -> 
     else {
         return Ok(());
     };
-    let (config, step, ids) = (change.config, change.step, (before.view.ids, change.after.view.ids));
+    let config = change.config;
+    let step = change.step;
+    let ids = (before.view.ids, change.after.view.ids);
     let is_refused = results
         .iter()
         .any(|result| matches!(result.into(), PublishOutcome::Refused(Rejection::TooManyIds(_))));
@@ -306,7 +311,8 @@ fn check_ids(before: &Picture, change: &Change<'_>, compared: &mut Compared) -> 
         return Ok(());
     }
     compared.retention += 1;
-    let (was, is) = (past(change.topic, step.ask_before), past(change.topic, step.ask));
+    let was = past(change.topic, step.ask_before);
+    let is = past(change.topic, step.ask);
     let is_kept = |(offset, _): &&(u64, PastName)| is.iter().any(|(other, _)| other == offset);
     let is_early = |(_, id): &&(u64, PastName)| {
         id.accepted_at.as_nanos().saturating_add(config.dedup_window.as_nanos()) > step.now
@@ -446,10 +452,8 @@ mod tests {
             allow_duplicate: false,
         };
         let command = EventsCommand::Publish { topic: "orders".to_owned(), events: vec![event] };
-        let (said, config) = (
-            (command, Ok(EventsAnswer::Published(vec![result]))),
-            TopicConfig { pending_max: 2, ..TopicConfig::default() },
-        );
+        let said = (command, Ok(EventsAnswer::Published(vec![result])));
+        let config = TopicConfig { pending_max: 2, ..TopicConfig::default() };
         Limits::default().command(&said, (&config, Some(scheduled)), 0, &mut Compared::default()).is_ok()
     }
 

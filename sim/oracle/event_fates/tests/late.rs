@@ -27,9 +27,12 @@ fn accepts(script: &mut Script, member: MemberId, settlement: Settlement) -> Opt
 }
 
 fn refuses(script: &mut Script, settlement: Settlement) {
-    let (topic, group, settlements) = (topic(), group(), vec![settlement]);
+    let topic = topic();
+    let group = group();
+    let settlements = vec![settlement];
     let settle = EventsCommand::Settle { topic, group, member: ANNE, settlements, after: None };
-    let (results, granted) = (vec![Settled::Stale { why: String::new() }], Deliveries::default());
+    let results = vec![Settled::Stale { why: String::new() }];
+    let granted = Deliveries::default();
     let answer = EventsAnswer::Settled { results, granted, floor: 0, in_hand: GrantId::default() };
     assert_eq!(script.does(settle, answer), None);
 }

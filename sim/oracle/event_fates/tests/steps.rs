@@ -59,10 +59,13 @@ fn open(change: fn(&mut TopicConfig)) -> Line {
 }
 
 fn attach(credits: u32) -> Line {
-    let (ack_timeout, rest) = (Nanos::from_millis(500), Nanos::from_millis(100));
+    let ack_timeout = Nanos::from_millis(500);
+    let rest = Nanos::from_millis(100);
     let options =
         GroupOptions { ack_timeout, rest, rest_max: rest, attempts_max: 0, ..options(Mode::Shared) };
-    let (topic, group, lease) = (topic(), group(), Nanos::from_secs(10));
+    let topic = topic();
+    let group = group();
+    let lease = Nanos::from_secs(10);
     (2, Some(EventsCommand::Attach { topic, group, options, insists: false, member: ANNE, credits, lease }))
 }
 

@@ -248,8 +248,8 @@ impl Group {
             (C::PauseGroup { pauses, .. }, _) => self.is_paused = *pauses,
             (C::Seek { to, .. }, _) => self.seek(*to, before),
             (C::AlterGroup { change, .. }, _) => {
-                let (GroupChange { ack_timeout, attempts_max, rest, rest_max }, options) =
-                    (*change, &mut self.options);
+                let GroupChange { ack_timeout, attempts_max, rest, rest_max } = *change;
+                let options = &mut self.options;
                 options.ack_timeout = ack_timeout.unwrap_or(options.ack_timeout);
                 options.attempts_max = attempts_max.unwrap_or(options.attempts_max);
                 options.rest = rest.unwrap_or(options.rest);
@@ -262,7 +262,8 @@ impl Group {
     fn seek(&mut self, to: Start, before: Option<&Picture>) {
         self.stages.retain(|_, stage| matches!(stage, Stage::Dead { .. }));
         self.jobs.seek(self.stages.keys().copied().collect());
-        (self.fresh_from, self.is_placed) = (before.map(|before| before.first_from(to)), true);
+        self.fresh_from = before.map(|before| before.first_from(to));
+        self.is_placed = true;
     }
 
     fn settle(&mut self, by: MemberId, settlement: &Settlement, is_done: bool, now: u64) {
@@ -371,7 +372,8 @@ impl Group {
         key: impl Fn(u64) -> Option<u64>,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
-        let (after, step) = (change.after, change.step);
+        let after = change.after;
+        let step = change.step;
         let view = &after.view.groups[index];
         // An event may expire before the timeout of its last attempt, in the same wake-up. It is then
         // no dead letter.
@@ -448,7 +450,8 @@ impl Group {
             self.check_polls(&view.name, change, compared)?;
         }
         self.fresh_from = after.is_whole.then_some(after.view.next_seq);
-        (self.is_placed, self.claim_has_room) = (false, false);
+        self.is_placed = false;
+        self.claim_has_room = false;
         self.refused.clear();
         Ok(())
     }
