@@ -166,14 +166,8 @@ impl ChrApplication for Standard {
         state.builtin().is_none_or(|state| Builtin.keeps_history(state))
     }
 
-    fn needs_screening(&self, state: &StandardState, command: &[u8]) -> bool {
-        state.builtin().is_some_and(|state| Builtin.needs_screening(state, command))
-    }
-
-    fn screen(&self, state: &StandardState, commands: &mut [&mut Blob], now: Timestamp) {
-        if let Some(state) = state.builtin() {
-            Builtin.screen(state, commands, now);
-        }
+    fn least_schema(&self, state: &StandardState) -> Schema {
+        state.builtin().map_or(Schema::FIRST, |state| Builtin.least_schema(state))
     }
 
     fn allowed_when_disk_full(&self, state: &StandardState, command: &[u8]) -> bool {

@@ -29,7 +29,7 @@ use chronon_core::kernel::{
 };
 use chronon_core::node::GroupStatus;
 use chronon_core::types::{
-    Blob, Entry, EntryKind, GroupId, GroupInit, Hash, Membership, NoMarks, NodeId, Op, TimeReset, Timestamp,
+    Entry, EntryKind, GroupId, GroupInit, Hash, Membership, NoMarks, NodeId, Op, TimeReset, Timestamp,
 };
 
 use crate::oracle::slices::saved;
@@ -657,12 +657,8 @@ impl<A: ChrApplication> ChrApplication for DoubleApply<A> {
         self.application.next_wakeup(&state.one)
     }
 
-    fn needs_screening(&self, state: &Self::State, command: &[u8]) -> bool {
-        self.application.needs_screening(&state.one, command)
-    }
-
-    fn screen(&self, state: &Self::State, commands: &mut [&mut Blob], now: Timestamp) {
-        self.application.screen(&state.one, commands, now);
+    fn least_schema(&self, state: &Self::State) -> Schema {
+        self.application.least_schema(&state.one)
     }
 
     fn allowed_when_disk_full(&self, state: &Self::State, command: &[u8]) -> bool {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use chronon_core::kernel::ChrApplication;
-use chronon_core::node::{NodeInput, PeerMessage, PeerProtocol, decode_packet, encode_packet};
+use chronon_core::node::{NodeInput, PeerMessage, decode_packet, encode_packet};
 use chronon_core::types::NodeId;
 
 use super::{Item, Packet, World};
@@ -32,7 +32,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let in_bytes = self.config.bytes_on_the_wire;
         self.carry(ends, Label::of(&message), || {
             let packet = if in_bytes {
-                Packet::Bytes(Bytes::from(encode_packet(PeerProtocol::NEWEST, message)))
+                Packet::Bytes(Bytes::from(encode_packet(message)))
             } else {
                 Packet::Value(Box::new(message))
             };
@@ -78,7 +78,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         let message = match packet {
             Packet::Value(message) => *message,
-            Packet::Bytes(bytes) => match decode_packet(PeerProtocol::NEWEST, &bytes) {
+            Packet::Bytes(bytes) => match decode_packet(&bytes) {
                 Ok(message) => message,
                 Err(error) => {
                     let what = format!(

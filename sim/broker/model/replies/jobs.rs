@@ -149,9 +149,7 @@ impl Judge<'_> {
         for report in &call.reports {
             let is_kept = self.ledger.reports.contains(&AttemptReport { index: 0, ..report.clone() });
             let is_done = settlements.results.get(report.index as usize) == Some(&Settled::Done);
-            self.expect(is_kept || !is_done || settlements.has_lost_reports, || {
-                format!("the log to have {report:?}")
-            });
+            self.expect(is_kept || !is_done, || format!("the log to have {report:?}"));
         }
         // The broker gives the read up after a while.
         let may_have_timed_out = self.wall_ms.end() - self.wall_ms.start() > 300

@@ -6,7 +6,6 @@ use chronon_core::events::{
     FieldTable, GroupView, JobOptions, LogCommand, LogId, OptionalFields,
 };
 use chronon_core::kernel::{ChrApplication, Cursor, Outcome, Schema};
-use chronon_core::model::Form;
 use chronon_core::types::{Blob, Entry};
 
 use super::tiering::{STEPS_MAX, Subject, Tiering};
@@ -169,7 +168,7 @@ impl Run {
 
 impl Order {
     fn body(&self, mut fields: FieldTable) -> Blob {
-        let encoding = Encoding::from(Form::Tagged);
+        let encoding = Encoding::default();
         match self.clone() {
             Self::Base(command) => encoding.encode_with(command, fields),
             Self::Extended(command) => encoding.encode_with(command, fields),
