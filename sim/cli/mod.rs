@@ -47,7 +47,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 use crate::record::chronicle::{BROKER_DELIVERIES, BROKER_PUBLISHES, BROKER_TRANSACTIONS};
 use crate::record::tally::Tally;
 use crate::run::{Cause, Simulation, WRONG_USAGE};
-use crate::scenario;
+use crate::scenario::{self, Scenario};
 use crate::search::swarm::record::{self, Record};
 use crate::standard;
 use crate::time::WorldTime;
@@ -316,6 +316,15 @@ fn replay<A: ChrApplication, W: Workload<A>>(
     record.exit
 }
 
+/// Reads a scenario file that is to run, and prints its note.
+fn load_scenario(path: &Path, kinds: &[&str]) -> Result<Scenario, String> {
+    let scenario = Scenario::load(path, kinds)?;
+    if let Some(note) = scenario.note() {
+        eprintln!("{}: note: {}: {note}", record::program(), path.display());
+    }
+    Ok(scenario)
+}
+
 /// Writes `subject` as a scenario file, if `save` names one.
 fn save_scenario(subject: &Subject, save: Option<&Path>) -> Result<(), String> {
     let Some(path) = save else { return Ok(()) };
@@ -331,7 +340,8 @@ fn print_record(record: &Record, json: bool) {
     }
     let Record { seed, steps, tally, nodes, groups, trace, wall_us, .. } = record;
     let name = record.name.clone().unwrap_or_else(|| format!("seed {seed}"));
-    let (simulated, wall) = (WorldTime::from_nanos(record.simulated_ns), *wall_us as f64 / 1e6);
+    let simulated = WorldTime::from_nanos(record.simulated_ns);
+    let wall = *wall_us as f64 / 1e6;
     let verdict = match (&record.cause, &record.stall) {
         (Some(_), _) => "FAILED",
         (None, Some(_)) => "held, stalled",

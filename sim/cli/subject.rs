@@ -150,13 +150,15 @@ impl SubjectArgs {
             return Err(format!("--profile only applies to a seed, and `{what}` is a scenario file"));
         }
         let mut subject = if looks_like_a_file {
-            let scenario = Scenario::load(Path::new(what), simulation.kinds())?;
+            let scenario = super::load_scenario(Path::new(what), simulation.kinds())?;
             let mut name = scenario.name.clone();
             let mut config = scenario.run_config_under(consensus);
             if let Some(seed) = seed {
-                (name, config.seed) = (format!("{name}, seed {seed}"), seed);
+                name = format!("{name}, seed {seed}");
+                config.seed = seed;
             }
-            let (is_reseeded, scenario) = (seed.is_some(), Some(scenario));
+            let is_reseeded = seed.is_some();
+            let scenario = Some(scenario);
             Subject {
                 name,
                 config,

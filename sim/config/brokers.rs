@@ -1,6 +1,5 @@
 //! The description of a run's brokers: their groups, their limits and the users who call them.
 
-use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::node::flush_bytes_least;
 use chronon_core::types::{Archiving, GroupId, GroupInit};
 
@@ -72,8 +71,6 @@ pub struct BrokerSetup {
     pub outage_every_ns: u64,
     /// The mean time between two deaths of a broker amid the steps of a call. Zero disables them.
     pub interrupt_every_ns: u64,
-    /// The time until which primaries decline schema 3, as if a member still ran version 0.2.0.
-    pub schema_3_at_ns: u64,
     /// The share of the nodes' replies to brokers that are held back under faults, in parts per million.
     pub slow_replies_ppm: u32,
     /// True to remove a node from the brokers' groups after the fault phase, if there are three.
@@ -156,7 +153,7 @@ impl BrokerSetup {
             node_changes: Vec::new(),
             edge_events: 0,
             access: features.has(Feature::Access),
-            customer: draw.below(4) == 0 && !features.keeps_old_builds,
+            customer: draw.below(4) == 0,
             kafka_late_ppm: if kafka.is_empty() { 0 } else { *draw.pick(&[20_000, 100_000, 250_000]) },
             kafka,
             generator: None,
@@ -165,11 +162,9 @@ impl BrokerSetup {
             page_rows: 0,
             history: features.has(Feature::History),
             interrupt_every_ns: 0,
-            schema_3_at_ns: 0,
             slow_replies_ppm: 0,
         };
-        // Nodes of an older build refuse more partitions than groups.
-        if draw.below(3) == 0 && world.protocol == ProtocolVersion::LATEST {
+        if draw.below(3) == 0 {
             setup.partitions = setup.groups.len() as u32 + draw.below(4) as u32;
         }
         if features.has(Feature::Splits) {
@@ -238,8 +233,8 @@ impl BrokerSetup {
     pub(crate) fn within(&self, world: &Setup) -> Option<Self> {
         let own = || world.groups.iter().filter(|init| self.groups.contains(&init.group));
         let is_whole = ["catalog", "events"].iter().all(|kind| own().any(|init| init.kind == *kind));
-        let (groups, remove_node) =
-            (own().map(|init| init.group).collect(), self.removes_one_of(world.nodes.len()));
+        let groups = own().map(|init| init.group).collect();
+        let remove_node = self.removes_one_of(world.nodes.len());
         let placement = self.placement.as_ref().map(|placement| placement.within(world));
         let mut node_changes = self.node_changes.clone();
         node_changes.retain(|(_, step)| step.joining().is_none_or(|node| world.nodes.contains(&node)));
@@ -277,7 +272,8 @@ fn make_room(world: &mut Setup) {
     world.asking.retain(|asks| is_kept(asks.group));
     world.changes.retain(|change| is_kept(change.group));
     world.clients.think_ns = world.clients.think_ns * world.groups.len() as u64 / before;
-    (world.limits.command_bytes_max, world.limits.batch_bytes_max) = (LONG_COMMAND_BYTES, 16 << 10);
+    world.limits.command_bytes_max = LONG_COMMAND_BYTES;
+    world.limits.batch_bytes_max = 16 << 10;
     // The long polls of consumers wait in this queue, and must leave room for other queries.
     world.limits.queue_requests_max = world.limits.queue_requests_max.max(64);
     let least = flush_bytes_least(&world.limits) as u32;
@@ -285,20 +281,9 @@ fn make_room(world: &mut Setup) {
     world.heal_ns = HEAL_NS;
 }
 
-impl Setup {
-    /// A member that has lost its disk never reports its new build, so its groups may stay at schema 1. The editor and the
-    /// customer need schema 2.
-    pub(super) fn drop_users_of_a_blocked_schema(&mut self) {
-        let may_keep_old_schema = self.protocol < ProtocolVersion::LATEST && self.has(Feature::Wipes);
-        if let Some(setup) = self.broker.as_mut().filter(|_| may_keep_old_schema) {
-            setup.edits = false;
-            setup.customer = false;
-        }
-    }
-}
-
 fn add_groups(world: &mut Setup, draw: &mut Draw) -> Vec<GroupId> {
-    let (first, cluster) = (world.groups.len() as u32 + 1, world.groups[0].cluster);
+    let first = world.groups.len() as u32 + 1;
+    let cluster = world.groups[0].cluster;
     let groups: Vec<GroupId> = (first..=first + draw.between(1, 3) as u32).map(GroupId::new).collect();
     for group in &groups {
         let is_catalog = group.get() == first;

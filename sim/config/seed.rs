@@ -11,7 +11,6 @@
 
 use std::num::NonZeroU32;
 
-use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::engine::EngineConfig;
 use chronon_core::node::{Limits, Timeouts, flush_bytes_least};
@@ -19,7 +18,7 @@ use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, Nanos, NodeI
 
 use super::staged::draw_staged;
 use super::{
-    Asks, BEYOND_BUDGET, ClientModel, ClockModel, EventsModel, GROUPS_MAX, Habits, LONG_COMMAND_BYTES,
+    Asks, BEYOND_BUDGET, Build, ClientModel, ClockModel, EventsModel, GROUPS_MAX, Habits, LONG_COMMAND_BYTES,
     NODES_MAX, OPERATIONS_MIN, OperatorModel, RARE_KIND_EVERY, Setup, TopicModel,
 };
 use crate::env::disk::DiskModel;
@@ -101,7 +100,8 @@ impl Setup {
         let mut engine = draw_engine(&mut draw);
         let mut limits = draw_limits(&mut draw);
         if randomness.draw(Purpose::Config, 0, &[LENGTH]).below(4) == 0 {
-            (limits.command_bytes_max, limits.batch_bytes_max) = (LONG_COMMAND_BYTES, 16 << 10);
+            limits.command_bytes_max = LONG_COMMAND_BYTES;
+            limits.batch_bytes_max = 16 << 10;
         }
         draw_snapshots(&mut engine, &mut randomness.draw(Purpose::Config, 0, &[SNAPSHOTS]));
         draw_large_segment_mode(&mut engine, &mut randomness.draw(Purpose::Config, 0, &[LARGE_SEGMENTS]));
@@ -206,7 +206,7 @@ impl Setup {
         config.plan.extend(loss);
         config.plan.extend(draw_wrong_boot(&mut randomness.draw(Purpose::Config, 0, &[WRONG_BOOT]), &config));
         sort_plan(&mut config.plan);
-        config.protocol = draw_protocol(&config.plan);
+        config.build = first_build(&config.plan);
         config
     }
 }
@@ -239,10 +239,10 @@ fn draw_wrong_boot(draw: &mut Draw, config: &Setup) -> Vec<Fault> {
     config.nodes.iter().flat_map(faults).map(|what| Fault { at, what }).collect()
 }
 
-/// Starts on the older protocol version if the plan installs another build.
-pub(super) fn draw_protocol(plan: &[Fault]) -> ProtocolVersion {
+/// Returns the previous build if the plan installs another one.
+pub(super) fn first_build(plan: &[Fault]) -> Build {
     let installs = plan.iter().any(|fault| fault.what.installs());
-    if installs { ProtocolVersion::V1 } else { ProtocolVersion::LATEST }
+    if installs { Build::Previous } else { Build::Current }
 }
 
 fn draw_group(draw: &mut Draw, cluster: ClusterId, group: u32, nodes: u32, kinds: &[&str]) -> GroupInit {
@@ -421,7 +421,8 @@ fn draw_operator(draw: &mut Draw) -> OperatorModel {
 /// Half of the clusters keep most defaults of the event workload.
 fn draw_events(draw: &mut Draw) -> EventsModel {
     if draw.coin() {
-        let (administer_ppm, forward_ppm) = (*draw.pick(&[0, 50_000]), *draw.pick(&[0, 300_000]));
+        let administer_ppm = *draw.pick(&[0, 50_000]);
+        let forward_ppm = *draw.pick(&[0, 300_000]);
         return EventsModel { administer_ppm, forward_ppm, ..EventsModel::default() };
     }
     EventsModel {

@@ -49,7 +49,7 @@ fn keys_of_fault(word: &str) -> &'static [&'static str] {
     match word {
         "crash" | "wipe" => &["at", "node", "down", "every"],
         "crash_at_disk_op" | "disk_error" => &["at", "node", "nth", "file", "down"],
-        "install" => &["at", "node", "protocol", "down"],
+        "install" => &["at", "node", "build", "protocol", "down"],
         "power_loss" => &["at", "down", "apart", "every"],
         "pause" | "disk_stall" | "clock_freeze" => &["at", "node", "for", "every"],
         "cut" | "clog" | "message_replay" => &["at", "for", "from", "to", "links", "one_way", "every"],
@@ -152,7 +152,8 @@ mod tests {
         };
         for Table { table, keys } in keys().iter().filter(|found| found.table.starts_with(['t', '['])) {
             for key in keys.iter().filter(|key| !key.usual.is_empty() && !key.usual.starts_with('(')) {
-                let (said, unsaid) = (of(table, &format!("{} = {}", key.key, key.usual)), of(table, ""));
+                let said = of(table, &format!("{} = {}", key.key, key.usual));
+                let unsaid = of(table, "");
                 assert_eq!(said.run_config(), unsaid.run_config(), "{table}: {}", key.key);
                 assert_eq!(said.expect, unsaid.expect, "{table}: {}", key.key);
             }

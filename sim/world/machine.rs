@@ -1,13 +1,12 @@
 //! A simulated machine: a disk and clocks that persist across the restarts of its node process.
 
-use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, FileId, Zeroing};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{GroupStatus, Node, NodeInput, NodeStatus, PeerMessage, Phase, RepairRequest};
 use chronon_core::types::{GroupId, Nanos, NodeId, Op};
 
-use crate::config::Setup;
+use crate::config::{Build, Setup};
 use crate::env::clock::SimClock;
 use crate::env::disk::{DiskImage, SimDisk, WriteLimit};
 use crate::faults::plan::{Aim, Misread};
@@ -50,8 +49,7 @@ pub(super) struct Machine<A: ChrApplication> {
     pub(super) closed_at: Option<WorldTime>,
     paused: bool,
     held: Vec<NodeInput>,
-    /// The latest protocol version that the installed build supports.
-    pub(super) speaks: ProtocolVersion,
+    pub(super) build: Build,
     /// A crash at a future disk operation, with the downtime in nanoseconds.
     dies_in: Option<Armed<u64>>,
     /// A failure of a future disk operation, with the downtime of the node that halts on it.
@@ -116,7 +114,8 @@ const HELD_MAX: usize = 10_000;
 impl<A: ChrApplication> Machine<A> {
     pub(super) fn new(config: &Setup, node: NodeId, randomness: Randomness) -> Self {
         let mut draw = randomness.draw(Purpose::Clock, node.get(), &[]);
-        let (drift_max, offset_max) = (u64::from(config.clocks.drift_ppm), config.clocks.offset_ns);
+        let drift_max = u64::from(config.clocks.drift_ppm);
+        let offset_max = config.clocks.offset_ns;
         let drift = draw.between(0, 2 * drift_max) as i64 - drift_max as i64;
         let offset = draw.between(0, 2 * offset_max) as i64 - offset_max as i64;
         let clock = SimClock::new(drift as i32, draw.below(1_000_000 * SECOND), offset);
@@ -139,7 +138,7 @@ impl<A: ChrApplication> Machine<A> {
             closed_at: None,
             paused: false,
             held: Vec::new(),
-            speaks: config.protocol,
+            build: config.build,
             dies_in: None,
             fails_in: None,
             misreads_in: None,
@@ -318,8 +317,8 @@ impl<A: ChrApplication> Process<A> {
         let mut node = Node::with_marks(config.node(node), application, entropy, MarkCounts::default());
         node.set_run_tuning(tuning);
         let mut node = node.guarded(GUARD).with_flush_gap_min(Nanos::from_nanos(config.flush_gap_ns));
-        // A run that starts on an old build stands for a cluster that this build did not found.
-        node = node.trusting_founders(config.protocol > ProtocolVersion::V1);
+        // A run that starts on the previous build stands for a cluster that this build did not found.
+        node = node.trusting_founders(config.build == Build::Current);
         if let Some(entries) = config.snapshot_threshold {
             node = node.with_snapshot_threshold(entries);
         }

@@ -53,14 +53,14 @@ impl Access {
         Self { is_wanted: setup.access, ..Self::default() }
     }
 
-    /// Access control can be enabled only if every node is up and supports it.
+    /// Access control can be enabled only if every node is up.
     pub(super) fn owed(&self, can_be_enabled: bool, findings: &mut Findings) {
         if self.is_wanted && can_be_enabled {
             findings.check("UsersServed", self.enabled_ms.is_some(), || {
                 "expected the officer to enable access control, but the call keeps failing".to_owned()
             });
         } else if self.is_wanted && self.enabled_ms.is_none() {
-            findings.waive("UsersServed: a lost disk or an old build keeps access control off");
+            findings.waive("UsersServed: a lost disk keeps access control off");
         }
     }
 
@@ -161,8 +161,8 @@ impl Access {
             (Request::CreateToken(create), Ok(Response::CreateToken(token))) => {
                 let grant = self.grants.get_mut(&create.hash).expect("it was asked for");
                 let expires = create.lifetime.map(|lifetime| token.created.after(lifetime));
-                (grant.confirmed_ms, grant.expires_ms) =
-                    (Some(now_ms), expires.map(|at| (at.as_nanos() / MILLISECOND) as i64));
+                grant.confirmed_ms = Some(now_ms);
+                grant.expires_ms = expires.map(|at| (at.as_nanos() / MILLISECOND) as i64);
             }
             (_, Ok(_) | Err(Refused::NotFound(_))) => {
                 if let Some(grant) = self.ended_by(request) {

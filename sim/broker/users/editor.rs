@@ -32,7 +32,8 @@ impl Editor {
         let mut planned = Vec::new();
         let at = |seconds| WorldTime::ZERO.after(seconds * SECOND);
         if setup.edits && !setup.schedules.is_empty() {
-            let (from_ms, to_ms) = (START_MS - 15_000, START_MS + 10_000);
+            let from_ms = START_MS - 15_000;
+            let to_ms = START_MS + 10_000;
             let backfill = Backfill {
                 topic: TICKS.to_owned(),
                 name: names::schedule(0),
@@ -64,8 +65,7 @@ impl Editor {
         for (_, request) in self.planned.extract_if(.., |(at, _)| *at <= now) {
             turn.call(Caller::Editor, request);
         }
-        if !turn.is_healed && turn.history.has_newest_schema() && self.updates_at.is_some_and(|at| now >= at)
-        {
+        if !turn.is_healed && self.updates_at.is_some_and(|at| now >= at) {
             self.updates_at = Some(turn.in_about(3 * SECOND));
             let name = names::schedule(turn.draw.below(self.schedules) as usize);
             // A second edit races the first.
@@ -94,7 +94,8 @@ impl Editor {
         if matches!(receipt.published, Published::Refused(_)) {
             return;
         }
-        let (topic, name) = (ORDERS.to_owned(), &call.event.name);
+        let topic = ORDERS.to_owned();
+        let name = &call.event.name;
         if let Some(edit) = edit(&call.event, turn) {
             self.planned.push((turn.in_about(300 * MILLISECOND), edit));
         }
@@ -118,7 +119,7 @@ impl Editor {
             }
             (request @ Request::Publish(_), Err(_)) => (300 * MILLISECOND, request),
             (request, Err(Refused::Unavailable(_) | Refused::Overloaded(_))) => (300 * MILLISECOND, request),
-            // A cluster with an old build cannot replace events, and none does so across partitions.
+            // No event is replaced across partitions.
             (Request::ReplaceEvent(call), Err(_)) => {
                 (0, CancelEvents { topic: call.topic, event: call.event.name }.into())
             }
@@ -149,7 +150,8 @@ fn edit_schedule(name: &str, turn: &mut Turn<'_>) {
 
 /// Draws the change of an event. One that is never due always gets one.
 fn edit(event: &EventData, turn: &mut Turn<'_>) -> Option<Request> {
-    let (topic, name) = (ORDERS.to_owned(), event.name.clone());
+    let topic = ORDERS.to_owned();
+    let name = event.name.clone();
     let is_parked = event.due == Due::At(NEVER_MS);
     let due = Due::At(turn.wall_ms + turn.draw.between(500, 3000) as i64);
     Some(match turn.draw.below(if is_parked { 4 } else { 6 }) {

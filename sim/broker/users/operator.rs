@@ -28,10 +28,8 @@ pub(super) struct Operator {
     /// Calls that are tried once, so that the brokers must finish an interrupted one.
     repairs: VecDeque<Request>,
     has_set_up: bool,
-    /// True if the run has users who need the latest schema.
-    needs_activation: bool,
-    /// True if an old build would refuse its set-up, which then has the customer's settings.
-    pub needs_latest_build: bool,
+    /// True if it removes wiped nodes. The other runs must do without that.
+    removes_wiped: bool,
     every_ns: u64,
     /// The partitions of [`SCRATCH`].
     partitions: u32,
@@ -52,7 +50,8 @@ enum Interest {
 
 impl Operator {
     pub(super) fn new(setup: &BrokerSetup, nodes: &[NodeId]) -> Self {
-        let (mut draw, mut last_duties) = (tuning::draw(setup, 4), Vec::new());
+        let mut draw = tuning::draw(setup, 4);
+        let mut last_duties = Vec::new();
         let interest = *draw.pick(&[Interest::Everything, Interest::Settings, Interest::Deletions]);
         // An interrupted deletion must free the name.
         if setup.operator_every_ns > 0 && interest != Interest::Settings && draw.coin() {
@@ -67,8 +66,7 @@ impl Operator {
             last_duties,
             repairs: VecDeque::new(),
             has_set_up: setup.is_left_to_generator(),
-            needs_activation: setup.customer || setup.partitions > 0 || !setup.kafka.is_empty(),
-            needs_latest_build: setup.customer,
+            removes_wiped: setup.customer || setup.partitions > 0 || !setup.kafka.is_empty(),
             every_ns: setup.operator_every_ns,
             partitions: setup.spread_partitions(),
             interest,
@@ -76,9 +74,9 @@ impl Operator {
         }
     }
 
-    /// A wiped member never reports its build, so it blocks the activation of a schema until it is removed.
+    /// A wiped member never reports its build, so it blocks the activation of the newest schema until it is removed.
     pub(super) fn note_wiped(&mut self, nodes: &[NodeId]) {
-        if self.needs_activation {
+        if self.removes_wiped {
             self.wiped = nodes.to_vec();
         }
     }
@@ -151,7 +149,8 @@ fn removal(node: NodeId) -> Request {
 }
 
 fn at_random(interest: Interest, partitions: u32, turn: &mut Turn<'_>) -> Request {
-    let (orders, scratch) = (ORDERS.to_owned(), SCRATCH.to_owned());
+    let orders = ORDERS.to_owned();
+    let scratch = SCRATCH.to_owned();
     let choice = match interest {
         Interest::Everything => turn.draw.below(13),
         Interest::Settings => *turn.draw.pick(&[0, 2, 2, 9]),
@@ -184,7 +183,8 @@ fn at_random(interest: Interest, partitions: u32, turn: &mut Turn<'_>) -> Reques
 /// Returns the calls that resume and redrive a topic. There are none while a partition differs from
 /// the catalog, because a further change would hide that.
 fn repairs(state: &TopicState, is_paced: bool) -> Vec<Request> {
-    let (topic, config) = (&state.topic.name, &state.topic.topic.config);
+    let topic = &state.topic.name;
+    let config = &state.topic.topic.config;
     let views = || state.partitions.iter().filter_map(|partition| partition.view.as_ref());
     let mut calls = Vec::new();
     if views().any(|view| view.config != *config) {
@@ -194,7 +194,8 @@ fn repairs(state: &TopicState, is_paced: bool) -> Vec<Request> {
         calls.push(PauseTopic { topic: topic.clone(), pauses: false }.into());
     }
     for of in views().flat_map(|view| &view.groups) {
-        let (topic, group) = (topic.clone(), of.name.clone());
+        let topic = topic.clone();
+        let group = of.name.clone();
         if of.is_paused {
             calls.push(PauseGroup { topic, group, pauses: false }.into());
         } else if of.dead > 0 && is_paced {

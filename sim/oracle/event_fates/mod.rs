@@ -398,7 +398,8 @@ impl Ledger {
             // An earlier entry was lost on every node, so later ones cannot be interpreted.
             return Ok(());
         }
-        let (now, kind) = (entry.header().timestamp(), entry.header().kind());
+        let now = entry.header().timestamp();
+        let kind = entry.header().kind();
         let step_back = StepBack::between(self.head.timestamp().as_nanos(), now.as_nanos());
         if let Some(step) = step_back {
             self.audit(compared)?;
@@ -425,7 +426,7 @@ impl Ledger {
             let asked = codec::decode(entry.payload()).expect("the executor has decoded the activation");
             // Two activations may be prepared side by side, and a schema never falls.
             self.schema = self.schema.max(asked);
-            self.model.activated(self.schema);
+            self.model.counts_from_end = self.schema.has(Feature::SafeDefaults);
         }
         for (index, ((command, about_logs), done)) in (0..).zip(sent.iter().zip(&about_logs).zip(executed)) {
             let known = self.outcomes.entry((done.client, done.number)).or_default();
@@ -440,14 +441,7 @@ impl Ledger {
                     let before = (executor_before.as_ref()?, &head_before);
                     holder_after(before, entry, &sent[..=index as usize], batch, name)
                 };
-                let logged = Logged {
-                    schema: self.schema,
-                    index,
-                    command,
-                    field_sizes,
-                    outcome: &done.outcome,
-                    holder_after,
-                };
+                let logged = Logged { index, command, field_sizes, outcome: &done.outcome, holder_after };
                 self.steps.record(self.model.log_command(&logged, compared)?, field_sizes);
                 continue;
             }
@@ -481,7 +475,9 @@ impl Ledger {
     fn check_step(&mut self, entry: &Entry, compared: &mut Compared) -> Result<(), Broken> {
         let mut states = self.states.iter().rev().map(|(_, state)| state);
         let Some(after) = states.next() else { return Ok(()) };
-        let (before, op, now) = (states.next().unwrap_or(after), entry.op(), entry.header().timestamp());
+        let before = states.next().unwrap_or(after);
+        let op = entry.op();
+        let now = entry.header().timestamp();
         let ask = |state, question| logs::ask_with_uncommitted(state, question, op);
         let step = Step {
             op,
@@ -590,7 +586,8 @@ impl Ledger {
             self.model.topics().map(of_topic).sum::<u64>()
         };
         let mut last = self.states.iter().rev().map(ready);
-        let (after, before) = (last.next().unwrap_or_default(), last.next().unwrap_or_default());
+        let after = last.next().unwrap_or_default();
+        let before = last.next().unwrap_or_default();
         after.saturating_sub(before)
     }
 
@@ -602,9 +599,7 @@ impl Ledger {
         let read = |log| read_log(state, log, u32::MAX);
         self.model.audit_logs(|question| ask(executor, question), read, compared)?;
         logs::audit_listings(&self.model.topics, state)?;
-        if self.schema.has(Feature::Logs) {
-            logs::audit_times(&self.model.topics, state)?;
-        }
+        logs::audit_times(&self.model.topics, state)?;
         fences::audit(&self.model.topics, state, compared)?;
         self.model.audit_results(state, compared)?;
         self.model.audit_fates(|question| state.fates(question), compared)

@@ -501,7 +501,8 @@ fn running_out_of_time_for_operations_is_not_a_stall() {
 #[test]
 fn a_scenario_is_for_both_protocols_unless_it_names_one() {
     let drop = |kind| format!("[[fault]]\ndrop = {{ at = \"1s\", for = \"1s\", kind = \"{kind}\", to = 2 }}");
-    let (vsr, raft) = (Some(Protocol::Vsr), Some(Protocol::Raft));
+    let vsr = Some(Protocol::Vsr);
+    let raft = Some(Protocol::Raft);
     let groups = "[[group]]\nkind = \"bank\"\n[[group]]\nkind = \"bank\"\nconsensus = \"raft\"";
     for (key, rest, is_for_both, common) in [
         ("", "", true, vsr),
@@ -531,6 +532,22 @@ fn a_scenario_is_for_both_protocols_unless_it_names_one() {
         let saved = read(&text_of_run("saved", &setup));
         assert_eq!((saved.is_for_both_protocols(), saved.run_config()), (false, setup));
     }
+}
+
+#[test]
+fn keys_of_earlier_builds_load_without_effect() {
+    let parse = |cluster: &str, install: &str| {
+        let text = format!(
+            "name = 'a'\nlength = '9s'\n[cluster]\nnodes = 3\n{cluster}\n\
+             [[fault]]\ninstall = {{ at = '1s', node = 1, {install} down = '1s' }}"
+        );
+        Scenario::parse(&text, standard::simulation().kinds()).expect("a scenario")
+    };
+    let plain = parse("", "");
+    let stored = parse("protocol = 1", "protocol = 4,");
+    assert_eq!(stored.run_config(), plain.run_config());
+    assert_eq!(plain.note(), None);
+    assert!(stored.note().expect("a note").starts_with("cluster.protocol, install.protocol: no effect"));
 }
 
 #[test]

@@ -160,7 +160,6 @@ pub(super) fn resets(config: &Setup) -> Vec<Reset> {
         |config| with_brokers(config, |brokers| brokers.page_rows = 0),
         |config| with_brokers(config, |brokers| brokers.mixes = 0),
         |config| with_brokers(config, |brokers| brokers.interrupt_every_ns = 0),
-        |config| with_brokers(config, |brokers| brokers.schema_3_at_ns = 0),
         |config| with_brokers(config, |brokers| brokers.slow_replies_ppm = 0),
         |config| with_brokers(config, |own| own.splits = 0),
         |config| with_brokers(config, |own| own.tuning = 0),
@@ -203,7 +202,8 @@ pub(super) fn resets(config: &Setup) -> Vec<Reset> {
         |config| with(config, |own, _| own.habits.unusual_ppm = 0),
         |config| {
             with(config, |own, usual| {
-                (own.sinks.fail_ppm, own.sinks.down_ppm) = (usual.sinks.fail_ppm, usual.sinks.down_ppm)
+                own.sinks.fail_ppm = usual.sinks.fail_ppm;
+                own.sinks.down_ppm = usual.sinks.down_ppm;
             })
         },
         |config| with(config, |own, usual| own.clocks = usual.clocks),

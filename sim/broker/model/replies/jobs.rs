@@ -6,8 +6,7 @@ use chronon_broker::api::{
     Settle, Settlements,
 };
 use chronon_core::events::{
-    CancelledStage, Disposition, EventName, EventOutcome, EventStatus, EventsAnswer, JobQuery, JobView,
-    Settled,
+    CancelledStage, Disposition, EventName, EventOutcome, EventStatus, JobQuery, JobView, Settled,
 };
 
 use super::super::effects::{instant_ms, period_of};
@@ -150,9 +149,7 @@ impl Judge<'_> {
         for report in &call.reports {
             let is_kept = self.ledger.reports.contains(&AttemptReport { index: 0, ..report.clone() });
             let is_done = settlements.results.get(report.index as usize) == Some(&Settled::Done);
-            self.expect(is_kept || !is_done || settlements.has_lost_reports, || {
-                format!("the log to have {report:?}")
-            });
+            self.expect(is_kept || !is_done, || format!("the log to have {report:?}"));
         }
         // The broker gives the read up after a while.
         let may_have_timed_out = self.wall_ms.end() - self.wall_ms.start() > 300
@@ -192,12 +189,6 @@ impl Judge<'_> {
                     .filter(|known| known.partition_id == place.id)
                     .map(|known| (known.event.offset, known.event.stage)),
             );
-            // A new group that lacks schema 3 gets the older command.
-            for act in self.acts(&place) {
-                if let EventsAnswer::Cancelled { offset } = act.answer {
-                    logged.push((offset, CancelledStage::Scheduled));
-                }
-            }
         }
         let count = |wanted| logged.iter().filter(|(_, stage)| *stage == wanted).count() as u64;
         let is_true = self.is_count(cancelled.scheduled, count(CancelledStage::Scheduled))

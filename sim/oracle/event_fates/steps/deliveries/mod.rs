@@ -43,7 +43,7 @@ pub(super) struct Group {
     expired: u64,
     /// True if that number has risen in the current entry.
     has_expired: bool,
-    /// True from a gap in the model's knowledge until the next grant. Before schema 3, an expiry has the same effect.
+    /// True from a gap in the model's knowledge until the next grant.
     may_idle: bool,
     turns: Turns,
     pub jobs: GroupJobs,
@@ -248,8 +248,8 @@ impl Group {
             (C::PauseGroup { pauses, .. }, _) => self.is_paused = *pauses,
             (C::Seek { to, .. }, _) => self.seek(*to, before),
             (C::AlterGroup { change, .. }, _) => {
-                let (GroupChange { ack_timeout, attempts_max, rest, rest_max }, options) =
-                    (*change, &mut self.options);
+                let GroupChange { ack_timeout, attempts_max, rest, rest_max } = *change;
+                let options = &mut self.options;
                 options.ack_timeout = ack_timeout.unwrap_or(options.ack_timeout);
                 options.attempts_max = attempts_max.unwrap_or(options.attempts_max);
                 options.rest = rest.unwrap_or(options.rest);
@@ -262,7 +262,8 @@ impl Group {
     fn seek(&mut self, to: Start, before: Option<&Picture>) {
         self.stages.retain(|_, stage| matches!(stage, Stage::Dead { .. }));
         self.jobs.seek(self.stages.keys().copied().collect());
-        (self.fresh_from, self.is_placed) = (before.map(|before| before.first_from(to)), true);
+        self.fresh_from = before.map(|before| before.first_from(to));
+        self.is_placed = true;
     }
 
     fn settle(&mut self, by: MemberId, settlement: &Settlement, is_done: bool, now: u64) {
@@ -337,7 +338,7 @@ impl Group {
     }
 
     /// Ends every attempt, backoff and lease that is due. Returns the events whose attempts have ended.
-    fn wake(&mut self, &Step { now, schema, .. }: &Step<'_>) -> Vec<u64> {
+    fn wake(&mut self, &Step { now, .. }: &Step<'_>) -> Vec<u64> {
         let mut ended = Vec::new();
         for (seq, stage) in &mut self.stages {
             match *stage {
@@ -352,9 +353,7 @@ impl Group {
                     }
                 }
                 Stage::Resting { attempts, until } if until <= now => {
-                    if schema.has(Feature::FairRetries) {
-                        self.turns.note_backoff_end(*seq, attempts, until);
-                    }
+                    self.turns.note_backoff_end(*seq, attempts, until);
                     *stage = Stage::Waiting { attempts: Some(attempts) };
                 }
                 _ => {}
@@ -373,7 +372,8 @@ impl Group {
         key: impl Fn(u64) -> Option<u64>,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
-        let (after, step) = (change.after, change.step);
+        let after = change.after;
+        let step = change.step;
         let view = &after.view.groups[index];
         // An event may expire before the timeout of its last attempt, in the same wake-up. It is then
         // no dead letter.
@@ -441,8 +441,7 @@ impl Group {
         }
         self.has_expired = std::mem::replace(&mut self.expired, view.expired) != view.expired;
         self.check_expiries(&view.name, change)?;
-        self.may_idle |=
-            !after.is_whole || (self.has_expired && !change.step.schema.has(Feature::GrantsAfterRetention));
+        self.may_idle |= !after.is_whole;
         if !after.is_whole {
             self.ever_late.extend(self.members.keys().copied());
         }
@@ -451,7 +450,8 @@ impl Group {
             self.check_polls(&view.name, change, compared)?;
         }
         self.fresh_from = after.is_whole.then_some(after.view.next_seq);
-        (self.is_placed, self.claim_has_room) = (false, false);
+        self.is_placed = false;
+        self.claim_has_room = false;
         self.refused.clear();
         Ok(())
     }
