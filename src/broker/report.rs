@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::model::PartitionName;
 use chronon_core::catalog::access::TokenId;
 use chronon_core::codec::wire::EncodeDerive as Encode;
 use chronon_core::events::{HistoryCommand, PartitionView, Published, Workload};
 use chronon_core::kernel::Schema;
+use chronon_core::model::PartitionName;
 use chronon_core::placement::PlacementCommand;
 use chronon_core::types::{GroupId, NodeId, Op, Timestamp};
 use chronon_status::EndpointReport;

@@ -12,9 +12,9 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::model::PartitionName;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{Activity, query};
+use chronon_core::model::PartitionName;
 use chronon_core::node::Freshness;
 use chronon_core::types::Timestamp;
 

@@ -6,9 +6,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use chronon::client::events::{Events, NewEvent};
-use chronon_wire::protocol::{CLIENTS, Hello};
 use chronon_core::types::{ClusterId, NodeId};
 use chronon_wire::handshake::write_offer;
+use chronon_wire::protocol::{CLIENTS, Hello};
 
 use crate::common::folder::{CHRONON, Folder, log_of};
 use crate::common::launch::{cluster_of_three, nodes_of, program_after, started};

@@ -6,13 +6,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use chronon_lab::local_cluster::{CLUSTER, LocalCluster};
-use chronon_server::config::parse_cluster;
-use chronon_wire::protocol::{HELLO, Hello, MESSAGES, REFUSAL};
 use chronon_core::codec::frame::{ProtocolVersion, read_timeless_frame, write_frame};
 use chronon_core::types::NodeId;
+use chronon_lab::local_cluster::{CLUSTER, LocalCluster};
+use chronon_server::config::parse_cluster;
 use chronon_server::net::preflight;
 use chronon_wire::handshake::write_offer;
+use chronon_wire::protocol::{HELLO, Hello, MESSAGES, REFUSAL};
 
 use crate::common::folder::{CHRONON, Folder, log_of};
 use crate::support::assert_logged;

@@ -5,9 +5,9 @@ use std::io::{Read, Write};
 use chronon_core::codec::frame::{FRAME_HEADER_BYTES, ProtocolVersion};
 use chronon_core::node::decode_frame;
 use chronon_core::types::NodeId;
-use chronon_wire::handshake::{NODE_TOKEN, PROFILE, Profile, write_offer};
 use chronon_lab::local_cluster::CLUSTER;
 use chronon_server::config::parse_cluster;
+use chronon_wire::handshake::{NODE_TOKEN, PROFILE, Profile, write_offer};
 use chronon_wire::protocol::{HELLO, Hello, LISTENING, MESSAGES, write_one};
 
 /// The versions with which a peer restarts: that of 0.3.0, a later one, and back.

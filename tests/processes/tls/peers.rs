@@ -4,12 +4,12 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 
 use bytes::BytesMut;
-use chronon_lab::local_cluster::CLUSTER;
-use chronon_server::config::parse_cluster;
-use chronon_wire::protocol::{HELLO, Hello, REFUSAL};
 use chronon_core::codec::frame::read_timeless_frame;
 use chronon_core::types::NodeId;
+use chronon_lab::local_cluster::CLUSTER;
+use chronon_server::config::parse_cluster;
 use chronon_wire::handshake::write_offer;
+use chronon_wire::protocol::{HELLO, Hello, REFUSAL};
 use chronon_wire::tls;
 use rustls::{ServerConfig, ServerConnection};
 

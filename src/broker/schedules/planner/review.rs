@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::model::PartitionName;
 use chronon_core::collections::PersistentMap;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{Declaration, EventState, EventView, RecurringView, Rule, command, query};
+use chronon_core::model::PartitionName;
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 

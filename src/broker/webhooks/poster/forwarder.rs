@@ -209,12 +209,10 @@ impl Routed for Command {
             })
         };
         match topics::execute::<command::Forward>(cx, to, &body)?.1 {
-            results if results.len() == subset.map_or(self.events.len(), <[_]>::len) => {
-                let outcomes = results.iter().map(|result| result.as_ref());
-                Ok(outcomes
-                    .map(|outcome| (outcome != Some(Published::KeyMoved)).then_some(outcome))
-                    .collect())
-            }
+            results if results.len() == subset.map_or(self.events.len(), <[_]>::len) => Ok(results
+                .into_iter()
+                .map(|outcome| (outcome != Some(Published::KeyMoved)).then_some(outcome))
+                .collect()),
             other => Err(Refused::unexpected(&other).into()),
         }
     }

@@ -70,7 +70,8 @@ pub(super) fn measure(timers: u64) -> anyhow::Result<Applied> {
     let changed = CHANGED_MAX.min(timers / 4);
     let mut order = drawn.scattered(timers / 2);
     for _ in batches(changed) {
-        let cancel = |number: u64| EventsCommand::Cancel { topic: TOPIC.to_owned(), event: name(2 * number) };
+        let cancel =
+            |number: u64| EventsCommand::CancelHolder { topic: TOPIC.to_owned(), event: name(2 * number) };
         let commands: Vec<_> = order.by_ref().take(BATCH).map(cancel).collect();
         group.apply(&commands)?;
     }
@@ -79,7 +80,7 @@ pub(super) fn measure(timers: u64) -> anyhow::Result<Applied> {
     for _ in batches(changed) {
         let put_off = |number: u64| {
             let (event, due) = (name(2 * number + 1), Due::At(drawn.due_ms()));
-            EventsCommand::Reschedule { topic: TOPIC.to_owned(), event, due }
+            EventsCommand::RescheduleHolder { topic: TOPIC.to_owned(), event, due }
         };
         let commands: Vec<_> = order.by_ref().take(BATCH).map(put_off).collect();
         group.apply(&commands)?;

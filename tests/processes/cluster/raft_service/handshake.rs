@@ -3,9 +3,9 @@
 use std::process::Command;
 use std::time::Duration;
 
-use chronon_lab::local_cluster::LocalCluster;
 use chronon::client;
 use chronon_core::types::Protocol;
+use chronon_lab::local_cluster::LocalCluster;
 
 use crate::common::folder::{CHRONON, Folder, log_of};
 use crate::common::launch::nodes;

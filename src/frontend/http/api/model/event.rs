@@ -228,10 +228,12 @@ impl Receipt {
 
 fn refused(refusal: &Refusal) -> Problem {
     let code = match Rejection::from(refusal) {
-        Rejection::IdInTransaction => Code::IdInTransaction,
-        Rejection::ExpiresTooEarly => return Problem::invalid("ttl", "the event would have expired already"),
-        Rejection::PayloadTooLong(_) | Rejection::MetaTooLong(_) => Code::TooLarge,
-        Rejection::TooManyPending(_) | Rejection::TooManyIds(_) | Rejection::TooManyStaged => Code::TopicFull,
+        Refusal::IdInTransaction => Code::IdInTransaction,
+        Refusal::ExpiresTooEarly => return Problem::invalid("ttl", "the event would have expired already"),
+        Refusal::PayloadTooLong { .. } | Refusal::MetaTooLong { .. } => Code::TooLarge,
+        Refusal::TooManyPending { .. } | Refusal::TooManyIds { .. } | Refusal::TooManyStaged => {
+            Code::TopicFull
+        }
         _ => Code::Invalid,
     };
     Problem::new(code, error_text::of_refusal(refusal))
@@ -260,9 +262,9 @@ mod tests {
     #[test]
     fn an_id_in_a_transaction_is_a_conflict_and_not_a_full_topic() {
         let cases = [
-            (Rejection::IdInTransaction, 409, "id_in_transaction"),
-            (Rejection::TooManyIds(7), 429, "topic_full"),
-            (Rejection::TooManyStaged, 429, "topic_full"),
+            (Refusal::IdInTransaction, 409, "id_in_transaction"),
+            (Refusal::TooManyIds { max: 7 }, 429, "topic_full"),
+            (Refusal::TooManyStaged, 429, "topic_full"),
         ];
         for (rejection, status, code) in cases {
             let problem = serde_json::to_value(refused(&rejection.into())).unwrap();

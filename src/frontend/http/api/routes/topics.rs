@@ -289,7 +289,7 @@ impl TopicSettings {
             max_payload_bytes: config.payload_bytes_max,
             max_pending: Count(config.pending_max),
             max_retained: Count(config.kept_max),
-            log: config.retention() == Retention::Log,
+            log: config.retention == Retention::Log,
             max_dead_letters: config.dead_max,
             dedup_window: span_text(config.dedup_window),
             max_dedup_ids: Count(config.dedup_ids_max),
