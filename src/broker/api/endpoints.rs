@@ -184,7 +184,7 @@ mod tests {
             let unpadded = secret.trim_end_matches('=').to_owned();
             assert_eq!(signing_key(&unpadded), Some(key));
             let call = SetEndpoint { secrets: vec![unpadded, secret.clone()], ..SetEndpoint::default() };
-            assert_eq!(call.resolve(None).secrets, [secret.clone(), secret]);
+            assert_eq!(call.resolve(None).secrets.signing, [secret.clone(), secret]);
         }
     }
 }

@@ -94,11 +94,11 @@ mod tests {
 
     use chronon_core::catalog::{Layout, Topic};
     use chronon_core::events::{
-        Deliveries, Delivery, Due, EventData, EventName, GrantId, MemberId, Stored, TopicConfig,
+        Deliveries, Delivery, Due, EventData, EventName, EventsAnswer, GrantId, MemberId, Stored, TopicConfig,
     };
     use chronon_core::types::{Blob, Op, Timestamp};
 
-    use super::{Delivered, Duration, EventsAnswer, Leased, Patience, Settled, hand_over, nanos};
+    use super::{Delivered, Duration, Leased, Patience, Settled, hand_over, nanos};
     use crate::api::Membership;
     use crate::scheduler::{Answered, Failure, Outcome, Owner, Waiter};
     use crate::shared::Shared;

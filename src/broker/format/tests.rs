@@ -2,11 +2,10 @@
 
 use chronon_core::codec;
 use chronon_core::events::{
-    CatchUp, Command, Due, Encoding, EventData, EventName, EventsCommand, LogId, ScheduleOptions,
-    ScheduleTerms, StagedPart,
+    CatchUp, Due, Encoding, EventData, EventName, EventsCommand, LogId, ScheduleOptions, ScheduleTerms,
+    StagedPart,
 };
-use chronon_core::model::PartitionName;
-use chronon_core::types::{Op, Prng};
+use chronon_core::types::Prng;
 
 use super::meta::HEADERS_KEY;
 use super::{hide_headers_in, packed, unfold, unpack, unreadable_terms};
@@ -56,7 +55,7 @@ fn folded() -> EventData {
 fn staged(events: &[EventData]) -> Vec<u8> {
     let body = packed(Encoding::default(), |packer| {
         let part = |events: &[EventData]| StagedPart {
-            log: LogId { topic: "t".to_owned(), id: 1 },
+            log: LogId { topic: "t".into(), id: 1 },
             events: events.iter().map(|event| packer.pack(event.clone())).collect(),
             acks: Vec::new(),
         };
@@ -66,14 +65,12 @@ fn staged(events: &[EventData]) -> Vec<u8> {
 }
 
 fn published(events: &[EventData]) -> Vec<u8> {
-    EventData::publish_body(Encoding::default(), PartitionName { topic: "t", position: None }, events)
-        .0
-        .to_vec()
+    EventData::publish_body(Encoding::default(), &"t".into(), events).0.to_vec()
 }
 
 fn read(body: &[u8]) -> Option<Vec<EventData>> {
-    let (mut command, fields) = Command::decode_with_fields(body).ok()?;
-    Some((0..).zip(command.owned_events()).map(|(item, event)| unpack(event, fields.get(item))).collect())
+    let (mut command, fields) = EventsCommand::decode_with_fields(body).ok()?;
+    Some((0..).zip(command.events_mut()).map(|(item, event)| unpack(event, fields.get(item))).collect())
 }
 
 fn has(body: &[u8], text: &str) -> bool {
@@ -90,15 +87,9 @@ fn each_event_keeps_its_own_fields() {
 
 #[test]
 fn a_folded_command_gives_the_same_fields() {
+    const PUBLISH: u32 = 1;
     let events = vec![folded().into_parts().0];
-    let body = codec::encode(&EventsCommand::Occur {
-        topic: "t".to_owned(),
-        schedule: "s".to_owned(),
-        revision: Op::GENESIS,
-        after_ms: 0,
-        until_ms: 1,
-        events,
-    });
+    let body = codec::encode(&(PUBLISH, "t", events));
     assert_eq!(read(&body).unwrap(), [event(7)]);
 }
 
@@ -134,12 +125,12 @@ fn whatever_a_damaged_body_decodes_to_can_be_stored_again() {
 }
 
 #[test]
-fn only_headers_are_hidden_in_a_valid_command() {
+fn headers_are_hidden_in_a_valid_command() {
     for events in [[event(7)], [folded()]] {
         for mut body in [staged(&events), published(&events)] {
             assert!(has(&body, "s3cret"));
             hide_headers_in(&mut body);
-            assert!(has(&body, "imitation") && !has(&body, "s3cret"));
+            assert!(has(&body, "id-7") && !has(&body, "s3cret"));
         }
     }
 }

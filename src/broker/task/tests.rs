@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::events::EventsAnswer;
 use chronon_core::types::{Blob, ClusterId, GroupId, GroupInit, NodeId};
 
 use super::{Catch, Context, Next, Patience, Step, Tasks};
@@ -110,7 +109,7 @@ fn another_path_is_caught_even_if_its_results_have_the_same_type() {
 #[test]
 fn short_patience_reaches_nested_commands_and_ends_with_its_part() {
     let mut machine = start(|cx| {
-        let command = |cx: &mut Context<'_>| cx.execute::<EventsAnswer>(GroupId::new(1), || Blob::default());
+        let command = |cx: &mut Context<'_>| cx.execute(GroupId::new(1), Blob::default);
         assert!(cx.with_patience(Patience::Short, |cx| cx.scope(command))?.is_err());
         command(cx).map(|_| Vec::new())
     });

@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 
 use super::{Catalog, CatalogCommand, CatalogError, CatalogState, Endpoint, Topic};
 use crate::events::TopicConfig;
-use crate::format::fields::encode_header;
 use crate::kernel::{ChrApplication, Cursor, Schema};
+use crate::model::EndpointSecrets;
 use crate::types::Nanos;
 
 #[test]
@@ -31,7 +31,10 @@ fn set_endpoint(endpoints: &mut Vec<Endpoint>, endpoint: Endpoint) -> Result<(),
 #[test]
 fn headers_have_their_own_limits_only_under_schema_2() {
     let with = |count, bytes| {
-        let secrets = alloc::vec![encode_header("A", &"v".repeat(bytes)); count];
+        let secrets = EndpointSecrets {
+            signing: alloc::vec![],
+            headers: alloc::vec![("A".into(), "v".repeat(bytes)); count],
+        };
         Endpoint { secrets, ..endpoint("a") }
     };
     let is_accepted =
@@ -50,7 +53,7 @@ fn endpoint(name: &str) -> Endpoint {
         attempts_max: 5,
         rest: Nanos::from_secs(1),
         rest_max: Nanos::from_secs(60),
-        secrets: Vec::new(),
+        secrets: EndpointSecrets::default(),
         rate: 0,
         failures_max: 5,
     }
@@ -84,7 +87,10 @@ fn an_endpoint_keeps_the_original_options_of_its_consumer_group() {
         Endpoint { rate: 1_000_001, ..endpoint("c") },
         Endpoint { failures_max: 1001, ..endpoint("c") },
         Endpoint { timeout: Nanos::from_secs(601), ..endpoint("c") },
-        Endpoint { secrets: alloc::vec![String::new()], ..endpoint("c") },
+        Endpoint {
+            secrets: EndpointSecrets { signing: alloc::vec![String::new()], headers: Vec::new() },
+            ..endpoint("c")
+        },
     ];
     for bad in bad {
         let refused = set_endpoint(&mut endpoints, bad);

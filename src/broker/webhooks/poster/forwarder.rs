@@ -280,9 +280,11 @@ const QUEUED_MAX: Duration = Duration::from_millis(500);
 
 #[cfg(test)]
 mod tests {
+    use chronon_core::events::Refusal;
+    use chronon_core::model::EndpointSecrets;
     use chronon_core::types::Nanos;
 
-    use super::{Disposition, Endpoint, Published, Refused, Rejection, disposition};
+    use super::{Disposition, Endpoint, Published, Refused, disposition};
 
     fn endpoint(attempts_max: u32) -> Endpoint {
         Endpoint {

@@ -8,10 +8,11 @@ use crate::codec;
 use crate::events::TopicConfig;
 use crate::format::fields::LOG_KEPT_MAX;
 use crate::kernel::{ChrApplication, Cursor, Schema};
+use crate::model::{EndpointSecrets, Retention};
 use crate::types::{Nanos, Prng, Timestamp, u64_of, usize_of};
 
-fn changes(secrets: &[&str]) -> [TopicChange; 2] {
-    let config = TopicConfig { kept_max: LOG_KEPT_MAX, ..TopicConfig::default() };
+fn changes(headers: &[(&str, &str)]) -> [TopicChange; 2] {
+    let config = TopicConfig { retention: Retention::Log, ..TopicConfig::default() };
     let endpoint = Endpoint {
         name: "hook".to_string(),
         target: "https://example.com/".to_string(),
@@ -21,7 +22,10 @@ fn changes(secrets: &[&str]) -> [TopicChange; 2] {
         attempts_max: 1,
         rest: Nanos::from_secs(1),
         rest_max: Nanos::from_secs(1),
-        secrets: secrets.iter().map(ToString::to_string).collect(),
+        secrets: EndpointSecrets {
+            signing: alloc::vec!["signing".to_string()],
+            headers: headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+        },
         rate: 0,
         failures_max: 0,
     };
@@ -32,10 +36,10 @@ fn changes(secrets: &[&str]) -> [TopicChange; 2] {
 }
 
 /// Executes the changes. Returns their bodies, their answers and the snapshot, which must all read back.
-fn stored(secrets: &[&str]) -> Vec<u8> {
+fn stored(headers: &[(&str, &str)]) -> Vec<u8> {
     let mut state = CatalogState { schema: Schema(3), ..CatalogState::default() };
     let mut bytes = Vec::new();
-    for change in changes(secrets) {
+    for change in changes(headers) {
         let body = change.body();
         assert_eq!(TopicChange::from_body(&body), Some(Ok(change)));
         let answer = state.apply(&body, Timestamp::default()).expect("a valid change");
@@ -57,21 +61,16 @@ fn has(bytes: &[u8], part: &[u8]) -> bool {
 
 #[test]
 fn schema_3_stores_retention_and_headers_in_fields_of_their_own() {
-    let bytes = stored(&["signing", "header:X-Key:a:b", "header:X-Other:"]);
+    let bytes = stored(&[("X-Key", "a:b"), ("X-Other", "")]);
     assert!(has(&bytes, b"X-Key"));
     assert!(!has(&bytes, b"header:"));
     assert!(!has(&bytes, &LOG_KEPT_MAX.to_le_bytes()));
 }
 
 #[test]
-fn secrets_keep_any_order_that_a_released_program_gives_them() {
-    assert!(has(&stored(&["header:A:1", "signing", "header:B:2"]), b"header:A:1"));
-}
-
-#[test]
 fn whatever_a_damaged_change_decodes_to_can_be_stored_again() {
     let mut random = Prng::from_key([5; 32]);
-    for change in core::iter::repeat_n(changes(&["signing", "header:A:1"]), 300).flatten() {
+    for change in core::iter::repeat_n(changes(&[("A", "1")]), 300).flatten() {
         let mut body = change.body();
         let index = usize_of(random.below(u64_of(body.len())));
         assert!(!matches!(TopicChange::from_body(&body[..index]), Some(Ok(_))));

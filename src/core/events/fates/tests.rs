@@ -4,17 +4,19 @@ use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
 
+use super::EventStatus;
 use super::EventStatus::{
     Buffered, Cancelled, Dead, Discarded, Dropped, Expired, Filtered, Open, Processed, Ready, Scheduled,
     Skipped,
 };
-use super::{EventStatus, EventsAnswer, EventsCommand, EventsQuery, EventsView, NamedEvents};
 use crate::codec;
 use crate::events::tests::{Fixture, event, name, options, settlement};
 use crate::events::{
     Disposition, Due, EventName, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, Expires,
-    GroupOptions, MemberId, Mode, NewEvent, Published, Rule, Settlement, Start, TopicConfig, snapshot,
+    GroupOptions, MemberId, Mode, NamedEvents, NewEvent, Published, Rule, SettleNotes, Settlement, Start,
+    Succession, TopicConfig, snapshot,
 };
+use crate::model::PartitionName;
 use crate::types::{Blob, Nanos};
 
 fn tracking(kept_max: u64, config: TopicConfig) -> Fixture {
@@ -29,13 +31,15 @@ impl Fixture {
         command: EventsCommand,
     ) -> Result<EventsAnswer, EventsError> {
         let moment = self.moment();
-        self.state.apply(&command.body(), 0, moment).map(|answer| codec::decode(&answer).expect("an answer"))
+        self.state
+            .apply(command.body().as_slice(), 0, moment)
+            .map(|answer| codec::decode(&answer).expect("an answer"))
     }
 
     fn named(&self, event: EventName) -> NamedEvents {
         assert!(snapshot::resumes_anywhere(&self.state));
         assert_eq!(self.restored(), self.state);
-        match self.state.fates(&EventsQuery::Named { topic: "t".to_string(), event }) {
+        match self.state.view(&EventsQuery::Named { topic: "t".into(), event }) {
             EventsView::Named(named) => named,
             other => panic!("{other:?}"),
         }
@@ -62,34 +66,35 @@ impl Fixture {
     fn leave_out(&mut self, group: &str) {
         let grant = self.deliveries(group, 1)[0].grant;
         let settlement = Settlement { granted: grant.op, ..settlement(grant.seq, 1, Disposition::Ack) };
-        let (topic, group, settlements) = ("t".to_string(), group.to_string(), vec![(settlement, true)]);
+        let topic = PartitionName::from("t");
+        let group = group.to_string();
+        let settlements = vec![settlement];
         let settle = EventsCommand::Settle {
             topic,
             group,
             member: MemberId(1),
             settlements,
-            statuses: Vec::new(),
             after: None,
+            notes: SettleNotes { filtered: vec![true], ..SettleNotes::default() },
         };
         self.extended(settle).expect("a member");
     }
 
     fn send(&mut self, event: NewEvent) {
-        self.ask(EventsCommand::Publish { topic: "t".to_string(), events: vec![event] }).expect("a topic");
+        self.ask(EventsCommand::Publish { topic: "t".into(), events: vec![event] }).expect("a topic");
     }
 
     fn evict_all(&mut self) {
-        let retain =
-            EventsCommand::Retain { topic: "t".to_string(), age: None, bytes: None, below: Some(99) };
+        let retain = EventsCommand::Retain { topic: "t".into(), age: None, bytes: None, below: Some(99) };
         self.ask(retain).expect("a topic");
     }
 
     fn cancel_all(&mut self, id: &str) -> Result<EventsAnswer, EventsError> {
-        self.extended(EventsCommand::Cancel { topic: "t".to_string(), event: name(id) })
+        self.extended(EventsCommand::Cancel { topic: "t".into(), event: name(id) })
     }
 
     fn replace(&mut self, event: NewEvent) -> (Published, Vec<u64>) {
-        match self.extended(EventsCommand::Replace { topic: "t".to_string(), event, rearms: false }) {
+        match self.extended(EventsCommand::Replace { topic: "t".into(), event, rearms: false }) {
             Ok(EventsAnswer::Replaced { published, cancelled }) => (published, cancelled),
             other => panic!("{other:?}"),
         }
@@ -114,7 +119,7 @@ fn only_an_acknowledged_event_is_processed_before_and_after_it_leaves_the_backlo
     fixture.give_up("g", 3);
     assert_eq!(fixture.fate("dropped"), (Dead, vec![Dead]));
     fixture.give_up("g", 4);
-    let discard = EventsCommand::Discard { topic: "t".to_string(), group: "g".to_string(), letters: vec![4] };
+    let discard = EventsCommand::Discard { topic: "t".into(), group: "g".to_string(), letters: vec![4] };
     fixture.ask(discard).expect("a group");
     let statuses = [Skipped, Filtered, Processed, Dropped, Discarded];
     for status in statuses {
@@ -153,7 +158,7 @@ fn a_seek_skips_what_was_open_and_keeps_what_was_acknowledged() {
     fixture.publish("done", "", Due::In(0));
     fixture.publish("open", "", Due::In(0));
     fixture.end("g", 0, Disposition::Ack);
-    let seek = |to| EventsCommand::Seek { topic: "t".to_string(), group: "g".to_string(), to };
+    let seek = |to| EventsCommand::Seek { topic: "t".into(), group: "g".to_string(), to };
     fixture.ask(seek(Start::Latest)).expect("a group");
     assert_eq!(
         (fixture.fate("done"), fixture.fate("open")),
@@ -172,7 +177,7 @@ fn an_acknowledgement_outlives_its_group_and_the_time_to_live() {
     fixture.attach("g", 1, 10, options(Mode::Shared));
     fixture.send(NewEvent { expires: Some(Expires::After(100)), ..event("a", "", Due::In(0)) });
     fixture.end("g", 0, Disposition::Ack);
-    let delete = EventsCommand::DeleteGroup { topic: "t".to_string(), group: "g".to_string(), force: true };
+    let delete = EventsCommand::DeleteGroup { topic: "t".into(), group: "g".to_string(), force: true };
     fixture.ask(delete).expect("a group");
     fixture.pass(200);
     assert_eq!(fixture.fate("a"), (Processed, vec![]));
@@ -224,7 +229,7 @@ fn a_replacement_takes_over_the_id_and_never_fires_twice() {
 fn an_id_counts_as_cancelled_only_while_all_its_events_are() {
     let mut fixture = tracking(10, TopicConfig::default());
     let cancelled = |fixture: &Fixture| {
-        fixture.state.fates(&EventsQuery::Cancelled { topic: "t".to_string(), offsets: vec![0] })
+        fixture.state.view(&EventsQuery::Cancelled { topic: "t".into(), offsets: vec![0] })
     };
     fixture.publish("a", "", Due::At(5000));
     assert_eq!(cancelled(&fixture), EventsView::Cancelled(vec![]));
@@ -241,7 +246,9 @@ fn a_time_to_live_moves_with_its_event_and_an_expiry_time_does_not() {
     fixture.send(NewEvent { expires: Some(Expires::After(100)), ..event("ttl", "", Due::At(2000)) });
     fixture.send(NewEvent { expires: Some(Expires::At(2100)), ..event("fixed", "", Due::At(2000)) });
     let mut reschedule = |id, offset, ttl_ms| {
-        let (topic, event, due) = ("t".to_string(), name(id), Due::At(3000));
+        let topic = PartitionName::from("t");
+        let event = name(id);
+        let due = Due::At(3000);
         fixture.extended(EventsCommand::Reschedule { topic, event, offset, due, ttl_ms }).map(|_| ())
     };
     assert_eq!(reschedule("ttl", 0, Some(100)), Ok(()));
@@ -259,7 +266,7 @@ fn a_scheduled_event_with_a_partition_key_is_found_by_its_bare_id() {
     let keyed = EventName { partition_key: "u".to_string(), ..name("a") };
     fixture.send(NewEvent { name: keyed.clone(), ..event("a", "", Due::At(2000)) });
     let reschedule =
-        EventsCommand::RescheduleHolder { topic: "t".to_string(), event: keyed.clone(), due: Due::At(3000) };
+        EventsCommand::RescheduleHolder { topic: "t".into(), event: keyed.clone(), due: Due::At(3000) };
     fixture.ask(reschedule).expect("it is scheduled");
     assert_eq!(fixture.named(name("a")).under_other_keys.len(), 1);
     assert_eq!(fixture.named(keyed).under_other_keys, []);
@@ -271,23 +278,24 @@ fn a_scheduled_event_with_a_partition_key_is_found_by_its_bare_id() {
 fn a_changed_schedule_stays_paused_and_a_stale_change_is_refused() {
     let mut fixture = tracking(10, TopicConfig::default());
     let recur = |revision| {
-        let (topic, schedule, rule) = ("t".to_string(), "s".to_string(), Rule::Every { ms: 1000 });
-        EventsCommand::Recur { topic, schedule, rule, event: event("s", "", Due::In(0)), revision }
+        let topic = PartitionName::from("t");
+        let schedule = "s".to_string();
+        let rule = Rule::Every { ms: 1000 };
+        EventsCommand::Recur {
+            topic,
+            schedule,
+            rule,
+            event: event("s", "", Due::In(0)),
+            succession: Succession::KeepsPause(revision),
+        }
     };
     let Ok(EventsAnswer::Recurs { revision, .. }) = fixture.extended(recur(None)) else {
         panic!("no schedule")
     };
-    let pause = EventsCommand::Pause { topic: "t".to_string(), schedule: "s".to_string(), pauses: true };
+    let pause = EventsCommand::Pause { topic: "t".into(), schedule: "s".to_string(), pauses: true };
     fixture.ask(pause).expect("a schedule");
     assert_eq!(fixture.extended(recur(Some(revision))), Err(EventsError::StalePlan("s".to_string())));
     fixture.extended(recur(None)).expect("a schedule");
-    let seen = fixture.state.view(&EventsQuery::Recurring { topic: "t".to_string() });
+    let seen = fixture.state.view(&EventsQuery::Recurring { topic: "t".into() });
     assert!(matches!(&seen, EventsView::Recurring(rows) if rows[0].is_paused), "{seen:?}");
-}
-
-#[test]
-fn a_build_of_schema_1_cannot_mistake_an_extended_command_for_its_own() {
-    let command = EventsCommand::Cancel { topic: "t".to_string(), event: name("a") };
-    assert!(codec::decode::<EventsCommand>(&command.body()).is_err());
-    assert_eq!(EventsCommand::read(&command.body()), Some(Ok(command)));
 }

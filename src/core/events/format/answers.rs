@@ -155,6 +155,15 @@ impl Encode for Written<'_> {
     }
 }
 
+/// Writes the tagged form, whichever command the answer belongs to.
+impl Encode for EventsAnswer {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        put_tagged(self, Family::First, encoder)
+            .or_else(|| put_tagged(self, Family::Log, encoder))
+            .expect("each answer has a layout")
+    }
+}
+
 type Put = Option<Result<(), EncodeError>>;
 
 fn put_tagged<E: Encoder>(answer: &EventsAnswer, family: Family, encoder: &mut E) -> Put {

@@ -76,17 +76,14 @@ impl PublishedEvents {
 
 #[cfg(test)]
 mod tests {
-    use alloc::string::{String, ToString};
+    use alloc::string::ToString;
     use alloc::vec;
     use alloc::vec::Vec;
 
     use super::{EventData, FieldTable, PublishedEvents};
-    use crate::codec;
-    use crate::events::format::Encoding;
     use crate::events::format::PackedEvents;
-    use crate::events::model::Command;
+    use crate::events::format::{Body, Content, Encoding};
     use crate::events::{Due, EventName, EventsCommand, Expires, NewEvent};
-    use crate::model::PartitionName;
     use crate::types::Blob;
 
     fn event(message_id: &str) -> NewEvent {
@@ -104,17 +101,17 @@ mod tests {
     #[test]
     fn borrowed_decoding_matches_the_encoding() {
         let events = vec![event("a"), NewEvent { expires: None, meta: Vec::new(), ..event("b") }];
-        let body = codec::encode(&EventsCommand::Publish { topic: "t".to_string(), events: events.clone() });
-        let Ok(Command::Publish(read)) = Command::decode(&body) else { panic!("it publishes") };
-        assert_eq!(read.topic, "t");
+        let body = EventsCommand::Publish { topic: "t".into(), events: events.clone() }.body();
+        let Content::Publish(read) = Body::decode(body.as_slice()).unwrap().content else {
+            panic!("it publishes")
+        };
+        assert_eq!(read.topic, "t".into());
         assert!(
             read.events.into_iter().eq(events.iter().map(|event| FieldTable::default().in_place(event, 0)))
         );
-        let published = PublishedEvents::of(&body.into()).expect("it publishes");
+        let published = PublishedEvents::of(&body.0).expect("it publishes");
         assert!((0..).map_while(|item| published.get(item)).eq(events));
     }
-
-    const PARTITION: PartitionName<'_> = PartitionName { topic: "t", position: None };
 
     #[test]
     fn packed_events_have_the_derived_encoding() {
@@ -127,8 +124,8 @@ mod tests {
         };
         let events = vec![event("a"), plain, NewEvent { expires: Some(Expires::At(-2)), ..event("c") }];
         let working: Vec<_> = events.iter().map(|event| EventData::from_parts(event.clone(), None)).collect();
-        let body = EventData::publish_body(Encoding::default(), PARTITION, &working);
-        let derived = Encoding::default().encode(EventsCommand::Publish { topic: "t".to_string(), events });
+        let body = EventData::publish_body(Encoding::default(), &"t".into(), &working);
+        let derived = Encoding::default().encode(EventsCommand::Publish { topic: "t".into(), events });
         assert_eq!(body, derived);
         let published = PublishedEvents::of(&body.0).expect("it publishes");
         assert!((0..).map_while(|item| published.packed(item)).map(|event| event.decode()).eq(working));
@@ -141,11 +138,11 @@ mod tests {
         let mut packed = PackedEvents::of(&events);
         packed.hash_all();
         for (bytes_max, hash_count) in [(1000, 2), (200, 0)] {
-            let body = packed.publish_body(Encoding::default(), PARTITION, &[0, 2], bytes_max);
-            let Ok((Command::Publish(read), envelope)) = Command::decode_with_envelope(&body.0) else {
+            let body = packed.publish_body(Encoding::default(), &"t".into(), &[0, 2], bytes_max);
+            let Ok(Body { content: Content::Publish(read), .. }) = Body::decode(&body.0) else {
                 panic!("it publishes")
             };
-            assert!(read.events.iter().map(|event| event.hashes()).take(hash_count).eq(envelope.hashes));
+            assert!(read.events.iter().map(|event| event.hashes()).take(hash_count).eq(read.hashes.clone()));
             let published = PublishedEvents::of(&body.0).expect("it publishes");
             assert_eq!(published.event(1).as_ref(), Some(&events[2]));
             assert!(published.packed(0).is_some() && published.packed(1).is_none());
@@ -155,16 +152,9 @@ mod tests {
     #[test]
     fn bytes_that_are_cut_or_left_over_are_malformed() {
         let events = vec![event("a")];
-        let mut body = codec::encode(&EventsCommand::Publish { topic: "t".to_string(), events });
-        assert!(Command::decode(&body[..body.len() - 1]).is_err());
+        let mut body = EventsCommand::Publish { topic: "t".into(), events }.body().as_slice().to_vec();
+        assert!(EventsCommand::decode(&body[..body.len() - 1]).is_err());
         body.push(0);
-        assert!(Command::decode(&body).is_err());
-    }
-
-    #[test]
-    fn other_commands_are_left_alone() {
-        let event = EventName { partition_key: String::new(), message_id: "a".to_string() };
-        let body = codec::encode(&EventsCommand::CancelHolder { topic: "t".to_string(), event });
-        assert!(matches!(Command::decode(&body), Ok(EventsCommand::CancelHolder { .. })));
+        assert!(EventsCommand::decode(&body).is_err());
     }
 }

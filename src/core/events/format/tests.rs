@@ -6,11 +6,12 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::Range;
 
+use super::commands::Positional;
 use super::slices::SLICER;
-use super::{Envelope, ExcerptContent, positional};
+use super::{Encoding, Envelope, ExcerptContent, positional};
 use crate::codec;
-use crate::events::event::OptionalFields;
-use crate::events::in_place::PublishInPlace;
+use crate::events::event::{FieldTable, OptionalFields};
+
 use crate::events::{
     Carried, Due, Ending, EventName, EventStatus, EventsCommand, Expires, Holder, LogId, NewEvent,
     RecordBatch, RestoredEvent, StagedPart,
@@ -57,16 +58,17 @@ fn commands(events: &[NewEvent]) -> [Vec<u8>; 4] {
     };
     let part = |events: &[NewEvent]| StagedPart { log: log(), events: events.to_vec(), acks: Vec::new() };
     [
-        codec::encode(&EventsCommand::Publish { topic: "t".into(), events: events.to_vec() }),
-        codec::encode(&EventsCommand::Carry {
+        EventsCommand::Publish { topic: "t".into(), events: events.to_vec() },
+        EventsCommand::Carry {
             topic: "t".into(),
             id: 1,
             events: events.iter().map(carried).collect(),
             ended: vec![3],
-        }),
-        EventsCommand::Restore { topic: "t".into(), events: events.iter().map(restored).collect() }.body(),
-        EventsCommand::Stage { transaction: Some(4), parts: events.chunks(17).map(part).collect() }.body(),
+        },
+        EventsCommand::Restore { topic: "t".into(), events: events.iter().map(restored).collect() },
+        EventsCommand::Stage { transaction: Some(4), parts: events.chunks(17).map(part).collect() },
     ]
+    .map(|command| codec::encode(&Positional(&command)))
 }
 
 /// Reads one item of a command that is the second of its entry. Returns the size of its slice too.
@@ -91,7 +93,8 @@ fn fields_of(item: u32) -> Option<Box<OptionalFields>> {
 }
 
 fn with_fields(positional: &[u8], count: u32) -> Blob {
-    let mut envelope = Envelope { topic_id: Some(1), positions: vec![Some(2)], ..Envelope::default() };
+    let conditions = Encoding { topic_id: Some(1), ..Encoding::default() };
+    let mut envelope = Envelope { conditions, positions: vec![Some(2)], ..Envelope::default() };
     (0..count)
         .filter_map(|item| Some((item, fields_of(item)?)))
         .for_each(|(item, fields)| envelope.events.push(item, fields));
@@ -127,9 +130,14 @@ fn a_kafka_batch_is_one_unit() {
         records: vec![(1, 2); 3],
         marked: Vec::new(),
     };
-    let body =
-        EventsCommand::Append { log: log(), transaction: None, batches: [1, 2, 3].map(batch).into() }.body();
-    let (_, excerpt) = read(&body.into(), 4).unwrap();
+    let body = EventsCommand::Append {
+        log: log(),
+        transaction: None,
+        batches: [1, 2, 3].map(batch).into(),
+        changes: Vec::new(),
+    }
+    .body();
+    let (_, excerpt) = read(&body, 4).unwrap();
     assert_eq!(excerpt.run.items(), 3..6);
     assert!(
         matches!(ExcerptContent::of(&excerpt), Some(ExcerptContent::Batches(batches)) if batches == [batch(2)])
@@ -145,7 +153,11 @@ fn the_direct_decoder_agrees_with_the_derived_one_on_damaged_commands() {
         let at = below(prng, body.len());
         body[at] = [0, 1, 2, 255][below(prng, 4)];
         body.truncate(body.len() - below(prng, 9) / 8);
-        let derived = codec::decode_in_place::<PublishInPlace<'_>>(&body).ok().map(|publish| publish.events);
+        let derived = codec::decode::<(String, Vec<NewEvent>)>(&body).ok();
+        let fields = FieldTable::default();
+        let derived = derived
+            .as_ref()
+            .map(|(_, events)| events.iter().map(|event| fields.in_place(event, 0)).collect());
         accepted += usize::from(derived.is_some());
         assert_eq!(positional::publish(&body).map(|publish| publish.events), derived);
     }

@@ -1,17 +1,15 @@
 //! Tests the list of objects, and its effect on the references to the log.
 
-use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::api::{HistoryCommand, HistoryObject};
 use crate::events::event::FieldTable;
 use crate::events::group::Moment;
 use crate::events::tests::{event, name};
 use crate::events::{Due, EventsCommand, EventsState, Holder, TopicConfig, snapshot};
-use crate::format::fields::LOG_KEPT_MAX;
+use crate::events::{HistoryCommand, HistoryObject};
 use crate::kernel::Schema;
-use crate::model::Feature;
+use crate::model::{Feature, Retention};
 use crate::types::{Hash, Op, Timestamp};
 
 fn execute(state: &mut EventsState, op: u64, command: EventsCommand) {
@@ -23,11 +21,11 @@ fn execute(state: &mut EventsState, op: u64, command: EventsCommand) {
 fn log() -> EventsState {
     let mut state = EventsState::default();
     state.activate(Schema::introducing(Feature::History));
-    let config = TopicConfig { kept_max: LOG_KEPT_MAX, ..TopicConfig::default() };
-    execute(&mut state, 1, EventsCommand::Open { topic: "t".to_string(), config, id: 1 });
+    let config = TopicConfig { retention: Retention::Log, ..TopicConfig::default() };
+    execute(&mut state, 1, EventsCommand::Open { topic: "t".into(), config, id: 1 });
     for (op, id, delay_ms) in [(16, "first", 0), (48, "timer", 1000), (80, "last", 0)] {
         let events = vec![event(id, "", Due::In(delay_ms))];
-        execute(&mut state, op, EventsCommand::Publish { topic: "t".to_string(), events });
+        execute(&mut state, op, EventsCommand::Publish { topic: "t".into(), events });
     }
     state
 }
@@ -89,7 +87,7 @@ fn a_release_stops_at_the_uploads_and_at_an_event_that_has_moved_during_its_scan
     execute(
         &mut state,
         90,
-        EventsCommand::RescheduleHolder { topic: "t".to_string(), event: name("timer"), due: Due::In(500) },
+        EventsCommand::RescheduleHolder { topic: "t".into(), event: name("timer"), due: Due::In(500) },
     );
 
     assert_eq!(release(&mut state, 60, 1), Some(48));
@@ -106,7 +104,7 @@ fn an_object_stays_listed_while_an_event_refers_to_it() {
     execute(
         &mut state,
         90,
-        EventsCommand::Retain { topic: "t".to_string(), age: None, bytes: None, below: Some(1) },
+        EventsCommand::Retain { topic: "t".into(), age: None, bytes: None, below: Some(1) },
     );
     assert_eq!(state.unused_objects(Op::GENESIS).objects, [object(16, 40)]);
     change(&mut state, HistoryCommand::Forget(vec![Op::new(40), Op::new(60)]));

@@ -6,12 +6,13 @@ use alloc::vec::Vec;
 
 use super::retention::kept;
 use super::{Fixture, MS, event, nack, options, settlement};
-use crate::events::api::values::EventsCommand;
+use crate::events::EventStatus;
 use crate::events::{
-    DeadLetter, Disposition, Due, Ending, EventsAnswer, EventsError, EventsQuery, EventsView, GroupChange,
-    GroupOptions, GroupView, KeptFrom, MemberId, Mode, NameHash, PastEnd, PastName, Published, RestoredEvent,
-    Settled, Settlement, Start, TopicConfig,
+    DeadLetter, Disposition, Due, Ending, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView,
+    GroupChange, GroupOptions, GroupView, KeptFrom, MemberId, Mode, NameHash, PastEnd, PastName, Published,
+    RestoredEvent, SettleNotes, Settled, Settlement, Start, TopicConfig,
 };
+use crate::model::{PartitionName, Retention};
 use crate::types::{Nanos, Timestamp};
 
 /// Returns a partition with ready events `a` to `d`. Member 1 of group `g` holds two of them.
@@ -30,20 +31,21 @@ fn patient() -> GroupOptions {
 }
 
 fn pause(fixture: &mut Fixture, pauses: bool) {
-    let (topic, group) = ("t".to_string(), "g".to_string());
+    let topic = PartitionName::from("t");
+    let group = "g".to_string();
     let answer = fixture.ask(EventsCommand::PauseGroup { topic, group, pauses });
     assert_eq!(answer, Ok(EventsAnswer::GroupChanged { options: patient(), is_paused: pauses }));
 }
 
 fn seek(fixture: &mut Fixture, to: Start) -> (u64, u64) {
-    match fixture.ask(EventsCommand::Seek { topic: "t".to_string(), group: "g".to_string(), to }) {
+    match fixture.ask(EventsCommand::Seek { topic: "t".into(), group: "g".to_string(), to }) {
         Ok(EventsAnswer::Sought { seq, closed }) => (seq, closed),
         other => panic!("{other:?}"),
     }
 }
 
 fn delete(fixture: &mut Fixture, force: bool) -> Result<EventsAnswer, EventsError> {
-    fixture.ask(EventsCommand::DeleteGroup { topic: "t".to_string(), group: "g".to_string(), force })
+    fixture.ask(EventsCommand::DeleteGroup { topic: "t".into(), group: "g".to_string(), force })
 }
 
 fn ack(fixture: &mut Fixture, seq: u64) -> Vec<Settled> {
@@ -51,7 +53,7 @@ fn ack(fixture: &mut Fixture, seq: u64) -> Vec<Settled> {
 }
 
 fn groups(fixture: &Fixture) -> Vec<GroupView> {
-    match fixture.state.view(&EventsQuery::Partition { topic: "t".to_string() }) {
+    match fixture.state.view(&EventsQuery::Partition { topic: "t".into() }) {
         EventsView::Partition(view) => view.groups,
         other => panic!("{other:?}"),
     }
@@ -85,8 +87,17 @@ fn a_seek_ends_open_deliveries_and_resumes_at_the_position() {
         .iter()
         .map(|open| Settlement { granted: open.grant.op, ..settlement(open.grant.seq, 1, Disposition::Ack) })
         .collect();
-    let (topic, group, member) = ("t".to_string(), "g".to_string(), MemberId(1));
-    match fixture.ask(EventsCommand::Settle { topic, group, member, settlements: late, after: None }) {
+    let topic = PartitionName::from("t");
+    let group = "g".to_string();
+    let member = MemberId(1);
+    match fixture.ask(EventsCommand::Settle {
+        topic,
+        group,
+        member,
+        settlements: late,
+        after: None,
+        notes: SettleNotes::default(),
+    }) {
         Ok(EventsAnswer::Settled { results, .. }) => {
             let is_named = |result: &Settled| match result {
                 Settled::Stale { why } => why.contains("set to another place"),
@@ -121,10 +132,8 @@ fn a_seek_goes_to_a_time_and_to_the_end() {
     assert_eq!(fixture.open("g", 1), [(3, 1)]);
     // The seek skipped b and c, so they are retained like settled events.
     assert_eq!(kept(&fixture, KeptFrom::Seq(0)), [0, 1, 2, 3]);
-    let config = TopicConfig { revision: 1, kept_max: 0, ..TopicConfig::default() };
-    fixture
-        .ask(EventsCommand::Open { topic: "t".to_string(), config, id: 1 })
-        .expect("another configuration");
+    let config = TopicConfig { revision: 1, retention: Retention::Queue(0), ..TopicConfig::default() };
+    fixture.ask(EventsCommand::Open { topic: "t".into(), config, id: 1 }).expect("another configuration");
     assert_eq!(kept(&fixture, KeptFrom::Seq(0)), [3]);
 }
 
@@ -144,7 +153,9 @@ fn dead_letters_survive_a_seek_and_need_a_redrive() {
             "{to:?}"
         );
         assert_eq!(fixture.restored(), fixture.state);
-        let (topic, group, letters) = ("t".to_string(), "g".to_string(), vec![1]);
+        let topic = PartitionName::from("t");
+        let group = "g".to_string();
+        let letters = vec![1];
         let redriven = fixture.ask(EventsCommand::Redrive { topic, group, letters });
         assert_eq!(redriven, Ok(EventsAnswer::Revived(1)));
         assert_eq!(fixture.open("g", 1), [(1, 1)]);
@@ -170,8 +181,17 @@ fn a_recreated_group_starts_fresh() {
     assert_eq!(open.len(), 4);
     assert!(open.iter().all(|open| open.grant > late[1].grant), "{open:?}");
     let late = Settlement { granted: late[0].grant.op, ..settlement(late[0].grant.seq, 1, Disposition::Ack) };
-    let (topic, group, member) = ("t".to_string(), "g".to_string(), MemberId(1));
-    match fixture.ask(EventsCommand::Settle { topic, group, member, settlements: vec![late], after: None }) {
+    let topic = PartitionName::from("t");
+    let group = "g".to_string();
+    let member = MemberId(1);
+    match fixture.ask(EventsCommand::Settle {
+        topic,
+        group,
+        member,
+        settlements: vec![late],
+        after: None,
+        notes: SettleNotes::default(),
+    }) {
         Ok(EventsAnswer::Settled { results, .. }) => {
             assert!(matches!(results[..], [Settled::Stale { .. }]), "{results:?}");
         }
@@ -188,10 +208,8 @@ fn deleting_a_group_frees_events_that_the_others_settled() {
         fixture.settle("other", 2, acked).expect("a member");
     }
     ack(&mut fixture, 0);
-    let config = TopicConfig { revision: 1, kept_max: 0, ..TopicConfig::default() };
-    fixture
-        .ask(EventsCommand::Open { topic: "t".to_string(), config, id: 1 })
-        .expect("another configuration");
+    let config = TopicConfig { revision: 1, retention: Retention::Queue(0), ..TopicConfig::default() };
+    fixture.ask(EventsCommand::Open { topic: "t".into(), config, id: 1 }).expect("another configuration");
     assert_eq!(kept(&fixture, KeptFrom::Seq(0)), [1, 2, 3]);
     delete(&mut fixture, true).expect("forced");
     assert_eq!(kept(&fixture, KeptFrom::Seq(0)), []);
@@ -200,7 +218,7 @@ fn deleting_a_group_frees_events_that_the_others_settled() {
 #[test]
 fn changed_group_options_apply_from_then_on() {
     let mut fixture = four();
-    let alter = |change| EventsCommand::AlterGroup { topic: "t".to_string(), group: "g".to_string(), change };
+    let alter = |change| EventsCommand::AlterGroup { topic: "t".into(), group: "g".to_string(), change };
     let change = GroupChange { attempts_max: Some(1), ..GroupChange::default() };
     let options = GroupOptions { attempts_max: 1, ..patient() };
     assert_eq!(fixture.ask(alter(change)), Ok(EventsAnswer::GroupChanged { options, is_paused: false }));
@@ -216,7 +234,7 @@ fn a_long_seek_spans_several_entries() {
     for batch in 0..3 {
         let new = |number: u64| event(&(batch * 4096 + number).to_string(), "", Due::In(0));
         let events = (0..4096).map(new).collect();
-        fixture.ask(EventsCommand::Publish { topic: "t".to_string(), events }).expect("a topic");
+        fixture.ask(EventsCommand::Publish { topic: "t".into(), events }).expect("a topic");
     }
     fixture.attach("g", 1, 10_000, patient());
     assert_eq!(seek(&mut fixture, Start::Latest), (12_288, 4096));
@@ -234,8 +252,9 @@ fn a_long_seek_spans_several_entries() {
 fn a_topic_that_pauses_accepts_and_fires_and_delivers_nothing() {
     let mut fixture = four();
     let open = |revision, is_paused| {
-        let config = TopicConfig { revision, is_paused, kept_max: 100, ..TopicConfig::default() };
-        EventsCommand::Open { topic: "t".to_string(), config, id: 1 }
+        let config =
+            TopicConfig { revision, is_paused, retention: Retention::Queue(100), ..TopicConfig::default() };
+        EventsCommand::Open { topic: "t".into(), config, id: 1 }
     };
     fixture.ask(open(1, true)).expect("another configuration");
     assert_eq!(ack(&mut fixture, 0), [Settled::Done]);
@@ -253,18 +272,18 @@ fn deleting_a_topic_removes_its_contents_and_frees_its_name() {
     fixture.publish("later", "", Due::In(500));
     let term = Disposition::Term { why: "never".to_string() };
     fixture.settle("g", 1, vec![settlement(0, 1, term)]).expect("a member");
-    let close = EventsCommand::Close { topic: "t".to_string(), id: 1 };
+    let close = EventsCommand::Close { topic: "t".into(), id: 1 };
     assert_eq!(fixture.ask(close.clone()), Ok(EventsAnswer::Closed { scheduled: 1, ready: 4, dead: 1 }));
-    assert_eq!(fixture.state.view(&EventsQuery::Partition { topic: "t".to_string() }), EventsView::Unknown);
+    assert_eq!(fixture.state.view(&EventsQuery::Partition { topic: "t".into() }), EventsView::Unknown);
     assert_eq!(fixture.restored(), fixture.state);
-    let open = |id| EventsCommand::Open { topic: "t".to_string(), config: TopicConfig::default(), id };
-    assert_eq!(fixture.ask(open(1)), Err(EventsError::TopicDeleted("t".to_string())));
+    let open = |id| EventsCommand::Open { topic: "t".into(), config: TopicConfig::default(), id };
+    assert_eq!(fixture.ask(open(1)), Err(EventsError::TopicDeleted("t".into())));
     assert_eq!(fixture.ask(close), Ok(EventsAnswer::Closed { scheduled: 0, ready: 0, dead: 0 }));
     assert_eq!(fixture.ask(open(2)), Ok(EventsAnswer::Opened));
     assert_eq!(fixture.restored(), fixture.state);
     fixture.pass(1);
     assert_eq!(fixture.state.partitions.len(), 1, "nothing is left of the first");
-    assert_eq!(fixture.ask(open(3)), Err(EventsError::OtherTopic { topic: "t".to_string(), id: 2 }));
+    assert_eq!(fixture.ask(open(3)), Err(EventsError::OtherTopic { topic: "t".into(), id: 2 }));
     fixture.attach("g", 1, 9, patient());
     fixture.pass(1000);
     assert_eq!(fixture.open("g", 1), [], "the deleted topic delivers nothing");
@@ -277,10 +296,10 @@ fn deleting_a_large_topic_spans_several_entries() {
     for batch in 0..3 {
         let new = |number: u64| event(&(batch * 4096 + number).to_string(), "", Due::In(number % 2 * 60_000));
         let events = (0..4096).map(new).collect();
-        fixture.ask(EventsCommand::Publish { topic: "t".to_string(), events }).expect("a topic");
+        fixture.ask(EventsCommand::Publish { topic: "t".into(), events }).expect("a topic");
     }
     fixture.attach("g", 1, 10_000, patient());
-    fixture.ask(EventsCommand::Close { topic: "t".to_string(), id: 1 }).expect("always");
+    fixture.ask(EventsCommand::Close { topic: "t".into(), id: 1 }).expect("always");
     let mut entries = 0;
     while fixture.state.partitions.last().is_some() {
         assert_eq!(fixture.restored(), fixture.state);
@@ -297,9 +316,9 @@ fn a_restored_event_skips_groups_that_had_finished_it() {
     fixture.attach("h", 2, 9, patient());
     let before = fixture.open("h", 2).len();
     let letter = || Some(DeadLetter { attempts: 3, at: Timestamp::default(), why: "no".to_string() });
-    let restored = |id: &str, due, endings: Vec<(&str, Option<DeadLetter>)>| RestoredEvent {
-        event: event(id, "", due),
-        endings: endings.into_iter().map(|(group, dead)| Ending { group: group.to_string(), dead }).collect(),
+    let restored = |id: &str, due, endings: Vec<(&str, Option<DeadLetter>)>| {
+        let endings = endings.into_iter().map(|(group, dead)| Ending { group: group.to_string(), dead });
+        (RestoredEvent { event: event(id, "", due), endings: endings.collect() }, Vec::new())
     };
     let events = vec![
         restored("e", Due::In(0), vec![("g", None), ("g", None), ("h", None)]),
@@ -307,7 +326,7 @@ fn a_restored_event_skips_groups_that_had_finished_it() {
         restored("g", Due::In(1000), vec![("h", None)]),
         restored("a", Due::In(0), vec![("g", None)]),
     ];
-    let topic = || "t".to_string();
+    let topic = || PartitionName::from("t");
     match fixture.ask(EventsCommand::Restore { topic: topic(), events }) {
         Ok(EventsAnswer::Published(results)) => {
             let offsets: Vec<_> = results
@@ -315,7 +334,7 @@ fn a_restored_event_skips_groups_that_had_finished_it() {
                 .map(|result| match result {
                     Published::Accepted { offset, .. } => Ok(*offset),
                     Published::Duplicate { offset } => Err(*offset),
-                    Published::Refused(why) => panic!("{why}"),
+                    other => panic!("{other:?}"),
                 })
                 .collect();
             assert_eq!(offsets, [Ok(4), Ok(5), Ok(6), Err(0)]);
@@ -345,12 +364,13 @@ fn restored_ids_keep_their_original_dedup_window() {
     let accepted = |published| match published {
         Published::Accepted { offset, .. } => Ok(offset),
         Published::Duplicate { offset } => Err(offset),
-        Published::Refused(why) => panic!("{why}"),
+        other => panic!("{other:?}"),
     };
     assert_eq!(accepted(fixture.publish("a", "", Due::In(0))), Ok(0));
     fixture.pass(5000);
     assert_eq!(accepted(fixture.publish("b", "", Due::In(500))), Ok(1));
-    let (now_ms, topic) = (fixture.now_ms, || "t".to_string());
+    let now_ms = fixture.now_ms;
+    let topic = || PartitionName::from("t");
     let past = |id: &str, accepted_ms: u64, end| PastName {
         name: NameHash::of(&event(id, "", Due::In(0)).name),
         accepted_at: Timestamp::from_nanos(accepted_ms * MS),
@@ -362,16 +382,17 @@ fn restored_ids_keep_their_original_dedup_window() {
         past("d", now_ms - 1000, PastEnd::Settled),
         past("e", now_ms + 9000, PastEnd::Cancelled),
     ];
-    let taken = fixture.ask(EventsCommand::Remember { topic: topic(), names: names.clone() });
+    let ended = names.iter().map(|name| (*name, EventStatus::Processed));
+    let taken = fixture.ask(EventsCommand::Remember { topic: topic(), names: ended.collect() });
     assert_eq!(taken, Ok(EventsAnswer::Remembered(vec![None, Some(2), None, Some(3)])));
     assert_eq!(fixture.restored(), fixture.state);
     let told = fixture.state.view(&EventsQuery::Past { topic: topic(), after: None });
-    let EventsView::Past(rows) = told else { panic!("{told:?}") };
+    let EventsView::Past { rows, .. } = told else { panic!("{told:?}") };
     assert_eq!(rows[0], (2, names[1]));
     assert_eq!((rows.len(), rows[1].0, rows[1].1.end), (2, 3, PastEnd::Cancelled));
     assert!(rows[1].1.accepted_at.as_nanos() < (now_ms + 1) * MS, "nothing was accepted later than now");
     let behind = fixture.state.view(&EventsQuery::Past { topic: topic(), after: Some(2) });
-    assert_eq!(behind, EventsView::Past(vec![rows[1]]));
+    assert!(matches!(behind, EventsView::Past { rows: later, .. } if later == rows[1..]));
 
     assert_eq!(accepted(fixture.publish("c", "", Due::In(0))), Err(2));
     assert_eq!(accepted(fixture.publish("d", "", Due::In(0))), Ok(4));

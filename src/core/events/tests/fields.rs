@@ -6,35 +6,35 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::{Fixture, event};
-use crate::codec;
 use crate::events::event::{EventOrigin, FIELDS_BYTES_MAX, FieldTable, OptionalFields};
-use crate::events::format::{Envelope, FamilyAnswer};
+use crate::events::format::{Encoding, Envelope};
 use crate::events::{
     Due, EventsAnswer, EventsCommand, EventsError, Forwarded, GrantId, LogId, Published, Refusal,
     RestoredEvent, Source, StagedPart, TopicConfig,
 };
 use crate::kernel::Schema;
+use crate::model::PartitionName;
 use crate::types::{Blob, Timestamp};
 
 /// Returns commands that each accept one event.
-fn commands() -> [Vec<u8>; 5] {
-    let topic = || "t".to_string();
+fn commands() -> [EventsCommand; 5] {
+    let topic = || PartitionName::from("t");
     let event = || event("a", "", Due::In(0));
-    let source = Source { partition: 7, group: topic() };
+    let source = Source { partition: 7, group: "g".to_string() };
     let forwarded = Forwarded { grant: GrantId { seq: 1, ..GrantId::default() }, event: event() };
     let restored = RestoredEvent { event: event(), endings: Vec::new() };
     let part = StagedPart { log: LogId { topic: topic(), id: 1 }, events: vec![event()], acks: Vec::new() };
     [
-        codec::encode(&EventsCommand::Publish { topic: topic(), events: vec![event()] }),
-        codec::encode(&EventsCommand::Restore { topic: topic(), events: vec![restored] }),
-        codec::encode(&EventsCommand::Forward {
+        EventsCommand::Publish { topic: topic(), events: vec![event()] },
+        EventsCommand::Restore { topic: topic(), events: vec![(restored, Vec::new())] },
+        EventsCommand::Forward {
             topic: topic(),
             source,
             settled: GrantId::default(),
             events: vec![forwarded],
-        }),
-        EventsCommand::Replace { topic: topic(), event: event(), rearms: false }.body(),
-        EventsCommand::Stage { transaction: None, parts: vec![part] }.body(),
+        },
+        EventsCommand::Replace { topic: topic(), event: event(), rearms: false },
+        EventsCommand::Stage { transaction: None, parts: vec![part] },
     ]
 }
 
@@ -45,19 +45,17 @@ fn table(item: u32, value_bytes: usize) -> FieldTable {
     table
 }
 
-fn sealed(table: &FieldTable, command: &[u8]) -> Blob {
-    let mut envelope = Envelope::default();
-    envelope.events = table.clone();
-    envelope.seal(command)
+fn sealed(table: &FieldTable, command: &EventsCommand) -> Blob {
+    Encoding::default().encode_with(command.clone(), table.clone())
 }
 
 /// Returns the answer of a new partition, and the bytes that it then retains.
-fn apply(schema: u32, table: &FieldTable, command: &[u8]) -> Result<(Vec<u8>, u64), EventsError> {
+fn apply(schema: u32, table: &FieldTable, command: &EventsCommand) -> Result<(Vec<u8>, u64), EventsError> {
     let mut fixture = Fixture::new(TopicConfig::default());
     fixture.state.activate(Schema(schema));
     let moment = fixture.moment();
     let answer = fixture.state.apply(sealed(table, command).as_slice(), 0, moment)?;
-    Ok((answer, fixture.state.partition_of("t").unwrap().backlog.bytes()))
+    Ok((answer, fixture.state.partition_of(&"t".into()).unwrap().backlog.bytes()))
 }
 
 #[test]

@@ -9,11 +9,11 @@ use alloc::vec::Vec;
 use proptest::prelude::*;
 
 use super::{Fixture, event, nack, options, settlement};
-use crate::events::api::values::EventsCommand;
 use crate::events::{
-    Delivery, Disposition, Due, EventsAnswer, Forwarded, GrantId, GroupOptions, MemberId, Mode, NewEvent,
-    Published, Settled, Settlement, Source, Start, TopicConfig,
+    Delivery, Disposition, Due, EventsAnswer, EventsCommand, Forwarded, GrantId, GroupOptions, MemberId,
+    Mode, NewEvent, Published, SettleNotes, Settled, Settlement, Source, Start, TopicConfig,
 };
+use crate::model::PartitionName;
 use crate::types::{Blob, Nanos, Op};
 
 /// The target's result for a forwarded event.
@@ -33,8 +33,7 @@ impl Fixture {
         let payload = Blob::from(vec![b'x'; if is_long { 9 } else { 1 }]);
         let event = NewEvent { payload, ..event(&format!("9:{}", grant.seq), "", Due::In(0)) };
         let events = vec![Forwarded { grant, event }];
-        let came = match self.ask(EventsCommand::Forward { topic: "t".to_string(), source, settled, events })
-        {
+        let came = match self.ask(EventsCommand::Forward { topic: "t".into(), source, settled, events }) {
             Ok(EventsAnswer::Forwarded(results)) => match results.as_slice() {
                 [None | Some(Published::Duplicate { .. })] => Came::Known,
                 [Some(Published::Accepted { .. })] => Came::New,
@@ -56,9 +55,17 @@ impl Fixture {
     fn forwarded(&mut self, delivery: &Delivery, disposition: Disposition) -> (bool, GrantId) {
         let GrantId { op: granted, seq } = delivery.grant;
         let settlement = Settlement { granted, ..settlement(seq, delivery.attempt, disposition) };
-        let (topic, group, member) = ("t".to_string(), "f".to_string(), MemberId(1));
-        let settle =
-            EventsCommand::Settle { topic, group, member, settlements: vec![settlement], after: None };
+        let topic = PartitionName::from("t");
+        let group = "f".to_string();
+        let member = MemberId(1);
+        let settle = EventsCommand::Settle {
+            topic,
+            group,
+            member,
+            settlements: vec![settlement],
+            after: None,
+            notes: SettleNotes::default(),
+        };
         match self.ask(settle) {
             Ok(EventsAnswer::Settled { results, in_hand, .. }) => (results == [Settled::Done], in_hand),
             _ => (false, GrantId::default()),
@@ -205,7 +212,9 @@ proptest! {
                 // An event may arrive and still run out of attempts. A redrive asks for it again.
                 Step::Redrive if attempts_max > 0 => {}
                 Step::Redrive => {
-                    let (topic, group, letters) = ("t".to_string(), "f".to_string(), (0..200).collect());
+                    let topic = PartitionName::from("t");
+                    let group = "f".to_string();
+                    let letters = (0..200).collect();
                     let revived = source.ask(EventsCommand::Redrive { topic, group, letters });
                     prop_assert!(matches!(revived, Ok(EventsAnswer::Revived(_))), "{revived:?}");
                 }

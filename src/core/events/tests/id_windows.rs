@@ -7,8 +7,9 @@ use alloc::vec;
 use super::{Fixture, event, name, options, settlement};
 use crate::events::{
     Disposition, Due, EventsAnswer, EventsCommand, EventsQuery, EventsView, Mode, Published, Rule,
-    TopicConfig,
+    Succession, TopicConfig,
 };
+use crate::model::PartitionName;
 use crate::types::Nanos;
 
 const WINDOW_MS: u64 = 60_000;
@@ -26,11 +27,11 @@ impl Fixture {
     }
 
     fn cancel_id(&mut self, id: &str) {
-        self.ask(EventsCommand::CancelHolder { topic: "t".to_string(), event: name(id) }).unwrap();
+        self.ask(EventsCommand::CancelHolder { topic: "t".into(), event: name(id) }).unwrap();
     }
 
     fn id_count(&self) -> u64 {
-        match self.state.view(&EventsQuery::Partition { topic: "t".to_string() }) {
+        match self.state.view(&EventsQuery::Partition { topic: "t".into() }) {
             EventsView::Partition(view) => view.ids,
             other => panic!("{other:?}"),
         }
@@ -67,7 +68,7 @@ fn the_window_begins_at_the_cancel() {
 #[test]
 fn a_cancelled_occurrence_keeps_its_id_and_holds_back_no_other() {
     let mut fixture = fixture(0);
-    let topic = "t".to_string();
+    let topic = PartitionName::from("t");
     let schedule = "s".to_string();
     let rule = Rule::Every { ms: 100 * WINDOW_MS };
     let recur = EventsCommand::Recur {
@@ -75,6 +76,7 @@ fn a_cancelled_occurrence_keeps_its_id_and_holds_back_no_other() {
         schedule: schedule.clone(),
         rule,
         event: event("", "", Due::In(0)),
+        succession: Succession::Resumes,
     };
     let Ok(EventsAnswer::Recurs { revision, until_ms: after_ms, .. }) = fixture.ask(recur) else {
         panic!("another answer")

@@ -9,9 +9,9 @@ use alloc::vec::Vec;
 use super::{Fixture, LEASE, event, nack, name, options, settlement};
 use crate::events::{
     AttemptReport, CancelledStage, Disposition, Due, Encoding, EventPlace, EventState, EventStatus,
-    EventsAnswer, EventsCommand, EventsQuery, EventsView, FamilyAnswer, FieldTable, GroupLimits,
-    GroupOptions, JobOptions, MemberId, Mode, OptionalFields, Published, Rate, Rule, Settled, Settlement,
-    Share, Start, TopicConfig, snapshot,
+    EventsAnswer, EventsCommand, EventsQuery, EventsView, FieldTable, GroupLimits, GroupOptions, JobOptions,
+    MemberId, Mode, OptionalFields, Published, Rate, Rule, SettleNotes, Settled, Settlement, Share, Start,
+    Succession, TopicConfig, snapshot,
 };
 use crate::types::{Blob, Nanos, TimeReset, Timestamp};
 
@@ -20,19 +20,17 @@ impl Fixture {
     pub(super) fn for_jobs(options: GroupOptions) -> Self {
         let mut fixture = Self::keeping(100, TopicConfig::default());
         fixture.upgrade();
-        fixture
-            .ask(EventsCommand::MakeGroup { topic: "t".to_string(), group: "g".to_string(), options })
-            .unwrap();
+        fixture.ask(EventsCommand::MakeGroup { topic: "t".into(), group: "g".to_string(), options }).unwrap();
         fixture
     }
 
-    pub(super) fn run_body<A: FamilyAnswer>(&mut self, body: &Blob) -> A {
+    pub(super) fn run_body(&mut self, body: &Blob) -> EventsAnswer {
         let moment = self.moment();
-        A::from_body(&self.state.apply(body.as_slice(), 0, moment).unwrap()).unwrap()
+        EventsAnswer::from_body(&self.state.apply(body.as_slice(), 0, moment).unwrap()).unwrap()
     }
 
     fn publish_job(&mut self, id: &str, key: &str, due: Due, job: JobOptions) {
-        let publish = EventsCommand::Publish { topic: "t".to_string(), events: vec![event(id, key, due)] };
+        let publish = EventsCommand::Publish { topic: "t".into(), events: vec![event(id, key, due)] };
         let answer = self.run_body(&TAGGED.encode_with(publish, fields(job)));
         assert!(
             matches!(&answer, EventsAnswer::Published(results) if matches!(results[0], Published::Accepted { .. }))
@@ -40,13 +38,12 @@ impl Fixture {
     }
 
     pub(super) fn job_command(&mut self, command: EventsCommand) -> EventsAnswer {
-        let command = EventsCommand::Job { topic: "t".to_string(), command };
-        let answer = self.run_body(&TAGGED.encode(command)) else { panic!("another answer") };
-        answer
+        self.run_body(&command.body())
     }
 
     pub(super) fn limit(&mut self, limits: GroupLimits) {
         self.job_command(EventsCommand::Limit {
+            topic: "t".into(),
             group: "g".to_string(),
             limits,
             share: Share { position: 0, count: 1 },
@@ -57,16 +54,16 @@ impl Fixture {
     /// Claims as the worker `w`, and returns the sequence numbers.
     pub(super) fn claim_seqs(&mut self, count: u32) -> Vec<u64> {
         let claim = EventsCommand::Claim {
-            topic: "t".to_string(),
+            topic: "t".into(),
             group: "g".to_string(),
             options: options(Mode::Shared),
             insists: false,
             member: MemberId(1),
             count,
             lease: LEASE,
+            worker: Some("w".to_string()),
         };
-        let EventsAnswer::Claimed { granted, .. } = self.run_body(&TAGGED.encode_for_worker(claim, "w"))
-        else {
+        let EventsAnswer::Claimed { granted, .. } = self.run_body(&TAGGED.encode(claim)) else {
             panic!("another answer")
         };
         granted.deliveries.iter().map(|delivery| delivery.grant.seq).collect()
@@ -88,14 +85,13 @@ impl Fixture {
     }
 
     fn status_of(&self, id: &str) -> EventStatus {
-        let query = EventsQuery::Named { topic: "t".to_string(), event: name(id) };
-        let EventsView::Named(named) = self.state.fates(&query) else { panic!("another answer") };
+        let query = EventsQuery::Named { topic: "t".into(), event: name(id) };
+        let EventsView::Named(named) = self.state.view(&query) else { panic!("another answer") };
         named.events[0].statuses.event
     }
 
     pub(super) fn job_view(&self, query: EventsQuery) -> EventsView {
-        let view = self.state.fates(&query) else { panic!("another answer") };
-        view
+        self.state.view(&query)
     }
 
     pub(super) fn assert_survives_a_snapshot(&self) {
@@ -147,7 +143,7 @@ fn an_event_is_cancelled_in_each_unfinished_state() {
     fixture.end_attempt(1, 1, nack());
     let stages = ["done", "resting", "running", "buffered", "scheduled"].map(|id| {
         let EventsAnswer::CancelledUnfinished(events) =
-            fixture.job_command(EventsCommand::CancelUnfinished { event: name(id) })
+            fixture.job_command(EventsCommand::CancelUnfinished { topic: "t".into(), event: name(id) })
         else {
             panic!("another answer")
         };
@@ -157,7 +153,7 @@ fn an_event_is_cancelled_in_each_unfinished_state() {
     assert_eq!(stages, [None, Some(Waiting), Some(Running), Some(Waiting), Some(Scheduled)]);
     assert_ne!(fixture.end_attempt(2, 1, Disposition::InProgress), Settled::Done);
     assert_eq!(
-        fixture.job_view(EventsQuery::Revoked { topic: "t".to_string(), seqs: vec![1, 2] }),
+        fixture.job_view(EventsQuery::Revoked { topic: "t".into(), seqs: vec![1, 2] }),
         EventsView::Revoked(vec![2])
     );
     fixture.assert_survives_a_snapshot();
@@ -174,15 +170,16 @@ fn a_watermark_stays_below_a_grant_that_its_own_entry_has_cancelled() {
     fixture.publish("a", "", Due::In(0));
     assert_eq!(fixture.claim_seqs(1), [0]);
     fixture.stay();
-    fixture.job_command(EventsCommand::CancelUnfinished { event: name("a") });
+    fixture.job_command(EventsCommand::CancelUnfinished { topic: "t".into(), event: name("a") });
     fixture.stay();
     let watermarks = [(); 2].map(|()| {
         let settle = EventsCommand::Settle {
-            topic: "t".to_string(),
+            topic: "t".into(),
             group: "g".to_string(),
             member: MemberId(1),
             settlements: Vec::new(),
             after: None,
+            notes: SettleNotes::default(),
         };
         let Ok(EventsAnswer::Settled { in_hand, .. }) = fixture.ask(settle) else { panic!("another answer") };
         in_hand.seq
@@ -210,7 +207,7 @@ fn a_new_group_reaches_a_flow_behind_a_long_backlog_at_once() {
     fixture.upgrade();
     for batch in 0..10 {
         let events = (0..4000).map(|index| event(&format!("{batch}-{index}"), "", Due::In(0))).collect();
-        fixture.ask(EventsCommand::Publish { topic: "t".to_string(), events }).unwrap();
+        fixture.ask(EventsCommand::Publish { topic: "t".into(), events }).unwrap();
     }
     fixture.publish_job("other", "", Due::In(0), in_flow("other"));
     assert_eq!(fixture.claim_seqs(2), []);
@@ -284,7 +281,7 @@ fn many_paces_outlast_seeks_and_end_in_steps_after_a_change_of_the_rate() {
     assert_eq!(claim_all(&mut fixture), FLOWS);
     for _ in 0..2 {
         fixture
-            .ask(EventsCommand::Seek { topic: "t".to_string(), group: "g".to_string(), to: Start::Earliest })
+            .ask(EventsCommand::Seek { topic: "t".into(), group: "g".to_string(), to: Start::Earliest })
             .unwrap();
         fixture.pass(1);
     }
@@ -303,13 +300,13 @@ fn a_crowd_of_groups_sorts_in_steps_and_grants_meanwhile() {
     for index in 0..127 {
         let group = format!("other{index}");
         fixture
-            .ask(EventsCommand::MakeGroup { topic: "t".to_string(), group, options: options(Mode::Shared) })
+            .ask(EventsCommand::MakeGroup { topic: "t".into(), group, options: options(Mode::Shared) })
             .unwrap();
     }
     let events = (0..2000).map(|index| event(&format!("bulk{index}"), "", Due::In(0))).collect();
-    fixture.ask(EventsCommand::Publish { topic: "t".to_string(), events }).unwrap();
+    fixture.ask(EventsCommand::Publish { topic: "t".into(), events }).unwrap();
     let sorted_count = |fixture: &Fixture| {
-        let groups = fixture.state.partition_of("t").unwrap().groups.values();
+        let groups = fixture.state.partition_of(&"t".into()).unwrap().groups.values();
         groups.map(|group| group.head.next).sum::<u64>()
     };
     assert!(sorted_count(&fixture) < 66_000);
@@ -329,7 +326,7 @@ fn a_seek_keeps_to_the_rates() {
         fixture.limit(limits);
         assert_eq!(fixture.claim_seqs(5), [0]);
         fixture
-            .ask(EventsCommand::Seek { topic: "t".to_string(), group: "g".to_string(), to: Start::Earliest })
+            .ask(EventsCommand::Seek { topic: "t".into(), group: "g".to_string(), to: Start::Earliest })
             .unwrap();
         fixture.pass(5990);
         assert_eq!(fixture.claim_seqs(5), []);
@@ -343,7 +340,7 @@ fn a_seek_keeps_to_the_rates() {
 fn a_delivery_from_before_the_first_limits_counts_for_its_flow() {
     let mut fixture = Fixture::for_jobs(options(Mode::Shared));
     let events = ["a", "b"].map(|id| event(id, "", Due::In(0))).into();
-    fixture.ask(EventsCommand::Publish { topic: "t".to_string(), events }).unwrap();
+    fixture.ask(EventsCommand::Publish { topic: "t".into(), events }).unwrap();
     assert_eq!(fixture.attach("g", 1, 1, options(Mode::Shared)).len(), 1);
     fixture.limit(GroupLimits { flow_concurrency: Some(1), ..GroupLimits::default() });
     assert_eq!(fixture.attach("g", 2, 1, options(Mode::Shared)), []);
@@ -376,7 +373,7 @@ fn lost_leases_have_their_own_limit_and_a_dead_letter_gets_a_notice() {
     let mut fixture = Fixture::for_jobs(GroupOptions { attempts_max: 1, ..options(Mode::Shared) });
     fixture.limit(GroupLimits {
         lost_leases_max: Some(1),
-        failure_topic: "failures".to_string(),
+        failure_topic: "failures".into(),
         ..GroupLimits::default()
     });
     fixture.publish("lost", "", Due::In(0));
@@ -390,7 +387,7 @@ fn lost_leases_have_their_own_limit_and_a_dead_letter_gets_a_notice() {
         panic!("no notice")
     };
     assert_eq!(page.rows.len(), 1);
-    fixture.job_command(EventsCommand::Noticed { numbers: vec![page.rows[0].0] });
+    fixture.job_command(EventsCommand::Noticed { topic: "t".into(), numbers: vec![page.rows[0].0] });
     assert_eq!(fixture.job_view(EventsQuery::Notices { after: 0 }), EventsView::Notices(None));
 }
 
@@ -400,12 +397,9 @@ fn a_debounce_fires_after_its_longest_wait() {
     let job = JobOptions { wait_max: Some(Nanos::from_millis(1000)), ..JobOptions::default() };
     for _ in 0..3 {
         assert_eq!(fixture.claim_seqs(1), []);
-        let replace = EventsCommand::Replace {
-            topic: "t".to_string(),
-            event: event("d", "", Due::In(600)),
-            rearms: true,
-        };
-        fixture.run_body::<EventsAnswer>(&TAGGED.encode_with(replace, fields(job.clone())));
+        let replace =
+            EventsCommand::Replace { topic: "t".into(), event: event("d", "", Due::In(600)), rearms: true };
+        fixture.run_body(&TAGGED.encode_with(replace, fields(job.clone())));
         fixture.pass(340);
     }
     assert_eq!(fixture.claim_seqs(2), [0]);
@@ -443,21 +437,21 @@ fn an_outcome_has_the_result_and_each_attempts_worker_duration_and_trace() {
         fixture.claim_seqs(1);
         fixture.pass(50);
         let granted = fixture.deliveries("g", 1)[0].grant.op;
-        let settlements = vec![(Settlement { granted, ..settlement(0, attempt, disposition) }, false)];
+        let settlements = vec![Settlement { granted, ..settlement(0, attempt, disposition) }];
         let settle = EventsCommand::Settle {
-            topic: "t".to_string(),
+            topic: "t".into(),
             group: "g".to_string(),
             member: MemberId(1),
             settlements,
-            statuses: Vec::new(),
             after: None,
+            notes: SettleNotes { reports: vec![report], ..SettleNotes::default() },
         };
-        fixture.run_body::<EventsAnswer>(&TAGGED.encode_with_reports(settle, vec![report]));
+        fixture.run_body(&TAGGED.encode(settle));
         fixture.pass(200);
     }
     fixture.assert_survives_a_snapshot();
     let EventsView::Outcome(outcome) =
-        fixture.job_view(EventsQuery::Outcome { topic: "t".to_string(), offset: 0 })
+        fixture.job_view(EventsQuery::Outcome { topic: "t".into(), offset: 0 })
     else {
         panic!("another answer")
     };
@@ -478,31 +472,32 @@ fn a_run_of_acknowledgements_names_a_worker_that_got_its_name_after_the_grant() 
     fixture.publish("a", "", Due::In(0));
     fixture.publish("b", "", Due::In(0));
     let unnamed_claim = EventsCommand::Claim {
-        topic: "t".to_string(),
+        topic: "t".into(),
         group: "g".to_string(),
         options: options(Mode::Shared),
         insists: false,
         member: MemberId(1),
         count: 2,
         lease: LEASE,
+        worker: None,
     };
     fixture.ask(unnamed_claim).unwrap();
     fixture.claim_seqs(2);
 
     let granted = fixture.deliveries("g", 1)[0].grant.op;
-    let acks = [0, 1].map(|seq| (Settlement { granted, ..settlement(seq, 1, Disposition::Ack) }, false));
+    let acks = [0, 1].map(|seq| Settlement { granted, ..settlement(seq, 1, Disposition::Ack) });
     let settle = EventsCommand::Settle {
-        topic: "t".to_string(),
+        topic: "t".into(),
         group: "g".to_string(),
         member: MemberId(1),
         settlements: acks.to_vec(),
-        statuses: Vec::new(),
         after: None,
+        notes: SettleNotes::default(),
     };
-    fixture.run_body::<EventsAnswer>(&TAGGED.encode(settle));
+    fixture.run_body(&TAGGED.encode(settle));
 
     for offset in [0, 1] {
-        let query = EventsQuery::Outcome { topic: "t".to_string(), offset };
+        let query = EventsQuery::Outcome { topic: "t".into(), offset };
         let EventsView::Outcome(outcome) = fixture.job_view(query) else { panic!("another answer") };
         assert_eq!(Vec::from_iter(outcome.attempts.iter().map(|detail| detail.worker.as_str())), ["w"]);
     }
@@ -515,7 +510,12 @@ fn a_reservation_takes_only_its_events_and_none_that_another_member_holds() {
         fixture.publish(id, "", Due::In(0));
     }
     assert_eq!(fixture.claim_seqs(1), [0]);
-    let reserve = EventsCommand::Reserve { group: "g".to_string(), member: MemberId(9), offsets: vec![0, 2] };
+    let reserve = EventsCommand::Reserve {
+        topic: "t".into(),
+        group: "g".to_string(),
+        member: MemberId(9),
+        offsets: vec![0, 2],
+    };
     let EventsAnswer::Reserved(held) = fixture.job_command(reserve) else { panic!("another answer") };
     assert_eq!(Vec::from_iter(held.iter().map(|delivery| delivery.offset)), [2]);
     assert_eq!(fixture.claim_seqs(5), [1, 3]);
@@ -532,14 +532,14 @@ fn a_cancelled_job_keeps_its_place_until_its_worker_is_told_or_its_lease_ends() 
         fixture.limit(limits);
         ["a", "b", "c"].into_iter().for_each(|id| fixture.publish_job(id, "", Due::In(0), in_flow("site")));
         assert_eq!(fixture.claim_seqs(3), [0]);
-        fixture.job_command(EventsCommand::CancelUnfinished { event: name("a") });
+        fixture.job_command(EventsCommand::CancelUnfinished { topic: "t".into(), event: name("a") });
         assert_eq!(fixture.claim_seqs(3), []);
         fixture.assert_survives_a_snapshot();
 
         assert!(matches!(fixture.end_attempt(0, 1, Disposition::InProgress), Settled::Stale { .. }));
         assert_eq!(fixture.claim_seqs(3), [1]);
 
-        fixture.job_command(EventsCommand::CancelUnfinished { event: name("b") });
+        fixture.job_command(EventsCommand::CancelUnfinished { topic: "t".into(), event: name("b") });
         fixture.pass(499);
         assert_eq!(fixture.claim_seqs(3), []);
         fixture.pass(2);
@@ -566,7 +566,7 @@ fn an_idle_group_skips_runs_for_itself_alone() {
 fn an_event_keeps_its_redrives_and_attempts_beyond_its_cancel_and_names_its_worker() {
     let mut fixture = with_flows("a");
     let trail = |fixture: &Fixture, seq| {
-        let query = EventsQuery::Trail { topic: "t".to_string(), offset: 0, seq };
+        let query = EventsQuery::Trail { topic: "t".into(), offset: 0, seq };
         let EventsView::Trail(trail) = fixture.job_view(query) else { panic!("another answer") };
         trail
     };
@@ -575,13 +575,13 @@ fn an_event_keeps_its_redrives_and_attempts_beyond_its_cancel_and_names_its_work
     fixture.end_attempt(0, 1, Disposition::Term { why: "no card".to_string() });
     assert_eq!(trail(&fixture, Some(0)).workers, []);
     let letters = vec![0, 0];
-    let redrive = EventsCommand::Redrive { topic: "t".to_string(), group: "g".to_string(), letters };
+    let redrive = EventsCommand::Redrive { topic: "t".into(), group: "g".to_string(), letters };
     assert_eq!(fixture.ask(redrive), Ok(EventsAnswer::Revived(1)));
-    fixture.job_command(EventsCommand::CancelAt { places: vec![EventPlace::Ready(0)] });
+    fixture.job_command(EventsCommand::CancelAt { topic: "t".into(), places: vec![EventPlace::Ready(0)] });
     for number in 0..=1000 {
         let id = format!("waiting {number}");
         fixture.publish(&id, "", Due::In(5000));
-        fixture.job_command(EventsCommand::CancelUnfinished { event: name(&id) });
+        fixture.job_command(EventsCommand::CancelUnfinished { topic: "t".into(), event: name(&id) });
     }
     assert!(fixture.equals_its_rows());
 
@@ -596,13 +596,14 @@ fn an_event_keeps_its_redrives_and_attempts_beyond_its_cancel_and_names_its_work
 fn a_schedule_remembers_its_last_runs_until_it_is_deleted() {
     let mut fixture = Fixture::for_jobs(options(Mode::Shared));
     let declare = || EventsCommand::Recur {
-        topic: "t".to_string(),
+        topic: "t".into(),
         schedule: "s".to_string(),
         rule: Rule::Every { ms: 1000 },
         event: event("", "", Due::In(0)),
+        succession: Succession::Resumes,
     };
     let id = |second: u32| format!("s@2027-01-05T09:00:{second:02}Z");
-    let runs = || EventsQuery::Runs { topic: "t".to_string(), schedule: "s".to_string() };
+    let runs = || EventsQuery::Runs { topic: "t".into(), schedule: "s".to_string() };
     fixture.ask(declare()).unwrap();
     for second in (10..30).chain([1]) {
         fixture.publish(&id(second), "", Due::In(0));
@@ -613,7 +614,7 @@ fn a_schedule_remembers_its_last_runs_until_it_is_deleted() {
     assert_eq!(fixture.job_view(runs()), EventsView::Runs((14..30).rev().map(id).collect()));
     fixture.assert_survives_a_snapshot();
 
-    fixture.ask(EventsCommand::Forget { topic: "t".to_string(), schedule: "s".to_string() }).unwrap();
+    fixture.ask(EventsCommand::Forget { topic: "t".into(), schedule: "s".to_string() }).unwrap();
     fixture.ask(declare()).unwrap();
     assert_eq!(fixture.job_view(runs()), EventsView::Runs(Vec::new()));
 }

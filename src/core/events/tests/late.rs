@@ -3,11 +3,12 @@
 use alloc::string::ToString;
 use alloc::vec;
 
-use super::{Command, Fixture, event, nack, options};
+use super::{Fixture, event, nack, options};
 use crate::events::{
-    Delivery, DeliveryState, Disposition, Due, EventsAnswer, EventsError, Expires, GrantId, GroupOptions,
-    MemberId, Mode, NewEvent, Settled, Settlement, Start, TopicConfig, snapshot,
+    Delivery, DeliveryState, Disposition, Due, EventsAnswer, EventsCommand, EventsError, Expires, GrantId,
+    GroupOptions, MemberId, Mode, NewEvent, SettleNotes, Settled, Settlement, Start, TopicConfig, snapshot,
 };
+use crate::model::PartitionName;
 use crate::types::Nanos;
 
 /// Returns a partition of schema 2 in which member 1 holds event `a` and has no free credit.
@@ -42,8 +43,17 @@ impl Fixture {
         assert_eq!(self.restored(), self.state);
         let GrantId { op: granted, seq } = held.grant;
         let settlements = vec![Settlement { seq, attempt: held.attempt, granted, disposition }];
-        let (topic, group, member) = ("t".to_string(), "g".to_string(), MemberId(member));
-        let answer = self.ask(Command::Settle { topic, group, member, settlements, after: None })?;
+        let topic = PartitionName::from("t");
+        let group = "g".to_string();
+        let member = MemberId(member);
+        let answer = self.ask(EventsCommand::Settle {
+            topic,
+            group,
+            member,
+            settlements,
+            after: None,
+            notes: SettleNotes::default(),
+        })?;
         assert_eq!(self.restored(), self.state, "no alarm outlasts its delivery");
         match answer {
             EventsAnswer::Settled { results, in_hand, .. } => Ok((results == [Settled::Done], in_hand.seq)),
@@ -170,12 +180,13 @@ fn a_dead_letter_holds_the_watermark_while_a_late_ack_may_remove_it() {
 
 #[test]
 fn an_operator_s_command_voids_an_overdue_attempt() {
-    let (topic, group) = (|| "t".to_string(), || "g".to_string());
+    let topic = || PartitionName::from("t");
+    let group = || "g".to_string();
     let commands = [
-        Command::Redrive { topic: topic(), group: group(), letters: vec![0] },
-        Command::Discard { topic: topic(), group: group(), letters: vec![0] },
-        Command::Seek { topic: topic(), group: group(), to: Start::Earliest },
-        Command::DeleteGroup { topic: topic(), group: group(), force: true },
+        EventsCommand::Redrive { topic: topic(), group: group(), letters: vec![0] },
+        EventsCommand::Discard { topic: topic(), group: group(), letters: vec![0] },
+        EventsCommand::Seek { topic: topic(), group: group(), to: Start::Earliest },
+        EventsCommand::DeleteGroup { topic: topic(), group: group(), force: true },
     ];
     for command in commands {
         let (mut fixture, held) = holding(one_attempt());
@@ -193,7 +204,7 @@ fn an_expired_event_or_dropped_dead_letter_takes_no_late_ack() {
         fixture.upgrade();
         let expires = (dead_max > 0).then_some(Expires::After(800));
         let events = vec![NewEvent { expires, ..event("a", "", Due::In(0)) }];
-        fixture.ask(Command::Publish { topic: "t".to_string(), events }).expect("a topic");
+        fixture.ask(EventsCommand::Publish { topic: "t".into(), events }).expect("a topic");
         let held = fixture.grant_one(1, &options);
         fixture.pass(900);
         assert!(!fixture.acks(&held));

@@ -19,10 +19,16 @@ impl Fixture {
     fn divide(&mut self, limits: GroupLimits, hash: u64, is_home: bool) {
         let position = u32::from(hash.is_multiple_of(2) != is_home);
         let share = Share { position, count: 2 };
-        self.job_command(EventsCommand::Limit { group: "g".to_string(), limits, share, is_copy: false });
+        self.job_command(EventsCommand::Limit {
+            topic: "t".into(),
+            group: "g".to_string(),
+            limits,
+            share,
+            is_copy: false,
+        });
         let change =
             PortionChange { round: self.holdings(hash).round + 1, direction: LOWER, amounts: vec![] };
-        self.job_command(EventsCommand::MovePortions { group: "g".to_string(), change });
+        self.job_command(EventsCommand::MovePortions { topic: "t".into(), group: "g".to_string(), change });
     }
 
     /// Runs a whole round that leaves the partition with these slots.
@@ -31,7 +37,11 @@ impl Fixture {
         let amount = Amount { scope: Some(hash), slots, rate_units: 0, paced_for: Nanos::default() };
         for direction in [LOWER, Direction::Raise] {
             let change = PortionChange { round, direction, amounts: vec![amount] };
-            let answer = self.job_command(EventsCommand::MovePortions { group: "g".to_string(), change });
+            let answer = self.job_command(EventsCommand::MovePortions {
+                topic: "t".into(),
+                group: "g".to_string(),
+                change,
+            });
             assert!(matches!(answer, EventsAnswer::Moved(Moved::Done(_))), "{answer:?}");
         }
     }
@@ -39,7 +49,7 @@ impl Fixture {
     fn holdings(&self, hash: u64) -> Holdings {
         let scopes = vec![Some(hash)];
         let query =
-            EventsQuery::Holdings { topic: "t".to_string(), group: "g".to_string(), scopes, loans_from: 0 };
+            EventsQuery::Holdings { topic: "t".into(), group: "g".to_string(), scopes, loans_from: 0 };
         let EventsView::Holdings(holdings) = self.job_view(query) else { panic!("another answer") };
         holdings
     }

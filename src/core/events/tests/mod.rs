@@ -26,13 +26,14 @@ use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::api::values::EventsCommand;
 use super::{
     Delivery, DeliveryState, Disposition, Due, EventName, EventState, EventView, EventsAnswer, EventsError,
     EventsQuery, EventsState, EventsView, Expires, GrantId, GroupOptions, KeptFrom, MemberId, Mode, Moment,
     NewEvent, Published, Refusal, Settled, Settlement, Start, TopicConfig,
 };
+use crate::events::{EventsCommand, SettleNotes};
 use crate::kernel::ChrApplication;
+use crate::model::{PartitionName, Retention};
 use crate::types::{Blob, Nanos, Op, Timestamp};
 
 pub(super) const MS: u64 = 1_000_000;
@@ -53,9 +54,12 @@ impl Fixture {
 
     /// Returns a partition that retains `kept_max` ended events.
     pub(super) fn keeping(kept_max: u64, config: TopicConfig) -> Self {
-        let config = TopicConfig { kept_max, ..config };
+        Self::open_with(TopicConfig { retention: Retention::Queue(kept_max), ..config })
+    }
+
+    fn open_with(config: TopicConfig) -> Self {
         let mut fixture = Self { state: EventsState::default(), op: 0, now_ms: 1000, stays: false };
-        fixture.ask(EventsCommand::Open { topic: "t".to_string(), config, id: 1 }).expect("a new topic");
+        fixture.ask(EventsCommand::Open { topic: "t".into(), config, id: 1 }).expect("a new topic");
         fixture
     }
 
@@ -94,7 +98,7 @@ impl Fixture {
 
     pub(super) fn publish(&mut self, id: &str, key: &str, due: Due) -> Published {
         let events = vec![event(id, key, due)];
-        match self.ask(EventsCommand::Publish { topic: "t".to_string(), events }) {
+        match self.ask(EventsCommand::Publish { topic: "t".into(), events }) {
             Ok(EventsAnswer::Published(mut results)) => results.remove(0),
             other => panic!("{other:?}"),
         }
@@ -107,7 +111,7 @@ impl Fixture {
         credits: u32,
         options: GroupOptions,
     ) -> Vec<Delivery> {
-        let topic = "t".to_string();
+        let topic = PartitionName::from("t");
         let group = group.to_string();
         let member = MemberId(member);
         let insists = true;
@@ -119,6 +123,7 @@ impl Fixture {
             member,
             credits,
             lease: LEASE,
+            worker: None,
         }) {
             Ok(EventsAnswer::Attached { open, .. }) => open.deliveries,
             other => panic!("{other:?}"),
@@ -127,12 +132,21 @@ impl Fixture {
 
     /// Claims deliveries, and returns their offsets and attempt numbers.
     fn claim(&mut self, group: &str, member: u128, count: u32) -> Vec<(u64, u32)> {
-        let topic = "t".to_string();
+        let topic = PartitionName::from("t");
         let group = group.to_string();
         let member = MemberId(member);
         let options = options(Mode::Shared);
         let insists = true;
-        match self.ask(EventsCommand::Claim { topic, group, options, insists, member, count, lease: LEASE }) {
+        match self.ask(EventsCommand::Claim {
+            topic,
+            group,
+            options,
+            insists,
+            member,
+            count,
+            lease: LEASE,
+            worker: None,
+        }) {
             Ok(EventsAnswer::Claimed { granted, .. }) => {
                 granted.deliveries.iter().map(|granted| (granted.offset, granted.attempt)).collect()
             }
@@ -153,17 +167,24 @@ impl Fixture {
             ..settlement
         });
         let settlements = settlements.collect();
-        let topic = "t".to_string();
+        let topic = PartitionName::from("t");
         let group = group.to_string();
         let member = MemberId(member);
-        match self.ask(EventsCommand::Settle { topic, group, member, settlements, after: None })? {
+        match self.ask(EventsCommand::Settle {
+            topic,
+            group,
+            member,
+            settlements,
+            after: None,
+            notes: SettleNotes::default(),
+        })? {
             EventsAnswer::Settled { results, .. } => Ok(results),
             other => panic!("{other:?}"),
         }
     }
 
     pub(super) fn open(&self, group: &str, member: u128) -> Vec<(u64, u32)> {
-        let topic = "t".to_string();
+        let topic = PartitionName::from("t");
         let group = group.to_string();
         let member = MemberId(member);
         let after = GrantId::default();
@@ -178,7 +199,7 @@ impl Fixture {
 
     pub(super) fn event(&self, id: &str) -> EventView {
         let event = name(id);
-        match self.state.view(&EventsQuery::Event { topic: "t".to_string(), event }) {
+        match self.state.view(&EventsQuery::Event { topic: "t".into(), event }) {
             EventsView::Event(Some(event)) => event,
             other => panic!("{other:?}"),
         }
@@ -251,10 +272,8 @@ fn a_partition_reports_its_dedup_horizon_once_ids_are_evicted() {
     let [roomy, full, later] = ["a", "b", "c"].map(|id| {
         fixture.pass(5_000);
         fixture.publish(id, "", Due::At(1 << 40));
-        fixture
-            .ask(EventsCommand::CancelHolder { topic: "t".to_string(), event: name(id) })
-            .expect("not due yet");
-        match fixture.state.view(&EventsQuery::Partition { topic: "t".to_string() }) {
+        fixture.ask(EventsCommand::CancelHolder { topic: "t".into(), event: name(id) }).expect("not due yet");
+        match fixture.state.view(&EventsQuery::Partition { topic: "t".into() }) {
             EventsView::Partition(view) => view.ids_since,
             other => panic!("{other:?}"),
         }
@@ -271,9 +290,7 @@ fn the_id_of_an_open_event_is_never_forgotten() {
     fixture.publish("b", "", Due::At(1 << 40));
     let refused = Published::Refused(Refusal::TooManyIds { max: 2 });
     assert_eq!(fixture.publish("c", "", Due::In(0)), refused);
-    fixture
-        .ask(EventsCommand::CancelHolder { topic: "t".to_string(), event: name("b") })
-        .expect("not due yet");
+    fixture.ask(EventsCommand::CancelHolder { topic: "t".into(), event: name("b") }).expect("not due yet");
     assert!(matches!(fixture.publish("c", "", Due::In(0)), Published::Accepted { .. }));
     assert_eq!(fixture.publish("a", "", Due::In(0)), Published::Duplicate { offset: 0 });
 }
@@ -293,8 +310,7 @@ fn a_delivery_out_of_attempts_is_dead_until_redriven() {
     assert!(
         matches!(&deliveries[0].1, DeliveryState::FailedTerminal(dead) if dead.attempts == 3 && dead.why == "no")
     );
-    let redrive =
-        EventsCommand::Redrive { topic: "t".to_string(), group: "g".to_string(), letters: vec![0, 7] };
+    let redrive = EventsCommand::Redrive { topic: "t".into(), group: "g".to_string(), letters: vec![0, 7] };
     assert_eq!(fixture.ask(redrive), Ok(EventsAnswer::Revived(1)));
     assert_eq!(fixture.open("g", 1), [(0, 1)]);
     fixture.settle("g", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
@@ -320,14 +336,21 @@ fn an_answer_from_before_a_redrive_is_refused() {
     fixture.publish("a", "", Due::In(0));
     let before = fixture.deliveries("g", 1)[0].grant.op;
     fixture.pass(600);
-    let redrive = EventsCommand::Redrive { topic: "t".to_string(), group: "g".to_string(), letters: vec![0] };
+    let redrive = EventsCommand::Redrive { topic: "t".into(), group: "g".to_string(), letters: vec![0] };
     assert_eq!(fixture.ask(redrive), Ok(EventsAnswer::Revived(1)));
     assert_eq!(fixture.open("g", 1), [(0, 1)], "attempts count anew");
     let late = Settlement { granted: before, ..settlement(0, 1, Disposition::Ack) };
-    let topic = "t".to_string();
+    let topic = PartitionName::from("t");
     let group = "g".to_string();
     let settlements = vec![late];
-    let late = EventsCommand::Settle { topic, group, member: MemberId(1), settlements, after: None };
+    let late = EventsCommand::Settle {
+        topic,
+        group,
+        member: MemberId(1),
+        settlements,
+        after: None,
+        notes: SettleNotes::default(),
+    };
     let answer = fixture.ask(late).expect("a member");
     assert!(
         matches!(answer, EventsAnswer::Settled { results, .. } if matches!(&results[0], Settled::Stale { .. }))
@@ -388,7 +411,7 @@ fn conflicting_options_are_refused_if_required_and_reported_otherwise() {
     let mut fixture = Fixture::new(TopicConfig::default());
     fixture.attach("g", 1, 10, options(Mode::Ordered));
     let mut attach = |insists| {
-        let topic = "t".to_string();
+        let topic = PartitionName::from("t");
         let group = "g".to_string();
         let member = MemberId(2);
         let options = options(Mode::Shared);
@@ -400,6 +423,7 @@ fn conflicting_options_are_refused_if_required_and_reported_otherwise() {
             member,
             credits: 1,
             lease: LEASE,
+            worker: None,
         })
     };
     let others = "mode Ordered and not Shared".to_string();
@@ -413,7 +437,7 @@ fn a_later_groups_dead_letter_survives_expiry() {
     let mut fixture = Fixture::keeping(1, TopicConfig::default());
     fixture.attach("first", 1, 10, options(Mode::Shared));
     let events = vec![NewEvent { expires: Some(Expires::After(500)), ..event("a", "", Due::In(0)) }];
-    fixture.ask(EventsCommand::Publish { topic: "t".to_string(), events }).expect("it is accepted");
+    fixture.ask(EventsCommand::Publish { topic: "t".into(), events }).expect("it is accepted");
     fixture.settle("first", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
     fixture.attach("later", 1, 10, options(Mode::Shared));
     let term = Disposition::Term { why: "no".to_string() };
@@ -427,7 +451,7 @@ fn a_later_groups_dead_letter_survives_expiry() {
             fixture.settle(group, 1, acks).expect("a member");
         }
     }
-    let topic = "t".to_string();
+    let topic = PartitionName::from("t");
     let group = "later".to_string();
     let EventsView::Dead(dead) = fixture.state.view(&EventsQuery::Dead { topic, group, from: 0 }) else {
         panic!("the group is there");
@@ -449,12 +473,13 @@ fn a_pulling_member_gets_deliveries_only_by_claiming() {
     fixture.pass(60_000);
     assert_eq!(fixture.open("g", 1), [], "the member expired");
     assert_eq!(fixture.claim("g", 2, 1000), [(1, 2), (2, 2), (3, 1)]);
-    let topic = "t".to_string();
+    let topic = PartitionName::from("t");
     let group = "g".to_string();
     let member = MemberId(2);
     let options = options(Mode::Shared);
     let insists = true;
-    let none = EventsCommand::Claim { topic, group, options, insists, member, count: 0, lease: LEASE };
+    let none =
+        EventsCommand::Claim { topic, group, options, insists, member, count: 0, lease: LEASE, worker: None };
     let refused = fixture.ask(none).expect_err("a claim of zero is invalid");
     assert_eq!(refused.to_string(), "count must be 1 to 1000");
 }
@@ -472,7 +497,7 @@ fn a_released_delivery_uses_no_attempt() {
         "a released delivery goes to a member with credits as attempt 1"
     );
     fixture.attach("g", 2, 4, once);
-    let topic = "t".to_string();
+    let topic = PartitionName::from("t");
     let group = "g".to_string();
     let begun = fixture.deliveries("g", 1)[1].grant;
     fixture.ask(EventsCommand::Detach { topic, group, member: MemberId(1), begun }).expect("a member");
@@ -503,7 +528,7 @@ fn an_evicted_dead_letter_is_not_reported_as_processed() {
     fixture.publish("a", "", Due::In(0));
     let term = Disposition::Term { why: "no".to_string() };
     fixture.settle("g", 1, vec![settlement(0, 1, term)]).expect("a member");
-    let topic = "t".to_string();
+    let topic = PartitionName::from("t");
     let group = "g".to_string();
     fixture
         .ask(EventsCommand::Discard { topic: topic.clone(), group: group.clone(), letters: vec![0] })
@@ -523,7 +548,7 @@ fn a_member_without_credits_keeps_its_deliveries_and_gets_no_more() {
     assert_eq!(fixture.attach("g", 1, 0, options(Mode::Shared)).len(), 1);
     fixture.settle("g", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
     assert_eq!(fixture.open("g", 1), []);
-    let buffered = EventsQuery::Buffered { topic: "t".to_string(), group: "g".to_string() };
+    let buffered = EventsQuery::Buffered { topic: "t".into(), group: "g".to_string() };
     assert!(fixture.state.is_query_ready(&buffered));
     assert_eq!(fixture.state.view(&buffered), EventsView::Buffered(true));
     assert_eq!(fixture.attach("g", 1, 1, options(Mode::Shared)).len(), 1);
@@ -556,7 +581,7 @@ fn an_allowed_duplicate_has_its_own_due_time() {
     let mut fixture = Fixture::new(TopicConfig::default());
     assert_eq!(fixture.publish("a", "", Due::At(3000)), Published::Accepted { offset: 0, due_ms: 3000 });
     let events = vec![NewEvent { allow_duplicate: true, ..event("a", "", Due::At(2000)) }];
-    fixture.ask(EventsCommand::Publish { topic: "t".to_string(), events }).expect("it is allowed");
+    fixture.ask(EventsCommand::Publish { topic: "t".into(), events }).expect("it is allowed");
     fixture.pass(1500);
     assert_eq!(fixture.event("a").state, EventState::Scheduled);
     fixture.pass(1000);
@@ -569,7 +594,7 @@ fn scheduled_events_are_listed_in_due_order() {
     for (id, due_ms) in [("a", 9000), ("b", 7000), ("c", 8000), ("d", 7000)] {
         fixture.publish(id, "", Due::At(due_ms));
     }
-    let told = |after| match fixture.state.view(&EventsQuery::Scheduled { topic: "t".to_string(), after }) {
+    let told = |after| match fixture.state.view(&EventsQuery::Scheduled { topic: "t".into(), after }) {
         EventsView::Scheduled(rows) => rows.iter().map(|row| (row.due_ms, row.offset)).collect::<Vec<_>>(),
         other => panic!("{other:?}"),
     };
@@ -581,7 +606,7 @@ fn scheduled_events_are_listed_in_due_order() {
 fn only_an_event_not_yet_due_can_be_cancelled_or_rescheduled() {
     let mut fixture = Fixture::new(TopicConfig::default());
     fixture.publish("a", "", Due::At(2000));
-    let topic = "t".to_string();
+    let topic = PartitionName::from("t");
     let event = name("a");
     let put_off =
         EventsCommand::RescheduleHolder { topic: topic.clone(), event: event.clone(), due: Due::At(3000) };
@@ -596,7 +621,7 @@ fn only_an_event_not_yet_due_can_be_cancelled_or_rescheduled() {
 
 /// Returns a `Watch` query.
 fn watch(id: &str, known: Option<EventView>) -> EventsQuery {
-    EventsQuery::Watch { topic: "t".to_string(), event: name(id), known }
+    EventsQuery::Watch { topic: "t".into(), event: name(id), known }
 }
 
 #[test]
@@ -621,7 +646,7 @@ fn ready_events_are_listed_with_their_delivery_state() {
     }
     let open = fixture.attach("g", 1, 2, options(Mode::Shared));
     let listed = |fixture: &Fixture, group: &str, from| {
-        let topic = "t".to_string();
+        let topic = PartitionName::from("t");
         let group = group.to_string();
         match fixture.state.view(&EventsQuery::Kept { topic, group, from: KeptFrom::Seq(from) }) {
             EventsView::Kept { rows, .. } => rows,
@@ -635,7 +660,7 @@ fn ready_events_are_listed_with_their_delivery_state() {
     assert_eq!(open.len(), 2);
     let rest = listed(&fixture, "", 2);
     assert_eq!(rest.iter().map(|row| (row.seq, row.delivery.clone())).collect::<Vec<_>>(), [(2, None)]);
-    let topic = "t".to_string();
+    let topic = PartitionName::from("t");
     let group = "other".to_string();
     let from = KeptFrom::Seq(0);
     assert_eq!(fixture.state.view(&EventsQuery::Kept { topic, group, from }), EventsView::Unknown);

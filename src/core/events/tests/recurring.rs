@@ -9,15 +9,24 @@ use proptest::{prop_assert_eq, proptest};
 use super::{Fixture, event};
 use crate::events::{
     Declaration, Due, Encoding, EventName, EventState, EventsAnswer, EventsCommand, EventsError, EventsQuery,
-    EventsView, FamilyAnswer, NameHash, NewEvent, PlanCursor, Published, Rule, ScheduleGuard, TopicConfig,
+    EventsView, NameHash, NewEvent, PlanCursor, Published, Rule, ScheduleGuard, Succession, TopicConfig,
     Transfer,
 };
+use crate::model::{PartitionName, Retention};
 use crate::types::{Blob, Nanos, Op, usize_of};
 
 impl Fixture {
     fn recurs(&mut self, every_ms: u64) -> (Op, i64, Vec<u64>) {
-        let (topic, schedule, rule) = ("t".to_string(), "s".to_string(), Rule::Every { ms: every_ms });
-        match self.ask(EventsCommand::Recur { topic, schedule, rule, event: event("", "", Due::In(0)) }) {
+        let topic = PartitionName::from("t");
+        let schedule = "s".to_string();
+        let rule = Rule::Every { ms: every_ms };
+        match self.ask(EventsCommand::Recur {
+            topic,
+            schedule,
+            rule,
+            event: event("", "", Due::In(0)),
+            succession: Succession::Resumes,
+        }) {
             Ok(EventsAnswer::Recurs { revision, until_ms, withdrawn }) => (revision, until_ms, withdrawn),
             other => panic!("{other:?}"),
         }
@@ -35,7 +44,9 @@ impl Fixture {
             let name = occurrence(at);
             NewEvent { name, ..event("", "", Due::At(at)) }
         };
-        let (topic, schedule, events) = ("t".to_string(), "s".to_string(), (1..=count).map(new).collect());
+        let topic = PartitionName::from("t");
+        let schedule = "s".to_string();
+        let events = (1..=count).map(new).collect();
         let until_ms = after_ms + count * every_ms;
         match self.ask(EventsCommand::Occur { topic, schedule, revision, after_ms, until_ms, events })? {
             EventsAnswer::Occurred { until_ms, published } => {
@@ -47,7 +58,7 @@ impl Fixture {
     }
 
     fn state_of(&self, name: EventName) -> Option<EventState> {
-        match self.state.view(&EventsQuery::Event { topic: "t".to_string(), event: name }) {
+        match self.state.view(&EventsQuery::Event { topic: "t".into(), event: name }) {
             EventsView::Event(view) => view.map(|view| view.state),
             other => panic!("{other:?}"),
         }
@@ -107,7 +118,7 @@ fn pausing_or_changing_a_schedule_cancels_its_plan() {
     let (revision, until, _) = fixture.recurs(100);
     fixture.plans((revision, until), 100, 4).expect("a plan");
     fixture.pass(150);
-    let pause = |pauses| EventsCommand::Pause { topic: "t".to_string(), schedule: "s".to_string(), pauses };
+    let pause = |pauses| EventsCommand::Pause { topic: "t".into(), schedule: "s".to_string(), pauses };
     match fixture.ask(pause(true)) {
         Ok(EventsAnswer::Recurs { withdrawn, .. }) => assert_eq!(withdrawn, [1, 2, 3]),
         other => panic!("{other:?}"),
@@ -131,7 +142,7 @@ fn pausing_or_changing_a_schedule_cancels_its_plan() {
     assert_eq!(fixture.state_of(occurrence(until_ms + 100)), Some(EventState::Scheduled));
     let (_, _, withdrawn) = fixture.recurs(200);
     assert_eq!(withdrawn.len(), 1);
-    let forget = EventsCommand::Forget { topic: "t".to_string(), schedule: "s".to_string() };
+    let forget = EventsCommand::Forget { topic: "t".into(), schedule: "s".to_string() };
     assert!(matches!(fixture.ask(forget.clone()), Ok(EventsAnswer::Forgotten { .. })));
     assert_eq!(fixture.ask(forget), Err(EventsError::UnknownSchedule("s".to_string())));
     assert_eq!(fixture.wants_plans(), 0);
@@ -141,7 +152,9 @@ fn pausing_or_changing_a_schedule_cancels_its_plan() {
 fn an_exhausted_rule_requests_no_more_plans() {
     let mut fixture = Fixture::new(TopicConfig::default());
     let (revision, after_ms, _) = fixture.recurs(100);
-    let (topic, schedule, until_ms) = ("t".to_string(), "s".to_string(), i64::MAX);
+    let topic = PartitionName::from("t");
+    let schedule = "s".to_string();
+    let until_ms = i64::MAX;
     let over = EventsCommand::Occur { topic, schedule, revision, after_ms, until_ms, events: Vec::new() };
     assert!(matches!(fixture.ask(over), Ok(EventsAnswer::Occurred { .. })));
     fixture.pass(1_000_000);
@@ -152,10 +165,11 @@ fn an_exhausted_rule_requests_no_more_plans() {
 fn invalid_schedules_are_refused() {
     let mut fixture = Fixture::new(TopicConfig::default());
     let recur = |schedule: &str, rule, payload: usize| EventsCommand::Recur {
-        topic: "t".to_string(),
+        topic: "t".into(),
         schedule: schedule.to_string(),
         rule,
         event: NewEvent { payload: alloc::vec![1; payload].into(), ..event("", "", Due::In(0)) },
+        succession: Succession::Resumes,
     };
     let every = |ms| Rule::Every { ms };
     let cron = Rule::Cron { expression: String::new(), zone: "UTC".to_string() };
@@ -183,13 +197,15 @@ fn a_cancelled_occurrence_stays_cancelled_after_replanning() {
     fixture.plans((revision, until), 100, 4).expect("a plan");
     let event = occurrence(until + 300);
     fixture
-        .ask(EventsCommand::CancelHolder { topic: "t".to_string(), event: event.clone() })
+        .ask(EventsCommand::CancelHolder { topic: "t".into(), event: event.clone() })
         .expect("the event is still scheduled");
     let (revision, after, withdrawn) = fixture.recurs(100);
     assert_eq!(withdrawn, [0, 1, 3]);
     let at = |nth| NewEvent { name: occurrence(until + nth), ..event_at(until + nth) };
     let events = [100, 200, 300, 400].map(at).to_vec();
-    let (topic, schedule, until_ms) = ("t".to_string(), "s".to_string(), until + 400);
+    let topic = PartitionName::from("t");
+    let schedule = "s".to_string();
+    let until_ms = until + 400;
     match fixture.ask(EventsCommand::Occur { topic, schedule, revision, after_ms: after, until_ms, events }) {
         Ok(EventsAnswer::Occurred { published, .. }) => {
             assert!(matches!(
@@ -223,13 +239,10 @@ fn a_declaration_keeps_due_occurrences_and_unplanned_instants() {
         let declare = EventsCommand::Declare(edit_of(revision));
         let moment = fixture.moment();
         let answer = EventsAnswer::Recurs { revision: moment.op, until_ms, withdrawn };
-        assert_eq!(
-            fixture.state.execute_extended(declare.clone(), &Default::default(), 0, moment),
-            Ok(answer)
-        );
+        assert_eq!(fixture.state.execute(declare.clone(), &Default::default(), 0, moment), Ok(answer));
         assert_eq!(fixture.wanting(), (moment.op, until_ms));
         assert_eq!(
-            fixture.state.execute_extended(declare, &Default::default(), 1, moment),
+            fixture.state.execute(declare, &Default::default(), 1, moment),
             Err(EventsError::StalePlan("s".into()))
         );
     }
@@ -249,14 +262,14 @@ fn a_declaration_does_not_take_the_plan_back_over_an_instant_that_has_fired() {
             ..edit_of(revision)
         });
         let moment = fixture.moment();
-        let result = fixture.state.execute_extended(declare, &Default::default(), 0, moment);
+        let result = fixture.state.execute(declare, &Default::default(), 0, moment);
         assert_eq!(result.err(), (!is_stored).then(|| EventsError::StalePlan("s".into())), "at {now_ms}");
     }
 }
 
 fn edit_of(revision: Op) -> Declaration {
     Declaration {
-        topic: "t".to_string(),
+        topic: "t".into(),
         schedule: "s".to_string(),
         rule: Rule::Every { ms: 100 },
         event: event("", "", Due::In(0)),
@@ -322,7 +335,7 @@ fn with_ids(config: TopicConfig, [old, finished, scheduled]: [u64; 3]) -> Fixtur
         }
     }
     fixture.now_ms = 12_000;
-    let config = TopicConfig { dedup_window, kept_max: 0, revision: 1, ..config };
+    let config = TopicConfig { dedup_window, retention: Retention::Queue(0), revision: 1, ..config };
     fixture.ask(EventsCommand::Open { topic: "t".into(), config, id: 1 }).expect("a later revision");
     fixture.recurs(100);
     fixture
@@ -366,12 +379,12 @@ fn a_transfer_sets_the_end_of_the_plan_and_a_guard_refuses_a_command_that_has_mi
         ..edit_of(first_revision)
     });
     let moved = fixture.moment();
-    fixture.state.execute_extended(declare, &Default::default(), 0, moved).expect("the current revision");
+    fixture.state.execute(declare, &Default::default(), 0, moved).expect("the current revision");
     assert_eq!(fixture.wanting(), (moved.op, 77_000));
 
     let mut deletes = |name, revision| {
         let guard = ScheduleGuard { name: NameHash::of_schedule(name), revision };
-        let forget = EventsCommand::Forget { topic: "t".to_string(), schedule: "s".to_string() };
+        let forget = EventsCommand::Forget { topic: "t".into(), schedule: "s".to_string() };
         let body = Encoding { guard: Some(guard), ..Encoding::default() }.encode(forget);
         let moment = fixture.moment();
         fixture.state.apply(body.as_slice(), 0, moment).is_ok()
@@ -390,15 +403,17 @@ fn a_partition_holds_more_schedules_than_one_page_lists() {
         let rule = Rule::Every { ms: 1000 };
         fixture
             .ask(EventsCommand::Recur {
-                topic: "t".to_string(),
+                topic: "t".into(),
                 schedule,
                 rule,
                 event: event("", "", Due::In(0)),
+                succession: Succession::Resumes,
             })
             .unwrap();
     }
-    let first = fixture.state.schedules_after("t", "", u32::MAX).unwrap();
-    let second = fixture.state.schedules_after("t", &first.rows.last().unwrap().name, u32::MAX).unwrap();
+    let first = fixture.state.schedules_after(&"t".into(), "", u32::MAX).unwrap();
+    let second =
+        fixture.state.schedules_after(&"t".into(), &first.rows.last().unwrap().name, u32::MAX).unwrap();
     assert!(first.has_more && !second.has_more);
     assert_eq!(Vec::from_iter(first.rows.into_iter().chain(second.rows).map(|row| row.name)), names);
 }

@@ -6,11 +6,11 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::{Fixture, event, name, options, settlement};
-use crate::events::api::values::EventsCommand;
 use crate::events::{
-    Carried, Disposition, Due, EventsAnswer, EventsError, EventsQuery, EventsView, Held, Holder, Mode, Rule,
-    TopicConfig,
+    Carried, Disposition, Due, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, Held,
+    Holder, Mode, Rule, Succession, TopicConfig,
 };
+use crate::model::PartitionName;
 use crate::types::{Op, Timestamp};
 
 impl Fixture {
@@ -34,7 +34,7 @@ impl Fixture {
             event: event("", "", Due::In(0)),
         });
         let (events, ended) = (carried.collect(), ended.collect());
-        match self.ask(EventsCommand::Carry { topic: "t".to_string(), id, events, ended })? {
+        match self.ask(EventsCommand::Carry { topic: "t".into(), id, events, ended })? {
             EventsAnswer::Carried(moved) => Ok(moved),
             other => panic!("{other:?}"),
         }
@@ -44,8 +44,7 @@ impl Fixture {
     fn idle(&mut self, ops: u64) {
         for _ in 0..ops {
             assert!(
-                self.ask(EventsCommand::CancelHolder { topic: "t".to_string(), event: name("nobody") })
-                    .is_err()
+                self.ask(EventsCommand::CancelHolder { topic: "t".into(), event: name("nobody") }).is_err()
             );
         }
     }
@@ -63,7 +62,7 @@ fn the_log_is_needed_from_the_oldest_unfinished_event() {
     fixture.publish("near", "", Due::In(0));
     assert_eq!(fixture.state.oldest_referenced_op(), Some(far));
     fixture
-        .ask(EventsCommand::CancelHolder { topic: "t".to_string(), event: name("far") })
+        .ask(EventsCommand::CancelHolder { topic: "t".into(), event: name("far") })
         .expect("the event is still scheduled");
     let near = fixture.state.oldest_referenced_op().expect("an event is ready");
     assert!(near > far);
@@ -81,9 +80,17 @@ fn compaction_changes_only_the_log_location() {
     }
     fixture.settle("g", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
     fixture.publish("far", "", Due::In(1_000_000));
-    let (topic, schedule, rule) = ("t".to_string(), "s".to_string(), Rule::Every { ms: 60_000 });
+    let topic = PartitionName::from("t");
+    let schedule = "s".to_string();
+    let rule = Rule::Every { ms: 60_000 };
     fixture
-        .ask(EventsCommand::Recur { topic, schedule, rule, event: event("", "", Due::In(0)) })
+        .ask(EventsCommand::Recur {
+            topic,
+            schedule,
+            rule,
+            event: event("", "", Due::In(0)),
+            succession: Succession::Resumes,
+        })
         .expect("a schedule");
     fixture.idle(200);
     let before = [fixture.event("open"), fixture.event("far")];

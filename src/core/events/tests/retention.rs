@@ -5,11 +5,12 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::{Fixture, MS, event, name, options, settlement};
-use crate::events::api::values::EventsCommand;
 use crate::events::{
-    DeliveryState, Disposition, Due, EventState, EventsAnswer, EventsError, EventsQuery, EventsView, Expires,
-    GroupOptions, KeptFrom, Mode, NewEvent, Published, Refusal, Settled, Start, TopicConfig,
+    DeliveryState, Disposition, Due, EventState, EventsAnswer, EventsCommand, EventsError, EventsQuery,
+    EventsView, Expires, GroupOptions, KeptFrom, Mode, NewEvent, Published, Refusal, Settled, Start,
+    TopicConfig,
 };
+use crate::model::PartitionName;
 use crate::types::{Nanos, Timestamp};
 
 fn first(config: &TopicConfig) -> Fixture {
@@ -22,8 +23,8 @@ fn first(config: &TopicConfig) -> Fixture {
 }
 
 pub(in crate::events) fn kept(fixture: &Fixture, from: KeptFrom) -> Vec<u64> {
-    match fixture.state.view(&EventsQuery::Kept { topic: "t".to_string(), group: String::new(), from }) {
-        EventsView::Kept { rows, is_end: true } => rows.iter().map(|row| row.seq).collect(),
+    match fixture.state.view(&EventsQuery::Kept { topic: "t".into(), group: String::new(), from }) {
+        EventsView::Kept { rows, is_end: true, .. } => rows.iter().map(|row| row.seq).collect(),
         other => panic!("{other:?}"),
     }
 }
@@ -31,7 +32,7 @@ pub(in crate::events) fn kept(fixture: &Fixture, from: KeptFrom) -> Vec<u64> {
 fn publish_useful(fixture: &mut Fixture, id: &str, delay_ms: u64, useful_ms: i64) -> Published {
     let expires = Some(Expires::At(i64::try_from(fixture.now_ms).expect("soon") + useful_ms));
     let events = vec![NewEvent { expires, ..event(id, "", Due::In(delay_ms)) }];
-    match fixture.ask(EventsCommand::Publish { topic: "t".to_string(), events }) {
+    match fixture.ask(EventsCommand::Publish { topic: "t".into(), events }) {
         Ok(EventsAnswer::Published(mut results)) => results.remove(0),
         other => panic!("{other:?}"),
     }
@@ -46,8 +47,7 @@ fn an_expired_event_is_reported_and_not_delivered() {
     for (id, useful_ms) in [("open", 300), ("buffered", 300), ("in time", 300), ("nobody's", 5000)] {
         assert!(matches!(publish_useful(&mut fixture, id, 50, useful_ms), Published::Accepted { .. }));
     }
-    let late =
-        EventsCommand::RescheduleHolder { topic: "t".to_string(), event: name("open"), due: Due::In(400) };
+    let late = EventsCommand::RescheduleHolder { topic: "t".into(), event: name("open"), due: Due::In(400) };
     assert!(matches!(fixture.ask(late), Err(EventsError::ExpiresEarlier(_))));
     fixture.attach("g", 1, 1, GroupOptions { ack_timeout: Nanos::from_secs(60), ..options(Mode::Shared) });
     fixture.pass(100);
@@ -85,7 +85,9 @@ fn an_expired_dead_letter_stays_and_is_not_redriven() {
     fixture.pass(400);
     assert!(matches!(fixture.event("poison").state, EventState::Expired { .. }));
     let revive = |discards| {
-        let (topic, group, letters) = ("t".to_string(), "g".to_string(), vec![0]);
+        let topic = PartitionName::from("t");
+        let group = "g".to_string();
+        let letters = vec![0];
         if discards {
             EventsCommand::Discard { topic, group, letters }
         } else {
@@ -122,9 +124,7 @@ fn retention_by_age_and_bytes_spares_unsettled_events() {
     assert_eq!(kept(&fixture, KeptFrom::Seq(0)), [2]);
     assert_eq!(fixture.event("b").state, EventState::Settled);
     let config = TopicConfig { revision: 1, expires_unsettled: true, ..age };
-    fixture
-        .ask(EventsCommand::Open { topic: "t".to_string(), config, id: 1 })
-        .expect("another configuration");
+    fixture.ask(EventsCommand::Open { topic: "t".into(), config, id: 1 }).expect("another configuration");
     assert_eq!((kept(&fixture, KeptFrom::Seq(0)), fixture.open("g", 1)), (vec![], vec![]));
     assert!(matches!(fixture.event("c").state, EventState::Expired { .. }));
 
@@ -135,7 +135,7 @@ fn retention_by_age_and_bytes_spares_unsettled_events() {
 #[test]
 fn retain_removes_events_below_a_position() {
     let mut fixture = first(&TopicConfig::default());
-    let retain = EventsCommand::Retain { topic: "t".to_string(), age: None, bytes: None, below: Some(2) };
+    let retain = EventsCommand::Retain { topic: "t".into(), age: None, bytes: None, below: Some(2) };
     assert_eq!(fixture.ask(retain.clone()), Ok(EventsAnswer::Retained { events: 2, bytes: 2 }));
     assert_eq!(fixture.ask(retain), Ok(EventsAnswer::Retained { events: 0, bytes: 0 }));
     assert_eq!(kept(&fixture, KeptFrom::Seq(0)), [2]);
@@ -148,7 +148,7 @@ fn a_credit_that_retain_frees_goes_to_the_next_event() {
     let mut fixture = first(&TopicConfig { expires_unsettled: true, ..TopicConfig::default() });
     fixture.upgrade();
     fixture.attach("g", 1, 1, GroupOptions { ack_timeout: Nanos::from_secs(60), ..options(Mode::Shared) });
-    let retain = EventsCommand::Retain { topic: "t".to_string(), age: None, bytes: None, below: Some(1) };
+    let retain = EventsCommand::Retain { topic: "t".into(), age: None, bytes: None, below: Some(1) };
     assert_eq!(fixture.ask(retain), Ok(EventsAnswer::Retained { events: 1, bytes: 1 }));
     fixture.pass(1);
     assert_eq!(fixture.open("g", 1), [(1, 1)]);

@@ -83,9 +83,7 @@ fn a_group_records_when_a_consumer_settled_too_late() {
         fixture.settle("g", 1, vec![late]).expect("a member");
         assert!(snapshot::resumes_anywhere(&fixture.state));
         assert_eq!(fixture.restored(), fixture.state);
-        match fixture
-            .state
-            .fates(&EventsQuery::StaleSettlement { topic: "t".to_string(), group: "g".to_string() })
+        match fixture.state.view(&EventsQuery::StaleSettlement { topic: "t".into(), group: "g".to_string() })
         {
             EventsView::StaleSettlement(at) => at.map(|at| at.as_nanos() / super::MS),
             other => panic!("{other:?}"),

@@ -2,19 +2,20 @@
 
 use alloc::boxed::Box;
 use alloc::format;
-use alloc::string::{String, ToString};
+use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
 
 use super::{LEASE, event, options};
-use crate::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
+use crate::builtin::{Builtin, BuiltinQuery, BuiltinState};
 use crate::events::{
     Carried, Disposition, Due, Encoding, EventName, EventPlace, EventsCommand, EventsQuery, EventsView,
     Expires, FieldTable, GrantId, Held, Holder, JobOptions, MemberId, Mode, NewEvent, OptionalFields,
-    Settlement, TopicConfig, snapshot,
+    SettleNotes, Settlement, TopicConfig, snapshot,
 };
 use crate::kernel::runs::Tuning;
 use crate::kernel::runs::tests::twins::Twins;
+use crate::model::{PartitionName, Retention};
 use crate::types::{Nanos, Op, Prng, Timestamp};
 
 struct Users {
@@ -49,17 +50,17 @@ impl Users {
             dedup_window: Nanos::from_millis(self.draw.between(20, 1500)),
             dedup_ids_max: self.draw.between(10, 150),
             strict: self.draw.chance(1, 4),
-            kept_max: self.draw.below(3),
+            retention: Retention::Queue(self.draw.below(3)),
             ..TopicConfig::default()
         };
-        body(EventsCommand::Open { topic: topic.to_string(), config, id: u32::from(topic.as_bytes()[0]) })
+        body(EventsCommand::Open { topic: topic.into(), config, id: u32::from(topic.as_bytes()[0]) })
     }
 
     fn command(&mut self) -> Vec<u8> {
-        let topic = ["t", "t", "u"][usize::try_from(self.draw.below(3)).unwrap()].to_string();
+        let topic = PartitionName::from(["t", "t", "u"][usize::try_from(self.draw.below(3)).unwrap()]);
         let extended = |command: EventsCommand| TAGGED.encode(command).as_slice().to_vec();
         match self.draw.below(20) {
-            0 => self.open(&topic),
+            0 => self.open(&topic.topic),
             1 => body(EventsCommand::CancelHolder { topic, event: self.name() }),
             2 => body(EventsCommand::RescheduleHolder { topic, event: self.name(), due: self.due() }),
             3 => extended(EventsCommand::Cancel { topic, event: self.name() }),
@@ -80,7 +81,7 @@ impl Users {
                     accepted_at: Timestamp::default(),
                     event: event("carried", "", Due::In(0)),
                 });
-                let id = u32::from(topic.as_bytes()[0]);
+                let id = u32::from(topic.topic.as_bytes()[0]);
                 body(EventsCommand::Carry { events: carried.collect(), topic, id, ended: Vec::new() })
             }
             8..=11 => self.settle_all(topic),
@@ -100,14 +101,14 @@ impl Users {
         }
     }
 
-    fn some_slots(&mut self, topic: &str) -> impl Iterator<Item = (i64, u64)> + use<> {
-        let query = EventsQuery::Scheduled { topic: topic.to_string(), after: None };
+    fn some_slots(&mut self, topic: &PartitionName) -> impl Iterator<Item = (i64, u64)> + use<> {
+        let query = EventsQuery::Scheduled { topic: topic.clone(), after: None };
         let EventsView::Scheduled(rows) = ask(&mut self.twins, query) else { panic!("another answer") };
         let skipped = usize::try_from(self.draw.below(4)).unwrap();
         rows.into_iter().skip(skipped).step_by(3).take(2).map(|row| (row.due_ms, row.offset))
     }
 
-    fn settle_all(&mut self, topic: String) -> Vec<u8> {
+    fn settle_all(&mut self, topic: PartitionName) -> Vec<u8> {
         let group = "g".to_string();
         let member = MemberId(1);
         let query = EventsQuery::Deliveries {
@@ -126,6 +127,7 @@ impl Users {
                 member,
                 credits: 100,
                 lease: LEASE,
+                worker: None,
             });
         };
         let settlements = open.deliveries.iter().map(|delivery| Settlement {
@@ -134,23 +136,30 @@ impl Users {
             granted: delivery.grant.op,
             disposition: Disposition::Ack,
         });
-        body(EventsCommand::Settle { topic, group, member, settlements: settlements.collect(), after: None })
+        body(EventsCommand::Settle {
+            topic,
+            group,
+            member,
+            settlements: settlements.collect(),
+            after: None,
+            notes: SettleNotes::default(),
+        })
     }
 
     fn query(&mut self) {
-        let topic = "t".to_string();
+        let topic = PartitionName::from("t");
         let offset = self.draw.below(300);
         let query = match self.draw.below(7) {
-            0 => BuiltinQuery::Events(EventsQuery::Event { topic, event: self.name() }),
-            1 => BuiltinQuery::Events(EventsQuery::Partition { topic }),
-            2 => BuiltinQuery::Events(EventsQuery::Held { below: Op::new(offset * 10), after: None }),
-            3 => BuiltinQuery::events(&EventsQuery::Past { topic, after: Some(offset / 4) }),
-            4 => BuiltinQuery::events(&EventsQuery::Cancelled {
+            0 => BuiltinQuery::events(EventsQuery::Event { topic, event: self.name() }),
+            1 => BuiltinQuery::events(EventsQuery::Partition { topic }),
+            2 => BuiltinQuery::events(EventsQuery::Held { below: Op::new(offset * 10), after: None }),
+            3 => BuiltinQuery::events(EventsQuery::Past { topic, after: Some(offset / 4) }),
+            4 => BuiltinQuery::events(EventsQuery::Cancelled {
                 topic,
                 offsets: (offset..offset + 30).collect(),
             }),
-            5 => BuiltinQuery::events(&EventsQuery::Endings { topic, from: 0 }),
-            _ => BuiltinQuery::events(&EventsQuery::Named { topic, event: self.name() }),
+            5 => BuiltinQuery::events(EventsQuery::Endings { topic, from: 0 }),
+            _ => BuiltinQuery::events(EventsQuery::Named { topic, event: self.name() }),
         };
         self.twins.query(&query);
     }
@@ -163,10 +172,7 @@ pub(super) fn body(command: EventsCommand) -> Vec<u8> {
 }
 
 pub(super) fn ask(twins: &mut Twins<Builtin>, query: EventsQuery) -> EventsView {
-    let BuiltinView::Events(view) = twins.query(&BuiltinQuery::Events(query)) else {
-        panic!("another answer")
-    };
-    view
+    twins.query(&BuiltinQuery::events(query)).events().unwrap()
 }
 
 /// Returns a group in which each of these topics has `count` events on disk. They are due in 100 to 102 ms.
@@ -174,7 +180,7 @@ fn with_cold_events(topics: u32, count: u64) -> Twins<Builtin> {
     let tuning = Tuning { hot_rows_max: Some(0), ..Tuning::default() };
     let mut twins = Twins::with_tuning(Builtin, "events", 0, tuning);
     for id in 1..=topics {
-        let topic = format!("t{id}");
+        let topic = PartitionName::from(format!("t{id}").as_str());
         twins.execute(&[body(EventsCommand::Open {
             topic: topic.clone(),
             config: TopicConfig::default(),
@@ -235,12 +241,10 @@ fn the_pages_of_references_list_each_event_on_disk_once() {
             let mut all: Vec<Held> = Vec::new();
             let mut after = None;
             loop {
-                let query = BuiltinQuery::Events(EventsQuery::Held { below, after });
+                let query = BuiltinQuery::events(EventsQuery::Held { below, after });
                 let view =
                     if has_runs { twins.query_tiered(&query) } else { twins.plain.query(query).unwrap() };
-                let BuiltinView::Events(EventsView::Held { held, next }) = view else {
-                    panic!("another answer")
-                };
+                let Some(EventsView::Held { held, next }) = view.events() else { panic!("another answer") };
                 all.extend(held);
                 assert!(next.is_none() || next > after, "each page goes further");
                 after = next;
@@ -257,7 +261,7 @@ fn the_pages_of_references_list_each_event_on_disk_once() {
 #[test]
 fn a_topic_that_is_created_again_has_none_of_the_old_events_on_disk() {
     let mut twins = with_cold_events(1, 10);
-    let topic = || "t1".to_string();
+    let topic = || PartitionName::from("t1");
     twins.execute(&[body(EventsCommand::Close { topic: topic(), id: 1 })]);
     twins.pass(1);
     twins.execute(&[body(EventsCommand::Open { topic: topic(), config: TopicConfig::default(), id: 2 })]);
@@ -277,7 +281,7 @@ fn the_wait_of_a_debounced_event_on_disk_follows_a_time_reset() {
     let mut fields = FieldTable::default();
     fields.push(0, Box::new(OptionalFields { job: Some(job), ..OptionalFields::default() }));
     let event = event("debounced", "", Due::In(1000));
-    let replace = EventsCommand::Replace { topic: "t1".to_string(), event, rearms: true };
+    let replace = EventsCommand::Replace { topic: "t1".into(), event, rearms: true };
     twins.execute(&[TAGGED.encode_with(replace, fields).as_slice().to_vec()]);
     twins.build_all();
     assert!(twins.tiered.tiered().unwrap().tables().iter().all(|(_, hot_rows)| *hot_rows == 0));

@@ -10,13 +10,14 @@ use alloc::vec::Vec;
 use proptest::prelude::*;
 
 use super::{Fixture, LEASE, event, nack, name, options, settlement};
-use crate::events::api::values::EventsCommand;
 use crate::events::group::Group;
 use crate::events::{
-    Delivery, Disposition, Due, Events, EventsQuery, EventsState, EventsView, Expires, Forwarded, GrantId,
-    GroupChange, MemberId, Mode, NewEvent, Rule, Settlement, Source, Start, TopicConfig, snapshot,
+    Delivery, Disposition, Due, Events, EventsCommand, EventsQuery, EventsState, EventsView, Expires,
+    Forwarded, GrantId, GroupChange, MemberId, Mode, NewEvent, Rule, SettleNotes, Settlement, Source, Start,
+    Succession, TopicConfig, snapshot,
 };
 use crate::kernel::{ChrApplication, Cursor};
+use crate::model::{PartitionName, Retention};
 use crate::types::{Nanos, Op, Timestamp};
 
 /// A client command, or the passing of time.
@@ -156,7 +157,7 @@ fn starts() -> impl Strategy<Value = Start> {
 
 impl Fixture {
     fn take(&mut self, step: Step) {
-        let topic = "t".to_string();
+        let topic = PartitionName::from("t");
         let group_name = |group: u8| ["shared", "ordered"][usize::from(group)].to_string();
         let command = match step {
             Step::Publish { id, key, delay_ms, count, useful_ms } => {
@@ -171,14 +172,32 @@ impl Fixture {
                 let mode = if group == 0 { Mode::Shared } else { Mode::Ordered };
                 let (options, member) = (options(mode), MemberId(u128::from(CLAIMER)));
                 let (group, insists) = (group_name(group), false);
-                EventsCommand::Claim { topic, group, options, insists, member, count, lease: LEASE }
+                EventsCommand::Claim {
+                    topic,
+                    group,
+                    options,
+                    insists,
+                    member,
+                    count,
+                    lease: LEASE,
+                    worker: None,
+                }
             }
             Step::Attach { group, member } => {
                 let mode = if group == 0 { Mode::Shared } else { Mode::Ordered };
                 let credits = u32::from(member) + 2;
                 let (options, member) = (options(mode), MemberId(u128::from(member)));
                 let (group, insists) = (group_name(group), false);
-                EventsCommand::Attach { topic, group, options, insists, member, credits, lease: LEASE }
+                EventsCommand::Attach {
+                    topic,
+                    group,
+                    options,
+                    insists,
+                    member,
+                    credits,
+                    lease: LEASE,
+                    worker: None,
+                }
             }
             Step::Settle { group, member, which, how } => {
                 let (group, member) = (group_name(group), u128::from(member));
@@ -196,7 +215,14 @@ impl Fixture {
                     ..settlement(open.grant.seq, open.attempt, disposition.clone())
                 };
                 let (settlements, after) = (chosen.map(of).into_iter().collect(), Some(GrantId::default()));
-                EventsCommand::Settle { topic, group, member: MemberId(member), settlements, after }
+                EventsCommand::Settle {
+                    topic,
+                    group,
+                    member: MemberId(member),
+                    settlements,
+                    after,
+                    notes: SettleNotes::default(),
+                }
             }
             Step::Detach { group, member, begun } => {
                 let (group, member) = (group_name(group), u128::from(member));
@@ -222,7 +248,13 @@ impl Fixture {
             }
             Step::Recur => {
                 let (schedule, rule) = ("s".to_string(), Rule::Every { ms: 100 });
-                EventsCommand::Recur { topic, schedule, rule, event: event("", "k0", Due::In(0)) }
+                EventsCommand::Recur {
+                    topic,
+                    schedule,
+                    rule,
+                    event: event("", "k0", Due::In(0)),
+                    succession: Succession::Resumes,
+                }
             }
             Step::Occur { count, lies } => {
                 let EventsView::Recurring(rows) = self.state.view(&EventsQuery::AllUnplanned) else { return };
@@ -263,7 +295,7 @@ impl Fixture {
                 EventsCommand::Close { topic, id }
             }
             Step::Open { is_paused } => {
-                let anew = TopicConfig { kept_max: 0, ..TopicConfig::default() };
+                let anew = TopicConfig { retention: Retention::Queue(0), ..TopicConfig::default() };
                 let known = self.state.partitions.values().find(|known| known.closes.is_none());
                 let (id, config) = known.map_or((self.id() + 1, anew), |known| {
                     (known.id, TopicConfig { revision: known.config.revision + 1, ..known.config.clone() })
@@ -279,7 +311,9 @@ impl Fixture {
     }
 
     pub(in crate::events) fn deliveries(&self, group: &str, member: u128) -> Vec<Delivery> {
-        let (topic, group, member) = ("t".to_string(), group.to_string(), MemberId(member));
+        let topic = PartitionName::from("t");
+        let group = group.to_string();
+        let member = MemberId(member);
         let after = GrantId::default();
         match self.state.view(&EventsQuery::Deliveries { topic, group, member, after }) {
             EventsView::Deliveries(open) => open.deliveries,

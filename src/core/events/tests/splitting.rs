@@ -5,12 +5,12 @@ use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::{Command, Fixture, event, name, options};
+use super::{Fixture, event, name, options};
 use crate::events::{
     Due, EventsAnswer, EventsCommand, EventsQuery, EventsView, Forwarded, GrantId, InheritedGroup, KeyHalf,
     LogId, Mode, Published, Refusal, Source, SplitKey, StagedPart, TopicConfig, snapshot,
 };
-use crate::model::Published;
+use crate::model::PartitionName;
 use crate::types::{Nanos, Op};
 
 const HALF: KeyHalf = KeyHalf { bit: 0, moves_keys: false };
@@ -32,7 +32,7 @@ fn ids<const N: usize>(are_moved: bool) -> [String; N] {
 
 fn fence(parent: &mut Fixture, half: KeyHalf) {
     assert_eq!(
-        parent.extended(EventsCommand::Fence { topic: "t".to_string(), id: 1, half }),
+        parent.extended(EventsCommand::Fence { topic: "t".into(), id: 1, half }),
         Ok(EventsAnswer::Fenced)
     );
     assert!(snapshot::resumes_anywhere(&parent.state));
@@ -45,7 +45,7 @@ fn a_parent_recognizes_duplicates_of_moved_keys_and_takes_no_new_event_of_them()
     parent.publish(&old, "", LATER);
     fence(&mut parent, HALF);
     assert_eq!(parent.publish(&old, "", LATER), Published::Duplicate { offset: 0 });
-    assert!(parent.publish(&new, "", LATER).is_moved());
+    assert_eq!(parent.publish(&new, "", LATER), Published::KeyMoved);
     assert!(matches!(parent.publish(&staying, "", LATER), Published::Accepted { offset: 1, .. }));
 }
 
@@ -53,14 +53,13 @@ fn a_parent_recognizes_duplicates_of_moved_keys_and_takes_no_new_event_of_them()
 fn a_replacement_of_a_moved_key_does_not_pass_its_staged_id() {
     let mut parent = partition();
     let [id] = ids(true);
-    let log = LogId { topic: "t".to_string(), id: 1 };
+    let log = LogId { topic: "t".into(), id: 1 };
     let parts = vec![StagedPart { log, events: vec![event(&id, "", LATER)], acks: Vec::new() }];
     let moment = parent.moment();
     let stage = EventsCommand::Stage { transaction: Some(7), parts };
-    parent.state.execute_log(stage, &Default::default(), 0, moment).unwrap();
+    parent.state.execute(stage, &Default::default(), 0, moment).unwrap();
     fence(&mut parent, HALF);
-    let replace =
-        EventsCommand::Replace { topic: "t".to_string(), event: event(&id, "", LATER), rearms: false };
+    let replace = EventsCommand::Replace { topic: "t".into(), event: event(&id, "", LATER), rearms: false };
     let Ok(EventsAnswer::Replaced { published, .. }) = parent.extended(replace) else {
         panic!("another answer")
     };
@@ -72,7 +71,7 @@ fn an_event_with_a_key_moves_only_on_request() {
     for moves_keys in [false, true] {
         let (mut parent, [key]) = (partition(), ids(true));
         fence(&mut parent, KeyHalf { moves_keys, ..HALF });
-        assert_eq!(parent.publish("a", &key, LATER).is_moved(), moves_keys);
+        assert_eq!(parent.publish("a", &key, LATER) == Published::KeyMoved, moves_keys);
     }
 }
 
@@ -84,11 +83,13 @@ fn a_parent_holds_moved_ids_until_its_last_old_event_is_forgotten() {
     let holds_after = |parent: &mut Fixture, id| {
         parent.pass(2000);
         parent.publish(id, "", LATER);
-        let query = EventsQuery::MayKnow { topic: "t".to_string(), source: None, events: Vec::new() };
-        matches!(parent.state.fates(&query), EventsView::MayKnow { holds_moved_ids: true, .. })
+        let query = EventsQuery::MayKnow { topic: "t".into(), source: None, events: Vec::new() };
+        matches!(parent.state.view(&query), EventsView::MayKnow { holds_moved_ids: true, .. })
     };
     assert!(holds_after(&mut parent, &staying[0]), "the event is still scheduled");
-    parent.ask(Command::Cancel { topic: "t".to_string(), event: name(&old) }).expect("it is scheduled");
+    parent
+        .ask(EventsCommand::CancelHolder { topic: "t".into(), event: name(&old) })
+        .expect("it is scheduled");
     assert!(holds_after(&mut parent, &staying[1]), "this publish forgets the id");
     assert!(!holds_after(&mut parent, &staying[2]));
 }
@@ -100,9 +101,11 @@ fn a_replacement_stays_with_the_event_that_it_replaces() {
     fence(&mut parent, HALF);
     let mut replace = |id| {
         let command =
-            EventsCommand::Replace { topic: "t".to_string(), event: event(id, "", LATER), rearms: false };
+            EventsCommand::Replace { topic: "t".into(), event: event(id, "", LATER), rearms: false };
         match parent.extended(command) {
-            Ok(EventsAnswer::Replaced { published, cancelled }) => (published.is_moved(), cancelled),
+            Ok(EventsAnswer::Replaced { published, cancelled }) => {
+                (published == Published::KeyMoved, cancelled)
+            }
             other => panic!("{other:?}"),
         }
     };
@@ -112,8 +115,8 @@ fn a_replacement_stays_with_the_event_that_it_replaces() {
 #[test]
 fn a_forward_that_arrived_before_the_fence_does_not_move() {
     let (mut parent, [old, new]) = (partition(), ids(true));
-    let forward = |id: &str, seq| Command::Forward {
-        topic: "t".to_string(),
+    let forward = |id: &str, seq| EventsCommand::Forward {
+        topic: "t".into(),
         source: Source { partition: 2000, group: "g".to_string() },
         settled: GrantId::default(),
         events: vec![Forwarded { grant: GrantId { op: Op::new(5), seq }, event: event(id, "", LATER) }],
@@ -130,7 +133,7 @@ fn a_forward_that_arrived_before_the_fence_does_not_move() {
 #[test]
 fn a_delayed_inheritance_does_not_pause_a_resumed_group() {
     let mut child = partition();
-    let topic = "t".to_string();
+    let topic = PartitionName::from("t");
     let group = "g".to_string();
     let groups =
         vec![InheritedGroup { name: group.clone(), options: options(Mode::Shared), is_paused: true }];
@@ -138,7 +141,7 @@ fn a_delayed_inheritance_does_not_pause_a_resumed_group() {
     assert_eq!(child.extended(inherit.clone()), Ok(EventsAnswer::Inherited(true)));
     child.publish("a", "", Due::In(0));
     assert_eq!(child.claim("g", 1, 1), []);
-    child.ask(Command::PauseGroup { topic, group, pauses: false }).expect("the group exists");
+    child.ask(EventsCommand::PauseGroup { topic, group, pauses: false }).expect("the group exists");
     assert_eq!(child.extended(inherit), Ok(EventsAnswer::Inherited(false)));
     assert_eq!(child.claim("g", 1, 1), [(0, 1)]);
 }

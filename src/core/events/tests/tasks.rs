@@ -8,8 +8,8 @@ use super::jobs::{TAGGED, fields};
 use super::{Fixture, event, nack, options};
 use crate::codec;
 use crate::events::{
-    AttemptReport, DeclaredTask, Disposition, Due, EventsAnswer, EventsCommand, EventsQuery, EventsView,
-    GroupLimits, JobOptions, MemberId, Mode, NamedLimit, NewEvent, RESULT_BYTES_MAX, Rate, Settlement, Step,
+    AttemptReport, DeclaredTask, Disposition, Due, EventsCommand, EventsQuery, EventsView, GroupLimits,
+    JobOptions, MemberId, Mode, NamedLimit, NewEvent, RESULT_BYTES_MAX, Rate, SettleNotes, Settlement, Step,
     TASK_KEY,
 };
 use crate::types::Nanos;
@@ -26,8 +26,8 @@ fn with_calls_in(
     for (index, (task, job)) in calls.into_iter().enumerate() {
         let meta = vec![(TASK_KEY.to_string(), task.to_string())];
         let events = vec![NewEvent { meta, ..event(&format!("e{index}"), "k", Due::In(0)) }];
-        let publish = EventsCommand::Publish { topic: "t".to_string(), events };
-        let _: EventsAnswer = fixture.run_body(&TAGGED.encode_with(publish, fields(job)));
+        let publish = EventsCommand::Publish { topic: "t".into(), events };
+        fixture.run_body(&TAGGED.encode_with(publish, fields(job)));
     }
     fixture
 }
@@ -68,23 +68,20 @@ fn the_results_of_parts_outlast_their_events_while_the_final_step_waits() {
             continue;
         }
         let granted = fixture.deliveries("g", 1)[0].grant.op;
-        let settle = EventsCommand::Settle {
-            topic: "t".to_string(),
-            group: "g".to_string(),
-            member: MemberId(1),
-            settlements: vec![(
-                Settlement { seq, attempt: 1, granted, disposition: Disposition::Ack },
-                false,
-            )],
-            statuses: Vec::new(),
-            after: None,
-        };
         let report =
             AttemptReport { result: Some(vec![7; RESULT_BYTES_MAX].into()), ..AttemptReport::default() };
-        let _: EventsAnswer = fixture.run_body(&TAGGED.encode_with_reports(settle, vec![report]));
+        let settle = EventsCommand::Settle {
+            topic: "t".into(),
+            group: "g".to_string(),
+            member: MemberId(1),
+            settlements: vec![Settlement { seq, attempt: 1, granted, disposition: Disposition::Ack }],
+            after: None,
+            notes: SettleNotes { reports: vec![report], ..SettleNotes::default() },
+        };
+        fixture.run_body(&TAGGED.encode(settle));
     }
     let EventsView::Outcome(outcome) =
-        fixture.job_view(EventsQuery::Outcome { topic: "t".to_string(), offset: 0 })
+        fixture.job_view(EventsQuery::Outcome { topic: "t".into(), offset: 0 })
     else {
         panic!("another answer")
     };
@@ -131,7 +128,7 @@ fn a_declared_priority_and_flow_hold_for_calls_without_their_own() {
     let mut fixture = Fixture::for_jobs(options(Mode::Shared));
     let tasks =
         vec![DeclaredTask { name: "urgent".to_string(), priority: Some(1), flow: "shared".to_string() }];
-    fixture.job_command(EventsCommand::DeclareTasks { group: "g".to_string(), tasks });
+    fixture.job_command(EventsCommand::DeclareTasks { topic: "t".into(), group: "g".to_string(), tasks });
     fixture.limit(GroupLimits { flow_concurrency: Some(1), ..GroupLimits::default() });
     fixture.assert_survives_a_snapshot();
     let own = JobOptions { priority: Some(3), flow: "own".to_string(), ..JobOptions::default() };
@@ -147,8 +144,7 @@ fn a_group_counts_the_runs_of_each_task() {
     fixture.pass(50);
     fixture.end_attempt(0, 1, Disposition::Ack);
     fixture.end_attempt(1, 1, nack());
-    let EventsView::Workloads(workloads) = fixture.job_view(EventsQuery::Workloads(vec!["t".to_string()]))
-    else {
+    let EventsView::Workloads(workloads) = fixture.job_view(EventsQuery::Workloads(vec!["t".into()])) else {
         panic!("another answer")
     };
     let [(name, runs)] = &workloads[0].tasks[..] else { panic!("{workloads:?}") };

@@ -31,13 +31,16 @@ impl Bench {
 
     /// Sends the command that opens the `number`th topic, and does not wait for its reply.
     fn open(&mut self, number: u32) {
-        let open =
-            EventsCommand::Open { topic: number.to_string(), config: TopicConfig::default(), id: number };
+        let open = EventsCommand::Open {
+            topic: number.to_string().as_str().into(),
+            config: TopicConfig::default(),
+            id: number,
+        };
         let command = Command {
             client: ClientId::new(7),
             session: self.session,
             number: RequestNumber::new(number.into()),
-            body: Blob::from(codec::encode(&open)),
+            body: open.body(),
         };
         self.cluster.replies.clear();
         let request = Request { group: GROUP, command };
@@ -66,11 +69,11 @@ impl Bench {
     }
 
     fn frozen_topics(&mut self) -> Option<Vec<String>> {
-        let query = Blob::from(codec::encode(&BuiltinQuery::Events(EventsQuery::Topics)));
+        let query = Blob::from(codec::encode(&BuiltinQuery::events(EventsQuery::Topics)));
         let answer = self.ask(self.primary, &FreezeRequest::Read(ID, query), Freshness::Stale);
         let FreezeAnswer::View(body) = answer else { return None };
-        match codec::decode(body.as_slice()) {
-            Ok(BuiltinView::Events(EventsView::Topics(names))) => Some(names),
+        match codec::decode(body.as_slice()).map(BuiltinView::events) {
+            Ok(Some(EventsView::Topics(names))) => Some(names.into_iter().map(|name| name.topic).collect()),
             other => panic!("no topics: {other:?}"),
         }
     }

@@ -13,6 +13,7 @@ use crate::events::{
     Mode, NewEvent, Start, TopicConfig,
 };
 use crate::kernel::{Command, EventPlace, Halt};
+use crate::model::PartitionName;
 use crate::node::{
     About, Answer, Freshness, Lifecycle, Limits, NodeInput, Query, QueryAnswer, Route, Timeouts,
 };
@@ -32,7 +33,7 @@ impl Fixture {
         cluster.run(100);
         let session = cluster.register(1);
         let mut fixture = Self { cluster, session, requests: 0 };
-        fixture.does(&EventsCommand::Open { topic: "t".to_string(), config: TopicConfig::default(), id: 1 });
+        fixture.does(&EventsCommand::Open { topic: "t".into(), config: TopicConfig::default(), id: 1 });
         let options = GroupOptions {
             mode: Mode::Shared,
             start: Start::Earliest,
@@ -43,13 +44,14 @@ impl Fixture {
             filter: Vec::new(),
         };
         fixture.does(&EventsCommand::Attach {
-            topic: "t".to_string(),
+            topic: "t".into(),
             group: "g".to_string(),
             options,
             insists: true,
             member: MemberId(1),
             credits: 10,
             lease: Nanos::from_secs(600),
+            worker: None,
         });
         fixture
     }
@@ -57,7 +59,7 @@ impl Fixture {
     fn does(&mut self, command: &EventsCommand) {
         self.requests += 1;
         let (client, number) = (ClientId::new(1), RequestNumber::new(self.requests));
-        let body = Blob::from(codec::encode(command));
+        let body = command.body();
         let answer = self.cluster.ask(Command { client, session: self.session, number, body });
         assert!(matches!(answer, Answer::Committed { .. }), "{answer}");
     }
@@ -74,14 +76,15 @@ impl Fixture {
             meta: Vec::new(),
             allow_duplicate: false,
         };
-        self.does(&EventsCommand::Publish { topic: "t".to_string(), events: vec![event] });
+        self.does(&EventsCommand::Publish { topic: "t".into(), events: vec![event] });
     }
 
     /// Starts a long poll for the member's deliveries granted after `after`.
     fn awaits(&mut self, number: u64, after: GrantId, patience: Nanos) {
-        let (topic, group) = ("t".to_string(), "g".to_string());
+        let topic = PartitionName::from("t");
+        let group = "g".to_string();
         let question = EventsQuery::Deliveries { topic, group, member: MemberId(1), after };
-        let body = Blob::from(codec::encode(&BuiltinQuery::Events(question)));
+        let body = Blob::from(codec::encode(&BuiltinQuery::events(question)));
         let freshness = Freshness::Awaited { patience };
         let query = Query { number, group: GROUP, about: About::State, body, freshness };
         self.cluster.step(0, NodeInput::Query { route: Route(9), query });
@@ -113,8 +116,8 @@ impl Fixture {
 
 fn deliveries(answer: QueryAnswer) -> Result<Deliveries, QueryAnswer> {
     let QueryAnswer::State { body, .. } = &answer else { return Err(answer) };
-    match codec::decode(body.as_slice()) {
-        Ok(BuiltinView::Events(EventsView::Deliveries(deliveries))) => Ok(deliveries),
+    match codec::decode(body.as_slice()).map(BuiltinView::events) {
+        Ok(Some(EventsView::Deliveries(deliveries))) => Ok(deliveries),
         other => panic!("no deliveries: {other:?}"),
     }
 }

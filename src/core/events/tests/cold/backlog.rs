@@ -11,11 +11,11 @@ use crate::events::tests::{LEASE, event, nack, name, options};
 use crate::events::{
     Carried, Delivery, Disposition, Due, EventPlace, EventStatus, EventsCommand, EventsQuery, EventsView,
     Expires, GrantId, GroupOptions, Holder, KeptFrom, LogId, LogRead, MemberId, Mode, NewEvent,
-    PartitionView, RecordBatch, Settlement, Start, TopicConfig, snapshot,
+    PartitionView, RecordBatch, SettleNotes, Settlement, Start, TopicConfig, snapshot,
 };
-use crate::format::fields::LOG_KEPT_MAX;
 use crate::kernel::runs::tests::twins::Twins;
 use crate::kernel::runs::{self, Tuning};
+use crate::model::{PartitionName, Retention};
 use crate::types::{Blob, Nanos, Op, Prng, Timestamp};
 
 struct Users {
@@ -30,7 +30,8 @@ impl Users {
         self.revision += 1;
         let config = TopicConfig {
             revision: self.revision,
-            kept_max: [0, 5, 40, LOG_KEPT_MAX][usize::try_from(self.draw.below(4)).unwrap()],
+            retention: [Retention::Queue(0), Retention::Queue(5), Retention::Queue(40), Retention::Log]
+                [usize::try_from(self.draw.below(4)).unwrap()],
             dead_max: 3,
             retain_age: self.draw.chance(1, 3).then(|| Nanos::from_millis(self.draw.between(200, 900))),
             retain_bytes: self.draw.chance(1, 6).then(|| self.draw.between(30, 150)),
@@ -73,8 +74,7 @@ impl Users {
         let group = ["shared", "shared", "ordered"][usize::try_from(self.draw.below(3)).unwrap()].to_string();
         let mode = if group == "shared" { Mode::Shared } else { Mode::Ordered };
         let options = GroupOptions { start: self.start(), attempts_max: 2, ..options(mode) };
-        let job =
-            |command| TAGGED.encode(EventsCommand::Job { topic: topic.clone(), command }).as_slice().to_vec();
+        let job = |command| TAGGED.encode(command).as_slice().to_vec();
         let of_log = |command: EventsCommand| TAGGED.encode(command).as_slice().to_vec();
         match self.draw.below(60) {
             0 => self.open(),
@@ -84,9 +84,20 @@ impl Users {
             4 => body(EventsCommand::Retain { topic, age: None, bytes: None, below: Some(self.seq() / 2) }),
             5 => body(EventsCommand::Redrive { topic, group, letters: (0..=self.published).collect() }),
             6 => body(EventsCommand::Discard { topic, group, letters: vec![self.seq(), self.seq()] }),
-            7 | 8 => job(EventsCommand::CancelAt { places: vec![EventPlace::Ready(self.seq())] }),
-            9 | 10 => job(EventsCommand::CancelUnfinished { event: name(&format!("e{}", self.seq())) }),
-            11 => job(EventsCommand::Reserve { group, member: MEMBER, offsets: vec![self.seq()] }),
+            7 | 8 => job(EventsCommand::CancelAt {
+                topic: "t".into(),
+                places: vec![EventPlace::Ready(self.seq())],
+            }),
+            9 | 10 => job(EventsCommand::CancelUnfinished {
+                topic: "t".into(),
+                event: name(&format!("e{}", self.seq())),
+            }),
+            11 => job(EventsCommand::Reserve {
+                topic: "t".into(),
+                group,
+                member: MEMBER,
+                offsets: vec![self.seq()],
+            }),
             12 => of_log(EventsCommand::Truncate { log: log(), below: Some(self.seq() / 2) }),
             13 | 14 => of_log(EventsCommand::Compact {
                 log: log(),
@@ -116,6 +127,7 @@ impl Users {
                     member: MEMBER,
                     credits,
                     lease: LEASE,
+                    worker: None,
                 })
             }
             21..=28 => claim(&group, options, u32::try_from(self.draw.between(1, 4)).unwrap()),
@@ -133,7 +145,7 @@ impl Users {
 
     fn query(&mut self) {
         let topic = topic();
-        let rows = |query| BuiltinQuery::events(&query);
+        let rows = |query| BuiltinQuery::events(query);
         let query = match self.draw.below(7) {
             0 => rows(EventsQuery::Kept {
                 topic,
@@ -142,14 +154,12 @@ impl Users {
             }),
             1 => rows(EventsQuery::Kept { topic, group: String::new(), from: KeptFrom::Time(self.time()) }),
             2 => rows(EventsQuery::Endings { topic, from: self.seq() }),
-            3 => BuiltinQuery::Events(EventsQuery::Partition { topic }),
+            3 => BuiltinQuery::events(EventsQuery::Partition { topic }),
             4 => {
-                BuiltinQuery::Events(EventsQuery::Held { below: Op::new(self.draw.below(2000)), after: None })
+                BuiltinQuery::events(EventsQuery::Held { below: Op::new(self.draw.below(2000)), after: None })
             }
             5 => read_from(self.seq()),
-            _ => {
-                BuiltinQuery::events(&EventsQuery::Named { topic, event: name(&format!("e{}", self.seq())) })
-            }
+            _ => BuiltinQuery::events(EventsQuery::Named { topic, event: name(&format!("e{}", self.seq())) }),
         };
         self.twins.query(&query);
     }
@@ -157,8 +167,8 @@ impl Users {
 
 pub(in crate::events::tests) const MEMBER: MemberId = MemberId(1);
 
-pub(in crate::events::tests) fn topic() -> String {
-    "t".to_string()
+pub(in crate::events::tests) fn topic() -> PartitionName {
+    "t".into()
 }
 
 pub(in crate::events::tests) fn log() -> LogId {
@@ -177,12 +187,12 @@ fn append_in(transaction: Option<u64>, count: usize) -> EventsCommand {
         records: vec![(0, 10); count],
         marked: Vec::new(),
     };
-    EventsCommand::Append { log: log(), transaction, batches: vec![batch] }
+    EventsCommand::Append { log: log(), transaction, batches: vec![batch], changes: Vec::new() }
 }
 
 fn read_from(from: u64) -> BuiltinQuery {
     let read = LogRead { log: log(), from, since_ms: None, bytes_max: 5000 };
-    BuiltinQuery::events(&EventsQuery::Logs { reads: vec![read], bytes_max: 5000 })
+    BuiltinQuery::events(EventsQuery::Logs { reads: vec![read], bytes_max: 5000 })
 }
 
 pub(in crate::events::tests) fn claim(group: &str, options: GroupOptions, count: u32) -> Vec<u8> {
@@ -195,6 +205,7 @@ pub(in crate::events::tests) fn claim(group: &str, options: GroupOptions, count:
         member: MEMBER,
         count,
         lease: LEASE,
+        worker: None,
     })
 }
 
@@ -222,6 +233,7 @@ pub(in crate::events::tests) fn settle(group: &str, open: &[Delivery], dispositi
         member: MEMBER,
         settlements: settlements.collect(),
         after: None,
+        notes: SettleNotes::default(),
     })
 }
 
@@ -269,7 +281,7 @@ fn commands_and_queries_get_the_same_answers_with_ready_events_on_disk() {
                 users.twins.set_time_back(40);
             }
             let BuiltinState::Events(state) = users.twins.tiered.state() else { panic!("another state") };
-            if !state.partition_of("t").unwrap().backlog.cold.is_empty() {
+            if !state.partition_of(&"t".into()).unwrap().backlog.cold.is_empty() {
                 cold_steps += 1;
                 assert!(cold_steps % 40 != 1 || snapshot::resumes_anywhere(state));
             }
@@ -281,7 +293,8 @@ fn commands_and_queries_get_the_same_answers_with_ready_events_on_disk() {
 
 #[test]
 fn a_consumer_drains_a_backlog_of_which_only_its_window_is_in_memory() {
-    let mut twins = with_cold_backlog(TopicConfig { kept_max: 0, ..TopicConfig::default() }, 10);
+    let mut twins =
+        with_cold_backlog(TopicConfig { retention: Retention::Queue(0), ..TopicConfig::default() }, 10);
     let options = options(Mode::Shared);
     twins.execute(&[body(EventsCommand::MakeGroup {
         topic: topic(),
@@ -313,6 +326,7 @@ fn the_renewals_of_a_full_consumer_move_no_rows() {
         member: MEMBER,
         credits: 10,
         lease: LEASE,
+        worker: None,
     };
     let change_counts = [(); 3].map(|()| {
         twins.execute(&[body(attach.clone())]);
@@ -336,7 +350,7 @@ fn a_search_by_time_finds_its_event_on_disk() {
 
 #[test]
 fn a_search_by_time_passes_a_long_transaction_on_disk() {
-    let mut twins = with_cold_backlog(TopicConfig { kept_max: LOG_KEPT_MAX, ..TopicConfig::default() }, 0);
+    let mut twins = with_cold_backlog(TopicConfig { retention: Retention::Log, ..TopicConfig::default() }, 0);
     for (transaction, count) in [(None, 100), (Some(1), 10_000), (None, 3000)] {
         twins.execute(&[TAGGED.encode(append_in(transaction, count)).as_slice().to_vec()]);
         twins.pass(1);
@@ -397,8 +411,13 @@ fn a_reservation_admits_no_more_than_the_events_between_the_floor_and_its_own() 
     let options = GroupOptions { start: Start::At(10_000), ..options(Mode::Shared) };
     twins.execute(&[body(EventsCommand::MakeGroup { topic: topic(), group: "g".to_string(), options })]);
     twins.build_all();
-    let command = EventsCommand::Reserve { group: "g".to_string(), member: MEMBER, offsets: vec![10_500] };
-    twins.execute(&[TAGGED.encode(EventsCommand::Job { topic: topic(), command }).as_slice().to_vec()]);
+    let command = EventsCommand::Reserve {
+        topic: "t".into(),
+        group: "g".to_string(),
+        member: MEMBER,
+        offsets: vec![10_500],
+    };
+    twins.execute(&[TAGGED.encode(command).as_slice().to_vec()]);
 
     assert_eq!(open_deliveries(&mut twins, "g")[0].grant.seq, 10_500);
     assert!(hot_rows(&twins) < 5000, "{} rows are in memory", hot_rows(&twins));
@@ -435,7 +454,7 @@ fn a_deleted_group_releases_the_events_on_disk() {
 
 #[test]
 fn the_pages_of_a_log_on_disk_have_each_record_once() {
-    let mut twins = with_cold_backlog(TopicConfig { kept_max: LOG_KEPT_MAX, ..TopicConfig::default() }, 0);
+    let mut twins = with_cold_backlog(TopicConfig { retention: Retention::Log, ..TopicConfig::default() }, 0);
     for count in [1, 3000, 7, 4000] {
         twins.execute(&[TAGGED.encode(append(count)).as_slice().to_vec()]);
     }
@@ -479,7 +498,7 @@ fn an_idle_node_freezes_a_table_that_has_runs_unless_few_rows_are_hot() {
 fn an_idle_node_freezes_no_more_than_its_commands_pay_for() {
     let tuning = Tuning { hot_rows_max: Some(640), ..Tuning::default() };
     let mut twins = Twins::with_tuning(Builtin, "events", 0, tuning);
-    let config = TopicConfig { kept_max: LOG_KEPT_MAX, ..TopicConfig::default() };
+    let config = TopicConfig { retention: Retention::Log, ..TopicConfig::default() };
     twins.execute(&[body(EventsCommand::Open { topic: topic(), config, id: 1 })]);
     for (numbers, expires) in [(0..700, None), (700..750, Some(Expires::After(5)))] {
         let events =
@@ -497,7 +516,7 @@ fn an_idle_node_freezes_no_more_than_its_commands_pay_for() {
 
 #[test]
 fn renewals_admit_nothing_that_a_freeze_evicts_if_expired_events_lie_far_ahead() {
-    let mut twins = with_cold_backlog(TopicConfig { kept_max: LOG_KEPT_MAX, ..TopicConfig::default() }, 2);
+    let mut twins = with_cold_backlog(TopicConfig { retention: Retention::Log, ..TopicConfig::default() }, 2);
     let events = (0..500).map(|index| NewEvent {
         expires: Some(Expires::After(5)),
         ..event(&format!("brief {index}"), "", Due::In(0))
@@ -512,6 +531,7 @@ fn renewals_admit_nothing_that_a_freeze_evicts_if_expired_events_lie_far_ahead()
         member: MEMBER,
         credits: 10,
         lease: LEASE,
+        worker: None,
     })]);
     twins.rest(0);
     let frozen = hot_rows(&twins);
@@ -523,7 +543,7 @@ fn renewals_admit_nothing_that_a_freeze_evicts_if_expired_events_lie_far_ahead()
 
 /// Returns a log with 1,000 events on disk, of which all but each tenth have expired.
 fn with_expired_events() -> Twins<Builtin> {
-    let mut twins = with_cold_backlog(TopicConfig { kept_max: LOG_KEPT_MAX, ..TopicConfig::default() }, 0);
+    let mut twins = with_cold_backlog(TopicConfig { retention: Retention::Log, ..TopicConfig::default() }, 0);
     let events = (0..1000).map(|index| NewEvent {
         expires: (index % 10 != 0).then_some(Expires::After(50)),
         ..event(&format!("e{index}"), "", Due::In(0))
@@ -543,12 +563,12 @@ fn expired_events_and_their_ids_leave_memory_and_keep_their_fates() {
     let mut twins = with_expired_events();
     assert_eq!(hot_rows(&twins), 0);
 
-    let named = BuiltinQuery::events(&EventsQuery::Named { topic: topic(), event: name("e7") });
+    let named = BuiltinQuery::events(EventsQuery::Named { topic: topic(), event: name("e7") });
     let Some(EventsView::Named(found)) = twins.query(&named).events() else { panic!("another answer") };
     assert_eq!(found.events[0].statuses.event, EventStatus::Expired);
     assert!(found.events[0].view.open.is_some(), "the report refers to the retained payload");
     let kept = EventsQuery::Kept { topic: topic(), group: String::new(), from: KeptFrom::Seq(500) };
-    twins.query(&BuiltinQuery::events(&kept));
+    twins.query(&BuiltinQuery::events(kept));
     twins.assert_equal_states();
 }
 
@@ -598,6 +618,7 @@ fn the_events_that_wait_behind_a_leaving_member_are_granted_at_once() {
             member,
             credits: 600,
             lease: LEASE,
+            worker: None,
         })
     };
     twins.execute(&[attach(MEMBER)]);

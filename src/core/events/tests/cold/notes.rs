@@ -6,13 +6,16 @@ use alloc::vec::Vec;
 
 use super::backlog::{MEMBER, claim, hot_rows, open_deliveries, topic, with_cold_backlog};
 use crate::builtin::{Builtin, BuiltinQuery};
-use crate::events::api::job_values::{EventOutcome, EventsQuery, EventsView};
+use crate::events::api::job_values::EventOutcome;
 use crate::events::api::jobs::AttemptReport;
 use crate::events::tests::options;
 use crate::events::tests::runs::TAGGED;
-use crate::events::{Disposition, EventsCommand, EventsQuery, EventsView, Mode, Settlement, TopicConfig};
+use crate::events::{
+    Disposition, EventsCommand, EventsQuery, EventsView, Mode, SettleNotes, Settlement, TopicConfig,
+};
 use crate::kernel::runs::bytes_in_runs;
 use crate::kernel::runs::tests::twins::Twins;
+use crate::model::Retention;
 
 const RESULT_BYTES: usize = 60_000;
 
@@ -25,22 +28,22 @@ fn finish_next(twins: &mut Twins<Builtin>) {
     let grant = open_deliveries(twins, "g")[0].grant;
     let settlement =
         Settlement { seq: grant.seq, attempt: 1, granted: grant.op, disposition: Disposition::Ack };
+    let report =
+        AttemptReport { index: 0, trace: grant.seq.to_string(), result: Some(result_of(grant.seq).into()) };
     let command = EventsCommand::Settle {
         topic: topic(),
         group: "g".to_string(),
         member: MEMBER,
-        settlements: vec![(settlement, false)],
-        statuses: Vec::new(),
+        settlements: vec![settlement],
         after: None,
+        notes: SettleNotes { reports: vec![report], ..SettleNotes::default() },
     };
-    let report =
-        AttemptReport { index: 0, trace: grant.seq.to_string(), result: Some(result_of(grant.seq).into()) };
-    twins.execute(&[TAGGED.encode_with_reports(command, vec![report]).as_slice().to_vec()]);
+    twins.execute(&[TAGGED.encode(command).as_slice().to_vec()]);
 }
 
 fn outcome(twins: &mut Twins<Builtin>, offset: u64) -> EventOutcome {
     let query = EventsQuery::Outcome { topic: topic(), offset };
-    match twins.query(&BuiltinQuery::events(&query)).events() {
+    match twins.query(&BuiltinQuery::events(query)).events() {
         Some(EventsView::Outcome(outcome)) => outcome,
         other => panic!("{other:?}"),
     }
@@ -48,7 +51,8 @@ fn outcome(twins: &mut Twins<Builtin>, offset: u64) -> EventOutcome {
 
 #[test]
 fn a_result_stays_as_long_as_its_event() {
-    let mut twins = with_cold_backlog(TopicConfig { kept_max: 350, ..TopicConfig::default() }, 1);
+    let mut twins =
+        with_cold_backlog(TopicConfig { retention: Retention::Queue(350), ..TopicConfig::default() }, 1);
     for _ in 0..4 {
         (0..100).for_each(|_| finish_next(&mut twins));
         twins.build_all();
@@ -63,7 +67,8 @@ fn a_result_stays_as_long_as_its_event() {
 
 #[test]
 fn the_newest_results_outlast_their_events_on_disk_and_the_others_leave_it() {
-    let mut twins = with_cold_backlog(TopicConfig { kept_max: 0, ..TopicConfig::default() }, 1);
+    let mut twins =
+        with_cold_backlog(TopicConfig { retention: Retention::Queue(0), ..TopicConfig::default() }, 1);
     for _ in 0..5 {
         (0..100).for_each(|_| finish_next(&mut twins));
         twins.build_all();

@@ -17,6 +17,7 @@ use crate::events::{
     snapshot,
 };
 use crate::kernel::runs::tests::twins::Twins;
+use crate::model::Retention;
 use crate::types::{Nanos, Prng};
 
 struct Workers {
@@ -86,7 +87,10 @@ impl Workers {
             }),
             4 => body(EventsCommand::Discard { topic, group, letters: (0..=self.seq() / 2).collect() }),
             5 => body(EventsCommand::Detach { topic, group, member: MEMBER, begun: GrantId::default() }),
-            6 => job(EventsCommand::CancelUnfinished { event: name(&format!("e{}", self.seq())) }),
+            6 => job(EventsCommand::CancelUnfinished {
+                topic: "t".into(),
+                event: name(&format!("e{}", self.seq())),
+            }),
             7 | 8 => {
                 let late = core::mem::replace(&mut self.kept, open_deliveries(&mut self.twins, "g"));
                 settle("g", &late, &Disposition::Ack)
@@ -102,6 +106,7 @@ impl Workers {
                     ..GroupLimits::default()
                 };
                 job(EventsCommand::Limit {
+                    topic: "t".into(),
                     group,
                     limits,
                     share: Share { position: 0, count: 1 },
@@ -115,16 +120,14 @@ impl Workers {
     fn query(&mut self) {
         let topic = topic();
         let query = match self.draw.below(4) {
-            0 => BuiltinQuery::Events(EventsQuery::Dead {
+            0 => BuiltinQuery::events(EventsQuery::Dead {
                 topic,
                 group: "g".to_string(),
                 from: self.seq() / 2,
             }),
-            1 => BuiltinQuery::Events(EventsQuery::Partition { topic }),
-            2 => BuiltinQuery::events(&EventsQuery::Activity { ignored: Vec::new() }),
-            _ => {
-                BuiltinQuery::events(&EventsQuery::Named { topic, event: name(&format!("e{}", self.seq())) })
-            }
+            1 => BuiltinQuery::events(EventsQuery::Partition { topic }),
+            2 => BuiltinQuery::events(EventsQuery::Activity { ignored: Vec::new() }),
+            _ => BuiltinQuery::events(EventsQuery::Named { topic, event: name(&format!("e{}", self.seq())) }),
         };
         self.twins.query(&query);
     }
@@ -155,7 +158,7 @@ fn publish(numbers: Range<u64>, event_of: impl FnMut(u64) -> (NewEvent, Option<J
 }
 
 fn job(command: EventsCommand) -> Vec<u8> {
-    TAGGED.encode(EventsCommand::Job { topic: topic(), command }).as_slice().to_vec()
+    TAGGED.encode(command).as_slice().to_vec()
 }
 
 fn attach(group: &str, options: GroupOptions, credits: u32) -> Vec<u8> {
@@ -168,6 +171,7 @@ fn attach(group: &str, options: GroupOptions, credits: u32) -> Vec<u8> {
         member: MEMBER,
         credits,
         lease: LEASE,
+        worker: None,
     })
 }
 
@@ -223,7 +227,11 @@ fn workers_get_the_same_answers_with_their_queues_on_disk() {
         let twins = Twins::new(Builtin, "events", seed);
         let draw = Prng::from_key([seed; 32]);
         let mut workers = Workers { twins, draw, has_flows: seed % 2 == 0, published: 0, kept: Vec::new() };
-        let config = TopicConfig { dead_max: workers.few(2, 12), kept_max: 20, ..TopicConfig::default() };
+        let config = TopicConfig {
+            dead_max: workers.few(2, 12),
+            retention: Retention::Queue(20),
+            ..TopicConfig::default()
+        };
         workers.twins.execute(&[body(EventsCommand::Open { topic: topic(), config, id: 1 })]);
         for step in 0..200 {
             let bodies: Vec<_> = (0..workers.draw.between(1, 3)).map(|_| workers.command()).collect();
@@ -238,7 +246,7 @@ fn workers_get_the_same_answers_with_their_queues_on_disk() {
                 workers.twins.set_time_back(40);
                 workers.twins.assert_equal_states();
             }
-            let mut groups = state(&workers.twins).partition_of("t").unwrap().groups.values();
+            let mut groups = state(&workers.twins).partition_of(&"t".into()).unwrap().groups.values();
             cold_steps += u32::from(groups.any(|group| group.cold_count() > 0));
         }
         assert!(snapshot::resumes_anywhere(state(&workers.twins)));
@@ -290,11 +298,13 @@ fn a_key_passes_to_its_next_event_on_disk() {
     // A cancel does not name the key, so a wake-up makes the grant.
     twins.may_lag = true;
     twins.execute(&[job(EventsCommand::CancelAt {
+        topic: "t".into(),
         places: vec![EventPlace::Ready(5), EventPlace::Ready(6)],
     })]);
     let granted = |twins: &Twins<Builtin>| {
         Vec::from_iter(
-            state(twins).partition_of("t").unwrap().groups[&1].in_flight_of(MEMBER, GrantId::default()),
+            state(twins).partition_of(&"t".into()).unwrap().groups[&1]
+                .in_flight_of(MEMBER, GrantId::default()),
         )
     };
     assert_eq!(granted(&twins), [0; 0]);

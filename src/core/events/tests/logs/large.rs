@@ -1,25 +1,26 @@
 //! Tests the transactions and the retention of a log at sizes that no entry handles whole.
 
 use alloc::vec;
+use alloc::vec::Vec;
 
-use crate::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
+use crate::builtin::{Builtin, BuiltinState};
 use crate::events::api::log_values::Saving;
 use crate::events::tests::cold::backlog::{claim, hot_rows, log, open_deliveries, topic, with_cold_backlog};
 use crate::events::tests::options;
-use crate::events::tests::runs::TAGGED;
+use crate::events::tests::runs::{TAGGED, ask};
 use crate::events::{
     EventsCommand, EventsQuery, EventsView, KeptFrom, LogRead, Mode, RecordBatch, StablePage, TopicConfig,
     snapshot,
 };
-use crate::format::fields::LOG_KEPT_MAX;
 use crate::kernel::runs::tests::twins::Twins;
+use crate::model::Retention;
 use crate::types::{Nanos, Timestamp};
 
 const MINUTE_MS: u64 = 60_000;
 
 fn new_log(retain_age: Option<Nanos>, retain_bytes: Option<u64>) -> Twins<Builtin> {
     with_cold_backlog(
-        TopicConfig { kept_max: LOG_KEPT_MAX, retain_age, retain_bytes, ..TopicConfig::default() },
+        TopicConfig { retention: Retention::Log, retain_age, retain_bytes, ..TopicConfig::default() },
         0,
     )
 }
@@ -37,18 +38,14 @@ fn append(twins: &mut Twins<Builtin>, transaction: Option<u64>, count: usize, ti
         records: vec![(0, 10); count],
         marked: vec![],
     };
-    run(twins, EventsCommand::Append { log: log(), transaction, batches: vec![batch] });
+    run(twins, EventsCommand::Append { log: log(), transaction, batches: vec![batch], changes: Vec::new() });
 }
 
 fn head(twins: &mut Twins<Builtin>) -> StablePage {
     let reads = vec![LogRead { log: log(), from: 0, since_ms: None, bytes_max: 0 }];
-    twins
-        .query(&BuiltinQuery::events(&EventsQuery::Logs { reads, bytes_max: 0 }))
-        .events()
-        .unwrap()
-        .into_log_pages()
-        .unwrap()
-        .remove(0)
+    let view = ask(twins, EventsQuery::Logs { reads, bytes_max: 0 });
+    let EventsView::Logs(mut pages) = view else { panic!("{view:?}") };
+    pages.remove(0)
 }
 
 fn freeze_and_restart(twins: &mut Twins<Builtin>) {
@@ -68,11 +65,8 @@ fn an_open_transaction_waits_on_disk_and_its_abort_takes_several_entries() {
     assert_eq!(hot_rows(&twins), 0);
     assert_eq!(head(&mut twins).stable_end, 0);
     for from in [KeptFrom::Seq(0), KeptFrom::Time(Timestamp::default())] {
-        let view =
-            twins.query(&BuiltinQuery::Events(EventsQuery::Kept { topic: topic(), group: "".into(), from }));
-        assert!(
-            matches!(view, BuiltinView::Events(EventsView::Kept { rows, is_end: true }) if rows[0].seq == 20_000)
-        );
+        let view = ask(&mut twins, EventsQuery::Kept { topic: topic(), group: "".into(), from });
+        assert!(matches!(view, EventsView::Kept { rows, is_end: true, .. } if rows[0].seq == 20_000));
     }
     twins.execute(&[claim("g", options(Mode::Shared), 5)]);
     assert_eq!(open_deliveries(&mut twins, "g"), []);

@@ -14,7 +14,7 @@ use crate::events::{
     snapshot,
 };
 use crate::kernel::Cursor;
-use crate::model::{NUMBERS_SKIPPED, Retention};
+use crate::model::{NUMBERS_SKIPPED, PartitionName, Retention};
 use crate::types::Nanos;
 
 fn log() -> LogId {
@@ -48,7 +48,7 @@ impl Fixture {
     /// Also checks that a snapshot restores the resulting state.
     fn run(&mut self, command: EventsCommand) -> EventsAnswer {
         let moment = self.moment();
-        let answer = self.state.execute_log(command, &Default::default(), 0, moment).unwrap();
+        let answer = self.state.execute(command, &Default::default(), 0, moment).unwrap();
         let (mut copy, mut from) = (EventsState::default(), Some(Cursor::default()));
         while let Some(cursor) = from {
             let mut chunk = Vec::new();
@@ -60,9 +60,12 @@ impl Fixture {
     }
 
     fn append(&mut self, transaction: Option<u64>, batch: RecordBatch) -> Result<Option<u64>, AppendError> {
-        let EventsAnswer::Appended(mut all) =
-            self.run(EventsCommand::Append { log: log(), transaction, batches: vec![batch] })
-        else {
+        let EventsAnswer::Appended { results: mut all, .. } = self.run(EventsCommand::Append {
+            log: log(),
+            transaction,
+            batches: vec![batch],
+            changes: Vec::new(),
+        }) else {
             panic!()
         };
         all.remove(0)
@@ -179,7 +182,7 @@ fn compaction_keeps_the_start_and_gives_tombstones_their_grace() {
 
 fn log_of_five_bytes() -> Fixture {
     let config = TopicConfig { retain_bytes: Some(5), ..TopicConfig::default() };
-    let mut fixture = Fixture::keeping(Retention::Log.encode(), config);
+    let mut fixture = Fixture::open_with(TopicConfig { retention: Retention::Log, ..config });
     fixture.upgrade();
     fixture
 }
@@ -245,7 +248,7 @@ fn the_holes_of_a_restored_log_are_no_lag() {
     let mut fixture = fixture();
     fixture.attach("g", 1, 0, options(Mode::Shared));
     fixture.run(EventsCommand::RestoreLog { log: log(), events: [5, 7, 300].map(placed).into(), end: 1000 });
-    let lag = |fixture: &Fixture| fixture.state.partition_of("t").unwrap().groups[&1].lag(1000);
+    let lag = |fixture: &Fixture| fixture.state.partition_of(&"t".into()).unwrap().groups[&1].lag(1000);
     assert_eq!(lag(&fixture), 3);
     let open = fixture.attach("g", 1, 10, options(Mode::Shared));
     assert_eq!(Vec::from_iter(open.iter().map(|delivery| delivery.grant.seq)), [5, 7, 300]);
@@ -262,8 +265,11 @@ fn a_readmitted_producer_cannot_pass_its_own_refused_batch() {
         log: log(),
         transaction: None,
         batches: vec![oversized, batch(1, Some((0, 8)))],
+        changes: Vec::new(),
     };
-    let EventsAnswer::Appended(answers) = fixture.run(append) else { panic!("another answer") };
+    let EventsAnswer::Appended { results: answers, .. } = fixture.run(append) else {
+        panic!("another answer")
+    };
     assert!(
         matches!(answers[..], [Err(AppendError::Refused(_)), Err(AppendError::OutOfOrder)]),
         "{answers:?}"
@@ -276,7 +282,7 @@ fn only_topics_from_before_a_rebuild_begin_behind_a_gap_and_no_restored_one_does
     let mut fixture = fixture();
     fixture.state.skip_lost_numbers();
     let first_seq_of = |fixture: &mut Fixture, id: u32| {
-        let topic = alloc::format!("t{id}");
+        let topic = PartitionName::from(alloc::format!("t{id}").as_str());
         fixture
             .ask(EventsCommand::Open { topic: topic.clone(), config: TopicConfig::default(), id })
             .unwrap();
@@ -296,7 +302,7 @@ fn only_topics_from_before_a_rebuild_begin_behind_a_gap_and_no_restored_one_does
     fixture.ask(make).unwrap();
     let restored = LogId { topic: "t30000".into(), id: 30_000 };
     fixture.run(EventsCommand::RestoreLog { log: restored, events: vec![placed(3)], end: 5 });
-    let partition = fixture.state.partition_of("t30000").unwrap();
+    let partition = fixture.state.partition_of(&"t30000".into()).unwrap();
     assert_eq!(
         (partition.backlog.first_seq(), partition.backlog.next_seq(), partition.groups[&1].lag(5)),
         (3, 5, 1)
