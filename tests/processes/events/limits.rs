@@ -153,7 +153,7 @@ fn an_event_that_no_default_client_receives_is_refused_unless_a_backup_has_it() 
             1
         );
         let events = Events::connect([format!("http://{}", cluster.grpc_address(0))], TIMEOUT).await.unwrap();
-        let mut deliveries = events.subscribe(client::events::Subscribe::new("old", "g")).unwrap();
+        let mut deliveries = events.subscribe(chronon::client::events::Subscribe::new("old", "g")).unwrap();
         assert_eq!(deliveries.next().await.unwrap().unwrap().payload().len(), 4 * MIB);
         let mut effects = EffectServiceClient::new(channel).max_decoding_message_size(5 * MIB);
         let claimed = effects.claim(ext::ClaimRequest { topic: "old".to_owned(), ..claim(5) }).await.unwrap();
