@@ -290,8 +290,6 @@ pub struct Settlements {
     pub ack_timeout: Option<Nanos>,
     /// The sequence numbers of the stale settlements whose events were cancelled.
     pub cancelled: Vec<u64>,
-    /// True if the settlements stand without their reports, because the consensus group lacks schema 3.
-    pub has_lost_reports: bool,
 }
 
 /// Identifies a dead letter within its consumer group.

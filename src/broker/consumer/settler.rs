@@ -37,7 +37,6 @@ pub(crate) struct Aftermath {
     pub ack_timeout: Option<Nanos>,
     /// The sequence numbers of the stale settlements whose events were cancelled.
     pub cancelled: Vec<u64>,
-    pub has_lost_reports: bool,
 }
 
 #[derive(Clone)]
@@ -203,7 +202,7 @@ impl<K> Settler<K> {
                     let ack_timeout = if tells_lease { read_ack_timeout(cx, &of)? } else { None };
                     let cancelled =
                         if is_from_consumer { read_cancelled(cx, &of, &all, &answer)? } else { Vec::new() };
-                    Ok((answer, Aftermath { ack_timeout, cancelled, has_lost_reports: false }))
+                    Ok((answer, Aftermath { ack_timeout, cancelled }))
                 },
                 move |answer| (Arc::clone(&key), Some(answer)),
             );
@@ -315,7 +314,7 @@ fn distribute<K>(
     {
         shared.report_retry("settle a delivery whose result nobody waits for", error.clone());
     }
-    let ended = requests.into_iter().filter_map(|Request { ticket, settlements, reports, .. }| {
+    let ended = requests.into_iter().filter_map(|Request { ticket, settlements, .. }| {
         let result = match &mut answer {
             Ok((results, floor, watermark)) => {
                 let results = results.take(settlements.len()).collect();
@@ -323,7 +322,6 @@ fn distribute<K>(
                 let aftermath = Aftermath {
                     ack_timeout: aftermath.ack_timeout,
                     cancelled: aftermath.cancelled.iter().copied().filter(is_own).collect(),
-                    has_lost_reports: aftermath.has_lost_reports && !reports.is_empty(),
                 };
                 Ok(Applied { results, floor: *floor, watermark: *watermark, aftermath })
             }

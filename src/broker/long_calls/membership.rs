@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::node::{Answer, Freshness, Role};
+use chronon_core::node::{AdminRequest, Answer, Freshness};
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
-use chronon_status::{GroupReport, members};
+use chronon_status::GroupReport;
 
 use crate::api::{CallId, ChangeNodes, Item, MembershipStep, Refused};
 use crate::cluster::{PAUSE, latest_report};
 use crate::io::{NodeReply, NodeRequest};
-use crate::membership::{self, GroupChange, Progress, Setback};
+use crate::membership::{self, Attempt, GroupChange, Nodes};
 use crate::placement;
 use crate::scheduler::Statuses;
-use crate::task::{Catch, Context, Next, Step};
+use crate::task::{Catch, Context, Next, Step, Stop};
 
 pub(crate) fn change_nodes(cx: &mut Context<'_>, call: CallId, request: &ChangeNodes) -> Step<()> {
     if cx.once(|shared| shared.is_placed())? {
@@ -63,7 +63,7 @@ fn current_reports(cx: &mut Context<'_>) -> Step<Option<Arc<Vec<GroupReport>>>> 
     let reports = cx.each(&Vec::from_iter(groups), |cx, group| {
         // The nodes that have answered may all lag, and their primary may be deposed.
         let (primary, op, _) = read_at_primary(cx, &statuses, *group)?;
-        let report = report_of(cx, primary, *group)?.filter(|report| report.applied >= op.get());
+        let report = cx.report_of(primary, *group)?.filter(|report| report.applied >= op.get());
         Ok(report.ok_or_else(|| Refused::Unavailable(no_primary(*group)))?)
     })?;
     Ok(Some(reports))
@@ -75,14 +75,6 @@ fn read_at_primary(cx: &mut Context<'_>, statuses: &Statuses, group: GroupId) ->
     let primary = NodeId::new(primary.ok_or_else(|| Refused::Unavailable(no_primary(group)))?);
     let (op, body) = placement::query(cx, primary, (group, Freshness::Linearizable), 0)?;
     Ok((primary, op, body))
-}
-
-/// Asks one node for its report of a group. Returns `None` if it gives none.
-fn report_of(cx: &mut Context<'_>, node: NodeId, group: GroupId) -> Step<Option<GroupReport>> {
-    Ok(match cx.ask(node, NodeRequest::Status).catch()? {
-        Ok(NodeReply::Status(status)) => status.groups.into_iter().find(|report| report.group == group.get()),
-        _ => None,
-    })
 }
 
 fn change_map(cx: &mut Context<'_>, request: &ChangeNodes) -> Step<()> {
@@ -134,37 +126,44 @@ fn complete(cx: &mut Context<'_>, call: CallId, step: &GroupChange, timeout: Dur
 
 /// Requests a change once. Returns `None` if it is done, or else the reason why it is pending.
 fn request(cx: &mut Context<'_>, step: &GroupChange, deadline: Duration) -> Step<Option<String>> {
-    let GroupChange { group, change, .. } = step;
-    let statuses = cx.statuses()?;
-    let mut report = latest_report(&statuses, *group).ok().filter(|report| step.is_recent(report)).cloned();
-    if report.as_ref().is_some_and(|report| members::is_done(report, change)) {
-        return Ok(None);
+    let describe = |reason| format!("group {}, {}: {reason}", step.group, step.change);
+    match step.attempt(cx)? {
+        Attempt::Done(_) => Ok(None),
+        Attempt::Declined(reason) => Err(Refused::invalid(describe(reason)).into()),
+        Attempt::Pending(reason) if cx.now()? >= deadline => {
+            Err(Refused::Unavailable(describe(reason)).into())
+        }
+        Attempt::Pending(reason) => Ok(Some(reason)),
     }
-    // A primary that only others name may not have entered the epoch, and would decline a valid step.
-    let primary = report.as_ref().filter(|report| report.is(Role::Primary)).and_then(|report| report.primary);
-    let mut setback = Setback::Pending;
-    let reason = match primary.map(NodeId::new) {
-        None => no_primary(*group),
-        Some(node) => match cx.admin(node, step.request())? {
-            Ok(Answer::Committed { .. }) => return Ok(None),
-            Ok(Answer::Declined { why }) => {
-                // It also declines a step that has just committed, which no other node need know yet.
-                report = report_of(cx, node, *group)?;
-                if report.as_ref().is_some_and(|report| report.is(Role::Primary) && step.is_recent(report)) {
-                    setback = Setback::Declined;
-                }
-                why
+}
+
+impl Nodes for Context<'_> {
+    type Error = Stop;
+
+    fn latest_report(&mut self, group: GroupId) -> Step<Option<GroupReport>> {
+        let statuses = self.statuses()?;
+        Ok(latest_report(&statuses, group).ok().cloned())
+    }
+
+    fn report_of(&mut self, node: NodeId, group: GroupId) -> Step<Option<GroupReport>> {
+        Ok(match self.ask(node, NodeRequest::Status).catch()? {
+            Ok(NodeReply::Status(status)) => {
+                status.groups.into_iter().find(|report| report.group == group.get())
             }
-            Ok(Answer::NotYet { why }) | Err(why) => why,
-            Ok(Answer::Busy) => format!("node {node} is busy, or another membership change is in progress"),
-            Ok(answer) => format!("node {node} answered {answer:?}"),
-        },
-    };
-    match step.progress(setback, report.as_ref(), cx.now()? >= deadline) {
-        Progress::Done => Ok(None),
-        Progress::Retry => Ok(Some(reason)),
-        Progress::Declined => Err(Refused::invalid(format!("group {group}, {change}: {reason}")).into()),
-        Progress::TimedOut => Err(Refused::Unavailable(format!("group {group}, {change}: {reason}")).into()),
+            _ => None,
+        })
+    }
+
+    fn order(&mut self, node: NodeId, request: AdminRequest) -> Step<Attempt> {
+        Ok(match self.admin(node, request)? {
+            Ok(Answer::Committed { op, .. }) => Attempt::Done(Some(op)),
+            Ok(Answer::Declined { why }) => Attempt::Declined(why),
+            Ok(Answer::NotYet { why }) | Err(why) => Attempt::Pending(why),
+            Ok(Answer::Busy) => {
+                Attempt::Pending(format!("node {node} is busy, or another membership change is in progress"))
+            }
+            Ok(answer) => Attempt::Pending(format!("node {node} answered {answer:?}")),
+        })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Plans the changes of consensus groups from the newest report of each, and decides on retries.
+//! Plans the changes of consensus groups from the newest report of each.
 
 use chronon_core::node::{AdminOp, AdminRequest};
 use chronon_core::types::{GroupId, MembershipChange, NodeId};
@@ -16,23 +16,6 @@ pub struct GroupChange {
     epoch: u32,
     /// The node that takes a forced step. Any other step goes to the primary.
     pub(super) survivor: Option<NodeId>,
-}
-
-/// The result of a request that was not reported as committed.
-#[derive(Clone, Copy)]
-pub enum Setback {
-    Declined,
-    /// The request has had no answer, or the group is not ready for it.
-    Pending,
-}
-
-/// The state of a step after a [`Setback`].
-#[derive(Debug, PartialEq)]
-pub enum Progress {
-    Done,
-    Retry,
-    Declined,
-    TimedOut,
 }
 
 /// Plans a change in a cluster without placement. If any group stands in the way, no group is changed.
@@ -95,7 +78,7 @@ pub fn plan_after_loss(lost: NodeId, by: NodeId, address: &str, groups: &[&Group
 }
 
 impl GroupChange {
-    pub fn request(&self) -> AdminRequest {
+    pub(super) fn request(&self) -> AdminRequest {
         AdminRequest { group: self.group, deed: AdminOp::Change(self.change.clone()) }
     }
 
@@ -109,21 +92,8 @@ impl GroupChange {
 
     /// Returns false for the report of a replica that lags. It says nothing about this step, but may
     /// show a member that has left since, or lack one that has joined.
-    pub(crate) fn is_recent(&self, report: &GroupReport) -> bool {
+    pub(super) fn is_recent(&self, report: &GroupReport) -> bool {
         report.epoch >= self.epoch
-    }
-
-    /// Decides how to go on. After a decline, `report` must be newer than that answer.
-    pub fn progress(&self, setback: Setback, report: Option<&GroupReport>, is_overdue: bool) -> Progress {
-        // An earlier request may have committed although its reply was lost.
-        if report.is_some_and(|report| self.is_recent(report) && members::is_done(report, &self.change)) {
-            return Progress::Done;
-        }
-        match setback {
-            Setback::Declined => Progress::Declined,
-            Setback::Pending if is_overdue => Progress::TimedOut,
-            Setback::Pending => Progress::Retry,
-        }
     }
 }
 

@@ -18,7 +18,7 @@ use crate::api::Refused;
 pub use attempt::{Attempt, Nodes};
 pub(crate) use enrolment::JOIN_IDENTITY;
 pub use enrolment::{Applicant, founding_access, founding_placement, join_token_command};
-pub use groups::{GroupChange, Progress, Setback, needs_force, plan, plan_after_loss, plan_forced};
+pub use groups::{GroupChange, needs_force, plan, plan_after_loss, plan_forced};
 pub use map::{check_activation, map_command, plan_map};
 pub(crate) use map::{check_known, has_taken_effect};
 pub use rebuild::{GroupRebuild, plan_rebuild};

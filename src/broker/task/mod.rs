@@ -31,7 +31,7 @@ use crate::api::Refused;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
 use chronon_core::collections::sorted::SortedMap;
-pub(crate) use journal::{Catch, Context, Next, Patience, Step, Value};
+pub(crate) use journal::{Catch, Context, Next, Patience, Step, Stop, Value};
 use journal::{Journal, Wait};
 pub(crate) use requests::{encoded, refused};
 

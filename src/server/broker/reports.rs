@@ -225,7 +225,10 @@ fn log_publish(
             tracing::info!(trace_id, parent_id, message_id, topic, partition, offset, "duplicate");
         }
         Published::Refused(why) => {
-            tracing::info!(trace_id, parent_id, message_id, topic, partition, %why, "refused")
+            tracing::info!(trace_id, parent_id, message_id, topic, partition, %why, "refused");
+        }
+        Published::KeyMoved => {
+            tracing::info!(trace_id, parent_id, message_id, topic, partition, "moved by a split")
         }
     }
 }

@@ -634,7 +634,6 @@ impl Subscriptions {
                 floor: applied.floor,
                 ack_timeout: applied.aftermath.ack_timeout,
                 cancelled: applied.aftermath.cancelled,
-                has_lost_reports: applied.aftermath.has_lost_reports,
             })
         });
         shared.scheduler.effects.push(Effect::Respond { call, result, bytes: 0 });
