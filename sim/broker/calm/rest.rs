@@ -5,7 +5,7 @@
 
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{Command, EventsCommand};
+use chronon_core::events::{EventsCommand};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, EntryKind, GroupId, GroupInit, NodeId};
 

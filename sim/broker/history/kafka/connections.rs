@@ -7,7 +7,6 @@ use std::time::Duration;
 use chronon_broker::api::{LogError, Refused, Request};
 use chronon_core::coordinator::CoordinatorError;
 use chronon_core::events::{AppendError, ProducerSequence};
-use chronon_core::model::Rejection;
 
 use super::super::findings::Findings;
 

@@ -5,7 +5,6 @@ use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::{
     AppendError, Due, EventName, LogId, MarkedRecord, RecordBatch, STAGED_MAX, Stored,
 };
-use chronon_core::model::Rejection;
 
 use super::producers::Appended;
 use super::{Execution, Target};

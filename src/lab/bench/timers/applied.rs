@@ -61,7 +61,7 @@ pub(super) fn measure(timers: u64) -> anyhow::Result<Applied> {
     let mut group = Group::with_topic(timers)?;
     for numbers in batches(timers) {
         let events = numbers.map(|number| event(number, drawn.due_ms())).collect();
-        group.apply(&[EventsCommand::Publish { topic: TOPIC.to_owned(), events }])?;
+        group.apply(&[EventsCommand::Publish { topic: TOPIC.into(), events }])?;
     }
     let publish = group.taken();
     let resident_bytes = Resident::now()?.since(before);
@@ -71,7 +71,7 @@ pub(super) fn measure(timers: u64) -> anyhow::Result<Applied> {
     let mut order = drawn.scattered(timers / 2);
     for _ in batches(changed) {
         let cancel =
-            |number: u64| EventsCommand::CancelHolder { topic: TOPIC.to_owned(), event: name(2 * number) };
+            |number: u64| EventsCommand::CancelHolder { topic: TOPIC.into(), event: name(2 * number) };
         let commands: Vec<_> = order.by_ref().take(BATCH).map(cancel).collect();
         group.apply(&commands)?;
     }
@@ -80,7 +80,7 @@ pub(super) fn measure(timers: u64) -> anyhow::Result<Applied> {
     for _ in batches(changed) {
         let put_off = |number: u64| {
             let (event, due) = (name(2 * number + 1), Due::At(drawn.due_ms()));
-            EventsCommand::RescheduleHolder { topic: TOPIC.to_owned(), event, due }
+            EventsCommand::RescheduleHolder { topic: TOPIC.into(), event, due }
         };
         let commands: Vec<_> = order.by_ref().take(BATCH).map(put_off).collect();
         group.apply(&commands)?;
@@ -183,7 +183,7 @@ impl Group {
             group.session = session;
         }
         let config = TopicConfig { pending_max: timers, dedup_ids_max: timers, ..TopicConfig::default() };
-        group.apply(&[EventsCommand::Open { topic: TOPIC.to_owned(), config, id: 1 }])?;
+        group.apply(&[EventsCommand::Open { topic: TOPIC.into(), config, id: 1 }])?;
         group.taken();
         Ok(group)
     }
@@ -226,7 +226,7 @@ impl Group {
     }
 
     fn pending(&self) -> anyhow::Result<u64> {
-        match self.executor.query(EventsQuery::Partition { topic: TOPIC.to_owned() }) {
+        match self.executor.query(EventsQuery::Partition { topic: TOPIC.into() }) {
             Ok(EventsView::Partition(partition)) => Ok(partition.scheduled),
             other => anyhow::bail!("cannot query the partition: {other:?}"),
         }

@@ -3,8 +3,7 @@
 
 use std::time::Instant;
 
-use chronon_core::events::Published;
-use chronon_core::model::Rejection;
+use chronon_core::events::{Published, Refusal};
 use tonic::{Request, Response, Status};
 
 use crate::grpc::pages::Pager;

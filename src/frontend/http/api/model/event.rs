@@ -1,7 +1,6 @@
 //! Events, their states and their receipts, as responses show them.
 
 use chronon_core::events::{DeliveryState, EventStatus, Expires, Published, Refusal};
-use chronon_core::model::Rejection;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -257,6 +256,7 @@ impl<'de> Deserialize<'de> for State {
 
 #[cfg(test)]
 mod tests {
+    use chronon_core::events::Refusal;
     use super::{Rejection, refused};
 
     #[test]
